@@ -1,0 +1,181 @@
+//! The running system, and the conditions that events wait for.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+use signal_hook::consts::{SIGINT, SIGTERM};
+
+use crate::check;
+use crate::record::{End, Exit, Impact, KEYS, Work, limit};
+use crate::servers::Servers;
+use crate::service::{Scope, Service};
+use crate::store::Store;
+
+/// The liveness deadline of every wait.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(crate) struct Deployment {
+    pub(crate) services: Vec<Service>,
+    pub(crate) servers: Servers,
+    pub(crate) store: Arc<Store>,
+    /// The services have their own process groups, so Ctrl-C must unwind to stop them.
+    is_interrupted: Arc<AtomicBool>,
+}
+
+impl Deployment {
+    pub(crate) fn start(commands: &[(String, String)], directory: &Path) -> Self {
+        let is_interrupted = Arc::default();
+        for signal in [SIGINT, SIGTERM] {
+            signal_hook::flag::register(signal, Arc::clone(&is_interrupted)).unwrap();
+        }
+        let store = thread::spawn(Store::start);
+        let (servers, store) = (Servers::start(directory), store.join().unwrap());
+        let services =
+            commands.iter().map(|(name, run)| Service::start(name, run, &servers, store.address, directory));
+        Self { services: services.collect(), servers, store, is_interrupted }
+    }
+
+    /// Polls for a condition, and fails at the first violation.
+    #[track_caller]
+    pub(crate) fn wait(&mut self, what: &str, mut condition: impl FnMut(&mut Self) -> bool) {
+        let start = Instant::now();
+        loop {
+            let is_met = condition(self);
+            assert!(!self.is_interrupted.load(Ordering::Relaxed), "interrupted while waiting for {what}");
+            assert_none(&check::violations(&self.store.state().record));
+            for service in self.services.iter_mut().filter(|service| !service.may_exit) {
+                if let Some(status) = service.exit_status() {
+                    panic!("{} exited unexpectedly: {status}", service.name);
+                }
+            }
+            if is_met {
+                return;
+            }
+            assert!(start.elapsed() < TIMEOUT, "timed out waiting for {what}");
+            thread::sleep((start.elapsed() / 8).clamp(Duration::from_millis(10), Duration::from_millis(100)));
+        }
+    }
+
+    #[track_caller]
+    pub(crate) fn wait_each(&mut self, work: &[usize], what: &str, condition: impl Fn(&Work) -> bool) {
+        for &index in work {
+            self.wait(&format!("{} to {what}", self.work(index)), |this| condition(&this.work(index)));
+        }
+    }
+
+    pub(crate) fn work(&self, index: usize) -> Work {
+        self.store.state().record.work[index].clone()
+    }
+
+    pub(crate) fn pinned_work(&self) -> Vec<usize> {
+        self.store.state().pinned_work().map(|(index, _)| index).collect()
+    }
+
+    fn names(&self) -> Vec<String> {
+        self.services.iter().map(|service| service.name.clone()).collect()
+    }
+
+    /// Waits until every service has completed new work on each of these keys.
+    pub(crate) fn wait_progress(&mut self, keys: &[&str]) {
+        self.store.state().pinned.clear();
+        self.store.state().unpin(|work| keys.contains(&work.grant.key.as_str()));
+        let since = self.store.state().record.work.len();
+        for name in self.names() {
+            for &key in keys {
+                self.wait(&format!("{name} to complete work on {key}"), |this| {
+                    let is_wanted = |work: &Work| work.service == name && work.grant.key == key;
+                    let new = &this.store.state().record.work[since..];
+                    new.iter().any(|work| is_wanted(work) && work.end == Some(End::Completed))
+                });
+            }
+        }
+    }
+
+    /// Passes the locks on until the target is the leader and holds both other keys. Returns that work, pinned.
+    pub(crate) fn aim(&mut self, target: usize) -> [usize; 3] {
+        let name = self.services[target].name.clone();
+        self.store.state().pinned = vec![name.clone()];
+        // Work that an earlier event has hit cannot be used again.
+        self.store.state().unpin(|work| work.service != name || work.allowed != Impact::None);
+        KEYS.map(|key| {
+            let mut found = None;
+            self.wait(&format!("{name} to start work on {key}"), |this| {
+                found =
+                    this.store.state().pinned_work().find(|(_, work)| work.grant.key == key).map(|it| it.0);
+                found.is_some()
+            });
+            found.unwrap()
+        })
+    }
+
+    /// Pins all new work, and waits until all keys are fully held and every service holds or awaits `queued`.
+    pub(crate) fn settle(&mut self, queued: &[&str]) {
+        self.store.state().pinned = self.names();
+        let services = self.services.len();
+        for key in KEYS {
+            self.wait(&format!("every service to hold or await {key}"), |this| {
+                let is_working =
+                    |(_, work): &(usize, &Work)| work.grant.key == key && work.accepted_writes > 0;
+                let holders = this.store.state().pinned_work().filter(is_working).count();
+                holders >= limit(key).min(services)
+                    && (!queued.contains(&key) || this.servers.contenders(key) >= services)
+            });
+        }
+    }
+
+    /// Lets pinned work take a few more steps, then checks that the leader still lists its grants.
+    pub(crate) fn confirm_held(&mut self, work: &[usize]) {
+        let goals: Vec<_> = work.iter().map(|&index| (index, self.work(index).accepted_writes + 3)).collect();
+        for (index, goal) in goals {
+            self.wait_each(&[index], "continue", |work| work.accepted_writes >= goal);
+        }
+        let leases = self.servers.leases();
+        let record = &mut self.store.state().record;
+        for &index in work {
+            record.work[index].ran_unlocked |= !leases.contains_key(&record.work[index].grant.token);
+        }
+        assert_none(&check::violations(record));
+    }
+
+    pub(crate) fn terminate(&mut self, target: usize, scope: Scope) {
+        self.store.state().allow_stop(&self.services[target].name);
+        self.services[target].signal(Signal::TERM, scope);
+    }
+
+    /// Lets the work of terminated services complete, and records the locks that are held after their exit.
+    pub(crate) fn wait_exit(&mut self, targets: &[usize]) {
+        let stopping = self.store.state().stopping.clone();
+        self.store.state().pinned.retain(|service| !stopping.contains(service));
+        self.store.state().unpin(|work| stopping.contains(&work.service));
+        for &target in targets {
+            let name = self.services[target].name.clone();
+            self.wait(&format!("{name} to exit"), |this| this.services[target].exit_status().is_some());
+            let status = self.services[target].exit_status().unwrap();
+            assert!(status.success(), "{name} failed after SIGTERM: {status}");
+        }
+        let held: Vec<_> = self.servers.leases().into_keys().collect();
+        let state = &mut *self.store.state();
+        state
+            .record
+            .exits
+            .extend(state.stopping.drain(..).map(|service| Exit { service, held: held.clone() }));
+    }
+
+    /// Stops all services at once, and audits the run.
+    pub(crate) fn finish(&mut self) {
+        let all: Vec<_> = (0..self.services.len()).collect();
+        all.iter().for_each(|&target| self.terminate(target, Scope::Process));
+        self.wait_exit(&all);
+        self.wait("all work to end", |this| this.store.state().running.is_empty());
+        assert_none(&check::final_violations(&self.store.state().record, &self.store.database.rows()));
+    }
+}
+
+#[track_caller]
+fn assert_none(violations: &[String]) {
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
+}

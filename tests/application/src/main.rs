@@ -1,0 +1,81 @@
+//! The application test: services in every language share three locks while faults are injected.
+//!
+//! `cargo xtask application` builds the services and runs this program. See the README.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "a test")]
+
+mod check;
+mod database;
+mod deployment;
+mod events;
+mod postgres;
+mod record;
+mod schedule;
+mod servers;
+mod service;
+mod store;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::process::ExitCode;
+use std::time::Instant;
+
+use clap::Parser;
+
+use deployment::Deployment;
+use record::KEYS;
+use schedule::Event;
+
+/// Runs services against a three-node cluster and PostgreSQL, with injected faults.
+#[derive(Parser)]
+struct Options {
+    /// Determines the order of the events and their targets.
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// The number of events [default: the short form].
+    #[arg(long)]
+    events: Option<usize>,
+    /// Inject only these kinds of event.
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<Event>,
+    /// The services. Each command is a simple shell command.
+    #[arg(required = true, value_name = "NAME=COMMAND", value_parser = parse_service)]
+    services: Vec<(String, String)>,
+}
+
+fn parse_service(text: &str) -> Result<(String, String), &'static str> {
+    let (name, command) = text.split_once('=').ok_or("expected NAME=COMMAND")?;
+    Ok((name.to_owned(), command.to_owned()))
+}
+
+fn main() -> ExitCode {
+    let options = Options::parse();
+    let directory = tempfile::TempDir::with_prefix("ticketing-application-").expect("a temporary directory");
+    let mut deployment = Deployment::start(&options.services, directory.path());
+    if catch_unwind(AssertUnwindSafe(|| run(&options, &mut deployment))).is_ok() {
+        return ExitCode::SUCCESS;
+    }
+    println!("logs: {}\nreplay: {}", directory.keep().display(), replay_command(&options));
+    ExitCode::FAILURE
+}
+
+fn run(options: &Options, deployment: &mut Deployment) {
+    let start = Instant::now();
+    let schedule = schedule::generate(options.seed, options.services.len(), options.events, &options.only);
+    deployment.settle(&KEYS);
+    for (number, &(event, target)) in (1..).zip(&schedule) {
+        let (seconds, name) = (start.elapsed().as_secs_f64(), &options.services[target].0);
+        println!("{seconds:6.1} s  {number:3}/{}  {event} {name}", schedule.len());
+        events::inject(deployment, event, target);
+    }
+    deployment.wait_progress(&KEYS);
+    deployment.finish();
+    println!("{}passed in {:.0?}", deployment.store.state().record, start.elapsed());
+}
+
+fn replay_command(options: &Options) -> String {
+    let names: Vec<_> = options.services.iter().map(|(name, _)| name.as_str()).collect();
+    let mut command =
+        format!("cargo xtask application --seed {} --services {}", options.seed, names.join(","));
+    command.extend(options.events.map(|events| format!(" --events {events}")));
+    command.extend(options.only.iter().map(|event| format!(" --only {event}")));
+    command
+}

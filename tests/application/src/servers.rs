@@ -1,0 +1,143 @@
+//! The cluster, and the operator's actions on it.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+use ticketing_chaos::{Cluster, Host, Network};
+use ticketing_test_support::{Signal, TIMEOUT, wait_until};
+
+use crate::record::{Grant, KEYS};
+
+const SERVER_SECRETS: &str = "server.secret";
+const CLIENT_SECRET: &str = "client.secret";
+
+pub(crate) struct Servers {
+    cluster: Cluster,
+    directory: PathBuf,
+    rotations: usize,
+}
+
+impl Servers {
+    pub(crate) fn start(directory: &Path) -> Self {
+        for file in [SERVER_SECRETS, CLIENT_SECRET] {
+            fs::write(directory.join(file), secret(0)).unwrap();
+        }
+        let builder =
+            Cluster::builder().durable().stable_leader().client_secret_file(directory.join(SERVER_SECRETS));
+        Self {
+            cluster: builder.start_on(Network::loopback(4)),
+            directory: directory.to_owned(),
+            rotations: 0,
+        }
+    }
+
+    pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
+        self.cluster.addresses()
+    }
+
+    pub(crate) fn client_secret_file(&self) -> PathBuf {
+        self.directory.join(CLIENT_SECRET)
+    }
+
+    /// The token of each committed grant, with a lower bound on its expiry.
+    pub(crate) fn leases(&self) -> BTreeMap<u64, Instant> {
+        let now = Instant::now();
+        let lease = |holder: &Value| {
+            let left = Duration::from_secs_f64(holder["lease_left_seconds"].as_f64()?);
+            Some((holder["token"].as_str().unwrap().parse().unwrap(), now + left))
+        };
+        let locks = KEYS.map(|key| self.lock(key));
+        locks.iter().filter_map(|lock| lock["holders"].as_array()).flatten().filter_map(lease).collect()
+    }
+
+    /// The number of holders and waiters.
+    pub(crate) fn contenders(&self, key: &str) -> usize {
+        let lock = self.lock(key);
+        ["holders", "queue"].iter().filter_map(|list| lock[list].as_array()).map(Vec::len).sum()
+    }
+
+    /// A linearizable read. Null if the key is free.
+    fn lock(&self, key: &str) -> Value {
+        let mut response = None;
+        wait_until("the leader to show a lock", TIMEOUT, || {
+            let mut all = self
+                .cluster
+                .hosts()
+                .filter_map(|host| self.cluster.admin_get(host, &format!("/locks/{key}")));
+            response = all.find(|(status, _)| matches!(status, 200 | 404));
+            response.is_some()
+        });
+        response.filter(|(status, _)| *status == 200).map_or(Value::Null, |(_, body)| body.parse().unwrap())
+    }
+
+    pub(crate) fn force_release(&self, Grant { key, token, .. }: &Grant) {
+        let admin: Vec<_> = self.cluster.hosts().map(|host| self.cluster.admin(host)).collect();
+        let command =
+            format!("release {key} --token {token} --force --reason test --admin {}", admin.join(","));
+        let (is_done, output) = self.cluster.ticketing(Host(0), &command.split(' ').collect::<Vec<_>>());
+        assert!(is_done || !self.leases().contains_key(token), "the forced release failed: {output}");
+    }
+
+    pub(crate) fn crash_leader(&mut self) {
+        let leader = self.cluster.wait_leader();
+        self.save_log(leader);
+        self.cluster.node(leader).kill();
+        self.cluster.wait_leader();
+        self.cluster.node(leader).start();
+        self.cluster.wait_all_voters();
+    }
+
+    pub(crate) fn rolling_restart(&mut self) {
+        for host in self.cluster.hosts() {
+            self.save_log(host);
+            self.cluster.node(host).restart_with(None);
+            self.cluster.wait_all_voters();
+            self.cluster.wait_leader();
+        }
+    }
+
+    /// Follows the runbook in docs/operations.md.
+    pub(crate) fn rotate_secret(&mut self) {
+        let (old, new) = (secret(self.rotations), secret(self.rotations + 1));
+        self.rotations += 1;
+        self.reload(&(old + &new));
+        fs::write(self.client_secret_file(), &new).unwrap();
+        self.reload(&new);
+    }
+
+    fn reload(&self, secrets: &str) {
+        fs::write(self.directory.join(SERVER_SECRETS), secrets).unwrap();
+        for server in self.cluster.hosts().map(|host| self.cluster.server(host)) {
+            let reloads = || server.log().matches("reloaded").count();
+            let before = reloads();
+            server.signal(Signal::HUP);
+            wait_until("the reload", TIMEOUT, || reloads() > before);
+        }
+    }
+
+    fn save_log(&self, host: Host) {
+        let path = self.directory.join(format!("node-{}.log", host.0));
+        let file = File::options().create(true).append(true).open(path);
+        // The logs are only for diagnosis.
+        let _ = file.and_then(|mut file| writeln!(file, "{}", self.cluster.server(host).log()));
+    }
+}
+
+impl Drop for Servers {
+    fn drop(&mut self) {
+        for host in self.cluster.hosts() {
+            if self.cluster.node(host).is_running() {
+                self.save_log(host);
+            }
+        }
+    }
+}
+
+fn secret(number: usize) -> String {
+    format!("client-secret-of-the-test-{number}\n")
+}
