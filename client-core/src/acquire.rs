@@ -15,7 +15,7 @@ use ticketing_protocol::limits::UNLIMITED_HOLDERS;
 use tokio::sync::oneshot;
 use tracing::Span;
 
-use crate::broker::{BrokerRef, NoSession, Phase, Route};
+use crate::broker::{BrokerRef, Lane, NoSession, Phase, Recovery, Route};
 use crate::clock::{SECOND, nanos};
 use crate::connection::{Caller, Command, Response, SessionHandle, Unanswered};
 use crate::connection_error::{At, ConnectionError};
@@ -24,7 +24,7 @@ use crate::input::{AcquireParams, Invalid, check_key, check_limit};
 use crate::options::{AcquireOptions, AcquirePolicy};
 use crate::placement::{Placement, SentTo};
 use crate::quota::{Permit, QuotaClass};
-use crate::session::{Kind, Request, UnansweredReason};
+use crate::session::{Kind, Outcome, Reply as _, Request, UnansweredReason};
 use crate::ticket::Ticket;
 use crate::verify::Verdict;
 
@@ -44,7 +44,9 @@ const MIN_RESOLUTION_TIME: Duration = Duration::from_secs(5);
 
 /// A pending acquire: a future that resolves to a [`Ticket`].
 ///
-/// The request and its wait start on the first poll. Polling after completion returns `InvalidInput`.
+/// The request and its wait start on the first poll. Polling after completion returns `InvalidInput`. Unless a
+/// connection fails, one client's acquires of one key join its queue in the order in which they were created and
+/// first polled.
 ///
 /// The future can be dropped at any time without affecting other requests. An unsent request is never sent. A
 /// sent request is removed from the server's queue (with protocol extension 1). If a grant still arrives, the
@@ -87,6 +89,8 @@ pub struct Acquire {
     lost: Option<Reattach>,
     permit: Option<Permit>,
     handle: Option<Arc<SessionHandle>>,
+    /// Set while the acquire is pending.
+    lane: Option<Lane>,
     step: Step,
     /// A timer that starts on its first poll.
     deadline: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
@@ -95,12 +99,17 @@ pub struct Acquire {
     span: Span,
 }
 
+type SessionWait = Pin<Box<dyn Future<Output = Result<Arc<SessionHandle>, NoSession>> + Send>>;
+
 enum Step {
     /// Validation failed.
     Invalid(Option<TicketError>),
     Begin,
     Choose,
-    Wait(Pin<Box<dyn Future<Output = Result<Arc<SessionHandle>, NoSession>> + Send>>),
+    /// In the backlog, from which any acquire may send it.
+    Backlog(SessionWait, oneshot::Receiver<Response>),
+    /// Waiting for a session to reattach on.
+    Wait(SessionWait),
     Sent(oneshot::Receiver<Response>),
     /// The outcome is unknown, so a verify settles it. The cause is returned if that fails.
     Verify(Pin<Box<dyn Future<Output = Result<Verdict, Cause>> + Send>>, Option<Cause>),
@@ -115,6 +124,7 @@ struct Reattach {
     /// The original server has confirmed that it will not decide the acquire. If the next leader does not
     /// know it, it can never be granted.
     is_settled: bool,
+    _recovery: Recovery,
 }
 
 impl Acquire {
@@ -144,6 +154,7 @@ impl Acquire {
             lost: None,
             permit: None,
             handle: None,
+            lane: None,
             step,
             deadline: None,
             sent_to: OnceLock::new(),
@@ -258,10 +269,13 @@ impl Acquire {
     /// limit.
     #[must_use]
     pub fn placement(&self) -> Placement {
-        let sent_to = Arc::clone(
+        Placement::new(Arc::clone(&self.broker_ref.0), Arc::clone(&self.key), self.sent_to())
+    }
+
+    fn sent_to(&self) -> Arc<SentTo> {
+        Arc::clone(
             self.sent_to.get_or_init(|| SentTo::new(self.handle.clone(), self.params.limit, self.owner)),
-        );
-        Placement::new(Arc::clone(&self.broker_ref.0), Arc::clone(&self.key), sent_to)
+        )
     }
 
     fn begin(&mut self) -> Result<(), Cause> {
@@ -277,6 +291,7 @@ impl Acquire {
         if self.permit.is_none() {
             return Err(Cause::ClientCapacity(shared.quotas.max_pending()));
         }
+        self.lane = Some(shared.affinity.enter(&self.key));
         self.step = Step::Choose;
         Ok(())
     }
@@ -293,7 +308,8 @@ impl Acquire {
             if route.phase > Phase::Open {
                 return Err(Cause::Closed);
             }
-            route.pick(shared.next_batch(&route)).cloned()
+            shared.backlog.flush(&route);
+            shared.pick_in_lane(&route, self.lane)
         };
         match handle {
             Some(handle) => self.submit(handle)?,
@@ -304,12 +320,7 @@ impl Acquire {
 
     fn submit(&mut self, handle: Arc<SessionHandle>) -> Result<(), Cause> {
         Cause::require(&handle, self.params.extensions)?;
-        // A new acquire after resolution takes the place of its predecessor, so no limit applies.
-        let permit = self
-            .permit
-            .take()
-            .unwrap_or_else(|| self.broker_ref.0.quotas.admit_unbounded(QuotaClass::Acquire));
-        let (caller, response) = Caller::new(permit);
+        let (caller, response) = self.caller();
         // Held across the send, so that a concurrent change of the limit is either part of this request or
         // follows it on this session.
         let mut target = self.sent_to.get().map(|sent_to| sent_to.lock());
@@ -334,6 +345,65 @@ impl Acquire {
         Ok(())
     }
 
+    fn caller(&mut self) -> (Caller, oneshot::Receiver<Response>) {
+        // A new acquire after resolution takes the place of its predecessor, so no limit applies.
+        let unbounded = || self.broker_ref.0.quotas.admit_unbounded(QuotaClass::Acquire);
+        Caller::new(self.permit.take().unwrap_or_else(unbounded))
+    }
+
+    /// The position in the client's call order.
+    fn position(&self) -> u64 {
+        self.owner.wrapping_sub(self.broker_ref.0.config.first_owner)
+    }
+
+    fn join_backlog(&mut self) -> oneshot::Receiver<Response> {
+        let (mut caller, response) = self.caller();
+        let (shared, sent_to, mut request) = (Arc::clone(&self.broker_ref.0), self.sent_to(), self.request());
+        let (lane, owner, extensions) = (self.lane, self.owner, self.params.extensions);
+        let submit = move |route: &Route| {
+            let handle = shared.pick_in_lane(route, lane);
+            // The acquire then chooses a session itself, and reports a missing extension.
+            let Some(handle) = handle.filter(|handle| handle.server_info.extensions.has(extensions)) else {
+                return caller.notify(&request, Outcome::Unsent);
+            };
+            let mut target = sent_to.lock();
+            (target.session, target.owner) = (Some(Arc::clone(&handle)), owner);
+            if let Kind::Acquire { limit: Some(limit), .. } = &mut request.kind {
+                *limit = target.limit;
+            }
+            if let Err(Command::Submit(request, mut caller)) = handle.send(Command::Submit(request, caller)) {
+                caller.notify(&request, Outcome::Unsent);
+            }
+        };
+        self.broker_ref.0.backlog.push(self.position(), Box::new(submit));
+        response
+    }
+
+    /// Withdraws the request from the backlog and returns `true`, or continues with it if it has been sent.
+    fn leave_backlog(&mut self) -> bool {
+        match std::mem::replace(&mut self.step, Step::Done) {
+            Step::Backlog(..) if self.broker_ref.0.backlog.withdraw(self.position()) => return true,
+            Step::Backlog(_, response) => {
+                self.handle = self.sent_to.get().and_then(|sent_to| sent_to.lock().session.clone());
+                self.step = Step::Sent(response);
+            }
+            step @ (Step::Invalid(_)
+            | Step::Begin
+            | Step::Choose
+            | Step::Wait(_)
+            | Step::Sent(_)
+            | Step::Verify(..)
+            | Step::Done) => self.step = step,
+        }
+        false
+    }
+
+    fn leave_lane(&mut self) {
+        if let Some(lane) = self.lane.take() {
+            self.broker_ref.0.affinity.leave(lane);
+        }
+    }
+
     fn request(&self) -> Request {
         let (owner, lease_secs) = (self.owner, self.params.lease_secs);
         let limit = self.params.is_extended().then_some(self.params.limit);
@@ -353,17 +423,28 @@ impl Acquire {
 
     fn wait(&mut self, pause: Duration) {
         let (shared, until) = (Arc::clone(&self.broker_ref.0), self.until);
-        // Only the leader has the queue entries to reattach to.
-        let any = self.lost.is_none();
-        self.step = Step::Wait(Box::pin(async move {
+        let (is_unsent, lane) = (self.lost.is_none(), self.lane);
+        let session = Box::pin(async move {
             shared.pause(pause).await;
             let chooser = Arc::clone(&shared);
             let choose = move |route: &Route| {
-                let handle = route.pick(chooser.next_batch(route));
-                handle.filter(|_| any || route.leads).cloned()
+                if is_unsent {
+                    chooser.backlog.flush(route);
+                    return route.pick(0).cloned();
+                }
+                // Only the leader has the queue entries to reattach to.
+                chooser.pick_in_lane(route, lane).filter(|_| route.leads)
             };
             shared.session(until, Phase::Open, choose).await
-        }));
+        });
+        self.step = if is_unsent { Step::Backlog(session, self.join_backlog()) } else { Step::Wait(session) };
+    }
+
+    /// Whether the grant came from an in-memory server that has since restarted. Once the ticket exists, a
+    /// restart ends its lease instead.
+    fn has_server_restarted(&self) -> bool {
+        let run = self.handle.as_ref().and_then(|handle| handle.server_info.volatile_run());
+        run.is_some_and(|run| self.broker_ref.0.held.has_restarted(run))
     }
 
     fn handle_response(&mut self, response: Response) -> Option<Result<Ticket, Cause>> {
@@ -373,7 +454,13 @@ impl Acquire {
             Response::Granted { .. } if closing() => Err(Cause::Closed),
             Response::Granted { hold, ends_at } => {
                 let domain = self.handle.as_ref().and_then(|handle| handle.server_info.domain);
-                Ticket::accept(hold, Arc::clone(&self.broker_ref), self.owner, domain, ends_at, self.params)
+                let broker_ref = Arc::clone(&self.broker_ref);
+                let ticket = Ticket::accept(hold, broker_ref, self.owner, domain, ends_at, self.params);
+                if self.has_server_restarted() {
+                    let wanted = Duration::from_nanos(self.params.min_remaining);
+                    return Some(Err(Cause::InsufficientLease { left: Duration::ZERO, wanted }));
+                }
+                ticket
             }
             Response::TimedOut if self.is_cut_short() => Err(Cause::WaitNotExtended),
             Response::TimedOut => Err(Cause::Timeout),
@@ -402,9 +489,11 @@ impl Acquire {
                         sent_at: self.started_at,
                         why: UnansweredReason::Moved,
                         claim: Arc::default(),
+                        permit: None,
                     },
                     is_unknown: false,
                     is_settled: true,
+                    _recovery: self.broker_ref.0.recovery.clone(),
                 });
                 Err(self.retry_attach(false)?)
             }
@@ -442,7 +531,12 @@ impl Acquire {
             return Some(self.indeterminate(unanswered));
         }
         let is_unknown = before.is_some_and(|lost| lost.is_unknown);
-        self.lost = Some(Reattach { unanswered, is_unknown, is_settled: false });
+        self.lost = Some(Reattach {
+            unanswered,
+            is_unknown,
+            is_settled: false,
+            _recovery: self.broker_ref.0.recovery.clone(),
+        });
         let shared = &self.broker_ref.0;
         self.permit = Some(shared.quotas.admit_unbounded(QuotaClass::Acquire));
         self.until = self.until.max(shared.now().saturating_add(MIN_SESSION_WAIT));
@@ -473,7 +567,12 @@ impl Acquire {
         let unresolved = unresolved.clone();
         // The verify takes its own permit.
         self.permit = None;
-        self.step = Step::Verify(Box::pin(async move { unresolved.query(timeout).await }), Some(cause));
+        let recovery = self.broker_ref.0.recovery.clone();
+        let verdict = async move {
+            let _recovery = recovery;
+            unresolved.query(timeout).await
+        };
+        self.step = Step::Verify(Box::pin(verdict), Some(cause));
         Ok(())
     }
 
@@ -517,7 +616,7 @@ impl Acquire {
         }
     }
 
-    fn indeterminate(&self, Unanswered { sent_at, why, claim }: Unanswered) -> Cause {
+    fn indeterminate(&self, Unanswered { sent_at, why, claim, .. }: Unanswered) -> Cause {
         let pending_on = match &self.handle {
             Some(handle) if matches!(why, UnansweredReason::Overdue) => Some(Arc::clone(handle)),
             Some(_) | None => None,
@@ -542,12 +641,12 @@ impl Acquire {
         let address: Arc<str> =
             self.handle.as_ref().map_or_else(|| "".into(), |handle| Arc::clone(&handle.address));
         let why = UnansweredReason::Lost(Arc::new(At { address, what: ConnectionError::RuntimeShutdown }));
-        self.indeterminate(Unanswered { sent_at: self.started_at, why, claim: Arc::default() })
+        self.indeterminate(Unanswered { sent_at: self.started_at, why, claim: Arc::default(), permit: None })
     }
 
     fn poll_outcome(&mut self, cx: &mut Context<'_>) -> Poll<Result<Ticket, Cause>> {
         if self.deadline.as_mut().is_some_and(|timer| timer.as_mut().poll(cx).is_ready()) {
-            let is_unsent = self.lost.is_none() && matches!(self.step, Step::Wait(_));
+            let is_unsent = self.leave_backlog();
             self.cancel();
             let why = self.broker_ref.0.directory.route().error.clone();
             return Poll::Ready(Err(if is_unsent { Cause::NotConnected(why) } else { Cause::Deadline }));
@@ -589,8 +688,19 @@ impl Acquire {
             match &mut self.step {
                 Step::Begin => self.begin()?,
                 Step::Choose => self.choose()?,
+                Step::Backlog(session, _) => {
+                    let session = session.as_mut().poll(cx);
+                    if session.is_pending() && self.broker_ref.0.backlog.contains(self.position()) {
+                        return Poll::Pending;
+                    }
+                    if self.leave_backlog()
+                        && let Poll::Ready(Err(no_session)) = session
+                    {
+                        return Poll::Ready(Err(no_session.into()));
+                    }
+                }
                 Step::Wait(handle) => match ready!(handle.as_mut().poll(cx)) {
-                    Ok(handle) if self.lost.is_none() || self.can_reattach(&handle) => self.submit(handle)?,
+                    Ok(handle) if self.can_reattach(&handle) => self.submit(handle)?,
                     // The new leader runs an older version that cannot reattach.
                     Ok(_) => return Poll::Ready(Err(self.no_session_error(NoSession::Timeout(None)))),
                     Err(no_session) => return Poll::Ready(Err(self.no_session_error(no_session))),
@@ -642,14 +752,19 @@ impl Future for Acquire {
         let _inside = span.enter();
         let outcome = ready!(this.poll_outcome(cx));
         this.step = Step::Done;
-        (this.permit, this.deadline) = (None, None);
+        (this.permit, this.deadline, this.lost) = (None, None, None);
+        this.leave_lane();
         Poll::Ready(outcome.map_err(|cause| cause.for_acquire(&this.key, this.owner)))
     }
 }
 
 impl Drop for Acquire {
     fn drop(&mut self) {
+        if matches!(self.step, Step::Backlog(..)) {
+            self.leave_backlog();
+        }
         self.cancel();
+        self.leave_lane();
     }
 }
 

@@ -62,6 +62,8 @@ pub(crate) enum ConnectionError {
     LeaderChanged,
     #[error("idle connection did not respond to a probe")]
     ProbeTimeout,
+    #[error("connection was silent while the server responded on a new one")]
+    Replaced,
     #[error("write stalled for 5 s")]
     WriteTimeout,
     #[error("timed out waiting for a response")]
@@ -171,6 +173,7 @@ impl ConnectionError {
             | Self::Unsolicited(_)
             | Self::ReadTimeout
             | Self::ProbeTimeout
+            | Self::Replaced
             | Self::LeaderChanged
             | Self::WriteTimeout
             | Self::Overdue

@@ -35,6 +35,8 @@ pub(crate) struct HeldLocks {
     revoked: Mutex<VecDeque<u64>>,
     /// The greatest revoked token. Tokens increase, so a new grant almost never needs to search `revoked`.
     max_revoked: AtomicU64,
+    /// The run ID of the in-memory server in use plus 1, or 0 for any other server.
+    volatile_run: AtomicU64,
     shards: [Shard; SHARDS],
 }
 
@@ -114,15 +116,37 @@ impl HeldLocks {
         }
         drop(recent);
         tokens.sort_unstable();
+        self.end(LossReason::Revoked, |hold| tokens.binary_search(&hold.lock.token).is_ok());
+    }
+
+    /// Records the server that receives requests. If it succeeds an in-memory server, all locks are lost.
+    pub(crate) fn set_server(&self, volatile_run: Option<u32>) {
+        let run = volatile_run.map_or(0, |run| u64::from(run) + 1);
+        let previous = self.volatile_run.swap(run, Ordering::AcqRel);
+        if previous != 0 && previous != run {
+            self.end(LossReason::NotHeld, |_| true);
+        }
+    }
+
+    /// Whether another server has succeeded the in-memory server with this run ID.
+    pub(crate) fn has_restarted(&self, run: u32) -> bool {
+        self.volatile_run.load(Ordering::Acquire) != u64::from(run) + 1
+    }
+
+    /// Whether any lease lasts beyond `now`.
+    pub(crate) fn has_lease(&self, now: u64) -> bool {
+        self.shards.iter().any(|shard| shard.lock().holds.iter().any(|(_, hold)| hold.lease.expiry() > now))
+    }
+
+    fn end(&self, reason: LossReason, matches: impl Fn(&Hold) -> bool) {
         let mut leases = Vec::new();
         for shard in &self.shards {
             let locks = shard.lock();
-            let revoked =
-                locks.holds.iter().filter(|(_, hold)| tokens.binary_search(&hold.lock.token).is_ok());
-            leases.extend(revoked.map(|(_, hold)| Arc::clone(&hold.lease)));
+            let ended = locks.holds.iter().filter(|(_, hold)| matches(hold));
+            leases.extend(ended.map(|(_, hold)| Arc::clone(&hold.lease)));
         }
         // Outside the mutexes, because this wakes the holders.
-        leases.iter().for_each(|lease| lease.end(LossReason::Revoked));
+        leases.iter().for_each(|lease| lease.end(reason));
     }
 
     /// Closes the registry and removes the locks that match. Their tickets no longer own them.

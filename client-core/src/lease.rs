@@ -1,9 +1,10 @@
 //! Lease timing, and single renewals.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::broker::Shared;
+use crate::broker::{Phase, Shared};
 use crate::clock::MILLISECOND;
 use crate::connection::Response;
 use crate::error::{Cause, TicketError};
@@ -12,7 +13,7 @@ use crate::lease_state::LeaseState;
 use crate::loss_reason::LossReason;
 use crate::quota::{Permit, QuotaClass, RELEASE_TIMEOUT};
 use crate::retry::{NoResponse, Retry};
-use crate::session::USABLE_LEASE_PER_MILLE;
+use crate::session::{USABLE_LEASE_PER_MILLE, Urgency};
 
 /// The largest drift margin: 0.5% of the longest lease.
 const MAX_DRIFT_MARGIN: Duration = Duration::from_millis(1250);
@@ -22,6 +23,12 @@ const MAX_LOSS_NOTICE: Duration = Duration::from_secs(2);
 
 /// How often to recheck the clock. Timers stop during suspend, but the lease keeps running.
 pub(crate) const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The connections are probed while a renewal is pending this close to the loss of its lease.
+const PROBE_BEFORE_LOSS: Duration = Duration::from_millis(1500);
+
+/// The time before and between those probes.
+const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long before its expiry a lease of this length is reported as lost.
 pub(crate) fn loss_notice(lease_secs: u8) -> Duration {
@@ -91,11 +98,28 @@ impl Lease {
         renewed.map_err(|cause| cause.for_token(&self.key, self.token))
     }
 
+    /// Probes the connections as the loss approaches, because a short lease cannot wait for a missed keep-alive.
+    async fn probe_before_loss(&self, lease_secs: u8) -> Infallible {
+        loop {
+            let early = self.left().saturating_sub(loss_notice(lease_secs) + PROBE_BEFORE_LOSS);
+            self.shared.pause(early.max(PROBE_INTERVAL)).await;
+            if self.left().is_zero() || self.shared.directory.route().phase > Phase::Draining {
+                return std::future::pending().await;
+            }
+            self.shared.directory.probe(Urgency::Urgent);
+        }
+    }
+
     async fn request(&self, permit: Permit, lease_secs: u8) -> Result<(), Cause> {
         let started = self.shared.now();
         let lock = Lock { key: Arc::clone(&self.key), token: self.token };
         let until = started.saturating_add(RELEASE_TIMEOUT);
-        match Retry::renewal(&self.shared, lock, lease_secs, permit, until).await {
+        let response = tokio::select! {
+            biased;
+            response = Retry::renewal(&self.shared, lock, lease_secs, permit, until) => response,
+            never = self.probe_before_loss(lease_secs) => match never {},
+        };
+        match response {
             Ok(Response::Renewed { ends_at }) => {
                 self.state.extend_to(ends_at);
                 Ok(())

@@ -18,6 +18,9 @@ use crate::monitor::{Kept, MonitorGuard};
 /// Delay between renewal attempts, or a tenth of the lease if that is shorter.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
 
+/// Delay after an attempt that reached no leader. The lock may be lost soon, so there must be no long gap.
+const UNCONFIRMED_RETRY_DELAY: Duration = Duration::from_millis(100);
+
 /// The most by which the server's expiry exceeds the client's estimate: 0.5% of the longest wait and lease.
 const MAX_UNCERTAINTY_SECS: u8 = 3;
 
@@ -148,7 +151,9 @@ async fn renew_until(lease: &Lease, lease_secs: u8, until: u64, report: impl Fn(
         // The server also declines a renewal that ends before its own, slightly later, expiry.
         extra_secs = if is_rejected { MAX_UNCERTAINTY_SECS } else { 0 };
         report(if is_rejected { LossReason::RenewalRejected } else { LossReason::RenewalUnconfirmed });
-        if lease.state.expiry() < until {
+        if !is_rejected && lease.state.expiry() == previous_expiry {
+            lease.shared.pause(UNCONFIRMED_RETRY_DELAY).await;
+        } else if lease.state.expiry() < until {
             lease.shared.pause((duration / 10).min(MAX_RETRY_DELAY)).await;
         }
     }

@@ -198,10 +198,6 @@ impl Retry {
         let Some(pause) = pause.filter(|_| self.shared.now() < self.until) else {
             return Err(self.late(None));
         };
-        // The lost attempt dropped its permit. The retry needs one, or shutdown would not wait for it.
-        if self.permit.is_none() {
-            self.permit = Some(self.shared.quotas.admit_unbounded(self.class()));
-        }
         if pause.is_zero() {
             self.step = Step::Choose;
         } else {
@@ -237,7 +233,10 @@ impl Retry {
                     continue;
                 }
                 Poll::Ready(Ok(Response::NotHeld)) => self.saw_not_held = true,
-                Poll::Ready(Ok(Response::Unanswered(Unanswered { why, .. }))) => self.lost = Some(why),
+                Poll::Ready(Ok(Response::Unanswered(Unanswered { why, permit, .. }))) => {
+                    self.permit = self.permit.take().or(permit);
+                    self.lost = Some(why);
+                }
                 Poll::Ready(Ok(Response::Moved(_)) | Err(_)) => self.lost = Some(UnansweredReason::Moved),
                 Poll::Ready(Ok(response)) => return Some(response),
             }
@@ -285,7 +284,10 @@ impl Retry {
                         self.permit = Some(permit);
                         self.unanswered(UnansweredReason::Moved)?;
                     }
-                    Ok(Response::Unanswered(Unanswered { why, .. })) => self.unanswered(why)?,
+                    Ok(Response::Unanswered(Unanswered { why, permit, .. })) => {
+                        self.permit = self.permit.take().or(permit);
+                        self.unanswered(why)?;
+                    }
                     Ok(response) => return Poll::Ready(Ok(response)),
                     // The runtime dropped the session task before it responded.
                     Err(_) => return Poll::Ready(Err(NoResponse::Timeout { why: None, sent: true })),

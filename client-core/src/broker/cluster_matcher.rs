@@ -70,6 +70,10 @@ pub(super) fn match_cluster(connections: &mut [Connection]) -> ClusterMatcher {
     if is_standalone && configured().any(is_inactive) {
         return ClusterMatcher::Unsettled;
     }
+    // A stalled session may be left over from before a restart, and is about to be replaced.
+    if rival.is_some() && connections.iter().filter_map(|one| one.handle.as_ref()).any(|it| it.is_stalled()) {
+        return ClusterMatcher::Unsettled;
+    }
     if let Some(rival) = rival.filter(|_| all_tried) {
         let other = connections.iter().find(|one| best.is_some() && identity(one) == best);
         let address = other.map_or_else(|| Arc::clone(&rival), |other| Arc::clone(&other.address));

@@ -15,7 +15,8 @@ use super::hints::{Hint, is_wanted, unknown_leader};
 use super::leader::{candidates, has_address, leadership, leads};
 use crate::connection::{Command, SessionHandle};
 use crate::connection_error::{At, ConnectionError, chain};
-use crate::session::{LeaderNotice, Leadership};
+use crate::held_locks::HeldLocks;
+use crate::session::{LeaderNotice, Leadership, Urgency};
 
 /// The lifecycle phase of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +36,7 @@ pub(crate) enum Phase {
 pub(crate) struct Route {
     pub(crate) phase: Phase,
     /// The eligible sessions, used round-robin.
-    handles: Vec<Arc<SessionHandle>>,
+    pub(super) handles: Vec<Arc<SessionHandle>>,
     /// Whether those sessions are known to be with the leader.
     pub(crate) leads: bool,
     /// Set if every connection fails with a configuration error.
@@ -88,6 +89,7 @@ pub(crate) struct Directory {
     state: Mutex<State>,
     route: watch::Sender<Route>,
     hinted: Notify,
+    pub(super) held: Arc<HeldLocks>,
 }
 
 impl Directory {
@@ -108,7 +110,7 @@ impl Directory {
             error: None,
         };
         let route = watch::Sender::new(state.route());
-        Self { state: Mutex::new(state), route, hinted: Notify::new() }
+        Self { state: Mutex::new(state), route, hinted: Notify::new(), held: Arc::default() }
     }
 
     /// The current route. The guard holds a read lock, so drop it promptly.
@@ -164,6 +166,19 @@ impl Directory {
         self.lock().connection(handle.connection).is_some_and(|connection| connection.is_foreign)
     }
 
+    /// Whether a connection's address was learned from a leader notice.
+    pub(super) fn is_hinted(&self, connection: usize) -> bool {
+        self.lock().connection(connection).is_some_and(|connection| connection.is_hinted)
+    }
+
+    /// Probes every open session, so that silent ones are replaced.
+    pub(crate) fn probe(&self, urgency: Urgency) {
+        for handle in self.lock().connections.iter().filter_map(|connection| connection.handle.as_ref()) {
+            // A session that is already closing can miss the command.
+            let _ = handle.send(Command::Probe(urgency));
+        }
+    }
+
     /// Records that a session has closed.
     pub(crate) fn lost(&self, handle: &SessionHandle, why: &Arc<At<ConnectionError>>) {
         self.failed(handle.connection, why);
@@ -185,7 +200,7 @@ impl Directory {
     /// Records a slow connection attempt, unless there is an earlier error, which is more informative.
     pub(crate) fn slow(&self, connection: usize, why: &Arc<At<ConnectionError>>) {
         let mut state = self.lock();
-        if let Some(connection) = state.connection(connection) {
+        if let Some(connection) = state.connection(connection).filter(|it| it.handle.is_none()) {
             connection.error.get_or_insert_with(|| Arc::clone(why));
         }
         state.error.get_or_insert_with(|| Arc::clone(why));
@@ -273,7 +288,12 @@ impl Directory {
         while state.add_hint() {
             self.hinted.notify_one();
         }
-        self.route.send_replace(state.route());
+        let route = state.route();
+        // Before the route is visible, so that this cannot affect a grant of the new server.
+        if let Some(handle) = route.handles.first() {
+            self.held.set_server(handle.server_info.volatile_run());
+        }
+        self.route.send_replace(route);
         let all = &state.connections;
         let updates = all.iter().map(|one| (leadership(all, one), is_wanted(all, one))).collect::<Vec<_>>();
         let mut own = None;
@@ -306,7 +326,7 @@ impl State {
 
     /// Adds a connection for a reported leader that is not yet known. Returns whether there was one.
     fn add_hint(&mut self) -> bool {
-        if self.only_configured || self.phase > Phase::Open {
+        if self.only_configured || self.phase > Phase::Draining {
             return false;
         }
         let Some((address, domain)) = unknown_leader(&self.connections) else { return false };

@@ -14,14 +14,15 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, Sleep};
 
+use super::directory::Phase;
 use super::shared::Shared;
 use crate::connection::{Caller, Command, SessionHandle, TcpSocket};
 use crate::connection_error::{At, ConnectionError};
 use crate::environment::ByteStream;
-use crate::session::{Outcome, Reply as _, Session};
+use crate::session::{Outcome, Reply as _, Session, Urgency};
 use crate::threads::WakeBatch;
 
 /// Size of the read buffer.
@@ -73,6 +74,9 @@ pub(crate) struct Driver<S> {
     multi_threaded: bool,
     /// The pending write has been deferred once.
     write_deferred: bool,
+    is_stalled: bool,
+    is_silent: bool,
+    silence: watch::Sender<bool>,
     finished: bool,
 }
 
@@ -99,6 +103,9 @@ impl<S: Socket> Driver<S> {
             return Ok(None);
         };
         session.set_leadership(now, leadership);
+        if shared.directory.route().phase > Phase::Open {
+            session.drain();
+        }
         apply_revocations(&mut session, &handle, &shared);
         Ok(Some(Self {
             socket,
@@ -114,6 +121,9 @@ impl<S: Socket> Driver<S> {
             timer_at: 0,
             multi_threaded: Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread,
             write_deferred: false,
+            is_stalled: false,
+            is_silent: false,
+            silence: watch::Sender::new(false),
             finished: false,
         }))
     }
@@ -128,7 +138,7 @@ impl<S: Socket> Driver<S> {
                 return Ok(());
             }
             self.session.handle_timeout(now)?;
-            self.handle.set_stalled(self.session.is_stalled(now));
+            self.report_health(now);
             progress |= self.write(cx, now)?;
             if self.retiring && self.session.is_idle() {
                 return Err(ConnectionError::Retired);
@@ -137,6 +147,24 @@ impl<S: Socket> Driver<S> {
                 return Ok(());
             }
         }
+    }
+
+    /// Follows whether the session has left a probe unanswered.
+    pub(super) fn watch_silence(&self) -> watch::Receiver<bool> {
+        self.silence.subscribe()
+    }
+
+    fn report_health(&mut self, now: u64) {
+        let (is_stalled, is_silent) = (self.session.is_stalled(now), self.session.is_silent());
+        self.handle.set_stalled(is_stalled || is_silent);
+        if is_stalled && !self.is_stalled {
+            // The cause may affect the other connections too.
+            self.shared.directory.probe(Urgency::Routine);
+        }
+        if is_silent != self.is_silent {
+            self.silence.send_replace(is_silent);
+        }
+        (self.is_stalled, self.is_silent) = (is_stalled, is_silent);
     }
 
     /// Defers a write once, so that tasks woken by the last read can add their requests to it. On a
@@ -190,6 +218,7 @@ impl<S: Socket> Driver<S> {
                     let latest = self.shared.directory.leadership_of(&self.handle).unwrap_or(sent);
                     self.session.set_leadership(now, latest);
                 }
+                Command::Probe(urgency) => self.session.probe(now, urgency),
                 Command::Retire => self.retiring = true,
                 Command::Drain => self.session.drain(),
                 Command::Stop => stop = true,
@@ -262,7 +291,7 @@ fn apply_revocations(session: &mut Session<Caller>, handle: &SessionHandle, shar
 
 impl<S> Driver<S> {
     /// Closes the session: removes it from the route first, then completes its requests.
-    fn finish(&mut self, what: ConnectionError) -> Arc<At<ConnectionError>> {
+    pub(super) fn finish(&mut self, what: ConnectionError) -> Arc<At<ConnectionError>> {
         self.finished = true;
         let why = Arc::new(At { address: Arc::clone(&self.handle.address), what });
         self.shared.directory.lost(&self.handle, &why);

@@ -19,10 +19,19 @@
 //!
 //! An acquire whose session has closed reattaches in the same way. If the leader has no queue entry for
 //! it, the acquire is `Indeterminate`, and the caller can resolve it with `verify.rs`.
+//!
+//! # Silent connections
+//! A proxy or firewall can drop a connection's data without closing it. All sessions are probed when one stalls,
+//! when a lease is about to be lost, and while there is no leader ([`watchdog`]). A session that does not respond
+//! is replaced, but only after its server has responded on a new connection ([`dial`]).
 
+mod affinity;
+mod backlog;
+mod backoff;
 mod cluster_matcher;
 mod connection;
 mod diagnosis;
+mod dial;
 mod directory;
 mod driver;
 mod hints;
@@ -33,8 +42,10 @@ mod shutdown;
 mod supervise;
 #[cfg(test)]
 mod tests;
+mod watchdog;
 
+pub(crate) use affinity::Lane;
 pub use connection::ConnectionStatus;
 pub(crate) use directory::{Directory, Phase, Route};
-pub(crate) use shared::{BrokerRef, NoSession, Shared};
+pub(crate) use shared::{BrokerRef, NoSession, Recovery, Shared};
 pub(crate) use shutdown::run_tasks;

@@ -9,18 +9,23 @@ use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, Sleep};
 
+use super::affinity::{Affinity, Lane};
+use super::backlog::Backlog;
 use super::directory::{Directory, Phase, Route};
 use super::rotation::Rotation;
 use crate::connection::{Config, SessionHandle};
 use crate::connection_error::{At, ConnectionError};
 use crate::held_locks::HeldLocks;
-use crate::quota::Quotas;
+use crate::quota::{QuotaClass, Quotas};
 
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) directory: Directory,
     pub(crate) config: Config,
-    pub(crate) held: HeldLocks,
+    pub(crate) held: Arc<HeldLocks>,
+    pub(crate) affinity: Affinity,
+    pub(crate) backlog: Backlog,
+    pub(crate) recovery: Recovery,
     /// Provides timers regardless of which executor polls a caller's future.
     runtime: Handle,
     pub(crate) quotas: Arc<Quotas>,
@@ -28,6 +33,10 @@ pub(crate) struct Shared {
     is_closing: AtomicBool,
     pub(super) rotation: Rotation,
 }
+
+/// Counts the acquires that are reattaching or verifying. Each holds a clone.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Recovery(Arc<()>);
 
 /// Why no session is available.
 #[derive(Debug)]
@@ -45,9 +54,12 @@ impl Shared {
         Self {
             next_owner: AtomicU64::new(config.first_owner),
             is_closing: AtomicBool::new(false),
+            held: Arc::clone(&directory.held),
+            affinity: Affinity::new(),
+            backlog: Backlog::default(),
+            recovery: Recovery::default(),
             directory,
             config,
-            held: HeldLocks::default(),
             runtime,
             quotas: Arc::new(quotas),
             rotation: Rotation::default(),
@@ -93,6 +105,32 @@ impl Shared {
     pub(crate) fn pick(&self) -> Option<Arc<SessionHandle>> {
         let route = self.directory.route();
         route.pick(self.next_batch(&route)).cloned()
+    }
+
+    /// Picks a session for an acquire, behind the earlier acquires of its key.
+    pub(crate) fn pick_in_lane(&self, route: &Route, lane: Option<Lane>) -> Option<Arc<SessionHandle>> {
+        let next = route.pick(self.next_batch(route))?;
+        let lane = lane.filter(|_| route.leads);
+        Some(Arc::clone(lane.map_or(next, |lane| self.affinity.pick(lane, route, next))))
+    }
+
+    /// Whether a renewal, release or reattach is pending without a responsive leader.
+    pub(super) fn is_at_risk(&self) -> bool {
+        let classes = [QuotaClass::Renewal, QuotaClass::Release, QuotaClass::Dropped, QuotaClass::Late];
+        let is_pending = classes.into_iter().any(|class| self.quotas.pending(class) > 0);
+        (is_pending || Arc::strong_count(&self.recovery.0) > 1) && !self.has_leader()
+    }
+
+    /// Whether the backoff must be short. An idle holder counts, because the server may have lost its lock.
+    pub(super) fn needs_prompt_reconnect(&self) -> bool {
+        self.quotas.pending(QuotaClass::Acquire) > 0
+            || self.is_at_risk()
+            || !self.has_leader() && self.held.has_lease(self.now())
+    }
+
+    fn has_leader(&self) -> bool {
+        let route = self.directory.route();
+        route.leads && route.handles.iter().any(|handle| !handle.is_stalled())
     }
 
     /// Waits until `choose` returns a session.

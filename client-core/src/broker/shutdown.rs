@@ -11,6 +11,7 @@ use super::directory::Phase;
 use super::hints::Hint;
 use super::shared::Shared;
 use super::supervise::supervise;
+use super::watchdog::probe_while_leaderless;
 use crate::address::Address;
 use crate::connection_error::{At, ConnectionError};
 use crate::held_locks::Hold;
@@ -47,11 +48,18 @@ pub(crate) async fn run_tasks(
         tasks.spawn(task(Box::pin(supervised)));
     }
     tasks.spawn(task(Box::pin(releases)));
+    tasks.spawn(task(Box::pin(probe_while_leaderless(Arc::clone(&shared)))));
 
+    // The leader can move to a hinted address during the drain.
+    let mut drained = std::pin::pin!(async {
+        shared.reached(Phase::Draining).await;
+        release_held_locks(&shared).await;
+        drain(&shared).await;
+    });
     loop {
         tokio::select! {
             biased;
-            () = shared.reached(Phase::Draining) => break,
+            () = &mut drained => break,
             Hint { connection, address, domain } = shared.directory.hint() => {
                 tasks.spawn(task(Box::pin(supervise(Arc::clone(&shared), connection, address, Some(domain)))));
             }
@@ -59,8 +67,6 @@ pub(crate) async fn run_tasks(
             Some(_) = tasks.join_next() => {}
         }
     }
-    release_held_locks(&shared).await;
-    drain(&shared).await;
     shared.directory.advance(Phase::Stopping);
     while tasks.join_next().await.is_some() {}
     drop(done);

@@ -33,6 +33,13 @@ pub(crate) struct ServerInfo {
     pub(crate) max_hold_secs: Option<u32>,
 }
 
+impl ServerInfo {
+    /// The run ID of an in-memory standalone server, whose locks end with its process.
+    pub(crate) fn volatile_run(&self) -> Option<u32> {
+        self.run.filter(|_| self.domain == Some(Domain::default()))
+    }
+}
+
 /// Authenticates to the server. Returns its greeting and any bytes received after the handshake.
 ///
 /// # Errors

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::mpsc;
 
-use crate::session::{Leadership, Request};
+use crate::session::{Leadership, Request, Urgency};
 
 pub(crate) use connect::{Config, Stream, connect};
 pub(crate) use credential::Credential;
@@ -40,6 +40,8 @@ pub(crate) enum Command {
     Abandon { owner: u64, key: Arc<str> },
     /// Another server's notice changed this session's leadership status.
     Leadership(Leadership),
+    /// Check that the connection still carries data.
+    Probe(Urgency),
     /// The session is no longer needed: close it once it is idle.
     Retire,
     /// The client is closing: cancel the waiters.

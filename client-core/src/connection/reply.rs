@@ -103,6 +103,8 @@ pub(crate) struct Unanswered {
     pub(crate) why: UnansweredReason,
     /// For an acquire: decides who gets its grant, if there is one.
     pub(crate) claim: Arc<Claim>,
+    /// For a request with a token whose session closed: its permit, so that shutdown waits for the retry.
+    pub(crate) permit: Option<Permit>,
 }
 
 /// Decides who gets the grant of an unanswered acquire: a caller that verifies it, or the client, which
@@ -222,7 +224,8 @@ impl Reply for Caller {
             Outcome::Unanswered { sent_at, why } => {
                 let claim = Arc::clone(self.claim.get_or_insert_default());
                 let has_tombstone = !matches!(why, UnansweredReason::Lost(_));
-                let response = Response::Unanswered(Unanswered { sent_at, why, claim });
+                let permit = self.permit.take_if(|_| !has_tombstone && request.kind.has_token());
+                let response = Response::Unanswered(Unanswered { sent_at, why, claim, permit });
                 // A late response may still arrive, so the tombstone keeps the permit.
                 if has_tombstone { self.send(response) } else { self.end_unresolved(request, response) }
             }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ticketing_protocol::Extensions;
 use ticketing_protocol::limits::{IDLE_KEEP_ALIVE, PENDING_KEEP_ALIVE};
 
 use super::leadership::Leadership;
@@ -35,8 +36,34 @@ const FIRST_KEEP_ALIVE_DELAY: u64 = 100 * MILLISECOND;
 /// A write that makes no progress for this long closes the session.
 const WRITE_TIMEOUT: u64 = 5 * SECOND;
 
+/// A session is silent if a probe has no response after this long. That only starts a connection attempt, so the
+/// round-trip time may be longer.
+const SILENT_AFTER: u64 = 200 * MILLISECOND;
+
+/// The same for the routine probe of a connection that was idle.
+const IDLE_SILENT_AFTER: u64 = 500 * MILLISECOND;
+
+/// How much evidence it takes to consider a session silent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Urgency {
+    /// A session with pending requests must also miss a keep-alive, because replacing it loses their responses.
+    Routine,
+    /// A lock is about to be lost, so an unanswered probe suffices.
+    Urgent,
+}
+
+/// The state of silence detection. Any input resets it to `Responsive`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Health {
+    Responsive,
+    Probed { silent_at: u64 },
+    Silent,
+}
+
 #[derive(Debug)]
 pub(super) struct Keepalive {
+    /// `None` without extension 6. Only a server that has it is known to respond to probes promptly in any role.
+    health: Option<Health>,
     last_read_at: u64,
     last_write_at: u64,
     /// Start of the current period with pending requests.
@@ -45,10 +72,10 @@ pub(super) struct Keepalive {
     keepalive_sent: bool,
     /// When the socket stopped accepting queued bytes.
     blocked_since: Option<u64>,
-    /// Whether the server sends keep-alives: it has sent one, or it supports reattach, which implies
+    /// Whether the server sends keep-alives: it has sent one, or it has an extension that implies
     /// them. Otherwise silence does not indicate a failure.
     server_sends_keep_alives: bool,
-    /// Whether nothing has been read since a request whose response is slow.
+    /// Whether nothing has been read since a response or a keep-alive became overdue.
     has_missed_response: bool,
     /// When the outstanding probe started.
     probe_started_at: Option<u64>,
@@ -60,14 +87,17 @@ pub(super) struct Keepalive {
 }
 
 impl Keepalive {
-    pub(super) const fn new(now: u64, supports_reattach: bool) -> Self {
+    pub(super) const fn new(now: u64, extensions: Extensions) -> Self {
+        let supports_reattach = extensions.has(Extensions::PLACES);
+        let supports_probes = extensions.has(Extensions::REVOCATIONS);
         Self {
+            health: if supports_probes { Some(Health::Responsive) } else { None },
             last_read_at: now,
             last_write_at: now,
             pending_since: None,
             keepalive_sent: false,
             blocked_since: None,
-            server_sends_keep_alives: supports_reattach,
+            server_sends_keep_alives: supports_reattach || supports_probes,
             has_missed_response: false,
             probe_started_at: None,
             leadership: Leadership::Undisputed,
@@ -78,6 +108,9 @@ impl Keepalive {
 
     pub(super) const fn on_read(&mut self, now: u64, keep_alive: bool) {
         self.last_read_at = now;
+        if let Some(health) = &mut self.health {
+            *health = Health::Responsive;
+        }
         self.has_missed_response = false;
         self.probe_started_at = None;
         self.server_sends_keep_alives |= keep_alive;
@@ -90,10 +123,32 @@ impl Keepalive {
 
     /// Whether the server has missed a response or a keep-alive.
     pub(super) fn is_stalled(&self, now: u64) -> bool {
-        self.has_missed_response
-            || self
-                .read_deadline()
-                .is_some_and(|at| at <= now.saturating_add(READ_TIMEOUT - DISPUTED_TIMEOUT))
+        self.has_missed_response || self.keep_alive_deadline().is_some_and(|at| at <= now)
+    }
+
+    /// When the server's next keep-alive is overdue.
+    fn keep_alive_deadline(&self) -> Option<u64> {
+        Some(self.read_deadline()? - (READ_TIMEOUT - DISPUTED_TIMEOUT))
+    }
+
+    /// Starts or shortens the time after which the session is silent. Returns whether to send a probe.
+    pub(super) fn expect_response(&mut self, now: u64, urgency: Urgency) -> bool {
+        let not_before = self.keep_alive_deadline().filter(|_| urgency == Urgency::Routine);
+        let is_first = self.health == Some(Health::Responsive);
+        self.expect_input_by(now.saturating_add(SILENT_AFTER).max(not_before.unwrap_or(0)));
+        is_first
+    }
+
+    fn expect_input_by(&mut self, at: u64) {
+        match &mut self.health {
+            Some(health @ Health::Responsive) => *health = Health::Probed { silent_at: at },
+            Some(Health::Probed { silent_at }) => *silent_at = at.min(*silent_at),
+            Some(Health::Silent) | None => {}
+        }
+    }
+
+    pub(super) fn is_silent(&self) -> bool {
+        self.health == Some(Health::Silent)
     }
 
     pub(super) const fn wrote(&mut self, now: u64) {
@@ -132,10 +187,11 @@ impl Keepalive {
     }
 
     /// Starts the probe timeout. Returns `false` if a probe is already outstanding.
-    pub(super) const fn probe(&mut self, now: u64) -> bool {
+    pub(super) fn probe(&mut self, now: u64) -> bool {
         let is_new = self.probe_started_at.is_none();
         if is_new {
             self.probe_started_at = Some(now);
+            self.expect_input_by(now.saturating_add(IDLE_SILENT_AFTER));
         }
         is_new
     }
@@ -156,7 +212,11 @@ impl Keepalive {
 
     /// # Errors
     /// A fatal error; the session must be closed.
-    pub(super) fn check(&self, now: u64) -> Result<(), ConnectionError> {
+    pub(super) fn check(&mut self, now: u64) -> Result<(), ConnectionError> {
+        self.has_missed_response = self.is_stalled(now);
+        if matches!(self.health, Some(Health::Probed { silent_at }) if silent_at <= now) {
+            self.health = Some(Health::Silent);
+        }
         if self.blocked_since.is_some_and(|since| now.saturating_sub(since) >= WRITE_TIMEOUT) {
             return Err(ConnectionError::WriteTimeout);
         }
@@ -176,7 +236,12 @@ impl Keepalive {
     pub(super) fn next_deadline(&self) -> u64 {
         let blocked = self.blocked_since.map_or(u64::MAX, |since| since + WRITE_TIMEOUT);
         let due = if self.blocked_since.is_none() { self.due_at() } else { u64::MAX };
-        let timeout = [self.read_deadline(), self.deposed_deadline()].into_iter().flatten().min();
+        let health = match self.health {
+            Some(Health::Responsive) if !self.has_missed_response => self.keep_alive_deadline(),
+            Some(Health::Probed { silent_at }) => Some(silent_at),
+            Some(Health::Responsive | Health::Silent) | None => None,
+        };
+        let timeout = [health, self.read_deadline(), self.deposed_deadline()].into_iter().flatten().min();
         let probe = self.probe_started_at.map_or(u64::MAX, |since| since + PROBE_TIMEOUT);
         due.min(blocked).min(probe).min(timeout.unwrap_or(u64::MAX))
     }

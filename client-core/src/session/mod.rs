@@ -24,6 +24,7 @@ use ticketing_timers::Timers;
 use crate::clock::SECOND;
 use crate::connection_error::{At, ConnectionError};
 use keepalive::Keepalive;
+pub(crate) use keepalive::Urgency;
 use leadership::Redirects;
 pub(crate) use leadership::{LeaderNotice, Leadership};
 use outbox::{Entry, Outbox};
@@ -50,9 +51,10 @@ impl<R: Reply> Session<R> {
             requests: PendingRequests::new(),
             outbox: Outbox::default(),
             timers: Timers::new(),
-            keepalive: Keepalive::new(now, extensions.has(Extensions::PLACES)),
+            keepalive: Keepalive::new(now, extensions),
             extension: extensions.has(Extensions::FIRST),
             outstanding: 0,
+            probes: 0,
             offered_at: now,
             closing: false,
             notice: None,
@@ -113,6 +115,21 @@ impl<R: Reply> Session<R> {
     /// Whether the server is overdue with a response or a keep-alive, so that other sessions are preferable.
     pub(crate) fn is_stalled(&self, now: u64) -> bool {
         self.state.keepalive.is_stalled(now)
+    }
+
+    /// Sends a probe, unless one is pending. Without a response, the session becomes [silent](Self::is_silent).
+    pub(crate) fn probe(&mut self, now: u64, urgency: Urgency) {
+        let state = &mut self.state;
+        // A closing client soon abandons its releases.
+        if state.keepalive.expect_response(now, if state.closing { Urgency::Urgent } else { urgency }) {
+            state.probes += 1;
+            state.outbox.push_first(Entry::Probe);
+        }
+    }
+
+    /// Whether a probe is overdue, so that the connection may be dead.
+    pub(crate) fn is_silent(&self) -> bool {
+        self.state.keepalive.is_silent()
     }
 
     /// Whether the outbox has anything to write.

@@ -23,6 +23,8 @@ pub(super) enum Entry {
     KeepAlive,
     /// The acknowledgement of a leader notice.
     Ack,
+    /// A query without effect, which tests the connection.
+    Probe,
 }
 
 #[derive(Debug, Default)]
@@ -136,7 +138,7 @@ mod tests {
         outbox.push(Entry::KeepAlive);
         outbox.push(Entry::Request { index: 0, serial: 1 });
         let frame = |entry, out: &mut Vec<u8>| match entry {
-            Entry::KeepAlive | Entry::Ack => out.push(b'\n'),
+            Entry::KeepAlive | Entry::Ack | Entry::Probe => out.push(b'\n'),
             Entry::Request { .. } | Entry::Cancel { .. } => out.extend_from_slice(b"request"),
         };
         assert_eq!(outbox.fill(usize::MAX, frame), b"\nrequest");

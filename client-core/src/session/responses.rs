@@ -6,7 +6,7 @@ use super::leadership::{LeaderNotice, Redirects};
 use super::outbox::Entry;
 use super::pending::{Cutoff, Sent, State};
 use super::request::{CorrelationKey, Kind, Outcome, Reply, Request, UnansweredReason};
-use super::state::SessionState;
+use super::state::{PROBE_KEY, SessionState};
 use crate::connection_error::ConnectionError;
 use crate::key_status::{KeyStatus, Leader};
 use crate::share::Share;
@@ -127,6 +127,10 @@ impl<R: Reply> SessionState<R> {
                 |_| true,
                 |_, _| Outcome::NotHeld,
             ),
+            ServerFrame::Place { owner: 0, key, .. } if self.probes > 0 && key.as_str() == PROBE_KEY => {
+                self.probes -= 1;
+                Ok(())
+            }
             ServerFrame::Place { owner, place, waiters, key } => {
                 let outcome = Outcome::Place { place, waiters };
                 self.complete(CorrelationKey::Place(owner), key.as_str(), "P", |_| true, |_, _| outcome)

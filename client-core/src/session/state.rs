@@ -23,6 +23,9 @@ const EXTEND_INTERVAL: u64 = 60 * SECOND;
 /// How far the wait on the wire may exceed the caller's deadline without needing a cancel.
 const CUTOFF_TOLERANCE: u64 = 100 * MILLISECOND;
 
+/// A response waits for earlier commits of its key, so probes use one that applications are unlikely to lock.
+pub(super) const PROBE_KEY: &str = "?";
+
 /// Session state, separate from the decoder because decoded frames borrow from it.
 #[derive(Debug)]
 pub(super) struct SessionState<R> {
@@ -33,6 +36,8 @@ pub(super) struct SessionState<R> {
     pub(super) extension: bool,
     /// Number of responses expected from the server, including those for tombstones.
     pub(super) outstanding: usize,
+    /// Number of unanswered probe entries. They are not outstanding, so they start no timeout.
+    pub(super) probes: usize,
     /// The time of the last `transmit`.
     pub(super) offered_at: u64,
     /// The client is closing, and only renewals, releases and the verifies that precede them are accepted.
@@ -53,6 +58,12 @@ pub(super) fn encode<R>(requests: &PendingRequests<R>, entry: Entry, now: u64, o
     let (index, serial) = match entry {
         Entry::Request { index, serial } | Entry::Cancel { index, serial } => (index, serial),
         Entry::KeepAlive => return out.push(b'\n'),
+        Entry::Probe => {
+            if let Ok(key) = Key::new(PROBE_KEY) {
+                ClientFrame::Place { owner: 0, key }.encode(out);
+            }
+            return;
+        }
         Entry::Ack => {
             if let Ok(key) = Key::new(ACK_KEY) {
                 ClientFrame::Cancel { owner: 0, key }.encode(out);
@@ -67,7 +78,7 @@ pub(super) fn encode<R>(requests: &PendingRequests<R>, entry: Entry, now: u64, o
         (Entry::Cancel { .. }, CorrelationKey::Owner(owner)) => {
             ClientFrame::Cancel { owner, key }.encode(out);
         }
-        (Entry::Cancel { .. } | Entry::KeepAlive | Entry::Ack, _) => {}
+        (Entry::Cancel { .. } | Entry::KeepAlive | Entry::Ack | Entry::Probe, _) => {}
         (Entry::Request { .. }, _) => {
             if let Some(frame) = slot.request.frame(key, now) {
                 frame.encode(out);
@@ -100,7 +111,9 @@ impl<R: Reply> SessionState<R> {
                 let slot = self.requests.get(index).filter(|slot| slot.is_acquire())?;
                 Some((position, Arc::clone(&slot.request.key)))
             }
-            Entry::Request { .. } | Entry::Cancel { .. } | Entry::KeepAlive | Entry::Ack => None,
+            Entry::Request { .. } | Entry::Cancel { .. } | Entry::KeepAlive | Entry::Ack | Entry::Probe => {
+                None
+            }
         })
     }
 
@@ -273,6 +286,6 @@ fn is_live<R>(requests: &PendingRequests<R>, entry: Entry) -> bool {
         Entry::Request { index, serial } | Entry::Cancel { index, serial } => {
             requests.get(index).is_some_and(|slot| slot.serial == serial)
         }
-        Entry::KeepAlive | Entry::Ack => true,
+        Entry::KeepAlive | Entry::Ack | Entry::Probe => true,
     }
 }

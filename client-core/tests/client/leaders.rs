@@ -21,16 +21,18 @@ async fn requests_rotate_over_sessions_to_the_leader() {
     let mut peers = [first, server.accept_leading().await];
     peers.rotate_left(is_second.into());
     wait_until("both are open", || is_open(&broker, 0) && is_open(&broker, 1)).await;
-    // A small batch is sent in order on one connection. A large batch is split across both.
+    // A small batch is sent in order on one connection. A large batch of different keys is split across both.
     for shares in [[1, 0], [0, 1], [6, 0], [0, 6], [32, 32]] {
-        let acquires =
-            (0..shares.iter().sum()).map(|_| broker.acquire("k", secs(5), secs(5))).collect::<Vec<_>>();
-        let mut owners = acquires.iter().map(ticketing::Acquire::owner).collect::<Vec<_>>().into_iter();
+        let acquires = (0..shares.iter().sum())
+            .map(|key| broker.acquire(&format!("k{key}"), secs(5), secs(5)))
+            .collect::<Vec<_>>();
+        let mut owners =
+            acquires.iter().map(ticketing::Acquire::owner).collect::<Vec<_>>().into_iter().enumerate();
         let acquires = acquires.into_iter().map(tokio::spawn).collect::<Vec<_>>();
         for (peer, share) in peers.iter_mut().zip(shares) {
-            for owner in owners.by_ref().take(share) {
+            for (key, owner) in owners.by_ref().take(share) {
                 assert_eq!(peer.next_acquire().await, owner, "{shares:?}");
-                peer.busy(owner, "k").await;
+                peer.busy(owner, &format!("k{key}")).await;
             }
         }
         for acquire in acquires {

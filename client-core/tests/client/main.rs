@@ -6,9 +6,11 @@
 
 mod blocking;
 mod bridge;
+mod call_order;
 mod close;
 mod common;
 mod connections;
+mod credentials;
 mod drops;
 mod elections;
 mod embed;
@@ -17,6 +19,7 @@ mod leaders;
 mod long_waits;
 mod multi_lock;
 mod outcomes;
+mod recovery;
 mod renewals;
 mod sections;
 mod shares;

@@ -2,6 +2,7 @@
 //! simulated network.
 
 pub(crate) mod lock_server;
+pub(crate) mod proxy;
 pub(crate) mod scripted;
 pub(crate) mod simulated;
 

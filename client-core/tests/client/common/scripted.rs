@@ -87,6 +87,12 @@ impl Intro {
         Self::offering(&greeting, Extensions::SUPPORTED, name)
     }
 
+    /// A standalone server process. The zero domain means that it has no data directory.
+    pub(crate) fn standalone(name: &str, domain: Domain, run: u32) -> Self {
+        let intro = Self::member(name, name, domain);
+        Self { greeting: intro.greeting.replace(' ', &format!(";run={run:08x} ")), ..intro }
+    }
+
     fn offering(greeting: &Greeting<'_>, extensions: Extensions, leader: &str) -> Self {
         let mut line = Vec::new();
         greeting.encode_offering(extensions, None, false, &mut line);

@@ -38,7 +38,7 @@ pub(crate) fn listen(address: &str) -> UnboundedReceiver<DuplexStream> {
     receiver
 }
 
-fn dial(address: &str) -> Connecting {
+pub(super) fn dial(address: &str) -> Connecting {
     let (client, server) = tokio::io::duplex(64 * 1024);
     let accepted = LISTENERS.lock().unwrap().get(address).is_some_and(|to| to.send(server).is_ok());
     let client: Box<dyn ByteStream> = Box::new(client);

@@ -1,0 +1,38 @@
+//! Probes the sessions while none is with the leader.
+//!
+//! An idle session expects no data, so if it is dead, it would miss its server's election without any timeout.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::backoff::Backoff;
+use super::directory::{Phase, Route};
+use super::shared::Shared;
+use crate::session::Urgency;
+
+/// A leadership transfer completes in less time, and so causes no probe.
+const FIRST_PROBE_DELAY: Duration = Duration::from_millis(300);
+
+/// Runs until the client stops.
+pub(super) async fn probe_while_leaderless(shared: Arc<Shared>) {
+    let mut routes = shared.directory.watch();
+    let is_stopping = |route: &Route| route.phase >= Phase::Stopping;
+    let is_over = |route: &Route| route.leads || is_stopping(route);
+    while routes.wait_for(|route| !route.leads || is_stopping(route)).await.is_ok_and(|it| !is_stopping(&it))
+    {
+        if timeout(FIRST_PROBE_DELAY, routes.wait_for(is_over)).await.is_ok() {
+            continue;
+        }
+        let mut backoff = Backoff::new(shared.config.environment.random);
+        loop {
+            shared.directory.probe(Urgency::Routine);
+            tokio::select! {
+                biased;
+                _ = routes.wait_for(is_over) => break,
+                () = backoff.next().wait(&shared) => {}
+            }
+        }
+    }
+}

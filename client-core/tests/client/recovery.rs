@@ -1,0 +1,195 @@
+//! Holders and waiters during outages, silent connections and server restarts.
+
+use ticketing::{Domain, LossReason, TicketBroker};
+use ticketing_protocol::{Extensions, Key, ServerFrame};
+use tokio::time::{sleep, timeout};
+
+use crate::common::lock_server::{Behaviour, LockServer};
+use crate::common::proxy::{Mode, Proxy};
+use crate::common::scripted::{Intro, Peer, Request, Scripted};
+use crate::common::simulated::{UNREACHABLE, connect, timed};
+use crate::common::{millis, poll_once, secs};
+
+/// A client with one or two open connections through a proxy.
+async fn proxied(connections: usize) -> (LockServer, Proxy, TicketBroker) {
+    let extensions = Extensions::RENEWALS.union(Extensions::REVOCATIONS);
+    let server = LockServer::simulated(Behaviour { extensions, ..Behaviour::default() });
+    let proxy = Proxy::to(&server.address);
+    let broker = connect([&proxy.address, if connections == 1 { UNREACHABLE } else { &proxy.address }]);
+    sleep(secs(2)).await;
+    (server, proxy, broker)
+}
+
+/// Each fault with each number of connections.
+const OUTAGES: [(Mode, usize); 4] =
+    [(Mode::Reset, 1), (Mode::Reset, 2), (Mode::Blackhole, 1), (Mode::Blackhole, 2)];
+
+#[tokio::test(start_paused = true)]
+async fn a_holder_survives_an_outage_that_ends_a_second_before_its_loss() {
+    for (fault, connections) in OUTAGES {
+        for lease in (1..=12).chain([20, 21, 30]) {
+            let (_server, proxy, broker) = proxied(connections).await;
+            let ticket = broker.acquire("k", secs(1), secs(lease)).await.unwrap();
+            let kept = ticket.keep(secs(3600)).unwrap();
+            let until_loss = ticket.remaining() - (secs(lease) / 5).min(secs(2));
+            proxy.inject(fault, until_loss.saturating_sub(secs(1)).max(millis(1))).await;
+            sleep(secs(3)).await;
+            assert_eq!(kept.loss_reason(), None, "{fault:?}, {connections} connections, lease {lease}");
+            broker.close().await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_release_survives_an_outage_that_ends_a_second_before_its_deadline() {
+    for (fault, connections) in OUTAGES {
+        for outage in [millis(1), secs(2), secs(4)] {
+            let (_server, proxy, broker) = proxied(connections).await;
+            let ticket = broker.acquire("k", secs(1), secs(60)).await.unwrap();
+            let ((), released) = tokio::join!(proxy.inject(fault, outage), ticket.release());
+            assert!(released.is_ok(), "{fault:?} for {outage:?}, {connections} connections: {released:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn close_replaces_connections_to_release_its_locks() {
+    for (fault, connections) in OUTAGES {
+        let (server, proxy, broker) = proxied(connections).await;
+        let _ticket = broker.acquire("k", secs(1), secs(60)).await.unwrap();
+        proxy.inject(fault, millis(1)).await;
+        broker.close().await;
+        assert!(server.is_clean(), "{fault:?}, {connections} connections");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn close_follows_the_leader_to_an_unconfigured_address() {
+    let (old, new, domain) = (Scripted::listen(), Scripted::listen(), Domain([1; 16]));
+    let broker = connect([&old.address, UNREACHABLE]);
+    let acquire = tokio::spawn(broker.acquire("k", secs(5), secs(60)));
+    let mut peer = old.accept(&Intro::member(&old.address, &old.address, domain)).await;
+    let owner = peer.next_acquire().await;
+    peer.grant(owner, 7, 0, "k").await;
+    let _ticket = acquire.await.unwrap().unwrap();
+    tokio::spawn(async move { broker.close().await });
+    peer.next_release().await;
+    peer.send(ServerFrame::Moved { address: &new.address }).await;
+    let mut peer = new.accept(&Intro::member(&new.address, &new.address, domain)).await;
+    assert_eq!(peer.next_release().await, 7);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_try_lock_replaces_connections_that_died_while_idle() {
+    let (_server, proxy, broker) = proxied(2).await;
+    proxy.inject(Mode::Blackhole, secs(60)).await;
+    broker.try_acquire("k", secs(5)).await.unwrap().release().await.unwrap();
+}
+
+/// Without extension 2, closing a session would make the acquire indeterminate.
+#[tokio::test(start_paused = true)]
+async fn a_paused_server_keeps_its_sessions() {
+    for pause in (300..5000).step_by(300) {
+        let (server, proxy, broker) = proxied(1).await;
+        let ticket = broker.acquire("held", secs(1), secs(2)).await.unwrap();
+        let _kept = ticket.keep(secs(60)).unwrap();
+        let ((), acquired) =
+            tokio::join!(proxy.inject(Mode::Pause, millis(pause)), broker.try_acquire("k", secs(60)));
+        assert!(acquired.is_ok(), "{pause} ms: {acquired:?}");
+        sleep(millis(10)).await;
+        assert_eq!(server.counts().connections, 1, "the unused replacement is closed");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_commit_causes_no_reconnect() {
+    let server = Scripted::listen();
+    let broker = connect([&server.address, UNREACHABLE]);
+    let mut peer = server.accept(&Intro::complete(&server.address)).await;
+    let release = tokio::spawn(async move { broker.release("k", 7).await });
+    peer.next_release().await;
+    let respond_to_probes = async {
+        while let Request::Place { owner, key } = peer.next().await {
+            peer.send(ServerFrame::Place { owner, place: 0, waiters: 0, key: Key::new(&key).unwrap() }).await;
+        }
+    };
+    tokio::select! {
+        () = respond_to_probes => panic!("expected only probes"),
+        dialled = timeout(millis(4500), server.accept_raw()) => assert!(dialled.is_err()),
+    }
+    peer.released(7, "k").await;
+    release.await.unwrap().unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiter_on_a_silent_connection_reattaches_within_the_grace_period() {
+    let server = Scripted::listen();
+    let (broker, intro) = (connect([&server.address, UNREACHABLE]), Intro::complete(&server.address));
+    let mut silent = server.accept(&intro).await;
+    let _acquire = tokio::spawn(broker.acquire("k", secs(60), secs(5)));
+    let owner = silent.next_acquire().await;
+    let (attached, took) = timed(async { server.accept(&intro).await.next_attach().await }).await;
+    assert!(attached == owner && took < secs(3), "{took:?}");
+
+    // That connection has closed, and the next attempt hangs.
+    let _hung = server.accept_raw().await;
+    let (attached, took) = timed(async { server.accept(&intro).await.next_attach().await }).await;
+    assert!(attached == owner && took < secs(1), "{took:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_watch_finds_the_next_leader_behind_a_silent_idle_connection() {
+    for is_announced in [true, false] {
+        let (old, new) = (Scripted::listen(), Scripted::listen());
+        let broker = connect([&old.address, &new.address]);
+        let mut leader = old.accept(&Intro::complete(&old.address)).await;
+        let intro = Intro::complete(&new.address);
+        let _silent = new.accept(&Intro { leader: Some(old.address.clone()), ..intro.clone() }).await;
+        let mut watch = broker.watch("k");
+        tokio::spawn(async move { watch.next().await });
+        leader.next().await;
+        if is_announced {
+            leader.send(ServerFrame::Leader { address: &new.address }).await;
+        } else {
+            drop((old, leader));
+        }
+        let (request, took) = timed(async { new.accept(&intro).await.next().await }).await;
+        assert!(matches!(request, Request::Observe { .. }) && took < secs(1), "{request:?} after {took:?}");
+    }
+}
+
+async fn grant(peer: &mut Peer, token: u64) {
+    let owner = peer.next_acquire().await;
+    peer.grant(owner, token, 0, "k").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_restart_of_an_in_memory_server_ends_its_grants() {
+    let (in_memory, durable) = (Domain::default(), Domain([1; 16]));
+    for (domain, run, is_lost) in [(in_memory, 2, true), (in_memory, 1, false), (durable, 2, false)] {
+        let server = Scripted::listen();
+        let (address, broker) = (server.address.clone(), connect([&server.address, UNREACHABLE]));
+        let acquire = || broker.acquire("k", secs(5), secs(60));
+        let mut peer = server.accept(&Intro::standalone(&address, domain, 1)).await;
+        let ticket = tokio::join!(acquire(), grant(&mut peer, 7)).0.unwrap();
+        let kept = ticket.keep(secs(30)).unwrap();
+        let mut unclaimed = acquire();
+        assert!(poll_once(&mut unclaimed).is_pending());
+        grant(&mut peer, 8).await;
+
+        drop(peer);
+        let mut peer = server.accept(&Intro::standalone(&address, domain, run)).await;
+        let fresh = tokio::join!(acquire(), grant(&mut peer, 9)).0.unwrap();
+        assert!(!fresh.remaining().is_zero());
+        assert_eq!(kept.loss_reason(), is_lost.then_some(LossReason::NotHeld));
+        assert_eq!((ticket.remaining().is_zero(), unclaimed.await.is_err()), (is_lost, is_lost));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_holder_reconnects_promptly() {
+    let (_server, proxy, broker) = proxied(1).await;
+    let _ticket = broker.acquire("k", secs(1), secs(60)).await.unwrap();
+    proxy.inject(Mode::Reset, secs(7)).await;
+    broker.wait_ready(millis(500)).await.unwrap();
+}
