@@ -6,7 +6,8 @@ use std::path::PathBuf;
 
 use clap::builder::BoolishValueParser;
 use clap::{Args, ValueEnum};
-use serde::{Deserialize, Serialize};
+use serde::de::IntoDeserializer as _;
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::extended::ExtendedOptions;
 
@@ -151,12 +152,15 @@ pub struct Options {
         long,
         env = "TICKETING_LOG_FORMAT", help_heading = LOGGING,
         value_enum,
+        ignore_case = true,
         hide_possible_values = true,
         value_name = "FORMAT"
     )]
+    #[serde(default, deserialize_with = "ignoring_case")]
     pub log_format: Option<LogFormat>,
     /// Minimum log level: error, warn, info, debug or trace
-    #[arg(long, env = "TICKETING_LOG_LEVEL", help_heading = LOGGING, value_enum, hide_possible_values = true, value_name = "LEVEL")]
+    #[arg(long, env = "TICKETING_LOG_LEVEL", help_heading = LOGGING, value_enum, ignore_case = true, hide_possible_values = true, value_name = "LEVEL")]
+    #[serde(default, deserialize_with = "ignoring_case")]
     pub log_level: Option<LogLevel>,
     /// Threads that serve connections, at most 1024. One is fastest until TLS or the number of
     /// clients saturates it
@@ -222,6 +226,12 @@ pub enum LogLevel {
     Debug,
     /// Everything.
     Trace,
+}
+
+/// Reads the lowercase name of an enum variant in any case.
+fn ignoring_case<'de, D: Deserializer<'de>, T: Deserialize<'de>>(input: D) -> Result<Option<T>, D::Error> {
+    let name = Option::<String>::deserialize(input)?;
+    name.map(|name| T::deserialize(name.to_lowercase().into_deserializer())).transpose()
 }
 
 impl Options {

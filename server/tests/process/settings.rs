@@ -233,3 +233,20 @@ fn log_lines_can_be_json() {
         listening["fields"][name].as_str().unwrap().parse::<std::net::SocketAddr>().unwrap();
     }
 }
+
+#[test]
+fn log_settings_ignore_case_in_every_source() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("server.toml");
+    fs::write(&file, "log-level = \"INFO\"\nlog-format = \"Json\"\n").unwrap();
+    for builder in [
+        Server::builder().arg("--config").arg(&file),
+        Server::builder().args(["--log-level", "Info", "--log-format", "JSON"]),
+        Server::builder().env("TICKETING_LOG_LEVEL", "INFO").env("TICKETING_LOG_FORMAT", "JSON"),
+    ] {
+        builder.start().wait_log(r#""level":"INFO""#);
+    }
+    fs::write(&file, "log-level = \"LOUD\"\n").unwrap();
+    let error = String::from_utf8(run(&["--config", file.to_str().unwrap()], &[]).stderr).unwrap();
+    assert!(error.contains("line 1") && error.contains("`info`"), "{error}");
+}
