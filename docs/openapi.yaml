@@ -176,7 +176,12 @@ paths:
                     release: 0.2.0
                 certificates:
                   - { setting: tls-cert, ends_ms: 1798600000000, days_left: 6 }
-                connections: { open: 3, unauthenticated: 0, max: 10000, max_unauthenticated: 1024 }
+                connections:
+                  open: 3
+                  unauthenticated: 0
+                  max: 10000
+                  max_unauthenticated: 1024
+                  by_secret: { first: 3, second: null, removed: 0 }
                 locks: { held: 1, shares: 0, max_held: 1000000 }
                 waiters: { waiting: 2, in_log: 2, max: 1000000, max_per_key: 100000 }
                 observers: { waiting: 0, max: 100000 }
@@ -740,12 +745,20 @@ components:
         certificates: { $ref: "#/components/schemas/Certificates" }
         connections:
           type: object
-          required: [open, unauthenticated, max, max_unauthenticated]
+          required: [open, unauthenticated, max, max_unauthenticated, by_secret]
           properties:
             open: { type: integer, minimum: 0 }
             unauthenticated: { type: integer, minimum: 0 }
             max: { type: integer, minimum: 0 }
             max_unauthenticated: { type: integer, minimum: 0 }
+            by_secret:
+              description: Open sessions by the client secret that they authenticated with
+              type: object
+              required: [first, second, removed]
+              properties:
+                first: { type: integer, minimum: 0, description: "The first or only secret, or none if none is set" }
+                second: { type: [integer, "null"], minimum: 0, description: "`null` unless there are two secrets" }
+                removed: { type: integer, minimum: 0, description: Secrets that a reload has removed }
         locks:
           type: object
           required: [held, shares, max_held]

@@ -370,6 +370,13 @@ async fn reload_on_request(shared: Arc<Shared>, requested: Arc<Notify>) {
         match shared.credentials.reload().await {
             Ok(()) => {
                 info!("reloaded all secrets and certificates");
+                let sessions = shared.credentials.sessions_by_secret().removed;
+                if sessions > 0 {
+                    warn!(
+                        sessions,
+                        "sessions use a removed client secret; they need the new one to reconnect"
+                    );
+                }
                 shared.credentials.log_certificate_problems();
             }
             Err(error) => error!(%error, "reload failed; keeping the previous secrets and certificates"),

@@ -13,6 +13,7 @@ use ticketing_cluster::{Cluster, Degradation, HistogramSnapshot, Status};
 use ticketing_protocol::ErrorReason;
 
 use crate::admin::state::Admin;
+use crate::credentials::usage::SessionsBySecret;
 use crate::driver::Report;
 use crate::shared::Shared;
 
@@ -27,6 +28,7 @@ pub(crate) fn render(admin: &Admin) -> String {
         build();
         health(admin, report);
         connections(shared);
+        secrets(shared);
         certificates(shared);
         locks(shared, report);
         outcomes(shared, report);
@@ -119,6 +121,18 @@ fn times(page: &mut String, name: &str, help: &str, times: &HistogramSnapshot) -
     }
     writeln!(page, "{name}_bucket{{le=\"+Inf\"}} {}", times.count())?;
     writeln!(page, "{name}_sum {}\n{name}_count {}\n", times.sum().as_secs_f64(), times.count())
+}
+
+fn secrets(shared: &Shared) {
+    let name = "ticketing_secret_sessions";
+    describe_gauge!(
+        name,
+        "Open sessions by client secret: the first or second in the file, or a removed one."
+    );
+    let SessionsBySecret { first, second, removed } = shared.credentials.sessions_by_secret();
+    for (secret, sessions) in [("first", first), ("second", second.unwrap_or(0)), ("removed", removed)] {
+        gauge!(name, "secret" => secret).set(sessions as f64);
+    }
 }
 
 fn connections(shared: &Shared) {

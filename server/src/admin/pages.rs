@@ -65,6 +65,7 @@ async fn status(State(admin): State<Admin>) -> Json<Value> {
     // This endpoint does not scan the locks, so the longest queue is unknown.
     let nearly_reached = limits_of(&admin, &report, 0);
     let degraded = admin.degraded();
+    let by_secret = shared.credentials.sessions_by_secret();
     Json(json!({
         "version": env!("CARGO_PKG_VERSION"),
         "mode": if admin.has_peers { "cluster" } else { "single" },
@@ -72,7 +73,7 @@ async fn status(State(admin): State<Admin>) -> Json<Value> {
         "obstacle": admin.obstacle(),
         "degraded": degraded.iter().map(|degradation| degradation.name()).collect::<Vec<_>>(),
         "log_regressions": admin.log_regressions(),
-        "warnings": warnings(&degraded, members.as_ref(), &nearly_reached, &certificates),
+        "warnings": warnings(&degraded, members.as_ref(), &nearly_reached, &certificates, by_secret),
         "uptime_seconds": admin.started.elapsed().as_secs(),
         "domain": domain.map(|domain| domain.to_string()),
         "cluster": cluster,
@@ -83,6 +84,7 @@ async fn status(State(admin): State<Admin>) -> Json<Value> {
             "unauthenticated": counters.unauthenticated.get(),
             "max": limits.connections,
             "max_unauthenticated": limits.unauthenticated,
+            "by_secret": by_secret,
         },
         "locks": { "held": report.engine.held, "shares": report.engine.shares, "max_held": limits.engine.held },
         "waiters": {

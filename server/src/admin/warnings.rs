@@ -7,6 +7,7 @@ use ticketing_cluster::Degradation;
 use crate::admin::certificates::Certificate;
 use crate::admin::limits::Limit;
 use crate::admin::members::{Health, Members};
+use crate::credentials::usage::SessionsBySecret;
 
 /// Most urgent first. Screen readers announce every change, so the texts contain no numbers that
 /// change from second to second.
@@ -15,6 +16,7 @@ pub(crate) fn warnings(
     members: Option<&Members>,
     limits: &[Limit],
     certificates: &[Certificate],
+    sessions: SessionsBySecret,
 ) -> Vec<String> {
     let members = members.iter().flat_map(|members| &members.members).filter_map(|member| {
         let problem = match member.health {
@@ -38,8 +40,14 @@ pub(crate) fn warnings(
         let near = if limit.is_reached() { "at" } else { "near" };
         format!("{}: {near} the limit of --{}", limit.what, limit.setting)
     });
+    let secrets = [
+        ("a removed client secret", sessions.removed),
+        ("the first of two client secrets", sessions.second.map_or(0, |_| sessions.first)),
+    ];
+    let secrets = secrets.into_iter().filter(|&(_, count)| count > 0);
+    let secrets = secrets.map(|(secret, count)| format!("Sessions that use {secret}: {count}"));
     let degraded = degraded.iter().map(|degradation| degradation.description().to_owned());
-    degraded.chain(members).chain(certificates).chain(limits).collect()
+    degraded.chain(members).chain(certificates).chain(limits).chain(secrets).collect()
 }
 
 #[cfg(test)]
@@ -55,6 +63,7 @@ mod tests {
             None,
             &[limit(10), limit(8), limit(7)],
             &[Some(-3), Some(0), Some(6), None].map(certificate),
+            SessionsBySecret::default(),
         );
         assert_eq!(
             actual,

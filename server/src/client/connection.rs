@@ -116,7 +116,11 @@ pub(crate) async fn serve_stream<S: Transport>(
             let client =
                 Client { address: peer, name: authenticated.name, owner_prefix: authenticated.owner_prefix };
             // Boxed, because they are not needed until the session closes.
-            let guards = Box::new((shared.addresses.opened(mailbox.id, client), counted));
+            let guards = Box::new((
+                shared.addresses.opened(mailbox.id, client),
+                counted,
+                shared.credentials.usage.track(authenticated.secret),
+            ));
             let stopping = reached(&shared.phase, Phase::Ending);
             let session = Session::new(stream, mailbox, Arc::clone(&shared), own_address);
             session.run(authenticated.pipelined, stopping).await;

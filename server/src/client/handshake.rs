@@ -10,12 +10,13 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{Instant, timeout_at};
 use tracing::error;
 
-use crate::config::ClientSecrets;
+use crate::config::{ClientSecrets, SecretId};
 
 /// The result of a successful handshake.
 #[derive(Debug)]
 pub(crate) struct Authenticated {
     pub(crate) extensions: Extensions,
+    pub(crate) secret: SecretId,
     /// The client's self-reported name.
     pub(crate) name: Option<Box<str>>,
     /// The prefix of the client's owner IDs.
@@ -72,13 +73,11 @@ pub(crate) async fn authenticate<S: AsyncRead + AsyncWrite + Unpin>(
     };
     let (line, pipelined) = reply.split(end);
     let response = Response::parse(line).map_err(|_| HandshakeError::Invalid)?;
-    if !secrets.accept(&response, &nonce) {
-        return Err(HandshakeError::Invalid);
-    }
+    let secret = secrets.identify(&response, &nonce).ok_or(HandshakeError::Invalid)?.clone();
     let extensions = response.extensions.common(offered);
     let Introduction { name, owner_prefix } = response.introduction;
     let (name, pipelined) = (name.map(Into::into), pipelined.to_vec());
-    Ok(Box::new(Authenticated { extensions, name, owner_prefix, pipelined }))
+    Ok(Box::new(Authenticated { extensions, secret, name, owner_prefix, pipelined }))
 }
 
 /// A buffer for the response line and any bytes after it.

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::path::Path;
+use std::sync::Arc;
 
 use ticketing_inputs::{BadSecrets, Invisible, MIN_SECRET_BYTES, invisible, secrets};
 use ticketing_peer::{SECRET_BYTES, Secret, read_file};
@@ -14,8 +15,14 @@ const MAX_SECRETS: usize = 2;
 #[derive(Clone, PartialEq, Eq)]
 pub struct ClientSecrets {
     forms: Vec<Box<[u8]>>,
+    /// The secret that each of `forms` encodes.
+    ids: Vec<SecretId>,
     invisible: Option<Invisible>,
 }
+
+/// Identifies a secret across reloads and encodings. `Debug` hides it.
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
+pub(crate) struct SecretId(Arc<[u8]>);
 
 /// The reason why a secret is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -46,7 +53,7 @@ impl ClientSecrets {
     /// Disables authentication: client and server both use the empty secret.
     #[must_use]
     pub fn none() -> Self {
-        Self { forms: vec![Box::default()], invisible: None }
+        Self { forms: vec![Box::default()], ids: vec![SecretId::default()], invisible: None }
     }
 
     /// Whether clients must authenticate.
@@ -63,7 +70,11 @@ impl ClientSecrets {
         if secret.len() < MIN_SECRET_BYTES {
             return Err(BadSecret::TooShort(secret.len()));
         }
-        Ok(Self { invisible: invisible(&secret), forms: vec![secret.into()] })
+        Ok(Self {
+            invisible: invisible(&secret),
+            ids: vec![SecretId(secret.as_slice().into())],
+            forms: vec![secret.into()],
+        })
     }
 
     /// Reads a file with one secret per line. Empty lines and comments are ignored.
@@ -91,10 +102,12 @@ impl ClientSecrets {
         if secrets.len() > MAX_SECRETS {
             return Err(BadSecret::TooMany);
         }
-        Ok(Self {
-            forms: secrets.iter().flat_map(|secret| forms(secret, written)).collect(),
-            invisible: secrets.iter().find_map(|secret| invisible(secret)),
-        })
+        let encodings = secrets.iter().flat_map(|secret| {
+            let id = SecretId(secret.as_slice().into());
+            forms(secret, written).into_iter().map(move |form| (form, id.clone()))
+        });
+        let (forms, ids) = encodings.unzip();
+        Ok(Self { forms, ids, invisible: secrets.iter().find_map(|secret| invisible(secret)) })
     }
 
     /// An invisible character in one of the secrets, which the operator may be unaware of.
@@ -131,7 +144,19 @@ impl ClientSecrets {
     /// reveal which one matched.
     #[must_use]
     pub fn accept(&self, response: &Response<'_>, nonce: &str) -> bool {
-        self.forms.iter().fold(false, |known, secret| known | response.proves(secret, nonce))
+        self.identify(response, nonce).is_some()
+    }
+
+    /// Like [`accept`](Self::accept), and returns the secret that the response proves.
+    pub(crate) fn identify(&self, response: &Response<'_>, nonce: &str) -> Option<&SecretId> {
+        let forms = self.forms.iter().zip(&self.ids);
+        forms.fold(None, |found, (form, id)| response.proves(form, nonce).then_some(id).or(found))
+    }
+
+    /// The distinct secrets, in file order.
+    pub(crate) fn ids(&self) -> [Option<&SecretId>; MAX_SECRETS] {
+        let first = self.ids.first();
+        [first, self.ids.last().filter(|last| Some(*last) != first)]
     }
 }
 
@@ -148,6 +173,12 @@ fn forms(secret: &[u8], written: &[u8]) -> Vec<Box<[u8]>> {
 impl fmt::Debug for ClientSecrets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("ClientSecrets(hidden)")
+    }
+}
+
+impl fmt::Debug for SecretId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("SecretId(hidden)")
     }
 }
 

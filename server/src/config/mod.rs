@@ -37,6 +37,7 @@ mod resources;
 mod server;
 mod sizing;
 
+pub(crate) use client_secrets::SecretId;
 pub use client_secrets::{BadSecret, ClientSecrets};
 pub use command::{AdminAddress, InitSettings, Operation};
 pub use command_line::command;

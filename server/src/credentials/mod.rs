@@ -2,6 +2,7 @@
 
 mod certificate;
 pub(crate) mod expiry;
+pub(crate) mod usage;
 
 use std::path::PathBuf;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -13,6 +14,7 @@ use tracing::warn;
 
 use crate::config::{BadSecret, ClientSecrets, Config, PeerConfigError, PeerFiles, SecretSource, TlsFiles};
 use crate::credentials::expiry::Expiry;
+use crate::credentials::usage::{SecretUsage, SessionsBySecret};
 use crate::files::{ReadFailure, read_with_timeout};
 
 /// The active secrets and certificates.
@@ -24,6 +26,7 @@ pub(crate) struct Credentials {
     peer: Option<ticketing_peer::Config>,
     /// Held by the thread that reads the files, even after its caller has timed out.
     reading: Arc<Mutex<()>>,
+    pub(crate) usage: SecretUsage,
 }
 
 /// The sources of the credentials.
@@ -101,18 +104,28 @@ impl Credentials {
         let files = Files::of(config);
         let reading = Arc::default();
         let (current, peer) = files.read(&reading).await?;
-        Ok(Self { files, current: RwLock::new(current), peer, reading })
+        Ok(Self { files, current: RwLock::new(current), peer, reading, usage: SecretUsage::default() })
     }
 
     /// Loads the credentials on the calling thread.
     pub(crate) fn load_blocking(config: &Config) -> Result<Self, CredentialsError> {
         let files = Files::of(config);
         let (current, peer) = files.read_blocking()?;
-        Ok(Self { files, current: RwLock::new(current), peer, reading: Arc::default() })
+        Ok(Self {
+            files,
+            current: RwLock::new(current),
+            peer,
+            reading: Arc::default(),
+            usage: SecretUsage::default(),
+        })
     }
 
     pub(crate) fn current(&self) -> Current {
         self.current.read().unwrap_or_else(PoisonError::into_inner).0.clone()
+    }
+
+    pub(crate) fn sessions_by_secret(&self) -> SessionsBySecret {
+        self.usage.count(&self.current().secrets)
     }
 
     pub(crate) const fn peer(&self) -> Option<&ticketing_peer::Config> {

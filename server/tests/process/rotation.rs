@@ -58,6 +58,46 @@ fn a_secret_is_rotated_without_losing_a_session() {
     early.release_held("k", held);
 }
 
+#[test]
+fn sessions_are_counted_by_secret_throughout_a_rotation() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("secret");
+    fs::write(&file, OLD).unwrap();
+    let server = Server::builder().arg("--client-secret-file").arg(&file).admin().start();
+    let open = |secret: &str| Raw::open_with(server.addr(), secret.as_bytes(), false);
+    let reload = |secrets: &[&str]| {
+        fs::write(&file, secrets.join("\n")).unwrap();
+        server.signal(Signal::HUP);
+    };
+    let expect = |counts: [u8; 3], warnings: &[&str]| {
+        wait_until(&format!("{counts:?} and {warnings:?}"), TIMEOUT, || {
+            let status: serde_json::Value = serde_json::from_str(&server.admin_get("/status").1).unwrap();
+            let is_reported = |(secret, count): (&str, u8)| {
+                server.metric(&format!("ticketing_secret_sessions{{secret=\"{secret}\"}}"))
+                    == Some(count.into())
+                    && status["connections"]["by_secret"][secret].as_u64().unwrap_or(0) == u64::from(count)
+            };
+            ["first", "second", "removed"].into_iter().zip(counts).all(is_reported)
+                && status["warnings"] == serde_json::json!(warnings)
+        });
+    };
+
+    let old = [open(OLD), open(&format!("{OLD}\n"))];
+    expect([2, 0, 0], &[]);
+    reload(&[OLD, NEW]);
+    expect([2, 0, 0], &["Sessions that use the first of two client secrets: 2"]);
+    let _new = open(NEW);
+    expect([2, 1, 0], &["Sessions that use the first of two client secrets: 2"]);
+    reload(&[NEW]);
+    expect([1, 0, 2], &["Sessions that use a removed client secret: 2"]);
+    server.wait_log("sessions use a removed client secret");
+    reload(&[NEW, OLD]);
+    expect([1, 2, 0], &["Sessions that use the first of two client secrets: 1"]);
+    reload(&[NEW, NEW]);
+    drop(old);
+    expect([1, 0, 0], &[]);
+}
+
 /// `cat new >> secret` does this if the file lacks a trailing newline.
 #[test]
 fn concatenated_secrets_are_rejected_on_reload() {

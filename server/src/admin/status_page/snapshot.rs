@@ -82,13 +82,14 @@ impl Snapshot {
         let cluster = admin.members(status);
         let limits = limits(admin, report, locks.longest_queue());
         let certificates = certificates(&admin.shared);
+        let sessions = admin.shared.credentials.sessions_by_secret();
         Self {
             at_ms: unix_millis(SystemTime::now()),
             version: env!("CARGO_PKG_VERSION"),
             uptime_seconds: admin.started.elapsed().as_secs(),
             obstacle: admin.obstacle(),
             decides: report.is_leader,
-            warnings: warnings(&admin.degraded(), cluster.as_ref(), &limits, &certificates),
+            warnings: warnings(&admin.degraded(), cluster.as_ref(), &limits, &certificates, sessions),
             cluster,
             limits,
             certificates,
