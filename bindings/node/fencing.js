@@ -37,6 +37,9 @@ const errors = require('./lib/fencing/errors.js');
 
 const { FencingError } = errors;
 
+// Always fails, which makes PostgreSQL reject every later statement in the transaction.
+const ABORT = "DO $$ BEGIN RAISE 'ticketing: transaction rejected by the fence'; END $$";
+
 /**
  * Checks a ticket against the fence of its lock, in the transaction that `BEGIN` opened on this `pg` client.
  *
@@ -50,14 +53,18 @@ const { FencingError } = errors;
  * fence belongs to another fencing domain, `UnusableFence` if the table is missing or cannot store every token, or
  * `NoTransaction` if no transaction is open. Driver errors, such as a deadlock, propagate unchanged.
  *
+ * Set `managed` if a query builder or an ORM owns the transaction. A rejection then aborts it instead: every later
+ * statement fails until the owner rolls back, fully or to a savepoint.
+ *
  * @param {PgClient} client
  * @param {Claims} ticket
- * @param {FenceOptions} [options]
+ * @param {FenceOptions & { managed?: boolean | undefined }} [options]
  */
 async function guardPg(client, ticket, options = {}) {
   /** @param {FenceStatement} statement */
   const execute = async ({ sql, values }) => (await client.query({ text: sql, values, rowMode: 'array' })).rows[0];
-  await run(new Check('postgresql', '$1', ticket, options), execute, () => client.query('ROLLBACK'));
+  const reject = () => (options.managed ? client.query(ABORT).catch(() => {}) : client.query('ROLLBACK'));
+  await run(new Check('postgresql', '$1', ticket, options), execute, reject);
 }
 
 // A bit in MySQL's server status flags.

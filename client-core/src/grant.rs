@@ -54,7 +54,7 @@ impl Grant {
     }
 
     /// Parses the [JSON form](Self::to_json). Only `key` and `token` are required, and unknown fields are
-    /// ignored.
+    /// ignored. The fields of a share are discarded with a warning: use [`ExtendedGrant::from_json`].
     ///
     /// # Errors
     /// `InvalidInput`, which names the invalid field.
@@ -71,6 +71,23 @@ impl Grant {
     }
 
     fn from_value(value: &Value) -> Result<Self, Invalid> {
+        let grant = Self::common_fields(value)?;
+        if value.get("generation").is_some_and(|generation| !generation.is_null()) {
+            grant.warn_share_discarded();
+        }
+        Ok(grant)
+    }
+
+    fn warn_share_discarded(&self) {
+        tracing::warn!(
+            key = self.key,
+            token = self.token,
+            "share discarded: a Grant is fenced by its token, which rejects concurrent holders; use \
+             detach_extended and ExtendedGrant"
+        );
+    }
+
+    fn common_fields(value: &Value) -> Result<Self, Invalid> {
         if !value.is_object() {
             return Err(Invalid::Grant("expected a JSON object with `key` and `token`".into()));
         }
@@ -116,6 +133,14 @@ impl From<Grant> for ExtendedGrant {
 }
 
 impl ExtendedGrant {
+    /// Converts to a [`Grant`], with a warning if that loses a share.
+    pub(crate) fn discard_share(self) -> Grant {
+        if self.share.is_some() {
+            self.grant.warn_share_discarded();
+        }
+        self.grant
+    }
+
     /// See [`Ticket::generation`](crate::Ticket::generation).
     #[must_use]
     pub fn generation(&self) -> u64 {
@@ -155,7 +180,7 @@ impl ExtendedGrant {
     }
 
     fn from_value(value: &Value) -> Result<Self, Invalid> {
-        let grant = Grant::from_value(value)?;
+        let grant = Grant::common_fields(value)?;
         let small = |name| field(value, name, "a number up to 65535", |it| u16::try_from(number(it)?).ok());
         let share = match (field(value, "generation", NUMBER, number)?, small("slot")?, small("limit")?) {
             (None, None, None) => return Ok(grant.into()),

@@ -45,6 +45,7 @@
 
 // Modules are grouped by layer, and none imports from a later group. First: values and errors.
 mod address;
+mod claimed_shares;
 mod clock;
 mod connection_error;
 mod credential_file;

@@ -21,22 +21,3 @@ impl Share {
         Self { generation, slot, limit }
     }
 }
-
-/// Separates a lock key from its share in the key of a claim. No lock key contains a space.
-const CLAIM_SEPARATOR: &str = " share ";
-
-impl Share {
-    /// Appends the share to a lock key, for a fencing claim. That type is stable and has no field for a share.
-    pub(crate) fn to_claim_key(self, key: &str) -> String {
-        let Self { generation, slot, limit } = self;
-        format!("{key}{CLAIM_SEPARATOR}{generation} {slot} {limit}")
-    }
-
-    /// The inverse of [`to_claim_key`](Self::to_claim_key). `None` for a plain lock key.
-    pub(crate) fn from_claim_key(text: &str) -> Option<(&str, Self)> {
-        let (key, numbers) = text.split_once(CLAIM_SEPARATOR)?;
-        let (generation, numbers) = numbers.split_once(' ')?;
-        let (slot, limit) = numbers.split_once(' ')?;
-        Some((key, Self::new(generation.parse().ok()?, slot.parse().ok()?, limit.parse().ok()?)))
-    }
-}

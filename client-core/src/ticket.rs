@@ -9,6 +9,7 @@ use ticketing_protocol::handshake::Domain;
 use tracing::Instrument as _;
 
 use crate::broker::BrokerRef;
+use crate::claimed_shares::ClaimedShare;
 use crate::clock::nanos;
 use crate::connection::GrantGuard;
 use crate::error::{Cause, TicketError};
@@ -80,8 +81,7 @@ pub struct Ticket {
 
 struct HeldShare {
     share: Share,
-    /// See [`Ticket::claim_key`].
-    claim_key: OnceLock<String>,
+    claimed: OnceLock<ClaimedShare>,
 }
 
 impl Ticket {
@@ -116,7 +116,7 @@ impl Ticket {
         Some(Self {
             key,
             token,
-            share: share.map(|share| Box::new(HeldShare { share, claim_key: OnceLock::new() })),
+            share: share.map(|share| Box::new(HeldShare { share, claimed: OnceLock::new() })),
             entry,
             broker_ref,
             owner,
@@ -219,10 +219,12 @@ impl Ticket {
         Arc::clone(&self.key)
     }
 
-    /// The key of this ticket's fencing claim, which includes the share.
-    pub(crate) fn claim_key(&self) -> &str {
-        let Some(held) = &self.share else { return &self.key };
-        held.claim_key.get_or_init(|| held.share.to_claim_key(&self.key))
+    /// Lets a guard find the share from this ticket's fencing claim.
+    pub(crate) fn register_share(&self) {
+        if let Some(held) = &self.share {
+            held.claimed
+                .get_or_init(|| ClaimedShare::register(&self.key, self.token, self.domain, held.share));
+        }
     }
 
     /// The lock key.
@@ -443,10 +445,11 @@ impl Ticket {
     /// Converts the ticket into plain data. The lock stays held, even after the client is closed, until it is
     /// released explicitly or its lease expires. Any client can [adopt](crate::TicketBroker::adopt) it.
     ///
-    /// A [`Grant`] has no generation or slot. For a share, use [`detach_extended`](Ticket::detach_extended).
+    /// A [`Grant`] has no generation or slot, so this logs a warning for a share. Use
+    /// [`detach_extended`](Ticket::detach_extended).
     #[must_use]
     pub fn detach(self) -> Grant {
-        self.detach_extended().grant
+        self.detach_extended().discard_share()
     }
 
     /// Like [`detach`](Ticket::detach), and preserves the share.

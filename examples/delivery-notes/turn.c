@@ -11,7 +11,8 @@
 
 /* The fencing rule from docs/fencing.md: raises the key's stored token and returns whether it now equals ours. */
 static const char FENCE[] =
-    "INSERT INTO ticketing_fence AS fence (lock_key, domain, token) VALUES ($1, $2, $3::numeric) "
+    "INSERT INTO ticketing_fence AS fence (lock_key, domain, token) SELECT $1::text, $2::text, $3::numeric "
+    "FROM pg_advisory_xact_lock(hashtextextended('ticketing_fence ' || $1, 0)) "
     "ON CONFLICT (lock_key) DO UPDATE "
     "SET token = CASE WHEN fence.domain = EXCLUDED.domain THEN GREATEST(fence.token, EXCLUDED.token) ELSE fence.token END "
     "RETURNING fence.domain = $2 AND fence.token = $3::numeric";

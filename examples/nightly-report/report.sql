@@ -19,7 +19,8 @@ SELECT count(*) AS orders, coalesce(sum(price), 0) AS total FROM orders WHERE da
 \getenv token TICKETING_TOKEN
 BEGIN;
 INSERT INTO ticketing_fence AS fence (lock_key, domain, token)
-VALUES (:'key', :'domain', :'token')
+SELECT :'key', :'domain', :'token'
+  FROM pg_advisory_xact_lock(hashtextextended('ticketing_fence ' || :'key', 0))
 ON CONFLICT (lock_key) DO UPDATE
    SET token = CASE WHEN fence.domain = EXCLUDED.domain THEN GREATEST(fence.token, EXCLUDED.token) ELSE fence.token END
 RETURNING fence.domain = :'domain' AND fence.token = :'token' AS passed \gset

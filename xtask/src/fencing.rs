@@ -41,6 +41,7 @@ pub(crate) fn test() -> Result<()> {
         "tests/test_fencing_django.py",
         "tests/test_fencing_docs.py",
         "tests/test_fencing_isolation.py",
+        "tests/test_fencing_shares.py",
     ]);
     let mut node = Command::new("node");
     node.args(["--test", "fencing.test.mjs"]).current_dir(paths::root().join(NODE)).stdin(Stdio::null());
@@ -48,7 +49,7 @@ pub(crate) fn test() -> Result<()> {
     go.current_dir(paths::root().join(GO)).env("TICKETING_SERVER_BIN", paths::program("ticketing-server")?);
     let mut java = java::maven()?;
     // The filter skips the tests of the modules that the JDBC tests depend on.
-    java.args(["test", "-Dtest=FencingTest", "-Dsurefire.failIfNoSpecifiedTests=false"]).args(JAVA);
+    java.args(["test", "-Dtest=*FencingTest", "-Dsurefire.failIfNoSpecifiedTests=false"]).args(JAVA);
     for mut tests in [python, with_sqlx(&["test", "--quiet"], RUST)?, node, go, java] {
         let databases = Databases::start()?;
         cargo::run(databases.expose(&mut tests))?;

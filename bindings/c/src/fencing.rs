@@ -48,10 +48,14 @@ impl FencedLock {
 }
 
 #[derive(Deserialize)]
-#[serde(untagged, expecting = "a response must be an array of strings and nulls, a boolean or null")]
+#[serde(
+    untagged,
+    expecting = "a response must be an array of strings and nulls, a boolean, a string or null"
+)]
 enum StatementResult {
     Row(Vec<Option<String>>),
     InTransaction(bool),
+    Error(String),
     Failed,
 }
 
@@ -112,6 +116,7 @@ fn step(request: StepRequest) -> Result<Value, InvalidInput> {
         fence.record(match response {
             StatementResult::Row(row) => Response::Row(row),
             StatementResult::InTransaction(is_open) => Response::Done { in_transaction: Some(is_open) },
+            StatementResult::Error(message) => Response::Error(message),
             StatementResult::Failed => Response::Failed,
         });
     }

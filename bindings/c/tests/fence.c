@@ -30,6 +30,8 @@ static void responses_determine_the_step(void)
     CHECK(step_has(SQLITE LOCKS ",\"responses\":[true,[" DOMAIN ",\"7\",null]," TABLE "]}", "\"accept\""));
     CHECK(step_has(SQLITE LOCKS ",\"responses\":[[],[" DOMAIN ",\"8\",null]," TABLE "]}", "\"seen\":\"8\""));
     CHECK(step_has(SQLITE LOCKS ",\"responses\":[null," TABLE "]}", "\"fail\""));
+    CHECK(step_has(SQLITE LOCKS ",\"responses\":[\"database is locked\"," TABLE "]}", "\"fail\""));
+    CHECK(step_has(SQLITE LOCKS ",\"responses\":[\"attempt to write a readonly database\"]}", "is read-only"));
     CHECK(step_has(SQLITE LOCKS ",\"responses\":[false]}", "\"no_transaction\""));
     CHECK(step_has(SQLITE LOCKS ",\"in_transaction\":false}", "\"no_transaction\""));
     CHECK(schema_has("{\"dialect\":\"mysql\",\"table\":\"fence\"}", "CREATE TABLE fence"));

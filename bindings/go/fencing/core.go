@@ -13,7 +13,7 @@ type request struct {
 	Table       string            `json:"table,omitempty"`
 	Placeholder string            `json:"placeholder,omitempty"`
 	Locks       []ticketing.Grant `json:"locks,omitzero"`
-	Responses   [][]*string       `json:"responses,omitempty"` // to all earlier statements
+	Responses   []any             `json:"responses,omitempty"` // a row or an error message for each earlier statement
 }
 
 // step is a statement to execute, or a verdict.
@@ -31,6 +31,16 @@ type step struct {
 	Message, Key, Domain string
 	Token, Seen          uint64 `json:",string"`
 	SeenDomain           string `json:"seen_domain"`
+}
+
+func (s *step) arguments() []any {
+	arguments := make([]any, len(s.Parameters))
+	for i, parameter := range s.Parameters {
+		if arguments[i] = parameter.Value; parameter.Binary {
+			arguments[i] = []byte(parameter.Value)
+		}
+	}
+	return arguments
 }
 
 // call passes a request to native.FenceStep or native.FenceSchema.

@@ -1,7 +1,7 @@
 // Package fencing makes a SQL database reject writes from a holder whose lease has expired.
 //
-// It works with any [database/sql] driver for PostgreSQL, MySQL, MariaDB or SQLite. The SQL and the decision rule come
-// from the Rust client, so programs in every language can share one fence table. For the rule and its rationale, see
+// It works with any [database/sql] driver for PostgreSQL, MySQL, MariaDB or SQLite, and with pgx. The SQL and the
+// decision rule come from the Rust client, so programs in every language can share one fence table. For the rule, see
 // https://github.com/ticketing-lock/ticketing/blob/main/docs/fencing.md.
 package fencing
 
@@ -29,7 +29,7 @@ const (
 // Fence identifies a fence table, which stores the highest token seen for each key. One table serves all keys.
 type Fence struct {
 	Dialect Dialect
-	Table   string // 1 to 63 of a-z, 0-9 and _; by default, "ticketing_fence"
+	Table   string // "name" or "schema.name", each 1 to 63 of a-z, 0-9 and _; by default, "ticketing_fence"
 }
 
 // Schema returns the statement that creates the fence table, for a migration.
@@ -51,7 +51,13 @@ func (f Fence) Guard(ctx context.Context, tx *sql.Tx, grants ...ticketing.Grant)
 	if tx == nil {
 		return invalid("the transaction is nil")
 	}
-	err := f.check(ctx, tx, grants)
+	err := f.check(grants, func(statement *step) ([]*string, error) {
+		if statement.ReturnsRow {
+			return scan(tx.QueryRowContext(ctx, statement.SQL, statement.arguments()...))
+		}
+		_, err := tx.ExecContext(ctx, statement.SQL, statement.arguments()...)
+		return []*string{}, err
+	})
 	if err != nil {
 		// The transaction is unusable even if this fails.
 		_ = tx.Rollback()
@@ -59,7 +65,41 @@ func (f Fence) Guard(ctx context.Context, tx *sql.Tx, grants ...ticketing.Grant)
 	return err
 }
 
-func (f Fence) check(ctx context.Context, tx *sql.Tx, grants []ticketing.Grant) error {
+// Row is the result of a single-row query, such as a pgx.Row.
+type Row interface {
+	Scan(destinations ...any) error
+}
+
+// PgxTx is the part of pgx.Tx that [GuardPgx] uses. The type parameter, which the compiler infers, avoids a dependency
+// on pgx.
+type PgxTx[R Row] interface {
+	QueryRow(ctx context.Context, sql string, arguments ...any) R
+	Rollback(ctx context.Context) error
+}
+
+// GuardPgx is like [Fence.Guard], for a native pgx transaction. A nested transaction is rolled back to its savepoint.
+// The dialect of the fence must be [PostgreSQL].
+func GuardPgx[R Row](ctx context.Context, fence Fence, tx PgxTx[R], grants ...ticketing.Grant) (err error) {
+	if tx == nil {
+		return invalid("the transaction is nil")
+	}
+	defer func() {
+		if err != nil {
+			// The transaction is unusable even if this fails.
+			_ = tx.Rollback(ctx)
+		}
+	}()
+	if fence.Dialect != PostgreSQL {
+		return invalid("Fence.Dialect is %q: pgx requires fencing.PostgreSQL", fence.Dialect)
+	}
+	// On PostgreSQL, every statement returns a row.
+	return fence.check(grants, func(statement *step) ([]*string, error) {
+		return scan(tx.QueryRow(ctx, statement.SQL, statement.arguments()...))
+	})
+}
+
+// check runs the core's statements with execute, which returns the first row.
+func (f Fence) check(grants []ticketing.Grant, execute func(*step) ([]*string, error)) error {
 	r := request{Dialect: f.Dialect, Table: f.Table, Placeholder: "?", Locks: append([]ticketing.Grant{}, grants...)}
 	if f.Dialect == PostgreSQL {
 		r.Placeholder = "$1"
@@ -78,9 +118,12 @@ func (f Fence) check(ctx context.Context, tx *sql.Tx, grants []ticketing.Grant) 
 		}
 		switch step.Step {
 		case "execute":
-			row, err := execute(ctx, tx, &step)
-			// The core decides whether to report the error, because it may find the cause.
-			r.Responses, driverErr = append(r.Responses, row), cmp.Or(driverErr, err)
+			if row, err := execute(&step); err == nil {
+				r.Responses = append(r.Responses, row)
+			} else {
+				// The core decides whether to report the error, because it may find the cause.
+				r.Responses, driverErr = append(r.Responses, err.Error()), cmp.Or(driverErr, err)
+			}
 		case "accept":
 			return nil
 		case "fail":
@@ -91,25 +134,11 @@ func (f Fence) check(ctx context.Context, tx *sql.Tx, grants []ticketing.Grant) 
 	}
 }
 
-// execute returns the first row, which is empty if there is none, and nil only after an error.
-func execute(ctx context.Context, tx *sql.Tx, statement *step) ([]*string, error) {
-	arguments := make([]any, len(statement.Parameters))
-	for i, parameter := range statement.Parameters {
-		if arguments[i] = parameter.Value; parameter.Binary {
-			arguments[i] = []byte(parameter.Value)
-		}
-	}
-	var row []*string
-	var err error
-	if statement.ReturnsRow {
-		// Every query of the core has three columns.
-		row = make([]*string, 3)
-		err = tx.QueryRowContext(ctx, statement.SQL, arguments...).Scan(&row[0], &row[1], &row[2])
-	} else {
-		_, err = tx.ExecContext(ctx, statement.SQL, arguments...)
-	}
-	if err != nil && !errors.Is(err, sql.ErrNoRows) {
+// scan returns the three columns that every query of the core has. They are nil if there is no row.
+func scan(row Row) ([]*string, error) {
+	columns := make([]*string, 3)
+	if err := row.Scan(&columns[0], &columns[1], &columns[2]); err != nil && !errors.Is(err, sql.ErrNoRows) {
 		return nil, err
 	}
-	return append([]*string{}, row...), nil
+	return columns, nil
 }

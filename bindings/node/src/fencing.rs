@@ -94,14 +94,14 @@ impl Fence {
         }
     }
 
-    /// Records the statement's first row, whether a transaction is open if it returns none, or `null` if it
-    /// failed.
+    /// Records the statement's first row, whether a transaction is open if it returns none, or the driver's
+    /// message if it failed.
     #[napi(catch_unwind)]
-    pub fn record(&mut self, result: Option<Either<bool, Vec<Option<String>>>>) {
+    pub fn record(&mut self, result: Either3<bool, Vec<Option<String>>, String>) {
         self.0.record(match result {
-            Some(Either::A(is_open)) => Response::Done { in_transaction: Some(is_open) },
-            Some(Either::B(row)) => Response::Row(row),
-            None => Response::Failed,
+            Either3::A(is_open) => Response::Done { in_transaction: Some(is_open) },
+            Either3::B(row) => Response::Row(row),
+            Either3::C(message) => Response::Error(message),
         });
     }
 }

@@ -51,9 +51,14 @@ impl Fence {
         Some((statement.sql, parameters.collect(), statement.returns_row))
     }
 
-    /// Records the first row of the statement (empty if it has none), or `None` if it failed.
-    fn record(&mut self, row: Option<Vec<Option<String>>>) {
-        self.0.record(row.map_or(Response::Failed, Response::Row));
+    /// Records the first row of the statement, which is empty if it has none.
+    fn record(&mut self, row: Vec<Option<String>>) {
+        self.0.record(Response::Row(row));
+    }
+
+    /// Records that the statement failed, with the driver's message.
+    fn fail(&mut self, message: String) {
+        self.0.record(Response::Error(message));
     }
 
     /// Returns the reason if the fence rejected the write.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import copy
 import json
 import pickle
@@ -303,6 +304,38 @@ def test_guard_requires_a_transaction(database: Database) -> None:
     assert database.buyer() == "nobody"
 
 
+def test_read_only_transaction_is_reported(database: Database) -> None:
+    connection = database.connect()
+    connection.cursor().execute("PRAGMA query_only = ON" if database.name == "sqlite" else "SET TRANSACTION READ ONLY")
+    with pytest.raises(fencing.UnusableFence, match="the transaction is read-only"):
+        fencing.guard(connection, FakeTicket(1))
+
+
+def test_schema_qualified_table(database: Database) -> None:
+    connection = database.connect()
+    schema = "other" if database.name == "sqlite" else f"{database.location}_other"
+    table = f"{schema}.ticketing_fence"
+
+    def execute(statement: str) -> None:
+        connection.cursor().execute(statement)
+        connection.commit()
+
+    execute("ATTACH ':memory:' AS other" if database.name == "sqlite" else f"CREATE SCHEMA {schema}")
+    # The default schema has a valid table of the same name, which must be neither inspected nor used.
+    with pytest.raises(fencing.UnusableFence, match=f"{table} does not exist"):
+        fencing.guard(connection, FakeTicket(2), table=table)
+    execute(f"CREATE TABLE {table} ({BAD_SCHEMAS[database.name]['signed']})")
+    with pytest.raises(fencing.UnusableFence, match="Expected schema"):
+        fencing.guard(connection, FakeTicket(2), table=table)
+    execute(f"DROP TABLE {table}")
+    execute(fencing.schema(database.name, table=table))
+    fencing.guard(connection, FakeTicket(2), table=table)
+    connection.commit()
+    with pytest.raises(fencing.StaleToken):
+        fencing.guard(connection, FakeTicket(1), table=table)
+    assert stored_tokens(database) == {}
+
+
 def test_custom_table_name(bare: Database) -> None:
     bare.run(fencing.schema(bare.name, table="fences"))
     connection = bare.connect()
@@ -469,6 +502,21 @@ def test_sqlalchemy(database: Database) -> None:
     engine.dispose()
 
 
+def test_sqlalchemy_scoped_session(database: Database) -> None:
+    engine = sqlalchemy.create_engine(database.sqlalchemy)
+    session = sqlalchemy.orm.scoped_session(sqlalchemy.orm.sessionmaker(engine))
+    ticketing.fencing.sqlalchemy.guard(session, FakeTicket(9))
+    session.commit()
+    session.execute(sqlalchemy.text("UPDATE seats SET buyer = 'too late'"))
+    # The savepoint must not hide the cause.
+    with pytest.raises(fencing.StaleToken), session.begin_nested():
+        ticketing.fencing.sqlalchemy.guard(session, FakeTicket(8))
+    session.commit()
+    assert (database.buyer(), database.mark()) == ("nobody", 9)
+    session.remove()
+    engine.dispose()
+
+
 def test_sqlalchemy_fences_a_multi_lock(database: Database, broker: ticketing.TicketBroker) -> None:
     engine = sqlalchemy.create_engine(database.sqlalchemy)
     with broker.lock(["seat:13", "seat:12"]) as both:
@@ -522,7 +570,7 @@ def test_sqlalchemy_rejects_an_autocommit_connection(new_database: Callable[[str
 
 
 async def test_sqlalchemy_with_asyncio(new_database: Callable[[str], Database]) -> None:
-    from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+    from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, async_sessionmaker, create_async_engine
 
     database = new_database("postgresql")
     database.run(fencing.schema("postgresql"))
@@ -532,6 +580,11 @@ async def test_sqlalchemy_with_asyncio(new_database: Callable[[str], Database]) 
     with pytest.raises(fencing.StaleToken):
         async with AsyncSession(engine) as session, session.begin():
             await ticketing.fencing.sqlalchemy.guard_async(session, FakeTicket(8))
+    scoped = async_scoped_session(async_sessionmaker(engine), asyncio.current_task)
+    await ticketing.fencing.sqlalchemy.guard_async(scoped, FakeTicket(10))
+    await scoped.commit()
+    await scoped.remove()
+    assert database.mark() == 10
     await engine.dispose()
 
 

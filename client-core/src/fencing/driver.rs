@@ -3,7 +3,7 @@
 use sqlx::{AssertSqlSafe, Database, Encode, Executor, FromRow, IntoArguments, Transaction, Type};
 
 use super::error::FencingError;
-use crate::bridge::fencing::{Claims, Dialect, Fence, Placeholder, Response, Step, TABLE};
+use crate::bridge::fencing::{Claims, Dialect, Fence, Placeholder, Response, Step};
 
 type Row = (Option<String>, Option<String>, Option<String>);
 
@@ -12,6 +12,7 @@ pub(super) async fn guard<DB>(
     mut transaction: Transaction<'_, DB>,
     dialect: Dialect,
     placeholder: Placeholder,
+    table: &str,
     claims: Claims,
 ) -> Result<Transaction<'_, DB>, FencingError>
 where
@@ -22,7 +23,7 @@ where
     for<'r> Row: FromRow<'r, DB::Row>,
 {
     let mut fence =
-        Fence::new(dialect, placeholder, TABLE, claims, Some(true)).map_err(FencingError::invalid)?;
+        Fence::new(dialect, placeholder, table, claims, Some(true)).map_err(FencingError::invalid)?;
     let mut failure = None;
     let error = loop {
         let statement = match fence.step() {
@@ -41,8 +42,9 @@ where
             Ok(Some(row)) => Response::Row(<[_; 3]>::from(row).into()),
             Ok(None) => Response::Done { in_transaction: None },
             Err(error) => {
+                let message = error.to_string();
                 failure.get_or_insert(error);
-                Response::Failed
+                Response::Error(message)
             }
         };
         fence.record(response);

@@ -30,7 +30,7 @@ pub enum FencingError {
         /// The fencing domain stored in the fence.
         seen_domain: String,
     },
-    /// The fence table is missing, or cannot store every key and token.
+    /// The fence table is missing or read-only, or cannot store every key and token.
     #[error("{0}")]
     UnusableFence(String),
     /// The server reported no fencing domain, so its tokens cannot be compared.

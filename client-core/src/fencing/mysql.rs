@@ -4,7 +4,7 @@ use sqlx::{MySql, Transaction};
 
 use super::driver;
 use super::error::FencingError;
-use crate::bridge::fencing::{Claims, Dialect, Placeholder};
+use crate::bridge::fencing::{Claims, Dialect, Placeholder, TABLE};
 
 /// The statement that creates the fence table, for use in a migration. One table serves all keys and
 /// any number of applications.
@@ -19,5 +19,17 @@ pub async fn guard<'t>(
     transaction: Transaction<'t, MySql>,
     claims: impl Into<Claims>,
 ) -> Result<Transaction<'t, MySql>, FencingError> {
-    driver::guard(transaction, Dialect::MySql, Placeholder::Question, claims.into()).await
+    guard_with_table(transaction, claims, TABLE).await
+}
+
+/// Like [`guard`], with the fence table `table`, which can have the form `schema.name`.
+///
+/// # Errors
+/// Those of [`guard`], and `InvalidInput` for an invalid table name.
+pub async fn guard_with_table<'t>(
+    transaction: Transaction<'t, MySql>,
+    claims: impl Into<Claims>,
+    table: &str,
+) -> Result<Transaction<'t, MySql>, FencingError> {
+    driver::guard(transaction, Dialect::MySql, Placeholder::Question, table, claims.into()).await
 }

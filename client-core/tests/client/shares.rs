@@ -3,9 +3,11 @@
 use std::thread;
 
 use ticketing::blocking::TicketBroker;
-use ticketing::bridge::fencing::Claims;
-use ticketing::bridge::{AcquireArgs, CampaignArgs, Client, Config, ErrorCode, ErrorInfo, Handle, Output};
-use ticketing::{AcquireOptions, CampaignOptions, ErrorKind, ExtendedGrant, KeyStatus};
+use ticketing::bridge::fencing::{Claim, Claims};
+use ticketing::bridge::{
+    AcquireArgs, CampaignArgs, Client, Config, ErrorCode, ErrorInfo, Event, Handle, Output, Queue,
+};
+use ticketing::{AcquireOptions, CampaignOptions, ErrorKind, ExtendedGrant, Grant, KeyStatus};
 use ticketing_test_support::{Server, wait_until};
 
 use crate::common::{TIMEOUT, secs};
@@ -95,9 +97,35 @@ async fn a_ticket_presents_the_same_claims_as_its_grant() {
     for (key, limit) in [("a", 1), ("b", 3), ("b", 3), ("b", u16::MAX)] {
         tickets.push(broker.acquire(key, TIMEOUT, secs(60)).limit(limit).await.unwrap());
     }
-    tickets.iter().for_each(|ticket| assert_same(ticket.into(), ticket));
+    for ticket in &tickets {
+        assert_same(ticket.into(), ticket);
+        let claim = Claim::from(ticket);
+        assert_eq!((claim.key, claim.token), (ticket.key(), ticket.token()));
+        let copied_key = claim.key.to_owned();
+        assert_same(Claims::from_iter([Claim { key: &copied_key, ..claim }]), ticket);
+    }
+    let legacy_key = format!("b share {} 1 3", tickets[2].generation());
+    assert_same(Claim { key: &legacy_key, ..Claim::from(&tickets[2]) }.into(), &tickets[2]);
     let leadership = broker.campaign("e", "host a").await.unwrap();
     assert_same((&leadership).into(), leadership.ticket());
+}
+
+#[test]
+fn only_discarding_a_share_logs_a_warning() {
+    let (_server, broker) = start();
+    let logs = Queue::new();
+    logs.subscribe_to_logs(tracing::Level::WARN);
+    let is_warning =
+        |event: &Event| matches!(event, Event::Log { message, .. } if message.contains("detached:"));
+    let warnings = || logs.drain(usize::MAX).into_iter().filter(is_warning).count();
+    let acquire = |limit| broker.request(&format!("detached:{limit}"), TRY).limit(limit).wait().unwrap();
+    let json = acquire(2).detach_extended().to_json();
+    ExtendedGrant::from_json(&json).unwrap();
+    Grant::from_json(&acquire(1).detach().to_json()).unwrap();
+    assert_eq!(warnings(), 0);
+    drop(acquire(2).detach());
+    Grant::from_json(&json).unwrap();
+    assert_eq!(warnings(), 2);
 }
 
 fn handle(result: Result<Output, ErrorInfo>) -> Handle {

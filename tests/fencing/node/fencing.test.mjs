@@ -145,6 +145,12 @@ for (const kind of Object.keys(kinds)) {
     assert.deepEqual(await storedTokens(), new Map([...'abcd'].map((key) => [key, MAX_TOKEN])));
   });
 
+  test(`${kind}: a read-only transaction is reported`, async (t) => {
+    const { connection } = await fenced(t);
+    for (const sql of kind === 'sqlite' ? ['PRAGMA query_only = ON', 'BEGIN'] : ['START TRANSACTION READ ONLY']) await connection.run(sql);
+    await assert.rejects(connection.guard(claim(1n)), { name: 'UnusableFence', message: /the transaction is read-only/ });
+  });
+
   test(`${kind}: a missing or unsuitable table is rejected with the correct schema`, async (t) => {
     const db = await database(t, kind);
     const connection = await db.connect();
@@ -329,4 +335,19 @@ test('TypeScript programs compile against the driver types', async (t) => {
   t.after(() => rm(path.join(here, 'example.mts')));
   const strict = ['--strict', '--noEmit', '--exactOptionalPropertyTypes', '--module', 'node16', '--target', 'es2022', '--lib', 'es2022,esnext.disposable', '--skipLibCheck', '--types', 'node'];
   execFileSync(process.execPath, [require.resolve('typescript/bin/tsc'), ...strict, 'types.mts', 'example.mts'], { cwd: here, stdio: 'inherit' });
+});
+
+test('postgresql: a managed transaction is aborted, and its savepoints survive', async (t) => {
+  const db = await database(t, 'postgresql');
+  await db.run(schema('postgresql'));
+  const connection = await db.connect();
+  await sell(connection, claim(9n), 'current');
+  await connection.run('BEGIN; SAVEPOINT nested');
+  for (const end of ['ROLLBACK TO nested', 'COMMIT']) {
+    await connection.run("UPDATE seats SET buyer = 'before the guard'");
+    await assert.rejects(connection.guard(claim(8n), { managed: true }), StaleToken);
+    await assert.rejects(connection.run("UPDATE seats SET buyer = 'swallowed the error'"), { code: '25P02' });
+    await connection.run(end);
+  }
+  assert.deepEqual(await db.run('SELECT buyer FROM seats'), [['current']]);
 });

@@ -29,8 +29,9 @@ var dialects = map[string]fencing.Dialect{
 // A database is created for one test. It has one seat and a fence table.
 type database struct {
 	*sql.DB
-	t     *testing.T
-	fence fencing.Fence
+	t      *testing.T
+	fence  fencing.Fence
+	source string
 }
 
 func forEachDriver(t *testing.T, test func(*testing.T, *database)) {
@@ -50,7 +51,7 @@ func createDatabase(t *testing.T, driver string) *database {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { db.Close() })
-		return &database{db, t, fencing.Fence{Dialect: dialects[driver]}}
+		return &database{db, t, fencing.Fence{Dialect: dialects[driver]}, source}
 	}
 	name := "test_" + strings.ToLower(rand.Text())
 	var db *database

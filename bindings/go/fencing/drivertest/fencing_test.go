@@ -148,6 +148,20 @@ func TestUnusableTableIsRejectedWithSchema(t *testing.T) {
 	})
 }
 
+func TestReadOnlyTransactionIsReported(t *testing.T) {
+	// The SQLite driver ignores the option.
+	for _, driver := range []string{"pgx", "postgres", "mysql"} {
+		db := createDatabase(t, driver)
+		tx, err := db.BeginTx(t.Context(), &sql.TxOptions{ReadOnly: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if e := rejection(t, db.fence.Guard(t.Context(), tx, grant("seat", 1)), fencing.ErrUnusableFence); !strings.Contains(e.Error(), "is read-only") {
+			t.Errorf("%s: got %v", driver, e)
+		}
+	}
+}
+
 func TestEndedTransactionIsRejected(t *testing.T) {
 	db := createDatabase(t, "pgx")
 	tx := db.begin()

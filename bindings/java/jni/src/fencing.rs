@@ -20,8 +20,9 @@ pub(crate) fn step(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
     let in_transaction = Some(args.get("in_transaction")?);
     let fence = Fence::new(dialect, Placeholder::Question, &table, grants.as_slice().into(), in_transaction);
     let mut fence = fence.map_err(|error| invalid(&error))?;
+    let mut errors = args.get::<Vec<String>>("errors")?.into_iter().map(Response::Error);
     for row in args.get::<Vec<Option<_>>>("responses")? {
-        fence.record(row.map_or(Response::Failed, Response::Row));
+        fence.record(row.map(Response::Row).or_else(|| errors.next()).unwrap_or(Response::Failed));
     }
     Ok(match fence.step() {
         Step::Execute(statement) => {

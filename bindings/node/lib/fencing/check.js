@@ -35,7 +35,7 @@
  * The location of the fence.
  *
  * @typedef {object} FenceOptions
- * @property {string | undefined} [table] The name of the fence table. Default: `ticketing_fence`.
+ * @property {string | undefined} [table] The fence table, as `name` or `schema.name`. Default: `ticketing_fence`.
  */
 
 /**
@@ -98,7 +98,7 @@ class Check {
    */
   fail(error) {
     this.#failures.push(error);
-    this.#fence.record(null);
+    this.#fence.record(String(error));
   }
 }
 

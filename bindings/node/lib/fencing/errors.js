@@ -97,7 +97,7 @@ class ForeignDomain extends FencingError {
   }
 }
 
-/** The fence table is missing, or cannot reliably store every key and token. */
+/** The fence table is missing or read-only, or cannot reliably store every key and token. */
 class UnusableFence extends FencingError {
   /** @readonly */
   code = 'unusable_fence';

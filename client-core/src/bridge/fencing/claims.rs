@@ -7,13 +7,16 @@ use ticketing_protocol::limits::{MAX_KEY_BYTES, UNLIMITED_HOLDERS};
 
 use super::dialect::Dialect;
 use super::error::InvalidInput;
-use crate::{ExtendedGrant, Grant, Leadership, Share, Ticket, Tickets, key_for};
+use crate::claimed_shares;
+use crate::{ExtendedGrant, Grant, Leadership, Share, Term, Ticket, Tickets, key_for};
 
 /// The values that a fence checks, taken from a ticket or a grant, or passed on by their holder.
+///
+/// The claim of a shared [`Ticket`] is fenced by generation and slot while that ticket exists in this process,
+/// and otherwise by its token. To pass a share on, use [`Ticket::to_grant`].
 #[derive(Clone, Copy, Debug)]
 pub struct Claim<'a> {
-    /// The lock key. In the claim of a shared [`Ticket`], a space and the ticket's [`Share`] follow, so pass it
-    /// on unchanged.
+    /// The lock key.
     pub key: &'a str,
     /// The fencing token.
     pub token: u64,
@@ -23,13 +26,20 @@ pub struct Claim<'a> {
 
 impl<'a> From<&'a Ticket> for Claim<'a> {
     fn from(ticket: &'a Ticket) -> Self {
-        Self { key: ticket.claim_key(), token: ticket.token(), domain: ticket.domain() }
+        ticket.register_share();
+        Self { key: ticket.key(), token: ticket.token(), domain: ticket.domain() }
     }
 }
 
 impl<'a> From<&'a Leadership> for Claim<'a> {
     fn from(leadership: &'a Leadership) -> Self {
         leadership.ticket().into()
+    }
+}
+
+impl<'a> From<&'a Term> for Claim<'a> {
+    fn from(term: &'a Term) -> Self {
+        term.ticket().into()
     }
 }
 
@@ -56,9 +66,19 @@ struct OwnedClaim {
 
 impl From<Claim<'_>> for OwnedClaim {
     fn from(Claim { key, token, domain }: Claim<'_>) -> Self {
-        let (lock_key, share) = Share::from_claim_key(key).unzip();
+        let (lock_key, share) = split_legacy_key(key).unzip();
+        let share = share.or_else(|| claimed_shares::find(key, token, domain));
         Self { key: lock_key.unwrap_or(key).to_owned(), token, domain, share }
     }
+}
+
+/// Parses `KEY share GENERATION SLOT LIMIT`, the key of a claim that an earlier release has passed on. No lock
+/// key contains a space.
+fn split_legacy_key(text: &str) -> Option<(&str, Share)> {
+    let (key, numbers) = text.split_once(" share ")?;
+    let (generation, numbers) = numbers.split_once(' ')?;
+    let (slot, limit) = numbers.split_once(' ')?;
+    Some((key, Share::new(generation.parse().ok()?, slot.parse().ok()?, limit.parse().ok()?)))
 }
 
 impl From<ExtendedGrant> for OwnedClaim {
@@ -73,10 +93,12 @@ pub(super) struct Lock {
     /// The key of the row.
     pub(super) row: String,
     pub(super) key: String,
+    /// The value to store: a token, or the generation of a share.
     pub(super) token: u64,
+    /// The highest stored value that passes, which is the holder's own token. A value between the two is the
+    /// bare token of another share of this generation: later writers and generations exceed both.
+    pub(super) max_seen: u64,
     pub(super) domain: Domain,
-    /// Whether `token` is a generation, which concurrent holders also present.
-    pub(super) is_shared: bool,
 }
 
 impl OwnedClaim {
@@ -92,13 +114,13 @@ impl OwnedClaim {
             None => return Err(InvalidInput::NoDomain(key)),
             Some(domain) => domain,
         };
-        let mut lock = Lock { row: key.clone(), key, token, domain, is_shared: false };
+        let mut lock = Lock { row: key.clone(), key, token, max_seen: token, domain };
         if let Some(Share { generation, slot, limit }) = share {
             if limit < UNLIMITED_HOLDERS {
                 // The spaces make `key_for` append a hash, so the result fits the column for every key.
                 locks.push(Lock { row: key_for(format!("{} slot {slot}", lock.key)), ..lock.clone() });
             }
-            (lock.token, lock.is_shared) = (generation, true);
+            lock.token = generation;
         }
         locks.push(lock);
         Ok(())

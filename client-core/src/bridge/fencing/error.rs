@@ -15,8 +15,11 @@ pub enum InvalidInput {
     /// The placeholder style is unknown.
     #[error("unsupported placeholder style {0:?}: expected one of ?, %s, $1, :name")]
     Placeholder(String),
-    /// The table name is not a plain identifier.
-    #[error("invalid fence table name {0:?}: expected 1 to 63 of a-z, 0-9 and _, with no leading digit")]
+    /// The table name is not a plain identifier with an optional schema.
+    #[error(
+        "invalid fence table name {0:?}: expected 1 to 63 of a-z, 0-9 and _, with no leading digit, or two \
+         such names as schema.table"
+    )]
     Table(String),
     /// The list is empty, so the write would be unfenced.
     #[error("invalid ticket: expected at least one lock, got an empty list")]
@@ -70,7 +73,7 @@ pub enum Reason {
         /// The fencing domain stored in the fence.
         seen_domain: String,
     },
-    /// The fence table is missing, or cannot durably store every key and token. Holds the message.
+    /// The fence table is missing or read-only, or cannot durably store every key and token. Holds the message.
     UnusableFence(String),
     /// The statements do not run in one transaction.
     NoTransaction,

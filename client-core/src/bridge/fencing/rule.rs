@@ -1,7 +1,7 @@
 //! The fencing rule as a state machine.
 
 use super::claims::{Claims, Lock};
-use super::dialect::{Dialect, Table};
+use super::dialect::{Dialect, READ_ONLY, Table};
 use super::error::{InvalidInput, Reason, Rejection};
 use super::statement::{Parameter, Placeholder, Statement};
 
@@ -31,6 +31,8 @@ pub enum Response {
     },
     /// The driver reported an error. Keep it for [`Step::Fail`], because the fence may find its cause.
     Failed,
+    /// Like `Failed`, with the driver's message, from which the fence recognizes a read-only transaction.
+    Error(String),
 }
 
 /// The check of one or more locks against the fence table, in one transaction.
@@ -50,7 +52,6 @@ pub struct Fence {
 #[derive(Debug)]
 enum State {
     InspectFirst,
-    SelectShared(usize),
     Upsert(usize),
     Select(usize),
     /// The verdict of the rows, which stands only if the table is usable.
@@ -79,7 +80,7 @@ impl Fence {
         if in_transaction == Some(false) {
             fence.state = State::Finished(fence.reject(0, Reason::NoTransaction));
         } else if !dialect.sql().inspect_first {
-            fence.state = fence.start(0);
+            fence.state = State::Upsert(0);
         }
         Ok(fence)
     }
@@ -89,8 +90,10 @@ impl Fence {
     pub fn step(&self) -> Step {
         let sql = self.dialect.sql();
         match &self.state {
-            State::InspectFirst | State::InspectLast(_) => self.execute(sql.inspect, 0, true),
-            State::SelectShared(index) => self.execute(sql.select_shared.unwrap_or_default(), *index, true),
+            State::InspectFirst | State::InspectLast(_) => match self.table.parts() {
+                (Some(_), _) => self.execute(&sql.inspect.replace(sql.qualify.0, sql.qualify.1), 0, true),
+                (None, _) => self.execute(sql.inspect, 0, true),
+            },
             State::Upsert(index) => self.execute(sql.upsert, *index, sql.select.is_none()),
             State::Select(index) => self.execute(sql.select.unwrap_or_default(), *index, true),
             State::Finished(verdict) => verdict.clone(),
@@ -99,42 +102,41 @@ impl Fence {
 
     /// Records the result of the current statement. Has no effect after the verdict.
     pub fn record(&mut self, response: Response) {
+        let read_only_errors = self.dialect.sql().read_only_errors;
         let row = match response {
+            _ if matches!(self.state, State::Finished(_)) => return,
             Response::Row(row) => Some(row),
-            Response::Done { in_transaction: Some(false) } if !matches!(self.state, State::Finished(_)) => {
+            Response::Done { in_transaction: Some(false) } => {
                 self.state = State::Finished(self.reject(0, Reason::NoTransaction));
                 return;
             }
             Response::Done { .. } => Some(Vec::new()),
-            Response::Failed => None,
+            Response::Error(message) if read_only_errors.iter().any(|it| message.contains(it)) => {
+                self.state = State::Finished(self.reject_read_only());
+                return;
+            }
+            Response::Failed | Response::Error(_) => None,
         };
         self.state = match (&self.state, row) {
             (State::Finished(_), _) => return,
             (State::InspectFirst | State::InspectLast(_), None) => State::Finished(Step::Fail),
-            (State::SelectShared(_) | State::Upsert(_) | State::Select(_), None) => self.conclude(Step::Fail),
+            (State::Upsert(_) | State::Select(_), None) => self.conclude(Step::Fail),
             (State::InspectFirst, Some(row)) => {
                 self.transaction = column(&row, 2).map(str::to_owned);
-                self.check_table(&row).map_or_else(State::Finished, |()| self.start(0))
+                self.check_table(&row).map_or_else(State::Finished, |()| State::Upsert(0))
             }
             (State::InspectLast(verdict), Some(row)) => {
                 State::Finished(self.check_table(&row).err().unwrap_or_else(|| verdict.clone()))
             }
-            (&State::SelectShared(index), Some(row)) if column(&row, 0).is_none() => State::Upsert(index),
             (&State::Upsert(index), Some(_)) if self.dialect.sql().select.is_some() => State::Select(index),
-            (&(State::SelectShared(index) | State::Upsert(index) | State::Select(index)), Some(row)) => {
+            (&(State::Upsert(index) | State::Select(index)), Some(row)) => {
                 match self.check_row(index, &row) {
-                    Ok(()) if index + 1 < self.locks.len() => self.start(index + 1),
+                    Ok(()) if index + 1 < self.locks.len() => State::Upsert(index + 1),
                     Ok(()) => self.conclude(Step::Accept),
                     Err(reason) => self.conclude(self.reject(index, reason)),
                 }
             }
         };
-    }
-
-    /// The first state of the check of a lock.
-    fn start(&self, index: usize) -> State {
-        let is_shared = self.locks[index].is_shared && self.dialect.sql().select_shared.is_some();
-        if is_shared { State::SelectShared(index) } else { State::Upsert(index) }
     }
 
     /// Defers a verdict until the table has been inspected. An unusable table invalidates an acceptance, and
@@ -145,13 +147,15 @@ impl Fence {
 
     fn execute(&self, template: &str, index: usize, returns_row: bool) -> Step {
         let Lock { row, token, domain, .. } = &self.locks[index];
+        let (schema, table) = self.table.parts();
         let text = |name, value| Parameter { name, value, is_binary: false };
         let parameters = [
             Parameter { name: "key", value: row.clone(), is_binary: self.dialect == Dialect::MySql },
             text("domain", domain.to_string()),
             // Zero-padded, so that text order matches numeric order.
             text("token", format!("{token:020}")),
-            text("table", self.table.name().to_owned()),
+            text("schema", schema.unwrap_or_default().to_owned()),
+            text("table", table.to_owned()),
         ];
         let template = self.table.substitute(template);
         Step::Execute(Statement::new(&template, self.placeholder, &parameters, returns_row))
@@ -162,10 +166,20 @@ impl Fence {
         Step::Reject(Rejection { key: key.clone(), token: *token, reason })
     }
 
+    fn reject_read_only(&self) -> Step {
+        let message = format!(
+            "fence table {} is not writable: the transaction is read-only. Readers also store a token, so \
+             guard in a read-write transaction on the primary (see \"Concurrent readers\" in docs/fencing.md)",
+            self.table.name()
+        );
+        self.reject(0, Reason::UnusableFence(message))
+    }
+
     /// Checks that the table can durably store every key and token.
     fn check_table(&self, row: &[Option<String>]) -> Result<(), Step> {
         let sql = self.dialect.sql();
         let problem = match (column(row, 0), column(row, 1)) {
+            (Some(READ_ONLY), _) => return Err(self.reject_read_only()),
             (Some(storage), Some(columns)) if storage == sql.storage && sql.columns.contains(&columns) => {
                 return Ok(());
             }
@@ -179,9 +193,9 @@ impl Fence {
         Err(self.reject(0, Reason::UnusableFence(format!("fence table {table} {problem}:\n{schema}"))))
     }
 
-    /// Checks that the row holds the lock's domain and token after the upsert.
+    /// Checks that the row holds the lock's domain, and no later holder's token, after the upsert.
     fn check_row(&self, index: usize, row: &[Option<String>]) -> Result<(), Reason> {
-        let Lock { key, token, domain, .. } = &self.locks[index];
+        let Lock { key, token, max_seen, domain, .. } = &self.locks[index];
         // A pool or a connection in autocommit mode runs each statement in its own transaction.
         if column(row, 2) != self.transaction.as_deref() {
             return Err(Reason::NoTransaction);
@@ -190,7 +204,7 @@ impl Fence {
             (Some(seen_domain), _) if seen_domain != domain.to_string() => {
                 Err(Reason::ForeignDomain { domain: *domain, seen_domain: seen_domain.to_owned() })
             }
-            (Some(_), Some(Ok(seen))) if seen == *token => Ok(()),
+            (Some(_), Some(Ok(seen))) if (*token..=*max_seen).contains(&seen) => Ok(()),
             (Some(_), Some(Ok(seen))) => Err(Reason::StaleToken { seen }),
             _ => Err(Reason::UnusableFence(format!(
                 "fence table {} has no valid domain and token for lock {key:?}",
@@ -288,7 +302,7 @@ mod tests {
         }
     }
 
-    /// Presents a grant to a simulated table. Returns the verdict and the number of exclusive row locks.
+    /// Presents a grant to a simulated table. Returns the verdict and the number of upserts.
     fn present(dialect: Dialect, table: &mut HashMap<String, u64>, fields: &str) -> (Step, usize) {
         let json = format!(r#"{{"key":"{}","domain":"{DOMAIN}",{fields}}}"#, "k".repeat(128));
         let claims = Claims::parse([], [json]).unwrap();
@@ -304,7 +318,7 @@ mod tests {
             }
             fence.record(match table.get(key).copied() {
                 _ if key == TABLE => usable_table(dialect, None),
-                stored if !returns_row || sql.ends_with("FOR SHARE") && stored != token => DONE,
+                _ if !returns_row => DONE,
                 stored => row(&DOMAIN.to_string(), &stored.unwrap().to_string(), None),
             });
         }
@@ -318,16 +332,23 @@ mod tests {
         };
         for dialect in DIALECTS {
             let table = &mut HashMap::new();
-            // The grant, the token that makes it stale, and the upserts of an accepted grant on PostgreSQL.
-            for (fields, seen, postgres_upserts) in [
+            // The grant, the token that makes it stale, and the upserts of an accepted grant.
+            for (fields, seen, expected_upserts) in [
                 (share(11, 10, 1, 65_535), None, 1),
-                (share(10, 10, 0, 65_535), None, 0),
+                (share(10, 10, 0, 65_535), None, 1),
                 (r#""token":9"#.to_owned(), Some(10), 0),
                 (r#""token":12"#.to_owned(), None, 1),
                 (share(11, 10, 1, 65_535), Some(12), 0),
                 (share(15, 13, 0, 2), None, 2),
-                (share(14, 13, 1, 2), None, 1),
+                (share(14, 13, 1, 2), None, 2),
                 (share(13, 13, 0, 2), Some(15), 0),
+                // A share's bare token rejects only the lower tokens of its generation.
+                (r#""token":15"#.to_owned(), None, 1),
+                (share(14, 13, 1, 2), Some(15), 0),
+                (share(15, 13, 0, 2), None, 2),
+                (share(16, 13, 1, 2), None, 2),
+                (share(17, 17, 0, 2), None, 2),
+                (share(16, 13, 1, 2), Some(17), 0),
             ] {
                 match present(dialect, table, &fields) {
                     (Step::Reject(rejection), _) => {
@@ -335,7 +356,7 @@ mod tests {
                     }
                     (step, upserts) => {
                         assert_eq!((step, seen), (Step::Accept, None), "{fields}");
-                        assert!(dialect != Dialect::Postgres || upserts == postgres_upserts, "{fields}");
+                        assert_eq!(upserts, expected_upserts, "{fields}");
                     }
                 }
             }
@@ -353,6 +374,7 @@ mod tests {
             (vec![DONE, Response::Row(Vec::new())], "unusable_fence"),
             (vec![DONE, row("other", "7", None)], "foreign_domain"),
             (vec![Response::Failed], "fail"),
+            (vec![Response::Error("deadlock on key read-only".into())], "fail"),
         ] {
             let then = |last: &Response| verdict(Dialect::MySql, responses.iter().chain([last]).cloned());
             assert_eq!([then(&table), then(&missing)], [expected, "unusable_fence"]);
@@ -379,7 +401,7 @@ mod tests {
         assert!(matches!(start(Dialect::Sqlite, &[("a", 1), ("", 1)]), Err(InvalidInput::Key(_))));
         assert!(matches!(start(Dialect::Postgres, &[("a\0", 1)]), Err(InvalidInput::NulInKey(_))));
         assert!(start(Dialect::MySql, &[("a\0", 1)]).is_ok());
-        for table in ["", "1a", "Fence", "a b", "a.b", "a\n", &"a".repeat(64)] {
+        for table in ["", "1a", "Fence", "a b", "a.b.c", ".a", "a.", "a.1", "a\n", &"a".repeat(64)] {
             assert_eq!(Dialect::Sqlite.schema(table), Err(InvalidInput::Table(table.into())));
         }
     }

@@ -212,6 +212,32 @@ macro_rules! tests {
             }
 
             #[tokio::test]
+            async fn table_name_can_have_a_schema() {
+                let pool = fenced!("qualified", fence::SCHEMA.replace("ticketing_fence", "other"));
+                let table = match stringify!($module) {
+                    "postgres" => "public.other",
+                    "mysql" => "qualified_rust.other",
+                    _ => "main.other",
+                };
+                let passed = fence::guard_with_table(pool.begin().await.unwrap(), claim(9), table).await;
+                let stale = fence::guard_with_table(passed.unwrap(), claim(8), table).await;
+                assert!(matches!(stale, Err(FencingError::StaleToken { seen: 9, .. })));
+            }
+
+            #[tokio::test]
+            async fn read_only_transaction_is_reported() {
+                let pool = fenced!("read_only", fence::SCHEMA);
+                let begin = match stringify!($module) {
+                    "sqlite" => "PRAGMA query_only = ON; BEGIN",
+                    _ => "START TRANSACTION READ ONLY",
+                };
+                match fence::guard(pool.begin_with(begin).await.unwrap(), claim(1)).await.unwrap_err() {
+                    FencingError::UnusableFence(text) => assert!(text.contains("is read-only"), "{text}"),
+                    other => panic!("{other}"),
+                }
+            }
+
+            #[tokio::test]
             async fn next_holder_waits_for_an_open_transaction() {
                 let pool = fenced!("waits", fence::SCHEMA);
                 let first = fence::guard(pool.begin_with($begin).await.unwrap(), claim(7)).await.unwrap();
@@ -231,20 +257,21 @@ tests!(mysql, fresh_mysql, "BEGIN", "CHAR", "bigint", "varbinary(128)");
 tests!(sqlite, fresh_sqlite, "BEGIN IMMEDIATE", "text", "integer", "text");
 
 #[tokio::test]
-async fn postgres_holders_of_one_generation_block_only_a_later_writer() {
+async fn postgres_holders_of_one_generation_pass_one_at_a_time() {
     let pool = fresh_postgres("generation_rust").await;
     sqlx::raw_sql(fencing::postgres::SCHEMA).execute(&pool).await.unwrap();
     let guard = async |grant: ExtendedGrant| {
         fencing::postgres::guard(pool.begin().await.unwrap(), &grant).await.unwrap()
     };
     guard(permit(10, 10, 0)).await.commit().await.unwrap();
-    let both = async { (guard(permit(10, 10, 0)).await, guard(permit(11, 10, 1)).await) };
-    let open = tokio::time::timeout(Duration::from_secs(20), both).await.unwrap();
-    let writer = guard(grants(&[("seat:12", 12)]).remove(0).into());
-    tokio::pin!(writer);
-    assert!(tokio::time::timeout(Duration::from_millis(300), &mut writer).await.is_err());
-    drop(open);
-    writer.await.commit().await.unwrap();
+    let mut open = guard(permit(10, 10, 0)).await;
+    for grant in [permit(11, 10, 1), grants(&[("seat:12", 12)]).remove(0).into()] {
+        let next = guard(grant);
+        tokio::pin!(next);
+        assert!(tokio::time::timeout(Duration::from_millis(300), &mut next).await.is_err());
+        open.commit().await.unwrap();
+        open = next.await;
+    }
 }
 
 /// On MySQL 8, a plain read of `information_schema` starts the transaction's snapshot.

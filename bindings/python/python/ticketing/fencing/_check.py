@@ -103,13 +103,14 @@ class Check:
     def fail(self, error: Exception) -> None:
         """Records a driver error. It is raised unless the fence finds its cause."""
         self._failures.append(error)
-        self._fence.record(None)
+        self._fence.fail(str(error))
 
 
 def schema(dialect: str, *, table: str = TABLE) -> str:
     """Returns the statement that creates the fence table, for `postgresql`, `mysql`, `mariadb` or `sqlite`.
 
     Use it in a migration, for example. One table serves all keys and any number of applications.
+    Here and in the guards, `table` can have the form `schema.name`.
 
     >>> print(schema("postgresql"))
     CREATE TABLE ticketing_fence (

@@ -65,7 +65,7 @@ class ForeignDomain(FencingError):
 
 
 class UnusableFence(FencingError):
-    """The fence table is missing, or cannot durably store every key and token."""
+    """The fence table is missing or read-only, or cannot durably store every key and token."""
 
 
 class NoTransaction(FencingError):

@@ -11,10 +11,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from sqlalchemy import Connection, text
-from sqlalchemy.orm import Session
+from sqlalchemy.orm import Session, scoped_session
 
 from ._check import TABLE, Check, Claims
 from ._dbapi import in_sqlite_transaction
@@ -22,17 +22,18 @@ from ._errors import FencingError
 
 if TYPE_CHECKING:
     # This import requires greenlet, which synchronous applications may not have.
-    from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession
+    from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, async_scoped_session
 
 __all__ = ["guard", "guard_async"]
 
 
-def guard(session: Session | Connection, ticket: Claims, *, table: str = TABLE) -> None:
+def guard(session: Session | scoped_session[Any] | Connection, ticket: Claims, *, table: str = TABLE) -> None:
     """Like `ticketing.fencing.guard`, for a session or connection on PostgreSQL, MySQL, MariaDB or SQLite.
 
+    A `scoped_session`, such as Flask-SQLAlchemy's `db.session`, stands for its current session.
     Raises the same errors, and rolls back the session on a `FencingError`.
     """
-    connection = session.connection() if isinstance(session, Session) else session
+    connection = session.connection() if isinstance(session, (Session, scoped_session)) else session
     check = Check(connection.dialect.name, ":name", ticket, table, _in_transaction(connection))
     try:
         for statement in check:
@@ -59,6 +60,12 @@ def _in_transaction(connection: Connection) -> bool:
     return driver is not None and not connection.dialect.detect_autocommit_setting(driver)
 
 
-async def guard_async(session: AsyncSession | AsyncConnection, ticket: Claims, *, table: str = TABLE) -> None:
-    """Like `guard`, for an `AsyncSession` or `AsyncConnection`."""
-    await session.run_sync(lambda inner: guard(inner, ticket, table=table))
+async def guard_async(
+    session: AsyncSession | async_scoped_session[Any] | AsyncConnection, ticket: Claims, *, table: str = TABLE
+) -> None:
+    """Like `guard`, for an `AsyncSession`, `async_scoped_session` or `AsyncConnection`."""
+    from sqlalchemy.ext.asyncio import async_scoped_session
+
+    # A scoped session does not proxy `run_sync`.
+    current: AsyncSession | AsyncConnection = session() if isinstance(session, async_scoped_session) else session
+    await current.run_sync(lambda inner: guard(inner, ticket, table=table))

@@ -33,7 +33,10 @@ public final class Fencing {
                 .text();
     }
 
-    /** Like {@link #schema(String)}, for a table whose name is 1 to 63 of {@code a-z}, {@code 0-9} and {@code _}. */
+    /**
+     * Like {@link #schema(String)}, for the table {@code name} or {@code schema.name}. Each part is 1 to 63 of
+     * {@code a-z}, {@code 0-9} and {@code _}.
+     */
     public static String schema(String database, String table) {
         return Native.call("fence_schema", requireNonNull(database, "database"), requireNonNull(table, "table"))
                 .text();
@@ -43,7 +46,8 @@ public final class Fencing {
      * Checks every lock against its fence, in key order. The rows stay locked until the transaction ends. A shared
      * lock is checked by its {@linkplain Ticket#generation generation}, and a permit also by its slot.
      *
-     * @throws FencingException if the write must not proceed; the transaction is rolled back
+     * @throws FencingException if the write must not proceed; the transaction is rolled back, and one that Spring
+     *     manages can no longer commit
      * @throws SQLException an error of the driver, such as a deadlock; the caller must roll back
      * @throws TicketException {@code INVALID_INPUT} for an unsupported database or a lock without a fencing domain
      */
@@ -70,7 +74,8 @@ public final class Fencing {
         List<@Nullable List<@Nullable String>> responses = new ArrayList<>();
         List<SQLException> failures = new ArrayList<>();
         while (true) {
-            Reply step = Native.call("fence_step", database, table, claims, inTransaction, responses);
+            List<String> errors = failures.stream().map(SQLException::toString).toList();
+            Reply step = Native.call("fence_step", database, table, claims, inTransaction, errors, responses);
             switch (step.text()) {
                 case "accept" -> {
                     return;
@@ -86,7 +91,7 @@ public final class Fencing {
                 }
                 case "reject" -> {
                     FencingException rejection = new FencingException(step);
-                    if (inTransaction) {
+                    if (inTransaction && !SpringTransactions.preventCommit(connection, rejection)) {
                         rollBack(connection, rejection);
                     }
                     throw rejection;

@@ -4,8 +4,9 @@ import java.util.Locale;
 import org.jspecify.annotations.Nullable;
 
 /**
- * The rejection of a write by {@link Fencing}. Let it propagate: a write after it would run in a new, unfenced
- * transaction. It is unchecked, because transaction managers commit after a checked exception by default.
+ * The rejection of a write by {@link Fencing}. Let it propagate: unless Spring manages the transaction, a write after
+ * it would run in a new, unfenced one. It is unchecked, because transaction managers commit after a checked exception
+ * by default.
  */
 public final class FencingException extends RuntimeException {
     private static final long serialVersionUID = 1;
@@ -16,7 +17,7 @@ public final class FencingException extends RuntimeException {
         STALE_TOKEN,
         /** The token and the fence have different fencing domains, so they cannot be compared. */
         FOREIGN_DOMAIN,
-        /** The fence table is missing, or cannot durably store every key and token. */
+        /** The fence table is missing or read-only, or cannot durably store every key and token. */
         UNUSABLE_FENCE,
         /** The connection is in auto-commit mode. */
         NO_TRANSACTION

@@ -170,6 +170,17 @@ class FencingTest {
     }
 
     @Test
+    void aReadOnlyTransactionIsReported() throws SQLException {
+        if (driver == Driver.SQLITE) {
+            execute("PRAGMA query_only = ON");
+        } else {
+            connection.setReadOnly(true);
+        }
+        FencingException error = assertRejected(UNUSABLE_FENCE, () -> write("buyer", grant("a", 1)));
+        assertTrue(error.getMessage().contains("the transaction is read-only"), error.getMessage());
+    }
+
+    @Test
     void aDriverErrorPropagates() throws SQLException {
         execute("DROP TABLE ticketing_fence");
         execute(Fencing.schema(driver.database).replace("\n)", ", CONSTRAINT no_writes CHECK (domain = ''))"));
