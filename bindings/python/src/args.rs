@@ -61,17 +61,23 @@ impl<'a, 'py> FromPyObject<'a, 'py> for Limit {
     }
 }
 
-/// The argument `shared`.
+/// A `bool` argument.
 #[derive(Clone, Copy)]
-pub(crate) struct Shared(bool);
+pub(crate) struct Flag<'a, 'py>(Borrowed<'a, 'py, PyAny>);
 
-impl<'a, 'py> FromPyObject<'a, 'py> for Shared {
-    type Error = PyErr;
+impl<'a, 'py> FromPyObject<'a, 'py> for Flag<'a, 'py> {
+    type Error = Infallible;
 
     const INPUT_TYPE: PyStaticExpr = PyBool::TYPE_HINT;
 
-    fn extract(value: Borrowed<'a, 'py, PyAny>) -> PyResult<Self> {
-        value.cast::<PyBool>().map(|it| Self(it.is_true())).map_err(|_| wrong_type("shared", "a bool", value))
+    fn extract(value: Borrowed<'a, 'py, PyAny>) -> Result<Self, Infallible> {
+        Ok(Self(value))
+    }
+}
+
+impl Flag<'_, '_> {
+    fn read(self, name: &str) -> PyResult<bool> {
+        self.0.cast::<PyBool>().map(|it| it.is_true()).map_err(|_| wrong_type(name, "a bool", self.0))
     }
 }
 
@@ -86,33 +92,42 @@ fn wrong_type(name: &str, expected: &str, value: Borrowed<'_, '_, PyAny>) -> PyE
     }
 }
 
-/// The `wait`, `lease`, `min_remaining`, `hold_at_least`, `shared` and `limit` of an acquire.
+/// The `wait`, `lease`, `min_remaining`, `hold_at_least`, `shared`, `limit`, `resolve` and `deadline` of an acquire.
 pub(crate) type Options<'a, 'py> = (
     Seconds<'a, 'py>,
     Seconds<'a, 'py>,
     Option<Seconds<'a, 'py>>,
     Option<Seconds<'a, 'py>>,
-    Shared,
+    Flag<'a, 'py>,
     Option<Limit>,
+    Flag<'a, 'py>,
+    Option<Seconds<'a, 'py>>,
 );
 
 pub(crate) fn acquire_args(options: Options<'_, '_>) -> PyResult<AcquireArgs> {
-    let (wait, lease, min_remaining, min_hold, Shared(shared), limit) = options;
+    let (wait, lease, min_remaining, min_hold, shared, limit, resolve, deadline) = options;
     let mut args = AcquireArgs::new(
         wait.read("wait")?,
         lease.read("lease")?,
         min_remaining.map_or(Ok(0.0), |secs| secs.read("min_remaining"))?,
         min_hold.map_or(Ok(0.0), |secs| secs.read("hold_at_least"))?,
     );
-    args.shared = shared;
+    args.shared = shared.read("shared")?;
     args.limit = limit.map(|Limit(limit)| limit);
+    args.resolve = resolve.read("resolve")?;
+    args.deadline = deadline.map(|secs| secs.read("deadline")).transpose()?;
     Ok(args)
 }
 
-pub(crate) fn campaign_args(wait: Option<Seconds<'_, '_>>, lease: Seconds<'_, '_>) -> PyResult<CampaignArgs> {
+pub(crate) fn campaign_args(
+    wait: Option<Seconds<'_, '_>>,
+    lease: Seconds<'_, '_>,
+    deadline: Option<Seconds<'_, '_>>,
+) -> PyResult<CampaignArgs> {
     let mut args = CampaignArgs::default();
     args.wait = wait.map(|secs| secs.read("wait")).transpose()?;
     args.lease = lease.read("lease")?;
+    args.deadline = deadline.map(|secs| secs.read("deadline")).transpose()?;
     Ok(args)
 }
 

@@ -9,6 +9,7 @@ use ticketing::ConnectionStatus;
 use ticketing::bridge::{self, Config, TlsConfig};
 
 use crate::args::{Options, Seconds, acquire_args, campaign_args, text, unsigned};
+use crate::elector::Candidate;
 use crate::error::{Unresolved, exception};
 use crate::request::Request;
 
@@ -32,6 +33,7 @@ impl Client {
         addrs: Vec<Bound<'_, PyString>>,
         secret: Option<PyBackedBytes>,
         token: Option<PyBackedBytes>,
+        secret_file: Option<PathBuf>,
         tls: Option<Tls>,
         expect_domain: Option<&Bound<'_, PyString>>,
         max_pending: Option<&Bound<'_, PyInt>>,
@@ -43,6 +45,7 @@ impl Client {
         config.addresses = addrs.iter().map(|it| text("an address", it)).collect::<PyResult<_>>()?;
         config.secret = secret.as_deref().unwrap_or_default().to_vec().into();
         config.legacy_secret = token.as_deref().unwrap_or_default().to_vec().into();
+        config.secret_file = secret_file;
         config.tls = tls.map(tls_config);
         config.expect_domain = expect_domain.map(|it| text("expect_domain", it)).transpose()?;
         config.max_pending = max_pending.map(|limit| limit.try_into().unwrap_or(usize::MAX));
@@ -75,8 +78,20 @@ impl Client {
         value: &Bound<'_, PyString>,
         wait: Option<Seconds<'_, '_>>,
         lease: Seconds<'_, '_>,
+        deadline: Option<Seconds<'_, '_>>,
     ) -> PyResult<Request> {
-        Ok(self.0.campaign(text("name", name)?, text("value", value)?, campaign_args(wait, lease)?).into())
+        let args = campaign_args(wait, lease, deadline)?;
+        Ok(self.0.campaign(text("name", name)?, text("value", value)?, args).into())
+    }
+
+    fn elector(
+        &self,
+        name: &Bound<'_, PyString>,
+        value: &Bound<'_, PyString>,
+        lease: Seconds<'_, '_>,
+    ) -> PyResult<Candidate> {
+        let args = campaign_args(None, lease, None)?;
+        self.0.elector(text("name", name)?, text("value", value)?, args).map(Candidate).map_err(exception)
     }
 
     /// The result is the leader's value and token (`None` and 0 if there is none), the holders and the waiters.

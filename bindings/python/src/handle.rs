@@ -43,6 +43,11 @@ impl Handle {
         self.0.locks().iter().map(|lock| (&*lock.key, lock.token)).collect()
     }
 
+    /// The JSON of each grant.
+    fn grants(&self) -> Vec<String> {
+        self.0.grants().iter().map(ticketing::ExtendedGrant::to_json).collect()
+    }
+
     fn domain(&self) -> Option<String> {
         self.0.domain().as_ref().map(ToString::to_string)
     }
@@ -91,6 +96,10 @@ impl Handle {
         Ok(self.0.detach().map_err(exception)?.into_iter().map(fields).collect())
     }
 
+    fn request_stop(&self) {
+        self.0.request_stop();
+    }
+
     fn discard(&self) {
         self.0.discard();
     }
@@ -119,6 +128,14 @@ impl Monitor {
 
     fn lost(&self) -> Request {
         self.0.lost().into()
+    }
+
+    fn loss_only(&self) -> Self {
+        Self(self.0.loss_only())
+    }
+
+    fn should_stop(&self) -> bool {
+        self.0.should_stop()
     }
 
     fn warning(&self) -> Option<&str> {

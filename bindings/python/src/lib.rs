@@ -10,6 +10,7 @@
 mod args;
 mod call;
 mod client;
+mod elector;
 mod error;
 mod fencing;
 mod fork_gate;
@@ -32,6 +33,7 @@ mod module {
         args::{default_campaign_lease, defaults, key_for, to_secs},
         call::{Call, Queue},
         client::Client,
+        elector::Candidate,
         error::{Unresolved, kinds, register_error},
         fencing::Fence,
         fork_gate::{fork_generation, install_fork_gate, set_python_forking},

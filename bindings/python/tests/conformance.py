@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import contextlib
 import json
 import os
 import subprocess
@@ -91,6 +92,11 @@ class Session:
         self.kept: dict[int, ticketing.Kept] = {}
         self.errors: dict[int, ticketing.TicketIndeterminate] = {}
         self.watches: dict[int, ticketing.Watch] = {}
+        self.campaigns: dict[int, ticketing.Campaign] = {}
+        #: Each elector, with the runs of its function that no `term` has reported.
+        self.electors: dict[int, tuple[ticketing.Elector, asyncio.Queue[ticketing.Leadership]]] = {}
+        #: For each run of an elector's function: the event that lets it return.
+        self.terms: dict[Held, asyncio.Event | threading.Event] = {}
 
     def build(self, call: Line) -> None:
         tls: bool | ticketing.TlsOptions = False
@@ -125,7 +131,7 @@ class Session:
         broker = self.brokers[call["broker"]]
         if call["call"] == "campaign":
             return broker.campaign(
-                key(call), call["value"], raise_on_release_error=True, **options(call, "wait", "lease")
+                key(call), call["value"], raise_on_release_error=True, **options(call, "wait", "lease", "deadline")
             )
         keys: str | list[str] = call["keys"] if call["call"] == "acquire_all" else key(call)
         return broker.lock(keys, raise_on_release_error=True, **acquire_options(call))
@@ -133,6 +139,8 @@ class Session:
     async def start_block(self, call: Line, reply: Reply) -> None:
         """Returns once the block has been entered. It runs until `exit`."""
         lock = self.create_block(call)
+        if isinstance(lock, ticketing.Campaign):
+            self.campaigns[reply.number] = lock
         loop = asyncio.get_running_loop()
         entered: asyncio.Future[Held] = loop.create_future()
         task_exit, thread_exit = asyncio.Event(), threading.Event()
@@ -140,13 +148,7 @@ class Session:
         async def in_task() -> None:
             async with lock as ticket:
                 entered.set_result(ticket)
-                try:
-                    await task_exit.wait()
-                except asyncio.CancelledError:
-                    # A loss cancels a leader's task, but the scenario decides when the block ends.
-                    if ticket.is_lost():
-                        await task_exit.wait()
-                    raise
+                await wait_through_cancellation(task_exit)
 
         def in_thread() -> None:
             with lock as ticket:
@@ -167,6 +169,26 @@ class Session:
         if not entered.done():
             await block
         self.store_ticket(entered.result(), reply)
+
+    def start_elector(self, call: Line, reply: Reply) -> None:
+        loop = asyncio.get_running_loop()
+        started: asyncio.Queue[ticketing.Leadership] = asyncio.Queue()
+
+        async def in_task(leadership: ticketing.Leadership) -> None:
+            self.terms[leadership] = end = asyncio.Event()
+            started.put_nowait(leadership)
+            await wait_through_cancellation(end)
+
+        def in_thread(leadership: ticketing.Leadership) -> None:
+            self.terms[leadership] = end = threading.Event()
+            loop.call_soon_threadsafe(started.put_nowait, leadership)
+            end.wait()
+
+        function = in_task if self.threads is None else in_thread
+        elector = self.brokers[call["broker"]].elector(key(call), call["value"], function, **options(call, "lease"))
+        elector.start()
+        self.electors[reply.number] = elector, started
+        reply.send("done")
 
     def store_ticket(self, ticket: Held, reply: Reply) -> None:
         self.tickets[reply.number] = ticket
@@ -220,8 +242,18 @@ class Session:
         if kind == "broker":
             self.build(call)
             reply.send("done")
-        elif is_block(call):
+        elif is_block(call) and kind != "term":
             await self.start_block(call, reply)
+        elif kind == "elector":
+            self.start_elector(call, reply)
+        elif kind == "term":
+            self.store_ticket(await self.electors[call["of"]][1].get(), reply)
+        elif kind == "stop":
+            await self.invoke(self.electors[call["of"]][0], "stop")
+            reply.send("done")
+        elif kind == "exit" and call["of"] not in self.blocks:
+            self.terms[self.tickets[call["of"]]].set()
+            reply.send("done")
         elif kind == "exit":
             end, block = self.blocks.pop(call["of"])
             end()
@@ -236,7 +268,7 @@ class Session:
             acquire = self.acquires[reply.number] = self.create_acquire(call)
             self.store_ticket(await (acquire if self.threads is None else self.invoke(acquire, "wait")), reply)
         elif kind == "cancel":
-            target = self.tasks[call["of"]] if self.threads is None else self.acquires.get(call["of"])
+            target = self.tasks[call["of"]] if self.threads is None else (self.acquires | self.campaigns).get(call["of"])
             if target is not None:
                 target.cancel()
             reply.send("inexpressible" if target is None else "done")
@@ -263,7 +295,8 @@ class Session:
             self.kept[call["of"]] = self.tickets[call["of"]].keep(seconds(call, "up_to"))
             reply.send("done")
         elif kind == "lost":
-            source = self.kept.get(call["of"]) or self.tickets[call["of"]]
+            holder = self.kept.get(call["of"]) or self.tickets[call["of"]]
+            source = holder.loss_only if call.get("loss_only") else holder
             reply.send("lost" if await self.invoke(source, "lost") else "ended", reason=source.loss_reason)
         elif kind == "connections":
             self.connections(call, reply)
@@ -301,9 +334,18 @@ class Session:
                 task.cancel()
         for end, _ in self.blocks.values():
             end()
+        for term in self.terms.values():
+            term.set()
         for broker in self.brokers.values():
             await self.invoke(broker, "close")
         await asyncio.gather(*(block for _, block in self.blocks.values()), return_exceptions=True)
+
+
+async def wait_through_cancellation(event: asyncio.Event) -> None:
+    """A stop request or a loss cancels a leader's task, but the scenario decides when the block ends."""
+    while not event.is_set():
+        with contextlib.suppress(asyncio.CancelledError):
+            await event.wait()
 
 
 def is_block(call: Line) -> bool:
@@ -337,8 +379,8 @@ def share_options(call: Line) -> dict[str, Any]:
 
 
 def acquire_options(call: Line) -> dict[str, Any]:
-    required = {"wait": seconds(call, "wait"), "lease": seconds(call, "lease")}
-    return required | options(call, "min_remaining", "hold_at_least") | share_options(call)
+    required = {"wait": seconds(call, "wait"), "lease": seconds(call, "lease"), "resolve": bool(call.get("resolve"))}
+    return required | options(call, "min_remaining", "hold_at_least", "deadline") | share_options(call)
 
 
 async def run_case(server: str, table: str, case: str, form: str) -> Line:

@@ -108,13 +108,18 @@ async def test_release_is_not_a_loss(broker: ticketing.TicketBroker, key: str) -
 async def test_cancelled_block_lets_its_lease_expire(
     server: Server, broker: ticketing.TicketBroker, key: str
 ) -> None:
-    """A thread that the block started outlives the cancellation."""
+    """A thread that the block started outlives the cancellation and the close."""
     closing = ticketing.connect(server.address)
+    finish = threading.Event()
+
+    def work() -> None:
+        closing.close_sync()
+        finish.set()
+
     with pytest.raises(ticketing.TicketNotHeld) as caught:
         async with closing.lock(key, lease=250, keep=3600) as ticket:
-            close = asyncio.create_task(closing.close())
-            await asyncio.sleep(TIMEOUT)
-    await close
+            await asyncio.to_thread(work)
+    assert finish.wait(TIMEOUT)
     assert caught.value.loss_reason == ticket.loss_reason == ticket.kept.loss_reason == "closed"
     assert not is_free(broker, key)
 

@@ -17,6 +17,8 @@ SNIPPETS = [
     pytest.param(snippet, id=f"{page}-{number}")
     for page in PAGES
     for number, snippet in enumerate(blocks(page, "python"))
+    # The application test runs the services.
+    if "from work import" not in snippet
 ]
 
 

@@ -116,3 +116,14 @@ def test_in_process_server_holds_elections() -> None:
     with InProcessServer() as server, ticketing.connect(server.address) as broker:
         with broker.campaign("scheduler", "a") as leadership:
             assert broker.leader_sync("scheduler") == Leader("a", leadership.token)
+
+
+async def test_leadership_accepts_loss_callbacks(broker: ticketing.TicketBroker, server: Server, key: str) -> None:
+    calls: list[str] = []
+    with pytest.raises(ticketing.TicketNotHeld):
+        async with broker.campaign(key, "a") as leadership:
+            leadership.keep(3600, on_lost=lambda: calls.append("keep"))
+            leadership.on_lost(lambda: calls.append("on_lost"))
+            server.force_release(key, leadership.token)
+            await asyncio.sleep(TIMEOUT)
+    await eventually_async(lambda: sorted(calls) == ["keep", "on_lost"])

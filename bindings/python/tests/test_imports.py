@@ -8,6 +8,7 @@ import importlib.util
 from pathlib import Path
 
 import ticketing
+from support import python, stdout_of
 
 
 def test_package_has_no_import_cycle() -> None:
@@ -25,3 +26,7 @@ def test_package_has_no_import_cycle() -> None:
                 imports.update(module if (module := f"{base}.{it.name}") in graph else base for it in node.names)
     assert "ticketing._broker" in graph["ticketing"]
     graphlib.TopologicalSorter(graph).prepare()
+
+
+def test_fencing_needs_no_import_of_its_own() -> None:
+    stdout_of(python("import ticketing; ticketing.fencing.guard"))

@@ -10,11 +10,12 @@ import socket
 import struct
 import threading
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 import ticketing
-from support import python, stdout_of
+from support import Server, python, stdout_of
 
 BAD_KEYS = ["", " ", "two words", "line\nfeed", "\r", "k" * 129, "€" * 43, "\udcff", "\ud800"]
 BAD_LEASES = [0, 0.0, 250.001, 251, 256, 2**32 + 1, 2**64, 10**40, -1, -0.001, float("nan"), float("inf"), 1e300]
@@ -237,3 +238,37 @@ async def test_tokens_are_exact(mock_server: MockServer, mock_broker: ticketing.
         mock_server.received = b""
         await asyncio.to_thread(mock_broker.release_sync, "k", token)
         assert mock_server.received == b"R" + struct.pack(">Q", token) + b"k"
+
+
+def test_every_acquire_validates_deadline_and_resolve(broker: ticketing.TicketBroker) -> None:
+    untyped: Any = broker
+    calls: list[Any] = [
+        lambda **options: untyped.acquire("k", **options).wait_sync(),
+        lambda **options: untyped.try_acquire("k", **options).wait_sync(),
+        lambda **options: untyped.acquire_all(["k"], **options).wait_sync(),
+        lambda **options: untyped.acquire_sync("k", **options),
+        lambda **options: untyped.try_acquire_sync("k", **options),
+        lambda **options: untyped.acquire_all_sync(["k"], **options),
+        lambda **options: untyped.lock("k", **options).__enter__(),
+        lambda **options: untyped.campaign("k", "a", **options).__enter__(),
+    ]
+    for call in calls:
+        for deadline in (-1, float("nan")):
+            with pytest.raises(ticketing.TicketInvalidInput, match="invalid deadline"):
+                call(deadline=deadline)
+        for name in ("deadline", "resolve", "stop"):
+            with pytest.raises(TypeError, match=name):
+                call(**{name: "1"})
+
+
+def test_secret_file(tmp_path: Path) -> None:
+    path = tmp_path / "secret"
+    path.write_text("a secret that only this test knows\n")
+    server = Server("--client-secret-file", str(path))
+    with ticketing.connect(server.address, secret_file=path) as broker:
+        broker.wait_ready_sync()
+    with pytest.raises(ticketing.TicketInvalidInput, match="absent"):
+        ticketing.connect(server.address, secret_file=tmp_path / "absent")
+    with pytest.raises(TypeError, match="secret_file must be a path"):
+        ticketing.connect(server.address, secret_file=7)  # type: ignore[arg-type]
+    server.stop()

@@ -290,3 +290,22 @@ def test_discarded_ticket_is_released(broker: ticketing.TicketBroker, server: Se
     with pytest.warns(ticketing.TicketWarning, match="its ticket was discarded"):
         broker.acquire_sync(key, lease=250)
     eventually(lambda: server.held() == before)
+
+
+def test_decorator_passes_the_ticket_after_a_bound_task(server: Server) -> None:
+    script = """
+        import sys, celery, ticketing
+        with ticketing.connect(sys.argv[1]) as broker:
+            for function in (
+                lambda self, ticket, order: (self, ticket, order),
+                lambda task, held, order: (task, held, order),
+                lambda this, ticket, order: (this, ticket, order),
+                lambda ticket, task, order: (task, ticket, order),
+                lambda lock, ticket, order: (ticket, lock, order),
+            ):
+                function.__name__ = "ship"
+                ship = celery.Celery().task(bind=True, shared=False)(broker.lock("k")(function))
+                task, ticket, order = ship(order=7)
+                assert isinstance(task, celery.Task) and ticket.key == "k" and order == 7
+    """
+    stdout_of(python(script, server.address))

@@ -38,6 +38,11 @@ def test_mypy_accepts_the_scripts_that_ci_does_not_run(directory: str, tmp_path:
     check("mypy", *options, *(script.name for script in scripts.glob("*.py")), cwd=scripts)
 
 
+@pytest.mark.parametrize("service", ["python-asyncio", "python-threads"])
+def test_mypy_accepts_the_services(service: str) -> None:
+    check("mypy", str(PACKAGE.parents[1] / "tests" / "application" / service))
+
+
 def test_stub_matches_the_extension_module() -> None:
     check("mypy.stubtest", "--mypy-config-file", "pyproject.toml", "ticketing._ticketing")
 

@@ -21,9 +21,11 @@ No lock can stop a paused holder from resuming after its lease has expired. Writ
 Connection events are logged to the `ticketing` logger.
 """
 
+from . import fencing as fencing
 from ._acquire import Acquire, AcquireAll
 from ._broker import TicketBroker, connect
 from ._election import Campaign, Leadership, Watch
+from ._elector import Elector
 from ._errors import (
     TicketAuthError,
     TicketBusy,
@@ -46,7 +48,8 @@ from ._grant import Grant
 from ._indeterminate import TicketIndeterminate
 from ._keys import key_for
 from ._lock import Lock, Locks
-from ._loss import Kept
+from ._loss import Kept, LossOnly
+from ._stop import StopEvent
 from ._ticket import Ticket, Tickets
 from ._ticketing import VERSION as __version__
 from ._types import ConnectionStatus, KeyStatus, Leader, Place, Seconds, TlsOptions
@@ -56,6 +59,7 @@ __all__ = [
     "AcquireAll",
     "Campaign",
     "ConnectionStatus",
+    "Elector",
     "Grant",
     "Kept",
     "KeyStatus",
@@ -63,8 +67,10 @@ __all__ = [
     "Leadership",
     "Lock",
     "Locks",
+    "LossOnly",
     "Place",
     "Seconds",
+    "StopEvent",
     "Ticket",
     "TicketAuthError",
     "TicketBroker",

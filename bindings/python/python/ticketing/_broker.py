@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import os
 import warnings
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, NoReturn, cast, overload
 
 from ._acquire import Acquire, AcquireAll
 from ._calls import run, run_sync
-from ._election import Campaign, Watch, key_status
+from ._election import Campaign, Leadership, Watch, key_status
+from ._elector import Elector
 from ._errors import TicketClosed, TicketInvalidInput
 from ._grant import Grant, grant_json
 from ._keys import StringLike, is_key_list, to_key, to_keys
 from ._lock import Lock, Locks
 from ._process import clients, current_process
+from ._stop import StopEvent
 from ._ticket import Ticket, Tickets
 from ._ticketing import Client, default_campaign_lease, defaults
 from ._types import ConnectionStatus, KeyStatus, Leader, Seconds, TlsOptions
@@ -33,6 +35,8 @@ class TicketBroker:
     - `addrs`: the `host:port` addresses of all servers, as an iterable or a
       comma-separated string. The default port is 5225. IPv6 addresses need brackets.
     - `secret`: the secret shared with the servers. `token` is its older name.
+    - `secret_file`: a file with the secret, instead of `secret`. It is read again on each
+      reconnect, so the secret can be rotated without a restart.
     - `tls`: `True` for the system trust store, or a `TlsOptions`.
     - `expect_domain`: use only servers in this fencing domain.
     - `max_pending`: the limit on pending acquires, and separately on pending releases.
@@ -59,6 +63,7 @@ class TicketBroker:
         addrs: str | Iterable[str],
         *,
         secret: str | bytes | None = None,
+        secret_file: str | os.PathLike[str] | None = None,
         tls: bool | TlsOptions = False,
         expect_domain: str | None = None,
         max_pending: int | None = None,
@@ -69,7 +74,7 @@ class TicketBroker:
         self._addresses = [addrs] if isinstance(addrs, str) else list(addrs)
         if current_process().is_exiting:
             raise TicketClosed("cannot create a client during interpreter shutdown")
-        secrets = _bytes("secret", secret), _bytes("token", token)
+        secrets = _bytes("secret", secret), _bytes("token", token), _path("secret_file", secret_file)
         self._client = Client(
             self._addresses, *secrets, _tls(tls), expect_domain, max_pending, only_configured, client_name
         )
@@ -86,6 +91,8 @@ class TicketBroker:
         limit: int | None = None,
         min_remaining: Seconds | None = None,
         hold_at_least: Seconds | None = None,
+        resolve: bool = False,
+        deadline: Seconds | None = None,
         raise_on_release_error: bool = False,
     ) -> Acquire:
         """Waits in the queue of `key` for up to `wait`, then holds the lock for at most `lease`.
@@ -106,6 +113,13 @@ class TicketBroker:
         grant, even if it is released earlier; a shorter `lease` is raised to it. If the
         client closes first, the lock is held until its lease expires.
 
+        `deadline` is an exact limit on the duration of the call, also if the server does not
+        respond. The call then raises `TicketTimeout`, or `TicketNotConnected` if nothing was
+        sent. `wait` still applies.
+
+        With `resolve=True`, an acquire without a response is verified, and replaced by a new one if
+        it was not granted. `TicketIndeterminate` is then raised only if the verification fails.
+
         Await the result: `ticket = await broker.acquire("seat:12")`. The request starts
         when it is awaited or its task runs. If cancelled, it leaves the queue, and a
         grant that still arrives is released.
@@ -124,7 +138,7 @@ class TicketBroker:
         - `TicketAuthError`, `TicketTlsError`, `TicketWrongDomain` (the configuration
           errors): every connection fails for that reason
         """
-        options = wait, lease, min_remaining, hold_at_least, shared, limit
+        options = wait, lease, min_remaining, hold_at_least, shared, limit, resolve, deadline
         return Acquire(self._client.acquire, (to_key(key), options), raise_on_release_error)
 
     def acquire_sync(
@@ -137,10 +151,12 @@ class TicketBroker:
         limit: int | None = None,
         min_remaining: Seconds | None = None,
         hold_at_least: Seconds | None = None,
+        resolve: bool = False,
+        deadline: Seconds | None = None,
         raise_on_release_error: bool = False,
     ) -> Ticket:
         """Blocking variant of `acquire`. Blocks only the calling thread."""
-        options = wait, lease, min_remaining, hold_at_least, shared, limit
+        options = wait, lease, min_remaining, hold_at_least, shared, limit, resolve, deadline
         return Ticket(run_sync(self._client.acquire, to_key(key), options), raise_on_release_error)
 
     def try_acquire(
@@ -151,10 +167,12 @@ class TicketBroker:
         shared: bool = False,
         limit: int | None = None,
         hold_at_least: Seconds | None = None,
+        resolve: bool = False,
+        deadline: Seconds | None = None,
         raise_on_release_error: bool = False,
     ) -> Acquire:
         """Makes a single attempt without queueing. Raises `TicketTimeout` if the lock is not available."""
-        options = 0, lease, None, hold_at_least, shared, limit
+        options = 0, lease, None, hold_at_least, shared, limit, resolve, deadline
         return Acquire(self._client.acquire, (to_key(key), options), raise_on_release_error)
 
     def try_acquire_sync(
@@ -165,10 +183,12 @@ class TicketBroker:
         shared: bool = False,
         limit: int | None = None,
         hold_at_least: Seconds | None = None,
+        resolve: bool = False,
+        deadline: Seconds | None = None,
         raise_on_release_error: bool = False,
     ) -> Ticket:
         """Blocking variant of `try_acquire`."""
-        options = 0, lease, None, hold_at_least, shared, limit
+        options = 0, lease, None, hold_at_least, shared, limit, resolve, deadline
         return Ticket(run_sync(self._client.acquire, to_key(key), options), raise_on_release_error)
 
     def acquire_all(
@@ -179,6 +199,8 @@ class TicketBroker:
         *,
         min_remaining: Seconds | None = None,
         hold_at_least: Seconds | None = None,
+        resolve: bool = False,
+        deadline: Seconds | None = None,
         raise_on_release_error: bool = False,
     ) -> AcquireAll:
         """Acquires 1 to 32 locks, all or nothing. Duplicate keys are dropped.
@@ -194,7 +216,7 @@ class TicketBroker:
         Raises the same errors as `acquire`, for the lock that was not acquired. After
         `TicketIndeterminate`, that lock is also released in the background.
         """
-        options = wait, lease, min_remaining, hold_at_least, False, None
+        options = wait, lease, min_remaining, hold_at_least, False, None, resolve, deadline
         return AcquireAll(self._client.acquire_all, (to_keys(keys), options), raise_on_release_error)
 
     def acquire_all_sync(
@@ -205,10 +227,12 @@ class TicketBroker:
         *,
         min_remaining: Seconds | None = None,
         hold_at_least: Seconds | None = None,
+        resolve: bool = False,
+        deadline: Seconds | None = None,
         raise_on_release_error: bool = False,
     ) -> Tickets:
         """Blocking variant of `acquire_all`."""
-        options = wait, lease, min_remaining, hold_at_least, False, None
+        options = wait, lease, min_remaining, hold_at_least, False, None, resolve, deadline
         return Tickets(run_sync(self._client.acquire_all, to_keys(keys), options), raise_on_release_error)
 
     # A `str` is a single key, although it is also an `Iterable[str]`.
@@ -223,8 +247,11 @@ class TicketBroker:
         limit: int | None = ...,
         min_remaining: Seconds | None = ...,
         hold_at_least: Seconds | None = ...,
+        resolve: bool = ...,
+        deadline: Seconds | None = ...,
         raise_on_release_error: bool = ...,
         keep: Seconds | None = ...,
+        stop: StopEvent | None = ...,
     ) -> Lock: ...
 
     @overload
@@ -236,8 +263,11 @@ class TicketBroker:
         *,
         min_remaining: Seconds | None = ...,
         hold_at_least: Seconds | None = ...,
+        resolve: bool = ...,
+        deadline: Seconds | None = ...,
         raise_on_release_error: bool = ...,
         keep: Seconds | None = ...,
+        stop: StopEvent | None = ...,
     ) -> Locks: ...
 
     def lock(
@@ -250,13 +280,17 @@ class TicketBroker:
         limit: int | None = None,
         min_remaining: Seconds | None = None,
         hold_at_least: Seconds | None = None,
+        resolve: bool = False,
+        deadline: Seconds | None = None,
         raise_on_release_error: bool = False,
         keep: Seconds | None = None,
+        stop: StopEvent | None = None,
     ) -> Lock | Locks:
         """Returns a context manager and decorator for one or more locks. See `Lock` and `Locks`.
 
         A string or string-like object is one key. A collection or an iterator is a list of keys.
         With `keep`, the lease is auto-renewed while the block runs, for at most that duration.
+        Setting the `StopEvent` `stop` cancels the wait, or signals the running block.
         The other arguments are those of `acquire`; `shared` and `limit` need a single key.
 
         >>> async def transfer(broker: "TicketBroker") -> None:
@@ -265,10 +299,10 @@ class TicketBroker:
         ...     async with broker.lock(["account:7", "account:12"]) as both:
         ...         print("write with the tokens", both.tokens)
         """
-        options = wait, lease, min_remaining, hold_at_least, shared, limit
+        options = wait, lease, min_remaining, hold_at_least, shared, limit, resolve, deadline
         if is_key_list(key):
-            return Locks(self._client, list(cast("Iterable[str]", key)), options, keep, raise_on_release_error)
-        return Lock(self._client, key, options, keep, raise_on_release_error)
+            return Locks(self._client, list(cast("Iterable[str]", key)), options, keep, raise_on_release_error, stop)
+        return Lock(self._client, key, options, keep, raise_on_release_error, stop)
 
     def campaign(
         self,
@@ -277,6 +311,7 @@ class TicketBroker:
         wait: Seconds | None = None,
         lease: Seconds = DEFAULT_CAMPAIGN_LEASE,
         *,
+        deadline: Seconds | None = None,
         raise_on_release_error: bool = False,
     ) -> Campaign:
         """Returns a context manager and decorator that waits to win the election `name`. See `Campaign`.
@@ -285,12 +320,27 @@ class TicketBroker:
         The winner publishes `value`, such as its address: one non-empty line, with at most 160
         bytes of UTF-8 together with `name`. `wait` is at most 24 h, or `None` for no limit.
         `lease` (1 to 250 s) is auto-renewed, and bounds the time to replace a crashed leader.
+        `deadline` is an exact limit on the wait, as for `acquire`.
 
         Entering raises `TicketBusy` if the server rejects the candidate, `TicketUnsupported`,
         `TicketInvalidInput`, `TicketClosed` and the configuration errors. When `wait` elapses,
         it raises the error of the last attempt, usually `TicketTimeout`.
         """
-        return Campaign(self._client, name, (value, wait, lease), None, raise_on_release_error)
+        return Campaign(self._client, name, (value, wait, lease, deadline), None, raise_on_release_error, StopEvent())
+
+    def elector(
+        self,
+        name: str | StringLike,
+        value: str | StringLike,
+        function: Callable[[Leadership], object],
+        lease: Seconds = DEFAULT_CAMPAIGN_LEASE,
+    ) -> Elector:
+        """Returns an `Elector`, which calls `function` whenever this process is the leader of the election `name`.
+
+        Once started, it campaigns through losses, outages and rejections until it is stopped.
+        The other arguments are those of `campaign`. Raises `TicketInvalidInput` if one is invalid.
+        """
+        return Elector(self._client, to_key(name, "name"), to_key(value, "value"), function, lease)
 
     async def leader(self, name: str | StringLike) -> Leader | None:
         """Returns the leader of the election `name`, or `None`. Raises the same errors as `status`."""
@@ -401,8 +451,8 @@ class TicketBroker:
         `TicketIndeterminate` if their outcome is unknown. A ticket outside a block is
         released, which invalidates it. Detached locks stay held.
 
-        Running blocks are notified (see `Ticket.is_lost`) and have 5 s to end. The lock of
-        a block that is still running then is not released, and its lease expires.
+        Running blocks get a stop request (see `Ticket.should_stop`) and are renewed for 5 s. The
+        lock of a block that is still running then is not released, and its lease expires.
         """
         self._closed = True
         await run(self._client.close)
@@ -443,9 +493,16 @@ def _tls(tls: Any) -> tuple[str | None, bytes | None, str | None, bool] | None:
     options = TlsOptions() if tls is True else tls
     if not isinstance(options, TlsOptions):
         raise TypeError(f"tls must be a bool or a TlsOptions, not {type(tls).__name__}")
-    ca_file = None if options.ca_file is None else os.fsdecode(options.ca_file)
+    ca_file = _path("ca_file", options.ca_file)
     ca_pem = _bytes("ca_pem", options.ca_pem)
     return ca_file, ca_pem, options.server_name, options.dangerously_accept_any_certificate
+
+
+def _path(name: str, value: str | os.PathLike[str] | None) -> str | None:
+    try:
+        return None if value is None else os.fsdecode(value)
+    except TypeError:
+        raise TypeError(f"{name} must be a path, not {type(value).__name__}") from None
 
 
 def _bytes(name: str, value: str | bytes | None) -> bytes | None:
@@ -461,6 +518,7 @@ def _bytes(name: str, value: str | bytes | None) -> bytes | None:
 def connect(
     *addrs: str | list[str] | tuple[str, ...],
     secret: str | bytes | None = None,
+    secret_file: str | os.PathLike[str] | None = None,
     tls: bool | TlsOptions = False,
     expect_domain: str | None = None,
     max_pending: int | None = None,
@@ -478,6 +536,7 @@ def connect(
     return TicketBroker(
         [address for addr in addrs for address in (addr if isinstance(addr, (list, tuple)) else [addr])],
         secret=secret,
+        secret_file=secret_file,
         tls=tls,
         expect_domain=expect_domain,
         max_pending=max_pending,

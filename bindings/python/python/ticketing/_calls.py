@@ -17,6 +17,7 @@ from ._greenlets import running_hub
 from ._mailbox import LoopReader, Mailbox
 from ._process import current_process, processes
 from ._ticketing import Call, Request, fork_generation
+from ._workers import track_workers
 
 
 def submit(create: Callable[..., Request], args: tuple[Any, ...] = ()) -> tuple[Call, asyncio.Future[None]]:
@@ -28,6 +29,7 @@ def submit(create: Callable[..., Request], args: tuple[Any, ...] = ()) -> tuple[
         mailbox = Mailbox()
         loop.add_reader(mailbox.queue.fileno(), LoopReader(mailbox))
         mailboxes[loop] = mailbox
+        track_workers(loop)
     elif mailbox.pending and not mailbox.is_batching:
         mailbox.start_batch(loop)
     # `Mailbox.submit`, inlined because this is the hot path.

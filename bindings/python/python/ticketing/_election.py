@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from ._calls import run, run_sync
 from ._keys import to_key
 from ._lock import LockBase
+from ._loss import Kept
 from ._misuse import warn_in_loop
 from ._ticket import Ticket
-from ._ticketing import Client, Handle, Request
+from ._ticketing import Client, Handle, Request, to_secs
 from ._types import KeyStatus, Leader, Seconds
 
 
 class Leadership(Ticket):
-    """The leadership of an election, inside a `Campaign` block: a `Ticket` that is already auto-renewed.
+    """The leadership of an election, in a `Campaign` or an `Elector`: a `Ticket` that is already auto-renewed.
 
     Fence the leader's writes with its `token`, which exceeds that of every earlier leader, or
     pass it to a fencing helper. The end of the block resigns, and `release` resigns earlier.
@@ -24,13 +27,25 @@ class Leadership(Ticket):
         super().__init__(handle, raise_on_release_error)
         self._renewal = handle.monitor()
 
+    def keep(self, up_to: Seconds, on_lost: Callable[[], object] | None = None) -> Kept:
+        """Registers `on_lost`, for code that accepts any `Ticket`. `up_to` does not limit a leadership.
 
-class Campaign(LockBase[Leadership, tuple[object, Seconds | None, Seconds]]):
+        Without `on_lost`, raises `TicketInvalidInput`, because the call would have no effect.
+        """
+        if on_lost is None:
+            return super().keep(up_to)
+        to_secs("up_to", up_to)
+        self.on_lost(on_lost)
+        return self.kept
+
+
+class Campaign(LockBase[Leadership, tuple[object, Seconds | None, Seconds, Seconds | None]]):
     """Holds the leadership of an election around a block or a function. Returned by `TicketBroker.campaign`.
 
     Behaves like a `Lock` with `keep`, with a `Leadership` as its ticket. A loss cancels the
     task of an `async with` block or a decorated `async def`, which then raises `TicketNotHeld`.
-    A thread must check `is_lost` or wait in `lost_sync`.
+    A thread must check `should_stop` or call `wait_for_stop_sync`. To remain a candidate after a loss,
+    use an `Elector`.
 
     >>> import asyncio
     >>> async def schedule(broker: "TicketBroker") -> None:
@@ -44,9 +59,17 @@ class Campaign(LockBase[Leadership, tuple[object, Seconds | None, Seconds]]):
     _result_type = Leadership
     _usage = "campaign({!r}, value)"
 
+    def cancel(self) -> None:
+        """Withdraws the candidate permanently, from any thread, with the effects of setting a `StopEvent`.
+
+        A waiting or later block raises `CancelledError`. A leader gets a stop request.
+        """
+        if self._stop is not None:
+            self._stop.set()
+
     def _request(self) -> Request:
-        value, wait, lease = self._options
-        return self._client.campaign(to_key(self._keys, "name"), to_key(value, "value"), wait, lease)
+        value, wait, lease, deadline = self._options
+        return self._client.campaign(to_key(self._keys, "name"), to_key(value, "value"), wait, lease, deadline)
 
 
 class Watch:

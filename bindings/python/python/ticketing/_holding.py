@@ -2,33 +2,36 @@
 
 from __future__ import annotations
 
+import asyncio
 import copy
 import functools
 import inspect
+import threading
 import warnings
 import weakref
 from collections.abc import Callable
 from typing import Any, ClassVar, NoReturn, TypeVar
 
 from ._calls import on_completion, run, run_sync
-from ._errors import TicketError, TicketInsufficientLease, TicketInvalidInput
+from ._errors import TicketError, TicketInsufficientLease, TicketInvalidInput, TicketNotHeld
 from ._grant import Grant
 from ._keys import describe_keys
 from ._log import logger
-from ._loss import Kept, LossCallback, LossSource
+from ._loss import Kept, LossCallback, StopSource
 from ._misuse import source_line, warn_discarded
 from ._process import current_process
 from ._ticketing import Handle, Monitor
 from ._types import Seconds
+from ._workers import WorkerOwner, after_all, track_workers
 
 H = TypeVar("H", bound="TicketBase")
 
 
-class TicketBase(LossSource):
+class TicketBase(WorkerOwner, StopSource):
     """Base class of `Ticket` and `Tickets`."""
 
     __slots__ = (
-        "__weakref__", "_expiry_error", "_handle", "_is_in_task", "_kept", "_on_lost", "_origin",
+        "_block_depth", "_block_thread", "_exit_loss", "_expiry_error", "_is_in_task", "_kept", "_on_lost", "_origin",
         "_raise_on_release_error", "_renewal", "_section",
     )  # fmt: skip
 
@@ -47,8 +50,13 @@ class TicketBase(LossSource):
         self._section: Monitor | None = None
         #: Weak, because `Kept` holds a strong reference to this ticket.
         self._kept: weakref.ref[Kept] | None = None
-        #: Stored only here: the callback may reference the ticket, and must not keep it alive.
-        self._on_lost: LossCallback | None = None
+        #: Stored only here: a callback may reference the ticket, and must not keep it alive.
+        self._on_lost: tuple[LossCallback, ...] = ()
+        self._exit_loss: str | None = None
+        self._workers = {}
+        #: The number of `with ticket` blocks on the thread of the first one. A `Lock` counts as one without a thread.
+        self._block_depth = 0
+        self._block_thread: int | None = None
         if self._recorded is not None:
             self._recorded.update(((key, handle.slot()), handle) for key, _ in handle.tokens())
 
@@ -78,6 +86,14 @@ class TicketBase(LossSource):
         # Stored, so that other threads still see a loss after the block has ended.
         self._section = self._section or self._handle.monitor()
         return self._section
+
+    def _unmonitored_loss(self) -> str | None:
+        return self._exit_loss
+
+    def _request_stop(self) -> None:
+        # This creates the monitor, for threads that first check it after the release.
+        if not self.should_stop():
+            self._handle.request_stop()
 
     @property
     def domain(self) -> str | None:
@@ -127,9 +143,7 @@ class TicketBase(LossSource):
         one loses it. For a block, use `broker.lock(…, keep=…)`.
 
         If the lock is lost anyway, the returned `Kept` reports it while there is still time
-        to stop. `on_lost` is then called once, if the ticket still exists. It runs on the
-        event loop that called `keep` if that loop is still running, and otherwise on its own
-        thread. Exceptions from it are logged.
+        to stop. `on_lost` is passed to the method of that name.
 
         Raises `TicketUnsupported` if the server does not support renewal, `TicketInvalidInput`
         if the ticket is already auto-renewed, `TicketNotHeld` if it was already released or
@@ -140,14 +154,25 @@ class TicketBase(LossSource):
         ...         ticket.keep(6 * 3600, on_lost=write.cancel)
         ...         await write
         """
-        if on_lost is not None and (not callable(on_lost) or inspect.iscoroutinefunction(on_lost)):
-            raise TypeError(f"on_lost must be a synchronous callable, not {on_lost!r}; in a coroutine, await `lost()`")
+        if on_lost is not None:
+            _check_callback(on_lost)
         self._use()
         self._renewal = self._handle.keep(up_to)
         if on_lost is not None:
-            self._on_lost = LossCallback(on_lost, self._handle)
-            on_completion(self._renewal.lost, functools.partial(_notify_lost, weakref.ref(self)))
+            self.on_lost(on_lost)
         return self.kept
+
+    def on_lost(self, callback: Callable[[], object]) -> None:
+        """Calls `callback` once when `is_lost` becomes true, unless the ticket is released or dropped by then.
+
+        It runs on the current event loop if that loop is still running, and otherwise on its
+        own thread. Exceptions from it are logged.
+        """
+        _check_callback(callback)
+        if self._handle.is_owned():
+            registered, monitor = LossCallback(callback, self._handle), self._get_monitor()
+            self._on_lost += (registered,)
+            on_completion(monitor.lost, functools.partial(_notify_lost, monitor, weakref.ref(registered)))
 
     @property
     def kept(self) -> Kept:
@@ -187,27 +212,73 @@ class TicketBase(LossSource):
     def __enter__(self: H) -> H:
         self._check(self._handle.enter)
         self._is_in_task = False
+        if not self._block_depth:
+            self._block_thread = threading.get_ident()
+        if self._block_thread == threading.get_ident():
+            self._block_depth += 1
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        self._exit_sync(error, self._leave_block())
+
+    async def __aenter__(self: H) -> H:
+        track_workers(asyncio.get_running_loop())
+        self._own_workers()
+        return self.__enter__()
+
+    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        await self._exit(error, self._leave_block())
+
+    def _leave_block(self) -> bool:
+        """Returns whether the block was the outermost one. Cancelling another must not stop the holder."""
+        if self._block_thread != threading.get_ident():
+            return False
+        self._block_depth -= 1
+        return not self._block_depth
+
+    def _exit_sync(self, error: BaseException | None, is_outermost: bool) -> None:
+        if (error is not None or self._workers) and is_outermost and self._stop_workers(error):
+            return
         try:
             if self._handle.is_owned():
                 run_sync(self._handle.exit)
         except TicketError as failure:
             self._report_release_failure(failure, error)
 
-    async def __aenter__(self: H) -> H:
-        return self.__enter__()
-
-    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+    async def _exit(self, error: BaseException | None, is_outermost: bool) -> None:
+        if (error is not None or self._workers) and is_outermost and self._stop_workers(error):
+            return
         try:
             if self._handle.is_owned():
                 await run(self._handle.exit)
         except TicketError as failure:
             self._report_release_failure(failure, error)
 
+    def _stop_workers(self, error: BaseException | None) -> bool:
+        """Signals the threads of an interrupted block. Returns whether its last worker will release the lock.
+
+        The block does not wait for them: that would defeat timeouts, and deadlock a program that stops its
+        workers after the block.
+        """
+        # A job that a successful block leaves running, without having cancelled it, is background work.
+        workers = self._running_workers(only_abandoned=error is None)
+        if workers or not isinstance(error, (Exception, type(None))):
+            self._request_stop()
+        if not workers or self.loss_only.is_lost():
+            return False
+        logger.info("%s stays held for %d running executor jobs", describe_keys(self._keys()), len(workers))
+        after_all(workers, self._exit_in_background)
+        return True
+
+    def _exit_in_background(self) -> None:
+        if reason := self.loss_only.loss_reason:
+            logger.warning("%s was lost before its executor jobs ended: %s", describe_keys(self._keys()), reason)
+        self._handle.exit().submit()
+
     def _report_release_failure(self, failure: TicketError, error: BaseException | None) -> None:
         """Reports a failed release on block exit, without masking an exception from the block."""
+        if isinstance(failure, TicketNotHeld):
+            self._exit_loss = failure.loss_reason or "not_held"
         if error is not None:
             logger.warning("release failed while %s was propagating: %s", type(error).__name__, failure)
         elif self._raise_on_release_error:
@@ -238,8 +309,13 @@ class TicketBase(LossSource):
             _warn(f"{description} was never released", ResourceWarning, source=self, stacklevel=2)
 
 
-def _notify_lost(reference: weakref.ref[TicketBase]) -> None:
-    """Runs when auto-renewal stops. The close at interpreter exit does not count as a loss."""
-    ticket = None if current_process().is_exiting else reference()
-    if ticket is not None and ticket._on_lost is not None and ticket.is_lost():
-        ticket._on_lost.schedule()
+def _check_callback(callback: object) -> None:
+    if not callable(callback) or inspect.iscoroutinefunction(callback):
+        raise TypeError(f"on_lost must be a synchronous callable, not {callback!r}; in a coroutine, await `lost()`")
+
+
+def _notify_lost(monitor: Monitor, reference: weakref.ref[LossCallback]) -> None:
+    """Runs after a loss or the release. The close at interpreter exit does not count as a loss."""
+    callback = None if current_process().is_exiting else reference()
+    if callback is not None and monitor.loss():
+        callback.schedule()

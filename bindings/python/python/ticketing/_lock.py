@@ -12,11 +12,12 @@ from collections.abc import Callable, Coroutine
 from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, TypeVar, overload
 
 from ._calls import run, run_sync
+from ._canceller import Canceller
 from ._errors import TicketNotHeld
 from ._holding import TicketBase
 from ._keys import describe_keys, to_key
-from ._loss import LossCanceller
 from ._misuse import LOCK_USAGE, source_line, warn_discarded, warn_in_loop
+from ._stop import StopEvent
 from ._ticket import Ticket, Tickets
 from ._ticketing import Client, Handle, Request, to_secs
 from ._types import Options, Seconds
@@ -36,15 +37,24 @@ class LockBase(Generic[H, A]):
 
     __slots__ = (
         "_canceller", "_client", "_in_use", "_keep", "_keys", "_options", "_origin", "_raise_on_release_error",
-        "_ticket",
+        "_stop", "_ticket",
     )  # fmt: skip
 
     _result_type: type[H]
     _usage: ClassVar[str] = LOCK_USAGE
 
     def __init__(
-        self, client: Client, keys: Any, options: A, keep: Seconds | None, raise_on_release_error: bool
+        self,
+        client: Client,
+        keys: Any,
+        options: A,
+        keep: Seconds | None,
+        raise_on_release_error: bool,
+        stop: object = None,
     ) -> None:
+        if stop is not None and not isinstance(stop, StopEvent):
+            raise TypeError(f"stop must be a ticketing.StopEvent, not {type(stop).__name__}")
+        self._stop = stop
         self._keep = None if keep is None else to_secs("keep", keep)
         self._client = client
         #: Lazy strings are evaluated for each acquire, because a decorator is applied at import time.
@@ -52,7 +62,7 @@ class LockBase(Generic[H, A]):
         self._options = options
         self._raise_on_release_error = raise_on_release_error
         self._ticket: H | None = None
-        self._canceller: LossCanceller | None = None
+        self._canceller: Canceller | None = None
         self._in_use = threading.Lock()
         #: The line that called `lock`, until this object is used.
         self._origin = source_line(2)
@@ -65,15 +75,20 @@ class LockBase(Generic[H, A]):
     def _request(self) -> Request:
         raise NotImplementedError
 
-    def _start_ticket(self, handle: Handle, cancels_task: bool = False) -> H:
+    def _start_ticket(self, handle: Handle, is_async: bool = False) -> H:
         """Starts the block and its auto-renewal. If that fails, the acquire is undone."""
         ticket = self._result_type(handle, self._raise_on_release_error)
         try:
             handle.enter()
+            ticket._block_depth = 1
             if self._keep is not None:
                 ticket.keep(self._keep)
-            if cancels_task and ticket._renewal is not None:
-                self._canceller = LossCanceller(handle, ticket._renewal)
+            if self._stop is not None:
+                self._stop._add_block(ticket)
+            if is_async:
+                ticket._own_workers()
+                if ticket._renewal is not None:
+                    self._canceller = Canceller(asyncio.current_task(), ticket)
         except BaseException:
             handle.abandon()
             raise
@@ -82,7 +97,8 @@ class LockBase(Generic[H, A]):
     async def __aenter__(self) -> H:
         self._mark_in_use()
         try:
-            self._ticket = self._start_ticket(await run(self._request), cancels_task=True)
+            acquire = run(self._request) if self._stop is None else self._stop._run(self._request)
+            self._ticket = self._start_ticket(await acquire, is_async=True)
         except BaseException:
             self._in_use.release()
             raise
@@ -92,22 +108,27 @@ class LockBase(Generic[H, A]):
         canceller, self._canceller = self._canceller, None
         if (ticket := self._take_ticket()) is None:
             return
-        if canceller is None or canceller.loss is None:
-            return await ticket.__aexit__(kind, error, trace)
-        # Cancellation does not stop threads that the block started, and they may use the rest of the lease.
-        ticket._handle.let_expire()
-        if canceller.uncancel() and isinstance(error, asyncio.CancelledError):
-            reason, description = canceller.loss
-            message = f"{describe_keys(ticket._keys())} was lost, and its block was cancelled: {description}"
-            lost = TicketNotHeld(message, key=ticket._handle.key(), token=ticket._handle.token())
-            lost.loss_reason = reason
-            raise lost from error
+        if canceller is None or not canceller.finish() or not isinstance(error, asyncio.CancelledError):
+            return await ticket._exit(error, is_outermost=True)
+        if loss := ticket._get_monitor().loss_only().loss():
+            # Cancellation does not stop threads that the block started, and they may use the rest of the lease.
+            ticket._handle.let_expire()
+        else:
+            await ticket._exit(error, is_outermost=True)
+        reason, description = loss or ("closed", "the client was closed, or a stop was requested")
+        message = f"{describe_keys(ticket._keys())} was lost, and its block was cancelled: {description}"
+        lost = TicketNotHeld(message, key=ticket._handle.key(), token=ticket._handle.token())
+        lost.loss_reason = reason
+        raise lost from error
+
+    def _acquire_sync(self) -> H:
+        return self._start_ticket(run_sync(self._request) if self._stop is None else self._stop._run_sync(self._request))
 
     def __enter__(self) -> H:
         self._mark_in_use()
         try:
             warn_in_loop("`with`", "use `async with`")
-            self._ticket = self._start_ticket(run_sync(self._request))
+            self._ticket = self._acquire_sync()
         except BaseException:
             self._in_use.release()
             raise
@@ -115,7 +136,7 @@ class LockBase(Generic[H, A]):
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         if (ticket := self._take_ticket()) is not None:
-            ticket.__exit__(kind, error, trace)
+            ticket._exit_sync(error, is_outermost=True)
 
     @overload
     def __call__(
@@ -138,9 +159,8 @@ class LockBase(Generic[H, A]):
             if isinstance(function, outer):
                 raise TypeError(f"place the lock decorator below @{outer.__name__}, directly above the function")
         signature = _signature_of(function)
-        # The ticket goes after `self` or `cls`.
-        ticket_index = 1 if signature and next(iter(signature.parameters), "") in ("self", "cls") else 0
-        settings = self._client, self._keys, self._options, self._keep, self._raise_on_release_error
+        ticket_index = _ticket_index(*signature.parameters) if signature else 0
+        settings = self._client, self._keys, self._options, self._keep, self._raise_on_release_error, self._stop
         wrapper: Callable[..., Any]
         if inspect.iscoroutinefunction(function):
 
@@ -155,8 +175,8 @@ class LockBase(Generic[H, A]):
             def locked(*args: Any, **kwargs: Any) -> Any:
                 warn_in_loop(name, "make it `async`")
                 with contextlib.ExitStack() as block:
-                    # The ticket's block has already started, so only its exit is registered.
-                    ticket = block.push(self._start_ticket(run_sync(self._request)))
+                    ticket = self._acquire_sync()
+                    block.push(lambda _kind, error, _trace: ticket._exit_sync(error, is_outermost=True))
                     result = function(*args[:ticket_index], ticket, *args[ticket_index:], **kwargs)
                     if inspect.iscoroutine(result):
                         result.close()
@@ -197,8 +217,8 @@ class Lock(LockBase[Ticket, Options]):
 
     Without an event loop, use `with`. In a coroutine, `with` blocks the loop and emits
     a `TicketWarning`. As a decorator, it acquires the lock for each call and passes the
-    ticket as the first argument (after `self` in a method), so that the function can
-    fence its writes:
+    ticket as the first argument (after `self`, `cls` or a bound `task`), so that the function
+    can fence its writes:
 
     >>> def nightly(broker: "TicketBroker") -> None:
     ...     @broker.lock("nightly-report", wait=0)
@@ -212,13 +232,15 @@ class Lock(LockBase[Ticket, Options]):
     lease had expired, or no response arrived) is logged as a warning. With
     `raise_on_release_error=True` it is raised, unless the block itself raised.
 
-    The work must stop if the lock is lost: its lease is about to expire, or the client
-    is closing. Check `ticket.is_lost()` between steps.
+    Check `ticket.should_stop()` between steps. It reports a stop request, after which the work
+    may finish, and a loss, after which it must end. `ticket.loss_only` distinguishes them.
 
-    With `keep`, the lease is auto-renewed while the block runs, as by `Ticket.keep`. A loss
+    With `keep`, the lease is auto-renewed while the block runs, as by `Ticket.keep`. Either signal
     then also cancels the task of an `async with` block or a decorated `async def`, as
-    `asyncio.timeout` does. The block raises `TicketNotHeld` and lets the lease expire, so
-    that threads that it started have time to stop.
+    `asyncio.timeout` does, and the block raises `TicketNotHeld`.
+
+    If an async block is cancelled while its `asyncio.to_thread` or `run_in_executor` jobs are
+    running, they get a stop request, and the lock is released when the last one returns.
 
     >>> async def report(broker: "TicketBroker", pages: list[str]) -> None:
     ...     async with broker.lock("report", keep=6 * 3600) as ticket:
@@ -262,6 +284,14 @@ def _signature_of(function: Callable[..., Any]) -> inspect.Signature | None:
         return inspect.signature(function)
     except (TypeError, ValueError):
         return None
+
+
+def _ticket_index(first: str = "", second: str = "", *_: str) -> int:
+    """Returns the position of the ticket among these parameters: after one that Python or a framework binds."""
+    if first in ("self", "cls") or second and first.endswith("task"):
+        return 1
+    # The second name alone is not enough: in `def close(lock, ticket)`, it is the program's own kind of ticket.
+    return int(first in ("context", "ctx", "request", "this") and second in ("leadership", "ticket", "tickets"))
 
 
 def _hide_ticket_parameter(wrapper: Any, signature: inspect.Signature, ticket_index: int) -> None:

@@ -16,6 +16,9 @@ from ._ticketing import LogQueue, install_fork_gate, set_python_forking
 
 logger = logging.getLogger("ticketing")
 
+#: Without a handler, `logging` prints warnings to stderr. Disconnects would be noise there, but these need action.
+ALWAYS_LOGGED = ("election", "lock was lost", "cannot reload credential file", "credential file")
+
 install_fork_gate()
 os.register_at_fork(before=partial(set_python_forking, True), after_in_parent=partial(set_python_forking, False))
 
@@ -43,8 +46,7 @@ class LogForwarder:
                 self._queue.wait()
             else:
                 wait_readable(self._queue.fileno(), is_daemon=True)
-            # Without a handler, `logging` would fall back to stderr, where disconnect messages are noise.
-            if (record := self._queue.pop()) and logger.hasHandlers():
+            if (record := self._queue.pop()) and (logger.hasHandlers() or record[1].startswith(ALWAYS_LOGGED)):
                 # A failing handler must not stop forwarding, and there is no caller to report it to.
                 with contextlib.suppress(Exception):
                     logger.log(record[0], "%s", record[1])

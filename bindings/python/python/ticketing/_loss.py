@@ -1,4 +1,4 @@
-"""Loss notification: polling, waiting, callbacks and task cancellation."""
+"""The stop and loss signals: polling, waiting and callbacks."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ import asyncio
 import concurrent.futures
 import contextlib
 import contextvars
-import sys
+import threading
 from collections.abc import Callable
 
-from ._calls import run, submit, submit_sync, wait
+from ._calls import run, submit_sync, wait
 from ._errors import TicketClosed, TicketForked, TicketNotHeld
 from ._greenlets import start_thread_soon
 from ._log import logger
@@ -19,18 +19,23 @@ from ._types import Seconds
 
 
 class LossSource:
-    """The methods that `Ticket`, `Tickets` and `Kept` share."""
+    """The methods that `Ticket`, `Tickets`, `Kept` and `LossOnly` share."""
 
     __slots__ = ()
 
     def _get_monitor(self) -> Monitor:
         raise NotImplementedError
 
+    def _unmonitored_loss(self) -> str | None:
+        """The reason of a loss that only the end of the block has revealed."""
+        return None
+
     def is_lost(self) -> bool:
         """Returns whether the lock is lost, in which case the protected work must stop.
 
         A lock is lost when another client may soon acquire it. Loss is final, and is reported ahead of
         expiry by a fifth of the lease or 2 s, whichever is less. A release is not a loss.
+        A stop request is also reported, as `closed`, except by `loss_only`.
         """
         return self.loss_reason is not None
 
@@ -44,13 +49,13 @@ class LossSource:
         - `renewal_unconfirmed`: the server was unreachable, or this process was paused
         - `not_held`: the server no longer has this grant
         - `revoked`: an operator released the lock by force
-        - `closed`: the client was closed
+        - `closed`: the client was closed, the block was cancelled, or its elector was stopped
         - `forked`: this is a forked child, and the lock belongs to the parent
         """
         try:
             loss = self._get_monitor().loss()
         except (TicketForked, TicketNotHeld) as error:
-            return "forked" if isinstance(error, TicketForked) else None
+            return "forked" if isinstance(error, TicketForked) else self._unmonitored_loss()
         return loss[0] if loss else None
 
     async def lost(self) -> bool:
@@ -67,7 +72,52 @@ class LossSource:
         return self.is_lost()
 
 
-class Kept(LossSource):
+class LossOnly(LossSource):
+    """Reports the loss of a lock, and ignores stop requests. Returned by `Ticket.loss_only`.
+
+    After a stop request, a block still holds its lock and may finish its work. After a loss,
+    it must end immediately. Here, `closed` means that the lock of a closed client is no longer renewed.
+    """
+
+    __slots__ = ("_source",)
+
+    def __init__(self, source: LossSource) -> None:
+        self._source = source
+
+    def _get_monitor(self) -> Monitor:
+        return self._source._get_monitor().loss_only()
+
+    def _unmonitored_loss(self) -> str | None:
+        return self._source._unmonitored_loss()
+
+
+class StopSource(LossSource):
+    """The methods that distinguish a stop request from a loss."""
+
+    __slots__ = ()
+
+    @property
+    def loss_only(self) -> LossOnly:
+        """The loss signal without stop requests, for work that is finishing after one."""
+        return LossOnly(self)
+
+    def should_stop(self) -> bool:
+        """Returns `True` after a stop request, a loss or the release. Start no further work then."""
+        try:
+            return self._get_monitor().should_stop()
+        except (TicketForked, TicketNotHeld):
+            return True
+
+    async def wait_for_stop(self) -> None:
+        """Waits until `should_stop` is true."""
+        await self.lost()
+
+    def wait_for_stop_sync(self, timeout: Seconds | None = None) -> bool:
+        """Blocks until `should_stop` is true or `timeout` has elapsed, and returns `should_stop`."""
+        return self.lost_sync(timeout) or self.should_stop()
+
+
+class Kept(StopSource):
     """A handle to an auto-renewed lock, returned by `Ticket.keep`. It reports the loss of the lock.
 
     The handle keeps the ticket alive, and therefore the lock held.
@@ -105,6 +155,7 @@ class LossCallback:
     def __init__(self, function: Callable[[], object], handle: Handle) -> None:
         self._function = function
         self._handle = handle
+        self._once = threading.Lock()
         self._loop = asyncio._get_running_loop()
         self._context = contextvars.copy_context()
 
@@ -116,6 +167,11 @@ class LossCallback:
         else:
             self.start_thread()
 
+    def call_if_on_loop(self) -> None:
+        """Calls it early, because the cancellation could otherwise end the block before the notification arrives."""
+        if self._loop is asyncio.get_running_loop():
+            self.call()
+
     def start_thread(self) -> None:
         if self._handle.is_owned() and not current_process().is_exiting:
             # Several locks can be lost at once, and their callbacks must not wait for this one.
@@ -123,7 +179,7 @@ class LossCallback:
 
     def call(self) -> None:
         try:
-            if self._handle.is_owned():
+            if self._handle.is_owned() and self._once.acquire(blocking=False):
                 self._context.run(self._function)
         except BaseException as error:
             if not isinstance(error, Exception) and asyncio._get_running_loop() is not None:
@@ -146,31 +202,3 @@ class _LoopCall:
     def __del__(self) -> None:
         if not self._has_run:
             self._callback.start_thread()
-
-
-class LossCanceller:
-    """Cancels the task of an `async with` block when its lock is lost, in the manner of `asyncio.timeout`."""
-
-    def __init__(self, handle: Handle, monitor: Monitor) -> None:
-        task = asyncio.current_task()
-        if task is None:
-            raise RuntimeError("an auto-renewed block must run in a task, which is cancelled if the lock is lost")
-        self._task = task
-        if sys.version_info >= (3, 11):
-            self._initial_cancels = task.cancelling()
-        #: The name and the description of the loss for which the task was cancelled.
-        self.loss: tuple[str, str] | None = None
-
-        def cancel(_: object) -> None:
-            # The end of the block gives up the handle before it yields to the loop.
-            if handle.is_owned() and (loss := monitor.loss()):
-                self.loss = loss
-                task.cancel()
-
-        submit(monitor.lost)[1].add_done_callback(cancel)
-
-    def uncancel(self) -> bool:
-        """Withdraws the cancellation. Returns whether it was the only one, which Python counts from 3.11."""
-        if sys.version_info >= (3, 11):
-            return self._task.uncancel() <= self._initial_cancels
-        return True

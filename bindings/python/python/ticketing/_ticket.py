@@ -14,7 +14,7 @@ class Ticket(TicketBase):
     release on exit fails; the failure is logged as a warning. If the acquire set
     `raise_on_release_error=True`, it is raised instead, unless the block itself raised.
 
-    In a block, stop the work when `is_lost` returns `True`. Closing the client never
+    In a block, stop the work when `should_stop` returns `True`. Closing the client never
     releases the lock of a running block.
 
     A dropped ticket is released in the background with a `ResourceWarning`, or with a
@@ -109,6 +109,11 @@ class Tickets(TicketBase):
         """
         self._use()
         return dict(self._handle.tokens())
+
+    def _grants_json(self) -> list[str]:
+        """For fencing: unlike `tokens`, this describes adopted shares."""
+        self._use()
+        return self._handle.grants()
 
     def detach(self) -> list[Grant]:
         """Converts the tickets to plain data. The locks stay held until they are released explicitly or expire.

@@ -9,8 +9,8 @@ from typing import NamedTuple, TypeAlias, Union
 
 #: A duration: whole or fractional seconds, or a `timedelta`.
 Seconds = Union[int, float, datetime.timedelta]
-#: The `wait`, `lease`, `min_remaining`, `hold_at_least`, `shared` and `limit` of an acquire.
-Options: TypeAlias = tuple[Seconds, Seconds, Seconds | None, Seconds | None, bool, int | None]
+#: The `wait`, `lease`, `min_remaining`, `hold_at_least`, `shared`, `limit`, `resolve` and `deadline` of an acquire.
+Options: TypeAlias = tuple[Seconds, Seconds, Seconds | None, Seconds | None, bool, int | None, bool, Seconds | None]
 
 
 class Place(NamedTuple):

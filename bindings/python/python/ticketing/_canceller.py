@@ -1,0 +1,59 @@
+"""Delivers stop requests and losses to a task as cancellations."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+import weakref
+from typing import Any
+
+from ._calls import submit
+from ._holding import TicketBase
+
+#: The bounds of the interval at which a task is cancelled again after a loss.
+MIN_REPEAT_SECS, MAX_REPEAT_SECS = 0.1, 1.0
+
+
+class Canceller:
+    """Cancels the task of a block, in the manner of `asyncio.timeout`.
+
+    A stop request cancels it once, so that it can finish its work. A loss cancels it until the block
+    ends, because a cancellation is easily swallowed, for example by `asyncio.wait_for` before Python 3.12.
+    """
+
+    def __init__(self, task: asyncio.Task[Any] | None, ticket: TicketBase) -> None:
+        if task is None:
+            raise RuntimeError("an auto-renewed block must run in a task, which is cancelled if the lock is lost")
+        self._task = task
+        self._ticket = weakref.ref(ticket)
+        self._handle = ticket._handle
+        self._monitor = ticket._get_monitor()
+        self._is_active = True
+        self._cancels = 0
+        if sys.version_info >= (3, 11):
+            self._initial_cancels = task.cancelling()
+        submit(self._monitor.lost)[1].add_done_callback(self._cancel)
+
+    def _cancel(self, _: object = None) -> None:
+        if not (self._is_active and self._handle.is_owned() and self._monitor.loss() and self._task.cancel()):
+            return
+        self._cancels += 1
+        if (ticket := self._ticket()) is not None:
+            for callback in ticket._on_lost:
+                callback.call_if_on_loop()
+        self._monitor = self._monitor.loss_only()
+        if self._monitor.loss():
+            # Cleanup code gets part of the advance notice, and further attempts still precede the expiry.
+            delay = min(max(self._handle.remaining() / 2, MIN_REPEAT_SECS), MAX_REPEAT_SECS)
+            self._task.get_loop().call_later(delay, self._cancel)
+        else:
+            submit(self._monitor.lost)[1].add_done_callback(self._cancel)
+
+    def finish(self) -> bool:
+        """Withdraws the cancellations. Returns whether there were some and no others, which Python counts from 3.11."""
+        self._is_active = False
+        if sys.version_info >= (3, 11) and self._cancels:
+            for _ in range(self._cancels):
+                self._task.uncancel()
+            return self._task.cancelling() <= self._initial_cancels
+        return self._cancels > 0

@@ -1,0 +1,205 @@
+"""Runs a function during each term as the leader. The core campaigns, backs off and logs its failures."""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import contextlib
+import contextvars
+import inspect
+import threading
+from collections.abc import Callable
+from typing import Any
+
+from ._calls import run, submit_sync, wait
+from ._canceller import Canceller
+from ._election import Leadership
+from ._errors import TicketError, TicketTimeout
+from ._log import logger
+from ._process import current_process
+from ._ticketing import Client, to_secs
+from ._types import Seconds
+
+#: The elector whose function is running. Its tasks and `to_thread` workers inherit the value.
+_current: contextvars.ContextVar[Elector | None] = contextvars.ContextVar("ticketing.elector", default=None)
+
+
+class Elector:
+    """Campaigns in the background, and calls a function during each term. Returned by `TicketBroker.elector`.
+
+    An `async def` runs in a task, which a stop request or a loss cancels. Any other function
+    runs on a daemon thread, and must return when `Leadership.should_stop` is true. When the
+    function returns or raises, the elector resigns and campaigns again. Exceptions are logged.
+    Two calls never overlap, nor do their `asyncio.to_thread` workers.
+
+    `async with` and `with` call `start` and `stop`. A started elector is not garbage-collected.
+
+    >>> def schedule(leadership: "Leadership") -> None:
+    ...     while not leadership.wait_for_stop_sync(timeout=1):
+    ...         print("start the due jobs with the token", leadership.token)
+    >>> def serve(broker: "TicketBroker", shutdown: "threading.Event") -> None:
+    ...     with broker.elector("scheduler", "10.0.0.5:8080", schedule):
+    ...         shutdown.wait()
+    """
+
+    def __init__(
+        self, client: Client, name: str, value: str, function: Callable[[Leadership], Any], lease: Seconds
+    ) -> None:
+        if not callable(function) or inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+            raise TypeError(f"function must be a `def` or an `async def` without `yield`, not {function!r}")
+        self._process = current_process()
+        # Referenced so that the client is closed at interpreter exit.
+        self._client = client
+        self._candidate = client.elector(name, value, lease)
+        self._name = name
+        self._function: Callable[[Leadership], Any] = function
+        self._task: asyncio.Task[None] | None = None
+        #: Running from `start` until the last term has ended.
+        self._activity: concurrent.futures.Future[None] = concurrent.futures.Future()
+
+    @property
+    def token(self) -> int | None:
+        """The fencing token of the current term, or `None` unless this candidate is the leader."""
+        return self._candidate.token()
+
+    @property
+    def is_leader(self) -> bool:
+        """Whether this candidate is the leader. The result can be outdated, so fence writes with the token."""
+        return self.token is not None
+
+    def start(self) -> None:
+        """Starts to campaign, and returns immediately. An `async def` runs on the current event loop.
+
+        Raises `TicketInvalidInput` if the elector was already started or stopped, `TicketClosed`,
+        and `RuntimeError` if the function needs an event loop and none is running.
+        """
+        is_async = any(map(inspect.iscoroutinefunction, (self._function, type(self._function).__call__)))
+        if is_async and asyncio._get_running_loop() is None:
+            raise RuntimeError(f"{self!r} has an async function: call `start` from a coroutine")
+        self._candidate.start()
+        self._activity.set_running_or_notify_cancel()
+        if is_async:
+            self._task = asyncio.create_task(self._run(), name="ticketing-elector")
+            self._task.add_done_callback(self._finish)
+            return
+        try:
+            # Not `start_thread`: the function's child processes would inherit its blocked signals.
+            threading.Thread(target=self._run_sync, name="ticketing-elector", daemon=True).start()
+        except RuntimeError:
+            self._finish()
+            raise
+
+    async def stop(self, timeout: Seconds | None = None) -> None:
+        """Signals the function, waits for it while the lease is renewed, and resigns. A standby stops immediately.
+
+        Raises `TicketTimeout` if the function is still running after `timeout`. The stop then
+        continues in the background, as it does if this call is cancelled. Inside the function,
+        it does not wait. A second call, or one before `start`, logs a warning.
+        """
+        timeout_secs = None if timeout is None else to_secs("timeout", timeout)
+        self._candidate.stop()
+        await self._join(timeout_secs)
+
+    def stop_sync(self, timeout: Seconds | None = None) -> None:
+        """Blocking variant of `stop`. Raises `RuntimeError` instead of blocking the function's own event loop."""
+        timeout_secs = None if timeout is None else min(to_secs("timeout", timeout), threading.TIMEOUT_MAX)
+        self._candidate.stop()
+        self._join_sync(timeout_secs)
+
+    async def __aenter__(self) -> Elector:
+        self.start()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self._stop_once()
+        await self._join(None)
+
+    def __enter__(self) -> Elector:
+        self.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stop_once()
+        self._join_sync(None)
+
+    def __repr__(self) -> str:
+        return f"<Elector name={self._name!r}>"
+
+    async def _run(self) -> None:
+        _current.set(self)
+        while not self._candidate.is_stopped():
+            with contextlib.suppress(TicketError):
+                if handle := await run(self._candidate.next_term):
+                    await self._run_term(Leadership(handle))
+
+    async def _run_term(self, leadership: Leadership) -> None:
+        async with leadership:
+            # A task of its own, so that cancelling the function does not cancel the elector.
+            task = asyncio.create_task(self._call(leadership))
+            Canceller(task, leadership)
+            await asyncio.gather(task, return_exceptions=True)
+            if workers := leadership._running_workers():
+                leadership._request_stop()
+                await asyncio.gather(*map(asyncio.wrap_future, workers), return_exceptions=True)
+
+    async def _call(self, leadership: Leadership) -> None:
+        try:
+            await self._function(leadership)
+        except Exception:
+            self._log_failure()
+
+    def _run_sync(self) -> None:
+        _current.set(self)
+        try:
+            while not self._candidate.is_stopped():
+                with contextlib.suppress(TicketError):
+                    # Unlike `run_sync`, this claims the grant with the GIL, so a hung interpreter is not renewed.
+                    if handle := wait(*submit_sync(self._candidate.next_term)):
+                        with Leadership(handle) as leadership:
+                            self._call_sync(leadership)
+        finally:
+            self._finish()
+
+    def _call_sync(self, leadership: Leadership) -> None:
+        try:
+            if inspect.iscoroutine(result := self._function(leadership)):
+                result.close()
+                raise TypeError("the function returned a coroutine: pass an `async def`, or a `functools.partial` of one")
+        except (Exception, SystemExit, asyncio.CancelledError):
+            self._log_failure()
+
+    def _log_failure(self) -> None:
+        logger.exception("election function failed; resigning name=%r", self._name)
+
+    def _stop_once(self) -> None:
+        if not self._candidate.is_stopped():
+            self._candidate.stop()
+
+    def _finish(self, _: object = None) -> None:
+        self._stop_once()
+        self._activity.set_result(None)
+
+    def _should_join(self) -> bool:
+        """Whether the elector is still active, and can finish while the caller waits."""
+        if _current.get() is self or self._process is not current_process():
+            return False
+        return self._activity.running() and not (self._task and self._task.get_loop().is_closed())
+
+    async def _join(self, timeout_secs: float | None) -> None:
+        if self._should_join():
+            try:
+                await asyncio.wait_for(asyncio.wrap_future(self._activity), timeout_secs)
+            except asyncio.TimeoutError:
+                raise self._timeout_error() from None
+
+    def _join_sync(self, timeout_secs: float | None) -> None:
+        if not self._should_join():
+            return
+        if self._task and self._task.get_loop() is asyncio._get_running_loop():
+            raise RuntimeError(f"waiting for {self!r} would block its event loop: use `await stop()` or `async with`")
+        if concurrent.futures.wait([self._activity], timeout_secs).not_done:
+            raise self._timeout_error()
+
+    def _timeout_error(self) -> TicketTimeout:
+        message = f"election {self._name!r}: stop timed out; the leadership is renewed until the function returns"
+        return TicketTimeout(message, key=self._name, token=self.token)

@@ -1,0 +1,78 @@
+"""Cancellation for threads, which have none of their own."""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import contextlib
+import threading
+import weakref
+from collections.abc import Callable, Generator
+from typing import Any
+
+from ._calls import submit, submit_sync, wait
+from ._holding import TicketBase
+from ._ticketing import Call, Request
+
+
+class StopEvent(threading.Event):
+    """A `threading.Event` that stops the blocks that received it as `stop`, typically at shutdown.
+
+    Once it is set, a waiting or later block raises `concurrent.futures.CancelledError`
+    (`asyncio.CancelledError` in a coroutine). A running block gets a stop request, and holds
+    its lock until it ends.
+
+    >>> def export(broker: "TicketBroker", shutdown: "StopEvent") -> None:
+    ...     with broker.lock("export", keep=3600, stop=shutdown) as ticket:
+    ...         while not ticket.wait_for_stop_sync(timeout=1):
+    ...             print("write a batch with the token", ticket.token)
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        # No mutex, because `set` may run in a signal handler. Each member is added first, and then checks the flag.
+        self._calls: set[Call] = set()
+        self._tickets: weakref.WeakValueDictionary[int, TicketBase] = weakref.WeakValueDictionary()
+
+    def set(self) -> None:
+        """Sets the event, from any thread. It does not wait for the blocks."""
+        # A repeated signal may interrupt a thread that holds the mutex of the base class.
+        if not self.is_set():
+            super().set()
+        for call in self._calls.copy():
+            call.cancel()
+        for reference in self._tickets.valuerefs():
+            if (ticket := reference()) is not None:
+                ticket._request_stop()
+
+    async def _run(self, create: Callable[[], Request]) -> Any:
+        if not self.is_set():
+            call, future = submit(create)
+            with contextlib.suppress(concurrent.futures.CancelledError), self._cancelling(call):
+                await future
+                return call.claim()
+        raise asyncio.CancelledError
+
+    def _run_sync(self, create: Callable[[], Request]) -> Any:
+        if self.is_set():
+            raise concurrent.futures.CancelledError
+        call, future = submit_sync(create)
+        with self._cancelling(call):
+            return wait(call, future)
+
+    @contextlib.contextmanager
+    def _cancelling(self, call: Call) -> Generator[None, None, None]:
+        try:
+            self._calls.add(call)
+            if self.is_set():
+                call.cancel()
+            yield
+        finally:
+            self._calls.discard(call)
+            # For a cancelled task. It has no effect on a claimed call.
+            call.cancel()
+
+    def _add_block(self, ticket: TicketBase) -> None:
+        self._tickets[id(ticket)] = ticket
+        if self.is_set():
+            ticket._request_stop()

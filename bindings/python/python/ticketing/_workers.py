@@ -1,0 +1,110 @@
+"""Tracks the executor jobs that an async block starts, so that its lock outlasts them.
+
+Cancelling `asyncio.to_thread` or `run_in_executor` abandons a running job, and asyncio offers no way to find
+it afterwards. The `run_in_executor` of each loop that uses the client is therefore wrapped. Replacing the
+default executor instead would override the program's choice, and miss its other executors.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import socket
+import weakref
+from collections.abc import Callable
+from concurrent.futures import Executor, Future
+from typing import Any
+
+from ._ticketing import Handle
+
+#: The tickets of the enclosing async blocks. Weak, because copies of a context can outlive the blocks.
+_owners: contextvars.ContextVar[tuple[weakref.ref[WorkerOwner], ...]]
+_owners = contextvars.ContextVar("ticketing.blocks", default=())
+
+_tracked_loops: weakref.WeakSet[asyncio.AbstractEventLoop] = weakref.WeakSet()
+
+
+class WorkerOwner:
+    """The part of a ticket that records executor jobs."""
+
+    __slots__ = ("__weakref__", "_handle", "_workers")
+
+    _handle: Handle
+    #: Each unfinished job, with the future that the program awaits.
+    _workers: dict[Future[Any], asyncio.Future[Any]]
+
+    def _own_workers(self) -> None:
+        """Records the jobs of the current task, and of the tasks that it creates, until the lock is released."""
+        # Ended blocks are removed here, because a block can exit in another context or out of order.
+        owners: tuple[weakref.ref[WorkerOwner], ...] = (weakref.ref(self),)
+        for reference in _owners.get():
+            if (owner := reference()) and owner is not self and owner._handle.is_owned():
+                owners += (reference,)
+        _owners.set(owners)
+
+    def _add_worker(self, job: Future[Any], awaited: asyncio.Future[Any]) -> None:
+        self._workers[job] = awaited
+        job.add_done_callback(self._workers.pop)
+
+    def _running_workers(self, *, only_abandoned: bool = False) -> list[Future[Any]]:
+        # A copy, because jobs remove themselves on other threads.
+        workers = self._workers.copy().items()
+        return [job for job, awaited in workers if not job.done() and (awaited.cancelled() or not only_abandoned)]
+
+
+def after_all(jobs: list[Future[Any]], callback: Callable[[], object]) -> None:
+    """Calls `callback` on the thread that completes the last job, so it works after the loop has closed."""
+    if running := [job for job in jobs if not job.done()]:
+        running[-1].add_done_callback(lambda _: after_all(running, callback))
+    else:
+        callback()
+
+
+def track_workers(loop: asyncio.AbstractEventLoop) -> None:
+    """Wraps `run_in_executor`, once for each loop. Calls outside a block pass through unchanged."""
+    if loop in _tracked_loops:
+        return
+    _tracked_loops.add(loop)
+    original = loop.run_in_executor
+
+    def run_in_executor(executor: Executor | None, func: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:
+        owners = [owner for reference in _owners.get() if (owner := reference()) and owner._handle.is_owned()]
+        # The loop's own DNS lookups are not protected work, and can hang for a long time.
+        if not owners or func in (socket.getaddrinfo, socket.getnameinfo):
+            return original(executor, func, *args)
+        if executor is None:
+            # The default executor is private, so the function reports its own progress.
+            job: Future[Any] = Future()
+            awaited = original(None, _run_job, job, func, args)
+            awaited.add_done_callback(lambda _: job.cancel())
+        else:
+            recorder = _RecordingExecutor(executor)
+            awaited = original(recorder, func, *args)
+            job = recorder.job
+        for owner in owners:
+            owner._add_worker(job, awaited)
+        return awaited
+
+    vars(loop)["run_in_executor"] = run_in_executor
+
+
+def _run_job(job: Future[None], function: Callable[..., object], args: tuple[object, ...]) -> object:
+    if not job.set_running_or_notify_cancel():
+        return None
+    try:
+        return function(*args)
+    finally:
+        job.set_result(None)
+
+
+class _RecordingExecutor(Executor):
+    """Exposes the future of one job. The function is not wrapped, because a process pool has to pickle it."""
+
+    job: Future[Any]
+
+    def __init__(self, executor: Executor) -> None:
+        self._executor = executor
+
+    def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
+        self.job = self._executor.submit(fn, *args, **kwargs)
+        return self.job

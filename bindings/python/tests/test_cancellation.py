@@ -1,0 +1,249 @@
+"""A cancelled block signals its threads, and holds its lock exactly as long as its work runs."""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import contextlib
+import gc
+import multiprocessing
+import socket
+import sys
+import threading
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Any
+
+import pytest
+import ticketing
+from support import TIMEOUT, Server, eventually, is_free, join, on_threads
+from test_asyncio import eventually_async
+
+#: Longer than `TIMEOUT`, so that only a release frees a lock.
+LEASE = 250
+FORMS = ["lock", "keep", "multiple", "campaign", "ticket"]
+
+
+def block_of(broker: ticketing.TicketBroker, form: str) -> Any:
+    if form == "ticket":
+        return broker.acquire_sync("k", lease=LEASE)
+    if form == "campaign":
+        return broker.campaign("k", "a", lease=LEASE)
+    return broker.lock(["j", "k"] if form == "multiple" else "k", lease=LEASE, keep=3600 if form == "keep" else None)
+
+
+class Worker:
+    """Blocks its thread until the test lets it finish."""
+
+    def __init__(self) -> None:
+        self.started, self.finish = threading.Event(), threading.Event()
+
+    def __call__(self) -> None:
+        self.started.set()
+        self.finish.wait(TIMEOUT)
+
+
+@pytest.fixture
+def worker() -> Iterator[Worker]:
+    worker = Worker()
+    yield worker
+    worker.finish.set()
+
+
+async def cancel_block(block: Any, body: Callable[[], Awaitable[object]], when: Callable[[], bool] = lambda: True) -> Any:
+    """Runs `body` in the block, cancels it, and returns the ticket once the task has ended."""
+    tickets: list[Any] = []
+
+    async def hold() -> None:
+        async with block as ticket:
+            tickets.append(ticket)
+            await body()
+
+    task = asyncio.create_task(hold())
+    await eventually_async(lambda: bool(tickets) and when())
+    task.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await task
+    return tickets.pop()
+
+
+def assert_held_until_finished(broker: ticketing.TicketBroker, worker: Worker) -> None:
+    assert not is_free(broker, "k")
+    worker.finish.set()
+    eventually(lambda: is_free(broker, "k"))
+
+
+@pytest.mark.parametrize("form", FORMS)
+async def test_lock_outlasts_the_worker(broker: ticketing.TicketBroker, worker: Worker, form: str) -> None:
+    ticket = await cancel_block(block_of(broker, form), lambda: asyncio.to_thread(worker), worker.started.is_set)
+    assert not is_free(broker, "k")
+    assert ticket.is_lost() and ticket.wait_for_stop_sync() and not ticket.loss_only.is_lost()
+    assert_held_until_finished(broker, worker)
+
+
+@pytest.mark.parametrize("form", FORMS)
+async def test_block_without_a_worker_releases_and_signals(broker: ticketing.TicketBroker, form: str) -> None:
+    ticket = await cancel_block(block_of(broker, form), asyncio.Event().wait)
+    assert is_free(broker, "k") and ticket.loss_reason == "closed" and not ticket.loss_only.is_lost()
+
+
+@pytest.mark.parametrize("how", ["gather", "shield", "own executor", "inner lock"])
+async def test_indirect_worker_is_tracked(broker: ticketing.TicketBroker, worker: Worker, how: str) -> None:
+    async def body() -> None:
+        if how == "gather":
+            await asyncio.gather(asyncio.to_thread(worker), asyncio.to_thread(int))
+        elif how == "shield":
+            await asyncio.shield(asyncio.get_running_loop().run_in_executor(None, worker))
+        elif how == "own executor":
+            await asyncio.get_running_loop().run_in_executor(concurrent.futures.ThreadPoolExecutor(), worker)
+        else:
+            async with broker.lock("inner"):
+                await asyncio.to_thread(worker)
+
+    await cancel_block(block_of(broker, "lock"), body, worker.started.is_set)
+    assert_held_until_finished(broker, worker)
+
+
+@pytest.mark.parametrize("is_abandoned", [True, False])
+async def test_successful_block_outlasts_only_abandoned_workers(
+    broker: ticketing.TicketBroker, worker: Worker, is_abandoned: bool
+) -> None:
+    async with block_of(broker, "lock"):
+        job = asyncio.get_running_loop().run_in_executor(None, worker)
+        assert worker.started.wait(TIMEOUT)
+        if is_abandoned:
+            job.cancel()
+    assert is_free(broker, "k") != is_abandoned
+
+
+async def test_unrelated_and_unstarted_jobs_do_not_hold_the_lock(broker: ticketing.TicketBroker, worker: Worker) -> None:
+    loop = asyncio.get_running_loop()
+    loop.set_default_executor(concurrent.futures.ThreadPoolExecutor(1))
+    await broker.wait_ready()
+    loop.run_in_executor(None, worker)
+    await cancel_block(block_of(broker, "keep"), lambda: asyncio.to_thread(int))
+    assert is_free(broker, "k")
+
+
+def test_dns_lookup_does_not_hold_the_lock(
+    broker: ticketing.TicketBroker, worker: Worker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def body() -> None:
+        await asyncio.get_running_loop().getaddrinfo("localhost", None)
+
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_: worker())
+    with contextlib.closing(asyncio.new_event_loop()) as loop:
+        loop.run_until_complete(cancel_block(block_of(broker, "lock"), body, worker.started.is_set))
+    assert is_free(broker, "k")
+
+
+async def test_executors_return_and_raise_as_usual(broker: ticketing.TicketBroker) -> None:
+    with concurrent.futures.ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as processes:
+        async with broker.lock("k"):
+            for executor in (None, processes):
+                assert await asyncio.get_running_loop().run_in_executor(executor, int, "7") == 7
+                with pytest.raises(ValueError, match="seven"):
+                    await asyncio.get_running_loop().run_in_executor(executor, int, "seven")
+
+
+def test_worker_is_renewed_after_its_loop_has_closed(broker: ticketing.TicketBroker, worker: Worker) -> None:
+    with contextlib.closing(asyncio.new_event_loop()) as loop:
+        block = broker.lock("k", lease=3, keep=3600)
+        loop.run_until_complete(cancel_block(block, lambda: asyncio.to_thread(worker), worker.started.is_set))
+    gc.collect()
+    with pytest.raises(ticketing.TicketTimeout):
+        broker.acquire_sync("k", wait=4).release_sync()
+    assert_held_until_finished(broker, worker)
+
+
+@pytest.mark.parametrize("form", ["keep", "ticket"])
+async def test_cancelled_inner_block_does_not_stop_the_outer_one(broker: ticketing.TicketBroker, form: str) -> None:
+    async with block_of(broker, form) as ticket:
+        await cancel_block(ticket, asyncio.Event().wait)
+        assert not ticket.is_lost() and not is_free(broker, "k")
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_interrupted_block_signals_a_thread_that_shares_its_ticket(
+    broker: ticketing.TicketBroker, worker: Worker, form: str
+) -> None:
+    def share(_: int) -> None:
+        with ticket:
+            worker()
+
+    with pytest.raises(KeyboardInterrupt), block_of(broker, form) as ticket:
+        on_threads(1, share)
+        assert worker.started.wait(TIMEOUT)
+        raise KeyboardInterrupt
+    assert ticket.is_lost()
+    assert_held_until_finished(broker, worker)
+
+
+@pytest.mark.parametrize("form", ["keep", "campaign"])
+async def test_close_releases_a_block_that_ends(server: Server, broker: ticketing.TicketBroker, form: str) -> None:
+    closing = ticketing.connect(server.address)
+    with pytest.raises(ticketing.TicketNotHeld):
+        async with block_of(closing, form):
+            close = asyncio.create_task(closing.close())
+            await asyncio.sleep(TIMEOUT)
+    await close
+    assert is_free(broker, "k")
+
+
+@pytest.mark.parametrize("swallows_all", [False, True])
+async def test_loss_cannot_be_swallowed(server: Server, broker: ticketing.TicketBroker, swallows_all: bool) -> None:
+    with pytest.raises(ticketing.TicketNotHeld) as caught:
+        async with broker.lock("k", lease=LEASE, keep=3600, raise_on_release_error=True) as ticket:
+            server.force_release("k", ticket.token)
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.sleep(TIMEOUT)
+            if not swallows_all:
+                await asyncio.sleep(TIMEOUT)
+                pytest.fail("the block was not cancelled again")
+    assert caught.value.loss_reason == "revoked"
+    task = asyncio.current_task()
+    assert task is not None and (sys.version_info < (3, 11) or task.cancelling() == 0)
+
+
+async def test_stopped_block_is_cancelled_again_only_by_a_loss(server: Server, broker: ticketing.TicketBroker) -> None:
+    stop = ticketing.StopEvent()
+    with pytest.raises(ticketing.TicketNotHeld) as caught:
+        async with broker.lock("k", lease=LEASE, keep=3600, stop=stop) as ticket:
+            stop.set()
+            with pytest.raises(asyncio.CancelledError):
+                await asyncio.sleep(TIMEOUT)
+            await asyncio.sleep(1.2)
+            server.force_release("k", ticket.token)
+            await asyncio.sleep(TIMEOUT)
+    assert caught.value.loss_reason == "revoked"
+
+
+def test_unobserved_loss_is_visible_after_the_block(server: Server, broker: ticketing.TicketBroker) -> None:
+    with broker.lock("k") as ticket:
+        server.force_release("k", ticket.token)
+    assert ticket.is_lost() and ticket.loss_only.is_lost() and ticket.should_stop()
+
+
+@pytest.mark.parametrize("form", ["lock", "campaign"])
+def test_thread_is_withdrawn_or_signalled(server: Server, broker: ticketing.TicketBroker, form: str) -> None:
+    stop = ticketing.StopEvent()
+    block: Any = broker.lock("k", wait=LEASE, stop=stop) if form == "lock" else broker.campaign("k", "a")
+    enter = block(lambda _: pytest.fail("entered the block"))
+    with block as ticket:
+        waiters = on_threads(2, lambda _: enter())
+        eventually(lambda: server.waiting() == 2)
+        assert not ticket.wait_for_stop_sync(0)
+        (stop.set if form == "lock" else block.cancel)()
+        for waiter in waiters + on_threads(1, lambda _: enter()):
+            assert isinstance(waiter.exception(TIMEOUT), concurrent.futures.CancelledError)
+        eventually(lambda: server.waiting() == 0)
+        assert ticket.should_stop() and not is_free(broker, "k")
+    assert is_free(broker, "k")
+
+
+async def test_stop_event_withdraws_a_task(server: Server, broker: ticketing.TicketBroker) -> None:
+    stop = ticketing.StopEvent()
+    async with broker.lock("k"):
+        waiter = asyncio.create_task(broker.lock("k", stop=stop).__aenter__())
+        await eventually_async(lambda: server.waiting() == 1)
+        join(on_threads(1, lambda _: stop.set()))
+        await eventually_async(lambda: waiter.cancelled() and server.waiting() == 0)
