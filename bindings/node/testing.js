@@ -2,10 +2,13 @@
 
 // Starts real servers for tests. The addon is loaded only for an in-process server.
 
-const { spawn } = require('node:child_process');
-const { once } = require('node:events');
-const { createRequire } = require('node:module');
-const { createInterface } = require('node:readline');
+const { events, requireExternal } = require('./lib/host.js');
+
+/** @type {typeof import('node:child_process')} */
+const { spawn } = requireExternal('node:child_process');
+/** @type {typeof import('node:readline')} */
+const { createInterface } = requireExternal('node:readline');
+const { once } = events;
 
 /** The environment variable with the path of the server binary. It overrides the package and PATH. */
 const SERVER_BIN_VAR = 'TICKETING_SERVER_BIN';
@@ -140,8 +143,7 @@ function find() {
   const program = process.env[SERVER_BIN_VAR];
   if (program) return program;
   try {
-    // A plain `require` would make bundlers try to include the package.
-    return createRequire(__filename)('ticketing-server').find('ticketing-server');
+    return requireExternal('ticketing-server').find('ticketing-server');
   } catch (error) {
     if (/** @type {NodeJS.ErrnoException} */ (error).code !== 'MODULE_NOT_FOUND') throw error;
     return 'ticketing-server';

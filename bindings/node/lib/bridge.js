@@ -16,10 +16,13 @@ const { Handle } = require('./handle.js');
 const { Monitor } = require('./monitor.js');
 const native = require('./native.js');
 const { Tracker } = require('./tracker.js');
-const { warn } = require('./warnings.js');
+const { emitCoreWarnings, warn } = require('./warnings.js');
 
 // Keeps a client with pending calls from being garbage-collected when only its own completions reference it.
 const active = new Set();
+
+// The handles of running blocks whose tickets were garbage-collected. Each keeps its client alive through a monitor.
+const unreachableBlocks = new Set();
 
 // Not queueMicrotask, which tests with fake timers replace.
 const nextMicrotask = Promise.resolve();
@@ -28,7 +31,7 @@ const nextMicrotask = Promise.resolve();
 const MAX_BATCH = 32;
 
 // The encoding is defined in src/submissions.rs.
-const RECORD_LENGTH = 9;
+const RECORD_LENGTH = 11;
 const [ACQUIRE, RELEASE, EXIT, CANCEL] = [0, 1, 2, 3];
 
 class Bridge {
@@ -42,6 +45,7 @@ class Bridge {
   #freeNumbers = [];
   // Monitors are not counted, so that they do not keep the process alive.
   #pending = 0;
+  #backgroundTasks = 0;
   #records = new Float64Array(MAX_BATCH * RECORD_LENGTH);
   #recordCount = 0;
   #keys = '';
@@ -61,6 +65,8 @@ class Bridge {
     });
     if (!(started instanceof native.Core)) throw errorOf(started);
     this.core = started;
+    // A warning that outlived the previous client would suppress the wake-up for later ones.
+    emitCoreWarnings();
   }
 
   connections() {
@@ -68,16 +74,17 @@ class Bridge {
   }
 
   /** @type {(caller: Caller, params: AcquireParams) => number} Starts an acquire, and returns its number. */
-  acquire(caller, { keys, wait, lease, minRemaining, holdAtLeast, limit, shared }) {
+  acquire(caller, { keys, wait, lease, minRemaining, holdAtLeast, limit, shared, deadline, resolve }) {
     if (typeof keys !== 'string') {
-      return this.start(caller, (core, number) => core.acquireAll(number, keys, [wait, lease, minRemaining, holdAtLeast, limit, shared]));
+      const args = [wait, lease, minRemaining, holdAtLeast, limit, shared, deadline, resolve];
+      return this.start(caller, (core, number) => core.acquireAll(number, keys, args));
     }
     this.#checkOpen();
     // Done first: if the concatenated keys are too long, this throws before anything has started.
     this.#keys += keys;
     const number = this.#allocate();
     this.#register(number, caller);
-    this.#submit(ACQUIRE, number, keys.length, wait, lease, minRemaining, holdAtLeast, limit, shared);
+    this.#submit(ACQUIRE, number, keys.length, wait, lease, minRemaining, holdAtLeast, limit, shared, deadline, resolve);
     return number;
   }
 
@@ -108,12 +115,23 @@ class Bridge {
     return number;
   }
 
+  /** @type {(task: Promise<void>) => Promise<void>} Keeps the process alive until `task` settles or the client closes. */
+  keepAliveDuring(task) {
+    this.#backgroundTasks += 1;
+    this.#setActive(true);
+    return task.finally(() => {
+      this.#backgroundTasks -= 1;
+      this.#checkIdle();
+    });
+  }
+
   /** Closes the client, including its handles and thread. Only memory is left to the garbage collector. */
   async close() {
     const closed = this.call((core, number) => core.close(number));
-    this.tracker.promoteAll();
-    for (const caller of this.#callers) if (caller instanceof Monitor) caller.poll();
+    this.#pollMonitors();
     await closed;
+    // A block that is still running has now lost its lock.
+    this.#pollMonitors();
     // The core still completes the requests that were made in the meantime.
     this.#flush();
     this.#isClosed = true;
@@ -125,8 +143,8 @@ class Bridge {
    *
    * @param {Handle} handle
    */
-  monitor(handle) {
-    const monitor = new Monitor(this.core);
+  monitor(handle, isLossOnly = false) {
+    const monitor = new Monitor(this.core, isLossOnly);
     (handle.monitors ??= []).push(monitor);
     if (!this.tracker.isYoung(handle)) this.promoted(handle);
     return monitor;
@@ -173,8 +191,9 @@ class Bridge {
     }
   }
 
-  /** @type {(handle: Handle) => void} Releases the lock of a garbage-collected ticket. */
+  /** @type {(handle: Handle) => void} Releases the lock of a garbage-collected ticket, unless it has a block. */
   collected(handle) {
+    if (handle.hasBlock) return this.#holdUntilLost(handle);
     const { name, keys, context, monitors = [] } = handle;
     const loss = { code: 'not_held', message: `${name} was lost: released because the ticket was garbage-collected`, ...context };
     for (const monitor of monitors) monitor.end(loss);
@@ -188,12 +207,35 @@ class Bridge {
     warn('TICKETING_TICKET_DROPPED', message);
   }
 
+  /**
+   * A block that awaits a promise that can never settle is unreachable, although its timers and listeners still run.
+   *
+   * @param {Handle} handle
+   */
+  #holdUntilLost(handle) {
+    const monitor = this.monitor(handle, true);
+    if (monitor.signal.aborted) return this.discard(handle);
+    unreachableBlocks.add(handle);
+    monitor.onEnd = () => {
+      unreachableBlocks.delete(handle);
+      // The work may still be stopping, so the lease is left to expire.
+      this.detach(handle);
+    };
+  }
+
+  #pollMonitors() {
+    this.tracker.promoteAll();
+    for (const caller of this.#callers) if (caller instanceof Monitor) caller.poll();
+  }
+
   // Claiming a grant rechecks its lease. Each grant is therefore claimed immediately before its caller resumes, and
   // that caller runs before the next one is claimed.
   async #deliver() {
     // Batch the requests that the resumed callers make.
     this.#isFlushScheduled = true;
-    for (const entry of this.core.drain()) {
+    const entries = this.core.drain();
+    emitCoreWarnings();
+    for (const entry of entries) {
       const number = entry < 0 ? ~entry : entry;
       const result = entry < 0 ? undefined : this.core.claim(number);
       const caller = this.#callers[number];
@@ -217,7 +259,7 @@ class Bridge {
   /** @type {(monitor: Monitor, handle: Handle, upTo?: number) => Failure | undefined} */
   #startMonitor(monitor, handle, upTo) {
     const number = this.#allocate();
-    const result = this.core.monitor(number, handle.number, upTo);
+    const result = this.core.monitor(number, handle.number, monitor.isLossOnly, upTo);
     if (typeof result === 'string') {
       warn('TICKETING_KEEP_EXCEEDS_MAX_HOLD', `${handle.name}: ${result}`);
     } else if (result) {
@@ -254,7 +296,7 @@ class Bridge {
   }
 
   /** @type {(operation: number, number: number, ...acquireArgs: number[]) => void} */
-  #submit(operation, number, keyLength = 0, wait = 0, lease = 0, minRemaining = 0, holdAtLeast = 0, limit = 0, shared = 0) {
+  #submit(operation, number, keyLength = 0, wait = 0, lease = 0, minRemaining = 0, holdAtLeast = 0, limit = 0, shared = 0, deadline = 0, resolve = 0) {
     const [records, at] = [this.#records, this.#recordCount * RECORD_LENGTH];
     records[at] = operation;
     records[at + 1] = number;
@@ -265,6 +307,8 @@ class Bridge {
     records[at + 6] = holdAtLeast;
     records[at + 7] = limit;
     records[at + 8] = shared;
+    records[at + 9] = deadline;
+    records[at + 10] = resolve;
     this.#recordCount += 1;
     if (this.#recordCount === MAX_BATCH) this.#flush();
     else if (!this.#isFlushScheduled) this.#scheduleFlush();
@@ -286,7 +330,7 @@ class Bridge {
   }
 
   #checkIdle() {
-    if (this.#pending > 0) return;
+    if (this.#pending > 0 || (this.#backgroundTasks > 0 && !this.#isClosed)) return;
     this.#setActive(false);
     if (!this.#isClosed || this.#finalConnections) return;
     this.#finalConnections = this.core.connections();

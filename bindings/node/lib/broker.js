@@ -6,6 +6,11 @@
  * @typedef {object} AcquireOptions
  * @property {number | undefined} [wait] How long to wait for the lock, 0 to 86400. 0 is a try-lock, which never queues.
  *   Default: 30.
+ * @property {number | undefined} [deadline] An exact limit on the duration of the acquire, which is not rounded and also
+ *   applies to an unresponsive server. The acquire is then cancelled, and rejects with `TicketTimeout`, or with
+ *   `TicketNotConnected` if it was not sent. `wait` still applies. Default: none.
+ * @property {boolean | undefined} [resolve] Verifies an acquire that got no response, and starts a new one if it was not
+ *   granted. The call then rejects with `TicketIndeterminate` only if the verification fails. Default: `false`.
  * @property {number | undefined} [lease] The lease TTL, 1 to 250, after which the server releases the lock. It should
  *   exceed the slowest run of the critical section. Default: 60.
  * @property {boolean | undefined} [shared] Acquires a read lock, which excludes only exclusive holders. Not for multiple
@@ -54,16 +59,17 @@
 /**
  * @typedef {ReturnType<typeof acquireParams>} AcquireParams
  * @import { CampaignOptions, WatchOptions } from './election.js'
+ * @import { ElectorOptions } from './elector.js'
  * @import { BrokerOptions, ConnectOptions } from './input.js'
  */
-
-const { types } = require('node:util');
 
 const { Acquire, AcquireAll } = require('./acquire.js');
 const { Bridge } = require('./bridge.js');
 const { Call } = require('./call.js');
 const { elect, observe, watch } = require('./election.js');
+const { Elector } = require('./elector.js');
 const { Holding } = require('./holding.js');
+const { types } = require('./host.js');
 const input = require('./input.js');
 const native = require('./native.js');
 const { Ticket } = require('./ticket.js');
@@ -77,7 +83,7 @@ const UNCLONEABLE = Symbol(
 
 const inspect = Symbol.for('nodejs.util.inspect.custom');
 
-const ACQUIRE_OPTIONS = ['wait', 'lease', 'minRemaining', 'holdAtLeast', 'throwOnReleaseError', 'signal', 'shared', 'limit'];
+const ACQUIRE_OPTIONS = ['wait', 'lease', 'minRemaining', 'holdAtLeast', 'throwOnReleaseError', 'signal', 'shared', 'limit', 'deadline', 'resolve'];
 
 /**
  * The client. It acquires and releases locks, and manages its own connections.
@@ -295,8 +301,8 @@ class TicketBroker {
    * or error of `fn`. `value` is what observers see, such as an address: one non-empty line, with at most 160 bytes
    * together with `name`.
    *
-   * The lease is auto-renewed while `fn` runs. `signal` aborts when the leadership is lost, as in `withLock`; call
-   * `campaign` again to rejoin. Fence the leader's writes with the ticket.
+   * The lease is auto-renewed while `fn` runs. `signal` aborts when the leadership is lost, as in `withLock`; an
+   * `elector` then rejoins automatically. Fence the leader's writes with the ticket.
    *
    * Rejects like `acquire`, and with `TicketUnsupported` if the servers do not support elections.
    *
@@ -328,6 +334,41 @@ class TicketBroker {
     const [given, lead] = section === undefined ? [undefined, options] : [options, section];
     checkCallback(lead);
     return Holding.hold(await elect(this.#bridge, input.text('name', name), input.text('value', value), given), lead);
+  }
+
+  /**
+   * Creates an elector for the election `name`; call its `start`. It runs `fn` like `campaign`, and campaigns again,
+   * with backoff, after a loss, an outage or a rejection, and after `fn` returns or throws. Errors become process
+   * warnings. `signal` aborts on a loss and on `stop`.
+   *
+   * Throws `TypeError` or `TicketInvalidInput` for invalid arguments.
+   *
+   * @overload
+   * @param {string} name
+   * @param {string} value
+   * @param {(ticket: Ticket, signal: AbortSignal) => unknown} fn
+   * @returns {Elector}
+   */
+  /**
+   * Creates an elector with `options`.
+   *
+   * @overload
+   * @param {string} name
+   * @param {string} value
+   * @param {ElectorOptions | undefined} options
+   * @param {(ticket: Ticket, signal: AbortSignal) => unknown} fn
+   * @returns {Elector}
+   */
+  /**
+   * @param {string} name
+   * @param {string} value
+   * @param {any} options
+   * @param {any} [section]
+   */
+  elector(name, value, options, section) {
+    const [given, lead] = section === undefined ? [undefined, options] : [options, section];
+    checkCallback(lead);
+    return new Elector(this.#bridge, input.text('name', name), input.text('value', value), lead, given);
   }
 
   /**
@@ -554,7 +595,7 @@ function acquireParams(keys, wait, lease) {
     options = input.options('options', wait, ACQUIRE_OPTIONS);
   }
   const { wait: waitSecs = WAIT, lease: leaseSecs = LEASE, minRemaining = 0, holdAtLeast = 0 } = options;
-  const { limit, shared, throwOnReleaseError = false, signal } = options;
+  const { limit, shared, deadline, resolve, throwOnReleaseError = false, signal } = options;
   return {
     keys,
     wait: input.seconds('wait', waitSecs),
@@ -563,6 +604,8 @@ function acquireParams(keys, wait, lease) {
     holdAtLeast: input.seconds('holdAtLeast', holdAtLeast),
     limit: limit === undefined ? NaN : input.integer('limit', limit),
     shared: shared !== undefined && input.flag('shared', shared) ? 1 : 0,
+    deadline: input.optionalSeconds('deadline', deadline) ?? NaN,
+    resolve: resolve !== undefined && input.flag('resolve', resolve) ? 1 : 0,
     throwOnReleaseError: input.flag('throwOnReleaseError', throwOnReleaseError),
     signal: input.signal(signal),
   };
@@ -582,7 +625,7 @@ function checkCallback(fn) {
 function splitKeep(options) {
   if (typeof options !== 'object' || options === null || !('keep' in options)) return [options];
   const { keep, ...acquireOptions } = options;
-  return [acquireOptions, keep === undefined ? undefined : input.seconds('keep', keep)];
+  return [acquireOptions, input.optionalSeconds('keep', keep)];
 }
 
 /**

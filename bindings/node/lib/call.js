@@ -5,9 +5,8 @@
  * @import { Core, Failure } from './native.js'
  */
 
-const { setMaxListeners } = require('node:events');
-
 const { fail } = require('./errors.js');
+const { setMaxListeners } = require('./host.js').events;
 
 /** A call that can be cancelled, directly or through an `AbortSignal`. It settles one promise. */
 class Call {

@@ -5,6 +5,7 @@
  *
  * @typedef {object} CampaignOptions
  * @property {number | undefined} [wait] How long to wait to be elected, 0 to 86400. Default: no limit.
+ * @property {number | undefined} [deadline] An exact limit on the wait, as for `acquire`.
  * @property {number | undefined} [lease] The auto-renewed lease, 1 to 250. A crashed leader is replaced within this
  *   time. Default: 10.
  * @property {boolean | undefined} [throwOnReleaseError] Whether a failed resignation throws. By default it emits a
@@ -69,13 +70,14 @@ class Leader {
  * @type {(bridge: Bridge, name: string, value: string, options: unknown) => Promise<Ticket>}
  */
 async function elect(bridge, name, value, options = {}) {
-  const known = ['wait', 'lease', 'throwOnReleaseError', 'signal'];
-  const { wait, lease, throwOnReleaseError = false, signal } = input.options('options', options, known);
-  const waitSecs = wait === undefined ? undefined : input.seconds('wait', wait);
-  const leaseSecs = lease === undefined ? undefined : input.seconds('lease', lease);
+  const known = ['wait', 'deadline', 'lease', 'throwOnReleaseError', 'signal'];
+  const { wait, deadline, lease, throwOnReleaseError = false, signal } = input.options('options', options, known);
+  const waitSecs = input.optionalSeconds('wait', wait);
+  const deadlineSecs = input.optionalSeconds('deadline', deadline);
+  const leaseSecs = input.optionalSeconds('lease', lease);
   const throws = input.flag('throwOnReleaseError', throwOnReleaseError);
   const call = new Call(bridge);
-  const handle = await call.run(input.signal(signal), (core, number) => core.campaign(number, name, value, waitSecs, leaseSecs));
+  const handle = await call.run(input.signal(signal), (core, number) => core.campaign(number, name, value, waitSecs, leaseSecs, deadlineSecs));
   return new Ticket(bridge, name, handle, throws);
 }
 

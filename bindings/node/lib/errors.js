@@ -276,7 +276,12 @@ function errorOf({ code, message, unresolved, others, ...context }, verify) {
   }
   const Kind = byCode.get(code);
   // An internal bug has no error kind, because the caller cannot handle it.
-  return Kind ? new Kind(message, about) : new Error(message);
+  return Kind ? new Kind(camelCaseOption(message), about) : new Error(message);
+}
+
+/** @type {(message: string) => string} Respells the option that a message of the core names, but never a key or a path. */
+function camelCaseOption(message) {
+  return message.replace(/^(invalid|both \w+ and) \w+/, (subject) => subject.replace(/_(.)/g, (_, letter) => letter.toUpperCase()));
 }
 
 /**

@@ -13,6 +13,13 @@ class Handle {
     this.keys = '';
     /** @type {import('./monitor.js').Monitor[] | undefined} */
     this.monitors = undefined;
+    // The running blocks: a `withLock` callback, and any number of `using` scopes.
+    this.hasCallback = false;
+    this.scopes = 0;
+  }
+
+  get hasBlock() {
+    return this.hasCallback || this.scopes > 0;
   }
 
   get token() {

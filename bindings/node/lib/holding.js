@@ -22,10 +22,10 @@ class Holding {
   #handle;
   #throwOnReleaseError;
   #consumed = false;
-  // Set by `withLock`, whose block encloses any `using` of the same ticket.
-  #hasOuterBlock = false;
   /** @type {import('./monitor.js').Monitor | undefined} */
   #monitor;
+  /** @type {import('./monitor.js').Monitor | undefined} */
+  #lossMonitor;
 
   // `using` and `await using` read the dispose method at the declaration, which is where their block starts. The getter
   // must not throw, because an explicit call at the end of the work also reads it.
@@ -34,7 +34,10 @@ class Holding {
       const dispose = Reflect.get(this.prototype, symbol);
       Object.defineProperty(this.prototype, symbol, {
         get() {
-          if (#handle in this && !this.#consumed) this.#bridge.core.enterIfHeld(this.#handle.number);
+          if (#handle in this && !this.#consumed) {
+            this.#handle.scopes += 1;
+            this.#bridge.core.enterIfHeld(this.#handle.number);
+          }
           return dispose;
         },
         set(value) {
@@ -45,7 +48,7 @@ class Holding {
   }
 
   /**
-   * If the ticket is garbage-collected while held, its lock is released.
+   * If the ticket is garbage-collected outside a block, its lock is released.
    *
    * @internal
    * @param {import('./bridge.js').Bridge} bridge
@@ -78,16 +81,18 @@ class Holding {
       ticket[Symbol.dispose]();
       throw errorOf(failure);
     }
-    ticket.#hasOuterBlock = true;
+    handle.hasCallback = true;
     let result;
     try {
       ticket.#monitor = upTo === undefined ? bridge.monitor(handle) : bridge.keep(handle, upTo);
       result = await section(ticket, ticket.#monitor.signal);
     } catch (error) {
+      handle.hasCallback = false;
       // The critical section's error takes precedence over a release error.
       await ticket.#exitBlock(false, 'release failed after the critical section threw');
       throw error;
     }
+    handle.hasCallback = false;
     await ticket.#exitBlock(ticket.#throwOnReleaseError);
     return result;
   }
@@ -101,7 +106,7 @@ class Holding {
    */
   static detach(ticket) {
     if (ticket.#consumed) throw ticket.#notHeld();
-    ticket.#consumed = true;
+    ticket.#consume();
     return ticket.#bridge.detach(ticket.#handle);
   }
 
@@ -111,18 +116,26 @@ class Holding {
   }
 
   /**
-   * Aborts when the protected work must stop: the lease is about to expire, the lock is lost, or the client is closing.
-   * Its reason is a `TicketNotHeld` or a `TicketClosed` with a `reason`. It never aborts after the lock is released.
-   * This is the signal that `withLock` passes to its callback.
+   * Aborts when the protected work must stop: the lease is about to expire, the lock is lost, the client is closing, or
+   * the elector is stopping. Its reason is a `TicketNotHeld` or a `TicketClosed` with a `reason`. It never aborts after
+   * the lock is released. This is the signal that `withLock` passes to its callback.
    *
    * @type {AbortSignal}
    */
   get signal() {
     if (this.#consumed) return this.#monitor?.signal ?? new AbortController().signal;
-    this.#monitor ??= this.#bridge.monitor(this.#handle);
-    this.#bridge.promoted(this.#handle);
-    this.#monitor.poll();
-    return this.#monitor.signal;
+    return this.#currentSignal((this.#monitor ??= this.#bridge.monitor(this.#handle)));
+  }
+
+  /**
+   * Like `signal`, but ignores the stop requests of `close` and `Elector.stop`, after which a block still holds its lock
+   * and may finish. When this signal aborts, the work must end immediately.
+   *
+   * @type {AbortSignal}
+   */
+  get lossSignal() {
+    if (this.#consumed) return this.#lossMonitor?.signal ?? new AbortController().signal;
+    return this.#currentSignal((this.#lossMonitor ??= this.#bridge.monitor(this.#handle, true)));
   }
 
   /**
@@ -189,7 +202,7 @@ class Holding {
    */
   release() {
     if (this.#consumed) return Promise.reject(this.#notHeld());
-    this.#consumed = true;
+    this.#consume();
     return this.#bridge.release(this.#handle, false);
   }
 
@@ -198,14 +211,18 @@ class Holding {
    * detached. A failed release does not undo the work, so it only emits a warning, unless `throwOnReleaseError` was set.
    */
   async [Symbol.asyncDispose]() {
-    if (!this.#hasOuterBlock) await this.#exitBlock(this.#throwOnReleaseError);
+    this.#leaveScope();
+    await this.#exitBlock(this.#throwOnReleaseError);
   }
 
-  /** Ends a `using` block. Releases the lock in the background, and does not report whether it was still held. */
+  /** Ends a `using` block. Releases the lock in the background, and warns only of a loss that a signal reported. */
   [Symbol.dispose]() {
-    if (this.#consumed || this.#hasOuterBlock) return;
-    this.#consumed = true;
+    this.#leaveScope();
+    if (this.#consumed || this.#handle.hasBlock) return;
+    this.#consume();
+    const lossReason = this.#lossMonitor?.signal.reason;
     this.#bridge.discard(this.#handle);
+    if (lossReason) warn('TICKETING_CLIENT', lossReason.message, lossReason);
   }
 
   /**
@@ -213,8 +230,8 @@ class Holding {
    * @param {string} [context] The prefix of the warning message.
    */
   async #exitBlock(throws, context = 'release failed at the end of a block') {
-    if (this.#consumed) return;
-    this.#consumed = true;
+    if (this.#consumed || this.#handle.hasBlock) return;
+    this.#consume();
     try {
       await this.#bridge.release(this.#handle, true);
     } catch (error) {
@@ -222,6 +239,27 @@ class Holding {
       const { message } = /** @type {Error} */ (error);
       warn('TICKETING_RELEASE_FAILED', `${context}: ${message}`, error);
     }
+  }
+
+  #leaveScope() {
+    // A dispose method that was read from the prototype has no scope.
+    if (this.#handle.scopes > 0) this.#handle.scopes -= 1;
+  }
+
+  /** @param {import('./monitor.js').Monitor} monitor */
+  #currentSignal(monitor) {
+    this.#bridge.promoted(this.#handle);
+    monitor.poll();
+    return monitor.signal;
+  }
+
+  #consume() {
+    this.#consumed = true;
+    const { monitors } = this.#handle;
+    if (!monitors?.some((monitor) => monitor.poll())) return;
+    // A loss must stay visible on a signal that is first read later.
+    this.#currentSignal((this.#monitor ??= this.#bridge.monitor(this.#handle)));
+    this.#currentSignal((this.#lossMonitor ??= this.#bridge.monitor(this.#handle, true)));
   }
 
   #notHeld() {

@@ -23,6 +23,8 @@
  * @property {string | readonly string[]} addrs The server addresses, as `host:port`. List all nodes of a cluster. A
  *   string can contain several comma-separated addresses. Enclose IPv6 addresses in brackets. The default port is 5225.
  * @property {string | Uint8Array | undefined} [secret] The secret shared with the servers. Default: none.
+ * @property {string | undefined} [secretFile] A file with the secret, instead of `secret`. Like `caFile`, it is read again
+ *   on each reconnect, so a rotation needs no restart.
  * @property {boolean | TlsOptions | undefined} [tls] `true` enables TLS with the system trust store. Default: plain
  *   TCP.
  * @property {string | undefined} [expectDomain] Use only servers in this fencing domain (32 hexadecimal digits), so
@@ -42,9 +44,8 @@
  * @typedef {Omit<BrokerOptions, 'addrs'>} ConnectOptions
  */
 
-const { isStringObject } = require('node:util').types;
-
 const { TicketInvalidInput } = require('./errors.js');
+const { isStringObject } = require('./host.js').types;
 
 /** @type {(name: string, expected: string, value: unknown) => TypeError} */
 function typeError(name, expected, value) {
@@ -97,6 +98,11 @@ function seconds(name, value) {
     throw new TicketInvalidInput(`${name} must be a finite, non-negative number of seconds, not ${value}`);
   }
   return value;
+}
+
+/** @type {(name: string, value: unknown) => number | undefined} */
+function optionalSeconds(name, value) {
+  return value === undefined ? undefined : seconds(name, value);
 }
 
 /** @type {(name: string, value: unknown) => number} */
@@ -167,13 +173,14 @@ function count(name, value) {
 
 /** @type {(value: unknown) => object} */
 function settings(value) {
-  const known = ['addrs', 'secret', 'tls', 'expectDomain', 'maxPending', 'onlyConfigured', 'clientName', 'token'];
-  const { addrs, secret, tls: tlsOptions, expectDomain, maxPending, onlyConfigured = false, clientName, token } = options('options', value, known);
+  const known = ['addrs', 'secret', 'secretFile', 'tls', 'expectDomain', 'maxPending', 'onlyConfigured', 'clientName', 'token'];
+  const { addrs, secret, secretFile, tls: tlsOptions, expectDomain, maxPending, onlyConfigured = false, clientName, token } = options('options', value, known);
   const list = typeof addrs === 'string' ? [addrs] : addrs;
   if (!Array.isArray(list)) throw typeError('addrs', 'a string or an array of strings', addrs);
   return {
     addresses: list.map((address) => text('each address', address)),
     secret: secret === undefined ? undefined : bytes('secret', secret),
+    secretFile: secretFile === undefined ? undefined : text('secretFile', secretFile),
     token: token === undefined ? undefined : bytes('token', token),
     tls: tls(tlsOptions),
     expectDomain: expectDomain === undefined ? undefined : text('expectDomain', expectDomain),
@@ -191,4 +198,4 @@ function signal(value) {
   return value;
 }
 
-module.exports = { bytes, flag, grantJson, integer, keys, options, seconds, settings, signal, text, typeError, u64 };
+module.exports = { bytes, flag, grantJson, integer, keys, optionalSeconds, options, seconds, settings, signal, text, typeError, u64 };

@@ -15,8 +15,9 @@ class Monitor {
   onEnd;
 
   /** @param {Core} core */
-  constructor(core) {
+  constructor(core, isLossOnly = false) {
     this.#core = core;
+    this.isLossOnly = isLossOnly;
   }
 
   /** @type {AbortSignal} */
@@ -24,10 +25,11 @@ class Monitor {
     return this.#controller.signal;
   }
 
-  /** Reports a loss that the event loop has not delivered yet. */
+  /** Reports a loss that the event loop has not delivered yet. Returns whether the signal has aborted. */
   poll() {
     const loss = !this.#hasEnded && this.number !== undefined && this.#core.loss(this.number);
     if (loss) this.end(loss);
+    return this.#hasEnded && this.signal.aborted;
   }
 
   /** @type {(loss?: Failure) => void} Reports a loss, or else a release. Only the first report counts. */

@@ -10,6 +10,7 @@
  * @property {() => { version: string, wait: number, lease: number, maxKeyList: number, kinds: string[], transientKinds: string[] }} constants
  * @property {(name: Uint8Array) => string} keyFor
  * @property {(settings: object, deliver: () => void) => any} start A `Core`, or a `Failure`.
+ * @property {() => string | null} takeWarning
  * @property {new () => Core} Core
  * @property {() => { address: string, stop(): void }} startLocalServer
  *
@@ -18,7 +19,9 @@
  * @property {() => Int32Array} drain
  * @property {(number: number) => bigint | unknown[] | Failure | undefined} claim
  * @property {(number: number, keys: readonly string[], args: number[]) => void} acquireAll
- * @property {(number: number, name: string, value: string, wait?: number, lease?: number) => void} campaign
+ * @property {(number: number, name: string, value: string, wait?: number, lease?: number, deadline?: number) => void} campaign
+ * @property {(name: string, value: string, lease?: number) => Candidate | Failure} elector
+ * @property {(number: number, candidate: Candidate) => void} nextTerm
  * @property {(number: number, key: string, seen?: bigint) => void} status
  * @property {(number: number, json: string, lease: number) => void} adopt
  * @property {(number: number, key: string, acquire: number | undefined, limit?: number) => void} position
@@ -28,7 +31,7 @@
  * @property {(number: number, ticket: number, lease: number) => void} renew
  * @property {(number: number) => void} close
  * @property {() => void} free
- * @property {(number: number, ticket: number, upTo?: number) => string | Failure | null} monitor
+ * @property {(number: number, ticket: number, isLossOnly: boolean, upTo?: number) => string | Failure | null} monitor
  * @property {(monitor: number) => Failure | null} loss
  * @property {(ticket: number) => Failure | null} enter
  * @property {(ticket: number) => void} enterIfHeld
@@ -38,6 +41,12 @@
  * @property {(ticket: number) => void} discard
  * @property {() => Connection[]} connections
  * @property {(alive: boolean) => void} keepAlive
+ *
+ * @typedef {object} Candidate
+ * @property {() => Failure | null} start
+ * @property {() => void} stop
+ * @property {() => boolean} isStopped
+ * @property {() => bigint | null} token
  *
  * @typedef {object} LockShare
  * @property {bigint} generation
@@ -64,25 +73,20 @@
  * @property {object} [unresolved]
  */
 
-const fs = require('node:fs');
-const { createRequire } = require('node:module');
-const path = require('node:path');
-
 const { version } = require('../package.json');
+const { filename, fs, path, requireExternal } = require('./host.js');
 const { PREBUILT, platform } = require('./platforms.js');
-
-// Hides the addon from bundlers, which cannot include native code.
-const requireAddon = createRequire(__filename);
 
 /** @returns {Native} */
 function load() {
   const suffix = platform();
   const file = `ticketing.${suffix}.node`;
-  const built = [path.join(__dirname, '..', file), path.join(__dirname, file)].find(fs.existsSync);
-  if (built !== undefined) return requireAddon(built);
+  const directory = path.dirname(filename);
+  const built = [path.join(directory, '..', file), path.join(directory, file)].find(fs.existsSync);
+  if (built !== undefined) return requireExternal(built);
   if (PREBUILT.includes(suffix)) {
     try {
-      return requireAddon(`ticketing-${suffix}`);
+      return requireExternal(`ticketing-${suffix}`);
     } catch (error) {
       const message =
         `cannot load the native addon package ticketing-${suffix}. ` +

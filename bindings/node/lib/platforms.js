@@ -1,6 +1,6 @@
 'use strict';
 
-const { readFileSync } = require('node:fs');
+const { readFileSync } = require('./host.js').fs;
 
 // The platforms on which the addon is built, tested and published. Other platforms must build from source.
 const PREBUILT = ['linux-x64-gnu'];

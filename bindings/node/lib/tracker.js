@@ -11,7 +11,7 @@
  */
 
 // Fake timers in tests replace the global `setTimeout`.
-const { setTimeout } = require('node:timers');
+const { setTimeout } = require('./host.js').timers;
 
 // How long a ticket can stay young.
 const YOUNG_MS = 5;

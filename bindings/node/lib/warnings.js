@@ -1,5 +1,10 @@
 'use strict';
 
+const native = require('./native.js');
+
+// A reconnect is routine, and `keep` emits the other warning with its own code.
+const OMITTED = /^(connection failed|keep time of)/;
+
 /**
  * Reports a problem that cannot be returned to a caller as a process warning, which goes to stderr and to
  * `process.on('warning', …)`.
@@ -11,4 +16,11 @@ function warn(code, message, cause) {
   process.emitWarning(Object.assign(warning, { name: 'TicketWarning', code }));
 }
 
-module.exports = { warn };
+/** Emits the warnings that the core has logged for any client. */
+function emitCoreWarnings() {
+  for (let message; (message = native.takeWarning()) !== null; ) {
+    if (!OMITTED.test(message)) warn(message.startsWith('election') ? 'TICKETING_ELECTION' : 'TICKETING_CLIENT', message);
+  }
+}
+
+module.exports = { emitCoreWarnings, warn };

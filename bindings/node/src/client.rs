@@ -1,5 +1,7 @@
 //! The client, as exposed to JavaScript.
 
+use std::sync::Arc;
+
 use napi::bindgen_prelude::{
     BigInt, Either, Either5, Env, External, Float64ArraySlice, Function, Int32ArraySlice,
 };
@@ -7,11 +9,12 @@ use napi_derive::napi;
 use ticketing::bridge::{CampaignArgs, Client, ErrorInfo, Event, Handle, LockInfo, Output, Queue, Request};
 use ticketing::{ConnectionStatus, Domain, Place, Share};
 
+use crate::elector::Candidate;
 use crate::failure::Failure;
 use crate::settings::Settings;
 use crate::slots::{Slot, Slots, closed};
-use crate::submissions;
 use crate::waker::Waker;
+use crate::{submissions, warnings};
 
 /// A client with its completion queue.
 ///
@@ -23,7 +26,7 @@ pub struct Core {
     /// `None` after [`free`](Core::free).
     client: Option<Client>,
     queue: Queue,
-    waker: Waker,
+    waker: Arc<Waker>,
 }
 
 /// The number of holders and waiters of a key, and the token (0 if there is none) and value of its leader.
@@ -36,8 +39,9 @@ pub fn start(settings: Settings, deliver: Function<'_, (), ()>) -> napi::Result<
         Ok(client) => Some(client),
         Err(error) => return Ok(Either::B(error.into())),
     };
-    let waker = Waker::new(&deliver)?;
-    let remote = waker.clone();
+    let waker = Arc::new(Waker::new(&deliver)?);
+    warnings::subscribe(&waker);
+    let remote = Arc::clone(&waker);
     let queue = Queue::with_callback(move || remote.wake());
     Ok(Either::A(Core { slots: Slots::default(), client, queue, waker }))
 }
@@ -96,7 +100,12 @@ impl Core {
 
     /// Acquires a set of locks. `args` are those of an acquire [record](submissions::Record).
     #[napi(catch_unwind)]
-    pub fn acquire_all(&mut self, number: u32, keys: Vec<String>, args: (f64, f64, f64, f64, f64, f64)) {
+    pub fn acquire_all(
+        &mut self,
+        number: u32,
+        keys: Vec<String>,
+        args: (f64, f64, f64, f64, f64, f64, f64, f64),
+    ) {
         self.submit(number, |client, _| Ok(client.acquire_all(keys, submissions::acquire_args(args.into()))));
     }
 
@@ -109,10 +118,29 @@ impl Core {
         value: String,
         wait: Option<f64>,
         lease: Option<f64>,
+        deadline: Option<f64>,
     ) {
         let mut args = CampaignArgs::default();
-        (args.wait, args.lease) = (wait, lease.unwrap_or(args.lease));
+        (args.wait, args.lease, args.deadline) = (wait, lease.unwrap_or(args.lease), deadline);
         self.submit(number, |client, _| Ok(client.campaign(name, value, args)));
+    }
+
+    /// Creates an elector.
+    #[napi(catch_unwind)]
+    #[must_use]
+    pub fn elector(&self, name: String, value: String, lease: Option<f64>) -> Either<Candidate, Failure> {
+        let mut args = CampaignArgs::default();
+        args.lease = lease.unwrap_or(args.lease);
+        match self.client.as_ref().ok_or_else(closed).and_then(|client| client.elector(name, value, args)) {
+            Ok(elector) => Either::A(Candidate { elector }),
+            Err(error) => Either::B(error.into()),
+        }
+    }
+
+    /// Wins an elector's next term. The result is a ticket, or nothing once the elector is stopped.
+    #[napi(catch_unwind)]
+    pub fn next_term(&mut self, number: u32, candidate: &Candidate) {
+        self.submit(number, |_, _| Ok(candidate.elector.next()));
     }
 
     /// Reads the [`Status`] of a key. With `seen`, first waits until the leader's token differs from it.
@@ -189,11 +217,13 @@ impl Core {
         &mut self,
         number: u32,
         ticket: u32,
+        is_loss_only: bool,
         up_to: Option<f64>,
     ) -> Either<Option<String>, Failure> {
         let start = |handle: &Handle| up_to.map_or_else(|| handle.monitor(), |up_to| handle.keep(up_to));
         match self.slots.handle(ticket).and_then(start) {
             Ok(monitor) => {
+                let monitor = if is_loss_only { monitor.loss_only() } else { monitor };
                 monitor.lost().submit_to(&self.queue, number.into());
                 let warning = monitor.warning().map(str::to_owned);
                 self.slots.replace(number, Slot::Monitor(monitor));

@@ -13,6 +13,7 @@
 #![allow(unreachable_pub, reason = "the napi macros require exported items to be public")]
 
 mod client;
+mod elector;
 mod failure;
 #[cfg(feature = "seeded-faults")]
 mod faults;
@@ -22,6 +23,7 @@ mod settings;
 mod slots;
 mod submissions;
 mod waker;
+mod warnings;
 
 use napi_derive::napi;
 use ticketing::ErrorKind;

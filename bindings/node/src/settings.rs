@@ -9,6 +9,7 @@ use ticketing::bridge::{Config, TlsConfig};
 pub struct Settings {
     pub addresses: Vec<String>,
     pub secret: Option<Buffer>,
+    pub secret_file: Option<String>,
     pub token: Option<Buffer>,
     pub tls: Option<Tls>,
     pub expect_domain: Option<String>,
@@ -33,6 +34,7 @@ impl From<Settings> for Config {
         config.addresses = settings.addresses;
         config.secret = secret(settings.secret);
         config.legacy_secret = secret(settings.token);
+        config.secret_file = settings.secret_file.map(Into::into);
         config.tls = settings.tls.map(Into::into);
         config.expect_domain = settings.expect_domain;
         config.max_pending = settings.max_pending.map(|requests| requests as usize);

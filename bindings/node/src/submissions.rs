@@ -9,7 +9,7 @@ use crate::slots::{Slot, Slots};
 
 /// The operation and the call number. For an acquire also the key length in UTF-16 code units, then the
 /// [arguments](acquire_args).
-pub(crate) type Record = [f64; 9];
+pub(crate) type Record = [f64; 11];
 
 const ACQUIRE: u32 = 0;
 const RELEASE: u32 = 1;
@@ -48,13 +48,14 @@ pub(crate) fn submit(records: &[Record], mut keys: &str, client: &Client, queue:
     }
 }
 
-/// Decodes the arguments of an acquire. `limit` is NaN if it is not set, and `shared` is 0 or 1.
+/// Decodes the arguments of an acquire. An unset number is NaN, and a flag is 0 or 1.
 #[allow(clippy::cast_possible_truncation, reason = "JavaScript has checked that the limit is an integer")]
 pub(crate) fn acquire_args(
-    [wait, lease, min_remaining, hold_at_least, limit, shared]: [f64; 6],
+    [wait, lease, min_remaining, hold_at_least, limit, shared, deadline, resolve]: [f64; 8],
 ) -> AcquireArgs {
     let mut args = AcquireArgs::new(wait, lease, min_remaining, hold_at_least);
     (args.limit, args.shared) = ((!limit.is_nan()).then_some(limit as i64), shared > 0.0);
+    (args.deadline, args.resolve) = ((!deadline.is_nan()).then_some(deadline), resolve > 0.0);
     args
 }
 

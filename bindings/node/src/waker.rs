@@ -1,6 +1,6 @@
 //! Wakes the JavaScript thread from a client thread.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use napi::bindgen_prelude::{Env, Function};
 use napi::threadsafe_function::{ThreadsafeFunction, ThreadsafeFunctionCallMode};
@@ -10,13 +10,12 @@ use napi::{Status, check_status, sys};
 type Callback = ThreadsafeFunction<(), (), (), Status, false, true, 1>;
 
 /// Calls a JavaScript function from any thread, without blocking.
-#[derive(Clone)]
-pub(crate) struct Waker(Arc<Mutex<Option<Callback>>>);
+pub(crate) struct Waker(Mutex<Option<Callback>>);
 
 impl Waker {
     pub(crate) fn new(function: &Function<'_, (), ()>) -> napi::Result<Self> {
         let builder = function.build_threadsafe_function::<()>().callee_handled::<false>();
-        Ok(Self(Arc::new(Mutex::new(Some(builder.weak::<true>().max_queue_size::<1>().build()?)))))
+        Ok(Self(Mutex::new(Some(builder.weak::<true>().max_queue_size::<1>().build()?))))
     }
 
     pub(crate) fn wake(&self) {

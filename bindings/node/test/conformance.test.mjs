@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
-import { once } from 'node:events';
+import { EventEmitter, on, once } from 'node:events';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
@@ -25,6 +25,7 @@ class Session {
   kept = new Map();
   errors = new Map();
   watches = new Map();
+  electors = new Map();
   /** For each running block, a function that ends it and returns its outcome. */
   blocks = new Map();
   /** For each block, a promise that resolves when it has ended. */
@@ -41,6 +42,17 @@ class Session {
       case 'acquire_all':
       case 'campaign':
         return this.acquire(call);
+      case 'elector':
+        return this.startElector(call);
+      case 'term': {
+        const [ticket, finish, ended] = (await this.electors.get(call.of).terms.next()).value;
+        this.blocks.set(call.id, finish);
+        this.ended.set(call.id, ended);
+        return this.storeTicket(call, ticket);
+      }
+      case 'stop':
+        await this.electors.get(call.of).elector.stop();
+        return { kind: 'done' };
       case 'cancel':
         this.acquires.get(call.of)?.cancel();
         return { kind: 'done' };
@@ -82,8 +94,7 @@ class Session {
       case 'key_for':
         return { kind: 'key', key: keyFor(call.name) };
       case 'exit':
-        await this.blocks.get(call.of)();
-        return { kind: 'released' };
+        return (await this.blocks.get(call.of)()) ?? { kind: 'released' };
       case 'remaining':
         return { kind: 'remaining', remaining_ms: this.tickets.get(call.of).remaining() * 1000 };
       case 'renew':
@@ -93,7 +104,7 @@ class Session {
         this.kept.set(call.of, this.tickets.get(call.of).keep(seconds(call.up_to)));
         return { kind: 'done' };
       case 'lost':
-        return this.lost(call.of);
+        return this.lost(call.of, call.loss_only);
       case 'verify': {
         const ticket = await this.errors.get(call.of).verify(Number(call.timeout));
         return ticket ? this.storeTicket(call, ticket) : { kind: 'not_acquired' };
@@ -116,8 +127,8 @@ class Session {
     if (call.key_hex !== undefined) return { kind: 'inexpressible' };
     const broker = this.brokers.get(call.broker);
     const [wait, lease, minRemaining, holdAtLeast] = [call.wait, call.lease, call.min_remaining, call.hold_at_least].map(seconds);
-    const { limit, shared } = call;
-    const options = { wait, lease, minRemaining, holdAtLeast, limit, shared };
+    const { limit, shared, resolve } = call;
+    const options = { wait, lease, minRemaining, holdAtLeast, limit, shared, resolve, deadline: seconds(call.deadline) };
     const start = {
       acquire: () => broker.acquire(call.key, options),
       try_acquire: () => broker.tryAcquire(call.key, { lease, holdAtLeast, limit, shared }),
@@ -148,7 +159,7 @@ class Session {
       const common = { signal: controller.signal, throwOnReleaseError: true };
       const block =
         call.call === 'campaign'
-          ? broker.campaign(call.key, call.value, { wait: options.wait, lease: options.lease, ...common }, section)
+          ? broker.campaign(call.key, call.value, { wait: options.wait, lease: options.lease, deadline: options.deadline, ...common }, section)
           : broker.withLock(call.keys ?? call.key, { ...options, ...common }, section);
       block.catch(reject);
       this.ended.set(call.id, block.catch(() => {}));
@@ -156,9 +167,22 @@ class Session {
     return Object.assign(entered, { cancel: () => controller.abort() });
   }
 
-  async lost(id) {
-    const kept = this.kept.get(id);
-    const { signal } = kept ?? this.tickets.get(id);
+  /** Starts an elector whose function runs until `exit`. */
+  startElector(call) {
+    const events = new EventEmitter();
+    const elector = this.brokers.get(call.broker).elector(call.key, call.value, { lease: seconds(call.lease) }, (ticket) => {
+      const exit = `exit ${ticket.token}`;
+      const ended = once(events, exit);
+      events.emit('term', ticket, () => events.emit(exit) && { kind: 'done' }, ended);
+      return ended;
+    });
+    this.electors.set(call.id, { elector: elector.start(), terms: on(events, 'term') });
+    return { kind: 'done' };
+  }
+
+  async lost(id, isLossOnly) {
+    const [ticket, kept] = [this.tickets.get(id), isLossOnly ? undefined : this.kept.get(id)];
+    const signal = isLossOnly ? ticket.lossSignal : (kept ?? ticket).signal;
     if (!signal.aborted) await (kept?.lost() ?? Promise.race([once(signal, 'abort'), this.ended.get(id)]));
     return signal.aborted ? { kind: 'lost', reason: signal.reason.reason } : { kind: 'ended' };
   }

@@ -17,7 +17,8 @@ const PAGES = ['docs/node.md', 'bindings/node/README.md'];
 function examples(page, language) {
   const text = readFileSync(path.join(repository, page), 'utf8');
   const found = text.matchAll(new RegExp(`^\`\`\`${language}\n([\\s\\S]*?)^\`\`\``, 'gm'));
-  return [...found].map(([, source]) => source);
+  // The application test runs the service.
+  return [...found].map(([, source]) => source).filter((source) => !source.includes('./work.mjs'));
 }
 
 for (const page of PAGES) {

@@ -98,8 +98,8 @@ export class TicketBroker {
      * or error of `fn`. `value` is what observers see, such as an address: one non-empty line, with at most 160 bytes
      * together with `name`.
      *
-     * The lease is auto-renewed while `fn` runs. `signal` aborts when the leadership is lost, as in `withLock`; call
-     * `campaign` again to rejoin. Fence the leader's writes with the ticket.
+     * The lease is auto-renewed while `fn` runs. `signal` aborts when the leadership is lost, as in `withLock`; an
+     * `elector` then rejoins automatically. Fence the leader's writes with the ticket.
      *
      * Rejects like `acquire`, and with `TicketUnsupported` if the servers do not support elections.
      */
@@ -108,6 +108,18 @@ export class TicketBroker {
      * Campaigns with `options`.
      */
     campaign<T>(name: string, value: string, options: CampaignOptions | undefined, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
+    /**
+     * Creates an elector for the election `name`; call its `start`. It runs `fn` like `campaign`, and campaigns again,
+     * with backoff, after a loss, an outage or a rejection, and after `fn` returns or throws. Errors become process
+     * warnings. `signal` aborts on a loss and on `stop`.
+     *
+     * Throws `TypeError` or `TicketInvalidInput` for invalid arguments.
+     */
+    elector(name: string, value: string, fn: (ticket: Ticket, signal: AbortSignal) => unknown): Elector;
+    /**
+     * Creates an elector with `options`.
+     */
+    elector(name: string, value: string, options: ElectorOptions | undefined, fn: (ticket: Ticket, signal: AbortSignal) => unknown): Elector;
     /**
      * Returns the leader and the number of holders and waiters of any key. The read is linearizable.
      *
@@ -190,6 +202,11 @@ export type BrokerOptions = {
      */
     secret?: string | Uint8Array | undefined;
     /**
+     * A file with the secret, instead of `secret`. Like `caFile`, it is read again
+     * on each reconnect, so a rotation needs no restart.
+     */
+    secretFile?: string | undefined;
+    /**
      * `true` enables TLS with the system trust store. Default: plain
      * TCP.
      */
@@ -254,6 +271,17 @@ export type AcquireOptions = {
      * Default: 30.
      */
     wait?: number | undefined;
+    /**
+     * An exact limit on the duration of the acquire, which is not rounded and also
+     * applies to an unresponsive server. The acquire is then cancelled, and rejects with `TicketTimeout`, or with
+     * `TicketNotConnected` if it was not sent. `wait` still applies. Default: none.
+     */
+    deadline?: number | undefined;
+    /**
+     * Verifies an acquire that got no response, and starts a new one if it was not
+     * granted. The call then rejects with `TicketIndeterminate` only if the verification fails. Default: `false`.
+     */
+    resolve?: boolean | undefined;
     /**
      * The lease TTL, 1 to 250, after which the server releases the lock. It should
      * exceed the slowest run of the critical section. Default: 60.
@@ -355,11 +383,16 @@ export class Ticket {
     /** The fencing domain in which tokens are comparable (32 hexadecimal digits), if the server reported one. */
     get domain(): string | null;
     /**
-     * Aborts when the protected work must stop: the lease is about to expire, the lock is lost, or the client is closing.
-     * Its reason is a `TicketNotHeld` or a `TicketClosed` with a `reason`. It never aborts after the lock is released.
-     * This is the signal that `withLock` passes to its callback.
+     * Aborts when the protected work must stop: the lease is about to expire, the lock is lost, the client is closing, or
+     * the elector is stopping. Its reason is a `TicketNotHeld` or a `TicketClosed` with a `reason`. It never aborts after
+     * the lock is released. This is the signal that `withLock` passes to its callback.
      */
     get signal(): AbortSignal;
+    /**
+     * Like `signal`, but ignores the stop requests of `close` and `Elector.stop`, after which a block still holds its lock
+     * and may finish. When this signal aborts, the work must end immediately.
+     */
+    get lossSignal(): AbortSignal;
     /**
      * Returns a lower bound on the remaining lease time in seconds, or 0 after expiry or release. For multiple locks,
      * this is the shortest lease.
@@ -409,7 +442,7 @@ export class Ticket {
      * detached. A failed release does not undo the work, so it only emits a warning, unless `throwOnReleaseError` was set.
      */
     [Symbol.asyncDispose](): Promise<void>;
-    /** Ends a `using` block. Releases the lock in the background, and does not report whether it was still held. */
+    /** Ends a `using` block. Releases the lock in the background, and warns only of a loss that a signal reported. */
     [Symbol.dispose](): void;
 }
 
@@ -539,11 +572,16 @@ export class Tickets {
     /** The fencing domain in which tokens are comparable (32 hexadecimal digits), if the server reported one. */
     get domain(): string | null;
     /**
-     * Aborts when the protected work must stop: the lease is about to expire, the lock is lost, or the client is closing.
-     * Its reason is a `TicketNotHeld` or a `TicketClosed` with a `reason`. It never aborts after the lock is released.
-     * This is the signal that `withLock` passes to its callback.
+     * Aborts when the protected work must stop: the lease is about to expire, the lock is lost, the client is closing, or
+     * the elector is stopping. Its reason is a `TicketNotHeld` or a `TicketClosed` with a `reason`. It never aborts after
+     * the lock is released. This is the signal that `withLock` passes to its callback.
      */
     get signal(): AbortSignal;
+    /**
+     * Like `signal`, but ignores the stop requests of `close` and `Elector.stop`, after which a block still holds its lock
+     * and may finish. When this signal aborts, the work must end immediately.
+     */
+    get lossSignal(): AbortSignal;
     /**
      * Returns a lower bound on the remaining lease time in seconds, or 0 after expiry or release. For multiple locks,
      * this is the shortest lease.
@@ -593,7 +631,7 @@ export class Tickets {
      * detached. A failed release does not undo the work, so it only emits a warning, unless `throwOnReleaseError` was set.
      */
     [Symbol.asyncDispose](): Promise<void>;
-    /** Ends a `using` block. Releases the lock in the background, and does not report whether it was still held. */
+    /** Ends a `using` block. Releases the lock in the background, and warns only of a loss that a signal reported. */
     [Symbol.dispose](): void;
 }
 
@@ -626,6 +664,10 @@ export type CampaignOptions = {
      */
     wait?: number | undefined;
     /**
+     * An exact limit on the wait, as for `acquire`.
+     */
+    deadline?: number | undefined;
+    /**
      * The auto-renewed lease, 1 to 250. A crashed leader is replaced within this
      * time. Default: 10.
      */
@@ -640,6 +682,43 @@ export type CampaignOptions = {
      * with the signal's reason. It has no effect after the election.
      */
     signal?: AbortSignal | undefined;
+};
+
+/**
+ * Campaigns in the background, and runs a function during each term as the leader. Two runs never overlap. A running
+ * elector keeps the process alive, and needs no reference.
+ */
+export interface Elector {
+    /** The fencing token of the current term, or `null` unless this candidate is the leader. */
+    get token(): bigint | null;
+    /** Whether this candidate is the leader. The result can be outdated, so fence writes with the token. */
+    get isLeader(): boolean;
+    /**
+     * Starts to campaign, and returns the elector. Throws `TicketInvalidInput` if it was already started or stopped, and
+     * `TicketClosed` if the client is closed.
+     */
+    start(): this;
+    /**
+     * Aborts the function's signal, waits for the function while the lease is renewed, and resigns. A standby stops
+     * immediately. Within the function, `stop` does not wait. A second call, or one before `start`, emits a warning.
+     *
+     * Rejects with `TicketTimeout` after `timeout` seconds (default: no limit). The lease then stays renewed until the
+     * function exits.
+     */
+    stop(timeout?: number): Promise<void>;
+    /** Stops the elector if it is running, for `await using`. */
+    [Symbol.asyncDispose](): Promise<void>;
+}
+
+/**
+ * Options for `elector`.
+ */
+export type ElectorOptions = {
+    /**
+     * The auto-renewed lease, 1 to 250 seconds. A crashed leader is replaced within
+     * this time. Default: 10.
+     */
+    lease?: number | undefined;
 };
 
 /**

@@ -1,0 +1,142 @@
+'use strict';
+
+/**
+ * Options for `elector`.
+ *
+ * @typedef {object} ElectorOptions
+ * @property {number | undefined} [lease] The auto-renewed lease, 1 to 250 seconds. A crashed leader is replaced within
+ *   this time. Default: 10.
+ */
+
+const { TicketTimeout, errorOf } = require('./errors.js');
+const { Holding } = require('./holding.js');
+const { AsyncLocalStorage, timers, types } = require('./host.js');
+const input = require('./input.js');
+const { Ticket } = require('./ticket.js');
+const { emitCoreWarnings, warn } = require('./warnings.js');
+
+// A longer timer would fire immediately.
+const MAX_TIMER_MS = 2 ** 31 - 1;
+
+/**
+ * Campaigns in the background, and runs a function during each term as the leader. Two runs never overlap. A running
+ * elector keeps the process alive, and needs no reference.
+ */
+class Elector {
+  #bridge;
+  #name;
+  #candidate;
+  #fn;
+  /** @type {Promise<void> | undefined} */
+  #loop;
+  /** @type {Ticket | undefined} */
+  #term;
+  // Identifies a `stop` from within the function, which would otherwise wait for itself.
+  #callerTerm = new AsyncLocalStorage();
+
+  /**
+   * @internal
+   * @param {import('./bridge.js').Bridge} bridge
+   * @param {string} name
+   * @param {string} value
+   * @param {(ticket: Ticket, signal: AbortSignal) => unknown} fn
+   * @param {unknown} options
+   */
+  constructor(bridge, name, value, fn, options = {}) {
+    const { lease } = input.options('options', options, ['lease']);
+    const candidate = bridge.core.elector(name, value, input.optionalSeconds('lease', lease));
+    if ('code' in candidate) throw errorOf(candidate);
+    this.#bridge = bridge;
+    this.#name = name;
+    this.#candidate = candidate;
+    this.#fn = fn;
+  }
+
+  /** The fencing token of the current term, or `null` unless this candidate is the leader. */
+  get token() {
+    return this.#candidate.token();
+  }
+
+  /** Whether this candidate is the leader. The result can be outdated, so fence writes with the token. */
+  get isLeader() {
+    return this.token !== null;
+  }
+
+  /**
+   * Starts to campaign, and returns the elector. Throws `TicketInvalidInput` if it was already started or stopped, and
+   * `TicketClosed` if the client is closed.
+   */
+  start() {
+    const failure = this.#candidate.start();
+    if (failure) throw errorOf(failure);
+    this.#loop = this.#bridge.keepAliveDuring(this.#campaign());
+    return this;
+  }
+
+  /**
+   * Aborts the function's signal, waits for the function while the lease is renewed, and resigns. A standby stops
+   * immediately. Within the function, `stop` does not wait. A second call, or one before `start`, emits a warning.
+   *
+   * Rejects with `TicketTimeout` after `timeout` seconds (default: no limit). The lease then stays renewed until the
+   * function exits.
+   *
+   * @param {number} [timeout]
+   */
+  async stop(timeout) {
+    const secs = input.optionalSeconds('timeout', timeout);
+    this.#candidate.stop();
+    emitCoreWarnings();
+    await this.#join(secs);
+  }
+
+  /** Stops the elector if it is running, for `await using`. */
+  async [Symbol.asyncDispose]() {
+    await (this.#candidate.isStopped() ? this.#join() : this.stop());
+  }
+
+  /** @param {number} [secs] */
+  async #join(secs) {
+    // Reading the signal aborts it without waiting for the event loop.
+    void this.#term?.signal;
+    if (this.#term && this.#callerTerm.getStore() === this.#term) return;
+    if (!this.#term || secs === undefined) return this.#loop;
+    let timer;
+    const timedOut = new Promise((resolve) => (timer = timers.setTimeout(resolve, Math.min(secs * 1000, MAX_TIMER_MS), true)));
+    if (await Promise.race([this.#loop, timedOut])) {
+      const message = `election ${JSON.stringify(this.#name)} did not stop within ${secs} s; the lease is renewed until its function exits`;
+      throw new TicketTimeout(message, { key: this.#name });
+    }
+    timers.clearTimeout(timer);
+  }
+
+  async #campaign() {
+    while (!this.#candidate.isStopped()) {
+      try {
+        const handle = await this.#bridge.call((core, number) => core.nextTerm(number, this.#candidate), (handle) => handle);
+        if (!handle) return;
+        this.#term = new Ticket(this.#bridge, this.#name, handle, false);
+        await Holding.hold(this.#term, (ticket, signal) => this.#lead(ticket, signal));
+      } catch {
+        // The core logs a failed campaign, and backs off before the next.
+      }
+      this.#term = undefined;
+    }
+  }
+
+  /** @type {(ticket: Ticket, signal: AbortSignal) => Promise<void>} */
+  async #lead(ticket, signal) {
+    try {
+      if (!this.#candidate.isStopped()) await this.#callerTerm.run(ticket, this.#fn, ticket, signal);
+    } catch (error) {
+      const { message, cause } = types.isNativeError(error) ? error : { message: error, cause: undefined };
+      // Throwing is the usual response to an aborted signal.
+      if (signal.aborted && [error, cause].includes(signal.reason)) return;
+      warn('TICKETING_ELECTION', `election ${JSON.stringify(this.#name)}: the function threw; resigning: ${String(message)}`, error);
+    } finally {
+      // Context tracking slows down every promise in the process.
+      this.#callerTerm.disable();
+    }
+  }
+}
+
+module.exports = { Elector };

@@ -1,0 +1,33 @@
+'use strict';
+
+// What CommonJS provides, for a package that is bundled into an ES module. There, `require` throws for built-in modules
+// and `__filename` is undefined. `process.getBuiltinModule` exists from Node.js 20.16 and 22.3.
+
+const { AsyncLocalStorage } = process.getBuiltinModule?.('node:async_hooks') ?? require('node:async_hooks');
+const events = process.getBuiltinModule?.('node:events') ?? require('node:events');
+const fs = process.getBuiltinModule?.('node:fs') ?? require('node:fs');
+const { createRequire } = process.getBuiltinModule?.('node:module') ?? require('node:module');
+const path = process.getBuiltinModule?.('node:path') ?? require('node:path');
+const timers = process.getBuiltinModule?.('node:timers') ?? require('node:timers');
+const { fileURLToPath } = process.getBuiltinModule?.('node:url') ?? require('node:url');
+const { types } = process.getBuiltinModule?.('node:util') ?? require('node:util');
+
+/** Reads the path of the bundle from the call stack, because `import.meta` is a syntax error in CommonJS. */
+function bundlePath() {
+  const { prepareStackTrace, stackTraceLimit } = Error;
+  try {
+    Error.stackTraceLimit = 1;
+    Error.prepareStackTrace = (_, [frame]) => frame?.getFileName();
+    return fileURLToPath(String(new Error().stack));
+  } finally {
+    Object.assign(Error, { prepareStackTrace, stackTraceLimit });
+  }
+}
+
+/** The path of this file, or of the bundle that contains it. */
+const filename = typeof __filename === 'string' && path.isAbsolute(__filename) ? __filename : bundlePath();
+
+/** Loads a module that a bundler must not include, such as native code. */
+const requireExternal = createRequire(filename);
+
+module.exports = { AsyncLocalStorage, events, filename, fs, path, requireExternal, timers, types };

@@ -1,0 +1,151 @@
+// A running block owns its lock, and learns of every stop request and loss.
+
+import assert from 'node:assert/strict';
+import { rm, writeFile } from 'node:fs/promises';
+import path from 'node:path';
+import { test } from 'node:test';
+
+import { transform } from 'esbuild';
+
+import { TicketBroker } from '../index.mjs';
+import { Process, binary, connect, program, start, startServer, temporary, until, warnings } from './support.mjs';
+
+/** Runs a program that can use `using` and `gc`, and returns its output. */
+async function output(t, source) {
+  const { code } = await transform(source, { target: 'node20' });
+  return (await (await program(t, code, { args: ['--expose-gc'] })).ended).text;
+}
+
+test('garbage collection never ends a block that awaits forever', async (t) => {
+  const source = `
+    const { setTimeout: sleep } = await import('node:timers/promises');
+    const blocks = {
+      withLock: (client, key, fn) => client.withLock(key, { keep: 3600 }, fn),
+      multiple: (client, key, fn) => client.withLock([key], fn),
+      campaign: (client, key, fn) => client.campaign(key, 'a', fn),
+      using: async (client, key, fn) => { using ticket = await client.acquire(key); await fn(ticket); },
+      awaitUsing: async (client, key, fn) => { await using ticket = await client.acquire(key); await fn(ticket); },
+      elector: (client, key, fn) => client.elector(key, 'a', fn).start(),
+    };
+    for (const [key, block] of Object.entries(blocks)) {
+      const signal = await new Promise((entered) => {
+        block(TicketBroker.connect(broker.connections()[0].address), key, (ticket) => new Promise(() => entered(ticket.signal)));
+      });
+      for (let round = 0; round < 4; round++) await sleep(10).then(() => gc());
+      if (signal.aborted || (await broker.status(key)).holders !== 1) console.log('released:', key);
+    }
+    process.exit();
+  `;
+  assert.equal(await output(t, source), '');
+});
+
+test('only the last block of a ticket releases it', async (t) => {
+  const source = `
+    const scopes = [
+      async (ticket, fn) => { using held = ticket; await fn(held); },
+      async (ticket, fn) => { await using held = ticket; await fn(held); },
+    ];
+    const firsts = [(fn) => broker.withLock('k', fn), ...scopes.map((scope) => async (fn) => scope(await broker.acquire('k'), fn))];
+    for (const first of firsts) {
+      for (const second of scopes) {
+        await first(async (ticket) => {
+          await second(ticket, () => {});
+          if (ticket.remaining() === 0) console.log('released by an inner block');
+        });
+        let held, overlapping, finish;
+        await first((ticket) => void (overlapping = second((held = ticket), () => new Promise((resolve) => (finish = resolve)))));
+        if (held.remaining() === 0) console.log('released under an overlapping block');
+        finish();
+        await overlapping;
+        if (held.remaining() > 0) console.log('not released');
+      }
+    }
+  `;
+  assert.equal(await output(t, source), '');
+});
+
+test('a loss that a block ignores is a warning, and stays visible', async (t) => {
+  const [broker, emitted] = [await start(t), warnings(t)];
+  const ticket = await broker.withLock('ignored', { lease: 2 }, (held, signal) => until('the loss', () => signal.aborted && held));
+  await until('the warning', () => emitted.some(({ message }) => /lost/.test(message) && /ignored/.test(message)));
+  assert.equal(ticket.lossSignal.reason.reason, 'lease_expiring');
+});
+
+test('an elector reports a function that throws, and campaigns again', async (t) => {
+  const [broker, emitted, error] = [await start(t), warnings(t), new Error('inside')];
+  const tokens = [];
+  const elector = broker.elector('k', 'a', async ({ token }, signal) => {
+    if (tokens.push(token) === 1) throw error;
+    await until('the stop', () => signal.throwIfAborted());
+  });
+  assert.equal(elector.start().isLeader, false);
+  await until('the second term', () => tokens.length === 2);
+  assert.deepEqual([elector.isLeader, elector.token], [true, tokens[1]]);
+  await elector.stop();
+  assert.deepEqual([elector.token, await broker.leader('k')], [null, null]);
+  assert.deepEqual(emitted.map(({ code, cause }) => [code, cause]), [['TICKETING_ELECTION', error]]);
+});
+
+test('a stop that times out leaves the function its lock', async (t) => {
+  const broker = await start(t);
+  let term;
+  const elector = broker.elector('k', 'a', (ticket) => new Promise((finish) => (term = { ticket, finish }))).start();
+  const { ticket, finish } = await until('the term', () => term);
+  await assert.rejects(elector.stop(-1), { code: 'invalid_input', message: /timeout/ });
+  assert.equal(ticket.signal.aborted, false);
+  await assert.rejects(elector.stop(0.05), { code: 'timeout', message: /"k" did not stop/ });
+  assert.deepEqual([ticket.signal.aborted, ticket.lossSignal.aborted, (await broker.leader('k')).token], [true, false, ticket.token]);
+  finish();
+  await elector[Symbol.asyncDispose]();
+  assert.equal(await broker.leader('k'), null);
+});
+
+test('an elector keeps the process alive until its function stops it', async (t) => {
+  const source = `
+    const elector = broker.elector('k', 'a', async (ticket, signal) => {
+      await new Promise((resolve) => setTimeout(resolve, 100).unref());
+      await elector.stop();
+      console.log(signal.aborted, elector.isLeader);
+    }).start();
+  `;
+  const { code, text } = await (await program(t, source)).ended;
+  assert.deepEqual([code, text], [0, 'true true']);
+});
+
+test('misuse of an elector is reported once, however many clients exist', async (t) => {
+  const [broker, emitted] = [await start(t), warnings(t)];
+  const [early, twice] = [broker, connect(t, broker.server.addr)].map((client) => client.elector('k', 'a', () => {}));
+  assert.throws(() => broker.elector('k', 'a'), /fn must be a function/);
+  assert.throws(() => broker.elector('k', 'a', { wait: 1 }, () => {}), /unknown option wait/);
+  await early.stop();
+  assert.throws(() => early.start(), /was stopped/);
+  assert.throws(() => twice.start().start(), /already started/);
+  await Promise.all([twice.stop(), twice.stop(), twice[Symbol.asyncDispose]()]);
+  await broker.status('k');
+  assert.deepEqual(emitted.map(({ message }) => message.match(/before start|more than once/)?.[0]), ['before start', 'more than once']);
+});
+
+test('a secret file that is missing at a reconnect is a warning', async (t) => {
+  const [secret, secretFile, emitted] = ['a secret of 16+ bytes', path.join(await temporary(t), 'secret'), warnings(t)];
+  await writeFile(secretFile, secret);
+  const server = await startServer(t, '--client-secret-file', secretFile);
+  const broker = connect(t, server.addr, { secretFile });
+  await broker.waitReady(60);
+  await rm(secretFile);
+  await server.stop();
+  new Process(t, binary('ticketing-server'), ['--listen', server.addr], { env: { TICKETING_CLIENT_SECRET: secret } });
+  await until('the warning', () => emitted.some(({ code, message }) => code === 'TICKETING_CLIENT' && message.includes(secretFile)));
+  await broker.withLock('k', () => {});
+});
+
+test('errors spell options as JavaScript does', async (t) => {
+  const broker = await start(t);
+  const open = async (options) => new TicketBroker({ addrs: broker.server.addr, ...options });
+  await assert.rejects(broker.acquire('k', { holdAtLeast: 251 }), /invalid holdAtLeast/);
+  await assert.rejects(open({ expectDomain: 'not_hex' }), /invalid expectDomain "not_hex"/);
+  await assert.rejects(open({ secret: 'a secret of 16+ bytes', secretFile: 'x' }), /secret and secretFile/);
+  await assert.rejects(open({ secretFile: 'no_secret_file' }), /no_secret_file/);
+  await assert.rejects(broker.acquire('k', { deadline: -1 }), /deadline must be/);
+  await assert.rejects(broker.campaign('k', 'a', { deadline: NaN }, assert.fail), /deadline must be/);
+  await assert.rejects(broker.acquire('k', { resolve: 1 }), /resolve must be/);
+});

@@ -1,0 +1,35 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { TicketBroker } from 'ticketing';
+
+import { report, work } from './work.mjs';
+
+const broker = new TicketBroker({
+  addrs: process.env.TICKETING_SERVERS,
+  secretFile: process.env.TICKETING_CLIENT_SECRET_FILE,
+});
+
+// `work` finishes gracefully once its signal aborts, and immediately once `ticket.lossSignal` does.
+const elector = broker.elector('scheduler', process.env.SERVICE_NAME, { lease: 10 }, work).start();
+
+async function repeat(key, limit, shutdown) {
+  const options = { limit, lease: 10, keep: 3600, wait: 60, resolve: true, signal: shutdown };
+  while (!shutdown.aborted) {
+    try {
+      await broker.withLock(key, options, (ticket, signal) => work(ticket, AbortSignal.any([signal, shutdown])));
+    } catch (error) {
+      if (error === shutdown.reason) return;
+      await report(error);
+      await sleep(200);
+    }
+  }
+}
+
+const shutdown = new AbortController();
+const loops = [repeat('stock', 1, shutdown.signal), repeat('exports', 3, shutdown.signal)];
+
+// The listener stays installed, so that a second SIGTERM does not interrupt the drain.
+await new Promise((resolve) => process.on('SIGTERM', resolve));
+shutdown.abort();
+// The locks stay renewed until the work has finished. Close last: it waits only 5 s.
+await Promise.all([...loops, elector.stop()]);
+await broker.close();
