@@ -1,20 +1,21 @@
-//! `ticketing acquire` and `ticketing release`: hold a lock beyond the lifetime of one process.
+//! `ticketing acquire`: holds a lock beyond the lifetime of one process.
 
 use std::slice;
 
-use serde_json::json;
 use ticketing::{AcquireOptions, Ticket};
 
-use crate::args::{Acquire, Connection, Release};
+use crate::args::{Acquire, Connection};
 use crate::failure::Failure;
 use crate::output::{self, Format};
 use crate::runtime::runtime;
 use crate::system::signals::Signals;
+use crate::wait::Wait;
 use crate::{grant, grant_format, interrupt};
 
 /// Acquires a lock, prints the grant and leaves the lock held. Returns the exit code.
 pub(crate) fn acquire(args: &Acquire, connection: &Connection, format: Format) -> Result<u8, Failure> {
     args.validate()?;
+    let wait = &Wait::new(args.request.wait, args.request.deadline);
     runtime()?.block_on(async {
         let broker = connection.broker()?;
         let mut signals =
@@ -24,12 +25,12 @@ pub(crate) fn acquire(args: &Acquire, connection: &Connection, format: Format) -
             lease: args.request.lease,
             min_remaining: args.request.min_remaining,
         };
-        let acquire = grant::wait_for(&broker, &args.key, options, args.request.limit());
+        let acquire = grant::wait_for(&broker, &args.key, options, args.request.limit(), wait);
         let result = match interrupt::wait(acquire, slice::from_ref(&args.key), &mut signals).await {
             Ok(ticket) => print_grant(ticket, args.token_only, format).await,
             Err(failure) => Err(failure),
         };
-        interrupt::close(&broker, &mut signals).await;
+        interrupt::close(&broker, &mut signals, result.is_err() && wait.is_past_deadline()).await;
         result
     })
 }
@@ -45,27 +46,6 @@ async fn print_grant(ticket: Ticket, token_only: bool, format: Format) -> Result
         return Err(Failure::system("cannot print the token (lock released)", error)
             .with_lock(&grant.grant.key, token));
     }
-    let _ = ticket.detach();
+    let _ = ticket.detach_extended();
     Ok(0)
-}
-
-/// Releases a lock by token. Returns the exit code.
-pub(crate) fn release(args: &Release, connection: &Connection, format: Format) -> Result<u8, Failure> {
-    args.validate()?;
-    // clap requires --token unless --force is given. No valid token is 0.
-    let token = args.token.unwrap_or_default();
-    runtime()?.block_on(async {
-        let broker = connection.broker()?;
-        let result = broker.release(&args.key, token).await;
-        if result.is_ok() {
-            output::line(&match format {
-                Format::Human => format!("released {}", args.key),
-                Format::Json => {
-                    json!({ "released": true, "key": args.key, "token": token.to_string() }).to_string()
-                }
-            });
-        }
-        broker.close().await;
-        Ok(result.map(|()| 0)?)
-    })
 }

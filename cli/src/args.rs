@@ -2,6 +2,7 @@
 
 mod election;
 mod hints;
+mod loss_signal;
 mod operator;
 mod validate;
 
@@ -12,12 +13,12 @@ use std::time::Duration;
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{
-    ArgGroup, ArgMatches, Args, CommandFactory as _, Error, FromArgMatches as _, Parser, Subcommand,
-    ValueEnum,
+    ArgMatches, Args, CommandFactory as _, Error, FromArgMatches as _, Parser, Subcommand, ValueEnum,
 };
 
 pub(crate) use crate::args::election::{Elect, Leader};
 pub(crate) use crate::args::hints::with_hints;
+pub(crate) use crate::args::loss_signal::LossSignal;
 pub(crate) use crate::args::operator::{AdminAddresses, ForcedReleases, Ls, Show, Sort, Status, Top};
 use crate::duration;
 use crate::exit;
@@ -96,7 +97,7 @@ pub(crate) struct Connection {
     #[arg(skip)]
     pub(crate) ignored_variables: Vec<IgnoredVariable>,
 
-    /// File whose first line is the client secret.
+    /// File whose first line is the client secret. Read again on every reconnect.
     ///
     /// Alternatively, set TICKETING_CLIENT_SECRET to the secret itself. There is no
     /// flag for the secret, because command lines are visible to all local users.
@@ -198,6 +199,12 @@ pub(crate) struct Request {
     #[arg(long, value_name = "DURATION", default_value = "30", value_parser = duration::parse, allow_negative_numbers = true)]
     pub(crate) wait: Duration,
 
+    /// Cancel the wait after exactly this long, even if the server does not respond.
+    ///
+    /// --wait is rounded up to whole seconds and enforced by the server. The earlier limit applies.
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse, allow_negative_numbers = true)]
+    pub(crate) deadline: Option<Duration>,
+
     /// Lease (TTL) after which the server releases the lock: 1 to 250 s.
     ///
     /// The lease releases the lock if its holder crashes. Set it longer than the
@@ -258,6 +265,10 @@ pub(crate) struct Lock {
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, allow_negative_numbers = true)]
     pub(crate) grace: Option<Duration>,
 
+    /// Signal that announces a loss, so that the command can distinguish it from a forwarded SIGTERM.
+    #[arg(long, value_name = "SIGNAL", value_enum, ignore_case = true, default_value_t)]
+    pub(crate) loss_signal: LossSignal,
+
     /// Auto-renew the lease so that the command can run for this long.
     ///
     /// For work that exceeds the maximum lease or has an unknown duration. --lease then
@@ -299,7 +310,8 @@ middle of a write from completing it a minute later.
 The command runs in its own process group. When the command exits, the rest of
 the group is terminated before the lock is released; a daemon that must survive
 has to leave the group (setsid). The group is also killed if ticketing itself is
-killed or stopped.
+killed or stopped. After a forwarded SIGTERM, the lock stays held until the whole
+group has exited.
 
 Signals are forwarded, and the command gets the terminal and the standard
 streams. ticketing itself writes only to stderr.
@@ -339,7 +351,7 @@ pub(crate) struct Acquire {
 
 const ACQUIRE_HELP: &str = "\
 In JSON, token and owner are strings: many parsers cannot represent 64-bit integers.
-`ticketing renew` and the `adopt` call of every SDK accept the JSON.
+`ticketing renew`, `ticketing release` and the `adopt` call of every SDK accept the JSON.
 
 Examples:
   Hold a lock across several steps of a script:
@@ -396,7 +408,7 @@ pub(crate) struct KeyFor {
     pub(crate) name: OsString,
 }
 
-/// Release a lock by token from any host, or by force.
+/// Release a lock by token or grant from any host, or by force.
 ///
 /// A token other than the current one is rejected (108) and has no effect.
 #[derive(Args, Debug)]
@@ -413,19 +425,21 @@ cannot release a later holder.
 
 Examples:
   ticketing release migration --token 1929438249810722816
+  ticketing release < grant.json
   ticketing release payroll --force --token 118 --reason \"host db3 is gone\"")]
-#[command(group = ArgGroup::new("which").required(true).multiple(true))]
 pub(crate) struct Release {
-    /// Lock key.
-    pub(crate) key: String,
+    /// With --token or --force, the lock key. Otherwise a grant, or an array of grants, as JSON from
+    /// `ticketing acquire` or an SDK. If omitted or `-`, the JSON is read from stdin.
+    #[arg(value_name = "KEY|GRANT")]
+    pub(crate) lock: Option<String>,
 
-    /// Fencing token of the grant. Required unless --force is given.
-    #[arg(long, value_name = "N", group = "which")]
+    /// Fencing token of the grant.
+    #[arg(long, value_name = "N", requires = "lock")]
     pub(crate) token: Option<u64>,
 
     /// Release the lock regardless of its holder, through the admin API. A --reason is required,
     /// and --token if the lock has several holders.
-    #[arg(long, requires = "reason", group = "which")]
+    #[arg(long, requires = "reason", requires = "lock")]
     pub(crate) force: bool,
 
     /// Reason for the forced release, recorded in the server log. Required with --force.

@@ -14,6 +14,7 @@ use crate::failure::Failure;
 use crate::grace::Grace;
 use crate::held_locks::HeldLocks;
 use crate::lease_plan::{LeasePlan, ShortLease};
+use crate::wait::Wait;
 use crate::{grant, output};
 
 /// Maximum delay between two checks of the lease, and between renewal attempts.
@@ -44,25 +45,25 @@ impl CommandLease {
     pub(crate) async fn acquire(
         broker: &TicketBroker,
         keys: &[String],
-        wait: Duration,
+        wait: &Wait,
         plan: LeasePlan,
     ) -> Result<Self, Failure> {
-        let requested = Instant::now();
-        let wait_left = || wait.saturating_sub(requested.elapsed());
         if let Some(short) = plan.short {
-            match grant::wait_for_all(broker, keys, plan.options(wait, Some(short)), plan.limit).await {
+            match grant::wait_for_all(broker, keys, plan.options(wait.total, Some(short)), plan.limit, wait)
+                .await
+            {
                 Ok(held) => {
                     if let Some(lease) = Self::with_short_lease(held, plan, short).await? {
                         return Ok(lease);
                     }
                 }
                 // A server without extensions does not report how much of the lease the wait left.
-                Err(failure) if failure.code == Exit::InsufficientLease.code() && !wait_left().is_zero() => {}
+                Err(failure) if failure.code == Exit::InsufficientLease.code() && !wait.left().is_zero() => {}
                 Err(failure) => return Err(failure),
             }
         }
-        let wait = if plan.short.is_some() { wait_left() } else { wait };
-        let held = grant::wait_for_all(broker, keys, plan.options(wait, None), plan.limit).await?;
+        let held =
+            grant::wait_for_all(broker, keys, plan.options(wait.total, None), plan.limit, wait).await?;
         let mut lease = Self::new(held, plan);
         if let Some(keep) = plan.keep {
             lease.kept = Some(lease.held.keep(keep)?);
@@ -214,9 +215,8 @@ impl CommandLease {
     /// their minimum hold. The command's exit code stands in any case, so a problem is only a warning.
     pub(crate) async fn finish(self) {
         if let Some(reason) = self.loss() {
-            if self.held.remaining().is_zero() {
-                output::note(&format!("{} not held when the command exited: {reason}", self.held.names()));
-            }
+            let state = if self.held.remaining().is_zero() { "not held" } else { "about to expire" };
+            output::note(&format!("{} {state} when the command exited: {reason}", self.held.names()));
             self.let_expire();
         } else if self.started.elapsed() < self.plan.min_hold {
             self.let_expire();
@@ -228,6 +228,10 @@ impl CommandLease {
 
 #[cfg(unix)]
 impl CommandLease {
+    pub(crate) const fn loss_signal(&self) -> crate::args::LossSignal {
+        self.plan.loss_signal
+    }
+
     /// The time that the command's processes get between SIGTERM and the expiry of the full lease.
     pub(crate) const fn grace_period(&self) -> Duration {
         self.plan.grace.term()

@@ -1,7 +1,7 @@
 //! Builds a client from flags and environment variables.
 
+use std::env;
 use std::sync::Once;
-use std::{env, fs};
 
 use ticketing::{Builder, Domain, Secret, TicketBroker, TlsOptions};
 use ticketing_inputs::{Reader, Unknown, secrets, unknown_variables, variable};
@@ -21,12 +21,27 @@ const DEFAULT_SERVER: [&str; 4] = ["127.0.0.1:5225", "localhost:5225", "127.0.0.
 impl Connection {
     /// Creates a client for all servers. It connects in the background.
     pub(crate) fn broker(&self) -> Result<TicketBroker, Failure> {
-        self.finish(TicketBroker::builder().addresses(&self.servers))
+        self.broker_in([])
+    }
+
+    /// Like [`broker`](Self::broker), and rejects servers outside the fencing domain of some grants.
+    pub(crate) fn broker_in(
+        &self,
+        domains: impl IntoIterator<Item = Domain>,
+    ) -> Result<TicketBroker, Failure> {
+        let mut expected = self.expected_domain()?;
+        for domain in domains {
+            if let Some(other) = expected.replace(domain).filter(|other| *other != domain) {
+                let message = format!("a grant belongs to fencing domain {domain}, but {other} is expected");
+                return Err(Failure::new(Exit::WrongDomain, message));
+            }
+        }
+        self.finish(TicketBroker::builder().addresses(&self.servers), expected)
     }
 
     /// Creates a client that is pinned to one server and ignores leader hints.
     pub(crate) fn broker_for(&self, server: &str) -> Result<TicketBroker, Failure> {
-        self.finish(TicketBroker::builder().address(server).only_configured(true))
+        self.finish(TicketBroker::builder().address(server).only_configured(true), self.expected_domain()?)
     }
 
     /// The server addresses as the user wrote them.
@@ -41,21 +56,17 @@ impl Connection {
     }
 
     /// Applies the remaining settings and builds the client.
-    fn finish(&self, mut builder: Builder) -> Result<TicketBroker, Failure> {
+    fn finish(&self, mut builder: Builder, domain: Option<Domain>) -> Result<TicketBroker, Failure> {
         self.check_environment()?;
-        if let Some(secret) = self.secret()? {
+        if let Some(path) = &self.secret_file {
+            builder = builder.secret_file(path);
+        } else if let Some(secret) = secret_from_environment()? {
             builder = builder.secret(secret);
         }
         if let Some(tls) = self.tls_options() {
             builder = builder.tls(tls);
         }
-        if let Some(domain) = &self.expect_domain {
-            let domain = Domain::parse(domain).ok_or_else(|| {
-                Failure::new(
-                    Exit::Usage,
-                    format!("invalid --expect-domain {domain:?}: expected 32 hexadecimal digits"),
-                )
-            })?;
+        if let Some(domain) = domain {
             builder = builder.expect_domain(domain);
         }
         if let Some(name) = &self.client_name {
@@ -92,22 +103,14 @@ impl Connection {
         Ok(())
     }
 
-    fn secret(&self) -> Result<Option<Secret>, Failure> {
-        let (source, contents) = match (&self.secret_file, variable(SECRET_VARIABLE)) {
-            (Some(path), _) => {
-                let source = format!("--secret-file {}", path.display());
-                let invalid = |error| Failure::new(Exit::Usage, format!("{source}: {error}"));
-                let contents = fs::read(path).map_err(invalid)?;
-                (source, contents)
-            }
-            (None, (name, Some(secret))) if !secret.is_empty() => {
-                (name.to_owned(), secret.into_encoded_bytes())
-            }
-            (None, _) => return Ok(None),
-        };
-        let invalid = |problem| Failure::new(Exit::Usage, format!("{source}: {problem}"));
-        // During rotation the servers' secret file holds two secrets, and either is accepted.
-        Ok(secrets(&contents).map_err(invalid)?.into_iter().next().map(Secret::from))
+    fn expected_domain(&self) -> Result<Option<Domain>, Failure> {
+        let Some(text) = &self.expect_domain else { return Ok(None) };
+        Domain::parse(text).map(Some).ok_or_else(|| {
+            Failure::new(
+                Exit::Usage,
+                format!("invalid --expect-domain {text:?}: expected 32 hexadecimal digits"),
+            )
+        })
     }
 
     fn tls_options(&self) -> Option<TlsOptions> {
@@ -123,6 +126,14 @@ impl Connection {
         }
         Some(options)
     }
+}
+
+fn secret_from_environment() -> Result<Option<Secret>, Failure> {
+    let (name, value) = variable(SECRET_VARIABLE);
+    let Some(value) = value.filter(|value| !value.is_empty()) else { return Ok(None) };
+    let invalid = |problem| Failure::new(Exit::Usage, format!("{name}: {problem}"));
+    // During a rotation the servers' variable holds two secrets, and either is accepted.
+    Ok(secrets(value.as_encoded_bytes()).map_err(invalid)?.into_iter().next().map(Secret::from))
 }
 
 fn is_default(address: &str) -> bool {

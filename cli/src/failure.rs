@@ -34,6 +34,17 @@ impl Failure {
         }
     }
 
+    /// An error of the client, followed by `advice` unless that is empty.
+    pub(crate) fn with_advice(error: &TicketError, advice: &str) -> Self {
+        let separator = if advice.is_empty() { "" } else { "; " };
+        Self {
+            key: error.key().map(str::to_owned),
+            owner: error.owner(),
+            token: error.token(),
+            ..Self::new(error.kind().into(), chain(error) + separator + advice)
+        }
+    }
+
     /// A local system error.
     pub(crate) fn system(what: &str, error: impl std::fmt::Display) -> Self {
         Self::new(Exit::System, format!("{what}: {error}"))
@@ -118,13 +129,28 @@ pub(crate) fn print_result(text: &str) -> Result<(), Failure> {
 
 /// Formats an error and its causes on one line.
 pub(crate) fn chain(error: &TicketError) -> String {
-    let mut text = match error.key() {
+    let text = match error.key() {
         // The library's message gives advice that applies only to API callers.
         Some(key) if error.is_indeterminate() => {
             format!("lock {key:?}: the request was sent, but its outcome is unknown")
         }
+        _ if error.is_invalid_input() => with_flag_name(error.to_string()),
         _ => error.to_string(),
     };
+    text + &causes(error)
+}
+
+/// Names the flag in the message of a check that only the client makes.
+fn with_flag_name(message: String) -> String {
+    let flags = [("cannot read secret file", "--secret-file"), ("invalid value", "invalid --value")];
+    let renamed =
+        flags.iter().find_map(|(start, flag)| Some(format!("{flag}{}", message.strip_prefix(start)?)));
+    renamed.unwrap_or(message)
+}
+
+/// Formats the causes of an error, each after a colon.
+pub(crate) fn causes(error: &TicketError) -> String {
+    let mut text = String::new();
     let mut cause = error.source();
     while let Some(deeper) = cause {
         text += &format!(": {deeper}");
@@ -135,16 +161,6 @@ pub(crate) fn chain(error: &TicketError) -> String {
 
 impl From<TicketError> for Failure {
     fn from(error: TicketError) -> Self {
-        let exit = Exit::from(error.kind());
-        let mut message = chain(&error);
-        if !exit.advice().is_empty() {
-            message += &format!("; {}", exit.advice());
-        }
-        Self {
-            key: error.key().map(str::to_owned),
-            owner: error.owner(),
-            token: error.token(),
-            ..Self::new(exit, message)
-        }
+        Self::with_advice(&error, Exit::from(error.kind()).advice())
     }
 }

@@ -3,33 +3,30 @@
 use std::convert::Infallible;
 use std::future;
 use std::io::{self, IsTerminal as _};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressFinish};
-use ticketing::{Acquire, AcquireOptions, Ticket, TicketBroker, TicketError, Verdict};
+use ticketing::{Acquire, AcquireOptions, Ticket, TicketBroker, TicketError};
 
-use crate::exit::Exit;
-use crate::failure::{Failure, chain};
+use crate::failure::{Failure, causes};
 use crate::held_locks::{HeldLocks, format_keys};
 use crate::output;
+use crate::wait::Wait;
 
 /// Shorter waits show no progress.
 const SHOW_AFTER: Duration = Duration::from_millis(500);
 const SHOW_EVERY: Duration = Duration::from_secs(1);
 
-/// A wait above `LONG_WAIT` warns if no server is usable after this long. A shorter one fails soon enough.
+/// A wait above `LONG_WAIT` warns if no server is usable for this long. A shorter one fails soon enough.
 const CONNECT_WARNING_DELAY: Duration = Duration::from_secs(5);
 const LONG_WAIT: Duration = Duration::from_secs(255);
 
 /// Minimum time to wait for a new leader, even with `--wait 0`. Most failovers are faster.
 const MIN_FAILOVER_WAIT: Duration = Duration::from_secs(1);
 
-/// Extra time after the wait for resolving an indeterminate acquire.
-const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
-
 /// Initial backoff after a server rejects the request. Doubles on each retry.
-pub(crate) const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
-pub(crate) const MAX_BACKOFF: Duration = Duration::from_secs(1);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Acquires the lock, as one of up to `limit` holders. Anything but a confirmed grant is an error.
 pub(crate) async fn wait_for(
@@ -37,9 +34,17 @@ pub(crate) async fn wait_for(
     key: &str,
     options: AcquireOptions,
     limit: u16,
+    wait: &Wait,
 ) -> Result<Ticket, Failure> {
-    let attempt = async |options| acquire(broker.acquire_with(key, options).limit(limit), key).await;
-    with_connect_warning(broker, options.wait, queue(attempt, options)).await
+    let attempt = async || {
+        let options = AcquireOptions { wait: wait.left(), ..options };
+        let mut request = broker.acquire_with(key, options).limit(limit).resolve();
+        if let Some(deadline) = wait.deadline() {
+            request = request.deadline(deadline);
+        }
+        acquire(request, key).await
+    };
+    queue(broker, wait, attempt).await
 }
 
 /// Like [`wait_for`], for one or more locks. A repeated key is acquired once, and `limit` applies only to a
@@ -49,86 +54,81 @@ pub(crate) async fn wait_for_all(
     keys: &[String],
     options: AcquireOptions,
     limit: u16,
+    wait: &Wait,
 ) -> Result<HeldLocks, Failure> {
     if let [first, rest @ ..] = keys
         && rest.iter().all(|key| key == first)
     {
-        return wait_for(broker, first, options, limit).await.map(HeldLocks::One);
+        return wait_for(broker, first, options, limit, wait).await.map(HeldLocks::One);
     }
     let names = format_keys(keys);
-    let attempt = async |options| {
-        let acquire = broker.acquire_all_with(keys, options);
-        with_progress(acquire, async || format!("waiting for {names}")).await.map(HeldLocks::Several)
+    let attempt = async || {
+        let options = AcquireOptions { wait: wait.left(), ..options };
+        let mut request = broker.acquire_all_with(keys, options).resolve();
+        if let Some(deadline) = wait.deadline() {
+            request = request.deadline(deadline);
+        }
+        with_progress(request, async || format!("waiting for {names}")).await.map(HeldLocks::Several)
     };
-    with_connect_warning(broker, options.wait, queue(attempt, options)).await
+    queue(broker, wait, attempt).await
 }
 
-/// Runs a request that waits up to `wait`. Without the warning, a mistyped address would look like a long queue.
-pub(crate) async fn with_connect_warning<T>(
+async fn queue<T>(
     broker: &TicketBroker,
-    wait: Duration,
-    request: impl Future<Output = T>,
-) -> T {
-    let warn = async {
-        if let Err(error) = broker.wait_ready(CONNECT_WARNING_DELAY).await {
-            output::note(&format!("warning: {}; still trying", chain(&error)));
-        }
-        future::pending::<Infallible>().await
-    };
+    wait: &Wait,
+    attempt: impl AsyncFn() -> Result<T, TicketError>,
+) -> Result<T, Failure> {
+    let request = retry_while_busy(wait, MIN_FAILOVER_WAIT, attempt);
+    if wait.total > LONG_WAIT { with_outage_warnings(broker, request).await } else { request.await }
+}
+
+/// Warns once for each outage during `request`. A mistyped address would otherwise look like a long queue.
+pub(crate) async fn with_outage_warnings<T>(broker: &TicketBroker, request: impl Future<Output = T>) -> T {
     tokio::select! {
         biased;
         result = request => result,
-        never = warn, if wait > LONG_WAIT => match never {},
+        never = warn_of_outages(broker) => match never {},
     }
 }
 
-/// Retries until the lock is granted or the wait times out.
-///
-/// A server shutdown or leader change can drop queue entries. The user asked for the full wait, so
-/// this queues again for the remaining time.
-async fn queue<T: From<Ticket>>(
-    attempt: impl AsyncFn(AcquireOptions) -> Result<T, TicketError>,
-    options: AcquireOptions,
-) -> Result<T, Failure> {
-    let deadline = Instant::now() + options.wait.max(MIN_FAILOVER_WAIT);
-    let mut backoff = INITIAL_BACKOFF;
-    let mut wait = options.wait;
+async fn warn_of_outages(broker: &TicketBroker) -> Infallible {
+    let mut has_warned = false;
     loop {
-        let error = match attempt(AcquireOptions { wait, ..options }).await {
-            Ok(held) => return Ok(held),
-            Err(error) => error,
-        };
-        let failure = if error.is_indeterminate() {
-            let message = "connection to the server lost while waiting; nothing was acquired";
-            let message = format!("lock {:?}: {message}", error.key().unwrap_or_default());
-            if let Some(ticket) = resolve_indeterminate(error, deadline + VERIFY_TIMEOUT).await? {
-                return Ok(ticket.into());
+        let ready = broker.wait_ready(CONNECT_WARNING_DELAY).await;
+        match &ready {
+            Err(error) if !has_warned => {
+                let cause = causes(error);
+                output::note(&format!("warning: no server is available{cause}; still trying"));
             }
-            Failure::new(Exit::Busy, message)
-        } else if error.is_busy() {
-            error.into()
-        } else {
-            return Err(error.into());
-        };
-        if Instant::now() + backoff >= deadline {
-            return Err(failure);
+            Ok(()) if has_warned => output::note("connected to a server; still waiting"),
+            Ok(()) | Err(_) => {}
+        }
+        has_warned = ready.is_err();
+        tokio::time::sleep(SHOW_EVERY).await;
+    }
+}
+
+/// The client never retries a request that a server rejects as busy, for example during its shutdown. The
+/// user asked for the full wait, so this queues again for the remaining time.
+pub(crate) async fn retry_while_busy<T>(
+    wait: &Wait,
+    min_wait: Duration,
+    attempt: impl AsyncFn() -> Result<T, TicketError>,
+) -> Result<T, Failure> {
+    let has_time_for = |pause| {
+        wait.elapsed() + pause < wait.total.max(min_wait) && wait.deadline().is_none_or(|left| pause < left)
+    };
+    let mut backoff = INITIAL_BACKOFF;
+    loop {
+        match attempt().await {
+            Err(error) if error.is_busy() && has_time_for(backoff) => {}
+            Err(error) if error.is_timeout() && wait.is_past_deadline() => {
+                return Err(Failure::with_advice(&error, "increase --deadline or retry later"));
+            }
+            result => return Ok(result?),
         }
         tokio::time::sleep(backoff).await;
         backoff = (backoff * 2).min(MAX_BACKOFF);
-        // `--wait 0` stays 0: never wait for another holder.
-        wait = deadline.saturating_duration_since(Instant::now()).min(options.wait);
-    }
-}
-
-/// Resolves an acquire whose response was lost. `None` means that it was not granted and never will be.
-async fn resolve_indeterminate(error: TicketError, deadline: Instant) -> Result<Option<Ticket>, Failure> {
-    match error.verify(deadline.saturating_duration_since(Instant::now())).await {
-        Ok(Verdict::Held(ticket)) => Ok(Some(ticket)),
-        Ok(Verdict::NotAcquired) => Ok(None),
-        // The grant was so old that the client has already released it.
-        Err(verify_error) if verify_error.is_insufficient_lease() => Ok(None),
-        Err(verify_error) if verify_error.is_unsupported() => Err(error.into()),
-        Err(verify_error) => Err(verify_error.into()),
     }
 }
 

@@ -1,10 +1,15 @@
 //! Waits that a termination signal aborts.
 
+use std::time::Duration;
+
 use ticketing::TicketBroker;
 
 use crate::failure::Failure;
 use crate::held_locks::format_keys;
 use crate::system::signals::Signals;
+
+/// Enough for a healthy server to confirm a cancellation, or the release of a grant that crossed it.
+const SHORT_CLOSE_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Runs `acquire` until a termination signal arrives. Dropping the future cancels the request.
 pub(crate) async fn wait<T>(
@@ -21,10 +26,17 @@ pub(crate) async fn wait<T>(
     }
 }
 
-/// Closes the client, which may still have requests to cancel. A termination signal aborts this.
-pub(crate) async fn close(broker: &TicketBroker, signals: &mut Signals) {
+/// Closes the client, which may still have requests to cancel. A missed deadline or a termination signal
+/// shortens this. A signal does not skip it, because stopping a service often delivers two.
+pub(crate) async fn close(broker: &TicketBroker, signals: &mut Signals, missed_deadline: bool) {
+    let give_up = async {
+        if !missed_deadline {
+            signals.next_termination().await;
+        }
+        tokio::time::sleep(SHORT_CLOSE_TIMEOUT).await;
+    };
     tokio::select! {
         () = broker.close() => {}
-        _ = signals.next_termination() => {}
+        () = give_up => {}
     }
 }

@@ -1,6 +1,7 @@
 //! `ticketing leader`: shows or follows the leader of an election.
 
 use std::io::ErrorKind;
+use std::pin::pin;
 
 use serde_json::{Value, json};
 use ticketing::{KeyStatus, Leader, TicketBroker};
@@ -42,8 +43,16 @@ async fn show(broker: &TicketBroker, name: &str, format: Format) -> Result<u8, F
 /// Prints each change until stdout is closed.
 async fn watch(broker: &TicketBroker, name: &str, format: Format) -> Result<u8, Failure> {
     let mut watch = broker.watch(name);
+    #[cfg(unix)]
+    let mut closed = pin!(crate::system::stdout::closed());
+    #[cfg(windows)]
+    let mut closed = pin!(std::future::pending::<()>());
     loop {
-        let leader = watch.next().await.inspect_err(|error| {
+        let change = tokio::select! {
+            change = watch.next() => change,
+            () = &mut closed => return Ok(0),
+        };
+        let leader = change.inspect_err(|error| {
             if error.is_busy() && format == Format::Human {
                 output::note("the server may have reached its --max-observers");
             }

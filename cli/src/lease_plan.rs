@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ticketing::AcquireOptions;
 
-use crate::args::{Elect, Lock};
+use crate::args::{Elect, Lock, LossSignal};
 use crate::grace::Grace;
 
 /// Limits of the short lease, in seconds. A longer one survives a longer outage, but holds the lock for longer
@@ -24,6 +24,8 @@ pub(crate) struct LeasePlan {
     /// `--lease`, rounded up as the client does.
     pub(crate) lease: Duration,
     pub(crate) grace: Grace,
+    #[cfg_attr(windows, allow(dead_code, reason = "Windows has no signals"))]
+    pub(crate) loss_signal: LossSignal,
     pub(crate) keep: Option<Duration>,
     pub(crate) min_hold: Duration,
     min_remaining: Duration,
@@ -69,6 +71,7 @@ impl LeasePlan {
         Self {
             lease: Duration::from_secs(lease_secs),
             grace: Grace::new(args.grace, args.request.lease),
+            loss_signal: args.loss_signal,
             keep: args.keep,
             min_hold,
             min_remaining,
@@ -82,6 +85,7 @@ impl LeasePlan {
         Self {
             lease: Duration::from_secs(whole_secs(args.lease)),
             grace: Grace::new(args.grace, args.lease),
+            loss_signal: args.loss_signal,
             keep: Some(Duration::MAX),
             min_hold: Duration::ZERO,
             min_remaining: Duration::ZERO,

@@ -1,6 +1,7 @@
 //! `ticketing lock`: runs a command while holding a lock.
 
 use std::ffi::OsString;
+use std::process::Command;
 
 use ticketing::{LossReason, TicketBroker};
 
@@ -15,13 +16,16 @@ use crate::output::{self, Format};
 use crate::runtime::runtime;
 use crate::system::exec;
 use crate::system::supervise::Supervisor;
+use crate::wait::Wait;
 
 /// Runs the subcommand. Returns the exit code.
 pub(crate) fn run(args: &Lock, connection: &Connection, format: Format) -> i32 {
+    let wait = &Wait::new(args.request.wait, args.request.deadline);
     let acquire = async |broker: &TicketBroker| {
-        CommandLease::acquire(broker, &args.keys, args.request.wait, LeasePlan::new(args)).await
+        CommandLease::acquire(broker, &args.keys, wait, LeasePlan::new(args)).await
     };
-    let result = args.validate().and_then(|()| run_command(&args.keys, &args.command, connection, acquire));
+    let job = Job { keys: &args.keys, command: &args.command, wait, restart: false, format };
+    let result = args.validate().and_then(|()| job.run(connection, acquire));
     exit_code(result, args.request.quiet, format)
 }
 
@@ -35,46 +39,66 @@ pub(crate) fn exit_code(result: Result<i32, Failure>, quiet: bool, format: Forma
     })
 }
 
-/// Runs a command under the lease that `acquire` obtains for `keys`. Returns the command's exit code.
-pub(crate) fn run_command(
-    keys: &[String],
-    command: &[OsString],
-    connection: &Connection,
-    acquire: impl AsyncFnOnce(&TicketBroker) -> Result<CommandLease, Failure>,
-) -> Result<i32, Failure> {
-    runtime()?.block_on(supervise(keys, command, connection, acquire))
+/// A command and the locks that it needs.
+pub(crate) struct Job<'a> {
+    pub(crate) keys: &'a [String],
+    pub(crate) command: &'a [OsString],
+    pub(crate) wait: &'a Wait,
+    /// Whether to acquire and run again after an exit or a loss.
+    pub(crate) restart: bool,
+    pub(crate) format: Format,
 }
 
-async fn supervise(
-    keys: &[String],
-    command: &[OsString],
-    connection: &Connection,
-    acquire: impl AsyncFnOnce(&TicketBroker) -> Result<CommandLease, Failure>,
-) -> Result<i32, Failure> {
-    // Report a mistyped command before waiting for the lock.
-    let mut command = exec::find(command)?;
+impl Job<'_> {
+    /// Runs the command under the lease that `acquire` obtains. Returns the command's exit code.
+    pub(crate) fn run(
+        &self,
+        connection: &Connection,
+        mut acquire: impl AsyncFnMut(&TicketBroker) -> Result<CommandLease, Failure>,
+    ) -> Result<i32, Failure> {
+        // Report a mistyped command before waiting for the lock.
+        let command = exec::find(self.command)?;
+        runtime()?.block_on(async {
+            let broker = connection.broker()?;
+            let mut supervisor = Supervisor::start()?;
+            let result = self.supervise(command, &mut supervisor, async || acquire(&broker).await).await;
+            let missed_deadline = result.is_err() && self.wait.is_past_deadline();
+            interrupt::close(&broker, &mut supervisor.dismiss(), missed_deadline).await;
+            result
+        })
+    }
 
-    let broker = connection.broker()?;
-    let mut supervisor = Supervisor::start()?;
-
-    let result = match interrupt::wait(acquire(&broker), keys, supervisor.signals()).await {
-        Ok(lease) => {
+    async fn supervise(
+        &self,
+        mut command: Command,
+        supervisor: &mut Supervisor,
+        mut acquire: impl AsyncFnMut() -> Result<CommandLease, Failure>,
+    ) -> Result<i32, Failure> {
+        loop {
+            let lease = interrupt::wait(acquire(), self.keys, supervisor.signals()).await?;
             if let Some(warning) = lease.warning() {
                 output::note(&format!("warning: {warning}"));
             }
-            lease.held().export(keys, &mut command);
+            lease.held().export(self.keys, &mut command);
             let outcome = tokio::select! {
                 biased;
                 outcome = supervisor.run(command, &lease) => outcome,
                 never = lease.extend() => match never {},
             };
-            finish(outcome, lease).await
+            let has_ended = matches!(outcome, Ok(CommandOutcome::Exited(_) | CommandOutcome::Lost));
+            let result = finish(outcome, lease).await;
+            let code = result.as_ref().map_or_else(|failure| failure.code.into(), |code| *code);
+            if !self.restart || !has_ended || supervisor.signals().is_stop_requested(code) {
+                return result;
+            }
+            supervisor.reset()?;
+            if let Err(failure) = result {
+                failure.report_to_stderr(self.format);
+            }
+            output::note(&format!("term ended with exit code {code}; campaigning again"));
+            command = exec::find(self.command)?;
         }
-        Err(failure) => Err(failure),
-    };
-    let mut signals = supervisor.dismiss();
-    interrupt::close(&broker, &mut signals).await;
-    result
+    }
 }
 
 /// Releases the lock if that is safe, and returns the command's exit code.

@@ -154,20 +154,21 @@ pub(crate) fn show(args: &Show, format: Format) -> Result<u8, Failure> {
 
 /// Force-releases a lock. Returns the exit code.
 pub(crate) fn release(args: &Release, format: Format) -> Result<u8, Failure> {
+    // clap requires a key with --force.
+    let key = args.lock.as_deref().unwrap_or_default();
     let token = match args.token {
         Some(token) => token.to_string(),
-        None => read::<Lock>(&args.admin.request("GET", &path_of(&args.key))?)?.only_token()?,
+        None => read::<Lock>(&args.admin.request("GET", &path_of(key))?)?.only_token()?,
     };
     let reason = escape(args.reason.as_deref().unwrap_or_default());
-    let path = format!("{}?token={token}&reason={reason}", path_of(&args.key));
+    let path = format!("{}?token={token}&reason={reason}", path_of(key));
     let (server, _) = runtime()?.block_on(args.admin.request_leader("DELETE", &path))?;
     // The release has succeeded even if the lookup of the next holder fails.
-    let next =
-        match args.admin.request("GET", &path_of(&args.key)).and_then(|response| read::<Lock>(&response)) {
-            Ok(next) => Ok(Some(next)),
-            Err(failure) if failure.code == Exit::NotHeld.code() => Ok(None),
-            Err(failure) => Err(failure),
-        };
+    let next = match args.admin.request("GET", &path_of(key)).and_then(|response| read::<Lock>(&response)) {
+        Ok(next) => Ok(Some(next)),
+        Err(failure) if failure.code == Exit::NotHeld.code() => Ok(None),
+        Err(failure) => Err(failure),
+    };
     output::line(&match format {
         Format::Human => {
             let next = match &next {
@@ -175,10 +176,10 @@ pub(crate) fn release(args: &Release, format: Format) -> Result<u8, Failure> {
                 Ok(None) => "the lock is now free".to_owned(),
                 Err(failure) => format!("current holder unknown: {}", failure.message()),
             };
-            format!("released {} (token {token}): {next}", escaped(&args.key))
+            format!("released {} (token {token}): {next}", escaped(key))
         }
         Format::Json => {
-            let mut result = json!({ "released": true, "key": args.key, "token": token });
+            let mut result = json!({ "released": true, "key": key, "token": token });
             if let Ok(next) = next {
                 result["next"] = next.map_or(Value::Null, |next| {
                     json!({ "token": next.token, "client": next.client, "client_name": next.client_name })

@@ -18,6 +18,7 @@ mod generate;
 mod grace;
 mod grant;
 mod grant_format;
+mod grant_input;
 mod held_locks;
 mod ignored_env;
 mod interrupt;
@@ -29,12 +30,14 @@ mod locks;
 mod outcome;
 mod output;
 mod ping;
+mod release;
 mod renew;
 mod runtime;
 mod status;
 mod system;
 mod time_format;
 mod top;
+mod wait;
 
 use std::io::{ErrorKind, IsTerminal as _, Write as _};
 use std::process::ExitCode;
@@ -97,7 +100,7 @@ fn run(cli: &Cli) -> i32 {
         Command::Acquire(acquire) => acquire::acquire(acquire, &cli.connection, format),
         Command::Renew(renew) => renew::run(renew, &cli.connection, format),
         Command::Release(release) if release.force => locks::release(release, format),
-        Command::Release(release) => acquire::release(release, &cli.connection, format),
+        Command::Release(release) => release::run(release, &cli.connection, format),
         Command::Leader(leader) => leader::run(leader, &cli.connection, format),
         Command::KeyFor(key_for) => key_for::run(key_for, format),
         Command::Ls(ls) => locks::list(ls, format),
@@ -122,7 +125,8 @@ fn run(cli: &Cli) -> i32 {
 
 fn log_to_stderr(verbose: u8) {
     let level = match verbose {
-        0 => return,
+        // A bad credential file causes no error until the servers drop the previous credential.
+        0 => "ticketing::connection::credential=warn",
         1 => "debug",
         _ => "trace",
     };

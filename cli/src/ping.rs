@@ -54,6 +54,7 @@ struct Server {
 /// Probes all servers concurrently and prints the results. Returns the exit code.
 pub(crate) fn run(args: &Ping, connection: &Connection, format: Format) -> Result<u8, Failure> {
     let start = Instant::now();
+    let mut cause = String::new();
     let servers = runtime()?.block_on(async {
         let mut tasks = Vec::new();
         for address in connection.addresses() {
@@ -66,7 +67,7 @@ pub(crate) fn run(args: &Ping, connection: &Connection, format: Format) -> Resul
         }
         if !servers.iter().any(Server::serves) {
             let left = args.timeout.saturating_sub(start.elapsed());
-            wait_for_leader(connection.broker()?, left, &mut servers).await;
+            cause = wait_for_leader(connection.broker()?, left, &mut servers).await;
         }
         Ok::<_, Failure>(servers)
     })?;
@@ -80,14 +81,22 @@ pub(crate) fn run(args: &Ping, connection: &Connection, format: Format) -> Resul
     if servers.iter().any(Server::serves) {
         return Ok(0);
     }
-    let is_cluster = servers.iter().any(|server| server.open && server.node.is_some());
-    output::note(if is_cluster {
-        "no server is available: check that a quorum of nodes is running and connected"
-    } else {
-        "no server is available"
-    });
+    output::note(&diagnose(&servers, &cause));
     let exit = servers.iter().find_map(|server| server.exit).unwrap_or(Exit::NotConnected);
     Ok(exit.code())
+}
+
+/// Explains why no server is serving. `cause` is the result of [`wait_for_leader`].
+fn diagnose(servers: &[Server], cause: &str) -> String {
+    let nodes = || servers.iter().filter(|server| server.open && server.node.is_some());
+    if nodes().next().is_none() {
+        "no server is available".to_owned()
+    } else if !cause.is_empty() && nodes().any(|node| node.leads == Some(false)) {
+        // A follower reports its role only by naming a leader.
+        format!("no server is available: the leader is unreachable{cause}")
+    } else {
+        "no server is available: check that a quorum of nodes is running and connected".to_owned()
+    }
 }
 
 /// Returns a warning if these servers must not share one client's address list.
@@ -146,13 +155,16 @@ async fn probe(address: String, broker: TicketBroker, wait: Duration) -> Server 
 
 /// Waits for a leader when no listed server is serving. As for any client, an election or startup
 /// may complete, or a follower may point to a leader that is not in the list.
-async fn wait_for_leader(broker: TicketBroker, wait: Duration, servers: &mut Vec<Server>) {
+///
+/// Returns the [causes](failure::causes) if there is no session with a leader, and otherwise nothing.
+async fn wait_for_leader(broker: TicketBroker, wait: Duration, servers: &mut Vec<Server>) -> String {
     // Errors are ignored here: each server's entry already has its own.
     let measured = time::timeout(wait, async {
         broker.wait_ready(wait).await.ok()?;
         Some(measure(&broker, wait).await)
     });
     let measured = measured.await.ok().flatten();
+    let cause = broker.wait_ready(Duration::ZERO).await.err().map(|error| failure::causes(&error));
     let open = broker.connections().into_iter().filter(|status| status.open).collect::<Vec<_>>();
     let responder =
         [Some(true), None].iter().find_map(|leads| open.iter().position(|one| one.leads == *leads));
@@ -164,6 +176,8 @@ async fn wait_for_leader(broker: TicketBroker, wait: Duration, servers: &mut Vec
             found.record(measured);
         }
         match servers.iter_mut().find(|server| server.dialed == found.dialed) {
+            // A single address has two connections, and only one carries the measurement.
+            Some(server) if server.serves() => {}
             Some(server) => {
                 // Keep the earlier error unless the server is now serving or is a follower.
                 if !found.serves() && found.leads != Some(false) {
@@ -177,6 +191,7 @@ async fn wait_for_leader(broker: TicketBroker, wait: Duration, servers: &mut Vec
         }
     }
     let _ = time::timeout(CLOSE_TIMEOUT, broker.close()).await;
+    cause.unwrap_or_default()
 }
 
 fn status_of(broker: &TicketBroker, address: &str) -> Server {

@@ -1,26 +1,22 @@
 //! `ticketing renew`: extends the lease of a lock that any client acquired.
 
-use std::io::{self, IsTerminal as _, Read as _};
 use std::time::{Duration, Instant};
 
-use ticketing::{ExtendedGrant, Grant, TicketBroker};
+use ticketing::{ExtendedGrant, TicketBroker};
 
 use crate::args::{Connection, Renew};
 use crate::exit::Exit;
 use crate::failure::{Failure, print_result};
-use crate::grant_format;
 use crate::output::Format;
 use crate::runtime::runtime;
-
-/// Far more than the JSON of 32 grants.
-const MAX_INPUT_BYTES: u64 = 1 << 20;
+use crate::{grant_format, grant_input};
 
 const NO_GRANT: &str = "specify a key and its --token, or the JSON that `ticketing acquire` printed";
 
 /// Renews the leases, prints the grants and leaves the locks held. Returns the exit code.
 pub(crate) fn run(args: &Renew, connection: &Connection, format: Format) -> Result<u8, Failure> {
     args.validate()?;
-    let (grants, is_list) = read_grants(args)?;
+    let (grants, is_list) = grant_input::read(args.lock.as_deref(), args.token, NO_GRANT)?;
     let renewed = runtime()?.block_on(async {
         let broker = connection.broker()?;
         let renewed = renew(&broker, &grants, args.lease).await;
@@ -33,26 +29,6 @@ pub(crate) fn run(args: &Renew, connection: &Connection, format: Format) -> Resu
         Format::Json | Format::Human => rendered.join("\n\n"),
     })?;
     Ok(0)
-}
-
-/// Returns the grants, and whether they were given as a JSON array.
-fn read_grants(args: &Renew) -> Result<(Vec<ExtendedGrant>, bool), Failure> {
-    let json = match (args.lock.as_deref(), args.token) {
-        (Some(key), Some(token)) => {
-            let grant =
-                Grant { key: key.to_owned(), token, owner: 0, domain: None, remaining: Duration::ZERO };
-            return Ok((vec![grant.into()], false));
-        }
-        (None, _) if io::stdin().is_terminal() => String::new(),
-        (None | Some("-"), _) => io::read_to_string(io::stdin().take(MAX_INPUT_BYTES))
-            .map_err(|error| Failure::new(Exit::Usage, format!("cannot read a grant from stdin: {error}")))?,
-        (Some(json), None) => json.to_owned(),
-    };
-    let json = json.trim_start_matches('\u{feff}').trim_start();
-    if !json.starts_with(['{', '[']) {
-        return Err(Failure::new(Exit::Usage, format!("no grant given: {NO_GRANT}")));
-    }
-    Ok((ExtendedGrant::list_from_json(json)?, json.starts_with('[')))
 }
 
 async fn renew(

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 
+use crate::args::loss_signal::LossSignal;
 use crate::{duration, exit};
 
 /// Run a command as the leader of an election.
@@ -27,6 +28,18 @@ pub(crate) struct Elect {
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, allow_negative_numbers = true)]
     pub(crate) wait: Option<Duration>,
 
+    /// Cancel the wait after exactly this long, even if the server does not respond.
+    ///
+    /// --wait is rounded up to whole seconds and enforced by the server. The earlier limit applies.
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse, allow_negative_numbers = true)]
+    pub(crate) deadline: Option<Duration>,
+
+    /// Campaign again and restart the command after it exits or the leadership is lost.
+    ///
+    /// Continues until SIGTERM, SIGINT or SIGQUIT, or an error such as a rejected secret.
+    #[arg(long, conflicts_with_all = ["wait", "deadline"])]
+    pub(crate) restart: bool,
+
     /// Lease (TTL) within which a crashed leader is replaced: 1 to 250 s.
     #[arg(long, value_name = "DURATION", default_value = "10", value_parser = duration::parse, allow_negative_numbers = true)]
     pub(crate) lease: Duration,
@@ -34,6 +47,10 @@ pub(crate) struct Elect {
     /// Send SIGTERM at least this long before an unrenewed lease expires: at most half of --lease.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, allow_negative_numbers = true)]
     pub(crate) grace: Option<Duration>,
+
+    /// Signal that announces a loss, so that the command can distinguish it from a forwarded SIGTERM.
+    #[arg(long, value_name = "SIGNAL", value_enum, ignore_case = true, default_value_t)]
+    pub(crate) loss_signal: LossSignal,
 
     /// Print nothing if the wait times out; only exit with 102.
     #[arg(short, long)]
@@ -47,7 +64,7 @@ pub(crate) struct Elect {
 const ELECT_HELP: &str = "\
 The command gets the environment, signals and terminal that `ticketing help lock`
 describes. Fence its writes with TICKETING_TOKEN. To campaign again after a loss,
-run ticketing under a service manager that restarts it.
+use --restart.
 
 Example:
   ticketing elect scheduler --value 10.0.0.5:8080 -- ./scheduler";

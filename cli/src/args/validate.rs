@@ -57,7 +57,7 @@ impl Renew {
 
 impl Release {
     pub(crate) fn validate(&self) -> Result<(), Failure> {
-        check_keys([&self.key])
+        check_keys(self.lock.iter().filter(|_| self.force || self.token.is_some()))
     }
 }
 

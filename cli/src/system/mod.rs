@@ -6,6 +6,6 @@ mod unix;
 mod windows;
 
 #[cfg(unix)]
-pub(crate) use unix::{exec, guard, signals, supervise};
+pub(crate) use unix::{exec, guard, signals, stdout, supervise};
 #[cfg(windows)]
 pub(crate) use windows::{exec, signals, supervise};

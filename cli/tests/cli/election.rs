@@ -3,9 +3,9 @@
 use std::fs;
 
 use serde_json::{Value, json};
-use ticketing_test_support::{Cluster, Signal, TIMEOUT, wait_until};
+use ticketing_test_support::{Cluster, Server, Signal, TIMEOUT, wait_until};
 
-use crate::common::{CommandRunExt as _, bare, first_line};
+use crate::common::{CommandRunExt as _, bare, first_line, shell};
 
 #[test]
 fn candidates_keep_their_order_across_a_failover() {
@@ -58,4 +58,11 @@ fn candidates_keep_their_order_across_a_failover() {
         running.finish().expect(143);
     }
     watched(Value::Null);
+}
+
+#[test]
+fn watch_exits_with_its_reader() {
+    let server = Server::start(&[]);
+    let run = shell(&server, r#"{ "$TICKETING" leader e --watch; echo $? >&2; } | head -n 1"#).run();
+    assert_eq!((&run.json()["key"], &*run.stderr), (&json!("e"), "0\n"));
 }

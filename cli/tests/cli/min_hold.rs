@@ -114,3 +114,19 @@ fn full_lease_is_used_if_the_server_cannot_renew_that_long() {
     let mut version_1 = at(faulty_server(Fault::GrantToAll));
     version_1.run_with("lock k --hold-at-least 10 -- true".split(' ')).expect(0);
 }
+
+#[test]
+fn minimum_hold_of_several_locks_starts_at_the_last_grant() {
+    thread::scope(|scope| {
+        // With a short first lease, and without one.
+        for lease in [250, 4] {
+            scope.spawn(move || {
+                let (server, started) = (Server::start(&[]), Instant::now());
+                ticketing(&server).run_with(["acquire", "b", "--lease", "1"]).expect(0);
+                lock(&server, &format!("a b --lease {lease} --hold-at-least 4 -- true"), 0);
+                lock(&server, "a -- true", 0);
+                assert!(started.elapsed() >= Duration::from_secs(1 + 4));
+            });
+        }
+    });
+}

@@ -95,3 +95,14 @@ fn any_name_maps_to_a_usable_key() {
         }
     }
 }
+
+#[test]
+fn errors_of_the_client_name_the_flag() {
+    for (line, flag) in [
+        ("elect k --value two\nlines -- true", "invalid --value"),
+        ("acquire k --secret-file /dev/null", "--secret-file /dev/null"),
+    ] {
+        let run = at(unused_addr()).run_with(line.split(' ')).expect(64);
+        assert!(run.stderr.contains(flag), "{run:?}");
+    }
+}

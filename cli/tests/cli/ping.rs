@@ -1,9 +1,15 @@
 //! `ticketing ping`.
 
-use serde_json::{Value, json};
-use ticketing_test_support::Server;
+use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
+use std::process::Command;
+use std::{fs, thread};
 
-use crate::common::{CommandRunExt as _, at, bare, keys, ticketing, unused_addr};
+use serde_json::{Value, json};
+use ticketing_protocol::handshake::Greeting;
+use ticketing_test_support::{Server, TIMEOUT, wait_until};
+
+use crate::common::{CommandRunExt as _, TICKETING, at, bare, clean, keys, ticketing, unused_addr};
 
 #[test]
 fn ping_reports_each_server() {
@@ -61,4 +67,42 @@ fn ping_fails_when_no_server_is_available() {
     assert_eq!(run.json()["servers"][0]["open"], false);
     let server = Server::builder().env("TICKETING_CLIENT_SECRET", "a shared secret of the tests").start();
     ticketing(&server).run_with(["ping"]).expect(110);
+}
+
+#[test]
+fn ping_waits_for_a_server_that_starts_late() {
+    let (addr, log) = (unused_addr(), tempfile::NamedTempFile::new().unwrap());
+    let script = format!(r#"exec "$0" -v --server {addr} ping --timeout 60 2>> "$1""#);
+    // Several, because the order in which a client's two connections open varies.
+    let pings =
+        [(); 8].map(|()| clean(Command::new("sh")).args(["-c", &script, TICKETING]).arg(log.path()).start());
+    wait_until("connection attempts have failed", TIMEOUT, || {
+        fs::read_to_string(&log).unwrap().matches("reconnect failed").count() >= 16
+    });
+    let _server = Server::builder().listen(addr).start();
+    for ping in pings {
+        ping.finish().expect(0);
+    }
+}
+
+#[test]
+fn ping_names_an_unreachable_leader() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (follower, leader) = (listener.local_addr().unwrap(), unused_addr());
+    let serve = move |mut stream: std::net::TcpStream| {
+        let (own_address, nonce, mut greeting) = (follower.to_string(), &"A".repeat(22), Vec::new());
+        Greeting { domain: None, node: Some(2), own_address: Some(&own_address), extension: false, nonce }
+            .encode(&mut greeting);
+        stream.write_all(&greeting)?;
+        BufReader::new(&stream).read_line(&mut String::new())?;
+        stream.write_all(format!("L{leader}\n").as_bytes())?;
+        io::copy(&mut stream, &mut io::sink())
+    };
+    thread::spawn(move || {
+        for stream in listener.incoming().map_while(Result::ok) {
+            thread::spawn(move || serve(stream));
+        }
+    });
+    let run = at(follower).run_with(["ping", "--timeout", "2"]).expect(104);
+    assert!(run.stderr.contains(&leader.to_string()) && !run.stderr.contains("quorum"), "{run:?}");
 }

@@ -80,3 +80,29 @@ fn invalid_input_is_rejected_before_any_request() {
         assert!(run.stderr.contains(expected), "{run:?}");
     }
 }
+
+#[test]
+fn release_accepts_the_grants_that_renew_accepts() {
+    let server = Server::start(&[]);
+    for script in [
+        r#""$TICKETING" release "$GRANT""#,
+        r#"echo "$GRANT" | "$TICKETING" release"#,
+        r#"echo "[$GRANT,$GRANT]" | "$TICKETING" release -"#,
+        r#""$TICKETING" renew "$GRANT" | "$TICKETING" release"#,
+    ] {
+        let run = shell(&server, script).env("GRANT", acquire(&server, "k").to_json()).run().expect(0);
+        assert_eq!(run.json()["released"], true);
+    }
+
+    let release = |json: &str, code| ticketing(&server).run_with(["release", json]).expect(code);
+    let grant = acquire(&server, "k");
+    let stale = Grant { token: grant.token - 1, ..grant.clone() }.to_json();
+    let foreign = Grant { domain: ticketing::Domain::parse(&"ab".repeat(16)), ..grant.clone() }.to_json();
+    release(&foreign, 112);
+    release(&format!("[{foreign},{}]", grant.to_json()), 112);
+    for invalid in ["", "-", "k", "{", "[]"] {
+        release(invalid, 64);
+    }
+    let partial = release(&format!("[{stale},{}]", grant.to_json()), 108);
+    assert!(partial.stdout.contains(r#""released":true"#), "{partial:?}");
+}

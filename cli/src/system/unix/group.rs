@@ -13,10 +13,8 @@ use rustix::process::{
 
 use crate::exit;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-/// Time for processes that are about to exit anyway, such as a `tee` writing its last lines.
-const LINGER: Duration = Duration::from_millis(500);
+/// No event reports that a group is empty, so it is checked this often.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Only a process in an uninterruptible system call survives SIGKILL for this long.
 const KILL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -70,24 +68,14 @@ impl Group {
         }
     }
 
-    /// After the leader has exited, waits briefly for the rest of the group and then terminates it.
+    /// Sends `signal` to the group, then SIGKILL once `must_kill` returns true.
     /// Returns whether the group is empty.
-    pub(crate) async fn drain(&self, must_kill: impl Fn() -> bool) -> bool {
-        let exited = Instant::now();
-        while !self.is_empty() {
-            if exited.elapsed() > LINGER || must_kill() {
-                return self.terminate(must_kill).await;
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
+    pub(crate) async fn terminate(&self, signal: Signal, must_kill: impl Fn() -> bool) -> bool {
+        if self.is_empty() {
+            return true;
         }
-        true
-    }
-
-    /// Sends SIGTERM to the group, then SIGKILL once `must_kill` returns true.
-    /// Returns whether the group is empty.
-    pub(crate) async fn terminate(&self, must_kill: impl Fn() -> bool) -> bool {
-        self.signal(Signal::TERM);
-        // A stopped process handles SIGTERM only after it is continued.
+        self.signal(signal);
+        // A stopped process handles the signal only after it is continued.
         self.signal(Signal::CONT);
         while !self.is_empty() {
             if must_kill() {
@@ -111,7 +99,8 @@ impl Group {
         true
     }
 
-    fn is_empty(&self) -> bool {
+    /// Whether every process has exited. This discards the leader's exit code.
+    pub(crate) fn is_empty(&self) -> bool {
         // Reap first: zombies count as group members.
         while let Ok(Some(_)) = waitpgid(self.leader, WaitOptions::NOHANG) {}
         test_kill_process_group(self.leader) == Err(Errno::SRCH)

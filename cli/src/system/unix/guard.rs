@@ -15,6 +15,7 @@ use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use nix::sys::signal::SigSet;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, getpid, kill_process_group};
@@ -54,8 +55,14 @@ pub(crate) struct Guard {
 
 impl Guard {
     /// Spawns the guard process.
+    #[allow(unsafe_code, reason = "runs code between fork and exec")]
     pub(crate) fn start() -> io::Result<Self> {
-        let process = Command::new(std::env::current_exe()?)
+        let mut command = Command::new(std::env::current_exe()?);
+        // A service manager signals every process of a service, and the guard must outlast the command's
+        // drain. The mask survives exec, so it also covers the guard's startup.
+        // SAFETY: the closure makes only async-signal-safe calls and does not allocate.
+        unsafe { command.pre_exec(|| Ok(SigSet::all().thread_block()?)) };
+        let process = command
             .arg(ARGUMENT)
             // The guard needs no environment, which may contain secrets.
             .env_clear()

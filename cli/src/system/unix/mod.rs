@@ -5,5 +5,6 @@ mod group;
 pub(crate) mod guard;
 mod shebang;
 pub(crate) mod signals;
+pub(crate) mod stdout;
 pub(crate) mod supervise;
 mod terminal;

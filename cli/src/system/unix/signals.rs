@@ -38,6 +38,8 @@ pub(crate) struct Signals {
     streams: Vec<(Signal, unix::Signal)>,
     /// Which of `SIGTSTP` and `SIGCONT` arrived last. The streams do not preserve that order.
     last: Arc<AtomicUsize>,
+    /// The mask of the signals that [`next`](Self::next) has returned.
+    received: u64,
 }
 
 impl Signals {
@@ -58,7 +60,7 @@ impl Signals {
             }
             streams.push((handled, signal(SignalKind::from_raw(handled.as_raw()))?));
         }
-        Ok(Self { streams, last })
+        Ok(Self { streams, last, received: 0 })
     }
 
     /// Waits for the next signal.
@@ -70,6 +72,7 @@ impl Signals {
                 .map_or(Poll::Pending, Poll::Ready)
         })
         .await;
+        self.received |= bit(signal);
         if signal == Signal::INT {
             record_interrupt();
         }
@@ -88,6 +91,17 @@ impl Signals {
                 let _ = kill_process(getpid(), Signal::STOP);
             }
         }
+    }
+
+    pub(crate) const fn has_received(&self, signal: Signal) -> bool {
+        self.received & bit(signal) != 0
+    }
+
+    /// Whether the user wants a command that ended with this exit code to stay stopped. SIGHUP counts only
+    /// if it killed the command, because it can also mean "reload".
+    pub(crate) fn is_stop_requested(&self, code: i32) -> bool {
+        [Signal::TERM, Signal::INT, Signal::QUIT].into_iter().any(|signal| self.has_received(signal))
+            || self.has_received(Signal::HUP) && code == i32::from(exit::of_signal(Signal::HUP.as_raw()))
     }
 
     /// Whether the most recent job control signal was `SIGTSTP` rather than `SIGCONT`.

@@ -4,22 +4,27 @@ use std::io;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use nix::sys::signal::SigSet;
 use rustix::io::Errno;
 use rustix::process::{Signal, getpid, kill_current_process_group, kill_process};
 use tokio::signal::unix::{self, SignalKind, signal};
 
+use crate::args::LossSignal;
 use crate::command_lease::CommandLease;
 use crate::exit::{self, Exit};
 use crate::failure::Failure;
 use crate::outcome::CommandOutcome;
 use crate::output;
-use crate::system::unix::group::Group;
+use crate::system::unix::group::{self, Group};
 use crate::system::unix::guard::{Deadline, Guard};
 use crate::system::unix::signals::{self, Signals};
 use crate::system::unix::terminal::Terminal;
 
 /// Timers pause during system suspend but leases do not, so the lease is rechecked this often.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Time for processes that are about to exit anyway, such as a `tee` writing its last lines.
+const LINGER: Duration = Duration::from_millis(500);
 
 /// Exit code of a command killed by Ctrl-C.
 const INTERRUPTED: u8 = 130;
@@ -29,15 +34,22 @@ const INTERRUPTED: u8 = 130;
 pub(crate) struct Supervisor {
     signals: Signals,
     guard: Guard,
+    /// The signal mask at startup, which every command inherits.
+    mask: SigSet,
 }
 
 impl Supervisor {
     pub(crate) fn start() -> Result<Self, Failure> {
         let signals =
             Signals::install().map_err(|error| Failure::system("cannot install signal handlers", error))?;
-        let guard =
-            Guard::start().map_err(|error| Failure::system("cannot start the guard process", error))?;
-        Ok(Self { signals, guard })
+        let mask = SigSet::thread_get_mask().map_err(|error| supervision_error(error.into()))?;
+        Ok(Self { signals, guard: start_guard()?, mask })
+    }
+
+    /// Prepares to run another command. A guard watches only one process group.
+    pub(crate) fn reset(&mut self) -> Result<(), Failure> {
+        std::mem::replace(&mut self.guard, start_guard()?).dismiss();
+        self.mask.thread_set_mask().map_err(|error| supervision_error(error.into()))
     }
 
     /// The signal stream, for use while no command is running.
@@ -51,13 +63,14 @@ impl Supervisor {
         mut command: Command,
         lease: &CommandLease,
     ) -> Result<CommandOutcome, Failure> {
-        let Self { signals, guard } = self;
+        let Self { signals, guard, .. } = self;
         let child_changed = signal(SignalKind::child()).map_err(supervision_error)?;
         let terminal = Terminal::open();
         guard.arm(&mut command, Deadline::after(|| lease.until_guard())).map_err(guard_error)?;
         let group = Group::spawn(command).map_err(|error| spawn_error(&error))?;
         let terminal = terminal.filter(|terminal| terminal.block_sigttou().is_ok());
-        let mut running = RunningCommand { group, terminal, lease, signals, guard, child_changed };
+        let mut running =
+            RunningCommand { group, terminal, lease, signals, guard, child_changed, exited: None };
         let result = running.wait().await;
         running.clean_up(result).await
     }
@@ -78,6 +91,8 @@ struct RunningCommand<'a> {
     signals: &'a mut Signals,
     guard: &'a mut Guard,
     child_changed: unix::Signal,
+    /// The exit code and time of the group's leader.
+    exited: Option<(u8, Instant)>,
 }
 
 impl RunningCommand<'_> {
@@ -89,10 +104,26 @@ impl RunningCommand<'_> {
             terminal.lend(self.group.id());
         }
         loop {
-            if let Some(code) = self.group.exit_code()? {
-                return Ok(Some(code).filter(|code| !self.was_killed_by_guard(*code)));
+            if self.exited.is_none() {
+                match self.group.exit_code()? {
+                    Some(code) if self.was_killed_by_guard(code) => return Ok(None),
+                    Some(code) if self.group.is_empty() => return Ok(Some(code)),
+                    code => self.exited = code.map(|code| (code, Instant::now())),
+                }
             }
             let left = self.lease.until_term();
+            if let Some((code, at)) = self.exited {
+                // A wrapper such as `npm start` exits on SIGTERM while the service behind it drains.
+                let is_done = if self.signals.has_received(Signal::TERM) {
+                    !left.is_zero() && self.group.is_empty()
+                } else {
+                    let linger = LINGER.min(self.lease.grace_period());
+                    left.is_zero() || at.elapsed() >= linger || self.group.is_empty()
+                };
+                if is_done {
+                    return Ok(Some(code));
+                }
+            }
             if left.is_zero() {
                 return Ok(None);
             }
@@ -100,10 +131,11 @@ impl RunningCommand<'_> {
             if let Some(signal) = self.group.stopped()? {
                 self.command_stopped(signal);
             }
+            let interval = if self.exited.is_some() { group::POLL_INTERVAL } else { POLL_INTERVAL };
             tokio::select! {
                 _ = self.child_changed.recv() => {}
                 signal = self.signals.next() => self.forward(signal),
-                () = self.lease.sleep(left.min(POLL_INTERVAL)) => {}
+                () = self.lease.sleep(left.min(interval)) => {}
             }
         }
     }
@@ -166,12 +198,14 @@ impl RunningCommand<'_> {
         let must_kill = || started.elapsed() >= limit || self.lease.until_kill().is_zero();
         let is_empty = match result {
             Ok(Some(_)) => {
-                self.group.drain(|| started.elapsed() >= self.lease.grace_period() || must_kill()).await
+                let exited = self.exited.map_or(started, |(_, at)| at);
+                let must_kill = || exited.elapsed() >= self.lease.grace_period() || must_kill();
+                self.group.terminate(Signal::TERM, must_kill).await
             }
             Ok(None) => {
                 let names = self.lease.held().names();
                 output::note(&format!("cannot hold {names} any longer; terminating the command"));
-                self.group.terminate(must_kill).await
+                self.group.terminate(to_signal(self.lease.loss_signal()), must_kill).await
             }
             Err(_) => self.group.kill().await,
         };
@@ -195,6 +229,22 @@ impl RunningCommand<'_> {
             Err(error) => Err(supervision_error(error)),
         }
     }
+}
+
+const fn to_signal(signal: LossSignal) -> Signal {
+    match signal {
+        LossSignal::Term => Signal::TERM,
+        LossSignal::Int => Signal::INT,
+        LossSignal::Hup => Signal::HUP,
+        LossSignal::Quit => Signal::QUIT,
+        LossSignal::Usr1 => Signal::USR1,
+        LossSignal::Usr2 => Signal::USR2,
+        LossSignal::Kill => Signal::KILL,
+    }
+}
+
+fn start_guard() -> Result<Guard, Failure> {
+    Guard::start().map_err(|error| Failure::system("cannot start the guard process", error))
 }
 
 fn guard_error(error: io::Error) -> Failure {

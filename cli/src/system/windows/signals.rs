@@ -15,19 +15,32 @@ pub(crate) struct Signals {
     interrupt: CtrlC,
     terminate: CtrlBreak,
     closed: CtrlClose,
+    has_received: bool,
 }
 
 impl Signals {
     pub(crate) fn install() -> io::Result<Self> {
-        Ok(Self { interrupt: ctrl_c()?, terminate: ctrl_break()?, closed: ctrl_close()? })
+        Ok(Self {
+            interrupt: ctrl_c()?,
+            terminate: ctrl_break()?,
+            closed: ctrl_close()?,
+            has_received: false,
+        })
     }
 
     /// Waits for the next event and returns its signal number. Every event is a termination request.
     pub(crate) async fn next_termination(&mut self) -> i32 {
-        tokio::select! {
+        let signal = tokio::select! {
             _ = self.interrupt.recv() => SIGINT,
             _ = self.terminate.recv() => SIGBREAK,
             _ = self.closed.recv() => SIGBREAK,
-        }
+        };
+        self.has_received = true;
+        signal
+    }
+
+    /// Whether the user wants the command to stay stopped, whatever its exit code.
+    pub(crate) const fn is_stop_requested(&self, _code: i32) -> bool {
+        self.has_received
     }
 }

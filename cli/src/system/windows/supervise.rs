@@ -42,6 +42,11 @@ impl Supervisor {
         Ok(Self { signals })
     }
 
+    /// Prepares to run another command. Each has its own job, so no state remains.
+    pub(crate) const fn reset(&mut self) -> Result<(), Failure> {
+        Ok(())
+    }
+
     /// The event stream, for use while no command is running.
     pub(crate) fn signals(&mut self) -> &mut Signals {
         &mut self.signals

@@ -1,0 +1,36 @@
+//! The time limits of a wait, which can span several requests.
+
+use std::cell::OnceCell;
+use std::time::{Duration, Instant};
+
+/// `--wait` and `--deadline`, counted from their first use, so that a slow startup does not consume them.
+#[derive(Debug)]
+pub(crate) struct Wait {
+    started: OnceCell<Instant>,
+    pub(crate) total: Duration,
+    deadline: Option<Duration>,
+}
+
+impl Wait {
+    pub(crate) const fn new(total: Duration, deadline: Option<Duration>) -> Self {
+        Self { started: OnceCell::new(), total, deadline }
+    }
+
+    pub(crate) fn elapsed(&self) -> Duration {
+        self.started.get_or_init(Instant::now).elapsed()
+    }
+
+    /// The rest of `--wait`.
+    pub(crate) fn left(&self) -> Duration {
+        self.total.saturating_sub(self.elapsed())
+    }
+
+    /// The rest of `--deadline`.
+    pub(crate) fn deadline(&self) -> Option<Duration> {
+        self.deadline.map(|deadline| deadline.saturating_sub(self.elapsed()))
+    }
+
+    pub(crate) fn is_past_deadline(&self) -> bool {
+        self.deadline() == Some(Duration::ZERO)
+    }
+}

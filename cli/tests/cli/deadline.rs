@@ -1,0 +1,45 @@
+//! `--deadline`.
+
+use std::time::Duration;
+
+use ticketing_test_support::{Raw, Server, Signal, wait_for_queue};
+
+use crate::common::{CommandRunExt as _, at, ticketing, unused_addr};
+
+/// Each would wait for longer than the test's timeout.
+fn commands(deadline: &str) -> [Vec<&str>; 5] {
+    [
+        "acquire k --wait 1h --deadline T",
+        "lock k --wait 1h --deadline T -- true",
+        "lock k --wait 1h --deadline T --hold-at-least 5 -- true",
+        "lock a k --wait 1h --deadline T -- true",
+        "elect k --value v --deadline T -- true",
+    ]
+    .map(|line| line.split(' ').map(|word| if word == "T" { deadline } else { word }).collect())
+}
+
+#[test]
+fn deadline_ends_the_wait_for_a_frozen_server_and_leaves_nothing_held() {
+    let server = Server::start(&[]);
+    let mut holder = Raw::open(server.addr());
+    let token = holder.take("k", 1, 250);
+    let waiting = commands("3.2").map(|args| ticketing(&server).args(args).start());
+    wait_for_queue(&mut Raw::open_extended(server.addr()), "k", 5);
+    server.signal(Signal::STOP);
+    for running in waiting {
+        let run = running.finish().expect(102);
+        assert!(run.took >= Duration::from_millis(3200) && run.stderr.contains("--deadline"), "{run:?}");
+    }
+    server.signal(Signal::CONT);
+    holder.release_held("k", token);
+    ticketing(&server).run_with("lock a k --wait 15 --deadline 1000w -- true".split(' ')).expect(0);
+}
+
+#[test]
+fn deadline_without_a_server_or_below_zero_fails() {
+    for (deadline, code) in [("300ms", 104), ("-1", 64)] {
+        for args in commands(deadline) {
+            at(unused_addr()).run_with(args).expect(code);
+        }
+    }
+}

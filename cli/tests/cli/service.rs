@@ -1,0 +1,163 @@
+//! Long-running commands: graceful stops, restarts, outages and credential rotation.
+
+use std::{fs, thread};
+
+use rustix::process::{Pid, kill_process};
+use tempfile::TempDir;
+use ticketing_test_support::{Raw, Server, Signal, TIMEOUT, wait_for_queue, wait_until};
+
+use crate::common::{CommandRunExt as _, Running, first_line, shell, ticketing, wait_gone};
+
+/// `ticketing` running a shell script in its own directory. Its stderr goes to the file `log`.
+struct Service {
+    running: Running,
+    dir: TempDir,
+}
+
+impl Service {
+    fn start(server: &Server, args: &str, script: &str) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let mut command = shell(server, &format!(r#"exec "$TICKETING" {args} -- sh -c "$0" 2> log"#));
+        Self { running: command.arg(script).current_dir(&dir).start(), dir }
+    }
+
+    fn line(&self, file: &str) -> String {
+        first_line(&self.dir.path().join(file))
+    }
+
+    #[track_caller]
+    fn wait_log(&self, text: &str) {
+        let log = || fs::read_to_string(self.dir.path().join("log")).unwrap_or_default();
+        wait_until(text, TIMEOUT, || log().contains(text));
+    }
+}
+
+fn revoke(server: &Server, key: &str) {
+    let mut operator = ticketing(server);
+    operator.env("TICKETING_ADMIN", server.admin_addr().to_string());
+    operator.run_with(["release", key, "--force", "--reason", "a test"]).expect(0);
+}
+
+#[test]
+fn command_drains_for_longer_than_its_lease() {
+    const DRAIN: &str = r#"trap 'trap "" TERM; sleep 5; "$TICKETING" leader k > status; exit 7' TERM
+        echo > ready; while :; do sleep 0.1; done"#;
+    let stop = |args, is_wrapped| {
+        let server = Server::start(&[]);
+        let script = if is_wrapped { format!("({DRAIN}) & wait") } else { DRAIN.to_owned() };
+        let service = Service::start(&server, args, &script);
+        service.line("ready");
+        if !is_wrapped {
+            // As systemd does, signal the guard and the command too.
+            let pid = service.running.pid().as_raw_pid();
+            let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap();
+            for child in children.split_whitespace() {
+                kill_process(Pid::from_raw(child.parse().unwrap()).unwrap(), Signal::TERM).unwrap();
+            }
+        }
+        service.running.signal(Signal::TERM);
+        service.running.finish().expect(if is_wrapped { 143 } else { 7 });
+        let status = fs::read_to_string(service.dir.path().join("status")).expect("the drain completed");
+        assert!(status.contains(r#""holders":1"#), "{status}");
+        ticketing(&server).run_with(["acquire", "k", "--wait", "0"]).expect(0);
+    };
+    thread::scope(|scope| {
+        for args in ["lock k --lease 4 --keep 1h", "elect k --lease 4 --value v"] {
+            for is_wrapped in [false, true] {
+                scope.spawn(move || stop(args, is_wrapped));
+            }
+        }
+    });
+}
+
+/// A service behind a wrapper, whose drain never completes. Returns once the wrapper has exited.
+fn draining(server: &Server, args: &str) -> Service {
+    let script = "(trap '' TERM; trap 'echo > lost; exit' USR1; echo $$ > wrapper; while :; do sleep 0.1; done) & wait";
+    let service = Service::start(server, args, script);
+    let wrapper = service.line("wrapper");
+    service.running.signal(Signal::TERM);
+    wait_gone(&wrapper);
+    service
+}
+
+#[test]
+fn loss_ends_a_drain() {
+    let server = Server::builder().admin().start();
+    let revoked = draining(&server, "elect revoked --value v");
+    revoke(&server, "revoked");
+    revoked.running.finish().expect(106);
+
+    let expiring = draining(&server, "lock k --lease 60 --grace 57 --loss-signal usr1");
+    expiring.line("lost");
+    expiring.running.finish().expect(106);
+}
+
+#[test]
+fn guard_outlives_the_wrapper() {
+    let server = Server::start(&[]);
+    let service = draining(&server, "lock k");
+    service.running.signal(Signal::KILL);
+    // This also waits for every process that shares stdout.
+    service.running.finish().expect(137);
+}
+
+#[test]
+fn restart_follows_an_exit_and_a_loss_but_not_a_stop() {
+    let server = Server::builder().admin().start();
+    let script =
+        "trap 'exit 5' TERM; echo >> terms; term=$(wc -l < terms); echo $TICKETING_TOKEN > token$term
+        while [ $term -gt 1 ]; do sleep 0.1; done; exit 3";
+    let service = Service::start(&server, "elect k --value v --restart", script);
+    let token = |term: u8| service.line(&format!("token{term}")).parse::<u64>().unwrap();
+    assert!(token(1) < token(2));
+    revoke(&server, "k");
+    assert!(token(2) < token(3));
+    service.wait_log("exit code 3;");
+    service.wait_log("exit code 106;");
+    service.running.signal(Signal::TERM);
+    service.running.finish().expect(5);
+    ticketing(&server).run_with(["acquire", "k", "--wait", "0"]).expect(0);
+}
+
+#[test]
+fn waiters_report_an_outage_and_follow_a_rotated_secret() {
+    const OLD: &str = "the old secret of many bytes";
+    const NEW: &str = "the new secret of many bytes";
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, OLD).unwrap();
+    let server = Server::builder().secret(OLD).start();
+    let addr = server.addr();
+    Raw::open_with(addr, OLD.as_bytes(), false).take("k", 1, 250);
+    let waiters = ["elect k --value v", "elect k --value v --wait 200", "lock k --wait 1h"].map(|args| {
+        Service::start(&server, &format!("{args} --secret-file {}", file.path().display()), "true")
+    });
+    wait_for_queue(&mut Raw::open_with(addr, OLD.as_bytes(), true), "k", 3);
+
+    fs::write(&file, "").unwrap();
+    server.kill();
+    for waiter in &waiters {
+        waiter.wait_log("warning: no server is available");
+        waiter.wait_log("cannot reload credential file");
+    }
+    fs::write(&file, NEW).unwrap();
+    let _restarted = Server::builder().secret(NEW).listen(addr).start();
+    for waiter in waiters {
+        waiter.running.finish().expect(0);
+    }
+}
+
+#[test]
+fn restart_of_an_in_memory_server_terminates_every_holder() {
+    let server = Server::start(&[]);
+    let holders = ["lock a", "lock b c", "lock d --keep 1h", "elect e --value v"]
+        .map(|args| Service::start(&server, &format!("{args} --lease 250"), "echo > ready; exec sleep 600"));
+    for holder in &holders {
+        holder.line("ready");
+    }
+    let addr = server.addr();
+    server.kill();
+    let _restarted = Server::builder().listen(addr).start();
+    for holder in holders {
+        holder.running.finish().expect(106);
+    }
+}
