@@ -4,12 +4,13 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use ticketing::bridge::{
-    Call, Client, Config, ErrorCode, ErrorInfo, Event, Handle, Level, Output, Queue, Table, TlsConfig,
+    Call, Client, Config, Elector, ErrorCode, ErrorInfo, Event, Handle, Level, Output, Queue, Table,
+    TlsConfig,
 };
-use ticketing::{ExtendedGrant, key_for};
+use ticketing::{ExtendedGrant, LossReason, key_for};
 
 use crate::codec::{Args, Reply, Result, malformed};
-use crate::objects::{CALLS, CLIENTS, HANDLES, UNRESOLVED, handle, put_error};
+use crate::objects::{CALLS, CLIENTS, ELECTORS, HANDLES, UNRESOLVED, handle, put_error};
 use crate::{fencing, requests};
 
 static COMPLETIONS: LazyLock<Queue> = LazyLock::new(Queue::new);
@@ -48,7 +49,7 @@ pub(crate) fn run(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
         "connections" => reply.put(args.get::<Client>("client")?.connections()?),
         "free" => {
             let id = args.get("object")?;
-            drop((CLIENTS.remove(id), UNRESOLVED.remove(id)));
+            drop((CLIENTS.remove(id), ELECTORS.remove(id), UNRESOLVED.remove(id)));
             reply
         }
         "enter" => {
@@ -65,6 +66,11 @@ pub(crate) fn run(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
         }
         "is_held" => reply.put(HANDLES.get(args.get("handle")?).is_some_and(|it| check_held(&it).is_ok())),
         "check_held" => check_held(&handle(args, Table::get)?).map(|()| reply)?,
+        "loss_reason" => reply.put(loss_reason(args.get("handle")?).map(LossReason::as_str)),
+        "request_stop" => {
+            HANDLES.get(args.get("handle")?).inspect(Handle::request_stop);
+            reply
+        }
         "keep" => handle(args, Table::get)?.keep(args.get("up_to")?).map(|_| reply)?,
         "detach" => reply.put(handle(args, Table::remove)?.detach()?),
         "abandon" => {
@@ -77,6 +83,18 @@ pub(crate) fn run(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
             handle.inspect(Handle::let_expire);
             reply.put(was_held)
         }
+        "elector" => {
+            let client: Client = args.get("client")?;
+            let elector = client.elector(args.get("name")?, args.get("value")?, args.get("options")?)?;
+            reply.put(ELECTORS.insert(elector))
+        }
+        "elector_start" => args.get::<Elector>("elector")?.start().map(|()| reply)?,
+        "elector_stop" => {
+            args.get::<Elector>("elector")?.stop();
+            reply
+        }
+        "elector_is_stopped" => reply.put(args.get::<Elector>("elector")?.is_stopped()),
+        "elector_token" => reply.put(args.get::<Elector>("elector")?.token()),
         "key_for" => reply.put(key_for(args.get::<String>("name")?).as_str()),
         "format_grant" => reply.put(args.get::<ExtendedGrant>("grant")?.to_json().as_str()),
         "parse_grant" => reply.put(ExtendedGrant::from_json(&args.get::<String>("JSON")?)?),
@@ -115,6 +133,11 @@ fn check_held(handle: &Handle) -> Result<()> {
     handle.monitor()?.loss().map_or(Ok(()), Err)
 }
 
+fn loss_reason(handle: u64) -> Option<LossReason> {
+    let monitor = HANDLES.get(handle).and_then(|handle| handle.monitor().ok());
+    monitor.map_or(Some(LossReason::NotHeld), |monitor| monitor.loss_only().loss()?.loss_reason())
+}
+
 /// Appends the name of a `System.Logger.Level`, and the message.
 fn put_log(reply: Reply, event: Event) -> Reply {
     let Event::Log { level, message } = event else { return reply };
@@ -129,6 +152,7 @@ fn config(args: &mut Args<'_>) -> Result<Config> {
     config.max_pending = args.get("maxPending")?;
     config.only_configured = args.get("onlyConfigured")?;
     config.client_name = args.get("clientName")?;
+    config.secret_file = args.get::<Option<String>>("secretFile")?.map(Into::into);
     let uses_tls: bool = args.get("tls")?;
     tls.ca_file = args.get::<Option<String>>("caFile")?.map(Into::into);
     tls.ca_pem = args.get::<Option<String>>("caPem")?.map(Into::into);

@@ -1,7 +1,7 @@
 //! The operations that complete through the queue.
 
 use ticketing::ExtendedGrant;
-use ticketing::bridge::{AcquireArgs, CampaignArgs, Client, ErrorInfo, Request, Table, seconds};
+use ticketing::bridge::{AcquireArgs, CampaignArgs, Client, Elector, ErrorInfo, Request, Table, seconds};
 
 use crate::codec::{Args, Decode, Result, malformed};
 use crate::objects::{CALLS, UNRESOLVED, handle};
@@ -32,6 +32,8 @@ pub(crate) fn read(args: &mut Args<'_>) -> Result<Request> {
         "release" => handle(args, Table::remove)?.release(),
         "exit" => handle(args, Table::remove)?.exit(),
         "lost" => handle(args, Table::get)?.monitor()?.lost(),
+        "loss_only" => handle(args, Table::get)?.monitor()?.loss_only().lost(),
+        "next_term" => args.get::<Elector>("elector")?.next(),
         "verify" => {
             let invalid = || {
                 ErrorInfo::invalid("only the original exception of an indeterminate acquire can be verified")
@@ -52,6 +54,8 @@ impl Decode for AcquireArgs {
         seconds("keep", or(0.0)?)?;
         options.limit = args.get("limit")?;
         options.shared = args.get::<Option<_>>("shared")?.unwrap_or(shared);
+        options.resolve = args.get("resolve")?;
+        options.deadline = args.get("deadline")?;
         Ok(options)
     }
 }
@@ -61,6 +65,7 @@ impl Decode for CampaignArgs {
         let mut options = Self::default();
         options.wait = args.get("wait")?;
         options.lease = args.get::<Option<_>>("lease")?.unwrap_or(options.lease);
+        options.deadline = args.get("deadline")?;
         Ok(options)
     }
 }

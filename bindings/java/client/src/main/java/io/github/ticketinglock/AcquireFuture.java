@@ -8,7 +8,7 @@ import org.jspecify.annotations.Nullable;
  * A pending acquire. Completing it in any way, such as {@link #cancel} or {@link #orTimeout}, leaves the queue.
  * Cancelling a dependent stage does not.
  */
-public final class AcquireFuture extends CompletableFuture<Ticket> {
+public final class AcquireFuture extends GrantFuture<Ticket> {
     /** Queries the position. With a limit, it first changes that of the acquire. */
     private final Function<@Nullable Long, CompletableFuture<QueuePosition>> query;
 

@@ -8,25 +8,29 @@ import org.jspecify.annotations.Nullable;
 /** The immutable options of an acquire, which validates them. A wait or lease is rounded up to whole seconds. */
 public final class AcquireOptions {
     private static final AcquireOptions DEFAULTS =
-            new AcquireOptions(null, null, null, null, Duration.ZERO, null, null);
+            new AcquireOptions(null, null, null, null, null, null, null, false, null);
 
     // Null selects the default of the core.
     private final @Nullable Duration wait;
     private final @Nullable Duration lease;
     private final @Nullable Duration minRemaining;
     private final @Nullable Duration holdAtLeast;
-    final Duration keep;
+    final @Nullable Duration keep;
     private final @Nullable Long limit;
     private final @Nullable Boolean shared;
+    private final boolean resolve;
+    private final @Nullable Duration deadline;
 
     private AcquireOptions(
             @Nullable Duration wait,
             @Nullable Duration lease,
             @Nullable Duration minRemaining,
             @Nullable Duration holdAtLeast,
-            Duration keep,
+            @Nullable Duration keep,
             @Nullable Long limit,
-            @Nullable Boolean shared) {
+            @Nullable Boolean shared,
+            boolean resolve,
+            @Nullable Duration deadline) {
         this.wait = wait;
         this.lease = lease;
         this.minRemaining = minRemaining;
@@ -34,6 +38,8 @@ public final class AcquireOptions {
         this.keep = keep;
         this.limit = limit;
         this.shared = shared;
+        this.resolve = resolve;
+        this.deadline = deadline;
     }
 
     /** Returns the options of an exclusive lock with a wait of 30 s and a lease of 60 s, without auto-renewal. */
@@ -46,17 +52,28 @@ public final class AcquireOptions {
      * with {@code UNSUPPORTED} unless the cluster has feature level 4.
      */
     public AcquireOptions withWait(Duration wait) {
-        return new AcquireOptions(requireNonNull(wait, "wait"), lease, minRemaining, holdAtLeast, keep, limit, shared);
+        return new AcquireOptions(
+                requireNonNull(wait, "wait"), lease, minRemaining, holdAtLeast, keep, limit, shared, resolve, deadline);
     }
 
     /** Sets the lease TTL, 1 to 250 s. */
     public AcquireOptions withLease(Duration lease) {
-        return new AcquireOptions(wait, requireNonNull(lease, "lease"), minRemaining, holdAtLeast, keep, limit, shared);
+        return new AcquireOptions(
+                wait,
+                requireNonNull(lease, "lease"),
+                minRemaining,
+                holdAtLeast,
+                keep,
+                limit,
+                shared,
+                resolve,
+                deadline);
     }
 
     /** Fails the acquire with {@code INSUFFICIENT_LEASE} if the grant has less lease time left than this. */
     public AcquireOptions withMinRemaining(Duration time) {
-        return new AcquireOptions(wait, lease, requireNonNull(time, "time"), holdAtLeast, keep, limit, shared);
+        return new AcquireOptions(
+                wait, lease, requireNonNull(time, "time"), holdAtLeast, keep, limit, shared, resolve, deadline);
     }
 
     /**
@@ -64,12 +81,14 @@ public final class AcquireOptions {
      * takes effect later. A shorter lease is raised to this time.
      */
     public AcquireOptions withHoldAtLeast(Duration time) {
-        return new AcquireOptions(wait, lease, minRemaining, requireNonNull(time, "time"), keep, limit, shared);
+        return new AcquireOptions(
+                wait, lease, minRemaining, requireNonNull(time, "time"), keep, limit, shared, resolve, deadline);
     }
 
     /** Calls {@link LockHandle#keep} on the grant, and releases it if that fails. Zero disables auto-renewal. */
     public AcquireOptions withKeep(Duration upTo) {
-        return new AcquireOptions(wait, lease, minRemaining, holdAtLeast, requireNonNull(upTo, "upTo"), limit, shared);
+        return new AcquireOptions(
+                wait, lease, minRemaining, holdAtLeast, requireNonNull(upTo, "upTo"), limit, shared, resolve, deadline);
     }
 
     /**
@@ -78,7 +97,8 @@ public final class AcquireOptions {
      * is always exclusive.
      */
     public AcquireOptions withLimit(int limit) {
-        return new AcquireOptions(wait, lease, minRemaining, holdAtLeast, keep, (long) limit, shared);
+        return new AcquireOptions(
+                wait, lease, minRemaining, holdAtLeast, keep, (long) limit, shared, resolve, deadline);
     }
 
     /**
@@ -86,7 +106,42 @@ public final class AcquireOptions {
      * {@linkplain #withLimit limit} or used in a multi-lock acquire. Default: false.
      */
     public AcquireOptions withShared(boolean shared) {
-        return new AcquireOptions(wait, lease, minRemaining, holdAtLeast, keep, limit, shared);
+        return new AcquireOptions(wait, lease, minRemaining, holdAtLeast, keep, limit, shared, resolve, deadline);
+    }
+
+    /**
+     * Sets whether to {@linkplain TicketException#verify verify} an {@code INDETERMINATE} outcome automatically. An
+     * acquire that was certainly not granted then queues again for the rest of its wait. Default: false.
+     */
+    public AcquireOptions withResolve(boolean resolve) {
+        return new AcquireOptions(wait, lease, minRemaining, holdAtLeast, keep, limit, shared, resolve, deadline);
+    }
+
+    /**
+     * Cancels the acquire exactly this long after the call, even if the server is unresponsive. It then fails with
+     * {@code TIMEOUT}, or {@code NOT_CONNECTED} if it found no connection. The wait still applies. Default: none.
+     */
+    public AcquireOptions withDeadline(Duration deadline) {
+        requireNonNull(deadline, "deadline");
+        return new AcquireOptions(wait, lease, minRemaining, holdAtLeast, keep, limit, shared, resolve, deadline);
+    }
+
+    /** Returns the options of one acquire by a {@code Lock}, which cannot express an indeterminate outcome. */
+    AcquireOptions forLock(@Nullable Duration deadline) {
+        return new AcquireOptions(wait, lease, minRemaining, holdAtLeast, keep, limit, shared, true, deadline);
+    }
+
+    enum Mode {
+        EXCLUSIVE,
+        PERMIT,
+        READ
+    }
+
+    Mode mode() {
+        if (Boolean.TRUE.equals(shared)) {
+            return Mode.READ;
+        }
+        return limit == null || limit == 1 ? Mode.EXCLUSIVE : Mode.PERMIT;
     }
 
     /** Returns whether a grant with this limit excludes every holder that these options exclude. */
@@ -96,6 +151,6 @@ public final class AcquireOptions {
 
     @Nullable
     Object[] fields() {
-        return new @Nullable Object[] {wait, lease, minRemaining, holdAtLeast, keep, limit, shared};
+        return new @Nullable Object[] {wait, lease, minRemaining, holdAtLeast, keep, limit, shared, resolve, deadline};
     }
 }

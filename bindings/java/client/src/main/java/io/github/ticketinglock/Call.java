@@ -7,12 +7,10 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Executor;
 import java.util.concurrent.ForkJoinPool;
+import java.util.concurrent.ForkJoinWorkerThread;
 import java.util.concurrent.RejectedExecutionException;
-import java.util.concurrent.TimeUnit;
-import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.BiFunction;
 import java.util.function.Function;
@@ -25,21 +23,19 @@ import org.jspecify.annotations.Nullable;
  * which rechecks the lease. Callers wait in Java and outside monitors, so they do not pin virtual threads.
  */
 final class Call<T extends @Nullable Object> {
-    /** Not the common pool, where unrelated work could delay a loss notification. */
-    static final Executor DEFAULT_EXECUTOR = new ForkJoinPool(
-            Math.max(4, Runtime.getRuntime().availableProcessors()),
-            ForkJoinPool.defaultForkJoinWorkerThreadFactory,
-            null,
-            true);
+    /** Not the common pool, where unrelated work could delay a grant. */
+    static final Executor DEFAULT_EXECUTOR = newPool();
+
+    /** Holders that work in dependent stages can occupy every thread of the default executor. */
+    private static final Executor SIGNAL_EXECUTOR = newPool();
 
     private static final AtomicLong NEXT_TAG = new AtomicLong();
-    private static final Map<Long, CompletableFuture<@Nullable Void>> PENDING = new ConcurrentHashMap<>();
+    private static final Map<Long, Runnable> PENDING = new ConcurrentHashMap<>();
     private static final Poller READER = new Poller("ticketing-completions", () -> !PENDING.isEmpty(), Call::poll);
 
     private final Context context;
     private final BiFunction<Reply, Context, T> decoder;
     private final @Nullable Object[] request;
-    private final CompletableFuture<@Nullable Void> completed = new CompletableFuture<>();
     private @Nullable Kind recoveredKind;
     private @Nullable T fallback;
     private volatile long id;
@@ -48,6 +44,11 @@ final class Call<T extends @Nullable Object> {
     record Context(Executor executor, Duration keep) {
         <T extends @Nullable Object> Call<T> call(BiFunction<Reply, Context, T> decoder, @Nullable Object... request) {
             return new Call<>(this, decoder, request);
+        }
+
+        /** Returns the context of a stop or loss notification. */
+        Context forSignals() {
+            return executor == DEFAULT_EXECUTOR ? new Context(SIGNAL_EXECUTOR, keep) : this;
         }
 
         /** Creates a call that has no result. */
@@ -79,55 +80,79 @@ final class Call<T extends @Nullable Object> {
 
     /** Blocks, and ignores interrupts. For calls that have a short timeout or must not be cancelled. */
     T join() {
-        start();
-        completed.join();
+        Latch completed = new Latch(Latch.FOREVER);
+        start(completed::open);
+        try {
+            completed.join();
+        } catch (RuntimeException | Error error) {
+            cancel();
+            throw error;
+        }
         return claim(true);
     }
 
     T await() throws InterruptedException {
-        return await(Long.MAX_VALUE);
+        return await(Latch.FOREVER);
     }
 
     T await(long timeoutNanos) throws InterruptedException {
         if (Thread.interrupted()) {
             throw new InterruptedException();
         }
-        start();
+        Latch completed = new Latch(timeoutNanos);
+        start(completed::open);
+        boolean isComplete = false;
         try {
-            completed.get(timeoutNanos, TimeUnit.NANOSECONDS);
-        } catch (InterruptedException interrupted) {
-            Native.call("cancel", id);
-            throw interrupted;
-        } catch (TimeoutException elapsed) {
-            Native.call("cancel", id);
-            return fallback;
-        } catch (ExecutionException impossible) {
-            throw new AssertionError(impossible);
+            isComplete = completed.await();
+        } finally {
+            if (!isComplete) {
+                cancel();
+            }
         }
-        return claim(true);
+        return isComplete ? claim(true) : fallback;
     }
 
     CompletableFuture<T> submit() {
-        return submit(new CompletableFuture<>());
+        CompletableFuture<T> future = new CompletableFuture<>();
+        return deliverAfter(startFor(future), future);
     }
 
-    <F extends CompletableFuture<T>> F submit(F future) {
-        start();
-        // This has no effect after the claim.
-        future.whenComplete((result, error) -> Native.call("cancel", id));
+    /** Submits a call whose result can be an auto-renewed lock. */
+    <F extends GrantFuture<T>> F submitGrant(F future, boolean isLeadership) {
+        CompletableFuture<@Nullable Void> completed = startFor(future);
+        if (isLeadership || !context.keep.isZero()) {
+            future.trackReceipt();
+        }
+        return deliverAfter(completed, future);
+    }
+
+    private CompletableFuture<@Nullable Void> startFor(CompletableFuture<T> future) {
+        CompletableFuture<@Nullable Void> completed = new CompletableFuture<>();
+        start(() -> completed.complete(null));
+        future.whenComplete((result, error) -> cancel());
+        return completed;
+    }
+
+    private <F extends CompletableFuture<T>> F deliverAfter(CompletableFuture<?> completed, F future) {
+        ClassLoader loader = Thread.currentThread().getContextClassLoader();
         completed.thenRun(() -> {
             try {
-                context.executor.execute(() -> deliver(future));
+                context.executor.execute(() -> deliver(future, loader));
             } catch (RejectedExecutionException rejected) {
-                DEFAULT_EXECUTOR.execute(() -> deliver(future));
+                DEFAULT_EXECUTOR.execute(() -> deliver(future, loader));
             }
         });
         return future;
     }
 
-    private void start() {
+    /** Has no effect after the claim. */
+    private void cancel() {
+        Native.call("cancel", id);
+    }
+
+    private void start(Runnable onCompletion) {
         long tag = NEXT_TAG.incrementAndGet();
-        PENDING.put(tag, completed);
+        PENDING.put(tag, onCompletion);
         try {
             READER.ensureRunning();
             id = Native.call("submit", tag, request).number();
@@ -137,19 +162,38 @@ final class Call<T extends @Nullable Object> {
         }
     }
 
-    private void deliver(CompletableFuture<T> future) {
+    private void deliver(CompletableFuture<T> future, @Nullable ClassLoader loader) {
         if (READER.isCurrentThread()) {
             // The executor runs tasks in the caller. A dependent stage that blocks would deadlock the reader.
-            DEFAULT_EXECUTOR.execute(() -> deliver(future));
+            DEFAULT_EXECUTOR.execute(() -> deliver(future, loader));
         } else if (!future.isDone()) {
-            try {
-                T result = claim(false);
-                if (!future.complete(result) && unwrap(result) instanceof LockHandle unreceived) {
-                    unreceived.abandon();
-                }
-            } catch (RuntimeException | Error error) {
-                future.completeExceptionally(error);
+            // The shared threads have the system class loader, which cannot see into a Spring Boot jar or a WAR.
+            Thread thread = Thread.currentThread();
+            ClassLoader previous = thread.getContextClassLoader();
+            boolean isShared = thread instanceof ForkJoinWorkerThread worker
+                    && (worker.getPool() == DEFAULT_EXECUTOR || worker.getPool() == SIGNAL_EXECUTOR);
+            if (isShared) {
+                thread.setContextClassLoader(loader);
             }
+            complete(future);
+            if (isShared) {
+                thread.setContextClassLoader(previous);
+            }
+        }
+    }
+
+    private void complete(CompletableFuture<T> future) {
+        try {
+            T result = claim(false);
+            LockHandle handle = unwrap(result) instanceof LockHandle it ? it : null;
+            if (handle != null && future instanceof GrantFuture<T> grant) {
+                grant.offer(handle);
+            }
+            if (!future.complete(result) && handle != null) {
+                handle.abandon();
+            }
+        } catch (RuntimeException | Error error) {
+            future.completeExceptionally(error);
         }
     }
 
@@ -158,6 +202,9 @@ final class Call<T extends @Nullable Object> {
             T result = decoder.apply(Native.call("claim", id, startsBlock), context);
             if (!context.keep.isZero() && unwrap(result) instanceof LockHandle handle) {
                 keepOrAbandon(handle);
+                if (startsBlock) {
+                    handle.pin();
+                }
             }
             return result;
         } catch (TicketException error) {
@@ -171,7 +218,7 @@ final class Call<T extends @Nullable Object> {
 
     private void keepOrAbandon(LockHandle handle) {
         try {
-            handle.keep(context.keep);
+            handle.startRenewal(context.keep);
         } catch (TicketException error) {
             handle.abandon();
             throw error;
@@ -182,12 +229,17 @@ final class Call<T extends @Nullable Object> {
         return result instanceof Optional<?> optional ? optional.orElse(null) : result;
     }
 
+    private static Executor newPool() {
+        int threads = Math.max(4, Runtime.getRuntime().availableProcessors());
+        return new ForkJoinPool(threads, ForkJoinPool.defaultForkJoinWorkerThreadFactory, null, true);
+    }
+
     private static boolean poll() {
         List<Long> tags = Native.call("completions").list(Reply::number);
         for (Long tag : tags) {
-            CompletableFuture<@Nullable Void> completed = PENDING.remove(tag);
-            if (completed != null) {
-                completed.complete(null);
+            Runnable onCompletion = PENDING.remove(tag);
+            if (onCompletion != null) {
+                onCompletion.run();
             }
         }
         return !tags.isEmpty();

@@ -1,25 +1,37 @@
 package io.github.ticketinglock;
 
+import io.github.ticketinglock.AcquireOptions.Mode;
 import java.time.Duration;
+import java.util.EnumMap;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.Lock;
+import org.jspecify.annotations.Nullable;
 
 /**
  * A reentrant {@link Lock} that a thread owns. All views of one key from one client are the same lock. Threads wait in
- * the server's FIFO queue, and queue again every 255 s.
+ * the server's FIFO queue, through failovers and outages. They queue again every 24 hours, or every 255 s below
+ * feature level 4.
  *
  * <p>Unlike a local lock, this one can be lost. Re-entry then throws the {@linkplain LockHandle#checkHeld loss}, and
  * the thread must still unlock its earlier holds. Acquire errors other than a timeout are also thrown.
  *
  * <p>A view with {@linkplain AcquireOptions#withShared shared} options is a read lock. There are no upgrades: a thread
- * that holds a share gets an {@link IllegalMonitorStateException} from a view that allows fewer holders.
+ * that holds a share gets an {@link IllegalMonitorStateException} from a view that allows fewer holders. Read,
+ * permit and exclusive holds are counted separately, and each needs an unlock through a view of its own kind.
  */
 public final class FencedLock implements Lock {
-    private static final Duration MAX_WAIT = Duration.ofSeconds(255);
+    static final Duration DEFAULT_KEEP = Duration.ofDays(1);
+
+    private static final Duration MAX_WAIT = Duration.ofHours(24);
+    private static final Duration MAX_WAIT_BELOW_LEVEL_4 = Duration.ofSeconds(255);
+
+    /** The minimum time for the first response. A shorter timeout could elapse although the lock is free. */
+    private static final Duration MIN_RESPONSE_TIME = Duration.ofMillis(500);
+
     private static final Map<Owner, Hold> HOLDS = new ConcurrentHashMap<>();
 
     private final TicketBroker broker;
@@ -28,7 +40,13 @@ public final class FencedLock implements Lock {
 
     private record Owner(TicketBroker broker, String key, Thread thread) {}
 
-    private record Hold(Ticket ticket, long count) {}
+    /** Only the owning thread accesses the counts, which are positive. */
+    private record Hold(Ticket ticket, Map<Mode, Long> counts) {}
+
+    /** Runs a call, with or without regard to interrupts. */
+    private interface Waiter<E extends Exception> {
+        Optional<Ticket> await(Call<Optional<Ticket>> call) throws E;
+    }
 
     FencedLock(TicketBroker broker, String key, AcquireOptions options) {
         this.broker = broker;
@@ -40,7 +58,7 @@ public final class FencedLock implements Lock {
     public void lock() {
         boolean isLocked = reenter();
         while (!isLocked) {
-            isLocked = enter(broker.attemptCall(key, options, MAX_WAIT).join());
+            isLocked = acquire(MAX_WAIT, null, Call::join);
         }
     }
 
@@ -52,7 +70,7 @@ public final class FencedLock implements Lock {
 
     @Override
     public boolean tryLock() {
-        return reenter() || enter(broker.tryAcquire(key, options));
+        return reenter() || acquire(Duration.ZERO, null, Call::join);
     }
 
     @Override
@@ -62,12 +80,14 @@ public final class FencedLock implements Lock {
         if (Thread.interrupted()) {
             throw new InterruptedException();
         }
-        // A short timeout could elapse during the round trip, although the lock is free.
-        boolean isLocked = timeout < TimeUnit.SECONDS.toNanos(1) ? tryLock() : reenter();
+        boolean isLocked = reenter();
+        if (!isLocked && timeout < MIN_RESPONSE_TIME.toNanos()) {
+            isLocked = acquire(Duration.ZERO, MIN_RESPONSE_TIME, Call::await);
+        }
         long left = timeout - (System.nanoTime() - start);
         while (!isLocked && left > 0) {
             Duration wait = Duration.ofNanos(Math.min(left, MAX_WAIT.toNanos()));
-            isLocked = enter(broker.attemptCall(key, options, wait).await(left));
+            isLocked = acquire(wait, wait, Call::await);
             left = timeout - (System.nanoTime() - start);
         }
         if (!isLocked) {
@@ -80,16 +100,20 @@ public final class FencedLock implements Lock {
     /**
      * Ends one hold, even if this method throws. The last one {@linkplain Ticket#close closes} the ticket.
      *
-     * @throws IllegalMonitorStateException if this thread has no hold
+     * @throws IllegalMonitorStateException if this thread has no hold of this view's kind
      * @throws TicketException {@code NOT_HELD} if the lease expired or the ticket was ended directly, so another client
      *     may have held the lock
      */
     @Override
     public void unlock() {
         Hold hold = hold();
-        if (hold.count > 1) {
-            HOLDS.put(owner(), new Hold(hold.ticket, hold.count - 1));
-        } else {
+        if (!hold.counts.containsKey(options.mode())) {
+            throw new IllegalMonitorStateException(
+                    "this thread holds the lock \"%s\" as %s, not as %s: unlock the view that locked it"
+                            .formatted(key, hold.counts.keySet(), options.mode()));
+        }
+        hold.counts.compute(options.mode(), (mode, count) -> count > 1 ? count - 1 : null);
+        if (hold.counts.isEmpty()) {
             HOLDS.remove(owner());
             hold.ticket.close(true);
         }
@@ -113,12 +137,29 @@ public final class FencedLock implements Lock {
     /** Returns how often this thread must call {@link #unlock}. A loss does not change the number. */
     public long getHoldCount() {
         Hold hold = HOLDS.get(owner());
-        return hold == null ? 0 : hold.count;
+        return hold == null ? 0 : hold.counts.getOrDefault(options.mode(), 0L);
     }
 
-    private boolean enter(Optional<Ticket> granted) {
-        granted.ifPresent(ticket -> HOLDS.put(owner(), new Hold(ticket, 1)));
+    private <E extends Exception> boolean acquire(Duration wait, @Nullable Duration deadline, Waiter<E> waiter)
+            throws E {
+        Optional<Ticket> granted;
+        try {
+            granted = waiter.await(broker.attemptCall(key, options.forLock(deadline), wait));
+        } catch (TicketException error) {
+            if (error.kind() != TicketException.Kind.UNSUPPORTED || wait.compareTo(MAX_WAIT_BELOW_LEVEL_4) <= 0) {
+                throw error;
+            }
+            return acquire(MAX_WAIT_BELOW_LEVEL_4, deadline, waiter);
+        }
+        granted.ifPresent(this::enter);
         return granted.isPresent();
+    }
+
+    private void enter(Ticket ticket) {
+        if (options.keep == null) {
+            ticket.keepByDefault(DEFAULT_KEEP);
+        }
+        HOLDS.put(owner(), new Hold(ticket, new EnumMap<>(Map.of(options.mode(), 1L))));
     }
 
     private boolean reenter() {
@@ -129,7 +170,7 @@ public final class FencedLock implements Lock {
                 throw new IllegalMonitorStateException(
                         "cannot upgrade the shared lock \"" + key + "\" that this thread holds: unlock it first");
             }
-            HOLDS.put(owner(), new Hold(hold.ticket, hold.count + 1));
+            hold.counts.merge(options.mode(), 1L, Long::sum);
         }
         return hold != null;
     }

@@ -51,6 +51,7 @@ public final class LeaderWatch implements Iterable<Optional<Leader>>, AutoClosea
         // This thread may be the only one of the client's executor.
         CompletableFuture<Optional<Leader>> result = submit(Call.DEFAULT_EXECUTOR);
         try {
+            Latch.of(result, Latch.FOREVER).await();
             return result.get();
         } catch (InterruptedException interrupted) {
             if (result.cancel(false) || result.isCompletedExceptionally()) {

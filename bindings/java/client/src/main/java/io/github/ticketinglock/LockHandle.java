@@ -23,6 +23,11 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
     private final NativeRef handle;
     private final List<Grant> grants;
     private final Call.Context context;
+    private volatile @Nullable Runnable onFirstUse;
+    private volatile boolean isRenewedByDefault;
+
+    /** Set for the term of an elector, which alone ends its block. */
+    volatile boolean ignoresClose;
 
     LockHandle(Reply reply, Call.Context context) {
         long id = reply.number();
@@ -38,16 +43,18 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
 
     /** Returns the locks as they were granted, in bytewise key order. This does not detach them. */
     public List<Grant> grants() {
+        markUsed();
         return grants;
     }
 
     /** Returns the fencing domain in which tokens are comparable, or null if the server reported none. */
     public @Nullable String domain() {
-        return grants.get(0).domain();
+        return grants().get(0).domain();
     }
 
     /** Returns a lower bound on the shortest remaining lease. It is zero after expiry or release. */
     public Duration remaining() {
+        markUsed();
         return Native.call("remaining", handle).duration();
     }
 
@@ -60,9 +67,42 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
         Native.call("enter", identity());
     }
 
-    /** Returns whether the work may continue: the locks are not lost, released or detached. */
+    /** Returns whether the work may continue: there was no stop request, loss, release or detach. */
     public boolean isHeld() {
+        markUsed();
         return Native.call("is_held", handle).flag();
+    }
+
+    /** Returns true after a stop request, a loss or the end of the block. It is the opposite of {@link #isHeld}. */
+    public boolean shouldStop() {
+        return !isHeld();
+    }
+
+    /**
+     * Waits until {@link #shouldStop}, and returns false if the timeout elapses first.
+     *
+     * @throws TicketException {@code INVALID_INPUT} for a negative timeout
+     */
+    public boolean awaitStop(Duration timeout) throws InterruptedException {
+        long nanos = TicketException.checkTimeout(timeout);
+        context.run("lost", identity())
+                .recover(TicketException.Kind.NOT_HELD, null)
+                .await(nanos);
+        return shouldStop();
+    }
+
+    /** Signals every thread that watches this handle to stop. The locks stay held and renewed until {@link #close}. */
+    public void requestStop() {
+        Native.call("request_stop", handle);
+    }
+
+    /**
+     * Returns why the locks are lost, or null while they are held, also after a stop request. After a release or
+     * detach, it returns {@code NOT_HELD}.
+     */
+    public TicketException.@Nullable LossReason lossReason() {
+        markUsed();
+        return Native.call("loss_reason", handle).optional(TicketException.LossReason::read);
     }
 
     /**
@@ -75,12 +115,19 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
     }
 
     /**
-     * Returns a future that completes when the work must stop: a lease is about to expire, a lock is lost, or the
-     * client is closing. Its value has the {@linkplain TicketException#lossReason reason}. The future is cancelled if
+     * Returns a future that completes when the work must stop: a lease is about to expire, a lock is lost, or a
+     * stop is requested. Its value has the {@linkplain TicketException#lossReason reason}. The future is cancelled if
      * the locks are released or detached first, and fails with {@code NOT_HELD} if they already were.
      */
     public CompletableFuture<TicketException> onLoss() {
-        return context.call(this::readLoss, "lost", identity()).submit();
+        return context.forSignals().call(this::readLoss, "lost", identity()).submit();
+    }
+
+    /** Like {@link #onLoss}, but ignores stop requests, so that work that is finishing can still detect a loss. */
+    public CompletableFuture<TicketException> lossOnly() {
+        return context.forSignals()
+                .call(this::readLoss, "loss_only", identity())
+                .submit();
     }
 
     /**
@@ -105,7 +152,13 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
      * @throws TicketException {@code UNSUPPORTED} by the server, or {@code INVALID_INPUT} for a second call
      */
     public void keep(Duration upTo) {
-        Native.call("keep", identity(), requireNonNull(upTo, "upTo"));
+        if (!requireNonNull(upTo, "upTo").isNegative() && isRenewedByDefault) {
+            // The caller did not start this renewal, so its own first call must not fail.
+            isRenewedByDefault = false;
+            checkHeld();
+            return;
+        }
+        startRenewal(upTo);
         pin();
     }
 
@@ -130,12 +183,16 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
      */
     @Override
     public void close() {
-        close(false);
+        if (!ignoresClose) {
+            close(false);
+        }
     }
 
     /** The asynchronous form of {@link #close}. The future reports a failed release instead of logging it. */
     public CompletableFuture<@Nullable Void> closeAsync() {
-        return handle.disown() ? context.run("exit", identity()).submit() : CompletableFuture.completedFuture(null);
+        return !ignoresClose && handle.disown()
+                ? context.run("exit", identity()).submit()
+                : CompletableFuture.completedFuture(null);
     }
 
     /**
@@ -170,11 +227,41 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
 
     /** Keeps this handle reachable through a pending call, so that the collector cannot stop its auto-renewal. */
     void pin() {
-        onLoss();
+        lossOnly();
+    }
+
+    void startRenewal(Duration upTo) {
+        Native.call("keep", identity(), upTo);
+    }
+
+    /** Starts an auto-renewal that the caller did not request, if the server supports it. */
+    void keepByDefault(Duration upTo) {
+        try {
+            keep(upTo);
+            isRenewedByDefault = true;
+        } catch (TicketException error) {
+            if (error.kind() != TicketException.Kind.UNSUPPORTED) {
+                abandon();
+                throw error;
+            }
+        }
+    }
+
+    /** Concurrent first uses can each run the action. */
+    void onFirstUse(Runnable action) {
+        onFirstUse = action;
     }
 
     List<Grant> detachAll() {
         return Native.call("detach", disown()).list(Grant::read);
+    }
+
+    private void markUsed() {
+        Runnable action = onFirstUse;
+        if (action != null) {
+            onFirstUse = null;
+            action.run();
+        }
     }
 
     private TicketException readLoss(Reply reply, Call.Context unused) {
@@ -187,7 +274,7 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
 
     /** The key is for error messages, because the library forgets a handle at its release. */
     private Object[] identity() {
-        return new Object[] {handle, grants.get(0).key()};
+        return new Object[] {handle, grants().get(0).key()};
     }
 
     private Object[] disown() {

@@ -1,9 +1,15 @@
 package io.github.ticketinglock;
 
+import java.util.Optional;
+
 /** A held lock. Close it with try-with-resources, and send its {@linkplain #token token} with every protected write. */
 public final class Ticket extends LockHandle {
     Ticket(Reply reply, Call.Context context) {
         super(reply, context);
+    }
+
+    static Optional<Ticket> readOptional(Reply reply, Call.Context context) {
+        return reply.isEmpty() ? Optional.empty() : Optional.of(new Ticket(reply, context));
     }
 
     /** Returns the lock key. */

@@ -71,8 +71,8 @@ public final class TicketBroker implements AutoCloseable {
     /** The asynchronous form of {@link #acquire(String, AcquireOptions)}. */
     public AcquireFuture acquireAsync(String key, AcquireOptions options) {
         Call<Ticket> call = acquireCall(key, options);
-        return call.submit(
-                new AcquireFuture(limit -> positionCall(key, call.id(), limit).submit()));
+        return call.submitGrant(
+                new AcquireFuture(limit -> positionCall(key, call.id(), limit).submit()), false);
     }
 
     /** Acquires a lock without queueing, or returns empty if it would have to wait. Ignores the options' wait. */
@@ -82,7 +82,7 @@ public final class TicketBroker implements AutoCloseable {
 
     /** The asynchronous form of {@link #tryAcquire}. */
     public CompletableFuture<Optional<Ticket>> tryAcquireAsync(String key, AcquireOptions options) {
-        return attemptCall(key, options, Duration.ZERO).submit();
+        return attemptCall(key, options, Duration.ZERO).submitGrant(new GrantFuture<>(), false);
     }
 
     /** Acquires 1 to 32 locks, all or nothing and without deadlock. Duplicate keys are dropped. */
@@ -92,15 +92,18 @@ public final class TicketBroker implements AutoCloseable {
 
     /** The asynchronous form of {@link #acquireAll}. */
     public CompletableFuture<Tickets> acquireAllAsync(Collection<String> keys, AcquireOptions options) {
-        return acquireAllCall(keys, options).submit();
+        return acquireAllCall(keys, options).submitGrant(new GrantFuture<>(), false);
     }
 
     /** Returns a {@code Lock} for the key that is auto-renewed for up to one day. This does not acquire it. */
     public FencedLock getLock(String key) {
-        return getLock(key, AcquireOptions.defaults().withKeep(Duration.ofDays(1)));
+        return getLock(key, AcquireOptions.defaults().withKeep(FencedLock.DEFAULT_KEEP));
     }
 
-    /** Returns a {@code Lock} for the key that uses these options, except for their wait. */
+    /**
+     * Returns a {@code Lock} for the key that uses these options, except for their wait and deadline. Without
+     * {@link AcquireOptions#withKeep}, it is auto-renewed for up to one day if the server supports that.
+     */
     public FencedLock getLock(String key, AcquireOptions options) {
         return new FencedLock(this, requireNonNull(key, "key"), requireNonNull(options, "options"));
     }
@@ -160,12 +163,31 @@ public final class TicketBroker implements AutoCloseable {
      *     another {@linkplain Kind acquire error}
      */
     public Ticket campaign(String name, String value, CampaignOptions options) throws InterruptedException {
-        return campaignCall(name, value, options).await();
+        Ticket leadership = campaignCall(name, value, options).await();
+        leadership.pin();
+        return leadership;
     }
 
     /** The asynchronous form of {@link #campaign(String, String, CampaignOptions)}. */
     public CompletableFuture<Ticket> campaignAsync(String name, String value, CampaignOptions options) {
-        return campaignCall(name, value, options).submit();
+        return campaignCall(name, value, options).submitGrant(new GrantFuture<>(), true);
+    }
+
+    /** Creates an elector with a lease of 10 s. */
+    public Elector elector(String name, String value, Elector.Task task) {
+        return elector(name, value, CampaignOptions.defaults(), task);
+    }
+
+    /**
+     * Creates an elector, which runs {@code task} after each {@linkplain #campaign campaign} once it is started.
+     *
+     * @throws TicketException {@code INVALID_INPUT}, also if the options have a wait or a deadline
+     */
+    public Elector elector(String name, String value, CampaignOptions options, Elector.Task task) {
+        requireNonNull(task, "task");
+        long id =
+                Native.call("elector", client, candidate(name, value, options)).number();
+        return new Elector(client, id, context, name, task);
     }
 
     /** Returns the leader of an election, or empty if there is none. The errors are those of {@link #status}. */
@@ -259,12 +281,12 @@ public final class TicketBroker implements AutoCloseable {
     }
 
     private Call<Ticket> campaignCall(String name, String value, CampaignOptions options) {
-        Object[] candidate = {requireNonNull(name, "name"), requireNonNull(value, "value")};
-        @Nullable Object[] fields = requireNonNull(options, "options").fields();
-        return context.call(Ticket::new, "campaign", client, candidate, fields).map(leadership -> {
-            leadership.pin();
-            return leadership;
-        });
+        return context.call(Ticket::new, "campaign", client, candidate(name, value, options));
+    }
+
+    private static Object[] candidate(String name, String value, CampaignOptions options) {
+        requireNonNull(options, "options");
+        return new Object[] {requireNonNull(name, "name"), requireNonNull(value, "value"), options.fields()};
     }
 
     private Call<KeyStatus> statusCall(String key) {
@@ -280,7 +302,8 @@ public final class TicketBroker implements AutoCloseable {
     }
 
     private Call.Context contextFor(AcquireOptions options) {
-        return new Call.Context(context.executor(), requireNonNull(options, "options").keep);
+        Duration keep = requireNonNull(options, "options").keep;
+        return keep == null ? context : new Call.Context(context.executor(), keep);
     }
 
     static <T> List<T> copy(Collection<T> items, String name) {
@@ -293,6 +316,7 @@ public final class TicketBroker implements AutoCloseable {
     public static final class Builder {
         private final List<String> addresses;
         private String secret = "";
+        private @Nullable String secretFile;
         private boolean tls;
         private @Nullable String caFile;
         private @Nullable String caPem;
@@ -311,6 +335,12 @@ public final class TicketBroker implements AutoCloseable {
         /** Sets the client secret, which is never sent or logged. Default: none. */
         public Builder secret(String secret) {
             this.secret = requireNonNull(secret, "secret");
+            return this;
+        }
+
+        /** Reads the client secret from a file, and again on each reconnect. Not together with {@link #secret}. */
+        public Builder secretFile(Path file) {
+            secretFile = requireNonNull(file, "file").toString();
             return this;
         }
 
@@ -383,7 +413,7 @@ public final class TicketBroker implements AutoCloseable {
         public TicketBroker build() {
             @Nullable Object[] general = {addresses, secret, expectDomain, maxPending, onlyConfigured, clientName};
             @Nullable Object[] transport = {tls, caFile, caPem, serverName, acceptAnyCertificate};
-            long id = Native.call("open", general, transport).number();
+            long id = Native.call("open", general, secretFile, transport).number();
             return new TicketBroker(id, executor);
         }
     }

@@ -6,6 +6,7 @@ import java.time.Duration;
 import java.util.Locale;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
 import org.jspecify.annotations.Nullable;
 
 /** The failure of a call, or the loss of a lock. Its {@link #kind} determines how to handle it. */
@@ -56,12 +57,16 @@ public final class TicketException extends RuntimeException {
         RENEWAL_UNCONFIRMED,
         /** The server no longer has the grant, for example because another client released it. */
         NOT_HELD,
-        /** The client was closed. */
+        /** The client was closed, or a stop was requested. */
         CLOSED,
         /** The lease is about to expire, and is not auto-renewed. */
         LEASE_EXPIRING,
         /** An operator released the lock by force. */
-        REVOKED
+        REVOKED;
+
+        static LossReason read(Reply reply) {
+            return valueOf(reply.text().toUpperCase(Locale.ROOT));
+        }
     }
 
     private final Kind kind;
@@ -82,10 +87,31 @@ public final class TicketException extends RuntimeException {
         key = reply.optional(Reply::text);
         owner = reply.optional(Reply::number);
         token = reply.optional(Reply::number);
-        lossReason = reply.optional(it -> LossReason.valueOf(it.text().toUpperCase(Locale.ROOT)));
+        lossReason = reply.optional(LossReason::read);
         Long id = reply.optional(Reply::number);
         unresolved = id == null ? null : new NativeRef(id, () -> Native.call("free", id));
         reply.list(TicketException::new).forEach(this::addSuppressed);
+    }
+
+    /** Creates an error that the Java layer detects. */
+    TicketException(Kind kind, String message, @Nullable String key) {
+        super(message);
+        this.kind = kind;
+        this.key = key;
+        isTransient = kind != Kind.INVALID_INPUT;
+        owner = null;
+        token = null;
+        lossReason = null;
+        unresolved = null;
+    }
+
+    /** Converts the timeout of a wait in Java to nanoseconds, with saturation. */
+    static long checkTimeout(Duration timeout) {
+        if (requireNonNull(timeout, "timeout").isNegative()) {
+            throw new TicketException(
+                    Kind.INVALID_INPUT, "invalid timeout " + timeout + ": must not be negative", null);
+        }
+        return TimeUnit.NANOSECONDS.convert(timeout);
     }
 
     /** Returns the category of the error. */
@@ -130,15 +156,11 @@ public final class TicketException extends RuntimeException {
 
     /** The asynchronous form of {@link #verify}. */
     public CompletableFuture<Optional<Ticket>> verifyAsync(Duration timeout) {
-        return verifyCall(timeout).submit();
+        return verifyCall(timeout).submitGrant(new GrantFuture<>(), false);
     }
 
     private Call<Optional<Ticket>> verifyCall(Duration timeout) {
         Call.Context origin = context != null ? context : new Call.Context(Call.DEFAULT_EXECUTOR, Duration.ZERO);
-        return origin.call(TicketException::readVerdict, "verify", unresolved, requireNonNull(timeout, "timeout"));
-    }
-
-    private static Optional<Ticket> readVerdict(Reply reply, Call.Context context) {
-        return reply.isEmpty() ? Optional.empty() : Optional.of(new Ticket(reply, context));
+        return origin.call(Ticket::readOptional, "verify", unresolved, requireNonNull(timeout, "timeout"));
     }
 }

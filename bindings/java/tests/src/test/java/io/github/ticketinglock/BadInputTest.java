@@ -12,6 +12,8 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import io.github.ticketinglock.TicketException.Kind;
 import io.github.ticketinglock.junit.TestServer;
 import io.github.ticketinglock.junit.TicketingExtension;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.time.temporal.ChronoUnit;
 import java.util.Arrays;
@@ -19,6 +21,7 @@ import java.util.List;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.function.Executable;
+import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
@@ -92,7 +95,9 @@ class BadInputTest {
                 assertInvalid("keep", () -> broker.acquire("held", LONG.withKeep(negative)));
                 assertInvalid("timeout", () -> broker.waitReady(negative));
                 assertInvalid("lease", () -> ticket.renew(negative));
-                assertInvalid("up_to", () -> ticket.keep(negative));
+                assertInvalid("upTo", () -> ticket.keep(negative));
+                assertInvalid("deadline", () -> broker.acquire("k", LONG.withDeadline(negative)));
+                assertInvalid("timeout", () -> ticket.awaitStop(negative));
             }
             assertInvalid("lease", () -> ticket.renew(Duration.ofSeconds(250, 1)));
             assertInvalid("wait", () -> broker.acquire("k", LONG.withWait(ChronoUnit.FOREVER.getDuration())));
@@ -110,7 +115,22 @@ class BadInputTest {
         assertInvalid(
                 "maxPending -1",
                 () -> TicketBroker.builder(server.address()).maxPending(-1).build());
+        assertInvalid("expectDomain", TicketBroker.builder(server.address()).expectDomain("x")::build);
         assertInvalid("domain", () -> broker.adopt(new Grant("k", 1, 1, "x", TIMEOUT), TIMEOUT));
+    }
+
+    @Test
+    void secretFileIsValidated(@TempDir Path directory) throws Exception {
+        String secret = "a-secret-that-is-long-enough-for-the-server";
+        Path file = Files.writeString(directory.resolve("secret"), secret + "\n");
+        try (TestServer server = TestServer.start("--client-secret-file", file.toString())) {
+            TicketBroker.Builder builder = TicketBroker.builder(server.address());
+            assertInvalid("missing", builder.secretFile(directory.resolve("missing"))::build);
+            try (TicketBroker broker = builder.secretFile(file).build()) {
+                broker.waitReady(TIMEOUT);
+            }
+            assertInvalid("secretFile", builder.secret(secret)::build);
+        }
     }
 
     @Test

@@ -14,10 +14,14 @@ import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.Optional;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.Callable;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 import java.util.function.Function;
 
@@ -29,6 +33,15 @@ final class ConformanceSession implements AutoCloseable {
     private final Map<String, LockHandle> handles = new ConcurrentHashMap<>();
     private final Map<String, CompletableFuture<TicketException>> losses = new ConcurrentHashMap<>();
     private final Map<String, TicketException> errors = new ConcurrentHashMap<>();
+    private final Map<String, CompletableFuture<TicketException>> lossesOnly = new ConcurrentHashMap<>();
+    private final Map<String, Candidate> candidates = new ConcurrentHashMap<>();
+    private final Map<String, Term> terms = new ConcurrentHashMap<>();
+    private final CompletableFuture<Void> closed = new CompletableFuture<>();
+
+    /** Terms do not overlap, so at most one is unreported. */
+    private record Candidate(Elector elector, BlockingQueue<Term> unreported) {}
+
+    private record Term(Ticket ticket, CompletableFuture<Void> exit) {}
 
     /** Java's types cannot represent an argument. */
     private static final class Inexpressible extends RuntimeException {
@@ -42,6 +55,7 @@ final class ConformanceSession implements AutoCloseable {
 
     @Override
     public void close() {
+        closed.complete(null);
         handles.values().forEach(LockHandle::closeAsync);
         brokers.values().forEach(TicketBroker::close);
     }
@@ -57,7 +71,11 @@ final class ConformanceSession implements AutoCloseable {
         LockHandle handle = handles.get(of);
         return switch (text(call, "call")) {
             case "broker" -> done(() -> brokers.put(text(call, "broker"), build(call)));
-            case "wait_ready" -> waitReady(broker, duration(call, "timeout"));
+            case "wait_ready" ->
+                onThread(() -> {
+                    broker.waitReady(duration(call, "timeout"));
+                    return outcome("ready");
+                });
             case "acquire" -> acquired(call, broker.acquireAsync(key, options(call)));
             case "acquire_all" -> acquired(call, broker.acquireAllAsync(texts(call, "keys"), options(call)));
             case "try_acquire" ->
@@ -80,7 +98,23 @@ final class ConformanceSession implements AutoCloseable {
             case "leader" -> leader(call, broker.leaderAsync(key));
             case "watch" -> done(() -> watches.put(text(call, "id"), broker.watch(key)));
             case "next" -> leader(call, watches.get(of).nextAsync());
-            case "exit" -> handle.closeAsync().thenApply(as("released"));
+            case "elector" -> done(() -> startElector(broker, call));
+            case "term" ->
+                onThread(() -> {
+                    Term term = candidates.get(of).unreported.poll(Support.TIMEOUT.toSeconds(), TimeUnit.SECONDS);
+                    terms.put(text(call, "id"), term);
+                    watchSignals(text(call, "id"), term.ticket);
+                    return store(call, term.ticket);
+                });
+            case "stop" ->
+                onThread(() -> {
+                    candidates.get(of).elector.stop();
+                    return outcome("done");
+                });
+            case "exit" ->
+                terms.containsKey(of)
+                        ? done(() -> terms.get(of).exit.complete(null))
+                        : handle.closeAsync().thenApply(as("released"));
             case "release" -> handle.releaseAsync().thenApply(as("released"));
             case "release_token" ->
                 broker.releaseAsync(key, Long.parseUnsignedLong(text(call, "token")))
@@ -92,14 +126,29 @@ final class ConformanceSession implements AutoCloseable {
             case "keep" ->
                 done(() -> {
                     handle.keep(duration(call, "up_to"));
-                    losses.put(of, handle.onLoss());
+                    watchSignals(of, handle);
                 });
-            case "lost" -> lost(losses.get(of));
+            case "lost" -> lost((text(call, "loss_only").equals("true") ? lossesOnly : losses).get(of));
             case "connections" -> completedFuture(outcome("connections", "connections", connections(broker)));
             case "close" -> broker.closeAsync().thenApply(as("done"));
             case "key_for" -> completedFuture(outcome("key", "key", TicketBroker.keyFor(text(call, "name"))));
             default -> throw new IllegalArgumentException("unknown call: " + call);
         };
+    }
+
+    private void startElector(TicketBroker broker, JsonObject call) {
+        BlockingQueue<Term> unreported = new LinkedBlockingQueue<>(1);
+        Elector elector = broker.elector(text(call, "key"), text(call, "value"), campaignOptions(call), ticket -> {
+            Term term = new Term(ticket, closed.copy());
+            unreported.offer(term);
+            term.exit.join();
+        });
+        candidates.put(text(call, "id"), new Candidate(elector.start(), unreported));
+    }
+
+    private void watchSignals(String id, LockHandle handle) {
+        losses.put(id, handle.onLoss());
+        lossesOnly.put(id, handle.lossOnly());
     }
 
     private static TicketBroker build(JsonObject call) {
@@ -129,12 +178,15 @@ final class ConformanceSession implements AutoCloseable {
         options = call.has("min_remaining") ? options.withMinRemaining(duration(call, "min_remaining")) : options;
         options = call.has("limit") ? options.withLimit(limit(call)) : options;
         options = call.has("shared") ? options.withShared(call.get("shared").getAsBoolean()) : options;
+        options = options.withResolve(text(call, "resolve").equals("true"));
+        options = call.has("deadline") ? options.withDeadline(duration(call, "deadline")) : options;
         return call.has("hold_at_least") ? options.withHoldAtLeast(duration(call, "hold_at_least")) : options;
     }
 
     private static CampaignOptions campaignOptions(JsonObject call) {
         CampaignOptions options = CampaignOptions.defaults();
         options = call.has("wait") ? options.withWait(duration(call, "wait")) : options;
+        options = call.has("deadline") ? options.withDeadline(duration(call, "deadline")) : options;
         return call.has("lease") ? options.withLease(duration(call, "lease")) : options;
     }
 
@@ -152,14 +204,13 @@ final class ConformanceSession implements AutoCloseable {
         return outcome;
     }
 
-    private static CompletableFuture<Map<String, Object>> waitReady(TicketBroker broker, Duration timeout) {
+    private static CompletableFuture<Map<String, Object>> onThread(Callable<Map<String, Object>> blocking) {
         return CompletableFuture.supplyAsync(
                 () -> {
                     try {
-                        broker.waitReady(timeout);
-                        return outcome("ready");
-                    } catch (InterruptedException error) {
-                        throw new IllegalStateException(error);
+                        return blocking.call();
+                    } catch (Exception error) {
+                        throw new CompletionException(error);
                     }
                 },
                 task -> new Thread(task).start());
@@ -202,7 +253,7 @@ final class ConformanceSession implements AutoCloseable {
     private Map<String, Object> store(JsonObject call, LockHandle handle) {
         if (text(call, "block").equals("true") || text(call, "call").equals("campaign")) {
             handle.enter();
-            losses.put(text(call, "id"), handle.onLoss());
+            watchSignals(text(call, "id"), handle);
         }
         handles.put(text(call, "id"), handle);
         Map<String, Object> outcome;

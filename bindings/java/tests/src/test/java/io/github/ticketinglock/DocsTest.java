@@ -107,6 +107,8 @@ class DocsTest {
                 .matcher(Files.readString(inRepository("docs/java.md")))
                 .results()
                 .map(it -> it.group(1))
+                // The application test runs the service.
+                .filter(block -> !block.contains("class Service"))
                 .toList();
         assertFalse(blocks.isEmpty());
         return blocks;

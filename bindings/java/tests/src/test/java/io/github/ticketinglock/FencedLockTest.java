@@ -5,6 +5,7 @@ import static io.github.ticketinglock.Support.TIMEOUT;
 import static io.github.ticketinglock.Support.assertFails;
 import static io.github.ticketinglock.Support.failure;
 import static io.github.ticketinglock.Support.isFree;
+import static io.github.ticketinglock.Support.until;
 import static io.github.ticketinglock.Support.untilWaiters;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
@@ -12,6 +13,7 @@ import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import faults.FaultyProxy;
 import io.github.ticketinglock.Support.Background;
 import io.github.ticketinglock.TicketException.Kind;
 import io.github.ticketinglock.TicketException.LossReason;
@@ -19,6 +21,7 @@ import io.github.ticketinglock.junit.TestServer;
 import io.github.ticketinglock.junit.TicketingExtension;
 import java.net.InetAddress;
 import java.net.ServerSocket;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.Executors;
@@ -29,6 +32,7 @@ import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.function.Executable;
+import org.junit.jupiter.api.function.ThrowingConsumer;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
@@ -139,6 +143,79 @@ class FencedLockTest {
         untilWaiters(broker, "k", 1);
         lock.unlock();
         assertTrue(uninterruptible.get(), "the interrupt status is preserved");
+    }
+
+    @Test
+    void unansweredAcquireIsResolved(TestServer server) throws Throwable {
+        List<ThrowingConsumer<FencedLock>> entries =
+                List.of(FencedLock::lock, FencedLock::lockInterruptibly, FencedLock::tryLock);
+        for (ThrowingConsumer<FencedLock> entry : entries) {
+            try (FaultyProxy proxy = new FaultyProxy(server.address());
+                    TicketBroker broker = TicketBroker.connect(proxy.address())) {
+                broker.waitReady(TIMEOUT);
+                FencedLock lock = broker.getLock(FaultyProxy.CUT);
+                entry.accept(lock);
+                lock.unlock();
+            }
+        }
+    }
+
+    @Test
+    void shortTryLockTimesOutOrIsInterruptedDuringAStall(TestServer server) throws Exception {
+        try (FaultyProxy proxy = new FaultyProxy(server.address());
+                TicketBroker broker = TicketBroker.connect(proxy.address())) {
+            broker.waitReady(TIMEOUT);
+            FencedLock lock = broker.getLock(FaultyProxy.STALLED);
+            assertFalse(lock.tryLock(200, TimeUnit.MILLISECONDS));
+            Background<Boolean> waiter = new Background<>(() -> {
+                while (!lock.tryLock(200, TimeUnit.MILLISECONDS)) {}
+                return true;
+            });
+            until("the thread waits", () -> waiter.thread.getState() == Thread.State.WAITING);
+            waiter.thread.interrupt();
+            failure(InterruptedException.class, waiter);
+            server.close();
+        }
+    }
+
+    @Test
+    void unmatchedUnlockReleasesNothing(TicketBroker broker) {
+        List<FencedLock> views = Stream.of(LONG, LONG.withLimit(2), LONG.withShared(true))
+                .map(options -> broker.getLock("k", options))
+                .toList();
+        for (FencedLock held : views) {
+            held.lock();
+            views.stream()
+                    .filter(view -> view != held)
+                    .forEach(view -> assertThrows(IllegalMonitorStateException.class, view::unlock));
+            assertFalse(isFree(broker, "k"));
+            held.unlock();
+        }
+    }
+
+    @Test
+    void viewWithOptionsIsRenewed(TicketBroker broker) throws Exception {
+        FencedLock lock = broker.getLock("k", LONG.withLease(Duration.ofSeconds(5)));
+        lock.lock();
+        Ticket ticket = lock.ticket();
+        until("a renewal", () -> {
+            ticket.checkHeld();
+            Duration before = ticket.remaining();
+            Thread.sleep(200);
+            return ticket.remaining().compareTo(before) > 0;
+        });
+        ticket.keep(TIMEOUT);
+        lock.unlock();
+    }
+
+    @Test
+    void viewWithOptionsWorksWithoutRenewal() {
+        try (TestServer server = TestServer.start("--max-hold", "0");
+                TicketBroker broker = TicketBroker.connect(server.address())) {
+            FencedLock lock = broker.getLock("k", LONG);
+            lock.lock();
+            lock.unlock();
+        }
     }
 
     @Test

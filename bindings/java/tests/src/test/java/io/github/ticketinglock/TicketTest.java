@@ -9,6 +9,7 @@ import static io.github.ticketinglock.Support.until;
 import static io.github.ticketinglock.Support.untilWaiters;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -216,6 +217,23 @@ class TicketTest {
         } finally {
             logger.setFilter(null);
         }
+    }
+
+    @Test
+    void stopAndLossAreSeparateSignals(TicketBroker broker) throws Exception {
+        Ticket ticket = broker.acquire("k", LONG);
+        assertFalse(ticket.awaitStop(Duration.ofMillis(1)));
+        Background<Boolean> watcher = new Background<>(() -> ticket.awaitStop(Duration.ofDays(1)));
+        ticket.requestStop();
+        assertTrue(watcher.get());
+        assertNull(ticket.lossReason());
+
+        broker.release("k", ticket.token());
+        assertFails(Kind.NOT_HELD, () -> ticket.renew(TIMEOUT));
+        assertEquals(LossReason.NOT_HELD, ticket.lossOnly().get().lossReason());
+        assertEquals(LossReason.NOT_HELD, ticket.lossReason());
+        ticket.close();
+        assertTrue(ticket.awaitStop(Duration.ofDays(1)));
     }
 
     @Test

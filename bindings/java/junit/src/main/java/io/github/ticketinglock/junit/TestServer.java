@@ -56,7 +56,14 @@ public final class TestServer implements AutoCloseable {
     /** Kills the server and waits for its exit. Idempotent. */
     @Override
     public void close() {
-        process.destroyForcibly().onExit().join();
+        // Not `onExit().join()`, which can run other tasks of the common pool on this thread.
+        process.destroyForcibly();
+        try {
+            process.waitFor();
+        } catch (InterruptedException interrupted) {
+            close();
+            Thread.currentThread().interrupt();
+        }
     }
 
     private static TestServer awaitListening(Process process) throws IOException {

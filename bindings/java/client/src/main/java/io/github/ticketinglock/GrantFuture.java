@@ -1,0 +1,189 @@
+package io.github.ticketinglock;
+
+import io.github.ticketinglock.TicketException.Kind;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * The future of an acquire or a campaign. Auto-renewal does not outlast the first lease unless code receives the lock:
+ * by reading the result, through a dependent stage that has not timed out or been cancelled, or by using the ticket.
+ * Otherwise the lock is released, and the result becomes an {@code INSUFFICIENT_LEASE} error.
+ */
+public class GrantFuture<T> extends CompletableFuture<T> {
+    // A dead stage cannot simply cancel the acquire, because a caller may poll with timeouts and read the result later.
+    // Nor can the completion wait for a reader, because `allOf` attaches without calling any method of this class.
+
+    /** Null unless the lock is auto-renewed. Any other lock expires without help. */
+    private volatile @Nullable Receipt receipt;
+
+    GrantFuture() {}
+
+    /**
+     * Returns a future that completes normally after this one, and does not count as receiving the lock. This is for
+     * a scheduler that reads the result only when it resumes the waiting task, as the Kotlin SDK does.
+     */
+    public CompletableFuture<@Nullable Void> whenDone() {
+        Receipt tracked = receipt;
+        return tracked == null ? handle((result, error) -> null) : tracked.done.copy();
+    }
+
+    @Override
+    public T get() throws InterruptedException, ExecutionException {
+        super.get();
+        receive();
+        return super.get();
+    }
+
+    @Override
+    public T get(long timeout, TimeUnit unit) throws InterruptedException, ExecutionException, TimeoutException {
+        super.get(timeout, unit);
+        return get();
+    }
+
+    @Override
+    public T join() {
+        super.join();
+        receive();
+        return super.join();
+    }
+
+    @Override
+    public T getNow(T valueIfAbsent) {
+        return isDone() ? join() : valueIfAbsent;
+    }
+
+    /** Overrides the method of Java 19 and later. */
+    public T resultNow() {
+        if (!isDone() || isCompletedExceptionally()) {
+            throw new IllegalStateException("the future has no result");
+        }
+        return join();
+    }
+
+    @Override
+    public <U> CompletableFuture<U> newIncompleteFuture() {
+        Receipt tracked = receipt;
+        return tracked == null ? new CompletableFuture<>() : tracked.newStage();
+    }
+
+    /** A stage of another future calls this before it depends on this one. */
+    @Override
+    public CompletableFuture<T> toCompletableFuture() {
+        Receipt tracked = receipt;
+        if (tracked != null) {
+            tracked.addUnknownStage();
+        }
+        return this;
+    }
+
+    @Override
+    public CompletionStage<T> minimalCompletionStage() {
+        toCompletableFuture();
+        return super.minimalCompletionStage();
+    }
+
+    /** Must be called before the future is published. */
+    void trackReceipt() {
+        receipt = new Receipt();
+    }
+
+    /** Must be called just before the future completes with this lock. */
+    void offer(LockHandle handle) {
+        Receipt tracked = receipt;
+        if (tracked != null) {
+            tracked.offer(handle);
+        }
+    }
+
+    private void receive() {
+        Receipt tracked = receipt;
+        if (tracked != null) {
+            tracked.receive();
+        }
+    }
+
+    /** Decides once whether code has received the lock. */
+    private final class Receipt {
+        final CompletableFuture<@Nullable Void> done = handle((result, error) -> null);
+        private final CompletableFuture<Boolean> isReceived = new CompletableFuture<>();
+        private final Stage<?> root = new Stage<>();
+        private int knownDependents = getNumberOfDependents();
+        private boolean hasUnknownStage;
+        private @Nullable String offeredKey;
+
+        synchronized <U> CompletableFuture<U> newStage() {
+            receive();
+            knownDependents++;
+            return offeredKey == null ? root.newIncompleteFuture() : new CompletableFuture<>();
+        }
+
+        synchronized void addUnknownStage() {
+            receive();
+            hasUnknownStage = true;
+        }
+
+        synchronized void offer(LockHandle handle) {
+            offeredKey = handle.grants().get(0).key();
+            if (root.pending().stream().anyMatch(Stage::isAwaited)) {
+                isReceived.complete(true);
+            } else if (root.pending().isEmpty() && !hasUnknownStage && getNumberOfDependents() <= knownDependents) {
+                isReceived.completeOnTimeout(false, handle.remaining().toNanos(), TimeUnit.NANOSECONDS);
+            }
+            // In the remaining case, a stage may use the ticket or drop it. It stays collectable until its first use.
+            handle.onFirstUse(() -> isReceived.complete(true));
+            isReceived.thenAccept(received -> {
+                if (received) {
+                    handle.pin();
+                } else {
+                    fail();
+                    handle.abandon();
+                }
+            });
+        }
+
+        synchronized void receive() {
+            if (offeredKey != null && !isReceived.complete(true) && !isReceived.join()) {
+                fail();
+            }
+        }
+
+        private void fail() {
+            String message = "lock \"" + offeredKey + "\": released because no code received it within its lease";
+            obtrudeException(new TicketException(Kind.INSUFFICIENT_LEASE, message, offeredKey));
+        }
+    }
+
+    /** A dependent stage that knows its own dependents. */
+    private static final class Stage<U> extends CompletableFuture<U> {
+        private final List<Stage<?>> dependents = new ArrayList<>();
+
+        @Override
+        public <V> CompletableFuture<V> newIncompleteFuture() {
+            Stage<V> stage = new Stage<>();
+            synchronized (dependents) {
+                dependents.removeIf(Stage::isDone);
+                dependents.add(stage);
+            }
+            return stage;
+        }
+
+        List<Stage<?>> pending() {
+            synchronized (dependents) {
+                return dependents.stream().filter(stage -> !stage.isDone()).toList();
+            }
+        }
+
+        /** Returns whether a chain from this pending stage is pending up to its last stage. */
+        boolean isAwaited() {
+            synchronized (dependents) {
+                return dependents.isEmpty() || pending().stream().anyMatch(Stage::isAwaited);
+            }
+        }
+    }
+}
