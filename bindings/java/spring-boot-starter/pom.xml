@@ -13,8 +13,10 @@
     <description>A ShedLock provider and a Spring Integration lock registry, with their auto-configuration</description>
 
     <properties>
-        <spring-boot.version>4.2.0</spring-boot.version>
-        <shedlock.version>7.9.0</shedlock.version>
+        <!-- The oldest supported releases. Override them to test newer ones. -->
+        <spring-boot.version>4.0.0</spring-boot.version>
+        <spring-integration.version>7.0.0</spring-integration.version>
+        <shedlock.version>7.0.0</shedlock.version>
     </properties>
 
     <dependencies>
@@ -36,7 +38,7 @@
         <dependency>
             <groupId>org.springframework.integration</groupId>
             <artifactId>spring-integration-core</artifactId>
-            <version>7.2.0</version>
+            <version>${spring-integration.version}</version>
             <optional>true</optional>
         </dependency>
         <dependency>
@@ -102,6 +104,15 @@
                                     <version>${spring-boot.version}</version>
                                 </path>
                             </annotationProcessorPaths>
+                        </configuration>
+                    </execution>
+                    <execution>
+                        <id>default-testCompile</id>
+                        <configuration>
+                            <compileSourceRoots>
+                                <root>${project.basedir}/src/test/java</root>
+                                <root>${project.basedir}/../tests/src/test/java/faults</root>
+                            </compileSourceRoots>
                         </configuration>
                     </execution>
                 </executions>

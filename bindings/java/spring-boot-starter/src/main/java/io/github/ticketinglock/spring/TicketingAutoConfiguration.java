@@ -18,6 +18,11 @@ public final class TicketingAutoConfiguration {
     TicketingAutoConfiguration() {}
 
     @Bean
+    static ClientCloser ticketingClientCloser() {
+        return new ClientCloser();
+    }
+
+    @Bean
     @ConditionalOnMissingBean
     TicketBroker ticketBroker(TicketingProperties properties) {
         return properties.connect();

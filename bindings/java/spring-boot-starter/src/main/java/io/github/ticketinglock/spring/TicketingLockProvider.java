@@ -51,7 +51,8 @@ public final class TicketingLockProvider implements ExtensibleLockProvider {
      */
     @Override
     public Optional<SimpleLock> lock(LockConfiguration job) {
-        AcquireOptions options = AcquireOptions.defaults().withLease(leaseFor(job));
+        AcquireOptions options =
+                AcquireOptions.defaults().withLease(leaseFor(job)).withResolve(true);
         try {
             String key = TicketBroker.keyFor(keyPrefix + job.getName());
             return broker.tryAcquire(key, options).map(ticket -> hold(ticket, job));
@@ -94,8 +95,8 @@ public final class TicketingLockProvider implements ExtensibleLockProvider {
             this.ticket = ticket;
             loss = ticket.onLoss();
             // ShedLock cannot stop a job.
-            warning =
-                    loss.thenAccept(error -> LOGGER.log(Level.WARNING, "job is still running: " + error.getMessage()));
+            warning = ticket.lossOnly()
+                    .thenAccept(error -> LOGGER.log(Level.WARNING, "job is still running: " + error.getMessage()));
         }
 
         /** Does not use the core's minimum hold, which is limited to 250 s and cannot change in an extension. */
@@ -107,7 +108,7 @@ public final class TicketingLockProvider implements ExtensibleLockProvider {
                 ticket.close();
                 return;
             }
-            // Closing the client is a loss. Detaching lets it finish at once, and leaves the lease to expire.
+            // Closing the client is a stop request. Detaching lets it finish at once, and leaves the lease to expire.
             loss.<Runnable>thenApply(error -> ticket::detach)
                     .completeOnTimeout(ticket::closeAsync, TimeUnit.NANOSECONDS.convert(delay), TimeUnit.NANOSECONDS)
                     .thenAccept(Runnable::run);

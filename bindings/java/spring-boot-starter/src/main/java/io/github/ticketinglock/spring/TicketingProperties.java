@@ -17,6 +17,7 @@ import org.springframework.util.Assert;
  *
  * @param servers Addresses of all cluster nodes, as host:port.
  * @param clientSecret Client secret.
+ * @param clientSecretFile File with the client secret, reread on reconnect. Used unless client-secret is set.
  * @param clientName Name that operators see. Defaults to the program and the host.
  * @param expectDomain The only fencing domain to accept.
  * @param tls Whether to use TLS, by default with the operating system's CA certificates.
@@ -29,6 +30,7 @@ import org.springframework.util.Assert;
 record TicketingProperties(
         @DefaultValue List<String> servers,
         @DefaultValue("") String clientSecret,
+        @Nullable Path clientSecretFile,
         @Nullable String clientName,
         @Nullable String expectDomain,
         boolean tls,
@@ -54,6 +56,9 @@ record TicketingProperties(
         Optional.ofNullable(clientName).ifPresent(builder::clientName);
         Optional.ofNullable(expectDomain).ifPresent(builder::expectDomain);
         Optional.ofNullable(tlsCa).ifPresent(builder::caFile);
+        if (clientSecretFile != null && clientSecret.isEmpty()) {
+            builder.secretFile(clientSecretFile);
+        }
         return (tls ? builder.tls() : builder).secret(clientSecret).build();
     }
 

@@ -22,6 +22,7 @@ import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
+import org.springframework.beans.factory.DisposableBean;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.test.context.FilteredClassLoader;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
@@ -97,6 +98,7 @@ class AutoConfigurationTest {
         "lease=500ms, ticketing.lease",
         "keep=-1s, ticketing.keep",
         "expect-domain=xyz, xyz",
+        "client-secret-file=missing.txt, missing.txt",
         "tls-ca=missing.pem, missing.pem"
     })
     void anInvalidPropertyFailsTheStartup(String property, String message, TestServer server) {
@@ -114,6 +116,22 @@ class AutoConfigurationTest {
                 assertThat(context.getBean(TicketingProperties.class).toString())
                         .doesNotContain(secret);
             });
+        }
+    }
+
+    @Test
+    void theClientClosesAfterBeansThatDoNotDependOnIt(TestServer server) {
+        for (boolean hasOwnClient : new boolean[] {false, true}) {
+            TicketBroker[] broker = new TicketBroker[1];
+            boolean[] wasOpen = {false};
+            DisposableBean scheduler = () -> wasOpen[0] = broker[0].waiters("a") == 0;
+            ApplicationContextRunner runner = runner(server).withBean(DisposableBean.class, () -> scheduler);
+            if (hasOwnClient) {
+                runner = runner.withBean(TicketBroker.class, () -> TicketBroker.connect(server.address()));
+            }
+            runner.run(context -> broker[0] = context.getBean(TicketBroker.class));
+            assertThat(wasOpen[0]).isTrue();
+            assertThatThrownBy(() -> broker[0].acquire("a")).hasMessageContaining("closed");
         }
     }
 

@@ -7,6 +7,7 @@ import static java.time.Duration.ofSeconds;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import faults.FaultyProxy;
 import io.github.ticketinglock.AcquireOptions;
 import io.github.ticketinglock.Ticket;
 import io.github.ticketinglock.TicketBroker;
@@ -117,6 +118,18 @@ class LockProviderTest {
     void anOutageIsAnErrorAndNotASkippedJob(TestServer server) {
         server.close();
         assertThatThrownBy(() -> provider.lock(job(LONG, ZERO))).isInstanceOf(LockException.class);
+    }
+
+    @Test
+    void anUnansweredAcquireIsResolved(TestServer server) throws Exception {
+        try (FaultyProxy proxy = new FaultyProxy(server.address());
+                TicketBroker client = TicketBroker.connect(proxy.address())) {
+            client.waitReady(LONG);
+            new TicketingLockProvider(client, FaultyProxy.CUT, LONG)
+                    .lock(job(LONG, ZERO))
+                    .orElseThrow()
+                    .unlock();
+        }
     }
 
     @Test
