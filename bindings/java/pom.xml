@@ -27,6 +27,10 @@
         <maven.compiler.release>17</maven.compiler.release>
         <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
         <junit.version>5.14.5</junit.version>
+        <!-- Also the oldest Kotlin release that can use the Kotlin SDK. -->
+        <kotlin.version>2.2.21</kotlin.version>
+        <!-- A daemon is a second JVM, which is slower for small modules. -->
+        <kotlin.compiler.daemon>false</kotlin.compiler.daemon>
         <!-- The root of the clone, for a module that is one directory below this file. -->
         <ticketing.root>${project.basedir}/../../..</ticketing.root>
     </properties>
@@ -69,7 +73,8 @@
                     <artifactId>maven-surefire-plugin</artifactId>
                     <version>3.5.4</version>
                     <configuration>
-                        <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
+                        <!-- With fewer than three processors, CompletableFuture does not use the common pool. -->
+                        <argLine>-XX:ActiveProcessorCount=8 -XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
                         <systemPropertyVariables>
                             <ticketing.root>${ticketing.root}</ticketing.root>
                         </systemPropertyVariables>
@@ -82,6 +87,40 @@
                 <plugin>
                     <artifactId>maven-install-plugin</artifactId>
                     <version>3.1.4</version>
+                </plugin>
+                <plugin>
+                    <groupId>org.jetbrains.kotlin</groupId>
+                    <artifactId>kotlin-maven-plugin</artifactId>
+                    <version>${kotlin.version}</version>
+                    <configuration>
+                        <jvmTarget>${maven.compiler.release}</jvmTarget>
+                        <args>
+                            <arg>-Werror</arg>
+                        </args>
+                    </configuration>
+                    <executions>
+                        <execution>
+                            <goals>
+                                <goal>compile</goal>
+                                <goal>test-compile</goal>
+                            </goals>
+                        </execution>
+                    </executions>
+                </plugin>
+                <!-- Writes target/classpath for the services of the application test. -->
+                <plugin>
+                    <artifactId>maven-dependency-plugin</artifactId>
+                    <version>3.8.1</version>
+                    <executions>
+                        <execution>
+                            <goals>
+                                <goal>build-classpath</goal>
+                            </goals>
+                            <configuration>
+                                <outputFile>${project.build.directory}/classpath</outputFile>
+                            </configuration>
+                        </execution>
+                    </executions>
                 </plugin>
                 <!-- `mvn spotless:apply` formats the sources, and `mvn spotless:check` checks them. -->
                 <plugin>
@@ -125,6 +164,13 @@
             <id>compare</id>
             <modules>
                 <module>../../bench/compare/java</module>
+            </modules>
+        </profile>
+        <profile>
+            <id>application</id>
+            <modules>
+                <module>../../tests/application/java</module>
+                <module>../../tests/application/kotlin</module>
             </modules>
         </profile>
         <!-- Adds source and Javadoc jars. -->

@@ -28,14 +28,15 @@ fn major(version: &str) -> Option<u32> {
     version.split(|it: char| !it.is_ascii_digit()).find(|digits| !digits.is_empty())?.parse().ok()
 }
 
-/// Compiles the modules and their tests. Any warning of `javac -Xlint:all` is an error.
+/// Compiles the modules, their tests and the services of the application test.
+/// Any warning of `javac -Xlint:all` is an error.
 pub(crate) fn prepare() -> Result<()> {
-    cargo::run(maven()?.args(["--quiet", "package", "-DskipTests"]))
+    cargo::run(maven()?.args(["--quiet", "package", "-DskipTests", "-Papplication"]))
 }
 
 /// Checks the formatting of every module.
 pub(crate) fn check() -> Result<()> {
-    cargo::run(maven()?.args(["--quiet", "spotless:check", "-Pfencing,spring,seat-sale,compare"]))
+    cargo::run(maven()?.args(["--quiet", "spotless:check", "-Pfencing,spring,seat-sale,compare,application"]))
 }
 
 /// Runs the tests against the jar, with the native library in it. A lifecycle phase would recompile Kotlin while

@@ -12,13 +12,6 @@
     <artifactId>ticketing-kotlin</artifactId>
     <description>Coroutine support for the Ticketing client</description>
 
-    <properties>
-        <!-- Also the oldest Kotlin release that can use this library. -->
-        <kotlin.version>2.2.21</kotlin.version>
-        <!-- A daemon is a second JVM, which is slower for one small module. -->
-        <kotlin.compiler.daemon>false</kotlin.compiler.daemon>
-    </properties>
-
     <dependencies>
         <dependency>
             <groupId>io.github.ticketing-lock</groupId>
@@ -32,7 +25,8 @@
         <dependency>
             <groupId>org.jetbrains.kotlinx</groupId>
             <artifactId>kotlinx-coroutines-core-jvm</artifactId>
-            <version>1.11.0</version>
+            <!-- The oldest supported release. Code that is compiled against a newer one fails to link with it. -->
+            <version>1.8.1</version>
         </dependency>
         <dependency>
             <groupId>io.github.ticketing-lock</groupId>
@@ -54,21 +48,6 @@
             <plugin>
                 <groupId>org.jetbrains.kotlin</groupId>
                 <artifactId>kotlin-maven-plugin</artifactId>
-                <version>${kotlin.version}</version>
-                <configuration>
-                    <jvmTarget>${maven.compiler.release}</jvmTarget>
-                    <args>
-                        <arg>-Werror</arg>
-                    </args>
-                </configuration>
-                <executions>
-                    <execution>
-                        <goals>
-                            <goal>compile</goal>
-                            <goal>test-compile</goal>
-                        </goals>
-                    </execution>
-                </executions>
             </plugin>
             <plugin>
                 <groupId>com.diffplug.spotless</groupId>

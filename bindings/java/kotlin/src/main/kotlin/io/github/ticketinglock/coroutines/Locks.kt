@@ -1,6 +1,7 @@
 package io.github.ticketinglock.coroutines
 
 import io.github.ticketinglock.AcquireOptions
+import io.github.ticketinglock.GrantFuture
 import io.github.ticketinglock.LockHandle
 import io.github.ticketinglock.Ticket
 import io.github.ticketinglock.TicketBroker
@@ -9,6 +10,7 @@ import io.github.ticketinglock.Tickets
 import java.util.Optional
 import java.util.concurrent.CompletableFuture
 import java.util.concurrent.ConcurrentHashMap
+import java.util.concurrent.atomic.AtomicBoolean
 import kotlin.jvm.optionals.getOrNull
 import kotlinx.coroutines.CancellationException
 import kotlinx.coroutines.CoroutineScope
@@ -19,6 +21,7 @@ import kotlinx.coroutines.coroutineScope
 import kotlinx.coroutines.currentCoroutineContext
 import kotlinx.coroutines.ensureActive
 import kotlinx.coroutines.future.await
+import kotlinx.coroutines.job
 import kotlinx.coroutines.launch
 import kotlinx.coroutines.withContext
 
@@ -31,7 +34,8 @@ private val logger = System.getLogger("io.github.ticketinglock")
  * lock is not reentrant.
  *
  * Cancellation while waiting leaves the queue. If the lock is lost, the block is cancelled and the lease is left to
- * expire. A failed release does not undo the work, so it is only logged.
+ * expire. A failed release does not undo the work, so it is only logged. Cancellation of the block also
+ * [signals][LockHandle.shouldStop] the threads that watch its ticket.
  *
  * @throws TicketException if the acquire failed, or with a [reason][TicketException.lossReason] if the lock was lost
  */
@@ -70,11 +74,12 @@ public suspend fun <T> CompletableFuture<Optional<Ticket>>.withLockOrNull(
     block: suspend CoroutineScope.(Ticket) -> T
 ): T? = owning { awaitOrAbandon { it.getOrNull() }.getOrNull()?.let { hold(it, block) } }
 
-private val owned = ConcurrentHashMap.newKeySet<CompletableFuture<*>>()
+/** The futures and handles of running calls. A derived future yields the same handle as its source. */
+private val owned = ConcurrentHashMap.newKeySet<Any>()
 
 /** A second owner would release the locks while the block of the first is still running. */
-private inline fun <T> CompletableFuture<*>.owning(action: () -> T): T {
-    check(owned.add(this)) { "this future is already used by another withLock; acquire the lock again" }
+private inline fun <T> Any.owning(action: () -> T): T {
+    check(owned.add(this)) { "this future or its ticket is already used by another withLock; acquire the lock again" }
     try {
         return action()
     } finally {
@@ -84,15 +89,18 @@ private inline fun <T> CompletableFuture<*>.owning(action: () -> T): T {
 
 private suspend fun <R> CompletableFuture<R>.awaitOrAbandon(locksOf: (R) -> LockHandle?): R =
     try {
+        // The grant counts as received only when this coroutine resumes, so a hung dispatcher cannot hold it.
+        if (this is GrantFuture) whenDone().await()
         // `await` ignores cancellation if the future is already complete.
         await().also { currentCoroutineContext().ensureActive() }
     } catch (cancellation: CancellationException) {
-        // `await` has cancelled the future, unless the grant came first.
-        thenAccept { locksOf(it)?.abandon() }
+        cancel(false)
+        // The grant may have come first.
+        thenAccept { result -> locksOf(result)?.takeUnless { it in owned }?.abandon() }
         throw cancellation
     }
 
-private suspend fun <H : LockHandle, T> hold(locks: H, block: suspend CoroutineScope.(H) -> T): T {
+private suspend fun <H : LockHandle, T> hold(locks: H, block: suspend CoroutineScope.(H) -> T): T = locks.owning {
     try {
         locks.enter()
     } catch (error: TicketException) {
@@ -100,15 +108,7 @@ private suspend fun <H : LockHandle, T> hold(locks: H, block: suspend CoroutineS
         throw error
     }
     try {
-        return coroutineScope {
-            // Unconfined, because the block may occupy every thread of the caller's dispatcher.
-            val watcher = launch(Dispatchers.Unconfined, CoroutineStart.UNDISPATCHED) { throw locks.onLoss().await() }
-            try {
-                coroutineScope { block(locks) }
-            } finally {
-                watcher.cancel()
-            }
-        }
+        withSignals(locks, block)
     } finally {
         try {
             withContext(NonCancellable) { locks.closeAsync().await() }
@@ -117,3 +117,32 @@ private suspend fun <H : LockHandle, T> hold(locks: H, block: suspend CoroutineS
         }
     }
 }
+
+/** Cancels [block] on a stop request or a loss, and turns its cancellation into a stop request. */
+internal suspend fun <H : LockHandle, T> withSignals(locks: H, block: suspend CoroutineScope.(H) -> T): T =
+    coroutineScope {
+        val isRunning = AtomicBoolean(true)
+        // Unconfined, because the block may occupy every thread of the caller's dispatcher.
+        val watcher =
+            launch(Dispatchers.Unconfined, CoroutineStart.UNDISPATCHED) {
+                try {
+                    throw locks.onLoss().await()
+                } finally {
+                    if (isRunning.get()) locks.requestStop()
+                }
+            }
+        try {
+            coroutineScope {
+                try {
+                    block(locks)
+                } catch (failure: Throwable) {
+                    // The scope still waits for its children, which may watch only the ticket.
+                    if (coroutineContext.job.children.any()) watcher.cancel()
+                    throw failure
+                }
+            }
+        } finally {
+            isRunning.set(false)
+            watcher.cancel()
+        }
+    }

@@ -14,6 +14,8 @@ public fun acquireOptions(
     holdAtLeast: Duration? = null,
     limit: Int? = null,
     shared: Boolean? = null,
+    resolve: Boolean? = null,
+    deadline: Duration? = null,
 ): AcquireOptions {
     var options = AcquireOptions.defaults()
     if (wait != null) options = options.withWait(wait.toJavaDuration())
@@ -23,6 +25,8 @@ public fun acquireOptions(
     if (holdAtLeast != null) options = options.withHoldAtLeast(holdAtLeast.toJavaDuration())
     if (limit != null) options = options.withLimit(limit)
     if (shared != null) options = options.withShared(shared)
+    if (resolve != null) options = options.withResolve(resolve)
+    if (deadline != null) options = options.withDeadline(deadline.toJavaDuration())
     return options
 }
 
@@ -35,10 +39,30 @@ public fun acquireOptions(
     holdAtLeast: Duration? = null,
 ): AcquireOptions = acquireOptions(wait, lease, keep, minRemaining, holdAtLeast, limit = null)
 
+@Deprecated("Only for binary compatibility", level = DeprecationLevel.HIDDEN)
+public fun acquireOptions(
+    wait: Duration? = null,
+    lease: Duration? = null,
+    keep: Duration? = null,
+    minRemaining: Duration? = null,
+    holdAtLeast: Duration? = null,
+    limit: Int? = null,
+    shared: Boolean? = null,
+): AcquireOptions = acquireOptions(wait, lease, keep, minRemaining, holdAtLeast, limit, shared, resolve = null)
+
 /** Creates [CampaignOptions], which documents each option. Null selects the default. */
-public fun campaignOptions(wait: Duration? = null, lease: Duration? = null): CampaignOptions {
+public fun campaignOptions(
+    wait: Duration? = null,
+    lease: Duration? = null,
+    deadline: Duration? = null,
+): CampaignOptions {
     var options = CampaignOptions.defaults()
     if (wait != null) options = options.withWait(wait.toJavaDuration())
     if (lease != null) options = options.withLease(lease.toJavaDuration())
+    if (deadline != null) options = options.withDeadline(deadline.toJavaDuration())
     return options
 }
+
+@Deprecated("Only for binary compatibility", level = DeprecationLevel.HIDDEN)
+public fun campaignOptions(wait: Duration? = null, lease: Duration? = null): CampaignOptions =
+    campaignOptions(wait, lease, deadline = null)

@@ -6,10 +6,16 @@ import io.github.ticketinglock.TicketException.Kind
 import io.github.ticketinglock.TicketException.LossReason
 import io.github.ticketinglock.junit.TicketingExtension
 import kotlin.time.Duration.Companion.seconds
+import kotlinx.coroutines.CompletableDeferred
+import kotlinx.coroutines.CoroutineStart
+import kotlinx.coroutines.NonCancellable
+import kotlinx.coroutines.async
 import kotlinx.coroutines.awaitCancellation
 import kotlinx.coroutines.flow.first
 import kotlinx.coroutines.flow.produceIn
+import kotlinx.coroutines.launch
 import kotlinx.coroutines.runBlocking
+import kotlinx.coroutines.withContext
 import org.junit.jupiter.api.Assertions.assertEquals
 import org.junit.jupiter.api.Assertions.assertNull
 import org.junit.jupiter.api.Test
@@ -36,6 +42,43 @@ class ElectionsTest {
         }
         assertNull(leaders.receive())
         leaders.cancel()
+    }
+
+    @Test
+    fun `a standby with a hung dispatcher does not stay the leader`(broker: TicketBroker) = runBlocking {
+        val first = broker.campaign("e", "a")
+        val standby =
+            async(start = CoroutineStart.UNDISPATCHED) {
+                assertThrows<TicketException> { broker.campaign("e", "b", campaignOptions(lease = 2.seconds)) {} }
+            }
+        // These calls block the only thread.
+        while (broker.waiters("e") == 0L) Thread.sleep(10)
+        first.close()
+        broker.campaign("e", "c").close()
+        assertEquals(Kind.INSUFFICIENT_LEASE, standby.await().kind())
+    }
+
+    @Test
+    fun `a cancelled elector resigns after its block has finished`(broker: TicketBroker) = runBlocking {
+        val (started, cancelled, finish) = List(3) { CompletableDeferred<Unit>() }
+        val elector =
+            broker.coroutineElector("e", "a") {
+                try {
+                    started.complete(Unit)
+                    awaitCancellation()
+                } finally {
+                    cancelled.complete(Unit)
+                    withContext(NonCancellable) { finish.await() }
+                }
+            }
+        val service = launch { elector.runUntilStopped() }
+        started.await()
+        service.cancel()
+        cancelled.await()
+        val whileFinishing = broker.status("e").holders()
+        finish.complete(Unit)
+        service.join()
+        assertEquals(1L to 0L, whileFinishing to broker.status("e").holders())
     }
 
     @Test

@@ -59,6 +59,7 @@ class LocksTest {
         val acquire = broker.acquireAsync("a", LONG)
         acquire.withLock {
             assertThrows<IllegalStateException> { acquire.withLock {} }
+            assertThrows<IllegalStateException> { acquire.copy().withLock {} }
             assertFalse(broker.isFree("a"))
         }
         val attempt = broker.tryAcquireAsync("a", LONG)
@@ -198,6 +199,30 @@ class LocksTest {
     }
 
     @Test
+    fun `cancellation or failure signals a thread that still holds the lock`(broker: TicketBroker) = runBlocking {
+        for (fails in listOf(false, true)) {
+            val (started, wasHeld) = List(2) { CompletableDeferred<Boolean>() }
+            val holder = launch {
+                runCatching {
+                    broker.withLock("a", LONG) { ticket ->
+                        launch(Dispatchers.IO) {
+                            started.complete(true)
+                            while (ticket.isHeld) Thread.sleep(10)
+                            wasHeld.complete(!broker.isFree("a"))
+                        }
+                        started.await()
+                        check(!fails)
+                    }
+                }
+            }
+            started.await()
+            if (!fails) holder.cancel()
+            holder.join()
+            assertTrue(wasHeld.await() && broker.isFree("a"))
+        }
+    }
+
+    @Test
     fun `an invalid option is reported by its name`(broker: TicketBroker) = runBlocking {
         val negative = (-1).seconds
         val invalid =
@@ -205,8 +230,9 @@ class LocksTest {
                 "wait" to acquireOptions(wait = negative),
                 "lease" to acquireOptions(lease = negative),
                 "keep" to acquireOptions(keep = negative),
-                "min_remaining" to acquireOptions(minRemaining = negative),
-                "hold_at_least" to acquireOptions(holdAtLeast = negative),
+                "deadline" to acquireOptions(deadline = negative),
+                "minRemaining" to acquireOptions(minRemaining = negative),
+                "holdAtLeast" to acquireOptions(holdAtLeast = negative),
                 "limit" to acquireOptions(limit = 0),
                 "shared" to acquireOptions(limit = 2, shared = true),
             )
