@@ -68,6 +68,7 @@ pub(crate) fn test_gem() -> Result<()> {
     cargo::run(tests.env("GEM_HOME", &home).env("TICKETING_BIN_DIR", paths::debug()?))
 }
 
-fn gem_home() -> Result<PathBuf> {
+/// The directory in which the gem is installed.
+pub(crate) fn gem_home() -> Result<PathBuf> {
     Ok(paths::target("uniffi")?.join("home"))
 }

@@ -9,6 +9,7 @@ use crate::error::TicketError;
 use crate::grant::Grant;
 use crate::pending::{Pending, run};
 use crate::settings::{AcquireOptions, BrokerSettings};
+use crate::warnings;
 
 /// A Ticketing client. It maintains connections to all servers in the background and reconnects
 /// automatically. It is thread-safe; create one per process.
@@ -24,6 +25,7 @@ impl TicketBroker {
     /// names.
     #[uniffi::constructor]
     pub fn new(settings: BrokerSettings) -> Result<Self, TicketError> {
+        warnings::subscribe();
         Ok(Self(Client::open(settings.into())?))
     }
 
@@ -50,9 +52,8 @@ impl TicketBroker {
         min_remaining: Option<f64>,
         hold_at_least: Option<f64>,
     ) -> Result<Acquire, TicketError> {
-        let options =
-            AcquireOptions { wait, lease, min_remaining, hold_at_least, limit: None, shared: false };
-        Ok(Acquire(Pending::submit(self.0.acquire(key, options.into()).validate()?)))
+        let options = AcquireOptions { wait, lease, min_remaining, hold_at_least, ..Default::default() };
+        self.acquire_with(key, options)
     }
 
     /// Starts acquiring 1 to 32 exclusive locks, all or nothing. Duplicate keys are ignored.
@@ -74,8 +75,21 @@ impl TicketBroker {
         min_remaining: Option<f64>,
         hold_at_least: Option<f64>,
     ) -> Result<AcquireAll, TicketError> {
-        let options =
-            AcquireOptions { wait, lease, min_remaining, hold_at_least, limit: None, shared: false };
+        let options = AcquireOptions { wait, lease, min_remaining, hold_at_least, ..Default::default() };
+        self.acquire_all_with(keys, options)
+    }
+
+    /// Like `acquire`, with every option.
+    pub fn acquire_with(&self, key: String, options: AcquireOptions) -> Result<Acquire, TicketError> {
+        Ok(Acquire(Pending::submit(self.0.acquire(key, options.into()).validate()?)))
+    }
+
+    /// Like `acquire_all`, with every option except `limit` and `shared`.
+    pub fn acquire_all_with(
+        &self,
+        keys: Vec<String>,
+        options: AcquireOptions,
+    ) -> Result<AcquireAll, TicketError> {
         Ok(AcquireAll(Pending::submit(self.0.acquire_all(keys, options.into()).validate()?)))
     }
 
@@ -108,8 +122,9 @@ impl TicketBroker {
         hold_at_least: Option<f64>,
     ) -> Result<Acquire, TicketError> {
         let (shared, limit) = (limit.is_none(), limit.map(i64::from));
-        let options = AcquireOptions { wait, lease, min_remaining, hold_at_least, limit, shared };
-        Ok(Acquire(Pending::submit(self.0.acquire(key, options.into()).validate()?)))
+        let options =
+            AcquireOptions { wait, lease, min_remaining, hold_at_least, limit, shared, ..Default::default() };
+        self.acquire_with(key, options)
     }
 
     /// Like `try_acquire`, for `acquire_shared`.

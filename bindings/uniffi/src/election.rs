@@ -1,11 +1,12 @@
 //! Leader election, and queries of a key's state.
 
-use ticketing::bridge::{CampaignArgs, Output, Request};
+use ticketing::bridge::{Output, Request};
 
 use crate::acquire::Acquire;
 use crate::broker::TicketBroker;
 use crate::error::TicketError;
 use crate::pending::{Pending, run, unexpected_output};
+use crate::settings::CampaignOptions;
 
 /// The winner of an election.
 #[derive(Clone, Debug, PartialEq, Eq, uniffi::Record)]
@@ -46,7 +47,17 @@ impl TicketBroker {
         wait: Option<f64>,
         lease: Option<f64>,
     ) -> Result<Acquire, TicketError> {
-        Ok(Acquire(self.begin_campaign(name, value, wait, lease)?))
+        self.campaign_with(name, value, CampaignOptions { wait, lease, deadline: None })
+    }
+
+    /// Like `campaign`, with every option.
+    pub fn campaign_with(
+        &self,
+        name: String,
+        value: String,
+        options: CampaignOptions,
+    ) -> Result<Acquire, TicketError> {
+        Ok(Acquire(Pending::submit(self.0.campaign(name, value, options.into()).validate()?)))
     }
 
     /// Returns the leader and the number of holders and waiters of any key. The read is linearizable.
@@ -73,19 +84,6 @@ impl TicketBroker {
     ) -> Result<Option<Leader>, TicketError> {
         let seen = previous.map_or(0, |leader| leader.token);
         Ok(status(self.0.watch(name, Some(seen))).await?.leader)
-    }
-
-    /// `campaign` for the Ruby gem.
-    fn begin_campaign(
-        &self,
-        name: String,
-        value: String,
-        wait: Option<f64>,
-        lease: Option<f64>,
-    ) -> Result<Pending, TicketError> {
-        let mut args = CampaignArgs::default();
-        (args.wait, args.lease) = (wait, lease.unwrap_or(args.lease));
-        Ok(Pending::submit(self.0.campaign(name, value, args).validate()?))
     }
 }
 

@@ -35,7 +35,7 @@ macro_rules! ticket_error {
 
         impl From<ErrorInfo> for TicketError {
             fn from(error: ErrorInfo) -> Self {
-                let reason = error.message().to_owned();
+                let reason = camel_case_option(error.message());
                 let (key, owner, token) = (error.key().map(str::to_owned), error.owner(), error.token());
                 match error.code() {
                     $(ErrorCode::$code $(($kind))? => Self::$variant { reason, key, owner, token },)*
@@ -94,4 +94,17 @@ impl TicketError {
     pub fn is_transient(&self) -> bool {
         self.code().is_transient()
     }
+}
+
+/// Respells the option that a message of the core names, but never a key or a path. The gem reverses this.
+fn camel_case_option(message: &str) -> String {
+    const SUBJECTS: [(&str, &str); 5] = [
+        ("invalid expect_domain", "invalid expectDomain"),
+        ("invalid hold_at_least", "invalid holdAtLeast"),
+        ("invalid min_remaining", "invalid minRemaining"),
+        ("invalid up_to", "invalid upTo"),
+        ("both secret and secret_file", "both secret and secretFile"),
+    ];
+    let respell = |&(core, foreign): &(&str, &str)| Some(format!("{foreign}{}", message.strip_prefix(core)?));
+    SUBJECTS.iter().find_map(respell).unwrap_or_else(|| message.to_owned())
 }

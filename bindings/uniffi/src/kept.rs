@@ -6,6 +6,8 @@ use crate::error::TicketError;
 use crate::pending::run;
 
 /// Reports the loss of a lock. Returned by `keep` and `enter`. It does not own the lock; the ticket does.
+///
+/// It also reports a stop request, with the reason `closed`. A running section then still holds its lock.
 #[derive(Debug, uniffi::Object)]
 pub struct Kept(pub(crate) Monitor);
 
@@ -24,6 +26,18 @@ impl Kept {
     #[must_use]
     pub fn is_lost(&self) -> bool {
         self.0.loss().is_some()
+    }
+
+    /// Whether `lost` would return: after a stop request, a loss or the release.
+    #[must_use]
+    pub fn should_stop(&self) -> bool {
+        self.0.should_stop()
+    }
+
+    /// Returns a handle that ignores stop requests, so that work that is finishing can still detect a loss.
+    #[must_use]
+    pub fn loss_only(&self) -> Self {
+        Self(self.0.loss_only())
     }
 
     /// Why the lock was lost, if it was: `time_limit`, `renewal_rejected`, `renewal_unconfirmed`,

@@ -16,6 +16,7 @@ mod acquire;
 mod acquire_all;
 mod broker;
 mod election;
+mod elector;
 mod error;
 mod grant;
 mod kept;
@@ -29,6 +30,7 @@ mod ticket;
 mod tickets;
 #[cfg(unix)]
 mod waiter;
+mod warnings;
 
 uniffi::setup_scaffolding!();
 

@@ -5,6 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use ticketing::bridge::{Call, ErrorCode, ErrorInfo, ForkGuard, Handle, Output, Request};
 
 use crate::error::TicketError;
+use crate::warnings;
 
 type Outcome = Result<Output, ErrorInfo>;
 
@@ -12,6 +13,7 @@ type Outcome = Result<Output, ErrorInfo>;
 pub(crate) async fn run(request: Request) -> Outcome {
     let pending = Pending::submit(request);
     pending.call.completed().await;
+    warnings::flush();
     pending.call.claim()
 }
 
@@ -39,6 +41,8 @@ impl Pending {
 
 impl Pending {
     pub(crate) fn submit(request: Request) -> Self {
+        // A forked child needs its own subscription.
+        warnings::subscribe();
         Self { call: request.submit(), outcome: ForkGuard::new(Mutex::new(None)) }
     }
 
@@ -49,6 +53,7 @@ impl Pending {
 
     /// Takes the result of a completed request. An error is returned on every call.
     pub(crate) fn take(&self) -> Outcome {
+        warnings::flush();
         let mut stored = self.completed_outcome()?;
         let outcome = match stored.take() {
             None => self.call.claim(),
@@ -61,8 +66,11 @@ impl Pending {
 
     /// Takes the locks of a completed acquire or adoption.
     pub(crate) fn take_handle(&self) -> Result<Handle, ErrorInfo> {
-        let Output::Acquired(handle) = self.take()? else { return Err(unexpected_output()) };
-        Ok(handle)
+        match self.take()? {
+            Output::Acquired(handle) => Ok(handle),
+            Output::Done => Err(ErrorInfo::new(ErrorCode::Cancelled, "the elector was stopped")),
+            _ => Err(unexpected_output()),
+        }
     }
 
     /// Returns the request that resolves an indeterminate acquire.

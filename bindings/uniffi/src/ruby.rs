@@ -8,11 +8,12 @@ use ticketing::bridge::{MAX_KEY_LIST, Output};
 use crate::acquire::Place;
 use crate::broker::TicketBroker;
 use crate::election::KeyStatus;
+use crate::elector::Elector;
 use crate::error::TicketError;
 use crate::grant::Grant;
 use crate::kept::Kept;
 use crate::pending::Pending;
-use crate::settings::AcquireOptions;
+use crate::settings::{AcquireOptions, CampaignOptions};
 use crate::tickets::Tickets;
 
 /// The result of a request.
@@ -64,11 +65,20 @@ impl Pending {
 #[uniffi::export]
 impl TicketBroker {
     fn begin_acquire(&self, key: String, options: AcquireOptions) -> Result<Pending, TicketError> {
-        Ok(Pending::submit(self.0.acquire(key, options.into()).validate()?))
+        Ok(self.acquire_with(key, options)?.0)
     }
 
     fn begin_acquire_all(&self, keys: Vec<String>, options: AcquireOptions) -> Result<Pending, TicketError> {
-        Ok(Pending::submit(self.0.acquire_all(keys, options.into()).validate()?))
+        Ok(self.acquire_all_with(keys, options)?.0)
+    }
+
+    fn begin_campaign(
+        &self,
+        name: String,
+        value: String,
+        options: CampaignOptions,
+    ) -> Result<Pending, TicketError> {
+        Ok(self.campaign_with(name, value, options)?.0)
     }
 
     /// A JSON array is adopted as a set.
@@ -131,6 +141,13 @@ impl Tickets {
 impl Kept {
     fn begin_lost(&self) -> Pending {
         Pending::submit(self.0.lost())
+    }
+}
+
+#[uniffi::export]
+impl Elector {
+    fn begin_next(&self) -> Pending {
+        Pending::submit(self.0.next())
     }
 }
 

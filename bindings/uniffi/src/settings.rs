@@ -1,6 +1,6 @@
 //! Client settings and acquire options.
 
-use ticketing::bridge::{AcquireArgs, Config, TlsConfig};
+use ticketing::bridge::{AcquireArgs, CampaignArgs, Config, TlsConfig};
 
 /// Client settings.
 #[derive(uniffi::Record)]
@@ -32,6 +32,9 @@ pub struct BrokerSettings {
     /// never sent over the network. Default: none.
     #[uniffi(default = None)]
     pub secret: Option<Vec<u8>>,
+    /// A file with the secret, instead of `secret`. It is read again on each reconnect.
+    #[uniffi(default = None)]
+    pub secret_file: Option<String>,
 }
 
 /// Server certificate verification settings.
@@ -55,15 +58,48 @@ pub struct TlsSettings {
     pub dangerously_accept_any_certificate: bool,
 }
 
-/// The options of an acquire. Durations are in seconds.
-#[derive(uniffi::Record)]
+/// The options of an acquire; see `TicketBroker.acquire`. Durations are in seconds.
+#[derive(Default, uniffi::Record)]
 pub struct AcquireOptions {
-    pub(crate) wait: Option<f64>,
-    pub(crate) lease: Option<f64>,
-    pub(crate) min_remaining: Option<f64>,
-    pub(crate) hold_at_least: Option<f64>,
-    pub(crate) limit: Option<i64>,
-    pub(crate) shared: bool,
+    /// The maximum time in the queue. Default: 30.
+    #[uniffi(default = None)]
+    pub wait: Option<f64>,
+    /// The lease TTL. Default: 60.
+    #[uniffi(default = None)]
+    pub lease: Option<f64>,
+    /// The lease time that must remain at the grant.
+    #[uniffi(default = None)]
+    pub min_remaining: Option<f64>,
+    /// The minimum hold time.
+    #[uniffi(default = None)]
+    pub hold_at_least: Option<f64>,
+    /// The maximum number of holders of a semaphore.
+    #[uniffi(default = None)]
+    pub limit: Option<i64>,
+    /// Acquires a read lock. Not together with `limit`.
+    #[uniffi(default = false)]
+    pub shared: bool,
+    /// An exact limit on the duration of the acquire. It is then cancelled, and fails with `Timeout`, or with
+    /// `NotConnected` if it was not sent. `wait` still applies.
+    #[uniffi(default = None)]
+    pub deadline: Option<f64>,
+    /// Verifies an acquire that got no response, and starts a new one if it was not granted.
+    #[uniffi(default = false)]
+    pub resolve: bool,
+}
+
+/// The options of a campaign, in seconds.
+#[derive(uniffi::Record)]
+pub struct CampaignOptions {
+    /// The maximum time until the election is won. Default: no limit.
+    #[uniffi(default = None)]
+    pub wait: Option<f64>,
+    /// The auto-renewed lease. Default: 10.
+    #[uniffi(default = None)]
+    pub lease: Option<f64>,
+    /// An exact limit on the wait, as in `AcquireOptions`.
+    #[uniffi(default = None)]
+    pub deadline: Option<f64>,
 }
 
 impl From<BrokerSettings> for Config {
@@ -72,6 +108,7 @@ impl From<BrokerSettings> for Config {
         config.addresses = settings.addresses;
         config.secret = settings.secret.unwrap_or_default().into();
         config.legacy_secret = settings.token.unwrap_or_default().into();
+        config.secret_file = settings.secret_file.map(Into::into);
         config.tls = settings.tls.map(Into::into);
         config.expect_domain = settings.expect_domain;
         config.max_pending = settings.max_pending.map(|requests| requests as usize);
@@ -102,6 +139,15 @@ impl From<AcquireOptions> for AcquireArgs {
             options.hold_at_least.unwrap_or(default.hold_at_least),
         );
         (args.limit, args.shared) = (options.limit, options.shared);
+        (args.deadline, args.resolve) = (options.deadline, options.resolve);
+        args
+    }
+}
+
+impl From<CampaignOptions> for CampaignArgs {
+    fn from(CampaignOptions { wait, lease, deadline }: CampaignOptions) -> Self {
+        let mut args = Self::default();
+        (args.wait, args.lease, args.deadline) = (wait, lease.unwrap_or(args.lease), deadline);
         args
     }
 }

@@ -14,7 +14,7 @@ use crate::broker::TicketBroker;
 use crate::election::{KeyStatus, Leader};
 use crate::error::TicketError;
 use crate::grant::{Grant, grant_from_json, grants_from_json};
-use crate::settings::BrokerSettings;
+use crate::settings::{AcquireOptions, BrokerSettings};
 use crate::ticket::Ticket;
 
 /// Starts a server and connects to it.
@@ -24,6 +24,7 @@ fn connect() -> (Server, TicketBroker) {
     let settings = BrokerSettings {
         addresses,
         secret: None,
+        secret_file: None,
         token: None,
         tls: None,
         expect_domain: None,
@@ -273,4 +274,34 @@ fn election_is_observed_until_the_leader_resigns() {
     ticket.enter().unwrap();
     ticket.discard();
     assert_eq!(block_on(broker.next_leader(name(), elected)).unwrap(), None);
+}
+
+#[test]
+fn a_stopped_elector_keeps_its_term_and_cancels_its_campaign() {
+    let (_server, broker) = connect();
+    let elector = broker.elector("k".to_owned(), "a".to_owned(), None).unwrap();
+    elector.start().unwrap();
+    let campaign = elector.next().unwrap();
+    block_on(campaign.join()).unwrap();
+    let ticket = campaign.ticket().unwrap();
+    let (kept, next) = (ticket.enter().unwrap(), elector.next().unwrap());
+
+    elector.stop();
+    block_on(next.join()).unwrap();
+    assert!(matches!(next.ticket(), Err(TicketError::Cancelled { .. })));
+    assert!(kept.should_stop() && !kept.loss_only().is_lost() && elector.next().is_none());
+    assert_eq!(elector.token(), Some(ticket.token()));
+    block_on(ticket.exit()).unwrap();
+}
+
+#[test]
+fn errors_spell_options_in_camel_case() {
+    let (_server, broker) = connect();
+    for (name, options) in [
+        ("holdAtLeast", AcquireOptions { hold_at_least: Some(251.0), ..Default::default() }),
+        ("minRemaining", AcquireOptions { min_remaining: Some(-1.0), ..Default::default() }),
+    ] {
+        assert!(broker.acquire_with("k".to_owned(), options).unwrap_err().to_string().contains(name));
+    }
+    assert!(joined(&broker).ticket().unwrap().keep(-1.0).unwrap_err().to_string().contains("upTo"));
 }

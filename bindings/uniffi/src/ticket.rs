@@ -97,6 +97,12 @@ impl Ticket {
         Ok(Kept(self.0.monitor()?))
     }
 
+    /// Signals the threads that watch this ticket, as when the section is cancelled. The lock stays held and
+    /// renewed until `exit`.
+    pub fn request_stop(&self) {
+        self.0.request_stop();
+    }
+
     /// Ends the critical section and releases the lock. If the lock was reported as lost, other than by
     /// `shutdown`, this returns immediately and lets the lease expire.
     ///

@@ -85,6 +85,11 @@ impl Tickets {
         Ok(Kept(self.handle.monitor()?))
     }
 
+    /// Like `Ticket.request_stop`.
+    pub fn request_stop(&self) {
+        self.handle.request_stop();
+    }
+
     /// Ends the critical section, like `Ticket.exit`. Errors are reported as for `release`.
     pub async fn exit(&self) -> Result<(), TicketError> {
         self.run(self.handle.exit()).await

@@ -33,6 +33,9 @@ require_relative 'ticketing/tickets'
 require_relative 'ticketing/acquiring'
 require_relative 'ticketing/acquire'
 require_relative 'ticketing/acquire_all'
+require_relative 'ticketing/cancellation'
+require_relative 'ticketing/scope'
+require_relative 'ticketing/elector'
 require_relative 'ticketing/broker'
 
 module Ticketing

@@ -32,6 +32,7 @@ class ConformanceTest < Minitest::Test
       @errors = {}
       @blocks = {}
       @watches = {}
+      @electors = {}
     end
 
     # Starts a call and returns a lambda that waits for its outcome.
@@ -49,7 +50,15 @@ class ConformanceTest < Minitest::Test
       when 'exit'
         thread, finish = @blocks.delete(call['of'])
         finish.close
-        -> { thread.join && { kind: 'released' } }
+        -> { { kind: thread&.join ? 'released' : 'done' } }
+      when 'elector' then start_elector(broker, call)
+      when 'term'
+        lambda do
+          ticket, finish = @electors.fetch(call['of']).last.pop
+          @blocks[call['id']] = [nil, finish]
+          store(call, ticket)
+        end
+      when 'stop' then -> { @electors.fetch(call['of']).first.stop || { kind: 'done' } }
       when 'key_for' then -> { { kind: 'key', key: Ticketing.key_for(call['name']) } }
       when 'cancel'
         @acquires.fetch(call['of']).cancel
@@ -94,6 +103,7 @@ class ConformanceTest < Minitest::Test
         -> { { kind: 'done' } }
       when 'lost'
         kept = @tickets.fetch(call['of']).monitor
+        kept = kept.loss_only if call['loss_only']
         -> { kept.lost ? { kind: 'lost', reason: kept.reason } : { kind: 'ended' } }
       when 'verify'
         error = @errors.fetch(call['of'])
@@ -155,6 +165,17 @@ class ConformanceTest < Minitest::Test
       -> { outcome(call) { entered.pop || thread.value } }
     end
 
+    # The block runs until `exit`.
+    def start_elector(broker, call)
+      terms = Queue.new
+      elector = broker.elector(key(call), call['value'], lease: seconds(call['lease'])) do |ticket|
+        terms << [ticket, finish = Queue.new]
+        finish.pop
+      end
+      @electors[call['id']] = [elector.start, terms]
+      -> { { kind: 'done' } }
+    end
+
     # An Enumerator can only be advanced by one thread, so each watch has its own.
     def start_watch(broker, call)
       leaders = broker.watch(key(call))
@@ -178,8 +199,8 @@ class ConformanceTest < Minitest::Test
     end
 
     def acquire_options(call)
-      durations = %w[wait lease min_remaining hold_at_least].to_h { |name| [name.to_sym, seconds(call[name])] }
-      durations.merge(shared: call['shared'], limit: call['limit']).compact
+      durations = %w[wait lease min_remaining hold_at_least deadline].to_h { |name| [name.to_sym, seconds(call[name])] }
+      durations.merge(shared: call['shared'], limit: call['limit'], resolve: call['resolve']).compact
     end
 
     def outcome(call)

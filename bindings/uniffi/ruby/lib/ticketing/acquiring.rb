@@ -14,7 +14,8 @@ module Ticketing
     end
 
     def take # :nodoc:
-      ticket_of(Native.response(@native, self))
+      response = Native.response(@native, self)
+      response.acquired? ? ticket_of(response) : raise(Cancelled, 'the elector was stopped')
     end
 
     def verify(timeout) # :nodoc:

@@ -24,6 +24,7 @@ module Ticketing
     # Returns immediately and connects in the background.
     #
     # +secret+:: the client secret shared with the servers. It is never sent over the network.
+    # +secret_file+:: a file with the secret. Like +ca_file+, it is read again on each reconnect.
     # +tls+:: +true+, or a hash with +ca_file+, +ca_pem+, +server_name+,
     #         +dangerously_accept_any_certificate+.
     # +expect_domain+:: use only servers in this fencing domain (32 hexadecimal digits).
@@ -34,7 +35,8 @@ module Ticketing
     #                 program and host, such as +payroll.rb@db3+. An empty string sends no name.
     # +token+:: legacy alias of +secret+. Pass only one of the two.
     def initialize(*addresses, secret: nil, tls: nil, expect_domain: nil, max_pending: nil, only_configured: false,
-                   client_name: nil, token: nil)
+                   client_name: nil, token: nil, secret_file: nil)
+      secret_file = secret_file.to_path if secret_file.respond_to?(:to_path)
       tls = {} if tls == true
       tls = TicketingUniffi::TlsSettings.new(**tls) if tls
       @native = Native.call do
@@ -42,7 +44,8 @@ module Ticketing
           addresses: addresses.flatten.map { |address| Native.text('address', address) },
           secret: secret, token: token, tls: tls || nil, expect_domain: expect_domain,
           max_pending: max_pending && Native.integer('max_pending', max_pending, 32),
-          only_configured: only_configured, client_name: client_name
+          only_configured: only_configured, client_name: client_name,
+          secret_file: secret_file && Native.text('secret_file', secret_file)
         )
         TicketingUniffi::TicketBroker.new(settings)
       end
@@ -69,6 +72,10 @@ module Ticketing
     # released earlier. If the process exits first, the lock is held until its lease expires, so set +lease+
     # close to it, with +keep+ for longer jobs.
     #
+    # +deadline+ is an exact limit on the wait, in seconds, which also applies to an unresponsive server. +resolve+
+    # verifies an acquire that got no response, and starts a new one if it was not granted. A +cancellation+ lets
+    # another thread withdraw the waiter or ask the block to stop; see Cancellation.
+    #
     # If the wait is interrupted (Timeout.timeout, Thread#raise, a signal), the client leaves the queue and
     # releases any late grant.
     #
@@ -77,9 +84,9 @@ module Ticketing
     # outcome with Indeterminate#verify. Raises InsufficientLease if the ticket arrives expired or with less
     # than +min_remaining+ left.
     def acquire(key, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false, limit: nil,
-                keep: nil, raise_on_release_error: false, &block)
-      hold(block, keep, raise_on_release_error, abandon: hold_at_least) do
-        begin_acquire(key, wait:, lease:, min_remaining:, hold_at_least:, shared:, limit:)
+                deadline: nil, resolve: false, keep: nil, cancellation: nil, raise_on_release_error: false, &block)
+      Scope.hold(block, keep:, cancellation:, raise_on_release_error:, abandon: hold_at_least) do
+        begin_acquire(key, wait:, lease:, min_remaining:, hold_at_least:, shared:, limit:, deadline:, resolve:)
       end
     end
 
@@ -96,16 +103,17 @@ module Ticketing
     #
     # Raises the same errors as #acquire, for the lock that could not be acquired.
     def acquire_all(keys, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false, limit: nil,
-                    keep: nil, raise_on_release_error: false, &block)
-      hold(block, keep, raise_on_release_error, abandon: hold_at_least) do
-        begin_acquire_all(keys, wait:, lease:, min_remaining:, hold_at_least:, shared:, limit:)
+                    deadline: nil, resolve: false, keep: nil, cancellation: nil, raise_on_release_error: false, &block)
+      Scope.hold(block, keep:, cancellation:, raise_on_release_error:, abandon: hold_at_least) do
+        begin_acquire_all(keys, wait:, lease:, min_remaining:, hold_at_least:, shared:, limit:, deadline:, resolve:)
       end
     end
 
     # Tries once without queueing, and raises Timeout if the lock is held. Otherwise like #acquire.
-    def try_acquire(key, lease: nil, hold_at_least: nil, shared: false, limit: nil, keep: nil,
-                    raise_on_release_error: false, &block)
-      acquire(key, wait: 0, lease:, hold_at_least:, shared:, limit:, keep:, raise_on_release_error:, &block)
+    def try_acquire(key, lease: nil, hold_at_least: nil, shared: false, limit: nil, deadline: nil, resolve: false,
+                    keep: nil, cancellation: nil, raise_on_release_error: false, &block)
+      acquire(key, wait: 0, lease:, hold_at_least:, shared:, limit:, deadline:, resolve:, keep:, cancellation:,
+                   raise_on_release_error:, &block)
     end
 
     # Waits to win the election +name+, for up to +wait+ seconds (default: no limit). +value+ is what observers
@@ -113,15 +121,25 @@ module Ticketing
     #
     # The leadership is a Ticket whose +lease+ (default 10 seconds) is auto-renewed. With a block, yields it and
     # resigns however the block exits; poll <tt>ticket.lost?</tt> between steps. Without a block, returns it, and
-    # Ticket#release resigns.
+    # Ticket#release resigns. +deadline+ and +cancellation+ are as for #acquire.
     #
     # Raises the errors of #acquire, and Unsupported if the servers do not support elections.
-    def campaign(name, value, wait: nil, lease: nil, raise_on_release_error: false, &block)
-      args = [Native.text('name', name), Native.text('value', value), Native.seconds('wait', wait),
-              Native.seconds('lease', lease)]
-      hold(block, nil, raise_on_release_error, abandon: false) do
+    def campaign(name, value, wait: nil, lease: nil, deadline: nil, cancellation: nil, raise_on_release_error: false, &block)
+      options = TicketingUniffi::CampaignOptions.new(**seconds(wait:, lease:, deadline:))
+      args = [Native.text('name', name), Native.text('value', value), options]
+      Scope.hold(block, cancellation:, raise_on_release_error:) do
         Acquiring.new(Native.call { @native.begin_campaign(*args) })
       end
+    end
+
+    # Returns an Elector for the election +name+; call its +start+. It runs the block like #campaign, and campaigns
+    # again, with backoff, after a loss, an outage or a rejection, and after the block returns or raises.
+    def elector(name, value, lease: nil, &block)
+      raise ArgumentError, 'elector requires a block, which runs during each term' unless block
+
+      name = Native.text('name', name)
+      native = Native.call { @native.elector(name, Native.text('value', value), Native.seconds('lease', lease)) }
+      Elector.new(native, name, block)
     end
 
     # Returns the KeyStatus of any key. The read is linearizable.
@@ -160,28 +178,29 @@ module Ticketing
     # The server confirms the grant by renewing it for +lease+ seconds. Raises NotHeld if the grant is no longer
     # valid, WrongDomain if it belongs to another cluster, or the errors of Ticket#renew. The lock then stays
     # detached.
-    def adopt(grant, lease: 60, keep: nil, raise_on_release_error: false, &block)
+    def adopt(grant, lease: 60, keep: nil, cancellation: nil, raise_on_release_error: false, &block)
       lease = Native.seconds('lease', lease)
-      hold(block, keep, raise_on_release_error, abandon: true) do
+      Scope.hold(block, keep:, cancellation:, raise_on_release_error:, abandon: true) do
         Acquiring.new(Native.call { @native.begin_adopt(Native.grant_json(grant), lease) })
       end
     end
 
     # Starts acquiring +key+ and returns an Acquire without blocking. Acquires of the same key queue in the
     # order they were started.
-    def begin_acquire(key, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false, limit: nil)
-      options = native_options(shared, limit, wait:, lease:, min_remaining:, hold_at_least:)
+    def begin_acquire(key, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false, limit: nil,
+                      deadline: nil, resolve: false)
+      options = native_options(shared, limit, resolve, wait:, lease:, min_remaining:, hold_at_least:, deadline:)
       Acquire.new(Native.call { @native.begin_acquire(Native.text('key', key), options) })
     end
 
     # Starts #acquire_all and returns an AcquireAll without blocking.
     def begin_acquire_all(keys, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false,
-                          limit: nil)
+                          limit: nil, deadline: nil, resolve: false)
       raise TypeError, "keys must be an Enumerable, not #{keys.class}" unless keys.is_a?(Enumerable)
 
       # The enumeration may be endless. The native library rejects a list that exceeds the limit.
       keys = keys.first(TicketingUniffi.max_key_list + 1).map { |key| Native.text('element of keys', key) }
-      options = native_options(shared, limit, wait:, lease:, min_remaining:, hold_at_least:)
+      options = native_options(shared, limit, resolve, wait:, lease:, min_remaining:, hold_at_least:, deadline:)
       AcquireAll.new(Native.call { @native.begin_acquire_all(keys, options) })
     end
 
@@ -218,60 +237,18 @@ module Ticketing
 
     private
 
-    def native_options(shared, limit, durations)
-      durations = durations.to_h { |name, secs| [name, Native.seconds(name, secs)] }
+    def native_options(shared, limit, resolve, durations)
       limit = Native.integer('limit', limit) unless limit.nil?
-      TicketingUniffi::AcquireOptions.new(shared:, limit:, **durations)
+      TicketingUniffi::AcquireOptions.new(shared:, limit:, resolve:, **seconds(durations))
+    end
+
+    def seconds(durations)
+      durations.to_h { |name, secs| [name, Native.seconds(name, secs)] }
     end
 
     # With +seen+, first waits until the token of the leader differs from it.
     def observe(key, seen = nil)
       KeyStatus.from_native(Native.request { @native.begin_status(key, seen) }.status)
-    end
-
-    # Starts an acquire by yielding, then runs +block+ with the ticket. Without +block+, returns the ticket.
-    #
-    # +abandon+ is for a ticket that a release would not undo if the caller never receives it: an adopted one, or
-    # one with a minimum hold.
-    def hold(block, keep, raise_on_release_error, abandon:)
-      keep = Native.seconds('keep', keep)
-      unless keep.nil? || (0...Float::INFINITY).cover?(keep)
-        # Ticket#keep validates this too, but only after the lock has been acquired.
-        raise InvalidInput, "invalid keep #{keep}: expected a finite, non-negative number of seconds"
-      end
-
-      acquire = ticket = nil
-      Native.uninterruptible { acquire = yield }
-      acquire.join
-      Native.uninterruptible { ticket = acquire.take }
-      ticket.start_block if block
-      ticket.keep(keep) if keep
-      delivered = true
-      block ? block.call(ticket) : ticket
-    rescue Exception # rubocop:disable Lint/RescueException
-      failed = true
-      raise
-    ensure
-      if ticket.nil?
-        # Has an effect only if the wait was interrupted.
-        acquire&.cancel
-      elsif abandon && !delivered
-        ticket.abandon
-      elsif block || !delivered
-        end_block(ticket, raise_on_release_error, failed)
-      end
-    end
-
-    def end_block(ticket, raises, failed)
-      ticket.end_block
-    rescue Error => e
-      raise if raises && !failed
-
-      outcome = failed ? 'raised an exception' : 'completed'
-      warn "ticketing: release failed after the block #{outcome}: #{e.message}"
-    ensure
-      # Has an effect only if the release was interrupted before it started.
-      ticket.discard
     end
   end
 end

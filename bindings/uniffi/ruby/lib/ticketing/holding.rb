@@ -55,12 +55,41 @@ module Ticketing
       @kept || (@monitor ||= Kept.new(Native.call { @native.monitor }, self))
     end
 
-    # Whether the protected work must stop: the lease is about to expire, or the client is closing. See #monitor
+    # Whether the protected work must stop: the lease is about to expire, or a stop was requested. See #monitor
     # for the reason. Always true in a forked child.
     def lost?
       monitor.lost?
     rescue NotHeld, Forked => e
       e.is_a?(Forked)
+    end
+
+    # Like #lost?, but also true after the release, so it suits a thread that can outlive the block.
+    def should_stop?
+      monitor.should_stop?
+    rescue NotHeld, Forked
+      true
+    end
+
+    # Blocks until #should_stop?, for at most +timeout+ seconds, and returns its value.
+    def wait_for_stop(timeout = nil)
+      monitor.wait_for_stop(timeout)
+    rescue NotHeld, Forked
+      true
+    end
+
+    # Like #monitor, but ignores stop requests. After its loss, the work must end immediately.
+    def loss_only
+      monitor.loss_only
+    end
+
+    # Makes #should_stop? and #lost? true in every thread. The lock stays held and renewed.
+    def request_stop
+      # The monitor retains the request after the release.
+      monitor
+      Native.call { @native.request_stop }
+      nil
+    rescue NotHeld, Forked
+      nil
     end
 
     # Releases the lock, retrying for up to 5 s. If the caller is interrupted, the release continues in the

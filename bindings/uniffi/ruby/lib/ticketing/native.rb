@@ -39,8 +39,8 @@ module Ticketing
       end
 
       # Blocks until the request completes. An interrupt does not cancel it.
-      def join(pending)
-        call { Waiter.use { |waiter| waiter.wait(pending) } }
+      def join(pending, timeout = nil)
+        call { Waiter.use { |waiter| waiter.wait(pending, timeout) } }
       end
 
       # Takes the result of a completed request. An Indeterminate error verifies +acquire+.
@@ -60,6 +60,15 @@ module Ticketing
         raise TypeError, "#{name} must be a number of seconds, not #{value.class}" unless value.is_a?(Numeric)
 
         value.to_f
+      end
+
+      # Validates a timeout that Ruby applies. Returns nil for no limit.
+      def timeout(value)
+        secs = seconds('timeout', value)
+        return if secs.nil? || secs.infinite? == 1
+        return secs if secs >= 0
+
+        raise InvalidInput, "invalid timeout #{secs}: expected a non-negative number of seconds"
       end
 
       # The generated code would silently truncate a fraction. With +bits+, the value must be unsigned.
@@ -97,7 +106,9 @@ module Ticketing
 
       def translate(error, **details)
         kind = Ticketing.const_get(error.class.name.split('::').last)
-        kind.new(error.reason, key: error.key, owner: error.owner, token: error.token, **details)
+        # The native library spells options for Kotlin and Swift.
+        message = error.reason.sub(/\A(invalid|both secret and) [a-z]\w+/) { |text| text.gsub(/(?=[A-Z])/, '_').downcase }
+        kind.new(message, key: error.key, owner: error.owner, token: error.token, **details)
       end
     end
   end

@@ -28,9 +28,15 @@ module Ticketing
       @io = IO.for_fd(@native.descriptor, autoclose: false)
     end
 
-    # Blocks until the request completes.
-    def wait(pending)
-      @io.wait_readable until @native.poll(pending)
+    # Blocks until the request completes or +timeout+ seconds have elapsed.
+    def wait(pending, timeout = nil)
+      deadline = timeout && (Process.clock_gettime(Process::CLOCK_MONOTONIC) + timeout)
+      until @native.poll(pending)
+        left = deadline && (deadline - Process.clock_gettime(Process::CLOCK_MONOTONIC))
+        break if left&.negative?
+
+        @io.wait_readable(left)
+      end
     end
 
     def close
