@@ -89,11 +89,12 @@ pub(crate) fn run(args: &Ping, connection: &Connection, format: Format) -> Resul
 /// Explains why no server is serving. `cause` is the result of [`wait_for_leader`].
 fn diagnose(servers: &[Server], cause: &str) -> String {
     let nodes = || servers.iter().filter(|server| server.open && server.node.is_some());
+    // A follower names its last leader even after a loss of quorum, so only a majority of them rules that out.
+    let followers = nodes().filter(|node| node.leads == Some(false)).count();
     if nodes().next().is_none() {
         "no server is available".to_owned()
-    } else if !cause.is_empty() && nodes().any(|node| node.leads == Some(false)) {
-        // A follower reports its role only by naming a leader.
-        format!("no server is available: the leader is unreachable{cause}")
+    } else if !cause.is_empty() && followers > servers.len() / 2 {
+        format!("no server is available{cause}")
     } else {
         "no server is available: check that a quorum of nodes is running and connected".to_owned()
     }
