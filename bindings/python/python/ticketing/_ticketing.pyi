@@ -92,13 +92,17 @@ class Fence:
         """
         Returns the default name of the fence table.
         """
+    def fail(self, /, message: str) -> None:
+        """
+        Records that the statement failed, with the driver's message.
+        """
     def is_accepted(self, /) -> bool:
         """
         Returns whether the write may proceed.
         """
-    def record(self, /, row: SupportsGetItem[int, str | None] | None) -> None:
+    def record(self, /, row: SupportsGetItem[int, str | None]) -> None:
         """
-        Records the first row of the statement (empty if it has none), or `None` if it failed.
+        Records the first row of the statement, which is empty if it has none.
         """
     def rejection(self, /) -> tuple[str, str, str, int, int | None, tuple[str, str] | None] | None:
         """
@@ -127,6 +131,10 @@ class Handle:
     def enter(self, /) -> None: ...
     def exit(self, /) -> Request: ...
     def generation(self, /) -> int: ...
+    def grants(self, /) -> list[str]:
+        """
+        The JSON of each grant.
+        """
     def is_owned(self, /) -> bool: ...
     def is_set(self, /) -> bool: ...
     def keep(self, /, up_to: int | float | timedelta) -> Monitor: ...
