@@ -12,8 +12,13 @@
  * Rolls back the transaction and rejects with `StaleToken` if the fence has seen a higher token, `ForeignDomain` if the
  * fence belongs to another fencing domain, `UnusableFence` if the table is missing or cannot store every token, or
  * `NoTransaction` if no transaction is open. Driver errors, such as a deadlock, propagate unchanged.
+ *
+ * Set `managed` if a query builder or an ORM owns the transaction. A rejection then aborts it instead: every later
+ * statement fails until the owner rolls back, fully or to a savepoint.
  */
-export function guardPg(client: PgClient, ticket: Claims, options?: FenceOptions): Promise<void>;
+export function guardPg(client: PgClient, ticket: Claims, options?: FenceOptions & {
+    managed?: boolean | undefined;
+}): Promise<void>;
 
 /**
  * The required subset of a `pg` `Client` or `PoolClient`. A `Pool` does not work, because it has no transactions.
@@ -65,7 +70,7 @@ export type Held = {
  */
 export type FenceOptions = {
     /**
-     * The name of the fence table. Default: `ticketing_fence`.
+     * The fence table, as `name` or `schema.name`. Default: `ticketing_fence`.
      */
     table?: string | undefined;
 };
@@ -180,7 +185,7 @@ export class ForeignDomain extends FencingError {
     readonly seenDomain: string;
 }
 
-/** The fence table is missing, or cannot reliably store every key and token. */
+/** The fence table is missing or read-only, or cannot reliably store every key and token. */
 export class UnusableFence extends FencingError {
     readonly code: "unusable_fence";
 }

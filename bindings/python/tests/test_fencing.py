@@ -163,6 +163,13 @@ def test_share_is_fenced_by_generation_and_slot(
             ticket.detach()
 
 
+def test_adopted_multi_lock_keeps_its_shares(database: Database, broker: ticketing.TicketBroker) -> None:
+    with broker.lock("a", limit=2) as first:
+        with broker.adopt_sync([broker.acquire_sync(key, limit=2).detach() for key in "ab"]) as both:
+            sell(database, both, "second permit")
+        sell(database, first, "first permit")
+
+
 def test_leadership_is_fenced_by_its_token(database: Database, broker: ticketing.TicketBroker) -> None:
     with broker.campaign("seat:12", "a") as leadership:
         sell(database, leadership, "a")

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol, TypeAlias, cast
 
 from .._grant import Grant
-from .._ticket import Ticket
+from .._ticket import Ticket, Tickets
 from .._ticketing import Fence
 from ._errors import ForeignDomain, NoTransaction, StaleToken, UnusableFence
 
@@ -137,6 +137,9 @@ def _split(ticket: Any) -> tuple[list[tuple[str, str, str | None]], list[str]]:
     for claim in cast("Sequence[Any]", ticket if is_list else [ticket]):
         if _is_share(claim):
             grants.append(json.dumps({name: getattr(claim, name) for name in _SHARE_FIELDS}))
+        elif isinstance(claim, Tickets):
+            # Adopted locks can be shares, which `tokens` does not describe.
+            grants += claim._grants_json()
         elif hasattr(claim, "token"):
             locks.append(_lock(claim.key, claim.token, claim.domain))
         elif hasattr(claim, "tokens"):
