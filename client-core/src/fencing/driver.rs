@@ -8,13 +8,13 @@ use crate::bridge::fencing::{Claims, Dialect, Fence, Placeholder, Response, Step
 type Row = (Option<String>, Option<String>, Option<String>);
 
 /// Returns the transaction if every claim passes its fence, and otherwise rolls it back.
-pub(super) async fn guard<DB>(
-    mut transaction: Transaction<'_, DB>,
+pub(super) async fn guard<'t, DB>(
+    mut transaction: Transaction<'t, DB>,
     dialect: Dialect,
     placeholder: Placeholder,
     table: &str,
     claims: Claims,
-) -> Result<Transaction<'_, DB>, FencingError>
+) -> Result<Transaction<'t, DB>, FencingError>
 where
     DB: Database<Arguments: IntoArguments<DB>>,
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
