@@ -49,6 +49,8 @@ pub struct Load {
     pub repeat: u32,
     /// The probability that an indeterminate acquire is verified.
     pub verify: u32,
+    /// Whether acquires resolve an indeterminate outcome themselves.
+    pub resolve: bool,
     /// The client secret.
     pub secret: &'static str,
 }
@@ -72,6 +74,7 @@ impl Default for Load {
             oversleep: 0,
             repeat: 2,
             verify: 50,
+            resolve: false,
             secret: "",
         }
     }

@@ -117,6 +117,7 @@ impl Worker {
         }
         let op = self.record.invoke(key, call);
         let acquire = self.broker.acquire(key, wait, lease).limit(limit);
+        let acquire = if self.load.resolve { acquire.resolve() } else { acquire };
         let placement = queries_position.then(|| acquire.placement());
         let result = tokio::time::timeout(timeout, self.await_with_position(op, acquire, placement)).await;
         let at = now();

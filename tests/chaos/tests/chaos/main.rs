@@ -24,6 +24,7 @@ mod misconfiguration;
 mod partitions;
 mod queues;
 mod replacements;
+mod resolution;
 mod rotation;
 mod routes;
 mod scale;
