@@ -22,8 +22,8 @@ pub(crate) fn quick(report: &mut Report) {
         cargo::run(python::tool("ruff")?.args(["check", "--no-cache"]))
     });
     report.step_if("shellcheck", tools::require(&["shellcheck"]), || {
-        let script =
-            "shellcheck .ci/run tests/manual/*.sh deploy/*/*.sh deploy/debian/post* deploy/debian/prerm";
+        let script = "shellcheck .ci/run tests/manual/*.sh tests/application/cli/*.sh \
+                      deploy/*/*.sh deploy/debian/post* deploy/debian/prerm";
         cargo::run(Command::new("sh").args(["-c", script]).current_dir(paths::root()))
     });
 }

@@ -3,6 +3,7 @@
 #![allow(clippy::print_stdout, reason = "tasks report their progress")]
 
 mod admin_api;
+mod application;
 mod cargo;
 mod compare;
 mod compatibility;
@@ -53,7 +54,7 @@ struct Cli {
 enum Task {
     /// Check formatting, spelling and lints.
     Check,
-    /// Run what CI runs: `cargo test`, the linters, the SDK suites and the chaos smoke set.
+    /// Run what CI runs: `cargo test`, the linters, the SDK suites, the application test and the chaos smoke set.
     ///
     /// Continues after a failed step and ends with a table of results. As root on Debian, installs missing
     /// system packages.
@@ -70,6 +71,8 @@ enum Task {
     },
     #[command(flatten)]
     Suite(Suite),
+    /// Run a service in every language against one cluster, with injected faults (see tests/application).
+    Application(application::Options),
     /// Upgrade clusters and data directories of each earlier release, which is built from the git history.
     Upgrade,
     /// Sell the seats of an event under injected faults, then audit the sale (see examples/seat-sale).
@@ -143,6 +146,7 @@ fn main() -> Result<ExitCode> {
         }
         Task::Manual { parts } => return Ok(manual::run(&parts)),
         Task::Suite(suite) => suite.prepare_and_run()?,
+        Task::Application(options) => application::prepare_and_run(&options)?,
         Task::Upgrade => compatibility::upgrade()?,
         Task::Demo { queue: true, .. } => queue::run()?,
         Task::Demo { sale, .. } => demo::run(&sale)?,

@@ -9,8 +9,8 @@ use anyhow::Result;
 use crate::report::Report;
 use crate::suite::{self, Suite};
 use crate::{
-    cargo, compatibility, conformance, deploy, docs, instructions, lint, manual, nextest, paths, simulation,
-    tools,
+    application, cargo, compatibility, conformance, deploy, docs, instructions, lint, manual, nextest, paths,
+    simulation, tools,
 };
 
 /// How much is tested. Each tier includes the previous one.
@@ -61,6 +61,7 @@ fn ci(report: &mut Report) {
         let languages = sdks.iter().map(|sdk| sdk.name()).chain(["rust"]).chain(has_c.then_some("c"));
         conformance::check(&languages.collect::<Vec<_>>())
     });
+    application(report, "application", None);
     chaos(report, "chaos-smoke", &["ip", "nft"], &smoke());
 }
 
@@ -71,6 +72,7 @@ fn remaining(report: &mut Report) {
     });
     let others = format!("not ({}) & not ({})", smoke(), compatibility::UPGRADE_TESTS);
     chaos(report, "chaos", &["ip", "tc", "nft", "promtool", tools::FAKETIME], &others);
+    application(report, "application-long", Some(application::LONG_FORM_EVENTS));
     let suites = available(report, &Suite::OTHERS);
     report.step("build-integrations", || prepare(&suites));
     report.step("integrations", || run_suites(&suites, None));
@@ -128,6 +130,12 @@ fn chaos(report: &mut Report, step: &'static str, tools: &[&str], filterset: &st
     report.step_if(step, tools::require_root().and_then(|()| tools::require(tools)), || {
         nextest::run(&["--test", "chaos", "--test", "harness"], "all", filterset)
     });
+}
+
+/// Runs the application test with the SDKs of the step `build-sdks`.
+fn application(report: &mut Report, step: &'static str, events: Option<usize>) {
+    report
+        .step_if(step, application::require(&application::Options::default()), || application::test(events));
 }
 
 /// The suites whose tools are installed. The others are reported as skipped.

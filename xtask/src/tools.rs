@@ -13,7 +13,7 @@ use crate::report::Report;
 /// Programs or libraries, each with the Debian package that provides it.
 type Tools = &'static [(&'static str, &'static str)];
 
-/// For fault injection and the SDK suites.
+/// For fault injection, the SDK suites and the application test.
 pub(crate) const FOR_CI: Tools = &[
     ("ip", "iproute2"),
     ("nft", "nftables"),
@@ -28,6 +28,7 @@ pub(crate) const FOR_CI: Tools = &[
     (RUBY_FFI, "ruby-ffi"),
     ("javac", "default-jdk-headless"),
     ("mvn", "maven"),
+    (DATABASES[0], "postgresql"),
     ("shellcheck", "shellcheck"),
 ];
 
@@ -36,7 +37,6 @@ pub(crate) const FOR_ALL: Tools = &[
     ("tc", "iproute2"),
     ("openssl", "openssl"),
     (FAKETIME, "libfaketime"),
-    (DATABASES[0], "postgresql"),
     (DATABASES[1], "mariadb-server-core"),
     (DATABASES[2], "redis-tools"),
     ("etcd", "etcd-server"),

@@ -22,6 +22,7 @@ const ROOTS: &[&str] = &[
     "server/peer/src/lib.rs",
     "server/src/lib.rs",
     "server/src/main.rs",
+    "tests/application/src/main.rs",
     "tests/history/src/lib.rs",
     "tests/simulation/src/lib.rs",
     "common/timers/src/lib.rs",

@@ -44,6 +44,20 @@ const WHOLE: &[(&str, &[&str], &str)] = &[
     ("docs/testing.md", &["python"], "bindings/python/tests/test_testing.py"),
 ];
 
+/// The guides, each with the file in tests/application that it shows. The application test runs those files.
+const SERVICES: [(&str, &str); 10] = [
+    ("docs/c.md", "c/service.c"),
+    ("docs/cli.md", "cli/service.sh"),
+    ("docs/go.md", "go/service.go"),
+    ("docs/java.md", "java/Service.java"),
+    ("docs/kotlin.md", "kotlin/Service.kt"),
+    ("docs/languages.md", "ruby/service.rb"),
+    ("docs/node.md", "node/service.mjs"),
+    ("docs/python.md", "python-asyncio/service.py"),
+    ("docs/python.md", "python-threads/service.py"),
+    ("docs/rust.md", "rust/service.rs"),
+];
+
 struct Block {
     page: String,
     language: String,
@@ -73,6 +87,12 @@ fn blocks() -> Vec<Block> {
         }
     }
     blocks
+}
+
+/// The index of the block that is identical to a service file.
+fn service_block(blocks: &[Block], (page, file): (&str, &str)) -> Option<usize> {
+    let source = read(&format!("tests/application/{file}"));
+    blocks.iter().position(|block| block.page == page && block.text == source)
 }
 
 /// Selects the first block on a page that has this language and contains these words.
@@ -138,7 +158,8 @@ fn every_block_has_a_test_and_every_test_has_its_block() {
             .position(|block| choice.matches(block))
             .unwrap_or_else(|| panic!("no block for {choice:?}"))
     };
-    let chosen = choices.iter().map(find).collect::<Vec<_>>();
+    let services = SERVICES.into_iter().filter_map(|service| service_block(&blocks, service));
+    let chosen = choices.iter().map(find).chain(services).collect::<Vec<_>>();
     let mut untested = Vec::new();
     for (number, Block { page, language, text }) in blocks.iter().enumerate() {
         let taken_whole =
@@ -149,6 +170,14 @@ fn every_block_has_a_test_and_every_test_has_its_block() {
         }
     }
     assert!(untested.is_empty(), "no test runs these (see CONTRIBUTING.md):\n\n{}", untested.join("\n"));
+}
+
+#[test]
+fn every_guide_shows_its_service_verbatim() {
+    let blocks = blocks();
+    let stale: Vec<_> =
+        SERVICES.into_iter().filter(|&service| service_block(&blocks, service).is_none()).collect();
+    assert!(stale.is_empty(), "copy these files of tests/application into their guides: {stale:?}");
 }
 
 #[test]

@@ -1,0 +1,164 @@
+//! Builds the services in tests/application, and runs them under injected faults.
+
+use std::process::{Command, Stdio};
+use std::{env, fs};
+
+use anyhow::Result;
+use clap::{Args, ValueEnum};
+
+use crate::{cargo, go, java, node, paths, python, suite, tools, uniffi};
+
+/// Enough to apply every kind of event to every service.
+pub(crate) const LONG_FORM_EVENTS: usize = 200;
+
+#[derive(Args, Default)]
+pub(crate) struct Options {
+    /// Determines the order of the events and their targets [default: 1].
+    #[arg(long)]
+    seed: Option<u64>,
+    /// The number of events; the long form has 200 [default: the short form].
+    #[arg(long)]
+    events: Option<usize>,
+    /// The services to run [default: all].
+    #[arg(long, value_delimiter = ',')]
+    services: Vec<Service>,
+    /// Inject only these kinds of event, as named in tests/application/README.md.
+    #[arg(long, value_name = "EVENTS")]
+    only: Vec<String>,
+}
+
+impl Options {
+    fn services(&self) -> &[Service] {
+        if self.services.is_empty() { Service::value_variants() } else { &self.services }
+    }
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Service {
+    Rust,
+    PythonAsyncio,
+    PythonThreads,
+    Node,
+    Ruby,
+    Go,
+    Java,
+    Kotlin,
+    C,
+    Cli,
+}
+
+impl Service {
+    fn require(self) -> Result<()> {
+        match self {
+            Self::Rust | Self::PythonAsyncio | Self::PythonThreads => Ok(()),
+            Self::Node => node::require(),
+            Self::Ruby => uniffi::require_ruby(),
+            Self::Go => go::require(),
+            Self::Java | Self::Kotlin => java::require(),
+            Self::C => tools::require(&["gcc"]),
+            Self::Cli => tools::require(&["bash"]),
+        }
+    }
+
+    /// Builds what the preparation of the SDK suites does not.
+    fn build(self) -> Result<()> {
+        let output = paths::target("application")?;
+        fs::create_dir_all(&output)?;
+        match self {
+            Self::Node => node::install_debug_addon(),
+            Self::Go => {
+                go::install_library(&paths::debug()?)?;
+                cargo::run(go::command("tests/application/go", &["build", "-o"])?.arg(output.join("go")))
+            }
+            Self::C => cargo::run(
+                Command::new("gcc")
+                    .current_dir(paths::root())
+                    .args(["-Wall", "-Wextra", "-Werror", "-pthread", "-Ibindings/c/include"])
+                    .args(["tests/application/c/service.c", "tests/application/c/work.c"])
+                    .arg(paths::debug()?.join("libticketing_c.a"))
+                    .args(["-lm", "-ldl", "-o"])
+                    .arg(output.join("c")),
+            ),
+            Self::Rust
+            | Self::PythonAsyncio
+            | Self::PythonThreads
+            | Self::Java
+            | Self::Kotlin
+            | Self::Ruby
+            | Self::Cli => Ok(()),
+        }
+    }
+
+    /// `NAME=COMMAND`, for a shell in tests/application.
+    fn argument(self) -> String {
+        // The JVM restarts too often to benefit from the optimizing compiler.
+        let jvm = |name: &str, class: &str| {
+            let classpath = format!("{name}/target/classes:$(cat {name}/target/classpath)");
+            format!(r#"{name}=java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp "{classpath}" {class}"#)
+        };
+        match self {
+            Self::Rust => r#"rust="$TARGET/debug/rust-service""#.into(),
+            Self::PythonAsyncio => r#"python-asyncio=PORT=0 "$PYTHON" python-asyncio/service.py"#.into(),
+            Self::PythonThreads => r#"python-threads="$PYTHON" python-threads/service.py"#.into(),
+            Self::Node => "node=node --expose-gc node/service.mjs".into(),
+            Self::Ruby => r#"ruby=GEM_HOME="$GEMS" ruby ruby/service.rb"#.into(),
+            Self::Go => r#"go="$TARGET/application/go""#.into(),
+            Self::Java => jvm("java", "Service"),
+            Self::Kotlin => jvm("kotlin", "ServiceKt"),
+            Self::C => r#"c="$TARGET/application/c""#.into(),
+            Self::Cli => r#"cli=PATH="$TARGET/debug:$PATH" bash cli/service.sh"#.into(),
+        }
+    }
+}
+
+/// Fails with the name of a missing tool.
+pub(crate) fn require(options: &Options) -> Result<()> {
+    // A Python script starts PostgreSQL.
+    python::require().and(tools::require(&["initdb"]))?;
+    options.services().iter().try_for_each(|service| service.require())
+}
+
+/// Runs the test, preparing the SDKs first unless [`suite::PREPARED`] is set.
+pub(crate) fn prepare_and_run(options: &Options) -> Result<()> {
+    if env::var_os(suite::PREPARED).is_some() {
+        return run(options);
+    }
+    require(options)?;
+    cargo::build_all(&[])?;
+    if options
+        .services()
+        .iter()
+        .any(|service| matches!(service, Service::PythonAsyncio | Service::PythonThreads))
+    {
+        python::prepare()?;
+    }
+    if options.services().iter().any(|service| matches!(service, Service::Java | Service::Kotlin)) {
+        java::prepare()?;
+    }
+    if options.services().iter().any(|service| matches!(service, Service::Ruby)) {
+        uniffi::install_gem()?;
+    }
+    run(options)
+}
+
+/// Runs all services, after the SDK suites have been prepared. `None` selects the short form.
+pub(crate) fn test(events: Option<usize>) -> Result<()> {
+    run(&Options { events, ..Options::default() })
+}
+
+fn run(options: &Options) -> Result<()> {
+    options.services().iter().try_for_each(|service| service.build())?;
+    let mut test = Command::new(paths::program("ticketing-application")?);
+    test.current_dir(paths::root().join("tests/application"))
+        .stdin(Stdio::null())
+        .env("TARGET", paths::target("")?)
+        .env("GEMS", uniffi::gem_home()?)
+        .env("PYTHON", python::Venv::new(python::TEST_VENV)?.program("python"))
+        .env("TICKETING_SERVER_BIN", paths::program("ticketing-server")?)
+        .env("TICKETING_BIN", paths::program("ticketing")?)
+        .args(options.seed.map(|seed| format!("--seed={seed}")))
+        .args(options.events.map(|events| format!("--events={events}")))
+        .args(options.only.iter().map(|events| format!("--only={events}")))
+        .args(options.services().iter().map(|service| service.argument()));
+    cargo::run(&mut test)
+}
