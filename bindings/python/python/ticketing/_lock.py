@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import functools
 import inspect
 import sys
@@ -174,9 +173,8 @@ class LockBase(Generic[H, A]):
 
             def locked(*args: Any, **kwargs: Any) -> Any:
                 warn_in_loop(name, "make it `async`")
-                with contextlib.ExitStack() as block:
-                    ticket = self._acquire_sync()
-                    block.push(lambda _kind, error, _trace: ticket._exit_sync(error, is_outermost=True))
+                ticket = self._acquire_sync()
+                try:
                     result = function(*args[:ticket_index], ticket, *args[ticket_index:], **kwargs)
                     if inspect.iscoroutine(result):
                         result.close()
@@ -184,7 +182,11 @@ class LockBase(Generic[H, A]):
                             f"{function!r} returned a coroutine, which would run after the release: "
                             "decorate an `async def`"
                         )
-                    return result
+                except BaseException as error:
+                    ticket._exit_sync(error, is_outermost=True)
+                    raise
+                ticket._exit_sync(None, is_outermost=True)
+                return result
 
             wrapper = locked
         functools.update_wrapper(wrapper, function)
