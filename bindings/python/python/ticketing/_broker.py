@@ -300,7 +300,7 @@ class TicketBroker:
         ...         print("write with the tokens", both.tokens)
         """
         options = wait, lease, min_remaining, hold_at_least, shared, limit, resolve, deadline
-        if is_key_list(key):
+        if type(key) is not str and is_key_list(key):
             return Locks(self._client, list(cast("Iterable[str]", key)), options, keep, raise_on_release_error, stop)
         return Lock(self._client, key, options, keep, raise_on_release_error, stop)
 

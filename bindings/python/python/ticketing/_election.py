@@ -23,8 +23,8 @@ class Leadership(Ticket):
 
     __slots__ = ()
 
-    def __init__(self, handle: Handle, raise_on_release_error: bool = False) -> None:
-        super().__init__(handle, raise_on_release_error)
+    def __init__(self, handle: Handle, raise_on_release_error: bool = False, in_block: bool = False) -> None:
+        super().__init__(handle, raise_on_release_error, in_block)
         self._renewal = handle.monitor()
 
     def keep(self, up_to: Seconds, on_lost: Callable[[], object] | None = None) -> Kept:

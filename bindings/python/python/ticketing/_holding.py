@@ -12,7 +12,7 @@ import weakref
 from collections.abc import Callable
 from typing import Any, ClassVar, NoReturn, TypeVar
 
-from ._calls import on_completion, run, run_sync
+from ._calls import on_completion, run, run_sync, submit
 from ._errors import TicketError, TicketInsufficientLease, TicketInvalidInput, TicketNotHeld
 from ._grant import Grant
 from ._keys import describe_keys
@@ -38,11 +38,11 @@ class TicketBase(WorkerOwner, StopSource):
     #: While a pytest fixture is active, the latest handle of each key and slot.
     _recorded: ClassVar[dict[tuple[str, int], Handle] | None] = None
 
-    def __init__(self, handle: Handle, raise_on_release_error: bool = False) -> None:
+    def __init__(self, handle: Handle, raise_on_release_error: bool = False, in_block: bool = False) -> None:
         self._handle = handle
         self._raise_on_release_error = raise_on_release_error
         #: The line that acquired the lock, until the ticket is used.
-        self._origin = source_line(2)
+        self._origin = None if in_block else source_line(2)
         #: Whether this is the unused result of a task, whose lease may expire before the task is awaited.
         self._is_in_task = False
         self._expiry_error: TicketError | None = None
@@ -55,7 +55,7 @@ class TicketBase(WorkerOwner, StopSource):
         self._exit_loss: str | None = None
         self._workers = {}
         #: The number of `with ticket` blocks on the thread of the first one. A `Lock` counts as one without a thread.
-        self._block_depth = 0
+        self._block_depth = 1 if in_block else 0
         self._block_thread: int | None = None
         if self._recorded is not None:
             self._recorded.update(((key, handle.slot()), handle) for key, _ in handle.tokens())
@@ -250,7 +250,10 @@ class TicketBase(WorkerOwner, StopSource):
             return
         try:
             if self._handle.is_owned():
-                await run(self._handle.exit)
+                # Cheaper than `run`, and a release continues after a cancellation anyway.
+                call, future = submit(self._handle.exit)
+                await future
+                call.claim()
         except TicketError as failure:
             self._report_release_failure(failure, error)
 

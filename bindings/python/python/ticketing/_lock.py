@@ -76,10 +76,9 @@ class LockBase(Generic[H, A]):
 
     def _start_ticket(self, handle: Handle, is_async: bool = False) -> H:
         """Starts the block and its auto-renewal. If that fails, the acquire is undone."""
-        ticket = self._result_type(handle, self._raise_on_release_error)
+        ticket = self._result_type(handle, self._raise_on_release_error, True)
         try:
             handle.enter()
-            ticket._block_depth = 1
             if self._keep is not None:
                 ticket.keep(self._keep)
             if self._stop is not None:
