@@ -175,7 +175,8 @@ func TestInvalidArgumentsAreReported(t *testing.T) {
 }
 
 func TestLostResponseDoesNotSkipTheRun(t *testing.T) {
-	must(t, startHost(t, testproxy.DropResponse(t, ticketingtest.Start(t), key), 0, returnAtOnce).run())
+	// Without a grace period, the client cannot reattach.
+	must(t, startHost(t, testproxy.DropResponse(t, ticketingtest.Start(t, "--place-grace", "0"), key), 0, returnAtOnce).run())
 }
 
 func TestStoppingAJobSignalsItsTicketAndKeepsTheLock(t *testing.T) {

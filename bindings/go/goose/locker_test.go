@@ -150,7 +150,8 @@ func TestInvalidArgumentsAreReported(t *testing.T) {
 }
 
 func TestLostResponseDoesNotFailTheMigration(t *testing.T) {
-	broker := testproxy.DropResponse(t, ticketingtest.Start(t), ticketing.KeyFor(name)).Connect(t)
+	// Without a grace period, the client cannot reattach.
+	broker := testproxy.DropResponse(t, ticketingtest.Start(t, "--place-grace", "0"), ticketing.KeyFor(name)).Connect(t)
 	locker := ticketinggoose.NewLocker(broker, name, ticketing.Wait(0))
 	must(t, locker.Lock(t.Context(), nil))
 	must(t, locker.Unlock(t.Context(), nil))
