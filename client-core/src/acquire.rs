@@ -719,14 +719,16 @@ impl Acquire {
                 }
                 Step::Verify(verdict, fallback) => {
                     let verdict = ready!(verdict.as_mut().poll(cx));
-                    return Poll::Ready(match (verdict, fallback.take()) {
+                    let fallback = fallback.take();
+                    let not_acquired = if self.wait_elapsed() { Cause::Timeout } else { Cause::PositionLost };
+                    return Poll::Ready(match (verdict, fallback) {
                         (Ok(Verdict::Held(ticket)), _) => Ok(ticket),
-                        (Ok(Verdict::NotAcquired), _) if self.wait_elapsed() => Err(Cause::Timeout),
-                        (Ok(Verdict::NotAcquired), _) => Err(Cause::PositionLost),
-                        (Err(cause @ (Cause::InsufficientLease { .. } | Cause::RevokedOnArrival)), _)
+                        (Ok(Verdict::NotAcquired), _) => Err(not_acquired),
+                        // The grant is gone, and an owner is never granted a lock twice.
+                        (Err(Cause::InsufficientLease { .. } | Cause::RevokedOnArrival), _)
                             if self.params.resolve =>
                         {
-                            Err(cause)
+                            Err(not_acquired)
                         }
                         (Err(cause), None) | (Err(_), Some(cause)) => Err(cause),
                     });
