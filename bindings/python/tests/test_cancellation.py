@@ -211,7 +211,7 @@ async def test_stopped_block_is_cancelled_again_only_by_a_loss(server: Server, b
             stop.set()
             with pytest.raises(asyncio.CancelledError):
                 await asyncio.sleep(TIMEOUT)
-            await asyncio.sleep(1.2)
+            await asyncio.sleep(1.8)
             server.force_release("k", ticket.token)
             await asyncio.sleep(TIMEOUT)
     assert caught.value.loss_reason == "revoked"
@@ -247,3 +247,17 @@ async def test_stop_event_withdraws_a_task(server: Server, broker: ticketing.Tic
         await eventually_async(lambda: server.waiting() == 1)
         join(on_threads(1, lambda _: stop.set()))
         await eventually_async(lambda: waiter.cancelled() and server.waiting() == 0)
+
+
+@pytest.mark.parametrize("form", FORMS)
+async def test_inner_block_that_outlives_the_outer_one_waits_for_its_worker(
+    broker: ticketing.TicketBroker, worker: Worker, form: str
+) -> None:
+    has_exited = False
+    async with block_of(broker, form) as ticket:
+        inner = asyncio.create_task(cancel_block(ticket, lambda: asyncio.to_thread(worker), lambda: has_exited))
+        await eventually_async(worker.started.is_set)
+    has_exited = True
+    await inner
+    assert ticket.should_stop()
+    assert_held_until_finished(broker, worker)

@@ -175,3 +175,56 @@ def test_elector_stays_with_the_parent_and_resigns_at_exit(server: Server, broke
     """
     stdout_of(python(body, server.address, prelude=FORK_PRELUDE))
     assert is_free(broker, "k")
+
+
+async def test_term_lasts_until_the_last_job_of_a_surviving_task(broker: ticketing.TicketBroker) -> None:
+    is_held: list[bool] = []
+    tasks: list[asyncio.Task[None]] = []
+
+    async def jobs(leadership: Leadership) -> None:
+        for _ in range(3):
+            is_held.append(await asyncio.to_thread(lambda: not leadership.loss_only.lost_sync(0.1) and leadership.remaining() > 0))
+
+    async def lead(leadership: Leadership) -> None:
+        if not tasks:
+            tasks.append(asyncio.create_task(jobs(leadership)))
+            await asyncio.sleep(0)
+
+    async with broker.elector("k", "a", lead):
+        await eventually_async(lambda: len(is_held) == 3)
+    assert all(is_held)
+
+
+async def test_stop_waits_in_a_task_of_an_earlier_term(broker: ticketing.TicketBroker) -> None:
+    second_term = asyncio.Event()
+    tasks: list[asyncio.Task[bool]] = []
+
+    async def stop() -> bool:
+        await second_term.wait()
+        await elector.stop()
+        return elector.is_leader
+
+    async def lead(_: Leadership) -> None:
+        if not tasks:
+            tasks.append(asyncio.create_task(stop()))
+            return
+        second_term.set()
+        await asyncio.Event().wait()
+
+    async with broker.elector("k", "a", lead) as elector:
+        await second_term.wait()
+        assert not await tasks[0]
+
+
+async def test_stop_cancels_a_function_that_has_resigned(broker: ticketing.TicketBroker) -> None:
+    resigned = asyncio.Event()
+
+    async def lead(leadership: Leadership) -> None:
+        await leadership.release()
+        resigned.set()
+        await asyncio.Event().wait()
+
+    elector = broker.elector("k", "a", lead)
+    elector.start()
+    await resigned.wait()
+    await elector.stop(TIMEOUT)

@@ -11,7 +11,7 @@ from ._calls import submit
 from ._holding import TicketBase
 
 #: The bounds of the interval at which a task is cancelled again after a loss.
-MIN_REPEAT_SECS, MAX_REPEAT_SECS = 0.1, 1.0
+MIN_REPEAT_SECS, MAX_REPEAT_SECS = 0.1, 1.6
 
 
 class Canceller:
@@ -43,8 +43,8 @@ class Canceller:
                 callback.call_if_on_loop()
         self._monitor = self._monitor.loss_only()
         if self._monitor.loss():
-            # Cleanup code gets part of the advance notice, and further attempts still precede the expiry.
-            delay = min(max(self._handle.remaining() / 2, MIN_REPEAT_SECS), MAX_REPEAT_SECS)
+            # Cleanup code gets most of the advance notice, and the next attempt still precedes the expiry.
+            delay = min(max(self._handle.remaining() * 0.8, MIN_REPEAT_SECS), MAX_REPEAT_SECS)
             self._task.get_loop().call_later(delay, self._cancel)
         else:
             submit(self._monitor.lost)[1].add_done_callback(self._cancel)

@@ -20,8 +20,8 @@ from ._process import current_process
 from ._ticketing import Client, to_secs
 from ._types import Seconds
 
-#: The elector whose function is running. Its tasks and `to_thread` workers inherit the value.
-_current: contextvars.ContextVar[Elector | None] = contextvars.ContextVar("ticketing.elector", default=None)
+#: The term whose function is running in this context.
+_current: contextvars.ContextVar[Leadership | None] = contextvars.ContextVar("ticketing.term", default=None)
 
 
 class Elector:
@@ -54,6 +54,8 @@ class Elector:
         self._name = name
         self._function: Callable[[Leadership], Any] = function
         self._task: asyncio.Task[None] | None = None
+        self._term: Leadership | None = None
+        self._function_task: asyncio.Task[None] | None = None
         #: Running from `start` until the last term has ended.
         self._activity: concurrent.futures.Future[None] = concurrent.futures.Future()
 
@@ -97,13 +99,13 @@ class Elector:
         it does not wait. A second call, or one before `start`, logs a warning.
         """
         timeout_secs = None if timeout is None else to_secs("timeout", timeout)
-        self._candidate.stop()
+        self._request_stop()
         await self._join(timeout_secs)
 
     def stop_sync(self, timeout: Seconds | None = None) -> None:
         """Blocking variant of `stop`. Raises `RuntimeError` instead of blocking the function's own event loop."""
         timeout_secs = None if timeout is None else min(to_secs("timeout", timeout), threading.TIMEOUT_MAX)
-        self._candidate.stop()
+        self._request_stop()
         self._join_sync(timeout_secs)
 
     async def __aenter__(self) -> Elector:
@@ -126,21 +128,21 @@ class Elector:
         return f"<Elector name={self._name!r}>"
 
     async def _run(self) -> None:
-        _current.set(self)
         while not self._candidate.is_stopped():
             with contextlib.suppress(TicketError):
                 if handle := await run(self._candidate.next_term):
                     await self._run_term(Leadership(handle))
 
     async def _run_term(self, leadership: Leadership) -> None:
+        self._start_term(leadership)
         async with leadership:
             # A task of its own, so that cancelling the function does not cancel the elector.
-            task = asyncio.create_task(self._call(leadership))
+            task = self._function_task = asyncio.create_task(self._call(leadership))
             Canceller(task, leadership)
             await asyncio.gather(task, return_exceptions=True)
-            if workers := leadership._running_workers():
+            if leadership._running_workers():
                 leadership._request_stop()
-                await asyncio.gather(*map(asyncio.wrap_future, workers), return_exceptions=True)
+                await leadership._join_workers()
 
     async def _call(self, leadership: Leadership) -> None:
         try:
@@ -149,13 +151,13 @@ class Elector:
             self._log_failure()
 
     def _run_sync(self) -> None:
-        _current.set(self)
         try:
             while not self._candidate.is_stopped():
                 with contextlib.suppress(TicketError):
                     # Unlike `run_sync`, this claims the grant with the GIL, so a hung interpreter is not renewed.
                     if handle := wait(*submit_sync(self._candidate.next_term)):
                         with Leadership(handle) as leadership:
+                            self._start_term(leadership)
                             self._call_sync(leadership)
         finally:
             self._finish()
@@ -171,9 +173,20 @@ class Elector:
     def _log_failure(self) -> None:
         logger.exception("election function failed; resigning name=%r", self._name)
 
+    def _start_term(self, leadership: Leadership) -> None:
+        self._term = leadership
+        _current.set(leadership)
+
+    def _request_stop(self) -> None:
+        self._candidate.stop()
+        term, task = self._term, self._function_task
+        # A function that has released its leadership gets no signal from the core.
+        if term and task and not term._handle.is_owned() and not task.done() and self._should_join():
+            task.get_loop().call_soon_threadsafe(task.cancel)
+
     def _stop_once(self) -> None:
         if not self._candidate.is_stopped():
-            self._candidate.stop()
+            self._request_stop()
 
     def _finish(self, _: object = None) -> None:
         self._stop_once()
@@ -181,7 +194,8 @@ class Elector:
 
     def _should_join(self) -> bool:
         """Whether the elector is still active, and can finish while the caller waits."""
-        if _current.get() is self or self._process is not current_process():
+        is_in_function = self._term is not None and _current.get() is self._term
+        if is_in_function or self._process is not current_process():
             return False
         return self._activity.running() and not (self._task and self._task.get_loop().is_closed())
 

@@ -31,7 +31,8 @@ class TicketBase(WorkerOwner, StopSource):
     """Base class of `Ticket` and `Tickets`."""
 
     __slots__ = (
-        "_block_depth", "_block_thread", "_exit_loss", "_expiry_error", "_is_in_task", "_kept", "_on_lost", "_origin",
+        "_block_depth", "_block_thread", "_exit_loss", "_expiry_error", "_has_outer_exited",
+        "_is_in_task", "_kept", "_on_lost", "_origin",
         "_raise_on_release_error", "_renewal", "_section",
     )  # fmt: skip
 
@@ -57,6 +58,7 @@ class TicketBase(WorkerOwner, StopSource):
         #: The number of `with ticket` blocks on the thread of the first one. A `Lock` counts as one without a thread.
         self._block_depth = 1 if in_block else 0
         self._block_thread: int | None = None
+        self._has_outer_exited = False
         if self._recorded is not None:
             self._recorded.update(((key, handle.slot()), handle) for key, _ in handle.tokens())
 
@@ -227,7 +229,7 @@ class TicketBase(WorkerOwner, StopSource):
         return self.__enter__()
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        await self._exit(error, self._leave_block())
+        await self._exit(error, self._leave_block() or self._has_outer_exited)
 
     def _leave_block(self) -> bool:
         """Returns whether the block was the outermost one. Cancelling another must not stop the holder."""
@@ -237,6 +239,7 @@ class TicketBase(WorkerOwner, StopSource):
         return not self._block_depth
 
     def _exit_sync(self, error: BaseException | None, is_outermost: bool) -> None:
+        self._has_outer_exited |= is_outermost
         if (error is not None or self._workers) and is_outermost and self._stop_workers(error):
             return
         try:
@@ -246,6 +249,7 @@ class TicketBase(WorkerOwner, StopSource):
             self._report_release_failure(failure, error)
 
     async def _exit(self, error: BaseException | None, is_outermost: bool) -> None:
+        self._has_outer_exited |= is_outermost
         if (error is not None or self._workers) and is_outermost and self._stop_workers(error):
             return
         try:

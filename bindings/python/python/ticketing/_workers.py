@@ -51,6 +51,11 @@ class WorkerOwner:
         workers = self._workers.copy().items()
         return [job for job, awaited in workers if not job.done() and (awaited.cancelled() or not only_abandoned)]
 
+    async def _join_workers(self) -> None:
+        """Waits for the jobs, including those that the tasks which await them start next."""
+        while workers := self._workers.copy():
+            await asyncio.gather(*map(asyncio.wrap_future, workers), *workers.values(), return_exceptions=True)
+
 
 def after_all(jobs: list[Future[Any]], callback: Callable[[], object]) -> None:
     """Calls `callback` on the thread that completes the last job, so it works after the loop has closed."""
