@@ -13,7 +13,9 @@ const OMITTED = /^(connection failed|keep time of)/;
  */
 function warn(code, message, cause) {
   const warning = new Error(message, { cause });
-  process.emitWarning(Object.assign(warning, { name: 'TicketWarning', code }));
+  // Node.js prints `detail` but not `cause`, and the failure of an elector's function has no other report.
+  const detail = code === 'TICKETING_ELECTION' && cause instanceof Error ? { detail: cause.stack } : {};
+  process.emitWarning(Object.assign(warning, { name: 'TicketWarning', code }, detail));
 }
 
 /** Emits the warnings that the core has logged for any client. */
