@@ -208,7 +208,7 @@ impl Request {
             TICKETING_OP_ENTER => self.ticket.with(|ticket| ticket.handle.enter()).inspect_err(free)?,
             TICKETING_OP_IS_LOST => event = Event::of_loss(self.ticket.with(Ticket::loss)?)?,
             TICKETING_OP_LOSS_ONLY => {
-                event = Event::of_loss(self.ticket.with(Ticket::monitor)?.loss_only().loss())?
+                event = Event::of_loss(self.ticket.with(Ticket::monitor)?.loss_only().loss())?;
             }
             _ => return Ok(None),
         }

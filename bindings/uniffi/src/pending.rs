@@ -66,11 +66,11 @@ impl Pending {
 
     /// Takes the locks of a completed acquire or adoption.
     pub(crate) fn take_handle(&self) -> Result<Handle, ErrorInfo> {
-        match self.take()? {
-            Output::Acquired(handle) => Ok(handle),
-            Output::Done => Err(ErrorInfo::new(ErrorCode::Cancelled, "the elector was stopped")),
-            _ => Err(unexpected_output()),
+        let output = self.take()?;
+        if matches!(output, Output::Done) {
+            return Err(ErrorInfo::new(ErrorCode::Cancelled, "the elector was stopped"));
         }
+        if let Output::Acquired(handle) = output { Ok(handle) } else { Err(unexpected_output()) }
     }
 
     /// Returns the request that resolves an indeterminate acquire.

@@ -139,7 +139,7 @@ mod tests {
             ("overlaps a on stock", |record, _| record.work[1].concurrent = vec![0]),
             ("overlaps", |record, _| record.work[3].grant.slot = 0),
             ("overlaps", |record, _| {
-                (record.work[5].grant.slot, record.work[5].concurrent) = (3, vec![2, 3, 4])
+                (record.work[5].grant.slot, record.work[5].concurrent) = (3, vec![2, 3, 4]);
             }),
             ("lost its lock", |record, _| hit(record, Impact::Stop).loss = Some("closed".into())),
             ("without learning", |record, _| hit(record, Impact::Loss).saw_stop = true),

@@ -80,14 +80,14 @@ impl Store {
                 (["step", "running"], Some(index)) => reply = self.step(index, false),
                 (["step", "stopping"], Some(index)) => reply = self.step(index, true),
                 (["lost", reason @ ..], Some(index)) => {
-                    self.state().record.work[index].loss = Some(reason.join(" "))
+                    self.state().record.work[index].loss = Some(reason.join(" "));
                 }
                 (["end"], Some(index)) => {
                     self.state().end(index, End::Returned);
                     work = None;
                 }
                 (["error", service, kind, message @ ..], None) => {
-                    self.state().report(service, kind, message.join(" "))
+                    self.state().report(service, kind, message.join(" "));
                 }
                 _ => self.state().report("the store", "invalid_request", line.clone()),
             }
