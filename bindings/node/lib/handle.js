@@ -13,13 +13,13 @@ class Handle {
     this.keys = '';
     /** @type {import('./monitor.js').Monitor[] | undefined} */
     this.monitors = undefined;
-    // The running blocks: a `withLock` callback, and any number of `using` scopes.
+    // The running blocks: a `withLock` callback, and a `using` scope.
     this.hasCallback = false;
-    this.scopes = 0;
+    this.hasScope = false;
   }
 
   get hasBlock() {
-    return this.hasCallback || this.scopes > 0;
+    return this.hasCallback || this.hasScope;
   }
 
   get token() {

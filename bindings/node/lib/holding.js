@@ -28,14 +28,15 @@ class Holding {
   #lossMonitor;
 
   // `using` and `await using` read the dispose method at the declaration, which is where their block starts. The getter
-  // must not throw, because an explicit call at the end of the work also reads it.
+  // must not throw, because an explicit call at the end of the work also reads it. Reads cannot be counted to find
+  // the outermost scope, because a test for the method is a read too.
   static {
     for (const symbol of [Symbol.dispose, Symbol.asyncDispose]) {
       const dispose = Reflect.get(this.prototype, symbol);
       Object.defineProperty(this.prototype, symbol, {
         get() {
           if (#handle in this && !this.#consumed) {
-            this.#handle.scopes += 1;
+            this.#handle.hasScope = true;
             this.#bridge.core.enterIfHeld(this.#handle.number);
           }
           return dispose;
@@ -211,14 +212,12 @@ class Holding {
    * detached. A failed release does not undo the work, so it only emits a warning, unless `throwOnReleaseError` was set.
    */
   async [Symbol.asyncDispose]() {
-    this.#leaveScope();
     await this.#exitBlock(this.#throwOnReleaseError);
   }
 
   /** Ends a `using` block. Releases the lock in the background, and warns only of a loss that a signal reported. */
   [Symbol.dispose]() {
-    this.#leaveScope();
-    if (this.#consumed || this.#handle.hasBlock) return;
+    if (this.#consumed || this.#handle.hasCallback) return;
     this.#consume();
     const lossReason = this.#lossMonitor?.signal.reason;
     this.#bridge.discard(this.#handle);
@@ -230,7 +229,7 @@ class Holding {
    * @param {string} [context] The prefix of the warning message.
    */
   async #exitBlock(throws, context = 'release failed at the end of a block') {
-    if (this.#consumed || this.#handle.hasBlock) return;
+    if (this.#consumed || this.#handle.hasCallback) return;
     this.#consume();
     try {
       await this.#bridge.release(this.#handle, true);
@@ -239,11 +238,6 @@ class Holding {
       const { message } = /** @type {Error} */ (error);
       warn('TICKETING_RELEASE_FAILED', `${context}: ${message}`, error);
     }
-  }
-
-  #leaveScope() {
-    // A dispose method that was read from the prototype has no scope.
-    if (this.#handle.scopes > 0) this.#handle.scopes -= 1;
   }
 
   /** @param {import('./monitor.js').Monitor} monitor */

@@ -39,29 +39,29 @@ test('garbage collection never ends a block that awaits forever', async (t) => {
   assert.equal(await output(t, source), '');
 });
 
-test('only the last block of a ticket releases it', async (t) => {
+test('an inner `using` does not release the lock of a callback', async (t) => {
   const source = `
-    const scopes = [
-      async (ticket, fn) => { using held = ticket; await fn(held); },
-      async (ticket, fn) => { await using held = ticket; await fn(held); },
-    ];
-    const firsts = [(fn) => broker.withLock('k', fn), ...scopes.map((scope) => async (fn) => scope(await broker.acquire('k'), fn))];
-    for (const first of firsts) {
-      for (const second of scopes) {
-        await first(async (ticket) => {
-          await second(ticket, () => {});
-          if (ticket.remaining() === 0) console.log('released by an inner block');
-        });
-        let held, overlapping, finish;
-        await first((ticket) => void (overlapping = second((held = ticket), () => new Promise((resolve) => (finish = resolve)))));
-        if (held.remaining() === 0) console.log('released under an overlapping block');
-        finish();
-        await overlapping;
-        if (held.remaining() > 0) console.log('not released');
-      }
+    const blocks = [(fn) => broker.withLock('k', fn), (fn) => broker.withLock(['k'], fn), (fn) => broker.campaign('k', 'a', fn)];
+    for (const block of blocks) {
+      await block(async (ticket) => {
+        { using held = ticket; }
+        { await using held = ticket; }
+        if (ticket.remaining() === 0) console.log('released by an inner block');
+      });
+      if ((await broker.status('k')).holders > 0) console.log('not released');
     }
   `;
   assert.equal(await output(t, source), '');
+});
+
+test('testing for a dispose method does not prevent the release', async (t) => {
+  const broker = await start(t);
+  for (const symbol of [Symbol.dispose, Symbol.asyncDispose]) {
+    const disposed = await broker.acquire('disposed');
+    if (disposed[symbol]) await disposed[symbol]();
+    const scoped = await broker.withLock('scoped', (ticket) => ticket[symbol] && ticket);
+    assert.deepEqual([disposed.remaining(), scoped.remaining()], [0, 0]);
+  }
 });
 
 test('a loss that a block ignores is a warning, and stays visible', async (t) => {
@@ -83,7 +83,7 @@ test('an elector reports a function that throws, and campaigns again', async (t)
   assert.deepEqual([elector.isLeader, elector.token], [true, tokens[1]]);
   await elector.stop();
   assert.deepEqual([elector.token, await broker.leader('k')], [null, null]);
-  assert.deepEqual(emitted.map(({ code, cause }) => [code, cause]), [['TICKETING_ELECTION', error]]);
+  assert.deepEqual(emitted.map(({ code, cause, detail }) => [code, cause, detail]), [['TICKETING_ELECTION', error, error.stack]]);
 });
 
 test('a stop that times out leaves the function its lock', async (t) => {
