@@ -21,7 +21,7 @@ public final class Elector implements AutoCloseable {
     public interface Task {
         /**
          * Works until {@link Ticket#shouldStop}. The thread is not interrupted, and an exception is logged. The elector
-         * ends the block, so closing the ticket has no effect.
+         * ends the block, so closing the ticket has no effect. {@link Ticket#release} resigns immediately.
          */
         void run(Ticket leadership) throws Exception;
     }
@@ -146,7 +146,7 @@ public final class Elector implements AutoCloseable {
     }
 
     private void lead(Ticket leadership) {
-        leadership.ignoresClose = true;
+        LockHandle.Scope term = leadership.enterScope();
         // An interrupt that ended the previous run must not end this one.
         Thread.interrupted();
         try {
@@ -154,7 +154,7 @@ public final class Elector implements AutoCloseable {
         } catch (Throwable error) {
             Log.LOGGER.log(Level.WARNING, "election task failed name=" + name, error);
         } finally {
-            leadership.close(false);
+            term.close();
         }
     }
 }

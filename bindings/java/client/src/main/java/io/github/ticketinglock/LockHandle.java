@@ -8,6 +8,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicBoolean;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -23,11 +24,25 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
     private final NativeRef handle;
     private final List<Grant> grants;
     private final Call.Context context;
+    private final AtomicBoolean hasScope = new AtomicBoolean();
     private volatile @Nullable Runnable onFirstUse;
     private volatile boolean isRenewedByDefault;
 
-    /** Set for the term of an elector, which alone ends its block. */
-    volatile boolean ignoresClose;
+    /** A block that only its creator can end; see {@link #enterScope}. */
+    public final class Scope implements AutoCloseable {
+        private Scope() {}
+
+        /** Ends the block, as {@link LockHandle#close} does outside a scope. */
+        @Override
+        public void close() {
+            LockHandle.this.close(false);
+        }
+
+        /** The asynchronous form of {@link #close}. The future reports a failed release instead of logging it. */
+        public CompletableFuture<@Nullable Void> closeAsync() {
+            return exitAsync();
+        }
+    }
 
     LockHandle(Reply reply, Call.Context context) {
         long id = reply.number();
@@ -65,6 +80,21 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
      */
     public void enter() {
         Native.call("enter", identity());
+    }
+
+    /**
+     * Like {@link #enter}, for code that lends this handle to a callback. From now on, {@link #close} and
+     * {@link #abandon} have no effect, and closing the scope ends the block. A release or detach still applies.
+     *
+     * @throws IllegalStateException if this handle already has a scope
+     */
+    public Scope enterScope() {
+        enter();
+        if (hasScope.getAndSet(true)) {
+            throw new IllegalStateException(
+                    "another block owns the lock \"" + grants.get(0).key() + "\": use its ticket directly");
+        }
+        return new Scope();
     }
 
     /** Returns whether the work may continue: there was no stop request, loss, release or detach. */
@@ -179,28 +209,27 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
 
     /**
      * Ends the block and releases the locks. Lost locks are left to expire, because the work may still be stopping.
-     * A failed release does not undo the work, so it is only logged. Has no effect after a release or detach.
+     * A failed release does not undo the work, so it is only logged. Has no effect after a release or detach, or in
+     * a {@linkplain #enterScope scope}.
      */
     @Override
     public void close() {
-        if (!ignoresClose) {
+        if (!hasScope.get()) {
             close(false);
         }
     }
 
     /** The asynchronous form of {@link #close}. The future reports a failed release instead of logging it. */
     public CompletableFuture<@Nullable Void> closeAsync() {
-        return !ignoresClose && handle.disown()
-                ? context.run("exit", identity()).submit()
-                : CompletableFuture.completedFuture(null);
+        return hasScope.get() ? CompletableFuture.completedFuture(null) : exitAsync();
     }
 
     /**
      * Undoes the acquire in the background, for work that never starts. A minimum hold does not apply, and adopted
-     * locks stay detached. Has no effect after a release or detach.
+     * locks stay detached. Has no effect after a release or detach, or in a {@linkplain #enterScope scope}.
      */
     public void abandon() {
-        if (handle.disown()) {
+        if (!hasScope.get() && handle.disown()) {
             Native.call("abandon", handle);
         }
     }
@@ -254,6 +283,10 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
 
     List<Grant> detachAll() {
         return Native.call("detach", disown()).list(Grant::read);
+    }
+
+    private CompletableFuture<@Nullable Void> exitAsync() {
+        return handle.disown() ? context.run("exit", identity()).submit() : CompletableFuture.completedFuture(null);
     }
 
     private void markUsed() {

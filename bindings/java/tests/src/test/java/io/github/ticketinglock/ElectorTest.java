@@ -46,6 +46,8 @@ class ElectorTest {
         CountDownLatch finish = new CountDownLatch(1);
         Elector elector = broker.elector("e", "a", leadership -> {
             leadership.close();
+            leadership.closeAsync().get();
+            leadership.abandon();
             term.complete(leadership);
             finish.await();
         });
@@ -63,6 +65,18 @@ class ElectorTest {
         elector.stop();
         assertFalse(elector.isLeader());
         assertTrue(isFree(broker, "e"));
+    }
+
+    @Test
+    void explicitReleaseResigns(TicketBroker broker) throws Exception {
+        CompletableFuture<Boolean> wasFree = new CompletableFuture<>();
+        try (Elector elector = broker.elector("e", "a", leadership -> {
+            leadership.release();
+            wasFree.complete(isFree(broker, "e"));
+        })) {
+            elector.start();
+            assertTrue(wasFree.get());
+        }
     }
 
     @Test

@@ -11,12 +11,16 @@ import java.util.Optional
 import java.util.concurrent.CompletableFuture
 import java.util.concurrent.ConcurrentHashMap
 import java.util.concurrent.atomic.AtomicBoolean
+import kotlin.coroutines.Continuation
+import kotlin.coroutines.startCoroutine
 import kotlin.jvm.optionals.getOrNull
 import kotlinx.coroutines.CancellationException
 import kotlinx.coroutines.CoroutineScope
 import kotlinx.coroutines.CoroutineStart
 import kotlinx.coroutines.Dispatchers
+import kotlinx.coroutines.Job
 import kotlinx.coroutines.NonCancellable
+import kotlinx.coroutines.awaitCancellation
 import kotlinx.coroutines.coroutineScope
 import kotlinx.coroutines.currentCoroutineContext
 import kotlinx.coroutines.ensureActive
@@ -31,7 +35,7 @@ private val logger = System.getLogger("io.github.ticketinglock")
 
 /**
  * Waits in the queue of [key], runs [block], and releases the lock once the block and its children have completed. The
- * lock is not reentrant.
+ * lock is not reentrant. Closing the ticket in the block has no effect; [LockHandle.release] releases it early.
  *
  * Cancellation while waiting leaves the queue. If the lock is lost, the block is cancelled and the lease is left to
  * expire. A failed release does not undo the work, so it is only logged. Cancellation of the block also
@@ -74,12 +78,12 @@ public suspend fun <T> CompletableFuture<Optional<Ticket>>.withLockOrNull(
     block: suspend CoroutineScope.(Ticket) -> T
 ): T? = owning { awaitOrAbandon { it.getOrNull() }.getOrNull()?.let { hold(it, block) } }
 
-/** The futures and handles of running calls. A derived future yields the same handle as its source. */
+/** The futures of running calls. */
 private val owned = ConcurrentHashMap.newKeySet<Any>()
 
 /** A second owner would release the locks while the block of the first is still running. */
 private inline fun <T> Any.owning(action: () -> T): T {
-    check(owned.add(this)) { "this future or its ticket is already used by another withLock; acquire the lock again" }
+    check(owned.add(this)) { "this future is already used by another withLock; acquire the lock again" }
     try {
         return action()
     } finally {
@@ -96,22 +100,23 @@ private suspend fun <R> CompletableFuture<R>.awaitOrAbandon(locksOf: (R) -> Lock
     } catch (cancellation: CancellationException) {
         cancel(false)
         // The grant may have come first.
-        thenAccept { result -> locksOf(result)?.takeUnless { it in owned }?.abandon() }
+        thenAccept { locksOf(it)?.abandon() }
         throw cancellation
     }
 
-private suspend fun <H : LockHandle, T> hold(locks: H, block: suspend CoroutineScope.(H) -> T): T = locks.owning {
+private suspend fun <H : LockHandle, T> hold(locks: H, block: suspend CoroutineScope.(H) -> T): T {
+    val scope =
+        try {
+            locks.enterScope()
+        } catch (error: TicketException) {
+            locks.abandon()
+            throw error
+        }
     try {
-        locks.enter()
-    } catch (error: TicketException) {
-        locks.abandon()
-        throw error
-    }
-    try {
-        withSignals(locks, block)
+        return withSignals(locks, block)
     } finally {
         try {
-            withContext(NonCancellable) { locks.closeAsync().await() }
+            withContext(NonCancellable) { scope.closeAsync().await() }
         } catch (error: TicketException) {
             logger.log(System.Logger.Level.WARNING, "release failed at the end of a block: ${error.message}")
         }
@@ -121,28 +126,35 @@ private suspend fun <H : LockHandle, T> hold(locks: H, block: suspend CoroutineS
 /** Cancels [block] on a stop request or a loss, and turns its cancellation into a stop request. */
 internal suspend fun <H : LockHandle, T> withSignals(locks: H, block: suspend CoroutineScope.(H) -> T): T =
     coroutineScope {
-        val isRunning = AtomicBoolean(true)
         // Unconfined, because the block may occupy every thread of the caller's dispatcher.
-        val watcher =
-            launch(Dispatchers.Unconfined, CoroutineStart.UNDISPATCHED) {
-                try {
-                    throw locks.onLoss().await()
-                } finally {
-                    if (isRunning.get()) locks.requestStop()
-                }
-            }
+        val watcher = launch(Dispatchers.Unconfined, CoroutineStart.UNDISPATCHED) { throw locks.onLoss().await() }
         try {
             coroutineScope {
+                val job = coroutineContext.job
+                val isRunning = AtomicBoolean(true)
+                job.onCancelling {
+                    if (isRunning.get() || job.children.any()) {
+                        // Otherwise the watcher would report this stop request in place of its cause.
+                        watcher.cancel()
+                        locks.requestStop()
+                    }
+                }
                 try {
                     block(locks)
-                } catch (failure: Throwable) {
-                    // The scope still waits for its children, which may watch only the ticket.
-                    if (coroutineContext.job.children.any()) watcher.cancel()
-                    throw failure
+                } finally {
+                    isRunning.set(false)
                 }
             }
         } finally {
-            isRunning.set(false)
             watcher.cancel()
         }
     }
+
+/**
+ * Runs [action] as soon as this job fails or is cancelled. `invokeOnCompletion` would wait for the job's children, and
+ * a child coroutine would keep the job from completing.
+ */
+private fun Job.onCancelling(action: () -> Unit) = suspend {
+    awaitCancellation()
+}
+    .startCoroutine(Continuation<Unit>(this) { if (isCancelled) action() })

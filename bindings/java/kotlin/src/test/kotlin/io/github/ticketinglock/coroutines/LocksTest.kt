@@ -1,18 +1,23 @@
 package io.github.ticketinglock.coroutines
 
+import io.github.ticketinglock.LockHandle
 import io.github.ticketinglock.TicketBroker
 import io.github.ticketinglock.TicketException
 import io.github.ticketinglock.TicketException.Kind
 import io.github.ticketinglock.TicketException.LossReason
 import io.github.ticketinglock.junit.TestServer
 import io.github.ticketinglock.junit.TicketingExtension
+import java.util.concurrent.Future
 import java.util.concurrent.atomic.AtomicInteger
 import kotlin.random.Random
 import kotlin.time.Duration.Companion.hours
 import kotlin.time.Duration.Companion.seconds
+import kotlinx.coroutines.CancellationException
 import kotlinx.coroutines.CompletableDeferred
+import kotlinx.coroutines.CoroutineScope
 import kotlinx.coroutines.CoroutineStart
 import kotlinx.coroutines.Dispatchers
+import kotlinx.coroutines.Job
 import kotlinx.coroutines.NonCancellable
 import kotlinx.coroutines.awaitCancellation
 import kotlinx.coroutines.cancel
@@ -20,9 +25,11 @@ import kotlinx.coroutines.cancelAndJoin
 import kotlinx.coroutines.coroutineScope
 import kotlinx.coroutines.delay
 import kotlinx.coroutines.isActive
+import kotlinx.coroutines.job
 import kotlinx.coroutines.launch
 import kotlinx.coroutines.runBlocking
 import kotlinx.coroutines.withContext
+import kotlinx.coroutines.withTimeout
 import kotlinx.coroutines.withTimeoutOrNull
 import kotlinx.coroutines.yield
 import org.junit.jupiter.api.Assertions.assertEquals
@@ -68,6 +75,22 @@ class LocksTest {
             assertFalse(broker.isFree("a"))
         }
         assertTrue(broker.isFree("a"))
+    }
+
+    @Test
+    fun `only an explicit release ends the lock of a running block`(broker: TicketBroker) = runBlocking {
+        val block: suspend CoroutineScope.(LockHandle) -> Unit = { locks ->
+            locks.use { it.enter() }
+            locks.closeAsync().join()
+            locks.abandon()
+            assertTrue(locks.isHeld && !broker.isFree("a"))
+            locks.release()
+            assertTrue(broker.isFree("a"))
+        }
+        broker.withLock("a", LONG, block)
+        broker.withLock(listOf("a", "b"), LONG, block)
+        assertEquals(Unit, broker.tryWithLock("a", LONG, block))
+        broker.campaign("a", "value", block = block)
     }
 
     @Test
@@ -200,25 +223,50 @@ class LocksTest {
 
     @Test
     fun `cancellation or failure signals a thread that still holds the lock`(broker: TicketBroker) = runBlocking {
-        for (fails in listOf(false, true)) {
+        val endings =
+            mapOf<String, suspend CoroutineScope.(caller: Job) -> Unit>(
+                "the caller is cancelled" to { it.cancel() },
+                "the block fails" to { error("thrown by the test") },
+                "the block times out" to { withTimeout(1) { awaitCancellation() } },
+                "a child fails" to { launch { error("thrown by the test") } },
+                "the block cancels itself" to { cancel() },
+            )
+        for ((name, end) in endings) {
             val (started, wasHeld) = List(2) { CompletableDeferred<Boolean>() }
+            var failure: Throwable? = null
             val holder = launch {
-                runCatching {
+                val caller = coroutineContext.job
+                val result = runCatching {
                     broker.withLock("a", LONG) { ticket ->
                         launch(Dispatchers.IO) {
                             started.complete(true)
-                            while (ticket.isHeld) Thread.sleep(10)
-                            wasHeld.complete(!broker.isFree("a"))
+                            wasHeld.complete(ticket.awaitStop(java.time.Duration.ofSeconds(30)) && !broker.isFree("a"))
                         }
                         started.await()
-                        check(!fails)
+                        end(caller)
                     }
                 }
+                failure = result.exceptionOrNull()
             }
-            started.await()
-            if (!fails) holder.cancel()
             holder.join()
-            assertTrue(wasHeld.await() && broker.isFree("a"))
+            assertTrue(wasHeld.await() && broker.isFree("a"), name)
+            // A CancellationException is one too. The stop request must not replace the cause.
+            assertTrue(failure is IllegalStateException, "$name: $failure")
+        }
+    }
+
+    @Test
+    fun `a block that returns or throws requests no stop`(broker: TicketBroker) = runBlocking {
+        for (fails in listOf(false, true)) {
+            lateinit var signal: Future<*>
+            runCatching {
+                broker.withLock("a", LONG) {
+                    signal = it.onLoss()
+                    launch {}.join()
+                    check(!fails)
+                }
+            }
+            assertThrows<CancellationException> { signal.get() }
         }
     }
 
