@@ -29,8 +29,11 @@ public final class FencedLock implements Lock {
     private static final Duration MAX_WAIT = Duration.ofHours(24);
     private static final Duration MAX_WAIT_BELOW_LEVEL_4 = Duration.ofSeconds(255);
 
-    /** The minimum time for the first response. A shorter timeout could elapse although the lock is free. */
-    private static final Duration MIN_RESPONSE_TIME = Duration.ofMillis(500);
+    /** A shorter timeout could elapse during the round trip, so that a free lock would never be acquired. */
+    private static final Duration MIN_EXACT_TIMEOUT = Duration.ofMillis(100);
+
+    /** The time for the response to the single attempt that precedes such a short wait. */
+    private static final Duration ATTEMPT_TIMEOUT = Duration.ofMillis(500);
 
     private static final Map<Owner, Hold> HOLDS = new ConcurrentHashMap<>();
 
@@ -73,6 +76,12 @@ public final class FencedLock implements Lock {
         return reenter() || acquire(Duration.ZERO, null, Call::join);
     }
 
+    /**
+     * Returns false when the timeout elapses, even if the server is unresponsive. A timeout below 100 ms allows up to
+     * 500 ms for the first response, so that it can acquire a free lock.
+     *
+     * @throws TicketException {@code NOT_CONNECTED} instead of returning false, if there is no connection
+     */
     @Override
     public boolean tryLock(long time, TimeUnit unit) throws InterruptedException {
         long start = System.nanoTime();
@@ -81,8 +90,8 @@ public final class FencedLock implements Lock {
             throw new InterruptedException();
         }
         boolean isLocked = reenter();
-        if (!isLocked && timeout < MIN_RESPONSE_TIME.toNanos()) {
-            isLocked = acquire(Duration.ZERO, MIN_RESPONSE_TIME, Call::await);
+        if (!isLocked && timeout < MIN_EXACT_TIMEOUT.toNanos()) {
+            isLocked = acquire(Duration.ZERO, ATTEMPT_TIMEOUT, Call::await);
         }
         long left = timeout - (System.nanoTime() - start);
         while (!isLocked && left > 0) {

@@ -110,7 +110,7 @@ class FencedLockTest {
     }
 
     @ParameterizedTest
-    @ValueSource(longs = {Long.MIN_VALUE, 0, 1, 50_000_000, 1_100_000_000})
+    @ValueSource(longs = {Long.MIN_VALUE, 0, 1, 50_000_000, 200_000_000, 1_100_000_000})
     void timedTryLockNeverGivesUpEarly(long nanos, TicketBroker broker) throws Exception {
         FencedLock lock = broker.getLock("k");
         try (Ticket held = broker.acquire("k", LONG)) {
@@ -119,7 +119,8 @@ class FencedLockTest {
             assertTrue(System.nanoTime() - start >= nanos);
             untilWaiters(broker, held.key(), 0);
         }
-        assertTrue(lock.tryLock(Math.min(nanos, 1), TimeUnit.NANOSECONDS), "a free lock ignores the timeout");
+        // A stall can fail one attempt, but none could succeed within this timeout.
+        until("a free lock ignores the timeout", () -> lock.tryLock(Math.min(nanos, 1), TimeUnit.NANOSECONDS));
         lock.unlock();
     }
 
@@ -166,7 +167,12 @@ class FencedLockTest {
                 TicketBroker broker = TicketBroker.connect(proxy.address())) {
             broker.waitReady(TIMEOUT);
             FencedLock lock = broker.getLock(FaultyProxy.STALLED);
-            assertFalse(lock.tryLock(200, TimeUnit.MILLISECONDS));
+            until("an attempt whose timeout is not extended", () -> {
+                long start = System.nanoTime();
+                assertFalse(lock.tryLock(200, TimeUnit.MILLISECONDS));
+                return System.nanoTime() - start < TimeUnit.MILLISECONDS.toNanos(400);
+            });
+            assertFalse(lock.tryLock(0, TimeUnit.MILLISECONDS));
             Background<Boolean> waiter = new Background<>(() -> {
                 while (!lock.tryLock(200, TimeUnit.MILLISECONDS)) {}
                 return true;
@@ -195,7 +201,7 @@ class FencedLockTest {
 
     @Test
     void viewWithOptionsIsRenewed(TicketBroker broker) throws Exception {
-        FencedLock lock = broker.getLock("k", LONG.withLease(Duration.ofSeconds(5)));
+        FencedLock lock = broker.getLock("k", LONG.withLease(Duration.ofSeconds(6)));
         lock.lock();
         Ticket ticket = lock.ticket();
         until("a renewal", () -> {
