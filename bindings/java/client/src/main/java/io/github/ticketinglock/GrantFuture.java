@@ -8,6 +8,7 @@ import java.util.concurrent.CompletionStage;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import java.util.function.Consumer;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -67,6 +68,16 @@ public class GrantFuture<T> extends CompletableFuture<T> {
     }
 
     @Override
+    public CompletableFuture<T> orTimeout(long timeout, TimeUnit unit) {
+        return onTimeout(timeout, unit, this::completeExceptionally);
+    }
+
+    @Override
+    public CompletableFuture<T> completeOnTimeout(T value, long timeout, TimeUnit unit) {
+        return onTimeout(timeout, unit, error -> complete(value));
+    }
+
+    @Override
     public <U> CompletableFuture<U> newIncompleteFuture() {
         Receipt tracked = receipt;
         return tracked == null ? new CompletableFuture<>() : tracked.newStage();
@@ -99,6 +110,15 @@ public class GrantFuture<T> extends CompletableFuture<T> {
         if (tracked != null) {
             tracked.offer(handle);
         }
+    }
+
+    /** The inherited timeouts cancel their timer in a dependent stage, which would count as receiving the lock. */
+    private CompletableFuture<T> onTimeout(long timeout, TimeUnit unit, Consumer<Throwable> action) {
+        whenDone().orTimeout(timeout, unit).exceptionally(error -> {
+            action.accept(error);
+            return null;
+        });
+        return this;
     }
 
     private void receive() {

@@ -7,6 +7,7 @@ import static io.github.ticketinglock.Support.until;
 import static io.github.ticketinglock.Support.untilWaiters;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import io.github.ticketinglock.TicketException.Kind;
@@ -23,13 +24,13 @@ import org.junit.jupiter.api.extension.ExtendWith;
 @ExtendWith(TicketingExtension.class)
 class GrantFutureTest {
 
-    private static final Duration LEASE = Duration.ofSeconds(4);
+    private static final Duration LEASE = Duration.ofSeconds(6);
     private static final AcquireOptions KEPT = LONG.withLease(LEASE).withKeep(Duration.ofHours(1));
 
     /** One test, so that all cases share the wait for a lease. */
     @Test
     void onlyReceivedLocksStayHeld(TicketBroker broker) throws Exception {
-        List<String> orphans = List.of("stage", "set", "campaign", "get", "chain", "foreign");
+        List<String> orphans = List.of("stage", "set", "campaign", "get", "limit", "fallback", "chain", "foreign");
         List<String> received = List.of("polled", "callback", "sibling", "used", "all");
         Tickets first = broker.acquireAll(received, LONG);
         Tickets second = broker.acquireAll(orphans, LONG);
@@ -41,6 +42,8 @@ class GrantFutureTest {
                 timeOutStage(broker.campaignAsync(
                         "campaign", "a", CampaignOptions.defaults().withLease(LEASE))),
                 timeOutGet(broker.acquireAsync("get", KEPT)),
+                broker.acquireAsync("limit", KEPT).orTimeout(1, TimeUnit.HOURS),
+                broker.acquireAsync("fallback", KEPT).completeOnTimeout(null, 1, TimeUnit.HOURS),
                 broker.tryAcquireAsync("unread", KEPT));
         timeOutStage(broker.acquireAsync("chain", KEPT).thenApply(ticket -> ticket));
         timeOutStage(CompletableFuture.completedFuture("foreign").thenCompose(key -> broker.acquireAsync(key, KEPT)));
@@ -71,6 +74,18 @@ class GrantFutureTest {
                 Kind.INSUFFICIENT_LEASE, failure(TicketException.class, it).kind()));
         received.forEach(key -> assertFalse(isFree(broker, key), key));
         member.get().release();
+    }
+
+    @Test
+    void timeoutOfTheFutureLeavesTheQueue(TicketBroker broker) throws Exception {
+        try (Ticket held = broker.acquire("k", LONG)) {
+            AcquireFuture failing = broker.acquireAsync("k", KEPT);
+            AcquireFuture empty = broker.acquireAsync("k", KEPT);
+            untilWaiters(broker, held.key(), 2);
+            failure(TimeoutException.class, failing.orTimeout(1, TimeUnit.MILLISECONDS));
+            assertNull(empty.completeOnTimeout(null, 1, TimeUnit.MILLISECONDS).get());
+            untilWaiters(broker, held.key(), 0);
+        }
     }
 
     private static CompletableFuture<?> timeOutStage(CompletableFuture<?> future) {
