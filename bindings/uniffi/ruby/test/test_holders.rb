@@ -26,6 +26,18 @@ class HoldersTest < Minitest::Test
     end
   end
 
+  def test_garbage_collection_does_not_end_the_block_of_an_unreachable_fiber
+    program = ruby(<<~RUBY)
+      [[:acquire, 'a'], [:acquire_all, %w[b]], [:campaign, 'c', 'value']].each do |call|
+        # The stack of a finished thread cannot keep the fiber alive.
+        Thread.new { Fiber.new { broker.public_send(*call) { Fiber.yield } }.resume }.join
+      end
+      4.times { GC.start }
+      warn %w[a b c].map { |key| broker.status(key).holders }.inspect
+    RUBY
+    assert_equal '[1, 1, 1]', program.line(/^\[.*\]/)[0]
+  end
+
   def test_threads_should_stop_after_any_block
     ticket = connect.acquire('k', &:itself)
     assert_equal [true, true, false], [ticket.should_stop?, ticket.wait_for_stop, ticket.lost?]

@@ -119,9 +119,11 @@ module Ticketing
 
     def start_block # :nodoc:
       Native.call { @native.start_block }
+      RunningBlocks.add(self)
     end
 
     def end_block # :nodoc:
+      RunningBlocks.delete(self)
       Native.request { @native.begin_exit } unless ended?
     end
 
