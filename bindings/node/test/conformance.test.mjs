@@ -266,7 +266,7 @@ async function play(name) {
   return verdict;
 }
 
-test('all conformance scenarios pass', { timeout: 900_000 }, async () => {
+test('all conformance scenarios pass', { timeout: 900_000 }, async (t) => {
   const only = process.env.CONFORMANCE_ONLY ?? '';
   const list = execFileSync(SERVER, ['list', SCENARIOS], { encoding: 'utf8' });
   const cases = list.split('\n').filter((name) => name !== '' && name.includes(only));
@@ -287,7 +287,7 @@ test('all conformance scenarios pass', { timeout: 900_000 }, async () => {
   const failed = cases.filter((name) => results.get(name).end === 'failed');
   for (const name of failed) {
     const { why, record = [] } = results.get(name);
-    console.log([`${name}: ${why}`, ...record].join('\n  '));
+    // As a subtest, the case is named in a summary of failed tests.
+    await t.test(name, () => assert.fail([why, ...record].join('\n')));
   }
-  assert.deepEqual(failed, []);
 });
