@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/go-co-op/gocron/v2"
 
@@ -22,6 +22,7 @@ type Elector struct {
 	broker      *ticketing.Broker
 	name, value string
 	options     []ticketing.AcquireOption
+	admitted    jobGoroutines // by IsLeader, in any term
 
 	mu   sync.Mutex
 	term *term // nil unless new jobs may start
@@ -29,9 +30,8 @@ type Elector struct {
 
 // term is one period of leadership.
 type term struct {
-	ticket    *ticketing.Ticket
-	jobs      sync.WaitGroup
-	untracked context.Context // of the latest job that IsLeader admitted
+	ticket *ticketing.Ticket
+	jobs   sync.WaitGroup
 }
 
 var _ gocron.Elector = (*Elector)(nil)
@@ -62,7 +62,8 @@ func (j jobTracker) Lock(context.Context, string) (lock gocron.Lock, err error) 
 }
 
 // Run campaigns until ctx is done. It then admits no more jobs, waits for the running ones while the lease is renewed,
-// resigns, and returns ctx.Err().
+// resigns, and returns ctx.Err(). With [gocron.WithDistributedElector], that wait continues in the background, so that
+// the caller can shut down the scheduler.
 //
 // After a loss or a transient error, Run logs a warning and campaigns again. It returns any other error, such as
 // [ticketing.ErrClosed] or [ticketing.ErrUnsupported].
@@ -70,39 +71,50 @@ func (e *Elector) Run(ctx context.Context) error {
 	if e == nil || ctx == nil {
 		return fmt.Errorf("%w: the elector or ctx is nil", ticketing.ErrInvalidInput)
 	}
-	elector, err := e.broker.Elector(e.name, e.value, e.lead, e.options...)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	result := make(chan error, 1)
+	finish := func(err error) {
+		select {
+		case result <- err:
+		default:
+		}
+	}
+	lead := func(_ context.Context, ticket *ticketing.Ticket) error { e.lead(ctx, ticket, finish); return nil }
+	elector, err := e.broker.Elector(e.name, e.value, lead, e.options...)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	var rejection error
-	elector.OnRejected = func(err error) { rejection = err; cancel() }
-	if err := elector.Run(ctx); rejection == nil {
-		return err
-	}
-	return rejection
+	elector.OnRejected = func(err error) { finish(err); cancel() }
+	go func() { finish(elector.Run(ctx)) }()
+	return <-result
 }
 
-func (e *Elector) lead(ctx context.Context, ticket *ticketing.Ticket) error {
+// lead runs one term. ctx is the context of Run, and finish makes Run return.
+func (e *Elector) lead(ctx context.Context, ticket *ticketing.Ticket, finish func(error)) {
 	t := &term{ticket: ticket}
 	e.setTerm(t)
-	<-ctx.Done()
+	<-ticket.Context().Done()
 	e.setTerm(nil)
 	t.jobs.Wait()
-	if t.untracked != nil && t.untracked.Err() == nil {
-		slog.Warn("election term ends while the scheduler is running; use SchedulerOption to wait for its jobs",
-			"logger", "ticketing", "name", e.name)
+	for delay := minPollInterval; ticket.LossContext().Err() == nil && e.admitted.anyRunning(); {
+		// A job may be waiting for the scheduler's shutdown, which follows Run.
+		if ctx.Err() != nil {
+			finish(ctx.Err())
+		} else if cause := context.Cause(ticket.Context()); errors.Is(cause, ticketing.ErrClosed) {
+			finish(cause)
+		}
+		time.Sleep(delay)
+		delay = min(2*delay, maxPollInterval)
 	}
-	return nil
 }
 
 // IsLeader returns nil if this process is the leader, and otherwise [ErrNotLeader]. It sends no request.
 //
-// It implements [gocron.Elector], to which gocron does not report the end of a job. With
-// [gocron.WithDistributedElector], shut down the scheduler before [Elector.Run]. Prefer [Elector.SchedulerOption].
-func (e *Elector) IsLeader(ctx context.Context) error {
-	return e.withTerm(func(t *term) { t.untracked = ctx })
+// It implements [gocron.Elector]. gocron does not report the end of a job to that interface, so a stopping leader polls
+// the goroutine stacks until its jobs have returned. [Elector.SchedulerOption] avoids that cost.
+func (e *Elector) IsLeader(context.Context) error {
+	return e.withTerm(func(*term) { e.admitted.addCurrent() })
 }
 
 // Ticket returns the lock of the current term, or [ErrNotLeader]. gocron cannot interrupt a job when the leadership is

@@ -178,3 +178,52 @@ func TestLeadershipLastsUntilTheJobsHaveReturned(t *testing.T) {
 	_, err := broker.TryAcquire(t.Context(), "billing")
 	must(t, err)
 }
+
+func TestDistributedElectorResignsOnlyAfterItsJobs(t *testing.T) {
+	t.Parallel()
+	// The last two modes run their jobs on goroutines that never exit.
+	for mode, option := range map[string]gocron.SchedulerOption{
+		"default":   gocron.WithGlobalJobOptions(),
+		"singleton": gocron.WithGlobalJobOptions(gocron.WithSingletonMode(gocron.LimitModeWait)),
+		"limited":   gocron.WithLimitConcurrentJobs(1, gocron.LimitModeWait),
+	} {
+		for _, cause := range []error{context.Canceled, ticketing.ErrClosed} {
+			t.Run(mode+"/"+cause.Error(), func(t *testing.T) {
+				t.Parallel()
+				server := ticketingtest.Start(t)
+				broker, rival := server.Connect(t), server.Connect(t)
+				elector := ticketinggocron.NewElector(broker, election, "host", ticketing.Lease(250*time.Second))
+				scheduler, err := gocron.NewScheduler(gocron.WithDistributedElector(elector), option)
+				must(t, err)
+				defer scheduler.Shutdown()
+				work, finish := context.WithCancel(t.Context())
+				defer finish()
+				var started atomic.Bool
+				task := gocron.NewTask(func() { started.Store(true); <-work.Done() })
+				_, err = scheduler.NewJob(gocron.DurationJob(100*time.Millisecond), task)
+				must(t, err)
+				scheduler.Start()
+				ctx, stop := context.WithCancel(t.Context())
+				defer stop()
+				stopped := make(chan error, 1)
+				go func() { stopped <- elector.Run(ctx) }()
+				eventually(t, "the job runs", started.Load)
+
+				if cause == context.Canceled {
+					stop()
+				} else {
+					go broker.Close()
+				}
+				expect(t, receive(t, stopped), cause)
+				_, err = rival.Acquire(t.Context(), election, ticketing.Wait(time.Second))
+				expect(t, err, ticketing.ErrTimeout)
+				// A closed client releases only within 5 s, which a slow machine can miss.
+				if cause == context.Canceled {
+					finish()
+					_, err = rival.Acquire(t.Context(), election)
+					must(t, err)
+				}
+			})
+		}
+	}
+}
