@@ -171,7 +171,7 @@ func (e *Elector) campaign(ctx context.Context) {
 func (e *Elector) runTerm(h *holding) {
 	// A goroutine that lead started may still be in a block of its own.
 	defer h.RequestStop()
-	// This fails only if the term is over before it starts.
+	// This fails only if the lease expired or the client closed before the block started.
 	_ = runBlock(h, func(ctx context.Context, ticket *Ticket) error {
 		err := e.lead(ctx, ticket)
 		if err != nil && !errors.Is(err, ctx.Err()) && !errors.Is(err, context.Cause(ctx)) {
