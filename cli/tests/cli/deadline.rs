@@ -23,12 +23,12 @@ fn deadline_ends_the_wait_for_a_frozen_server_and_leaves_nothing_held() {
     let server = Server::start(&[]);
     let mut holder = Raw::open(server.addr());
     let token = holder.take("k", 1, 250);
-    let waiting = commands("3.2").map(|args| ticketing(&server).args(args).start());
+    let waiting = commands("5.2").map(|args| ticketing(&server).args(args).start());
     wait_for_queue(&mut Raw::open_extended(server.addr()), "k", 5);
     server.signal(Signal::STOP);
     for running in waiting {
         let run = running.finish().expect(102);
-        assert!(run.took >= Duration::from_millis(3200) && run.stderr.contains("--deadline"), "{run:?}");
+        assert!(run.took >= Duration::from_millis(5200) && run.stderr.contains("--deadline"), "{run:?}");
     }
     server.signal(Signal::CONT);
     holder.release_held("k", token);

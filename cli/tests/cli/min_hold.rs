@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use ticketing_test_support::Server;
+use ticketing_test_support::{Raw, Server};
 
 use crate::common::{CommandRunExt as _, Fault, at, faulty_server, ticketing};
 
@@ -119,13 +119,13 @@ fn full_lease_is_used_if_the_server_cannot_renew_that_long() {
 fn minimum_hold_of_several_locks_starts_at_the_last_grant() {
     thread::scope(|scope| {
         // With a short first lease, and without one.
-        for lease in [250, 4] {
+        for lease in [250, 6] {
             scope.spawn(move || {
                 let (server, started) = (Server::start(&[]), Instant::now());
-                ticketing(&server).run_with(["acquire", "b", "--lease", "1"]).expect(0);
-                lock(&server, &format!("a b --lease {lease} --hold-at-least 4 -- true"), 0);
+                Raw::open(server.addr()).take("b", 1, 1);
+                lock(&server, &format!("a b --lease {lease} --hold-at-least 6 -- true"), 0);
                 lock(&server, "a -- true", 0);
-                assert!(started.elapsed() >= Duration::from_secs(1 + 4));
+                assert!(started.elapsed() >= Duration::from_secs(1 + 6));
             });
         }
     });

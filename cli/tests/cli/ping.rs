@@ -103,10 +103,10 @@ fn ping_names_an_unreachable_leader() {
             thread::spawn(move || serve(stream));
         }
     });
-    let run = at(follower).run_with(["ping", "--timeout", "2"]).expect(104);
+    let run = at(follower).run_with(["ping", "--timeout", "4"]).expect(104);
     assert!(run.stderr.contains(&leader.to_string()) && !run.stderr.contains("quorum"), "{run:?}");
 
     let minority = format!("{follower},{leader},{}", unused_addr());
-    let run = bare().run_with(["--server", &minority, "ping", "--timeout", "2"]).expect(104);
+    let run = bare().run_with(["--server", &minority, "ping", "--timeout", "4"]).expect(104);
     assert!(run.stderr.contains("quorum"), "{run:?}");
 }

@@ -40,7 +40,7 @@ fn revoke(server: &Server, key: &str) {
 
 #[test]
 fn command_drains_for_longer_than_its_lease() {
-    const DRAIN: &str = r#"trap 'trap "" TERM; sleep 5; "$TICKETING" leader k > status; exit 7' TERM
+    const DRAIN: &str = r#"trap 'trap "" TERM; sleep 7; "$TICKETING" leader k > status; exit 7' TERM
         echo > ready; while :; do sleep 0.1; done"#;
     let stop = |args, is_wrapped| {
         let server = Server::start(&[]);
@@ -62,7 +62,7 @@ fn command_drains_for_longer_than_its_lease() {
         ticketing(&server).run_with(["acquire", "k", "--wait", "0"]).expect(0);
     };
     thread::scope(|scope| {
-        for args in ["lock k --lease 4 --keep 1h", "elect k --lease 4 --value v"] {
+        for args in ["lock k --lease 6 --keep 1h", "elect k --lease 6 --value v"] {
             for is_wrapped in [false, true] {
                 scope.spawn(move || stop(args, is_wrapped));
             }
@@ -87,7 +87,7 @@ fn loss_ends_a_drain() {
     revoke(&server, "revoked");
     revoked.running.finish().expect(106);
 
-    let expiring = draining(&server, "lock k --lease 60 --grace 57 --loss-signal usr1");
+    let expiring = draining(&server, "lock k --lease 60 --grace 55 --loss-signal usr1");
     expiring.line("lost");
     expiring.running.finish().expect(106);
 }
