@@ -26,6 +26,8 @@ static void complete(void *user_data, int status, ticketing_ticket ticket)
 {
     call *of = user_data;
     CHECK((ticket.id != 0) == (status == TICKETING_OK && strncmp(of->success, "ticket", 6) == 0));
+    /* A leadership is monitored even outside a block. */
+    CHECK(ticket.id == 0 || !is_call(of, "campaign") || ticketing_is_lost(ticket) != TICKETING_INVALID_INPUT);
     if (ticket.id != 0 && is_block(of)) {
         status = ticketing_ticket_enter(ticket);
     }
