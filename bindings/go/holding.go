@@ -11,8 +11,8 @@ import (
 	"github.com/ticketing-lock/ticketing/bindings/go/internal/native"
 )
 
-// holding implements what Ticket and Tickets have in common. Embedding it puts its methods in the method sets of
-// the value types, which is part of the API. Go dereferences a nil *Ticket before such a method can check it.
+// holding implements what Ticket and Tickets have in common. They do not embed it, because a promoted method panics
+// on a nil receiver.
 type holding struct {
 	*acquisition
 	handle  native.Ticket
@@ -73,11 +73,6 @@ func asTickets(h *holding, err error) (*Tickets, error) {
 	return &Tickets{h}, nil
 }
 
-// Domain returns the fencing domain in which tokens are comparable, as 32 hexadecimal digits. It is empty if the
-// server did not report one.
-func (h *holding) Domain() string { return h.first().Domain }
-
-// Remaining returns a lower bound on the remaining lease time, or 0 once the lock is no longer held.
 func (h *holding) Remaining() time.Duration {
 	if h == nil {
 		return 0
@@ -90,10 +85,6 @@ func (h *holding) Remaining() time.Duration {
 	return remaining
 }
 
-// Renew extends the lease to lease (1 s to 250 s) from now. It never shortens it, and the token does not change.
-//
-// After an error, the previous expiry stands. [ErrNotHeld] means that the lease has expired, [ErrNotConnected] that no
-// server responded within 5 s, and [ErrBusy] that the server will not extend it further.
 func (h *holding) Renew(ctx context.Context, lease time.Duration) error {
 	if h == nil {
 		return errNilTicket()
@@ -103,11 +94,6 @@ func (h *holding) Renew(ctx context.Context, lease time.Duration) error {
 	return err
 }
 
-// Keep auto-renews the lease until the lock is released or upTo has elapsed. Renewal runs outside the Go scheduler,
-// so a busy program does not lose its lock. [Ticket.Context] reports a loss.
-//
-// It fails with [ErrUnsupported] if the server does not renew leases, and with [ErrInvalidInput] if the lease is
-// already auto-renewed. The lock stays held in both cases.
 func (h *holding) Keep(upTo time.Duration) error {
 	if h == nil {
 		return errNilTicket()
@@ -115,11 +101,6 @@ func (h *holding) Keep(upTo time.Duration) error {
 	return h.monitor(&native.Request{Op: native.OpKeep, Duration: upTo})
 }
 
-// Release releases the lock, and retries for up to 5 s. It takes no context, so that a cancellation cannot leave the
-// lock held. The ticket is invalid afterwards, whatever the outcome.
-//
-// [ErrNotHeld] means that the lock was already released, or that the lease had expired and another client may have
-// held the lock since. After [ErrReleaseUnconfirmed], the lock is at worst held until its lease expires.
 func (h *holding) Release() error {
 	if h == nil {
 		return errNilTicket()
@@ -129,11 +110,6 @@ func (h *holding) Release() error {
 	return err
 }
 
-// Enter starts a block, for a critical section that does not fit in the function of [Broker.Do]. The client never
-// releases the lock of a running block. Blocks can nest or overlap; end each one with [Ticket.Exit].
-//
-// After [ErrInsufficientLease] or [ErrClosed], do not start the work. The lock is then released, unless another block
-// is running.
 func (h *holding) Enter() error {
 	if h == nil {
 		return errNilTicket()
@@ -147,9 +123,6 @@ func (h *holding) Enter() error {
 	return err
 }
 
-// Exit ends a block. The last one releases the lock like [Ticket.Release], or lets the lease expire after a loss.
-// It returns nil if the ticket was already released or detached. Inside [Broker.Do], an Exit without an Enter fails
-// with [ErrInvalidInput].
 func (h *holding) Exit() error {
 	if h == nil {
 		return errNilTicket()

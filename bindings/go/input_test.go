@@ -168,18 +168,6 @@ func TestSecretIsNotPrinted(t *testing.T) {
 	}
 }
 
-// Programs can store tickets by value.
-var _ = []interface {
-	Context() context.Context
-	Domain() string
-	Enter() error
-	Exit() error
-	Keep(time.Duration) error
-	Release() error
-	Remaining() time.Duration
-	Renew(context.Context, time.Duration) error
-}{ticketing.Ticket{}, ticketing.Tickets{}}
-
 func TestNoMethodPanicsOnANilOrZeroReceiver(t *testing.T) {
 	for _, zero := range []any{
 		new(ticketing.Broker), new(ticketing.Elector), new(ticketing.Error),
@@ -187,10 +175,6 @@ func TestNoMethodPanicsOnANilOrZeroReceiver(t *testing.T) {
 	} {
 		for _, receiver := range []reflect.Value{reflect.ValueOf(zero), reflect.Zero(reflect.TypeOf(zero))} {
 			for i := range receiver.NumMethod() {
-				// A value method cannot have a nil receiver: the caller dereferences the pointer.
-				if _, ok := receiver.Type().Elem().MethodByName(receiver.Type().Method(i).Name); ok && receiver.IsNil() {
-					continue
-				}
 				method := receiver.Method(i)
 				var arguments []reflect.Value
 				for j := range method.Type().NumIn() {

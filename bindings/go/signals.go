@@ -15,15 +15,6 @@ type lossSignal struct {
 	watch  sync.Once
 }
 
-// Context returns a context that is cancelled by a loss or a stop request. After a stop request ([Broker.Close],
-// [Elector.Stop] or a cancellation), a running block still holds its lock and may finish; see [Ticket.LossContext].
-//
-// A loss is reported before the lease expires, by 2 s or a fifth of the lease, whichever is shorter. A forced release
-// ([LossRevoked]) has no advance notice.
-//
-// After a loss, [context.Cause] returns an [*Error] that matches [ErrLost] and has a [LossReason]. After a release
-// or detach, the cause is [context.Canceled]. Only inside [Broker.Do] and [Broker.Campaign] is the context derived from
-// the caller's.
 func (h *holding) Context() context.Context {
 	if h == nil {
 		return nilTicketContext()

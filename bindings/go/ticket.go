@@ -1,6 +1,9 @@
 package ticketing
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // Ticket is a held lock. It belongs to no goroutine.
 //
@@ -10,9 +13,8 @@ import "context"
 // The garbage collector never releases a lock. If it collects a ticket that was neither released nor detached, the
 // client logs a warning and lets the lease expire.
 //
-// The zero Ticket holds no lock: its methods return zero values, cancelled contexts or [ErrInvalidInput]. A failed
-// acquire returns a nil pointer, so check the error before you defer [Ticket.Release].
-type Ticket struct{ *holding }
+// A nil Ticket holds no lock: its methods return zero values, cancelled contexts or [ErrInvalidInput].
+type Ticket struct{ holding *holding }
 
 // Key returns the key of the lock.
 func (t *Ticket) Key() string { return t.held().first().Key }
@@ -47,12 +49,64 @@ func (t *Ticket) Detach() (Grant, error) {
 	return grants[0], nil
 }
 
+// Domain returns the fencing domain in which tokens are comparable, as 32 hexadecimal digits. It is empty if the
+// server did not report one.
+func (t *Ticket) Domain() string { return t.held().first().Domain }
+
+// Remaining returns a lower bound on the remaining lease time, or 0 once the lock is no longer held.
+func (t *Ticket) Remaining() time.Duration { return t.held().Remaining() }
+
+// Context returns a context that is cancelled by a loss or a stop request. After a stop request ([Broker.Close],
+// [Elector.Stop] or a cancellation), a running block still holds its lock and may finish; see [Ticket.LossContext].
+//
+// A loss is reported before the lease expires, by 2 s or a fifth of the lease, whichever is shorter. A forced release
+// ([LossRevoked]) has no advance notice.
+//
+// After a loss, [context.Cause] returns an [*Error] that matches [ErrLost] and has a [LossReason]. After a release
+// or detach, the cause is [context.Canceled]. Only inside [Broker.Do] and [Broker.Campaign] is the context derived from
+// the caller's.
+func (t *Ticket) Context() context.Context { return t.held().Context() }
+
 // LossContext returns a context that is cancelled by a loss or a release, but not by a stop request. Use it for the
 // work that finishes after [Ticket.Context] is done. Its cause has the same form.
 func (t *Ticket) LossContext() context.Context { return t.held().LossContext() }
 
 // RequestStop cancels [Ticket.Context], so that the work finishes. The lock stays held and auto-renewed.
 func (t *Ticket) RequestStop() { t.held().RequestStop() }
+
+// Renew extends the lease to lease (1 s to 250 s) from now. It never shortens it, and the token does not change.
+//
+// After an error, the previous expiry stands. [ErrNotHeld] means that the lease has expired, [ErrNotConnected] that no
+// server responded within 5 s, and [ErrBusy] that the server will not extend it further.
+func (t *Ticket) Renew(ctx context.Context, lease time.Duration) error {
+	return t.held().Renew(ctx, lease)
+}
+
+// Keep auto-renews the lease until the lock is released or upTo has elapsed. Renewal runs outside the Go scheduler,
+// so a busy program does not lose its lock. [Ticket.Context] reports a loss.
+//
+// It fails with [ErrUnsupported] if the server does not renew leases, and with [ErrInvalidInput] if the lease is
+// already auto-renewed. The lock stays held in both cases.
+func (t *Ticket) Keep(upTo time.Duration) error { return t.held().Keep(upTo) }
+
+// Release releases the lock, and retries for up to 5 s. It takes no context, so that a cancellation cannot leave the
+// lock held. The ticket is invalid afterwards, whatever the outcome.
+//
+// [ErrNotHeld] means that the lock was already released, or that the lease had expired and another client may have
+// held the lock since. After [ErrReleaseUnconfirmed], the lock is at worst held until its lease expires.
+func (t *Ticket) Release() error { return t.held().Release() }
+
+// Enter starts a block, for a critical section that does not fit in the function of [Broker.Do]. The client never
+// releases the lock of a running block. Blocks can nest or overlap; end each one with [Ticket.Exit].
+//
+// After [ErrInsufficientLease] or [ErrClosed], do not start the work. The lock is then released, unless another block
+// is running.
+func (t *Ticket) Enter() error { return t.held().Enter() }
+
+// Exit ends a block. The last one releases the lock like [Ticket.Release], or lets the lease expire after a loss.
+// It returns nil if the ticket was already released or detached. Inside [Broker.Do], an Exit without an Enter fails
+// with [ErrInvalidInput].
+func (t *Ticket) Exit() error { return t.held().Exit() }
 
 func (t *Ticket) held() *holding {
 	if t == nil {
