@@ -13,8 +13,10 @@ import threading
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 
+import anyio.to_thread
 import pytest
 import ticketing
+from fastapi.concurrency import run_in_threadpool
 from support import TIMEOUT, Server, eventually, is_free, join, on_threads
 from test_asyncio import eventually_async
 
@@ -261,3 +263,73 @@ async def test_inner_block_that_outlives_the_outer_one_waits_for_its_worker(
     await inner
     assert ticket.should_stop()
     assert_held_until_finished(broker, worker)
+
+
+@pytest.mark.parametrize("how", ["anyio", "fastapi", "wait_for", "scope"])
+async def test_lock_outlasts_an_anyio_worker(broker: ticketing.TicketBroker, worker: Worker, how: str) -> None:
+    async def body() -> None:
+        call = anyio.to_thread.run_sync(worker) if how == "anyio" else run_in_threadpool(worker)
+        await (asyncio.wait_for(call, TIMEOUT) if how == "wait_for" else call)
+
+    if how == "scope":
+        async with block_of(broker, "keep"), anyio.create_task_group() as group:
+            group.start_soon(lambda: anyio.to_thread.run_sync(worker, abandon_on_cancel=True))
+            await eventually_async(worker.started.is_set)
+            group.cancel_scope.cancel()
+    else:
+        await cancel_block(block_of(broker, "keep"), body, worker.started.is_set)
+    assert_held_until_finished(broker, worker)
+
+
+async def test_finished_and_unstarted_anyio_jobs_do_not_hold_the_lock(broker: ticketing.TicketBroker) -> None:
+    async def body() -> None:
+        assert await run_in_threadpool(int, "7") == 7
+        with pytest.raises(ValueError, match="seven"):
+            await run_in_threadpool(int, "seven")
+        await anyio.to_thread.run_sync(int, limiter=limiter)
+
+    async with (limiter := anyio.CapacityLimiter(1)):
+        await cancel_block(block_of(broker, "lock"), body, lambda: limiter.statistics().tasks_waiting == 1)
+        assert is_free(broker, "k")
+
+
+async def test_job_started_after_the_cancellation_holds_the_lock(broker: ticketing.TicketBroker, worker: Worker) -> None:
+    first, cancelled = Worker(), asyncio.Event()
+
+    async def child() -> None:
+        await cancelled.wait()
+        await asyncio.to_thread(worker)
+
+    async def body() -> None:
+        await asyncio.gather(asyncio.shield(child()), asyncio.get_running_loop().run_in_executor(executor, first))
+
+    with concurrent.futures.ThreadPoolExecutor() as executor:
+        await cancel_block(block_of(broker, "lock"), body, first.started.is_set)
+        cancelled.set()
+        await eventually_async(worker.started.is_set)
+        first.finish.set()
+    assert_held_until_finished(broker, worker)
+    await eventually_async(lambda: len(asyncio.all_tasks()) == 1)
+
+
+async def test_delayed_release_logs_a_warning(
+    broker: ticketing.TicketBroker, worker: Worker, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("ticketing._holding.DELAY_WARNING_SECS", 0)
+    with pytest.raises(ValueError):
+        async with block_of(broker, "keep"):
+            asyncio.get_running_loop().run_in_executor(None, worker)
+            raise ValueError
+    await eventually_async(lambda: any(r.levelname == "WARNING" and "still held" in r.message for r in caplog.records))
+    assert_held_until_finished(broker, worker)
+
+
+async def test_swallowed_advance_notice_is_repeated(broker: ticketing.TicketBroker) -> None:
+    with pytest.raises(ticketing.TicketNotHeld):
+        async with broker.lock("k", lease=3, keep=0):
+            for _ in range(3):
+                with pytest.raises(asyncio.CancelledError):
+                    await asyncio.sleep(TIMEOUT)
+            await asyncio.sleep(TIMEOUT)
+    task = asyncio.current_task()
+    assert task is not None and (sys.version_info < (3, 11) or task.cancelling() == 0)

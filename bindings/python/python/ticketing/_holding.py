@@ -26,6 +26,9 @@ from ._workers import WorkerOwner, after_all, track_workers
 
 H = TypeVar("H", bound="TicketBase")
 
+#: How long executor jobs can delay a release without a warning. A short delay is normal after a cancellation.
+DELAY_WARNING_SECS = 5
+
 
 class TicketBase(WorkerOwner, StopSource):
     """Base class of `Ticket` and `Tickets`."""
@@ -268,14 +271,22 @@ class TicketBase(WorkerOwner, StopSource):
         workers after the block.
         """
         # A job that a successful block leaves running, without having cancelled it, is background work.
-        workers = self._running_workers(only_abandoned=error is None)
+        list_running = functools.partial(self._running_workers, only_abandoned=error is None)
+        workers = list_running()
         if workers or not isinstance(error, (Exception, type(None))):
             self._request_stop()
         if not workers or self.loss_only.is_lost():
             return False
         logger.info("%s stays held for %d running executor jobs", describe_keys(self._keys()), len(workers))
-        after_all(workers, self._exit_in_background)
+        after_all(list_running, self._exit_in_background)
+        if loop := asyncio._get_running_loop():
+            loop.call_later(DELAY_WARNING_SECS, self._warn_if_delayed)
         return True
+
+    def _warn_if_delayed(self) -> None:
+        if self.remaining() and (workers := self._running_workers()):
+            message = "%s is still held %d s after its block ended: waiting for %d executor jobs"
+            logger.warning(message, describe_keys(self._keys()), DELAY_WARNING_SECS, len(workers))
 
     def _exit_in_background(self) -> None:
         if reason := self.loss_only.loss_reason:

@@ -3,18 +3,23 @@
 Cancelling `asyncio.to_thread` or `run_in_executor` abandons a running job, and asyncio offers no way to find
 it afterwards. The `run_in_executor` of each loop that uses the client is therefore wrapped. Replacing the
 default executor instead would override the program's choice, and miss its other executors.
+AnyIO has its own thread pool, which a native cancellation abandons too, so its asyncio backend is also wrapped.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextvars
+import functools
+import importlib
 import socket
+import sys
 import weakref
 from collections.abc import Callable
-from concurrent.futures import Executor, Future
+from concurrent.futures import CancelledError, Executor, Future
 from typing import Any
 
+from ._log import logger
 from ._ticketing import Handle
 
 #: The tickets of the enclosing async blocks. Weak, because copies of a context can outlive the blocks.
@@ -35,6 +40,8 @@ class WorkerOwner:
 
     def _own_workers(self) -> None:
         """Records the jobs of the current task, and of the tasks that it creates, until the lock is released."""
+        if "anyio" in sys.modules:
+            _track_anyio_workers()
         # Ended blocks are removed here, because a block can exit in another context or out of order.
         owners: tuple[weakref.ref[WorkerOwner], ...] = (weakref.ref(self),)
         for reference in _owners.get():
@@ -57,10 +64,11 @@ class WorkerOwner:
             await asyncio.gather(*map(asyncio.wrap_future, workers), *workers.values(), return_exceptions=True)
 
 
-def after_all(jobs: list[Future[Any]], callback: Callable[[], object]) -> None:
+def after_all(list_running: Callable[[], list[Future[Any]]], callback: Callable[[], object]) -> None:
     """Calls `callback` on the thread that completes the last job, so it works after the loop has closed."""
-    if running := [job for job in jobs if not job.done()]:
-        running[-1].add_done_callback(lambda _: after_all(running, callback))
+    # Listed again each time, because tasks that outlive the block can start further jobs.
+    if running := list_running():
+        running[-1].add_done_callback(lambda _: after_all(list_running, callback))
     else:
         callback()
 
@@ -73,7 +81,7 @@ def track_workers(loop: asyncio.AbstractEventLoop) -> None:
     original = loop.run_in_executor
 
     def run_in_executor(executor: Executor | None, func: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:
-        owners = [owner for reference in _owners.get() if (owner := reference()) and owner._handle.is_owned()]
+        owners = _current_owners()
         # The loop's own DNS lookups are not protected work, and can hang for a long time.
         if not owners or func in (socket.getaddrinfo, socket.getnameinfo):
             return original(executor, func, *args)
@@ -93,9 +101,46 @@ def track_workers(loop: asyncio.AbstractEventLoop) -> None:
     vars(loop)["run_in_executor"] = run_in_executor
 
 
+@functools.cache
+def _track_anyio_workers() -> None:
+    """Wraps the backend instead of `anyio.to_thread.run_sync`, which callers may have imported by name."""
+    try:
+        backend = importlib.import_module("anyio._backends._asyncio")
+        # Before AnyIO 4, the module itself is the backend.
+        target: Any = getattr(backend, "backend_class", backend)
+        original = target.run_sync_in_worker_thread
+    except (ImportError, AttributeError) as error:
+        logger.warning("cannot track AnyIO worker threads; use `with ticket:` in each worker: %s", error)
+        return
+
+    async def run_sync_in_worker_thread(func: Callable[..., Any], *args: Any, **options: Any) -> Any:
+        if not (owners := _current_owners()):
+            return await original(func, *args, **options)
+        job: Future[Any] = Future()
+        awaited = asyncio.get_running_loop().create_future()
+        for owner in owners:
+            owner._add_worker(job, awaited)
+
+        def run_job(*arguments: object) -> object:
+            return _run_job(job, func, arguments)
+
+        try:
+            return await original(run_job, *args, **options)
+        finally:
+            # A job that is still running now has been abandoned.
+            awaited.cancel()
+            job.cancel()
+
+    target.run_sync_in_worker_thread = staticmethod(run_sync_in_worker_thread)
+
+
+def _current_owners() -> list[WorkerOwner]:
+    return [owner for reference in _owners.get() if (owner := reference()) and owner._handle.is_owned()]
+
+
 def _run_job(job: Future[None], function: Callable[..., object], args: tuple[object, ...]) -> object:
     if not job.set_running_or_notify_cancel():
-        return None
+        raise CancelledError
     try:
         return function(*args)
     finally:
