@@ -9,6 +9,7 @@ use serde_json::{Map, Value, json};
 use tokio::time::sleep;
 
 use crate::case_state::CaseState;
+use crate::certificates::Authorities;
 use crate::runner::{ConnectionReply, Pending, Reply, Runner};
 use crate::scenario::{
     BrokerCall, Call, ClientStep, ConnectionPattern, Detail, Do, Expected, Key, Kind, NotBefore, Trust, Until,
@@ -39,8 +40,7 @@ struct StartedCall {
 pub(crate) struct Client<'a> {
     case_state: &'a CaseState,
     runner: Runner,
-    /// Path and PEM text of the trusted CA certificate.
-    ca: Option<(String, String)>,
+    ca: Option<&'a Authorities>,
     started: HashMap<String, StartedCall>,
     /// The ID of each started call, by name.
     ids: HashMap<String, u64>,
@@ -51,7 +51,7 @@ pub(crate) struct Client<'a> {
 }
 
 impl<'a> Client<'a> {
-    pub(crate) fn new(case_state: &'a CaseState, runner: Runner, ca: Option<(String, String)>) -> Self {
+    pub(crate) fn new(case_state: &'a CaseState, runner: Runner, ca: Option<&'a Authorities>) -> Self {
         let (started, ids) = (HashMap::new(), HashMap::new());
         Self { case_state, runner, ca, started, ids, brokers: Vec::new(), tickets: Vec::new() }
     }
@@ -73,6 +73,7 @@ impl<'a> Client<'a> {
                 ClientStep::Since(since) => {
                     self.case_state.since(&since).map_err(anyhow::Error::msg).context(label)?;
                 }
+                ClientStep::WriteCaFile(ca) => self.ca()?.write_file(ca).context(label)?,
                 ClientStep::PauseMs(ms) => sleep(Duration::from_millis(ms)).await,
             }
         }
@@ -223,14 +224,17 @@ impl<'a> Client<'a> {
         Ok(fields)
     }
 
+    fn ca(&self) -> anyhow::Result<&Authorities> {
+        self.ca.context("the client needs a CA, but no node uses TLS")
+    }
+
     fn broker_fields(&self, name: &str, broker: &BrokerCall) -> anyhow::Result<Value> {
         let tls = match &broker.tls {
             None => Value::Null,
             Some(tls) => {
-                let ca = || self.ca.as_ref().context("the client needs a CA, but no node uses TLS");
                 let mut fields = fields(match tls.trust {
-                    Trust::KnownFile => json!({ "ca_file": ca()?.0 }),
-                    Trust::KnownPem => json!({ "ca_pem": ca()?.1 }),
+                    Trust::KnownFile => json!({ "ca_file": self.ca()?.file() }),
+                    Trust::KnownPem => json!({ "ca_pem": self.ca()?.known_pem() }),
                     Trust::System => json!({}),
                     Trust::Any => json!({ "verify": false }),
                 });

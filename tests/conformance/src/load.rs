@@ -287,9 +287,11 @@ fn check_calls(scenario: &Scenario) -> Result<()> {
                 ensure!(known.contains(broker), "`until` uses {broker:?}, which no earlier call created");
                 None
             }
-            ClientStep::Signal(_) | ClientStep::Await(_) | ClientStep::Since(_) | ClientStep::PauseMs(_) => {
-                None
-            }
+            ClientStep::Signal(_)
+            | ClientStep::Await(_)
+            | ClientStep::Since(_)
+            | ClientStep::PauseMs(_)
+            | ClientStep::WriteCaFile(_) => None,
         };
         expected.map_or(Ok(()), check_expected)?;
     }

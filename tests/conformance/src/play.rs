@@ -62,15 +62,6 @@ pub(crate) async fn play(case: &Case, case_state: &Arc<CaseState>) -> Result<Ver
     let Scenario { nodes, client: steps, limit_s, .. } = scenario;
 
     let authorities = nodes.values().any(|node| node.tls.is_some()).then(Authorities::new).transpose()?;
-    let directory = tempfile::tempdir().context("cannot create a directory for the certificate")?;
-    let ca = match &authorities {
-        None => None,
-        Some(authorities) => {
-            let path = directory.path().join("ca.pem");
-            std::fs::write(&path, authorities.known_pem()).context("cannot write the certificate")?;
-            Some((path.display().to_string(), authorities.known_pem()))
-        }
-    };
 
     let mut scripts = Vec::new();
     for (name, node) in nodes {
@@ -84,7 +75,7 @@ pub(crate) async fn play(case: &Case, case_state: &Arc<CaseState>) -> Result<Ver
         prepared.start(case_state)?;
     }
 
-    let mut client = Client::new(case_state, Runner::new(case_state, secrets(&steps)), ca);
+    let mut client = Client::new(case_state, Runner::new(case_state, secrets(&steps)), authorities.as_ref());
     let run = async {
         client.play(steps).await?;
         case_state.scripts_completed(&scripts).await;

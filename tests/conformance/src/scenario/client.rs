@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Expected, Key, NotBefore, Number, Seconds, Since, default_value};
+use super::{Ca, Expected, Key, NotBefore, Number, Seconds, Since, default_value};
 
 /// One client step.
 #[derive(Debug, Deserialize)]
@@ -19,6 +19,8 @@ pub(crate) enum ClientStep {
     Await(String),
     Since(Since),
     PauseMs(u64),
+    /// Replaces the contents of the client's CA file.
+    WriteCaFile(Ca),
 }
 
 #[derive(Debug, Deserialize)]
