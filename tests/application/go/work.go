@@ -15,6 +15,9 @@ import (
 
 type cancelKey struct{}
 
+// errAborted does not name the loss that caused it. The SDK must add that.
+var errAborted = errors.New("work aborted")
+
 // newRequest returns the context of one job. The store can cancel it, as a request timeout would.
 func newRequest(parent context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(parent)
@@ -31,7 +34,7 @@ func work(ctx context.Context, ticket *ticketing.Ticket) error {
 		var loss *ticketing.Error
 		if errors.As(context.Cause(ticket.LossContext()), &loss) {
 			s.call("lost %s", loss.LossReason)
-			return nil
+			return errAborted
 		}
 		state := "running"
 		if ctx.Err() != nil {
@@ -50,6 +53,9 @@ func work(ctx context.Context, ticket *ticketing.Ticket) error {
 
 // report sends an error to the store.
 func report(err error) {
+	if errors.Is(err, errAborted) && !errors.Is(err, ticketing.ErrLost) {
+		log.Fatalf("the error of a lost block does not match ErrLost: %v", err)
+	}
 	failure := &ticketing.Error{Kind: "other"}
 	errors.As(err, &failure)
 	s := connectToStore()

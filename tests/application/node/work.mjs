@@ -1,9 +1,13 @@
 // The application logic of the service, which the test harness observes and paces. Requires `node --expose-gc`.
 
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
 import { connect } from 'node:net';
 import { createInterface } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { TicketBroker } from 'ticketing';
 
-const { SERVICE_NAME, STORE_ADDRESS } = process.env;
+const { SERVICE_NAME, STORE_ADDRESS, TICKETING_SERVERS, TICKETING_CLIENT_SECRET_FILE } = process.env;
 const { hostname, port } = new URL(`tcp://${STORE_ADDRESS}`);
 
 /** @type {(session: (request: (line: string) => Promise<string>) => Promise<unknown>) => Promise<void>} */
@@ -22,10 +26,32 @@ async function withStore(session) {
   }
 }
 
+/**
+ * Collects garbage while two more blocks await a promise that never settles, which makes their tickets unreachable.
+ * Such blocks cannot end, so they have their own client and keys.
+ */
+async function collectGarbage() {
+  const broker = new TicketBroker({ addrs: TICKETING_SERVERS, secretFile: TICKETING_CLIENT_SECRET_FILE });
+  const [lock, election] = [`lock:${randomUUID()}`, `election:${randomUUID()}`];
+  const endless = (onStart) => () => new Promise(() => onStart());
+  await new Promise((resolve) => broker.withLock(lock, { resolve: true }, endless(resolve)));
+  await new Promise((resolve) => broker.campaign(election, SERVICE_NAME, endless(resolve)));
+  // The client holds a new ticket for a few milliseconds, and finalizers run in a later task.
+  await sleep(20);
+  gc();
+  await sleep(20);
+  for (const key of [lock, election]) assert.equal((await broker.status(key)).holders, 1, `${key} was released`);
+  // In the background, because it waits 5 s for the blocks.
+  void broker.close();
+}
+
 /** @type {(ticket: import('ticketing').Ticket, stop: AbortSignal) => Promise<void>} */
-export function work({ key, token, generation, slot, lossSignal }, stop) {
+export function work(ticket, stop) {
+  const { key, token, generation, slot, lossSignal } = ticket;
   return withStore(async (request) => {
     await request(`start ${SERVICE_NAME} ${key} ${token} ${generation} ${slot}`);
+    // An inner `await using` block, whose syntax Node.js 20 lacks. It must not release the lock.
+    await ticket[Symbol.asyncDispose]();
     // A promise cannot be cancelled, so `cancel` is the same as `more`.
     for (let reply; reply !== 'done'; ) {
       if (lossSignal.aborted) {
@@ -33,7 +59,7 @@ export function work({ key, token, generation, slot, lossSignal }, stop) {
         break;
       }
       reply = await request(stop.aborted ? 'step stopping' : 'step running');
-      if (reply === 'gc') gc();
+      if (reply === 'gc' && key === 'stock') await collectGarbage();
     }
     await request('end');
   });

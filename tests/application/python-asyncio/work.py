@@ -1,60 +1,25 @@
-"""The service's work: steps that the test's store paces and records."""
+"""Runs the work of the threaded service, to which steps.py links, with `asyncio.to_thread`."""
 
 import asyncio
-import gc
-import os
-import socket
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+import threading
 
+import steps
 import ticketing
-
-NAME = os.environ["SERVICE_NAME"]
 
 
 async def work(ticket: ticketing.Ticket) -> None:
-    task = asyncio.current_task()
+    task, ended = asyncio.current_task(), threading.Event()
     assert task is not None
-    await asyncio.to_thread(run_steps, ticket, lambda: task.get_loop().call_soon_threadsafe(task.cancel))
+    try:
+        await asyncio.to_thread(steps.run_steps, ticket, ended, lambda: task.get_loop().call_soon_threadsafe(task.cancel))
+    except asyncio.CancelledError:
+        if ticket.loss_only.is_lost():
+            # Swallows the cancellation, as `asyncio.wait_for` can. The client must repeat it.
+            await asyncio.Event().wait()
+        raise
+    finally:
+        ended.set()
 
 
 async def report(error: Exception) -> None:
-    await asyncio.to_thread(send_error, error)
-
-
-def run_steps(ticket: ticketing.Ticket, cancel_block: Callable[[], object]) -> None:
-    """Works until the store ends the work or the lock is lost."""
-    with connect() as call:
-        call(f"start {NAME} {ticket.key} {ticket.token} {ticket.generation} {ticket.slot}")
-        while True:
-            if reason := ticket.loss_only.loss_reason:
-                call(f"lost {reason}")
-                break
-            reply = call("step stopping" if ticket.should_stop() else "step running")
-            if reply == "done":
-                break
-            if reply == "gc":
-                gc.collect()
-            elif reply == "cancel":
-                cancel_block()
-        call("end")
-
-
-def send_error(error: Exception) -> None:
-    with connect() as call:
-        call(f"error {NAME} {getattr(error, 'kind', 'other')} {error!r}")
-
-
-@contextmanager
-def connect() -> Iterator[Callable[[str], str]]:
-    """Yields a function that sends a line to the store and returns the reply."""
-    host, port = os.environ["STORE_ADDRESS"].split(":")
-    with socket.create_connection((host, int(port))) as store, store.makefile() as replies:
-
-        def call(request: str) -> str:
-            store.sendall(f"{request}\n".encode())
-            if not (reply := replies.readline()):
-                raise ConnectionError("the store closed the connection")
-            return reply.strip()
-
-        yield call
+    await asyncio.to_thread(steps.report, error)

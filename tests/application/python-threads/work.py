@@ -3,6 +3,7 @@
 import gc
 import os
 import socket
+import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
@@ -12,11 +13,21 @@ NAME = os.environ["SERVICE_NAME"]
 
 
 def work(ticket: ticketing.Ticket) -> None:
-    """Works until the store ends the work or the lock is lost."""
+    notified = threading.Event()
+    if isinstance(ticket, ticketing.Leadership):
+        ticket.keep(3600, on_lost=notified.set)
+    else:
+        ticket.on_lost(notified.set)
+    run_steps(ticket, notified, cancel_block=lambda: None)
+
+
+def run_steps(ticket: ticketing.Ticket, notified: threading.Event, cancel_block: Callable[[], object]) -> None:
+    """Works until the store ends the work, or until the lock is lost and the caller has been `notified` too."""
     with connect() as call:
         call(f"start {NAME} {ticket.key} {ticket.token} {ticket.generation} {ticket.slot}")
         while True:
             if reason := ticket.loss_only.loss_reason:
+                notified.wait()
                 call(f"lost {reason}")
                 break
             reply = call("step stopping" if ticket.should_stop() else "step running")
@@ -24,6 +35,8 @@ def work(ticket: ticketing.Ticket) -> None:
                 break
             if reply == "gc":
                 gc.collect()
+            elif reply == "cancel":
+                cancel_block()
         call("end")
 
 

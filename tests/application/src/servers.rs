@@ -108,6 +108,12 @@ impl Servers {
         self.reload(&(old + &new));
         fs::write(self.client_secret_file(), &new).unwrap();
         self.reload(&new);
+        let outdated =
+            |host| self.cluster.server(host).metric(r#"ticketing_secret_sessions{secret="removed"}"#);
+        assert!(
+            self.cluster.hosts().any(|host| outdated(host) > Some(0.0)),
+            "no server counts sessions with the old secret"
+        );
     }
 
     fn reload(&self, secrets: &str) {

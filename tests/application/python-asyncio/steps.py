@@ -1,0 +1,1 @@
+../python-threads/work.py
