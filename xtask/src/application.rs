@@ -11,6 +11,15 @@ use crate::{cargo, go, java, node, paths, python, suite, tools, uniffi};
 /// Enough to apply every kind of event to every service.
 pub(crate) const LONG_FORM_EVENTS: usize = 200;
 
+/// These have large dependencies, so they run only after the long form or on request.
+const FRAMEWORKS: [Service; 2] = [Service::Spring, Service::Gocron];
+
+/// Enough to apply every kind of event to both frameworks.
+const FRAMEWORK_EVENTS: usize = 40;
+
+const SPRING_CLASSPATH: &str = "spring/target:../../bindings/java/spring-boot-starter/target/classes:\
+                                $(cat ../../bindings/java/spring-boot-starter/target/classpath)";
+
 #[derive(Args, Default)]
 pub(crate) struct Options {
     /// Determines the order of the events and their targets [default: 1].
@@ -19,7 +28,7 @@ pub(crate) struct Options {
     /// The number of events; the long form has 200 [default: the short form].
     #[arg(long)]
     events: Option<usize>,
-    /// The services to run [default: all].
+    /// The services to run [default: all except spring and gocron].
     #[arg(long, value_delimiter = ',')]
     services: Vec<Service>,
     /// Inject only these kinds of event, as named in tests/application/README.md.
@@ -28,12 +37,13 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    fn services(&self) -> &[Service] {
-        if self.services.is_empty() { Service::value_variants() } else { &self.services }
+    fn services(&self) -> Vec<Service> {
+        let languages = Service::value_variants().iter().copied().filter(|it| !FRAMEWORKS.contains(it));
+        if self.services.is_empty() { languages.collect() } else { self.services.clone() }
     }
 }
 
-#[derive(Clone, Copy, ValueEnum)]
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Service {
     Rust,
     PythonAsyncio,
@@ -45,6 +55,8 @@ enum Service {
     Kotlin,
     C,
     Cli,
+    Spring,
+    Gocron,
 }
 
 impl Service {
@@ -53,8 +65,8 @@ impl Service {
             Self::Rust | Self::PythonAsyncio | Self::PythonThreads => Ok(()),
             Self::Node => node::require(),
             Self::Ruby => uniffi::require_ruby(),
-            Self::Go => go::require(),
-            Self::Java | Self::Kotlin => java::require(),
+            Self::Go | Self::Gocron => go::require(),
+            Self::Java | Self::Kotlin | Self::Spring => java::require(),
             Self::C => tools::require(&["gcc"]),
             Self::Cli => tools::require(&["bash"]),
         }
@@ -66,9 +78,29 @@ impl Service {
         fs::create_dir_all(&output)?;
         match self {
             Self::Node => node::install_debug_addon(),
-            Self::Go => {
+            Self::Go | Self::Gocron => {
                 go::install_library(&paths::debug()?)?;
-                cargo::run(go::command("tests/application/go", &["build", "-o"])?.arg(output.join("go")))
+                let name = if self == Self::Go { "go" } else { "gocron" };
+                cargo::run(
+                    go::command(&format!("tests/application/{name}"), &["build", "-o"])?
+                        .arg(output.join(name)),
+                )
+            }
+            Self::Spring => {
+                cargo::run(
+                    java::maven()?
+                        .args(["--quiet", "-Pspring", "--projects", "spring-boot-starter", "--also-make"])
+                        .args(["package", "-DskipTests", "dependency:build-classpath"])
+                        .args(["-DincludeScope=runtime", "-Dmdep.outputFile=target/classpath"]),
+                )?;
+                let javac = format!(
+                    r#"javac -cp "{SPRING_CLASSPATH}" -d spring/target spring/Service.java java/Work.java"#
+                );
+                cargo::run(
+                    Command::new("sh")
+                        .args(["-c", &javac])
+                        .current_dir(paths::root().join("tests/application")),
+                )
             }
             Self::C => cargo::run(
                 Command::new("gcc")
@@ -92,8 +124,7 @@ impl Service {
     /// `NAME=COMMAND`, for a shell in tests/application.
     fn argument(self) -> String {
         // The JVM restarts too often to benefit from the optimizing compiler.
-        let jvm = |name: &str, class: &str| {
-            let classpath = format!("{name}/target/classes:$(cat {name}/target/classpath)");
+        let jvm = |name: &str, classpath: &str, class: &str| {
             format!(r#"{name}=java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp "{classpath}" {class}"#)
         };
         match self {
@@ -103,10 +134,14 @@ impl Service {
             Self::Node => "node=node --expose-gc node/service.mjs".into(),
             Self::Ruby => r#"ruby=GEM_HOME="$GEMS" ruby ruby/service.rb"#.into(),
             Self::Go => r#"go="$TARGET/application/go""#.into(),
-            Self::Java => jvm("java", "Service"),
-            Self::Kotlin => jvm("kotlin", "ServiceKt"),
+            Self::Java => jvm("java", "java/target/classes:$(cat java/target/classpath)", "Service"),
+            Self::Kotlin => {
+                jvm("kotlin", "kotlin/target/classes:$(cat kotlin/target/classpath)", "ServiceKt")
+            }
             Self::C => r#"c="$TARGET/application/c""#.into(),
             Self::Cli => r#"cli=PATH="$TARGET/debug:$PATH" bash cli/service.sh"#.into(),
+            Self::Spring => jvm("spring", SPRING_CLASSPATH, "Service"),
+            Self::Gocron => r#"gocron="$TARGET/application/gocron""#.into(),
         }
     }
 }
@@ -141,9 +176,13 @@ pub(crate) fn prepare_and_run(options: &Options) -> Result<()> {
     run(options)
 }
 
-/// Runs all services, after the SDK suites have been prepared. `None` selects the short form.
+/// Runs the test, after the SDK suites have been prepared. `None` selects the short form.
 pub(crate) fn test(events: Option<usize>) -> Result<()> {
-    run(&Options { events, ..Options::default() })
+    run(&Options { events, ..Options::default() })?;
+    if events.is_some() {
+        run(&Options { events: Some(FRAMEWORK_EVENTS), services: FRAMEWORKS.into(), ..Options::default() })?;
+    }
+    Ok(())
 }
 
 fn run(options: &Options) -> Result<()> {
