@@ -9,7 +9,7 @@
 //!    ([`supervise`]), even if it is not configured ([`hints`]).
 //! 3. The directory sends each session its [`Leadership`](crate::session::Leadership) status. A session
 //!    with a non-leader returns its unsent requests, and their callers retry on the new route.
-//! 4. A sent acquire is never resent. It reattaches (`acquire.rs`) to its queue entry, which the new
+//! 4. A sent acquire is never resent. It reattaches (`acquire/`) to its queue entry, which the new
 //!    leader has from the log. If the entry was not yet replicated, the old leader responds with `Busy`,
 //!    which is returned to the caller. If the old leader stays silent, its session times out
 //!    (`session/keepalive.rs`). A release is resent to the new leader, which its token makes safe.

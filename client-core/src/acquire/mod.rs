@@ -3,6 +3,9 @@
 //! It runs in the caller's task: choose a session, enqueue the request, await the response. The future is
 //! written by hand so that only the response channel allocates, and so that it is cancel-safe at every point.
 
+mod recovery;
+mod send;
+
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
@@ -15,32 +18,24 @@ use ticketing_protocol::limits::UNLIMITED_HOLDERS;
 use tokio::sync::oneshot;
 use tracing::Span;
 
-use crate::broker::{BrokerRef, Lane, NoSession, Phase, Recovery, Route};
-use crate::clock::{SECOND, nanos};
-use crate::connection::{Caller, Command, Response, SessionHandle, Unanswered};
-use crate::connection_error::{At, ConnectionError};
-use crate::error::{Cause, IndeterminateAcquire, TicketError};
+use crate::broker::{BrokerRef, Lane, NoSession, Phase, Recovery};
+use crate::clock::SECOND;
+use crate::connection::{Command, Response, SessionHandle, Unanswered};
+use crate::error::{Cause, TicketError};
 use crate::input::{AcquireParams, Invalid, check_key, check_limit};
 use crate::options::{AcquireOptions, AcquirePolicy};
 use crate::placement::{Placement, SentTo};
 use crate::quota::{Permit, QuotaClass};
-use crate::session::{Kind, Outcome, Reply as _, Request, UnansweredReason};
+use crate::session::UnansweredReason;
 use crate::ticket::Ticket;
 use crate::verify::Verdict;
 
 /// How long a try-lock waits for a session. Also the minimum time allowed to replace a lost session.
 const MIN_SESSION_WAIT: u64 = SECOND;
 
-/// Delay before retrying a server that is not the leader or does not know the acquire, which may still be in
-/// flight.
-const RETRY_DELAY: Duration = Duration::from_millis(100);
-
 /// How early a server may end a long wait that still counts as a timeout: more than the clock drift over the
 /// wait of one frame.
 const TIMEOUT_TOLERANCE: u64 = 2 * SECOND;
-
-/// The minimum time that resolution has for a verify, which must outlast a failover.
-const MIN_RESOLUTION_TIME: Duration = Duration::from_secs(5);
 
 /// A pending acquire: a future that resolves to a [`Ticket`].
 ///
@@ -296,150 +291,6 @@ impl Acquire {
         Ok(())
     }
 
-    /// Sends the request, or waits for a session.
-    fn choose(&mut self) -> Result<(), Cause> {
-        if self.lost.is_some() {
-            self.wait(Duration::ZERO);
-            return Ok(());
-        }
-        let shared = &self.broker_ref.0;
-        let handle = {
-            let route = shared.directory.route();
-            if route.phase > Phase::Open {
-                return Err(Cause::Closed);
-            }
-            shared.backlog.flush(&route);
-            shared.pick_in_lane(&route, self.lane)
-        };
-        match handle {
-            Some(handle) => self.submit(handle)?,
-            None => self.wait(Duration::ZERO),
-        }
-        Ok(())
-    }
-
-    fn submit(&mut self, handle: Arc<SessionHandle>) -> Result<(), Cause> {
-        Cause::require(&handle, self.params.extensions)?;
-        let (caller, response) = self.caller();
-        // Held across the send, so that a concurrent change of the limit is either part of this request or
-        // follows it on this session.
-        let mut target = self.sent_to.get().map(|sent_to| sent_to.lock());
-        if let Some(target) = &mut target {
-            self.params.limit = target.limit;
-            (target.session, target.owner) = (Some(Arc::clone(&handle)), self.owner);
-        }
-        let sent = handle.send(Command::Submit(self.request(), caller));
-        drop(target);
-        match sent {
-            Ok(()) => {
-                self.handle = Some(handle);
-                self.step = Step::Sent(response);
-            }
-            Err(Command::Submit(_, caller)) => {
-                // The session has just closed.
-                self.permit = caller.into_permit();
-                self.wait(Duration::ZERO);
-            }
-            Err(_) => {}
-        }
-        Ok(())
-    }
-
-    fn caller(&mut self) -> (Caller, oneshot::Receiver<Response>) {
-        // A new acquire after resolution takes the place of its predecessor, so no limit applies.
-        let unbounded = || self.broker_ref.0.quotas.admit_unbounded(QuotaClass::Acquire);
-        Caller::new(self.permit.take().unwrap_or_else(unbounded))
-    }
-
-    /// The position in the client's call order.
-    fn position(&self) -> u64 {
-        self.owner.wrapping_sub(self.broker_ref.0.config.first_owner)
-    }
-
-    fn join_backlog(&mut self) -> oneshot::Receiver<Response> {
-        let (mut caller, response) = self.caller();
-        let (shared, sent_to, mut request) = (Arc::clone(&self.broker_ref.0), self.sent_to(), self.request());
-        let (lane, owner, extensions) = (self.lane, self.owner, self.params.extensions);
-        let submit = move |route: &Route| {
-            let handle = shared.pick_in_lane(route, lane);
-            // The acquire then chooses a session itself, and reports a missing extension.
-            let Some(handle) = handle.filter(|handle| handle.server_info.extensions.has(extensions)) else {
-                return caller.notify(&request, Outcome::Unsent);
-            };
-            let mut target = sent_to.lock();
-            (target.session, target.owner) = (Some(Arc::clone(&handle)), owner);
-            if let Kind::Acquire { limit: Some(limit), .. } = &mut request.kind {
-                *limit = target.limit;
-            }
-            if let Err(Command::Submit(request, mut caller)) = handle.send(Command::Submit(request, caller)) {
-                caller.notify(&request, Outcome::Unsent);
-            }
-        };
-        self.broker_ref.0.backlog.push(self.position(), Box::new(submit));
-        response
-    }
-
-    /// Withdraws the request from the backlog and returns `true`, or continues with it if it has been sent.
-    fn leave_backlog(&mut self) -> bool {
-        match std::mem::replace(&mut self.step, Step::Done) {
-            Step::Backlog(..) if self.broker_ref.0.backlog.withdraw(self.position()) => return true,
-            Step::Backlog(_, response) => {
-                self.handle = self.sent_to.get().and_then(|sent_to| sent_to.lock().session.clone());
-                self.step = Step::Sent(response);
-            }
-            step @ (Step::Invalid(_)
-            | Step::Begin
-            | Step::Choose
-            | Step::Wait(_)
-            | Step::Sent(_)
-            | Step::Verify(..)
-            | Step::Done) => self.step = step,
-        }
-        false
-    }
-
-    fn leave_lane(&mut self) {
-        if let Some(lane) = self.lane.take() {
-            self.broker_ref.0.affinity.leave(lane);
-        }
-    }
-
-    fn request(&self) -> Request {
-        let (owner, lease_secs) = (self.owner, self.params.lease_secs);
-        let limit = self.params.is_extended().then_some(self.params.limit);
-        let wait_secs = u8::try_from(self.params.wait_secs).unwrap_or(u8::MAX);
-        let kind = match self.lost {
-            None => Kind::Acquire { owner, wait_secs, lease_secs, limit },
-            Some(_) => Kind::Attach { owner, lease_secs, limit },
-        };
-        Request::new(Arc::clone(&self.key), kind, self.until)
-    }
-
-    /// Whether this acquire can resume on a session. One that lacks its extensions would report a share as an
-    /// exclusive grant.
-    fn can_reattach(&self, handle: &SessionHandle) -> bool {
-        handle.server_info.extensions.has(Extensions::PLACES.union(self.params.extensions))
-    }
-
-    fn wait(&mut self, pause: Duration) {
-        let (shared, until) = (Arc::clone(&self.broker_ref.0), self.until);
-        let (is_unsent, lane) = (self.lost.is_none(), self.lane);
-        let session = Box::pin(async move {
-            shared.pause(pause).await;
-            let chooser = Arc::clone(&shared);
-            let choose = move |route: &Route| {
-                if is_unsent {
-                    chooser.backlog.flush(route);
-                    return route.pick(0).cloned();
-                }
-                // Only the leader has the queue entries to reattach to.
-                chooser.pick_in_lane(route, lane).filter(|_| route.leads)
-            };
-            shared.session(until, Phase::Open, choose).await
-        });
-        self.step = if is_unsent { Step::Backlog(session, self.join_backlog()) } else { Step::Wait(session) };
-    }
-
     /// Whether the grant came from an in-memory server that has since restarted. Once the ticket exists, a
     /// restart ends its lease instead.
     fn has_server_restarted(&self) -> bool {
@@ -514,88 +365,6 @@ impl Acquire {
         })
     }
 
-    /// Handles a sent request that got no response. If the session was lost, the server may still have the
-    /// queue entry or the lock, so this starts to reattach and returns `None`. Otherwise returns the final
-    /// error.
-    fn handle_unanswered(&mut self, unanswered: Unanswered) -> Option<Cause> {
-        let before = self.lost.take();
-        let sent_at = before.as_ref().map_or(unanswered.sent_at, |lost| lost.unanswered.sent_at);
-        let unanswered = Unanswered { sent_at, ..unanswered };
-        let is_session_lost = match &unanswered.why {
-            UnansweredReason::Lost(why) => {
-                !matches!(why.what, ConnectionError::Stopped | ConnectionError::RuntimeShutdown)
-            }
-            UnansweredReason::Overdue | UnansweredReason::Moved => false,
-        };
-        if !is_session_lost || !self.handle.as_deref().is_some_and(|handle| self.can_reattach(handle)) {
-            return Some(self.indeterminate(unanswered));
-        }
-        let is_unknown = before.is_some_and(|lost| lost.is_unknown);
-        self.lost = Some(Reattach {
-            unanswered,
-            is_unknown,
-            is_settled: false,
-            _recovery: self.broker_ref.0.recovery.clone(),
-        });
-        let shared = &self.broker_ref.0;
-        self.permit = Some(shared.quotas.admit_unbounded(QuotaClass::Acquire));
-        self.until = self.until.max(shared.now().saturating_add(MIN_SESSION_WAIT));
-        self.wait(Duration::ZERO);
-        None
-    }
-
-    /// Handles a server that does not have the queue entry. Returns the final error, or `None` to continue.
-    fn retry_attach(&mut self, is_unknown: bool) -> Option<Cause> {
-        let Some(lost) = self.lost.take() else { return Some(self.runtime_shutdown()) };
-        if is_unknown && lost.is_unknown {
-            let cause = self.indeterminate(lost.unanswered);
-            if self.params.resolve || !self.wait_elapsed() {
-                return Some(cause);
-            }
-            // The wait may have timed out while there was no leader.
-            return self.verify(cause, Duration::from_nanos(MIN_SESSION_WAIT)).err();
-        }
-        self.lost = Some(Reattach { is_unknown, ..lost });
-        self.permit = Some(self.broker_ref.0.quotas.admit_unbounded(QuotaClass::Acquire));
-        self.wait(RETRY_DELAY);
-        None
-    }
-
-    /// Starts to verify an indeterminate outcome. Returns any other cause.
-    fn verify(&mut self, cause: Cause, timeout: Duration) -> Result<(), Cause> {
-        let Cause::Indeterminate { unresolved, .. } = &cause else { return Err(cause) };
-        let unresolved = unresolved.clone();
-        // The verify takes its own permit.
-        self.permit = None;
-        let recovery = self.broker_ref.0.recovery.clone();
-        let verdict = async move {
-            let _recovery = recovery;
-            unresolved.query(timeout).await
-        };
-        self.step = Step::Verify(Box::pin(verdict), Some(cause));
-        Ok(())
-    }
-
-    /// Takes the next step of [resolution](Self::resolve), or returns the final error.
-    fn recover(&mut self, cause: Cause) -> Result<(), Cause> {
-        let shared = &self.broker_ref.0;
-        let is_try_lock = self.params.wait_secs == 0;
-        let wait =
-            if is_try_lock { nanos(MIN_RESOLUTION_TIME) } else { u64::from(self.params.wait_secs) * SECOND };
-        let until = self.started_at.saturating_add(wait);
-        // A server has confirmed that this owner will never be granted the lock.
-        if matches!(cause, Cause::PositionLost) && shared.now() < until {
-            self.owner = shared.next_owner();
-            tracing::debug!(new_owner = self.owner, "acquire was not granted; starting a new one");
-            (self.until, self.lost, self.handle, self.step) = (until, None, None, Step::Choose);
-            Ok(())
-        } else if matches!(self.step, Step::Verify(..)) {
-            Err(cause)
-        } else {
-            self.verify(cause, shared.left(until).max(MIN_RESOLUTION_TIME))
-        }
-    }
-
     /// Whether the full wait has elapsed. Always `false` for a try-lock, whose `Timeout` means that the key
     /// is held, which only a server can report.
     fn wait_elapsed(&self) -> bool {
@@ -606,42 +375,6 @@ impl Acquire {
     /// Whether a long wait has a significant part left.
     fn is_cut_short(&self) -> bool {
         self.params.is_long() && self.broker_ref.0.now().saturating_add(TIMEOUT_TOLERANCE) < self.until
-    }
-
-    /// Returns the error for when no session is available.
-    fn no_session_error(&mut self, no_session: NoSession) -> Cause {
-        match (self.lost.take(), no_session) {
-            (Some(lost), _) => self.indeterminate(lost.unanswered),
-            (None, no_session) => no_session.into(),
-        }
-    }
-
-    fn indeterminate(&self, Unanswered { sent_at, why, claim, .. }: Unanswered) -> Cause {
-        let pending_on = match &self.handle {
-            Some(handle) if matches!(why, UnansweredReason::Overdue) => Some(Arc::clone(handle)),
-            Some(_) | None => None,
-        };
-        let error = match (why, &self.handle) {
-            (UnansweredReason::Lost(error), _) => Some(error),
-            (UnansweredReason::Overdue | UnansweredReason::Moved, Some(handle)) => {
-                Some(Arc::new(At { address: Arc::clone(&handle.address), what: ConnectionError::Overdue }))
-            }
-            (UnansweredReason::Overdue | UnansweredReason::Moved, None) => None,
-        };
-        let broker_ref = Arc::downgrade(&self.broker_ref);
-        let key = Arc::clone(&self.key);
-        let (owner, params, is_disowned) = (self.owner, self.params, false);
-        let unresolved =
-            IndeterminateAcquire { broker_ref, key, owner, params, sent_at, claim, pending_on, is_disowned };
-        Cause::Indeterminate { why: error, unresolved: Box::new(unresolved) }
-    }
-
-    /// Returns the error for when runtime shutdown dropped the tasks. Whether anything was sent is unknown.
-    fn runtime_shutdown(&self) -> Cause {
-        let address: Arc<str> =
-            self.handle.as_ref().map_or_else(|| "".into(), |handle| Arc::clone(&handle.address));
-        let why = UnansweredReason::Lost(Arc::new(At { address, what: ConnectionError::RuntimeShutdown }));
-        self.indeterminate(Unanswered { sent_at: self.started_at, why, claim: Arc::default(), permit: None })
     }
 
     fn poll_outcome(&mut self, cx: &mut Context<'_>) -> Poll<Result<Ticket, Cause>> {
