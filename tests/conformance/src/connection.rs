@@ -1,5 +1,6 @@
 //! Runs one script on one connection.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ticketing_protocol::handshake;
@@ -58,13 +59,15 @@ impl<'a> Connection<'a> {
     }
 
     /// Runs the script, then checks that the client sends nothing more before it closes the connection.
-    pub(crate) async fn play(&mut self, script: &[Step]) -> Result<(), Stop> {
+    /// Drops `opening` once an `open` step has completed.
+    pub(crate) async fn play(&mut self, script: &[Step], mut opening: Option<Arc<()>>) -> Result<(), Stop> {
         for (index, step) in script.iter().enumerate() {
             self.case_state.at_step(&self.id, Some(format!("step {}, {step:?}", index + 1)));
             self.step(step).await.map_err(|stop| match stop {
                 Stop::Mismatch(why) => Stop::Mismatch(format!("{}, step {}: {why}", self.id, index + 1)),
                 Stop::Ended => Stop::Ended,
             })?;
+            opening.take_if(|_| matches!(step, Step::Open(_)));
         }
         self.case_state.at_step(&self.id, None);
         self.expect_eof().await.map_err(|why| format!("{}: {why}", self.id).into())

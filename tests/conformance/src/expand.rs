@@ -29,6 +29,9 @@ pub(crate) fn apply_defaults(scenario: &mut Value) -> Result<()> {
     if !client.iter().any(|step| step.pointer("/do/call/broker").is_some()) {
         let broker = json!({ "addresses": ["{addr:a}", second] });
         client.insert(0, json!({ "do": { "call": { "broker": broker } } }));
+        for node in nodes.values_mut().filter_map(Value::as_object_mut) {
+            node.entry("resets_hedges").or_insert(true.into());
+        }
     }
     scenario.insert("nodes".into(), nodes.into());
     Ok(())

@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use anyhow::{Context as _, Result};
 use socket2::{Domain, Socket, Type};
@@ -105,11 +105,22 @@ struct RunningNode {
 impl RunningNode {
     async fn serve(self, listener: TcpListener, case_state: &Arc<CaseState>) {
         let running = Arc::new(self);
-        for number in 1.. {
+        let mut number = 0;
+        let mut handshake = Weak::new();
+        loop {
             let stream = match listener.accept().await.context("accept") {
                 Ok((stream, _)) => stream,
                 Err(error) => return case_state.fail(format!("{}: {error:#}", running.name)),
             };
+            if running.node.resets_hedges && handshake.strong_count() > 0 {
+                case_state.record(format_args!("{} resets a hedged attempt", running.name));
+                let _ = stream::reset(&stream);
+                continue;
+            }
+            number += 1;
+            // The client hedges only when it reconnects.
+            let opening = (number > 1 && running.starts_with_open(number)).then(|| Arc::new(()));
+            handshake = opening.as_ref().map_or_else(Weak::new, Arc::downgrade);
             let id = ConnectionId { node: running.name.clone(), number };
             case_state.at_step(&id, Some("accepted".into()));
             case_state.record(format_args!("{id} accepted"));
@@ -118,13 +129,25 @@ impl RunningNode {
             }
             let (running, case_state) = (Arc::clone(&running), Arc::clone(case_state));
             tokio::spawn(async move {
-                running.play(&id, stream, &case_state).await;
+                running.play(&id, stream, opening, &case_state).await;
                 case_state.ended(&id);
             });
         }
     }
 
-    async fn play(&self, id: &ConnectionId, stream: TcpStream, case_state: &CaseState) {
+    fn starts_with_open(&self, number: usize) -> bool {
+        let mut steps = self.node.connections.get(number - 1).into_iter().flatten();
+        let first = steps.find(|step| !matches!(step, Step::Await(_) | Step::Signal(_) | Step::Since(_)));
+        matches!(first, Some(Step::Open(_)))
+    }
+
+    async fn play(
+        &self,
+        id: &ConnectionId,
+        stream: TcpStream,
+        opening: Option<Arc<()>>,
+        case_state: &CaseState,
+    ) {
         let idle = [Step::Open(Open::default())];
         let listed = self.node.connections.get(id.number - 1).map(Vec::as_slice);
         let script = match (listed, self.node.then, self.node.connections.last()) {
@@ -147,7 +170,7 @@ impl RunningNode {
             (Err(error), false) => return case_state.fail(format!("{id}: TLS handshake failed: {error}")),
             (Ok(stream), false) => stream,
         };
-        match Connection::new(id.clone(), case_state, &self.own_address, stream).play(script).await {
+        match Connection::new(id.clone(), case_state, &self.own_address, stream).play(script, opening).await {
             Ok(()) => {}
             Err(Stop::Mismatch(why)) => case_state.fail(why),
             // A connection beyond the listed scripts does not have to complete its script.

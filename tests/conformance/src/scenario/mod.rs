@@ -62,6 +62,9 @@ pub(crate) struct Node {
     pub(crate) tls: Option<NodeTls>,
     /// The case fails if the client opens more connections than this.
     pub(crate) max_connections: Option<usize>,
+    /// The client uses one connection at a time, so an attempt that races a slow `open` is reset and not counted.
+    #[serde(default)]
+    pub(crate) resets_hedges: bool,
 }
 
 const fn default_host() -> std::net::IpAddr {
