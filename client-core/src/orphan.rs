@@ -38,6 +38,6 @@ pub(crate) async fn resolve(shared: Arc<Shared>, orphan: Orphan) {
     tracing::warn!(
         key = &*key,
         owner,
-        "cannot verify a cancelled acquire; if granted, the lock stays held until its lease expires"
+        "cannot verify an abandoned acquire; if granted, the lock stays held until its lease expires"
     );
 }

@@ -19,10 +19,10 @@ const FIRST_PROBE_DELAY: Duration = Duration::from_millis(300);
 pub(super) async fn probe_while_leaderless(shared: Arc<Shared>) {
     let mut routes = shared.directory.watch();
     let is_stopping = |route: &Route| route.phase >= Phase::Stopping;
-    let is_over = |route: &Route| route.leads || is_stopping(route);
+    let needs_no_probe = |route: &Route| route.leads || is_stopping(route);
     while routes.wait_for(|route| !route.leads || is_stopping(route)).await.is_ok_and(|it| !is_stopping(&it))
     {
-        if timeout(FIRST_PROBE_DELAY, routes.wait_for(is_over)).await.is_ok() {
+        if timeout(FIRST_PROBE_DELAY, routes.wait_for(needs_no_probe)).await.is_ok() {
             continue;
         }
         let mut backoff = Backoff::new(shared.config.environment.random);
@@ -30,7 +30,7 @@ pub(super) async fn probe_while_leaderless(shared: Arc<Shared>) {
             shared.directory.probe(Urgency::Routine);
             tokio::select! {
                 biased;
-                _ = routes.wait_for(is_over) => break,
+                _ = routes.wait_for(needs_no_probe) => break,
                 () = backoff.next().wait(&shared) => {}
             }
         }
