@@ -27,7 +27,7 @@ const MAX_UNCERTAINTY_SECS: u8 = 3;
 /// The monitors of a ticket or a set of tickets.
 #[derive(Debug, Default)]
 pub(crate) struct Monitors {
-    renewal: OnceLock<MonitorGuard>,
+    pub(crate) renewal: OnceLock<MonitorGuard>,
     /// Separate from the other, so that `keep` can follow a loss of the unrenewed lease.
     section: OnceLock<MonitorGuard>,
 }

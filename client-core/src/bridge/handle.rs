@@ -195,6 +195,17 @@ impl Handle {
         Ok(self.monitor_of(self.with(|locks| locks.keep(up_to))??))
     }
 
+    /// Like [`keep`](Self::keep), but replaces a default auto-renewal that an adapter has started. The monitor
+    /// of that renewal reports a release.
+    ///
+    /// # Errors
+    /// Those of `keep`. The previous renewal then continues.
+    pub fn replace_keep(&self, up_to: f64) -> Result<Monitor, ErrorInfo> {
+        let up_to = seconds("up_to", up_to)?;
+        let kept = self.slot()?.as_mut().ok_or_else(|| self.not_owned())?.replace_keep(up_to)?;
+        Ok(self.monitor_of(kept))
+    }
+
     /// Converts the locks to plain data; see [`Ticket::detach`].
     ///
     /// # Errors

@@ -3,6 +3,7 @@ use std::time::Duration;
 
 use futures_util::future::Either;
 
+use crate::renewal::Monitors;
 use crate::{Domain, ExtendedGrant, Grant, Kept, LossReason, Ticket, TicketError, Tickets};
 
 /// The result of an acquire: one lock, or several that were acquired together.
@@ -123,6 +124,24 @@ impl Locks {
         match self.0 {
             Held::One(ticket) => Either::Left(ticket.exit()),
             Held::All(tickets) => Either::Right(Box::pin(tickets.exit())),
+        }
+    }
+
+    /// Like [`keep`](Self::keep), but replaces a running auto-renewal, which continues if that fails.
+    pub(crate) fn replace_keep(&mut self, up_to: Duration) -> Result<Kept, TicketError> {
+        let Some(previous) = self.monitors_mut().renewal.take() else { return self.keep(up_to) };
+        let kept = self.keep(up_to);
+        match kept {
+            Ok(_) => previous.discard(),
+            Err(_) => self.monitors_mut().renewal = previous.into(),
+        }
+        kept
+    }
+
+    fn monitors_mut(&mut self) -> &mut Monitors {
+        match &mut self.0 {
+            Held::One(ticket) => &mut ticket.monitors,
+            Held::All(tickets) => &mut tickets.monitors,
         }
     }
 

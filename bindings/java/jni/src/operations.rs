@@ -72,6 +72,7 @@ pub(crate) fn run(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
             reply
         }
         "keep" => handle(args, Table::get)?.keep(args.get("up_to")?).map(|_| reply)?,
+        "replace_keep" => handle(args, Table::get)?.replace_keep(args.get("up_to")?).map(|_| reply)?,
         "detach" => reply.put(handle(args, Table::remove)?.detach()?),
         "abandon" => {
             HANDLES.remove(args.get("handle")?).inspect(Handle::abandon);

@@ -182,10 +182,11 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
      * @throws TicketException {@code UNSUPPORTED} by the server, or {@code INVALID_INPUT} for a second call
      */
     public void keep(Duration upTo) {
-        if (!requireNonNull(upTo, "upTo").isNegative() && isRenewedByDefault) {
+        requireNonNull(upTo, "upTo");
+        if (isRenewedByDefault) {
             // The caller did not start this renewal, so its own first call must not fail.
+            Native.call("replace_keep", identity(), upTo);
             isRenewedByDefault = false;
-            checkHeld();
             return;
         }
         startRenewal(upTo);

@@ -215,6 +215,16 @@ class FencedLockTest {
     }
 
     @Test
+    void keepReplacesTheDefaultLimitOfAView(TicketBroker broker) throws Exception {
+        FencedLock lock = broker.getLock("k", LONG.withLease(Duration.ofSeconds(4)));
+        lock.lock();
+        Ticket ticket = lock.ticket();
+        ticket.keep(Duration.ZERO);
+        until("the time limit", () -> ticket.lossReason() == TicketException.LossReason.TIME_LIMIT);
+        ticket.abandon();
+    }
+
+    @Test
     void viewWithOptionsWorksWithoutRenewal() {
         try (TestServer server = TestServer.start("--max-hold", "0");
                 TicketBroker broker = TicketBroker.connect(server.address())) {
