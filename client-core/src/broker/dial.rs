@@ -19,8 +19,9 @@ const SLOW_CONNECT: Duration = Duration::from_millis(500);
 /// The time between hedged attempts. It exceeds the delay with which a server rejects a handshake.
 const HEDGE_INTERVAL: Duration = Duration::from_millis(600);
 
-/// The minimum time that a silent session has to respond once its replacement is ready.
-const MIN_REPLACEMENT_DELAY: Duration = Duration::from_millis(100);
+/// The time that a silent session has to respond once its replacement is ready. It does not grow with the duration of
+/// the attempt, which may include a whole outage.
+const REPLACEMENT_DELAY: Duration = Duration::from_millis(100);
 
 /// A connection that has completed its handshake.
 pub(super) struct Dialled {
@@ -28,7 +29,6 @@ pub(super) struct Dialled {
     pub(super) server_info: ServerInfo,
     /// The bytes received after the handshake.
     pub(super) first: Vec<u8>,
-    took: Duration,
 }
 
 pub(super) struct Dialler {
@@ -43,7 +43,7 @@ impl Dialler {
     /// Makes one attempt. If it is slow, records its stage for callers that time out meanwhile.
     pub(super) async fn dial(&self) -> Result<Dialled, ConnectionError> {
         let Self { shared, connection, address, domain } = self;
-        let (started, (stage, reached)) = (Instant::now(), watch::channel(Stage::Connection));
+        let (stage, reached) = watch::channel(Stage::Connection);
         let mut attempt = Box::pin(connect(&shared.config, address, *domain, &stage));
         let (stream, server_info, first) = match timeout(SLOW_CONNECT, &mut attempt).await {
             Ok(outcome) => outcome,
@@ -55,7 +55,7 @@ impl Dialler {
                 attempt.await
             }
         }?;
-        Ok(Dialled { stream, server_info, first, took: started.elapsed() })
+        Ok(Dialled { stream, server_info, first })
     }
 
     /// Makes an attempt with the current credential files.
@@ -104,7 +104,7 @@ impl Dialler {
             match self.redial().await {
                 Ok(dialled) => {
                     // A server that was paused resumes its connections in any order.
-                    sleep(dialled.took.max(MIN_REPLACEMENT_DELAY)).await;
+                    sleep(REPLACEMENT_DELAY).await;
                     return dialled;
                 }
                 Err(error) => {

@@ -16,6 +16,7 @@ use crate::address::Address;
 use crate::connection_error::{At, ConnectionError};
 use crate::held_locks::Hold;
 use crate::quota::QuotaClass;
+use crate::session::Urgency;
 
 /// How long to wait for running critical sections.
 const SECTIONS_DRAIN: Duration = Duration::from_secs(5);
@@ -30,6 +31,9 @@ const STALL_TIMEOUT: Duration = Duration::from_millis(1750);
 
 /// How long to wait for cancelled waiters to leave their queues.
 const ACQUIRES_DRAIN: Duration = Duration::from_secs(1);
+
+/// The connections are probed if a waiter is still pending after this long, which leaves time to replace one.
+const PROBE_DELAY: Duration = Duration::from_millis(250);
 
 /// How often a draining client checks for completion.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -93,6 +97,7 @@ async fn release_held_locks(shared: &Shared) {
 async fn drain(shared: &Shared) {
     let started = Instant::now();
     let (mut releases, mut changed) = (0, started);
+    let mut has_probed = false;
     loop {
         let now = [QuotaClass::Late, QuotaClass::Release, QuotaClass::Dropped]
             .map(|class| shared.quotas.pending(class))
@@ -107,6 +112,10 @@ async fn drain(shared: &Shared) {
             shared.quotas.pending(QuotaClass::Acquire) > 0 && started.elapsed() < ACQUIRES_DRAIN;
         if !for_releases && !for_acquires {
             return;
+        }
+        if for_acquires && !has_probed && started.elapsed() >= PROBE_DELAY {
+            shared.directory.probe(Urgency::Urgent);
+            has_probed = true;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

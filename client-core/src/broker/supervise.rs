@@ -53,7 +53,7 @@ pub(super) async fn supervise(
         let started = Instant::now();
         let ended = match attempt {
             Err(what) => Err(what),
-            Ok(Dialled { stream, server_info, first, .. }) => {
+            Ok(Dialled { stream, server_info, first }) => {
                 let (handle, queue) = SessionHandle::new(connection, Arc::clone(&address.text), server_info);
                 match stream {
                     Stream::Plain(socket) => serve(socket, &first, handle, queue, &dialler).await,

@@ -277,6 +277,10 @@ impl<R: Reply> Session<R> {
             match slot.state {
                 State::Queued => slot.notify(Outcome::Unsent),
                 State::Sent(Sent { at, awaited: true, .. }) => {
+                    // The server is reachable, but the caller cannot verify on a closed client.
+                    if self.state.closing && matches!(why.what, ConnectionError::Replaced) {
+                        slot.reply.iter_mut().for_each(|reply| reply.orphaned(&slot.request));
+                    }
                     let outcome =
                         Outcome::Unanswered { sent_at: at, why: UnansweredReason::Lost(Arc::clone(why)) };
                     slot.notify(outcome);

@@ -21,8 +21,14 @@ async fn proxied(connections: usize) -> (LockServer, Proxy, TicketBroker) {
 }
 
 /// Each fault with each number of connections.
-const OUTAGES: [(Mode, usize); 4] =
-    [(Mode::Reset, 1), (Mode::Reset, 2), (Mode::Blackhole, 1), (Mode::Blackhole, 2)];
+const OUTAGES: [(Mode, usize); 6] = [
+    (Mode::Reset, 1),
+    (Mode::Reset, 2),
+    (Mode::Blackhole, 1),
+    (Mode::Blackhole, 2),
+    (Mode::Partition, 1),
+    (Mode::Partition, 2),
+];
 
 #[tokio::test(start_paused = true)]
 async fn a_holder_survives_an_outage_that_ends_a_second_before_its_loss() {
@@ -60,6 +66,25 @@ async fn close_replaces_connections_to_release_its_locks() {
         proxy.inject(fault, millis(1)).await;
         broker.close().await;
         assert!(server.is_clean(), "{fault:?}, {connections} connections");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn close_replaces_connections_to_release_a_grant_that_it_never_received() {
+    for is_cancelled in [true, false] {
+        let server = Scripted::listen();
+        let (broker, intro) = (connect([&server.address, UNREACHABLE]), Intro::complete(&server.address));
+        let mut silent = server.accept(&intro).await;
+        let acquire = tokio::spawn(broker.acquire("k", secs(60), secs(60)));
+        let owner = silent.next_acquire().await;
+        if is_cancelled {
+            acquire.abort();
+        }
+        tokio::spawn(async move { broker.close().await });
+        let mut peer = timeout(secs(5), server.accept(&intro)).await.expect("no replacement");
+        assert!(matches!(peer.next().await, Request::Verify { owner: verified, .. } if verified == owner));
+        peer.grant(owner, 7, 0, "k").await;
+        assert_eq!(peer.next_release().await, 7);
     }
 }
 

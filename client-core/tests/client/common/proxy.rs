@@ -15,6 +15,8 @@ pub(crate) enum Mode {
     Blackhole,
     /// Delays all data until the next mode, like a paused server.
     Pause,
+    /// `Blackhole` for the existing connections, and `Pause` for new ones, whose handshakes are retransmitted.
+    Partition,
 }
 
 pub(crate) struct Proxy {
@@ -32,12 +34,14 @@ impl Proxy {
                 let mut modes = modes.clone();
                 tokio::spawn(async move {
                     let mut copy = std::pin::pin!(copy_bidirectional(&mut near, &mut far));
+                    let is_new = *modes.borrow() == Mode::Partition;
                     loop {
                         let mode = *modes.borrow_and_update();
                         match mode {
                             Mode::Reset => return,
                             Mode::Blackhole => std::future::pending().await,
-                            Mode::Forward | Mode::Pause => tokio::select! {
+                            Mode::Partition if !is_new => std::future::pending().await,
+                            Mode::Forward | Mode::Pause | Mode::Partition => tokio::select! {
                                 biased;
                                 changed = modes.changed() => if changed.is_err() { return },
                                 _ = &mut copy, if mode == Mode::Forward => return,
