@@ -141,7 +141,7 @@ async fn in_background(job: ReleaseJob) {
             tracing::debug!(%error, "background release found the lock no longer held");
         }
         Err(error) => {
-            tracing::warn!(%error, "background release failed; lock stays held until its lease expires");
+            tracing::warn!(%error, "background release is unconfirmed; at worst, the lock stays held until its lease expires");
         }
     }
 }
