@@ -13,8 +13,12 @@ const SDK: &str = "bindings/go";
 const INTEGRATIONS: [&str; 3] = ["bindings/go/gocron", "bindings/go/goose", "bindings/go/linearizability"];
 
 /// Modules that other suites run.
-const OTHER_MODULES: [&str; 3] =
-    ["bindings/go/fencing/drivertest", "examples/seat-sale/shops/go", "bench/compare/go"];
+const OTHER_MODULES: [&str; 4] = [
+    "bindings/go/fencing/drivertest",
+    "examples/seat-sale/shops/go",
+    "bench/compare/go",
+    "tests/application/gocron",
+];
 
 /// The oldest Go that builds [`STATICCHECK`].
 const MIN_VERSION: (u32, u32) = (1, 26);
