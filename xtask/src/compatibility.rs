@@ -24,7 +24,7 @@ struct Release {
 }
 
 /// Oldest first.
-const RELEASES: [Release; 2] = [
+const RELEASES: [Release; 3] = [
     Release {
         commit: "a623301d9a28e57dd01942ae0f23d382ea1c5391",
         variable: "TICKETING_LEVEL_1_SERVER",
@@ -33,6 +33,11 @@ const RELEASES: [Release; 2] = [
     Release {
         commit: "b8d98caa4e3464ca26a14ea0634f7126b5e48257",
         variable: "TICKETING_LEVEL_2_SERVER",
+        profile: ("dev", "debug"),
+    },
+    Release {
+        commit: "efcf43e9058ad77931a60bce530d798343374b2b",
+        variable: "TICKETING_LEVEL_4_SERVER",
         profile: ("dev", "debug"),
     },
 ];

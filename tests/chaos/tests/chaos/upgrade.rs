@@ -201,3 +201,21 @@ fn a_cluster_at_level_2_with_data_directories_keeps_its_features_with_a_member_d
     let earlier = Server::builder().program(Some(released(2))).data_dir(&cluster.data_dir(leader.0));
     data_directories::assert_rejects_the_format(earlier.try_start().map(drop));
 }
+
+#[test]
+#[ignore = "requires the servers of earlier releases"]
+fn a_cluster_at_level_4_is_upgraded_and_rolled_back_under_load() {
+    for builder in [Cluster::builder(), Cluster::builder().durable()] {
+        let mut cluster = builder.stable_leader().program(released(4)).start();
+        wait_for_features(&cluster);
+        assert_level_4_calls(&cluster, true);
+        let held = Client::new(&cluster).take("held", 0, 250);
+        let running = cluster.load(&load());
+        for program in [None, Some(released(4)), None] {
+            rolling_restart(&mut cluster, &running, program.as_ref());
+            assert_level_4_calls(&cluster, true);
+        }
+        finish_and_check(running, &cluster);
+        Client::new(&cluster).release("held", held);
+    }
+}
