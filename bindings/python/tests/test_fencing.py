@@ -607,6 +607,28 @@ def test_sqlite_autocommit_attribute(tmp_path: Any) -> None:
     connection.close()
 
 
+@pytest.mark.parametrize("end", ["COMMIT", "ROLLBACK"])
+@pytest.mark.parametrize("bare", ["postgresql", "sqlite"], indirect=True)
+def test_rejection_discards_writes_if_the_driver_ignores_rollback(database: Database, end: str) -> None:
+    if database.name == "sqlite" and sys.version_info < (3, 12):
+        pytest.skip("requires Python 3.12")
+    database.run(f"INSERT INTO ticketing_fence VALUES ('seat:12', '{DOMAIN}', '{9:020}')")
+    connection: Any = database.connect() if database.name == "sqlite" else psycopg2.connect(database.url)
+    connection.autocommit = True
+    cursor = connection.cursor()
+    cursor.execute("BEGIN")
+    cursor.execute("UPDATE seats SET buyer = 'before the guard'")
+    with pytest.raises(fencing.StaleToken):
+        fencing.guard(connection, FakeTicket(8))
+    if database.name == "postgresql":
+        with pytest.raises(connection.InternalError):
+            cursor.execute("UPDATE seats SET buyer = 'swallowed the error'")
+    cursor.execute(end)
+    cursor.execute("SELECT buyer FROM seats")
+    assert cursor.fetchall() == [("nobody",)]
+    connection.close()
+
+
 def test_errors_can_be_pickled_and_copied() -> None:
     stale = fencing.StaleToken(key="k", token=MAX_TOKEN - 1, seen=MAX_TOKEN)
     foreign = fencing.ForeignDomain(key="k", token=1, domain=DOMAIN, seen_domain=OTHER)

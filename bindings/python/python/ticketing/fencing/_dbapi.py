@@ -152,6 +152,14 @@ def _roll_back(connection: Any, driver: str) -> None:
     """Rolls back the transaction, or aborts it if the driver forbids a rollback."""
     if driver != "psycopg":
         connection.rollback()
+        # In autocommit mode, these two drivers ignore `rollback()` after an explicit BEGIN. The application
+        # ends such a transaction with its own statement, so one must stay open.
+        if driver == "psycopg2" and connection.info.transaction_status != 0:
+            with suppress(connection.Error), connection.cursor() as cursor:
+                cursor.execute(_ABORT)
+        elif driver == "sqlite3" and getattr(connection, "autocommit", None) is True and connection.in_transaction:
+            connection.execute("ROLLBACK")
+            connection.execute("BEGIN")
         return
     from psycopg import Error, ProgrammingError
 
