@@ -73,9 +73,12 @@ const IN_TRANSACTION = 1;
 /**
  * Like `guardPg`, in the transaction that `beginTransaction` opened on this `mysql2` connection.
  *
+ * With `managed`, a rejection replaces the transaction with a read-only one, so every later write fails until the owner
+ * commits or rolls back. Savepoints do not survive.
+ *
  * @param {MysqlConnection | { promise(): MysqlConnection }} connection
  * @param {Claims} ticket
- * @param {FenceOptions} [options]
+ * @param {FenceOptions & { managed?: boolean | undefined }} [options]
  */
 async function guardMysql(connection, ticket, options = {}) {
   // Callback-based connections expose a promise wrapper.
@@ -85,7 +88,13 @@ async function guardMysql(connection, ticket, options = {}) {
     const [result] = await promised.query({ sql, values, rowsAsArray: true });
     return returnsRow ? result[0] : (result.serverStatus & IN_TRANSACTION) !== 0;
   };
-  await run(new Check('mysql', '?', ticket, options), execute, () => promised.query('ROLLBACK'));
+  const reject = async () => {
+    // Without an open transaction, there is no owner to end the read-only one.
+    const hasOwner = options.managed && ((await promised.query('DO 0'))[0].serverStatus & IN_TRANSACTION) !== 0;
+    await promised.query('ROLLBACK');
+    if (hasOwner) await promised.query('START TRANSACTION READ ONLY');
+  };
+  await run(new Check('mysql', '?', ticket, options), execute, reject);
 }
 
 /**

@@ -77,10 +77,15 @@ export type FenceOptions = {
 
 /**
  * Like `guardPg`, in the transaction that `beginTransaction` opened on this `mysql2` connection.
+ *
+ * With `managed`, a rejection replaces the transaction with a read-only one, so every later write fails until the owner
+ * commits or rolls back. Savepoints do not survive.
  */
 export function guardMysql(connection: MysqlConnection | {
     promise(): MysqlConnection;
-}, ticket: Claims, options?: FenceOptions): Promise<void>;
+}, ticket: Claims, options?: FenceOptions & {
+    managed?: boolean | undefined;
+}): Promise<void>;
 
 /**
  * The required subset of a promise-based `mysql2` connection. A callback-based one provides it through `promise()`.

@@ -351,3 +351,20 @@ test('postgresql: a managed transaction is aborted, and its savepoints survive',
   }
   assert.deepEqual(await db.run('SELECT buyer FROM seats'), [['current']]);
 });
+
+test('mariadb: a managed transaction rejects writes until its owner ends it', async (t) => {
+  const db = await database(t, 'mariadb');
+  await db.run(schema('mariadb'));
+  const connection = await db.connect();
+  for (const end of ['ROLLBACK', 'COMMIT']) {
+    await sell(connection, claim(9n), 'current');
+    await connection.begin();
+    await connection.run("UPDATE seats SET buyer = 'before the guard'");
+    await assert.rejects(connection.guard(claim(8n), { managed: true }), StaleToken);
+    await assert.rejects(connection.run("UPDATE seats SET buyer = 'swallowed the error'"), { errno: 1792 });
+    await connection.run(end);
+    assert.deepEqual(await db.run('SELECT buyer FROM seats'), [['current']]);
+  }
+  await assert.rejects(connection.guard(claim(9n), { managed: true }), NoTransaction);
+  await connection.run("UPDATE seats SET buyer = 'still writable'");
+});
