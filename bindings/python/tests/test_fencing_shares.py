@@ -12,6 +12,7 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 import psycopg
+import pymysql
 import pytest
 from fences import DOMAIN, Database, FakeTicket
 from support import TIMEOUT, block, join, on_threads
@@ -75,14 +76,20 @@ def begin(database: Database, connection: Any, level: str) -> None:
         run(connection, f"BEGIN {level}")
 
 
+def guard_and_commit(database: Database, holder: Holder) -> None:
+    connection = database.connect()
+    fencing.guard(connection, holder.claim())
+    connection.commit()
+
+
 @levels(*ALL, ("postgresql", "mixed"))
 def test_paused_holders_cause_no_stale_commit_missed_write_or_deadlock(database: Database, level: str) -> None:
     service = LockService()
     for token, key in enumerate(KEYS):
-        database.run(
-            f"INSERT INTO ticketing_fence VALUES ('{key}', '{DOMAIN}', '{token:020}')",
-            f"CREATE TABLE log_{key} (rows_seen integer, token integer)",
-        )
+        database.run(f"CREATE TABLE log_{key} (rows_seen integer, token integer)")
+        if database.name == "mysql":
+            # InnoDB can deadlock if a key's first guard rolls back. The other databases start with an empty table.
+            guard_and_commit(database, service.granted[token])
     lock_table = block("docs/fencing.md", "sql", "LOCK TABLE")
     rejected: list[Holder] = []
 
@@ -186,6 +193,30 @@ def test_busy_shares_starve_neither_each_other_nor_a_writer(database: Database) 
     first.commit()
     join(calls)
     assert order == holders[1:]
+
+
+@pytest.mark.parametrize("is_new_key", [True, False])
+@pytest.mark.parametrize("bare", ["postgresql", "mysql"], indirect=True)
+def test_waiters_pass_after_a_rollback(database: Database, is_new_key: bool) -> None:
+    """Only InnoDB may need a retry, and only until a guard of the key has committed."""
+    holders = [Holder("a", 10 + slot, 10, slot, PERMIT) for slot in range(PERMIT)]
+    if not is_new_key:
+        guard_and_commit(database, holders[-1])
+    first = database.connect()
+    fencing.guard(first, holders[-1].claim())
+
+    def work(slot: int) -> None:
+        try:
+            guard_and_commit(database, holders[slot])
+        except pymysql.OperationalError as error:
+            if not (is_new_key and error.args[0] == 1213):
+                raise
+            guard_and_commit(database, holders[slot])
+
+    waiting = on_threads(2, work)
+    wait_for_blocked(database, 2)
+    first.rollback()
+    join(waiting)
 
 
 @levels(("postgresql", "REPEATABLE READ"), ("postgresql", "SERIALIZABLE"))
