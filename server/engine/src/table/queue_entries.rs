@@ -13,8 +13,9 @@ use crate::types::Nanos;
 /// Entries per group. Copying a full group takes about a microsecond.
 const GROUP: usize = 256;
 
-/// The number of key names at which a group drops the unused ones.
-const NAMES: usize = 2 * GROUP;
+/// A group is compacted once it has lost more than one entry for this many that remain. That bounds
+/// both the unused memory per entry and the amortized cost of a removal.
+const ENTRIES_PER_REMOVAL: usize = 4;
 
 /// The number of recent key names searched for a match. An older name is stored again.
 const RECENT: usize = 16;
@@ -62,6 +63,8 @@ struct Group {
     earliest: Nanos,
     entries: Vec<PackedEntry>,
     names: Names,
+    /// Entries removed since the last compaction. Each may have left an unused name.
+    removed: usize,
 }
 
 #[derive(Clone, Copy)]
@@ -132,19 +135,29 @@ impl QueueEntries {
         on_removed(group.queued(&group.entries[index]));
         group.entries.remove(index);
         self.len -= 1;
+        group.removed += 1;
+        if group.entries.is_empty() {
+            self.groups.remove(at);
+        } else if group.removed * ENTRIES_PER_REMOVAL > group.entries.len() {
+            group.compact();
+        } else {
+            return;
+        }
         self.merge(at);
+        if let Some(previous) = at.checked_sub(1) {
+            self.merge(previous);
+        }
     }
 
     /// Merges a small group with the next one, so that sparse groups do not waste memory.
     fn merge(&mut self, at: usize) {
-        let len = self.groups[at].entries.len();
-        if len == 0 {
-            self.groups.remove(at);
-        } else if let Some(next) = self.groups.get(at + 1)
-            && len + next.entries.len() <= GROUP / 2
+        if let Some([group, next]) = self.groups.get_mut(at..at + 2)
+            && group.entries.len() + next.entries.len() <= GROUP / 2
+            && next.iter().all(|queued| group.fits(&queued))
         {
-            let both = grouped(self.groups[at].iter().chain(next.iter()));
-            self.groups.splice(at..=at + 1, both);
+            let group = Arc::make_mut(group);
+            next.iter().for_each(|queued| group.insert(queued));
+            self.groups.remove(at + 1);
         }
     }
 
@@ -215,26 +228,27 @@ impl Group {
 
     /// Inserts an entry that fits this group and whose number is not present.
     fn insert(&mut self, queued: QueueEntryRef<'_>) {
-        if self.names.ends.len() == NAMES {
-            self.drop_names();
-        }
         let QueueEntryRef { key, owner, place: number, wait_secs, lease_secs, limit, since } = queued;
         let (Ok(index) | Err(index)) = self.find(number);
         if self.entries.len() == self.entries.capacity() {
-            // Most groups fill up, and none grows beyond `GROUP`.
-            self.entries.reserve_exact(GROUP - self.entries.len());
+            // Doubles, but never beyond `GROUP`.
+            let len = self.entries.len();
+            self.entries.reserve_exact(len.max(1).min(GROUP - len));
         }
         let number_and_since = (number - self.first) * TIMES + (since - self.earliest);
         let key = self.names.number((key, limit));
         self.entries.insert(index, PackedEntry { owner, number_and_since, key, wait_secs, lease_secs });
     }
 
-    /// Drops the key names that no entry refers to.
-    fn drop_names(&mut self) {
+    /// Frees spare capacity and the key names that no entry refers to.
+    fn compact(&mut self) {
         let before = std::mem::take(&mut self.names);
         for place in &mut self.entries {
             place.key = self.names.number(before.get(place.key));
         }
+        self.names.bytes.shrink_to_fit();
+        self.entries.shrink_to_fit();
+        self.removed = 0;
     }
 }
 
@@ -247,7 +261,7 @@ impl Names {
     }
 
     /// Returns the index of a name and limit, appending it unless it is among the recent ones.
-    #[allow(clippy::cast_possible_truncation)] // There are at most `NAMES`, and keys are short.
+    #[allow(clippy::cast_possible_truncation)] // There are fewer than `2 * GROUP`, and keys are short.
     fn number(&mut self, (name, limit): (&[u8], u16)) -> u16 {
         let len = self.ends.len() as u16;
         let recent = len.saturating_sub(RECENT as u16)..len;

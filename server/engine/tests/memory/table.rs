@@ -70,3 +70,36 @@ fn entries_are_compact_clones_are_shared_and_memory_is_freed() {
     assert_eq!((table.held(), table.tombstone_count(), table.queued()), (0, 0, 0));
     assert!(used(before) < MAX_RETAINED, "{} bytes remain of {full}", used(before));
 }
+
+#[test]
+fn remaining_waiters_do_not_pin_the_memory_of_those_that_left() {
+    const ENTRIES: u64 = 1 << 14;
+    let _exclusive = exclusive();
+    let keys = (0..256).map(|number| format!("{number:0128}")).collect::<Vec<_>>();
+    let orders: [fn(u64) -> u64; 3] = [|n| n, |n| ENTRIES - 1 - n, |n| n * 7919 % ENTRIES];
+    for (order, place_of) in orders.into_iter().enumerate() {
+        for one_in in [2, 3, 16, 256] {
+            let mut table = Table::new([1, 2]);
+            keys.iter()
+                .zip(1..)
+                .for_each(|(key, token)| table.apply(0, grant(key.as_bytes(), token)).unwrap());
+            let before = ALLOCATED.current_usage();
+            let stays = |place: u64| place.is_multiple_of(one_in);
+            for (place, key) in (1..=ENTRIES).zip(keys.iter().cycle()) {
+                let key = if stays(place) { &keys[0] } else { key }.as_bytes();
+                let wait =
+                    Effect::Wait { key, owner: place, place, wait_secs: 200, waited_ms: 0, lease_secs: 10 };
+                table.apply(0, wait).unwrap();
+            }
+            for place in (0..ENTRIES).map(|n| place_of(n) + 1).filter(|&place| !stays(place)) {
+                table.apply(0, Effect::Leave { place }).unwrap();
+            }
+            // The allowance covers what the test harness allocates meanwhile.
+            let each = used(before).saturating_sub(16 << 10) / usize::try_from(ENTRIES / one_in).unwrap();
+            assert!(
+                each <= 3 * MAX_QUEUE_ENTRY_BYTES,
+                "order {order}, one in {one_in} stays: {each} bytes each"
+            );
+        }
+    }
+}
