@@ -85,9 +85,12 @@ impl<T> KeyArena<T> {
         self.entries.iter().map(|entry| (&entry.value, self.key_of(entry)))
     }
 
-    /// Like [`KeyArena::iter`], but also yields the declared values.
-    pub(crate) fn iter_with_declared(&self) -> impl Iterator<Item = (&T, &[u8], &[u8])> {
-        self.entries.iter().map(|entry| (&entry.value, self.key_of(entry), entry.declared_in(&self.bytes)))
+    /// Like [`KeyArena::iter`], but starts at index `from` and also yields the declared values.
+    pub(crate) fn iter_with_declared(&self, from: usize) -> impl Iterator<Item = (&T, &[u8], &[u8])> {
+        self.entries
+            .iter()
+            .skip(from)
+            .map(|entry| (&entry.value, self.key_of(entry), entry.declared_in(&self.bytes)))
     }
 
     pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
@@ -98,20 +101,18 @@ impl<T> KeyArena<T> {
         self.entries.get(index).map(|entry| (&entry.value, self.key_of(entry)))
     }
 
-    /// Retains only the values for which `wanted` returns true.
-    pub(crate) fn retain(&mut self, mut wanted: impl FnMut(&T, &[u8]) -> bool) {
+    /// Removes the values from index `from` on that match `unwanted`. Earlier values are not visited.
+    pub(crate) fn remove_from(&mut self, from: usize, mut unwanted: impl FnMut(&T, &[u8]) -> bool) {
         let Self { entries, bytes } = self;
-        entries.retain(|entry| wanted(&entry.value, entry.key_in(bytes)));
-        let used: usize =
-            self.entries.iter().map(|it| usize::from(it.key_len) + usize::from(it.declared_len)).sum();
-        if used < self.bytes.len() / 2 {
-            let mut compacted = Self::default();
-            for entry in std::mem::take(&mut self.entries) {
-                let (key, declared) = (entry.key_in(&self.bytes), entry.declared_in(&self.bytes));
-                compacted.push(entry.value, key, declared);
-            }
-            *self = compacted;
+        let Some(mut end) = entries.get(from).map(|entry| entry.start) else { return };
+        entries.extract_if(from.., |entry| unwanted(&entry.value, entry.key_in(bytes))).for_each(drop);
+        for entry in entries.iter_mut().skip(from) {
+            let len = u32::from(entry.key_len) + u32::from(entry.declared_len);
+            bytes.copy_within(entry.start as usize..(entry.start + len) as usize, end as usize);
+            entry.start = end;
+            end += len;
         }
+        bytes.truncate(end as usize);
     }
 
     fn key_of(&self, entry: &Entry<T>) -> &[u8] {

@@ -46,7 +46,7 @@ impl Batch {
 
     /// The effects, in the order in which they are to be applied.
     pub fn effects(&self) -> impl Iterator<Item = Effect<'_>> {
-        self.effects.iter_with_declared().map(|(effect, key, declared)| effect.rebind(key, declared))
+        self.effects.iter_with_declared(0).map(|(effect, key, declared)| effect.rebind(key, declared))
     }
 }
 
@@ -122,6 +122,9 @@ struct PendingBatch {
     gates: HashTable<u64>,
     /// The number of unsent `Independent` responses.
     independent: usize,
+    /// No response before this index is `Independent`. While a commit is slow, the batch grows, and
+    /// sending an independent response must not scan all of it again.
+    scanned: usize,
 }
 
 /// The open batch and the sealed batches that still have pending responses.
@@ -428,16 +431,18 @@ impl PendingBatch {
         self.answers.push(pending, answer.key(), answer.declared());
     }
 
-    /// Emits and removes the responses that match `wanted`.
+    /// Emits and removes the responses that match `wanted`. Until the batch is settled, only
+    /// independent ones may match.
     fn emit(
         &mut self,
         connections: &mut Connections,
         out: &mut impl FnMut(ConnId, Answer<'_>),
         wanted: impl Fn(&PendingAnswer, &[u8]) -> bool,
     ) {
+        let from = if self.is_settled() { 0 } else { self.scanned };
         let mut emitted = 0;
         for (pending, key, declared) in
-            self.answers.iter_with_declared().filter(|(pending, key, _)| wanted(pending, key))
+            self.answers.iter_with_declared(from).filter(|(pending, key, _)| wanted(pending, key))
         {
             emitted += 1;
             if connections.remove_pending(pending.connection) {
@@ -446,11 +451,13 @@ impl PendingBatch {
         }
         if emitted == self.answers.len() {
             self.answers.clear();
-            self.independent = 0;
+            (self.independent, self.scanned) = (0, 0);
             self.clear_gates();
         } else if emitted > 0 {
-            self.answers.retain(|pending, key| !wanted(pending, key));
-            self.independent = self.count_independent();
+            self.answers.remove_from(from, wanted);
+            self.independent = self.independent_from(from).count();
+            let first = self.independent_from(from).next();
+            self.scanned = first.unwrap_or(self.answers.len());
         }
     }
 
@@ -467,16 +474,26 @@ impl PendingBatch {
             }
             pending.dependency = CommitDependency::Independent;
         }
-        self.independent = self.answers.len();
+        (self.independent, self.scanned) = (self.answers.len(), 0);
     }
 
-    fn count_independent(&self) -> usize {
-        let is_independent = |pending: &PendingAnswer| pending.dependency == CommitDependency::Independent;
-        self.answers.iter().filter(|(pending, _)| is_independent(pending)).count()
+    /// Returns the indices of the independent responses, starting at `from`.
+    fn independent_from(&self, from: usize) -> impl Iterator<Item = usize> {
+        let answers = self.answers.iter_with_declared(from).zip(from..);
+        answers.filter_map(|((pending, ..), index)| {
+            (pending.dependency == CommitDependency::Independent).then_some(index)
+        })
     }
 
     fn check(&self, seed: Seed) -> Result<(), &'static str> {
-        ensure(self.independent == self.count_independent(), "a batch counts its independent responses")?;
+        ensure(
+            self.independent == self.independent_from(0).count(),
+            "a batch counts its independent responses",
+        )?;
+        ensure(
+            self.independent_from(0).all(|index| index >= self.scanned),
+            "no independent response is skipped",
+        )?;
         let has_gate = |(pending, key): (&PendingAnswer, &[u8])| {
             !pending.dependency.is_gated() || self.has_gate(seed.of_connection(pending.connection, key))
         };
@@ -539,5 +556,33 @@ pub(crate) fn if_rejected(original: PendingAnswer) -> Answer<'static> {
         | Answer::NotLeader
         | Answer::CloseUnknown
         | Answer::CloseOverloaded => Answer::NotLeader,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[test]
+    fn independent_responses_do_not_rescan_those_that_wait_for_the_commit() {
+        const ROUNDS: u64 = 1000;
+        let (mut batch, mut connections, visits) =
+            (PendingBatch::default(), Connections::new(), Cell::new(0));
+        for token in 0..ROUNDS {
+            batch.add(ConnId(1), Answer::Busy { owner: token, key: b"other" }, CommitDependency::Independent);
+            batch.add(
+                ConnId(1),
+                Answer::Released { token, key: &token.to_be_bytes() },
+                CommitDependency::Commit,
+            );
+            batch.emit(&mut connections, &mut |_, _| {}, |pending, _| {
+                visits.set(visits.get() + 1);
+                pending.dependency == CommitDependency::Independent
+            });
+        }
+        assert!(visits.get() <= 4 * ROUNDS, "{} visits", visits.get());
+        assert!(batch.answers.iter().map(|(_, key)| key).eq((0..ROUNDS).map(u64::to_be_bytes)));
     }
 }
