@@ -3,6 +3,10 @@
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 mod disk_faults;
 
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
 use rustix::process::Signal;
 use ticketing_test_support::{Raw, Reply, Server};
 
@@ -51,4 +55,34 @@ fn data_directory_preserves_grants_and_releases() {
     // The recovered lease still expires.
     raw.acquire("brief", 6, 10, 10);
     raw.expect_granted("brief", 6);
+}
+
+fn copy(from: &Path, to: &Path) {
+    assert!(Command::new("cp").arg("-R").args([from, to]).status().unwrap().success());
+}
+
+#[test]
+fn an_idle_server_exits_when_its_data_directory_disappears() {
+    let directory = tempfile::tempdir().unwrap();
+    let data = directory.path().join("data");
+    let mut server = Server::builder().data_dir(&data).start();
+    fs::rename(&data, directory.path().join("moved")).unwrap();
+    assert!(!server.wait_exit().success());
+    server.wait_log("deleted, moved or replaced");
+}
+
+#[test]
+fn a_restored_data_directory_repeats_no_token() {
+    let directory = tempfile::tempdir().unwrap();
+    let (data, backup) = (directory.path().join("data"), directory.path().join("backup"));
+    let grant = |data_dir: &Path, key: &str| {
+        let server = Server::builder().data_dir(data_dir).start();
+        let token = Raw::open(server.addr()).take(key, 1, 250);
+        server.kill();
+        token
+    };
+    grant(&data, "first");
+    copy(&data, &backup);
+    let (before, after) = (grant(&data, "k"), grant(&backup, "k"));
+    assert!(after > before, "token {after} after {before}");
 }

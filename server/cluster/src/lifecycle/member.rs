@@ -152,6 +152,7 @@ async fn wait_for_exit(
                 return Exit::Superseded;
             }
             () = &mut regressed => return Exit::Regressed,
+            problem = running.log.failed() => return Exit::Broken(problem),
             changed = replication.changed() => {
                 if changed.is_err() {
                     return end_of_replication(running);

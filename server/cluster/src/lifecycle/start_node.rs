@@ -24,6 +24,14 @@ use crate::types::raft::LogId;
 
 /// Starts a new node. Its identity is persisted before it participates in Raft.
 pub(crate) async fn become_node(inner: &Arc<Inner>, identity: Identity) -> Result<Arc<Running>, String> {
+    // First, because the next steps set aside the files that know the old tokens.
+    if let Some(form) = identity.form.as_ref().filter(|form| form.new_identity)
+        && let Some(data_dir) = inner.data_dir.clone()
+    {
+        let floor = form.first_token.saturating_sub(1);
+        let raised = spawn_blocking(move || data_dir.token_floor.raise(floor)).await;
+        raised.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+    }
     quarantine::leave(inner).await?;
     let opened = match inner.data_dir.clone() {
         Some(data_dir) => {

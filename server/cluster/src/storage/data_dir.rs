@@ -14,9 +14,11 @@ use crate::storage::error::DataDirError;
 use crate::storage::identity::Identity;
 use crate::storage::lifetime::Uptime;
 use crate::storage::log::Log;
+use crate::storage::presence::PresenceCheck;
 use crate::storage::snapshots::Snapshots;
 use crate::storage::state_machine::StateMachine;
 use crate::storage::store::{StorageFiles, Store};
+use crate::storage::token_floor::TokenFloor;
 use crate::storage::watermark::{self, Watermark};
 use crate::storage::writer::Writer;
 use crate::types::config::Config;
@@ -35,6 +37,7 @@ pub(crate) struct DataDir {
     pub(super) uptime: fn() -> Option<Uptime>,
     /// The OS releases the lock when the file is closed, even if the process is killed.
     lock: File,
+    pub(crate) token_floor: TokenFloor,
 }
 
 /// A node that was recovered from, or created in, a data directory.
@@ -65,7 +68,8 @@ impl DataDir {
             TryLockError::WouldBlock => DataDirError::InUse(directory.to_owned()),
             TryLockError::Error(error) => DataDirError::io(&lock_path, "lock")(error),
         })?;
-        Ok(Self { directory: directory.to_owned(), uptime: Uptime::now, lock })
+        let token_floor = TokenFloor::read(directory)?;
+        Ok(Self { directory: directory.to_owned(), uptime: Uptime::now, lock, token_floor })
     }
 
     /// Recovers the node in this directory, if there is one.
@@ -143,7 +147,10 @@ impl DataDir {
             sync(directory).map_err(DataDirError::io(directory, "sync"))?;
         }
         let files = StorageFiles { checkpoint, directory: Box::new(node.clone()), watermark, acknowledged };
-        let (store, identity, recovered) = Store::open(files, config.clock, self.uptime)?;
+        let (mut store, identity, recovered) = Store::open(files, config.clock, self.uptime)?;
+        // Absolute, because a program that embeds the server may change its working directory.
+        let absolute = std::path::absolute(&node).map_err(DataDirError::io(&node, "resolve"))?;
+        store.presence = Some(PresenceCheck::new(absolute));
         let writer = Writer::start(store).map_err(DataDirError::io(&path, "start the writer thread for"))?;
         let writer = Arc::new(writer);
         let snapshots = Snapshots::new(node, identity.cluster, identity.node, Arc::clone(&writer));

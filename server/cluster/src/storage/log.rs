@@ -68,6 +68,14 @@ impl Log {
         state.vote.is_none() && state.entries.last().is_none()
     }
 
+    /// Waits until a write has failed, and returns the error. Raft does not see the failure of an idle commit.
+    pub(crate) async fn failed(&self) -> String {
+        match &self.disk {
+            Some(writer) => writer.failed().await,
+            None => std::future::pending().await,
+        }
+    }
+
     /// Flushes pending writes and stops the writer.
     pub(crate) async fn close(&self) {
         if let Some(disk) = self.disk.clone() {

@@ -7,6 +7,7 @@
 //! DATA_DIR/node/acknowledged       watermark: the number of acknowledged commits
 //! DATA_DIR/node/snapshot-N         the state after applying all entries before N
 //! DATA_DIR/node/regressed          the node has lost acknowledged entries and must not vote
+//! DATA_DIR/token-floor             an upper bound of the tokens of the clusters that were replaced
 //! DATA_DIR/regressed-NODE-TIME/    the files of such a node, after it has rejoined under a new ID
 //! DATA_DIR/ended-IDENTITY/         the files of a node whose cluster was lost and replaced
 //! ```
@@ -38,12 +39,14 @@ pub(crate) mod identity;
 mod lifetime;
 pub(crate) mod log;
 pub(crate) mod marker;
+mod presence;
 mod record;
 mod snapshots;
 pub(crate) mod state_machine;
 pub(crate) mod store;
 #[cfg(test)]
 pub(crate) mod tests;
+mod token_floor;
 mod wal;
 mod watermark;
 mod writer;

@@ -14,6 +14,7 @@ use crate::storage::error::DataDirError;
 use crate::storage::format::{self, Format};
 use crate::storage::identity::Identity;
 use crate::storage::lifetime::{Lifetime, Uptime};
+use crate::storage::presence::PresenceCheck;
 use crate::storage::wal::{Record, Wal};
 use crate::storage::watermark::{self, Watermark};
 use crate::types::lease_age::ProposedAt;
@@ -91,6 +92,8 @@ pub(super) struct Store {
     format: Format,
     /// Recovered batches without a proposal time. They count from startup, and the next commit persists that.
     unstamped: Vec<ProposalTime>,
+    /// `None` on a simulated disk.
+    pub(super) presence: Option<PresenceCheck>,
 }
 
 impl Store {
@@ -155,6 +158,7 @@ impl Store {
             checkpointed,
             format,
             unstamped,
+            presence: None,
         };
         // A recovered commit may be acknowledged now although it never was before.
         store.set_watermark(true)?;
@@ -171,6 +175,9 @@ impl Store {
         let starts_file = self.wal.needs_new_file();
         let took = self.write(writes, committed).map_err(DataDirError::into_io)?;
         self.set_watermark(starts_file).map_err(DataDirError::into_io)?;
+        if let Some(presence) = self.presence.as_mut().filter(|presence| starts_file || presence.is_due()) {
+            presence.run(&self.wal, self.hard_state.snapshot.is_some())?;
+        }
         if self.wal.is_bloated() {
             self.end_wal().map_err(DataDirError::into_io)?;
         }

@@ -178,6 +178,11 @@ impl Wal {
         Ok(files)
     }
 
+    /// The names of the files that recovery needs, oldest first.
+    pub(super) fn live_names(&self) -> impl Iterator<Item = String> {
+        self.files.iter().map(File::name)
+    }
+
     /// The newest WAL file on disk, live or not.
     pub(super) fn newest(&self) -> Option<PathBuf> {
         let first = *self.names().ok()?.last()?;

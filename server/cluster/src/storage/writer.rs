@@ -66,8 +66,10 @@ struct Queue {
     waiting: Mutex<Waiting>,
     /// Wakes the writer thread.
     wake: Condvar,
-    /// Notified when the queue has been drained.
+    /// Notified when the queue has been drained, or the writer has failed.
     drained: Notify,
+    /// Notified when the writer has failed.
+    stopped: Notify,
     /// The duration of each commit.
     syncs: Histogram,
     io: PendingIo,
@@ -99,6 +101,7 @@ impl Writer {
             waiting: Mutex::default(),
             wake: Condvar::new(),
             drained: Notify::new(),
+            stopped: Notify::new(),
             syncs: Histogram::default(),
             io: PendingIo::default(),
         };
@@ -133,6 +136,17 @@ impl Writer {
         let (done, result) = oneshot::channel();
         self.write(write, Completion::Caller(done)).await;
         result.await.unwrap_or_else(|_| Err(io::Error::other("the log writer thread has exited")))
+    }
+
+    /// Waits until the writer has failed, and returns the error.
+    pub(crate) async fn failed(&self) -> String {
+        loop {
+            let stopped = self.queue.stopped.notified();
+            if let Some(problem) = &self.queue.lock().failed {
+                return problem.clone();
+            }
+            stopped.await;
+        }
     }
 
     /// The histogram of commit (write and fsync) durations.
@@ -270,6 +284,7 @@ impl Queue {
         for done in completions.into_iter().chain(later) {
             done.complete(Err(io::Error::new(problem.kind(), problem.to_string())));
         }
+        self.stopped.notify_waiters();
     }
 }
 

@@ -352,7 +352,8 @@ impl Inner {
     fn token_floor(&self) -> u64 {
         let recorded = self.marker.as_ref().map_or(0, |marker| marker.recorded().token_floor);
         let last = self.running().map_or(0, |running| running.state_machine.last_token());
-        recorded.max(last).max(lock(&self.quarantined).map_or(0, |old| old.last_token))
+        let replaced = self.data_dir.as_ref().map_or(0, |data_dir| data_dir.token_floor.get());
+        recorded.max(replaced).max(last).max(lock(&self.quarantined).map_or(0, |old| old.last_token))
     }
 
     /// Handles a join request.

@@ -22,7 +22,7 @@ fn a_restart_recovers_all_locks() {
         let status = node.status();
         assert_eq!(*identity.get_or_insert(status.identity.clone().unwrap()), status.identity.unwrap());
         let progress = node.cluster.replica().unwrap().progress();
-        assert_eq!(*first_token.get_or_insert(progress.first_token), progress.first_token);
+        assert!(first_token.replace(progress.first_token) < Some(progress.first_token));
         assert!(progress.first_token > 1 << 60, "tokens start at the wall clock");
         assert_eq!((status.role.as_str(), node.stage()), ("leader", Stage::Member));
         assert_eq!(node.fill(&mut held, 100), 100);

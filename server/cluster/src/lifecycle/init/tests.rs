@@ -143,6 +143,26 @@ async fn a_founder_that_restarts_during_initialization_keeps_its_identity() {
     three.end_third();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_interrupted_replacement_keeps_the_token_floor() {
+    const FLOOR: u64 = 1 << 62;
+    let mut three = Three::blank().await;
+    let first = Init { token_floor: FLOOR, new_identity: true, ..three.init() };
+    let candidates = first.find().await.unwrap();
+    candidates[2].found(&first.form(&candidates, 0).unwrap(), 0).await.unwrap();
+    // What a founder does when its cluster has not started in time.
+    let third = three.third.as_ref().unwrap().0.clone();
+    third.0.running().unwrap().log.close().await;
+    third.0.data_dir.as_ref().unwrap().discard().unwrap();
+    drop(third);
+    three.end_third();
+    three.start_third().await;
+    let retry = three.init();
+    let form = retry.form(&retry.find().await.unwrap(), 0).unwrap();
+    three.end_third();
+    assert!(form.first_token > FLOOR);
+}
+
 /// A node of a release without the restart grace period.
 struct Older;
 

@@ -188,3 +188,30 @@ fn a_node_that_was_set_aside_is_not_reported_as_missing() {
     fs::remove_dir_all(directory.path().join("node")).unwrap();
     assert_says(&dir.find(&config()).unwrap_err(), &["`node` is missing"]);
 }
+
+#[cfg(unix)]
+#[test]
+fn losing_any_file_of_a_running_node_stops_its_log() {
+    let (original, _) = populate(Snapshot::Purged, true);
+    let check = async |prefix: &str, is_newest: bool, is_replaced: bool| {
+        let directory = copy_directory(original.path());
+        let (_dir, mut opened) = open(directory.path());
+        opened.log.save_vote(&vote(4)).await.unwrap();
+        let mut matching = files(directory.path());
+        matching.retain(|file| file.to_str().unwrap().contains(prefix));
+        matching.sort_by_key(|file| (file.as_os_str().len(), file.clone()));
+        let path = directory.path().join(if is_newest { matching.last() } else { matching.first() }.unwrap());
+        let content = fs::read(&path).unwrap();
+        fs::remove_file(&path).unwrap();
+        if is_replaced {
+            fs::write(&path, content).unwrap();
+        }
+        let problem = tokio::time::timeout(Duration::from_secs(60), opened.log.failed()).await.expect(prefix);
+        assert_says(&problem, &[prefix, "deleted, moved or replaced"]);
+        assert!(opened.log.save_vote(&vote(5)).await.is_err());
+    };
+    let open_files = ["log.redb", "acknowledged", "journal-"].into_iter();
+    let open_files = open_files.flat_map(|prefix| [check(prefix, true, false), check(prefix, true, true)]);
+    let closed_files = ["journal-", "snapshot-"].map(|prefix| check(prefix, false, false));
+    runtime().block_on(futures_util::future::join_all(open_files.chain(closed_files)));
+}
