@@ -1,7 +1,7 @@
 //! Connection, request and error counters for the metrics.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use ticketing_protocol::ErrorReason;
 
@@ -64,6 +64,8 @@ pub(crate) struct Counters {
     pub(crate) silent: Counter,
     /// The memory that all sessions hold for unanswered requests and unsent responses, in 4 KiB pages.
     pub(crate) backlog_pages: AtomicUsize,
+    /// Whether the last reload of secrets and certificates failed.
+    pub(crate) last_reload_failed: AtomicBool,
     errors: [Counter; ErrorReason::ALL.len()],
 }
 

@@ -4,6 +4,7 @@ mod runtime;
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ticketing_cluster::{Cluster, Init, InitError, Stage};
@@ -15,8 +16,8 @@ use tracing::{error, info, warn};
 
 use crate::admin::forced_releases::ForcedReleases;
 use crate::admin::member_health::HealthTracker;
-use crate::admin::pages;
 use crate::admin::state::Admin;
+use crate::admin::{disk_space, pages};
 use crate::client::listener::{self, bind};
 use crate::client::mailbox::Message;
 use crate::clock::Clock;
@@ -229,6 +230,7 @@ impl Instance {
                 scan_permit: Arc::new(Semaphore::new(1)),
                 member_health: HealthTracker::default(),
                 forced: ForcedReleases::default(),
+                disk_space: disk_space::watch(config.data_dir.clone()),
             };
             tokio::spawn(pages::serve(socket, admin))
         });
@@ -367,7 +369,9 @@ async fn check_certificates_daily(shared: Arc<Shared>) {
 async fn reload_on_request(shared: Arc<Shared>, requested: Arc<Notify>) {
     loop {
         requested.notified().await;
-        match shared.credentials.reload().await {
+        let reloaded = shared.credentials.reload().await;
+        shared.counters.last_reload_failed.store(reloaded.is_err(), Ordering::Relaxed);
+        match reloaded {
             Ok(()) => {
                 info!("reloaded all secrets and certificates");
                 let sessions = shared.credentials.sessions_by_secret().removed;

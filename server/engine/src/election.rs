@@ -73,6 +73,7 @@ impl Engine {
             || self.observers.len() >= self.limits.observers as usize
             || self.observers.key_of((connection, id)).is_some()
         {
+            self.stats.observers_rejected += 1;
             let busy = Answer::Busy { owner: id, key };
             return self.pipeline.answer_immediately(&mut self.connections, connection, busy);
         }

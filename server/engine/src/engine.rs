@@ -62,6 +62,8 @@ pub struct Stats {
     pub timed_out: u64,
     /// Acquires rejected with `Busy`.
     pub busy: u64,
+    /// Observers rejected with `Busy`.
+    pub observers_rejected: u64,
     /// Releases with a token that does not hold the key, excluding the probe token 0.
     pub not_held: u64,
 }
@@ -77,6 +79,7 @@ impl Stats {
             expired: self.expired + later.expired,
             timed_out: self.timed_out + later.timed_out,
             busy: self.busy + later.busy,
+            observers_rejected: self.observers_rejected + later.observers_rejected,
             not_held: self.not_held + later.not_held,
             ..later
         }

@@ -1,6 +1,6 @@
 //! The lock endpoints: holders, waiters and forced release.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use axum::extract::{ConnectInfo, Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use ticketing_cluster::{MemberStatus, Status};
 use ticketing_engine::{Holding, Waiting};
 use ticketing_protocol::Key;
+use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use crate::admin::caller::{Caller, ErrorResponse, check_change};
@@ -28,6 +29,13 @@ const MAX_LISTED: usize = 1000;
 
 /// The maximum length of the reason for a forced release.
 const MAX_REASON_BYTES: usize = 500;
+
+/// How long an unconfirmed release is followed: the longest lease. By then, the holder has either
+/// tried to renew or seen its lease expire.
+const FOLLOW_UP_TIMEOUT: Duration = Duration::from_secs(250);
+
+/// Time between two attempts to learn the outcome of an unconfirmed release.
+const FOLLOW_UP_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(crate) fn router() -> Router<Admin> {
     Router::new()
@@ -136,6 +144,7 @@ async fn release(
         engine.holder_with_token(now, wanted.as_bytes(), token).map(|held| (held.connection, held.owner))
     });
     let holder = holder.await.map_err(|error| error_response(&admin, error))?;
+    let was_held = holder.is_some();
     let (client, client_name) =
         holder.map(|(connection, owner)| admin.client(connection, owner)).unwrap_or_default();
     let (holder, name) = (client.as_deref(), client_name.as_deref());
@@ -154,11 +163,35 @@ async fn release(
         // The release may still commit, so the audit log must record it.
         Outcome::Unknown => {
             warn!(key, token, holder, name, reason, by, "forced release has an unknown outcome");
+            // A retry finds no holder while this release is pending, so retries add no tasks.
+            if was_held {
+                tokio::spawn(announce_if_released(admin.clone(), key.clone(), token));
+            }
             let message = format!(
                 "unknown whether {key:?} was released: the commit was not confirmed. Retry with token {token}, \
                  which cannot release a later holder\n"
             );
             Err((StatusCode::SERVICE_UNAVAILABLE, message))
+        }
+    }
+}
+
+/// Sends the revocation notice for an unconfirmed release, once a linearizable read shows that the grant
+/// is gone. Waiting for the release's own response would not do: the driver gives up on a slow commit.
+async fn announce_if_released(admin: Admin, key: String, token: u64) {
+    let deadline = Instant::now() + FOLLOW_UP_TIMEOUT;
+    while Instant::now() < deadline {
+        let wanted = key.clone();
+        let is_held = read_linearizable(&admin, move |now, engine| {
+            engine.holder_with_token(now, wanted.as_bytes(), token).is_some()
+        });
+        match is_held.await {
+            Ok(true) => return warn!(key, token, "lock still held after an unconfirmed forced release"),
+            Ok(false) => {
+                admin.shared.announce_revocation(token);
+                return warn!(key, token, "lock no longer held after an unconfirmed forced release");
+            }
+            Err(ReadError::NotLeader | ReadError::Timeout) => sleep(FOLLOW_UP_INTERVAL).await,
         }
     }
 }

@@ -5,6 +5,7 @@
 mod process;
 
 use std::fmt::{self, Write as _};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use metrics::{counter, describe_counter, describe_gauge, gauge, with_local_recorder};
@@ -27,6 +28,8 @@ pub(crate) fn render(admin: &Admin) -> String {
     with_local_recorder(&recorder, || {
         build();
         health(admin, report);
+        feature_level(admin, cluster);
+        disk_space(admin);
         connections(shared);
         secrets(shared);
         certificates(shared);
@@ -85,6 +88,27 @@ fn health(admin: &Admin, report: &Report) {
     );
 }
 
+fn feature_level(admin: &Admin, status: Option<&Status>) {
+    let Some((cluster, status)) = admin.cluster.as_ref().zip(status) else { return };
+    let level = cluster.state().borrow().records;
+    current("ticketing_feature_level", "Feature level in force, as known to this node.", level.into());
+    current(
+        "ticketing_upgrade_unfinished",
+        "1 while finish-upgrade would raise the feature level, else 0.",
+        status.upgrade_unfinished.into(),
+    );
+}
+
+fn disk_space(admin: &Admin) {
+    let Some(space) = *admin.disk_space.borrow() else { return };
+    current(
+        "ticketing_disk_available_bytes",
+        "Available space on the data directory's file system.",
+        space.available_bytes,
+    );
+    current("ticketing_disk_size_bytes", "Size of the data directory's file system.", space.size_bytes);
+}
+
 fn histograms(page: &mut String, report: &Report, cluster: Option<&Status>) -> fmt::Result {
     let timings = &report.timings;
     times(
@@ -124,6 +148,11 @@ fn times(page: &mut String, name: &str, help: &str, times: &HistogramSnapshot) -
 }
 
 fn secrets(shared: &Shared) {
+    current(
+        "ticketing_last_reload_failed",
+        "1 if the last reload of secrets and certificates failed, else 0.",
+        shared.counters.last_reload_failed.load(Ordering::Relaxed).into(),
+    );
     let name = "ticketing_secret_sessions";
     describe_gauge!(
         name,
@@ -304,6 +333,11 @@ fn outcomes(shared: &Shared, report: &Report) {
         "ticketing_busy_total",
         "Acquires that were rejected as busy: limit reached, cancelled, or draining.",
         engine.busy,
+    );
+    total(
+        "ticketing_observers_rejected_total",
+        "Observers that were rejected as busy: limit reached, or duplicate ID.",
+        engine.observers_rejected,
     );
     total("ticketing_releases_total", "Locks that were released.", engine.released);
     total("ticketing_not_held_total", "Releases of a token that does not hold its key.", engine.not_held);

@@ -4,6 +4,7 @@ mod audit;
 pub(crate) mod caller;
 mod certificates;
 mod commit;
+pub(crate) mod disk_space;
 pub(crate) mod forced_releases;
 mod limits;
 mod listener;

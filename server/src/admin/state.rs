@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use ticketing_cluster::{AppliedLocks, Cluster, Degradation, Stage, Status};
 use ticketing_engine::{ConnId, Epoch};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
+use crate::admin::disk_space::DiskSpace;
 use crate::admin::forced_releases::ForcedReleases;
 use crate::admin::member_health::HealthTracker;
 use crate::admin::members::Members;
@@ -36,6 +37,8 @@ pub(crate) struct Admin {
     pub(crate) member_health: HealthTracker,
     /// Recent forced releases.
     pub(crate) forced: ForcedReleases,
+    /// The latest sample of the data directory's file system.
+    pub(crate) disk_space: watch::Receiver<Option<DiskSpace>>,
 }
 
 impl Admin {

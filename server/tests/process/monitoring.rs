@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
+use rustix::process::Signal;
 use ticketing_test_support::{Authority, Cluster, Server, TIMEOUT, wait_until};
 
 fn read(path: &str) -> String {
@@ -59,4 +60,30 @@ fn every_alert_is_documented_and_tested_firing_and_silent() {
     let healthy = tests.split("- name: ").find(|test| test.starts_with("a healthy cluster\n")).unwrap();
     let missing: Vec<_> = metrics(&alerts).difference(&metrics(healthy)).copied().collect();
     assert!(missing.is_empty(), "the healthy cluster lacks {missing:?}");
+}
+
+#[test]
+fn a_durable_server_exports_its_feature_level_and_disk_space() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = Server::builder().data_dir(directory.path()).admin().start();
+    wait_until("the level is known", TIMEOUT, || server.metric("ticketing_feature_level") >= Some(4.0));
+    assert_eq!(server.metric("ticketing_upgrade_unfinished"), Some(0.0));
+    let available = || server.metric("ticketing_disk_available_bytes");
+    wait_until("the disk is sampled", TIMEOUT, || available() > Some(0.0));
+    assert!(available() <= server.metric("ticketing_disk_size_bytes"));
+}
+
+#[test]
+fn a_failed_reload_is_exported_until_one_succeeds() {
+    let directory = tempfile::tempdir().unwrap();
+    let (file, moved) = (directory.path().join("secret"), directory.path().join("moved"));
+    fs::write(&file, "a secret for the reload test\n").unwrap();
+    let server = Server::builder().arg("--client-secret-file").arg(&file).admin().start();
+    let failed = || server.metric("ticketing_last_reload_failed");
+    assert_eq!(failed(), Some(0.0));
+    for (from, to, expected) in [(&file, &moved, 1.0), (&moved, &file, 0.0)] {
+        fs::rename(from, to).unwrap();
+        server.signal(Signal::HUP);
+        wait_until("the reload is reported", TIMEOUT, || failed() == Some(expected));
+    }
 }

@@ -51,7 +51,7 @@ fn details(server: &Server, key: &str) -> Value {
 }
 
 /// Returns the HTTP status.
-fn force_release(server: &Server, key: &str, token: u64) -> u16 {
+pub(crate) fn force_release(server: &Server, key: &str, token: u64) -> u16 {
     let mut stream = TcpStream::connect(server.admin_addr()).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let request =
@@ -121,6 +121,7 @@ fn an_observer_follows_an_election_and_observers_are_limited() {
     let (mut leader, mut observer) = (open(&server), open(&server));
     observer.send([wire::observe("cron", 1, 255, 0), wire::observe("cron", 2, 255, 0)].concat());
     observer.expect(&Reply::busy(2, "cron"));
+    wait_for_metric(&server, "ticketing_observers_rejected_total", 1.0);
     wait_for_metric(&server, "ticketing_observers", 1.0);
 
     let value = "<b>\"host a\"</b>\u{1b}";

@@ -2,6 +2,7 @@
  *
  * FAULT_SEED        delay every call by a pseudo-random time
  * FAULT_FAIL_SYNC   fail the sync with this number, counted from 1
+ * FAULT_STALL       block every sync while this file exists
  * FAULT_TRACE       append "write|sync|fail OFFSET LENGTH PATH" to this file for each write and sync
  */
 #define _GNU_SOURCE
@@ -65,6 +66,8 @@ static int sync_with(int (*real)(int), int fd) {
     char path[PATH_MAX];
     if (!resolve(fd, path)) return real(fd);
     delay(150);
+    const char *stall = getenv("FAULT_STALL");
+    while (stall && access(stall, F_OK) == 0) usleep(10000);
     const char *failing = getenv("FAULT_FAIL_SYNC");
     int fails = failing && ++syncs == atol(failing);
     trace(fails ? "fail" : "sync", 0, 0, path);

@@ -12,6 +12,8 @@ use ticketing_test_support::{
     PEER_SECRET, Raw, Reply, Server, ServerBuilder, TIMEOUT, binary, free_addr, wait_until, wire,
 };
 
+use crate::primitives::force_release;
+
 /// A temporary directory with the compiled fault injector.
 struct Injector(TempDir);
 
@@ -182,4 +184,20 @@ fn a_power_loss_after_a_failed_fsync_and_a_restart_loses_nothing() {
             assert_eq!(try_acquire(&server, key, 2, 1), Some(Reply::timed_out(2, key)), "fsync {failing}");
         }
     }
+}
+
+#[test]
+fn a_forced_release_that_commits_after_its_timeout_is_announced_and_audited() {
+    let injector = Injector::compile();
+    let stall = injector.path("stall");
+    let server = injector.server("data").env("FAULT_STALL", &stall).admin().start();
+    let token = Raw::open(server.addr()).take("k", 1, 250);
+    let mut session = Raw::open_with_all_extensions(server.addr());
+    fs::write(&stall, "").unwrap();
+    assert_eq!(force_release(&server, "k", token), 503);
+    fs::remove_file(&stall).unwrap();
+    // If the stall has ended the epoch, leader notices come first.
+    let notice = std::iter::repeat_with(|| session.read()).find(|reply| !matches!(reply, Reply::Leader(_)));
+    assert_eq!(notice, Some(Reply::Revoked { token }));
+    server.wait_log("lock no longer held after an unconfirmed forced release");
 }
