@@ -25,6 +25,7 @@ use crate::transport::acknowledgements::Acknowledgements;
 use crate::transport::hello::hello;
 use crate::transport::peers::Peers;
 use crate::types::calls::{Form, Hello};
+use crate::types::cancelled_lease::CancelledLease;
 use crate::types::cluster_state::{ClusterState, Stage};
 use crate::types::config::Config;
 use crate::types::degradation::Degradation;
@@ -96,6 +97,7 @@ pub(crate) struct Running {
     pub(crate) superseded: Arc<Notify>,
     /// Notified when a connection from the leader closes.
     pub(crate) leader_disconnected: Notify,
+    pub(crate) cancelled_lease: Mutex<CancelledLease>,
     /// Rollback to an earlier release is ruled out: this release created the cluster, or an
     /// operator has finished the upgrade.
     pub(crate) is_upgraded: AtomicBool,

@@ -92,6 +92,7 @@ pub(crate) async fn start_node(
         replacement_admitted: Notify::new(),
         superseded,
         leader_disconnected: Notify::new(),
+        cancelled_lease: Mutex::default(),
         is_upgraded: AtomicBool::new(is_upgraded),
         has_seen_older: AtomicBool::new(false),
         last_leader_contact: Mutex::new(Instant::now()),

@@ -183,9 +183,12 @@ impl PeerConnection {
 
     fn raft(&mut self, running: Arc<Running>, call: Call) {
         let now = (self.inner.config.clock)();
+        let lease = self.inner.config.timing.leader_lease();
         match call.kind {
             kind::APPEND => forward_to_raft::<Append, _, _>(call, |append| async move {
-                let response = running.raft.append_entries(append.arrived(now)?).await;
+                let request = append.arrived(now)?;
+                lock(&running.cancelled_lease).renew(request.vote, now);
+                let response = running.raft.append_entries(request).await;
                 if matches!(response, Ok(AppendEntriesResponse::Success)) {
                     *running.last_leader_contact.lock().unwrap_or_else(PoisonError::into_inner) =
                         Instant::now();
@@ -200,6 +203,10 @@ impl PeerConnection {
             }),
             kind::PRE_VOTE => forward_to_raft::<VoteRequest<_>, _, _>(call, |request| async move {
                 running.check_candidate(&request)?;
+                // Every election but that of a leadership transfer starts with a pre-vote.
+                if lock(&running.cancelled_lease).is_valid(now, lease) {
+                    return Err("the leader lease has not expired".to_owned());
+                }
                 running.raft.pre_vote(request).await.map_err(|error| error.to_string())
             }),
             kind::TRANSFER => forward_to_raft::<TransferLeaderRequest<_>, _, _>(call, |request| async move {

@@ -2,6 +2,8 @@
 
 #[cfg(feature = "raft")]
 pub(crate) mod calls;
+#[cfg(feature = "raft")]
+pub(crate) mod cancelled_lease;
 pub(crate) mod cluster_state;
 pub(crate) mod config;
 pub(crate) mod degradation;
