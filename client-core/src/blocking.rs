@@ -603,6 +603,8 @@ impl Ticket {
 
     /// Converts the ticket into plain data. The lock stays held until it is released explicitly or its lease
     /// expires.
+    ///
+    /// A `Grant` cannot fence a share: use [`detach_extended`](Self::detach_extended) for those.
     #[must_use]
     pub fn detach(self) -> Grant {
         self.0.detach()
@@ -696,6 +698,8 @@ impl Tickets {
 
     /// Converts the tickets into plain data. The locks stay held until they are released explicitly or their
     /// leases expire.
+    ///
+    /// A `Grant` cannot fence a share: use [`detach_extended`](Self::detach_extended) for those.
     #[must_use]
     pub fn detach(self) -> Vec<Grant> {
         self.0.detach()

@@ -390,6 +390,8 @@ impl Tickets {
 
     /// Converts the tickets into plain data, in the order of [`tokens`](Tickets::tokens). The locks stay held
     /// until they are released explicitly or their leases expire.
+    ///
+    /// A `Grant` cannot fence a share: use [`detach_extended`](Self::detach_extended) for those.
     #[must_use]
     pub fn detach(self) -> Vec<Grant> {
         self.into_tickets().map(Ticket::detach).collect()

@@ -226,7 +226,7 @@ impl Handle {
     pub fn let_expire(&self) {
         if let Some(locks) = self.take_if_owned() {
             locks.end_monitors(Some(LossReason::LeaseExpiring));
-            drop(locks.detach());
+            drop(locks.detach_extended());
         }
     }
 

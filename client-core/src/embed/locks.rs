@@ -162,12 +162,19 @@ impl Locks {
 
     /// See [`Ticket::detach`] and [`Tickets::detach`]. Grants are in the order of
     /// [`tickets`](Locks::tickets).
+    ///
+    /// A `Grant` cannot fence a share: use [`detach_extended`](Self::detach_extended) for those.
     #[must_use]
     pub fn detach(self) -> Vec<Grant> {
-        self.detach_extended().into_iter().map(|extended| extended.grant).collect()
+        match self.0 {
+            Held::One(ticket) => vec![ticket.detach()],
+            Held::All(tickets) => tickets.detach(),
+        }
     }
 
-    pub(crate) fn detach_extended(self) -> Vec<ExtendedGrant> {
+    /// Like [`detach`](Self::detach), with the generation and slot of each share.
+    #[must_use]
+    pub fn detach_extended(self) -> Vec<ExtendedGrant> {
         match self.0 {
             Held::One(ticket) => vec![ticket.detach_extended()],
             Held::All(tickets) => tickets.detach_extended(),
