@@ -8,11 +8,12 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::{Either, FutureExt as _};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::SetOnce;
 
 use crate::broker::{Phase, Shared};
-use crate::lease::{Lease, loss_notice};
+use crate::lease::{CLOCK_CHECK_INTERVAL, Lease, loss_notice};
 use crate::lease_state::LeaseState;
 use crate::loss_reason::LossReason;
 
@@ -72,23 +73,24 @@ impl Kept {
     /// protected work when it does. A [forced release](LossReason::Revoked) has no advance notice.
     pub async fn lost(&self) -> bool {
         let Monitor { shared, leases, notice, .. } = &**self.monitor;
-        loop {
-            // Created before the check, so that they cannot miss a stop request or a close.
-            let mut changes: FuturesUnordered<_> = leases.iter().map(|lease| lease.changed()).collect();
+        while !self.signal().initialized() {
+            // Created before the check, so that it cannot miss a stop request or a close.
+            let changed = any_changed(leases);
             let is_open = shared.directory.route().phase == Phase::Open;
             if self.should_stop() {
-                return self.is_lost();
+                break;
             }
-            let expiries = leases.iter().map(|lease| lease.near_expiry(shared, *notice));
-            let mut expiries: FuturesUnordered<_> = expiries.collect();
+            let expiry = self.monitor.earliest().map_or(u64::MAX, |lease| lease.expiry());
+            let delay = shared.left(expiry).saturating_sub(*notice).min(CLOCK_CHECK_INTERVAL);
             tokio::select! {
                 biased;
                 _ = self.signal().wait() => {}
                 () = shared.reached(if is_open { Phase::Draining } else { Phase::Stopping }) => {}
-                _ = changes.next() => {}
-                _ = expiries.next() => {}
+                () = changed => {}
+                () = shared.pause(delay) => tokio::task::yield_now().await,
             }
         }
+        self.is_lost()
     }
 
     /// Returns a handle that ignores stop requests, so that work that is finishing can still detect a loss.
@@ -149,6 +151,15 @@ impl Kept {
     fn signal(&self) -> &Signal {
         if self.is_loss_only { &self.monitor.loss } else { &self.monitor.stop_or_loss }
     }
+}
+
+/// Completes when a lease changes after this call. Every Go block awaits this, so one lease needs no allocation.
+fn any_changed(leases: &[Arc<LeaseState>]) -> impl Future<Output = ()> {
+    if let [lease] = leases {
+        return Either::Left(lease.changed());
+    }
+    let changes: FuturesUnordered<_> = leases.iter().map(|lease| lease.changed()).collect();
+    Either::Right(changes.into_future().map(drop))
 }
 
 impl Monitor {

@@ -30,7 +30,8 @@ impl Affinity {
     pub(crate) fn enter(&self, key: &str) -> Lane {
         // Unseeded, so that simulated runs are reproducible.
         let hash = key.bytes().fold(0_usize, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
-        let lane = Lane(hash % LANES);
+        // Consecutive keys have consecutive hashes. The odd factor puts their lanes on different cache lines.
+        let lane = Lane(hash.wrapping_mul(17) % LANES);
         self.update(lane, |state| Some(if state & COUNT == 0 { 1 } else { state + 1 }));
         lane
     }
