@@ -10,7 +10,7 @@ import threading
 from collections.abc import Callable, Coroutine
 from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, TypeVar, overload
 
-from ._calls import run, run_sync
+from ._calls import run_sync, submit
 from ._canceller import Canceller
 from ._errors import TicketNotHeld
 from ._holding import TicketBase
@@ -94,10 +94,19 @@ class LockBase(Generic[H, A]):
 
     async def __aenter__(self) -> H:
         self._mark_in_use()
+        call = None
         try:
-            acquire = run(self._request) if self._stop is None else self._stop._run(self._request)
-            self._ticket = self._start_ticket(await acquire, is_async=True)
+            if self._stop is None:
+                # `run`, inlined because this is the hot path.
+                call, future = submit(self._request)
+                await future
+                handle = call.claim()
+            else:
+                handle = await self._stop._run(self._request)
+            self._ticket = self._start_ticket(handle, is_async=True)
         except BaseException:
+            if call is not None:
+                call.cancel()
             self._in_use.release()
             raise
         return self._ticket
@@ -196,7 +205,7 @@ class LockBase(Generic[H, A]):
     def _mark_in_use(self) -> None:
         self._origin = None
         # Held during the acquire too: two concurrent blocks would release each other's ticket.
-        if not self._in_use.acquire(blocking=False):
+        if not self._in_use.acquire(False):
             raise RuntimeError(f"{self!r} is already in use; call {self._usage.format(self._keys)} again for a new one")
 
     def _take_ticket(self) -> H | None:
@@ -254,7 +263,8 @@ class Lock(LockBase[Ticket, Options]):
     _result_type = Ticket
 
     def _request(self) -> Request:
-        return self._client.acquire(to_key(self._keys), self._options)
+        key = self._keys
+        return self._client.acquire(key if type(key) is str else to_key(key), self._options)
 
 
 class Locks(LockBase[Tickets, Options]):
