@@ -179,6 +179,7 @@ mod tests {
             }
         });
         let admin = Admin {
+            disk_space: crate::admin::disk_space::watch(None),
             shared,
             published: Published::default(),
             cluster: None,
