@@ -158,8 +158,8 @@ mod tests {
     #[test]
     fn defaults_are_applied() {
         let broker = |addresses: [&str; 2]| json!({"do": {"call": {"broker": {"addresses": addresses}}}});
-        let nowhere = json!({"listen": "never"});
-        let only = json!({"max_connections": 1, "connections": [["x"]]});
+        let nowhere = json!({"listen": "never", "resets_hedges": true});
+        let only = json!({"max_connections": 1, "connections": [["x"]], "resets_hedges": true});
         for (mut scenario, completed) in [
             (
                 json!({"connection": ["x"], "client": []}),
@@ -167,12 +167,13 @@ mod tests {
             ),
             (
                 json!({"nodes": {"b": {}}, "connections": [["x"]], "client": []}),
-                json!({"nodes": {"a": {"connections": [["x"]]}, "b": {}, "nowhere": nowhere},
+                json!({"nodes": {"a": {"connections": [["x"]], "resets_hedges": true},
+                                 "b": {"resets_hedges": true}, "nowhere": nowhere},
                        "client": [broker(["{addr:a}", "{addr:b}"])]}),
             ),
             (
                 json!({"client": [1, broker(["x", "y"])]}),
-                json!({"nodes": {"nowhere": nowhere}, "client": [1, broker(["x", "y"])]}),
+                json!({"nodes": {"nowhere": {"listen": "never"}}, "client": [1, broker(["x", "y"])]}),
             ),
         ] {
             apply_defaults(&mut scenario).unwrap();
