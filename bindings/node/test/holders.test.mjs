@@ -78,7 +78,7 @@ test('an elector reports a function that throws, and campaigns again', async (t)
     if (tokens.push(token) === 1) throw error;
     await until('the stop', () => signal.throwIfAborted());
   });
-  assert.equal(elector.start().isLeader, false);
+  await broker.campaign('k', 'b', () => assert.equal(elector.start().isLeader, false));
   await until('the second term', () => tokens.length === 2);
   assert.deepEqual([elector.isLeader, elector.token], [true, tokens[1]]);
   await elector.stop();
