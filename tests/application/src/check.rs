@@ -39,6 +39,8 @@ fn is_expected(error: &Error) -> bool {
         // Both are definite outcomes of a wait.
         "timeout" | "busy" => true,
         "indeterminate" => error.allowed == Impact::Loss,
+        // The response of a committed release can be lost with the leader, and then success must not be reported.
+        "release_unconfirmed" if error.follows_leader_crash => true,
         _ => error.allowed != Impact::None,
     }
 }
@@ -109,7 +111,13 @@ mod tests {
     }
 
     fn report(record: &mut Record, kind: &str, allowed: Impact) {
-        record.errors.push(Error { service: "a".into(), kind: kind.into(), message: String::new(), allowed });
+        record.errors.push(Error {
+            service: "a".into(),
+            kind: kind.into(),
+            message: String::new(),
+            allowed,
+            follows_leader_crash: false,
+        });
     }
 
     fn hit(record: &mut Record, impact: Impact) -> &mut Work {
@@ -149,6 +157,7 @@ mod tests {
             ("without its lock", |record, _| hit(record, Impact::Stop).ran_unlocked = true),
             ("fence rejected", |record, _| record.work[0].rejected_writes = 1),
             ("error indeterminate", |record, _| report(record, "indeterminate", Impact::Stop)),
+            ("error release_unconfirmed", |record, _| report(record, "release_unconfirmed", Impact::None)),
             ("error auth", |record, _| report(record, "auth", Impact::None)),
             ("token 1 was still held", |record, _| record.exits[0].held.push(1)),
             ("token 9 was still held", |record, _| record.exits[0].held.push(9)),

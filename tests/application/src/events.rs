@@ -35,6 +35,7 @@ struct Injection<'a> {
 pub(crate) fn inject(deployment: &mut Deployment, event: Event, target: usize) {
     let work = deployment.aim(target);
     deployment.settle(&[]);
+    deployment.store.state().leader_crashes = matches!(event, Event::LeaderCrash);
     Injection { deployment, target, work }.run(event);
     deployment.settle(&LOOPS);
     for index in work {

@@ -77,6 +77,7 @@ pub(crate) struct Error {
     pub(crate) kind: String,
     pub(crate) message: String,
     pub(crate) allowed: Impact,
+    pub(crate) follows_leader_crash: bool,
 }
 
 /// The exit of a service after SIGTERM.

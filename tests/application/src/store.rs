@@ -30,6 +30,8 @@ pub(crate) struct State {
     pub(crate) pinned: Vec<String>,
     /// The services that have received SIGTERM and not yet exited.
     pub(crate) stopping: Vec<String>,
+    /// The current event is a crash of the cluster's leader.
+    pub(crate) leader_crashes: bool,
 }
 
 /// The instructions for running work.
@@ -175,6 +177,7 @@ impl State {
             kind: kind.to_owned(),
             message,
             allowed,
+            follows_leader_crash: self.leader_crashes,
         });
     }
 }
