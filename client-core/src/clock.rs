@@ -12,16 +12,17 @@ pub(crate) const MILLISECOND: u64 = 1_000_000;
 /// Returns nanoseconds since an arbitrary point before the process started.
 #[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
 pub(crate) fn now() -> u64 {
-    use rustix::time::{ClockId, clock_gettime};
+    // Through libc, where the simulation replaces the clock.
+    use nix::time::ClockId;
 
     // On Apple systems `CLOCK_MONOTONIC` counts sleep; `Instant` uses `CLOCK_UPTIME_RAW`, which does not.
     #[cfg(target_vendor = "apple")]
-    let time = clock_gettime(ClockId::Monotonic);
+    let time = ClockId::CLOCK_MONOTONIC.now();
     #[cfg(not(target_vendor = "apple"))]
-    let time = clock_gettime(ClockId::Boottime);
-    // The clock counts from boot, so neither field is negative.
-    let part = |number: i64| u64::try_from(number).unwrap_or(0);
-    part(time.tv_sec) * SECOND + part(time.tv_nsec)
+    let time = ClockId::CLOCK_BOOTTIME.now();
+    #[expect(clippy::expect_used, reason = "as in `Instant::now`: every supported kernel has this clock")]
+    let time = std::time::Duration::from(time.expect("a monotonic clock"));
+    time.as_secs() * SECOND + u64::from(time.subsec_nanos())
 }
 
 /// Returns nanoseconds since an arbitrary, process-specific point.

@@ -15,7 +15,8 @@ impl Clock {
     /// The system clock that includes suspend time, because leases also expire while the machine sleeps.
     pub(crate) const SYSTEM: Self = Self(|| AT_BOOT + since_boot());
 
-    /// A custom clock, for tests and simulations.
+    /// A custom clock, for tests.
+    #[cfg(test)]
     pub(crate) const fn of(read: fn() -> Nanos) -> Self {
         Self(read)
     }
@@ -27,16 +28,17 @@ impl Clock {
 
 #[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
 fn since_boot() -> Nanos {
-    use rustix::time::{ClockId, clock_gettime};
+    // Through libc, where the simulation replaces the clock.
+    use nix::time::ClockId;
 
     // On Apple systems `CLOCK_MONOTONIC` counts sleep; `Instant` uses `CLOCK_UPTIME_RAW`, which does not.
     #[cfg(target_vendor = "apple")]
-    let time = clock_gettime(ClockId::Monotonic);
+    let time = ClockId::CLOCK_MONOTONIC.now();
     #[cfg(not(target_vendor = "apple"))]
-    let time = clock_gettime(ClockId::Boottime);
-    // Neither part of a time since boot is ever negative.
-    let part = |value: i64| Nanos::try_from(value).unwrap_or(0);
-    part(time.tv_sec) * SECOND + part(time.tv_nsec)
+    let time = ClockId::CLOCK_BOOTTIME.now();
+    #[expect(clippy::expect_used, reason = "as in `Instant::now`: every supported kernel has this clock")]
+    let time = std::time::Duration::from(time.expect("a monotonic clock"));
+    time.as_secs() * SECOND + u64::from(time.subsec_nanos())
 }
 
 #[cfg(not(any(target_os = "linux", target_os = "android", target_vendor = "apple")))]

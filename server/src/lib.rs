@@ -58,11 +58,12 @@ mod in_process;
 #[cfg(feature = "full")]
 mod mode;
 mod phase;
-#[doc(hidden)]
-pub mod sans_io;
 #[cfg(feature = "full")]
 mod server;
 mod shared;
+#[cfg(feature = "full")]
+#[doc(hidden)]
+pub mod simulation;
 mod start_error;
 mod status;
 #[cfg(test)]

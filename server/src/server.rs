@@ -23,6 +23,7 @@ use crate::client::mailbox::Message;
 use crate::clock::Clock;
 use crate::config::{Config, Membership, SecretSource};
 use crate::credentials::{Credentials, expiry};
+use crate::driver::interceptor::Interceptor;
 use crate::driver::{Driver, Published, QueueWriter};
 use crate::engine::{engine, random};
 use crate::expired_leases;
@@ -89,10 +90,18 @@ impl Server {
     /// # Errors
     /// [`StartError`] names the cause. A failed or cancelled start leaves nothing running or locked.
     pub async fn start(config: Config) -> Result<Self, StartError> {
+        Self::start_with(config, ()).await
+    }
+
+    pub(crate) async fn start_with(config: Config, interceptor: impl Interceptor) -> Result<Self, StartError> {
         let mut runtime = ServerRuntime::start(config.threads).await.map_err(|error| no_thread(&error))?;
-        let instance = runtime.spawn(Instance::start(config)).await.map_err(|error| no_thread(&error))??;
+        let instance = runtime.spawn(Instance::start(config, interceptor)).await.map_err(|error| no_thread(&error))??;
         runtime.cluster.clone_from(&instance.cluster);
         Ok(Self { instance, runtime })
+    }
+
+    pub(crate) fn cluster(&self) -> Option<Cluster> {
+        self.instance.cluster.clone()
     }
 
     /// The bound client address.
@@ -161,7 +170,7 @@ struct Instance {
 }
 
 impl Instance {
-    async fn start(config: Config) -> Result<Self, StartError> {
+    async fn start(config: Config, interceptor: impl Interceptor) -> Result<Self, StartError> {
         let credentials = Credentials::load(&config).await?;
         let member = config.cluster.as_ref().zip(credentials.peer().cloned());
         let engine = engine(&config)?;
@@ -200,7 +209,7 @@ impl Instance {
             places: QueueWriter::default(),
             handover: shared.handover(),
             expired,
-            interceptor: (),
+            interceptor,
         };
         tokio::spawn(expired_leases::log(expired_receiver, Arc::clone(&shared), published.clone()));
         let driver = tokio::spawn(driver.run());

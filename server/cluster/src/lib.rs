@@ -52,6 +52,9 @@ mod tasks;
 mod transport;
 mod types;
 
+#[doc(hidden)]
+#[cfg(feature = "raft")]
+pub use state::observer;
 pub use types::cluster_state::{ClusterState, Leader, NodeId, Stage};
 pub use types::config::{Config, LOG_MEMORY};
 pub use types::degradation::Degradation;

@@ -1,20 +1,18 @@
-//! The state that all parts of a run share.
+//! The state that all processes of a run share with the checkers.
 
-use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Mutex, OnceLock, PoisonError};
+use std::thread::{self, Thread};
 
-use tokio::sync::watch;
+use ticketing_kernel as kernel;
 
-use crate::cluster::members::Members;
-use crate::events::{Event, NodeEvent, Queue, WorldEvent};
+use crate::availability::Availability;
 use crate::lease_mutants::Extensions;
 use crate::ledger::Ledger;
-use crate::network::Network;
 use crate::plan::Plan;
 use crate::random::Random;
 use crate::record::Record;
-use crate::release::Operator;
-use crate::time::{self, SECOND, Time};
-use crate::trace::{Line, Trace};
+use crate::time::{SECOND, Time};
 
 /// The key of the election in an extended run.
 pub(crate) const ELECTION: &str = "election";
@@ -22,37 +20,29 @@ pub(crate) const ELECTION: &str = "election";
 /// The time within which a client releases an unwanted grant.
 const RELEASE_TIMEOUT: Time = 5 * SECOND;
 
-thread_local! {
-    static CONTEXT: RefCell<Option<Box<Context>>> = const { RefCell::new(None) };
-}
+static CONTEXT: OnceLock<Mutex<Context>> = OnceLock::new();
 
 /// Everything except the processes.
 #[derive(Debug)]
 pub(crate) struct Context {
     pub(crate) now: Time,
     pub(crate) plan: Plan,
-    pub(crate) queue: Queue,
     pub(crate) random: Random,
-    pub(crate) network: Network,
-    pub(crate) members: Members,
-    pub(crate) operator: Operator,
     pub(crate) ledger: Ledger,
     pub(crate) record: Record,
-    pub(crate) trace: Trace,
-    /// Whether each process's internal invariants are checked at every step.
-    pub(crate) checks: bool,
-    /// Faults have ended.
-    pub(crate) calm: bool,
-    /// Their effects have ended too, so every new request must get a response.
+    /// By client.
+    pub(crate) availability: BTreeMap<u8, Availability>,
+    /// Faults and their effects have ended, so every new request must get a response.
     pub(crate) fair: bool,
-    pub(crate) workload: watch::Sender<Workload>,
-    /// The probability that a leader rejects a proposal without appending it.
-    pub(crate) refusal: f64,
-    /// Acquires without a response, which the `SendsAgain` mutant resends.
-    pub(crate) lost: Vec<((u8, u32), Vec<u8>)>,
+    /// Only routine maintenance is in progress, so no acquire may fail.
+    pub(crate) forbids_errors: bool,
+    pub(crate) workload: Workload,
     pub(crate) extensions: Extensions,
-    /// The run has finished.
-    pub(crate) over: bool,
+    /// Tokens that their clients must have used or released by the given time.
+    pub(crate) received: VecDeque<(Time, u64)>,
+    /// The controller is woken after this many more writes between nodes.
+    pub(crate) peer_writes_left: u64,
+    pub(crate) controller: Thread,
 }
 
 /// The phase of the workload.
@@ -65,43 +55,40 @@ pub(crate) enum Workload {
     Quiet,
 }
 
-/// Makes the context available to all tasks.
-pub(crate) fn put(ctx: Box<Context>) {
-    CONTEXT.set(Some(ctx));
-}
-
-/// Takes the context back, if it is present.
-pub(crate) fn take() -> Option<Box<Context>> {
-    let mut ctx = CONTEXT.take()?;
-    ctx.now = time::now();
-    Some(ctx)
-}
-
-/// Gives a task access to the context. Returns `None` after the run has finished.
-pub(crate) fn with<R>(act: impl FnOnce(&mut Context) -> R) -> Option<R> {
-    // The thread-local may already be destroyed when the thread exits.
-    let used = CONTEXT.try_with(|it| {
-        let mut it = it.borrow_mut();
-        let ctx = it.as_deref_mut()?;
-        ctx.now = time::now();
-        Some(act(ctx))
+/// Creates the context, on the controller's thread.
+pub(crate) fn start(plan: Plan, random: Random) {
+    CONTEXT.get_or_init(|| {
+        Mutex::new(Context {
+            now: 0,
+            plan,
+            random,
+            ledger: Ledger::default(),
+            record: Record::default(),
+            availability: BTreeMap::new(),
+            fair: false,
+forbids_errors: false,
+            workload: Workload::Normal,
+            extensions: Extensions::default(),
+            received: VecDeque::new(),
+            peer_writes_left: 0,
+            controller: thread::current(),
+        })
     });
-    used.ok().flatten()
+}
+
+/// Runs `act`, which must not block: its process could be killed meanwhile.
+pub(crate) fn with<R>(act: impl FnOnce(&mut Context) -> R) -> R {
+    let ctx = &mut *CONTEXT.wait().lock().unwrap_or_else(PoisonError::into_inner);
+    ctx.now = kernel::now();
+    let was_valid = ctx.ledger.broken().is_none();
+    let result = kernel::untracked(|| act(ctx));
+    if was_valid && ctx.ledger.broken().is_some() {
+        ctx.controller.unpark();
+    }
+    result
 }
 
 impl Context {
-    pub(crate) fn note(&mut self, line: Line) {
-        self.trace.note(self.now, line);
-    }
-
-    pub(crate) fn node_in(&mut self, pause: Time, slot: u8, incarnation: u32, what: NodeEvent) {
-        self.queue.push(self.now + pause, Event::Node { slot, incarnation, what });
-    }
-
-    pub(crate) fn world_in(&mut self, pause: Time, what: WorldEvent) {
-        self.queue.push(self.now + pause, Event::World(what));
-    }
-
     /// Records that a client received a grant.
     pub(crate) fn received(&mut self, owner: u64, token: u64, ends_ms: u32) {
         self.ledger.received(owner, token);
@@ -109,7 +96,11 @@ impl Context {
             self.ledger.check_lease_end(token, until);
         }
         if self.fair {
-            self.world_in(RELEASE_TIMEOUT, WorldEvent::GrantReceived(token));
+            self.received.push_back((self.now + RELEASE_TIMEOUT, token));
         }
+    }
+
+    pub(crate) fn availability(&mut self, client: u8) -> &mut Availability {
+        self.availability.entry(client).or_default()
     }
 }

@@ -38,6 +38,11 @@ impl Record {
         index
     }
 
+    /// When a request started.
+    pub(crate) fn invoked(&self, index: usize) -> Time {
+ self.history.ops[index].invoked
+}
+
     /// Records that an acquire was sent.
     pub(crate) fn submitted(&mut self, owner: u64, connection: u64) {
         self.sent += 1;
@@ -69,21 +74,15 @@ impl Record {
     }
 
     /// Runs the history checker without time bounds. The ledger checks those, because it knows the faults.
-    pub(crate) fn violations(&self, ledger: &Ledger) -> Vec<Violation> {
+    pub(crate) fn violations(&self, ledger: &Ledger, dense: bool) -> Vec<Violation> {
         let rules = Rules {
             late_answer: None,
             late_expiry: None,
             busy: true,
-            dense: true,
+            dense,
             lost_grants: ledger.lost_grants(),
             drift_ppm: DRIFT_PPM,
         };
         check(&self.history, &rules)
-    }
-
-    pub(crate) fn check(&self, ledger: &mut Ledger) {
-        if let Some(violation) = self.violations(ledger).first() {
-            ledger.fail("History", violation.to_string());
-        }
     }
 }

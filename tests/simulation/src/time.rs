@@ -1,10 +1,5 @@
 //! True time, which only the simulation knows, and the drifting clocks of processes.
 
-use std::cell::Cell;
-use std::time::Duration;
-
-use tokio::time::Instant;
-
 /// True time, in nanoseconds from the start of a run.
 pub(crate) type Time = u64;
 
@@ -12,26 +7,6 @@ pub(crate) const MICROSECOND: Time = 1_000;
 pub(crate) const MILLISECOND: Time = 1_000_000;
 pub(crate) const SECOND: Time = 1_000_000_000;
 pub(crate) const MINUTE: Time = 60 * SECOND;
-
-thread_local! {
-    static START: Cell<Option<Instant>> = const { Cell::new(None) };
-}
-
-/// Marks the start of a run.
-pub(crate) fn begin() {
-    START.set(Some(Instant::now()));
-}
-
-/// True time. It advances only while no task is ready.
-pub(crate) fn now() -> Time {
-    let passed = START.get().map(|start| start.elapsed().as_nanos());
-    passed.and_then(|nanos| Time::try_from(nanos).ok()).unwrap_or(0)
-}
-
-/// Converts true time to the runtime's clock.
-pub(crate) fn instant(at: Time) -> Instant {
-    START.get().unwrap_or_else(Instant::now) + Duration::from_nanos(at)
-}
 
 const MILLION: u64 = 1_000_000;
 

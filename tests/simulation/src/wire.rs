@@ -1,21 +1,60 @@
 //! Decodes the traffic at the client's socket for the checkers.
 
 use std::collections::BTreeMap;
-use std::task::Waker;
+use std::sync::{Mutex, PoisonError};
 
+use ticketing_kernel::{ConnId, Connection, Io, Side};
 use ticketing_protocol::{
     ClientFrame, ClientMessage, Decoder, Extensions, Malformed, RequestFrame, Requests, ResponseFrame,
     Responses, ServerFrame, ServerMessage,
 };
 
-use crate::context::{Context, ELECTION};
-use crate::mutant::Mutant;
-use crate::network::endpoint::Side;
-use crate::time::Time;
+use crate::address::PEER_PORT;
+use crate::client;
+use crate::context::{self, Context, ELECTION};
+use crate::time::{SECOND, Time};
+
+/// The fraction of writes after which a failing proxy resets the connection.
+const PROXY_RESETS: f64 = 0.3;
+
+/// Its maximum forwarding delays, comparable to a reconnect, a grace period and a lease.
+const PROXY_DELAYS: [Time; 3] = [SECOND / 2, 4 * SECOND, 20 * SECOND];
+
+static WIRES: Mutex<BTreeMap<ConnId, Wire>> = Mutex::new(BTreeMap::new());
+
+/// Observes every socket operation.
+pub(crate) fn tap(connection: Connection, side: Side, io: Io<'_>) {
+    if connection.port == PEER_PORT && matches!(io, Io::Wrote(_)) {
+        context::with(|ctx| {
+            if ctx.peer_writes_left == 1 {
+                ctx.controller.unpark();
+            }
+            ctx.peer_writes_left = ctx.peer_writes_left.saturating_sub(1);
+        });
+    }
+    let Some(number) = client::on(connection.client).filter(|_| side == Side::Client) else { return };
+    client::with(number, |ctx, client| {
+        let (id, mut wires) = (connection.id, WIRES.lock().unwrap_or_else(PoisonError::into_inner));
+        let wire = wires.entry(id).or_insert_with(|| Wire::new(client.who(), id.0));
+        match io {
+            Io::Wrote(bytes) => {
+                wire.sent(ctx, bytes);
+                // These requests can arrive after those of the client's next connection.
+                if ctx.now < client.proxy_fails_until && ctx.random.chance(PROXY_RESETS) {
+                    let longest = ctx.random.pick(&PROXY_DELAYS).unwrap_or(0);
+                    id.stall(Side::Client, ctx.random.between(0, longest));
+                    id.reset_side(Side::Client);
+                }
+            }
+            Io::Read(bytes) => wire.received(ctx, bytes),
+            Io::Closed => wire.requests.attached.drain(..).for_each(|owner| ctx.ledger.loses_attach(owner)),
+        }
+    });
+}
 
 /// Both directions of one connection.
 #[derive(Debug)]
-pub(crate) struct Wire {
+struct Wire {
     sent: Lines<Requests>,
     received: Lines<Responses>,
     requests: OpenRequests,
@@ -26,8 +65,6 @@ pub(crate) struct Wire {
 struct OpenRequests {
     client: (u8, u32),
     conn: u64,
-    /// Acquires without a response.
-    pending: Vec<(u64, Vec<u8>)>,
     /// The owners of attaches that have not been granted.
     attached: Vec<u64>,
     /// When each observation was sent, by ID.
@@ -54,36 +91,21 @@ impl<D> Lines<D> {
 }
 
 impl Wire {
-    pub(crate) fn new(client: (u8, u32), conn: u64) -> Self {
+    fn new(client: (u8, u32), conn: u64) -> Self {
         let sent = Lines { open: false, decoder: Decoder::with(Extensions::SUPPORTED) };
         let received = Lines { open: false, decoder: Decoder::with(Extensions::SUPPORTED) };
         Self { sent, received, requests: OpenRequests { client, conn, ..OpenRequests::default() } }
     }
 
     /// The client's kernel accepted these bytes.
-    pub(crate) fn sent(&mut self, ctx: &mut Context, bytes: &[u8]) {
-        let greets = !self.sent.open;
+    fn sent(&mut self, ctx: &mut Context, bytes: &[u8]) {
         let frames = self.sent.frames(bytes);
         let outcome = self.sent.decoder.feed(frames, |frame| self.requests.sent(ctx, frame));
         self.check_framing(ctx, outcome);
-        if greets && self.sent.open {
-            self.send_again(ctx);
-        }
-    }
-
-    /// The `SendsAgain` mutant: resends the acquires that an earlier connection lost.
-    fn send_again(&self, ctx: &mut Context) {
-        let lost = ctx.lost.extract_if(.., |(client, _)| *client == self.requests.client).collect::<Vec<_>>();
-        for (_, frame) in lost {
-            let Context { now, queue, random, network, .. } = ctx;
-            let link = (self.requests.conn, Side::Server);
-            // A small buffer truncates the frame, which is also a bug.
-            let _ = network.write(*now, queue, random, link, &frame, Waker::noop());
-        }
     }
 
     /// The client has read these bytes.
-    pub(crate) fn received(&mut self, ctx: &mut Context, bytes: &[u8]) {
+    fn received(&mut self, ctx: &mut Context, bytes: &[u8]) {
         let frames = self.received.frames(bytes);
         let outcome = self.received.decoder.feed(frames, |frame| self.requests.received(ctx, frame));
         self.check_framing(ctx, outcome);
@@ -94,20 +116,13 @@ impl Wire {
             ctx.ledger.fail("Framing", format!("connection {}: {malformed}", self.requests.conn));
         }
     }
-
-    /// The connection closed on this side.
-    pub(crate) fn ends(&mut self, ctx: &mut Context) {
-        let OpenRequests { client, pending, attached, .. } = &mut self.requests;
-        attached.drain(..).for_each(|owner| ctx.ledger.loses_attach(owner));
-        ctx.lost.extend(pending.drain(..).map(|(_, frame)| (*client, frame)));
-    }
 }
 
 impl OpenRequests {
     fn sent(&mut self, ctx: &mut Context, frame: RequestFrame<'_>) {
         match frame {
             RequestFrame::Message(ClientMessage::Frame(ClientFrame::Acquire { owner, .. })) => {
-                self.acquires(ctx, owner, frame);
+                ctx.record.submitted(owner, self.conn);
             }
             RequestFrame::Acquire { owner, lease, key, .. } => {
                 // A campaign does not reveal its owners to the caller.
@@ -115,7 +130,7 @@ impl OpenRequests {
                     ctx.ledger.campaigns(self.client, owner, &ELECTION.into());
                 }
                 ctx.extensions.started(owner, lease);
-                self.acquires(ctx, owner, frame);
+                ctx.record.submitted(owner, self.conn);
             }
             RequestFrame::Message(ClientMessage::Frame(ClientFrame::Release { token, .. })) => {
                 ctx.ledger.release_sent(token);
@@ -135,15 +150,6 @@ impl OpenRequests {
         }
     }
 
-    fn acquires(&mut self, ctx: &mut Context, owner: u64, frame: RequestFrame<'_>) {
-        ctx.record.submitted(owner, self.conn);
-        if ctx.plan.is(Mutant::SendsAgain) {
-            let mut bytes = Vec::new();
-            frame.encode(&mut bytes);
-            self.pending.push((owner, bytes));
-        }
-    }
-
     fn received(&mut self, ctx: &mut Context, frame: ResponseFrame<'_>) {
         match frame {
             ResponseFrame::Message(ServerMessage::Frame(ServerFrame::Granted { token, owner, .. })) => {
@@ -160,11 +166,9 @@ impl OpenRequests {
             }
             ResponseFrame::Message(ServerMessage::Frame(ServerFrame::TimedOut { owner, .. })) => {
                 ctx.ledger.timed_out(owner);
-                self.pending.retain(|(pending, _)| *pending != owner);
             }
             ResponseFrame::Message(ServerMessage::Frame(ServerFrame::Busy { owner, .. }))
             | ResponseFrame::Rejected { id: owner, .. } => {
-                self.pending.retain(|(pending, _)| *pending != owner);
                 self.observations.remove(&owner);
             }
             ResponseFrame::WaitExtended { owner, position, .. } => {
@@ -188,7 +192,6 @@ impl OpenRequests {
     }
 
     fn granted(&mut self, ctx: &mut Context, owner: u64, token: u64, ends_ms: u32) {
-        self.pending.retain(|(pending, _)| *pending != owner);
         self.attached.retain(|&attached| attached != owner);
         ctx.received(owner, token, ends_ms);
     }

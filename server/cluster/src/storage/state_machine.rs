@@ -12,6 +12,7 @@ use ticketing_engine::{Nanos, Replica};
 use tokio::task::spawn_blocking;
 
 use crate::state::image::{BadImage, FullSnapshot, Image};
+use crate::state::observer::{self, Change, OBSERVER};
 use crate::state::registry::Registry;
 use crate::storage::error::DataDirError;
 use crate::storage::snapshots::{Loaded, Snapshots};
@@ -130,6 +131,7 @@ impl StateMachine {
     fn apply_entry(&self, entry: Entry) -> Result<Applied, io::Error> {
         let mut state = self.lock();
         let log_id = entry.log_id();
+        let observed = OBSERVER.get().map(|observe| (observe, observer::Entry::of(&entry)));
         let applied = match entry.payload {
             EntryPayload::Blank => Applied::Done,
             EntryPayload::Membership(membership) => {
@@ -145,12 +147,19 @@ impl StateMachine {
             }
         };
         state.applied = Some(log_id);
+        if let Some((observe, entry)) = observed {
+            let change = if applied == Applied::Skipped { Change::Skipped(entry) } else { Change::Applied(entry) };
+            observe(log_id.index, change, &state.image.replica);
+        }
         Ok(applied)
     }
 }
 
 impl State {
     fn install(&mut self, meta: &SnapshotMeta, image: Image) {
+        if let Some((observe, last)) = OBSERVER.get().zip(meta.last_log_id) {
+            observe(last.index, Change::Snapshot, &image.replica);
+        }
         self.image = image.clone();
         (self.applied, self.membership) = (meta.last_log_id, meta.last_membership.clone());
         self.snapshot = Some(Snapshot { meta: meta.clone(), snapshot: image });

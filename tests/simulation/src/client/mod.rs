@@ -1,89 +1,87 @@
-//! A client process: the production client over simulated connections, and workers that acquire locks.
+//! A client process: the production client, and workers that acquire locks.
 
-mod dial;
 mod params;
-mod start;
+mod process;
 mod worker;
 
-use std::cell::RefCell;
+use std::net::Ipv4Addr;
+use std::sync::{Mutex, PoisonError};
 
 use ticketing::TicketBroker;
+use ticketing_kernel::Host;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
 
-use crate::context::{self, Context};
-use crate::executor::{self, ProcessId};
-use crate::network::endpoint::Endpoint;
-use crate::time::Clock;
+use crate::context::{self, Context, Workload};
+use crate::machine::Machine;
+use crate::time::Time;
 
-thread_local! {
-    static CLIENTS: RefCell<Vec<Client>> = const { RefCell::new(Vec::new()) };
-}
+pub(crate) use params::ScriptedAcquire;
+
+static CLIENTS: Mutex<Vec<Client>> = Mutex::new(Vec::new());
 
 #[derive(Debug)]
 pub(crate) struct Client {
     pub(crate) number: u8,
-    /// The incarnation number, incremented on every restart.
-    pub(crate) incarnation: u32,
-    pub(crate) up: bool,
-    /// Paused, as by SIGSTOP. Events are deferred meanwhile.
-    pub(crate) paused: bool,
-    clock: Clock,
-    broker: Option<TicketBroker>,
+    /// Incremented on every start.
+    incarnation: u32,
+    pub(crate) machine: Machine,
+    process: Option<Process>,
     /// The number of workers with a request in progress.
-    waiting: u32,
-    pub(crate) probe: Option<&'static str>,
+    pub(crate) waiting: u32,
+    /// Whether the final acquire was granted.
+    pub(crate) probe: Option<bool>,
+    /// Until then, a proxy breaks connections and delays their last requests.
+    pub(crate) proxy_fails_until: Time,
 }
 
-/// Makes the clients available to their tasks.
-pub(crate) fn put(clients: Vec<Client>) {
-    CLIENTS.set(clients);
+/// The controller's access to a running client.
+#[derive(Debug)]
+struct Process {
+    runtime: Handle,
+    broker: TicketBroker,
+    workload: watch::Sender<Workload>,
 }
 
-/// Takes the clients back from their tasks.
-pub(crate) fn take() -> Vec<Client> {
-    CLIENTS.take()
+pub(crate) fn all<R>(act: impl FnOnce(&mut Vec<Client>) -> R) -> R {
+    act(&mut CLIENTS.lock().unwrap_or_else(PoisonError::into_inner))
 }
 
-/// Gives a task access to its client, unless that process has exited.
-fn with<R>((number, incarnation): (u8, u32), act: impl FnOnce(&mut Context, &mut Client) -> R) -> Option<R> {
-    let used = context::with(|ctx| {
-        CLIENTS.with_borrow_mut(|clients| {
-            let client = clients.get_mut(usize::from(number));
-            let client = client.filter(|client| client.up && client.incarnation == incarnation)?;
-            Some(act(ctx, client))
-        })
+pub(crate) fn with<R>(number: u8, act: impl FnOnce(&mut Context, &mut Client) -> R) -> R {
+    context::with(|ctx| all(|clients| act(ctx, &mut clients[usize::from(number)])))
+}
+
+/// The number of the client on this host.
+pub(crate) fn on(host: Host) -> Option<u8> {
+    all(|clients| clients.iter().find(|client| client.machine.host == host).map(|client| client.number))
+}
+
+pub(crate) fn set_workload(workload: Workload) {
+    context::with(|ctx| ctx.workload = workload);
+    all(|clients| {
+        for process in clients.iter().filter_map(|client| client.process.as_ref()) {
+            process.workload.send_replace(workload);
+        }
     });
-    used.flatten()
 }
 
 impl Client {
+    pub(crate) fn new(ctx: &mut Context, number: u8) -> Self {
+        let drift = ctx.plan.client_drift(&mut ctx.random);
+        let machine = Machine::new(Ipv4Addr::new(127, 77, 2, number + 1), drift, &mut ctx.random);
+        Self { number, incarnation: 0, machine, process: None, waiting: 0, probe: None, proxy_fails_until: 0 }
+    }
+
     pub(crate) const fn who(&self) -> (u8, u32) {
         (self.number, self.incarnation)
     }
 
-    const fn process(&self) -> ProcessId {
-        (Endpoint::Client(self.number), self.incarnation)
-    }
-
-    pub(crate) const fn runs(&self) -> bool {
-        self.up && !self.paused
-    }
-
-    /// Pauses or resumes the process.
-    pub(crate) fn pause(&mut self, paused: bool) {
-        self.paused = paused;
-        executor::pause(self.process(), paused);
-    }
-
-    /// Terminates the process, which stops acting on its locks.
-    pub(crate) fn end(&mut self, ctx: &mut Context) {
+    /// The process was killed, so it no longer acts on its locks.
+    pub(crate) fn ended(&mut self, ctx: &mut Context) {
         ctx.ledger.died(ctx.now, self.who());
         ctx.record.died(ctx.now, self.who());
-        executor::end(self.process());
-        (self.up, self.paused, self.waiting, self.broker) = (false, false, 0, None);
-    }
-
-    /// Whether no worker has a request in progress.
-    pub(crate) const fn is_idle(&self) -> bool {
-        self.waiting == 0
+        // Its destructors must not run.
+        std::mem::forget(self.process.take());
+        self.waiting = 0;
     }
 }

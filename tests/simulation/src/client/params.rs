@@ -4,11 +4,24 @@ use std::sync::Arc;
 
 use crate::context::{Context, Workload};
 use crate::plan::MAX_LONG_WAIT_SECS;
-use crate::scripts::{self, ScriptedAcquire};
 use crate::time::{SECOND, Time};
 
 /// The limits of shares. Small ones make holders disagree about the limit in a way that matters.
 const SHARE_LIMITS: [u16; 6] = [2, 2, 3, 5, u16::MAX, u16::MAX];
+
+/// An acquire of a script. It is verified if its outcome is indeterminate.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ScriptedAcquire {
+    pub(crate) limit: u16,
+    pub(crate) wait_secs: u32,
+    pub(crate) lease_secs: u8,
+    /// The time from the grant to the release.
+    pub(crate) hold: Time,
+    /// The limits to set, one per second.
+    pub(crate) later_limits: &'static [u16],
+    /// The time by which the caller must have the lock.
+    pub(crate) granted_by: Option<Time>,
+}
 
 #[derive(Debug)]
 pub(super) struct AcquireParams {
@@ -24,6 +37,8 @@ pub(super) struct AcquireParams {
     pub(super) cancel_after: Option<Time>,
     /// The time from the grant to the release, for a scripted acquire.
     pub(super) scripted_hold: Option<Time>,
+    /// Whether to auto-renew the lock until it is lost.
+    pub(super) is_permanent: bool,
 }
 
 impl AcquireParams {
@@ -36,24 +51,25 @@ impl AcquireParams {
             limit_changes: Vec::new(),
             queries_position: false,
             cancel_after: None,
-            scripted_hold: None,
+            scripted_hold: None, is_permanent: false,
         }
     }
 
     pub(super) fn scripted(
-        ScriptedAcquire { limit, wait_secs, hold, later_limits }: ScriptedAcquire,
+        ScriptedAcquire { limit, wait_secs, lease_secs, hold, later_limits, granted_by }: ScriptedAcquire,
     ) -> Self {
         let limit_changes = later_limits.iter().map(|&limit| (SECOND, limit)).collect();
         Self {
             limit,
             limit_changes,
             scripted_hold: Some(hold),
-            ..Self::exclusive(scripts::KEY.into(), wait_secs, 30)
+cancel_after: granted_by.map(|at| at.saturating_sub(ticketing_kernel::now())),
+            ..Self::exclusive("script".into(), wait_secs, lease_secs)
         }
     }
 
     pub(super) fn random(ctx: &mut Context) -> Self {
-        let in_burst = *ctx.workload.borrow() == Workload::Burst;
+        let in_burst = ctx.workload == Workload::Burst;
         // During a burst, most workers contend for one key.
         let all_the_same = in_burst && ctx.random.chance(0.8);
         let index = if all_the_same { 0 } else { ctx.random.index(ctx.plan.keys.len()) };
@@ -62,7 +78,7 @@ impl AcquireParams {
             let max = if ctx.random.chance(0.05) { max } else { usual.min(max) };
             u8::try_from(ctx.random.between(1, max)).unwrap_or(1)
         };
-        let lease_secs = secs(ctx, usual, 250);
+        let lease_secs = secs(ctx, usual, if ctx.plan.is_long { 250 } else { 20 });
         let wait_secs = if ctx.random.chance(0.1) { 0 } else { secs(ctx, 3 * usual, 255) };
         let key = ctx.plan.keys.get(index).cloned().unwrap_or_else(|| "k".into());
         let mut params = Self::exclusive(key, wait_secs.into(), lease_secs);

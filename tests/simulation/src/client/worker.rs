@@ -1,6 +1,7 @@
 //! A simulated caller that uses one lock at a time.
 
 mod election;
+mod holder;
 
 use std::future::pending;
 use std::ops::RangeInclusive;
@@ -12,15 +13,13 @@ use ticketing_history::{Call, Outcome, Share};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::params::AcquireParams;
+use super::params::{AcquireParams, ScriptedAcquire};
 use super::{Client, with};
-use crate::context::{Context, Workload};
-use crate::executor;
+use crate::context::{self, Context, Workload};
 use crate::ledger::Rejection;
 use crate::mutant::Mutant;
-use crate::scripts::ScriptedAcquire;
 use crate::time::{MILLISECOND, SECOND, Time};
-use crate::trace::Line;
+use crate::trace::note;
 
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -54,12 +53,8 @@ impl Worker {
         Self { who, broker, workload }
     }
 
-    /// Runs `act` on the worker's client. Never completes if the process has exited.
-    async fn with<R>(&self, act: impl FnOnce(&mut Context, &mut Client) -> R) -> R {
-        match with(self.who, act) {
-            Some(outcome) => outcome,
-            None => pending().await,
-        }
+    fn with<R>(&self, act: impl FnOnce(&mut Context, &mut Client) -> R) -> R {
+        with(self.who.0, act)
     }
 
     pub(super) async fn run(mut self) {
@@ -70,25 +65,27 @@ impl Worker {
                 client.waiting += 1;
                 (AcquireParams::random(ctx), ctx.plan.is_extended.then(|| ctx.random.between(1, 100)))
             });
-            end = match params.await {
+            end = match params {
                 (params, Some(1..=12)) => self.campaign(&params).await,
                 (params, Some(13..=20)) => self.observe(params.lease_secs).await,
                 (params, _) => self.acquire_and_hold(&params).await,
             };
-            self.with(|_, client| client.waiting -= 1).await;
+            self.with(|_, client| client.waiting -= 1);
         }
     }
 
     pub(super) async fn run_scripted(mut self, acquire: ScriptedAcquire) {
-        self.acquire_and_hold(&AcquireParams::scripted(acquire)).await;
+        let end = self.acquire_and_hold(&AcquireParams::scripted(acquire)).await;
+        if acquire.granted_by.is_some() && end != End::Granted {
+            self.with(|ctx, _| ctx.ledger.fail("Healthy waiter", format!("not granted in time: {acquire:?}")));
+        }
     }
 
     /// Acquires a private key, which must be granted if the cluster is available.
     pub(super) async fn probe(mut self) {
         let key = format!("probe-{}", self.who.0).into();
         let end = self.acquire_and_hold(&AcquireParams::exclusive(key, 5, 5)).await;
-        let how = if end == End::Granted { "granted" } else { "not granted" };
-        self.with(|_, client| client.probe = Some(how)).await;
+        self.with(|_, client| client.probe = Some(end == End::Granted));
     }
 
     /// Idles between acquires.
@@ -101,7 +98,6 @@ impl Worker {
                 Workload::Burst => ctx.random.around(20 * MILLISECOND),
                 Workload::Normal => ctx.random.around(ctx.plan.think),
             });
-            let pause = pause.await;
             tokio::select! {
                 biased;
                 _ = self.workload.changed() => {}
@@ -109,7 +105,7 @@ impl Worker {
             }
             // A burst cuts the idle time short.
             if *self.workload.borrow() == Workload::Burst {
-                let pause = self.with(|ctx, _| ctx.random.between(0, 100 * MILLISECOND)).await;
+                let pause = self.with(|ctx, _| ctx.random.between(0, 100 * MILLISECOND));
                 return sleep(Duration::from_nanos(pause)).await;
             }
         }
@@ -125,20 +121,19 @@ impl Worker {
         let owner = acquire.owner();
         let asked = self.with(|ctx, client| {
             ctx.ledger.asks(client.who(), owner, &params.key);
-            let (key, wait, lease) = (Arc::clone(&params.key), params.wait_secs, params.lease_secs);
-            ctx.note(Line::Asked { client: client.number, owner, key, wait, lease, limit: params.limit });
-            let call = Call::acquire_with_limit(wait, lease, params.min_limit());
+            let AcquireParams { key, wait_secs: wait, lease_secs: lease, limit, .. } = params;
+            note(format_args!("{owner:x} requests {key:?}, wait {wait}, lease {lease}, limit {limit}"));
+            let call = Call::acquire_with_limit(*wait, *lease, params.min_limit());
             (ctx.record.begins(ctx.now, client.who(), &params.key, call, Some(owner)), ctx.fair)
         });
-        let (op, fair) = asked.await;
+        let (op, fair) = asked;
         if params.queries_position {
             let placement = acquire.placement();
-            let process = executor::current();
-            process.map(|process| executor::spawn(process, async move { drop(placement.place().await) }));
+            tokio::spawn(async move { drop(placement.place().await) });
         }
         if !params.limit_changes.is_empty() {
-            let changes = change_limit(acquire.placement(), params.limit_changes.clone());
-            executor::current().map(|process| executor::spawn(process, changes));
+            let changes = change_limit(owner, acquire.placement(), params.limit_changes.clone());
+            tokio::spawn(changes);
         }
         let outcome = tokio::select! {
             biased;
@@ -148,7 +143,7 @@ impl Worker {
                     ctx.record.ends(ctx.now, op, Outcome::Abandoned);
                     ctx.plan.is(Mutant::KeepsLateGrant)
                 });
-                if leaks.await {
+                if leaks {
                     std::mem::forget(acquire);
                 }
                 return End::NotGranted;
@@ -193,17 +188,23 @@ impl Worker {
                 }
             };
             ctx.record.ends(ctx.now, op, outcome);
-            ctx.note(Line::Refused { client, owner, why });
+            note(format_args!("{owner:x} {why}: {error}"));
+            let invoked = ctx.record.invoked(op);
+            // After its wait, a client no longer tries to reattach.
+            let still_waits = ctx.now + SECOND < invoked + u64::from(params.wait_secs) * SECOND / 100 * 98;
+            if still_waits && ctx.ledger.had_place(owner) && ctx.availability(client).disturbed_at < invoked {
+                ctx.ledger.fail("Healthy waiter", format!("{owner:x} lost its position: {error}"));
+            }
             let is_late =
                 kind == ErrorKind::Indeterminate && UNRELIABLE_WAITS_SECS.contains(&params.wait_secs);
-            if fair && !matches!(kind, ErrorKind::Timeout | ErrorKind::InsufficientLease) && !is_late {
+            if (fair || ctx.forbids_errors) && !matches!(kind, ErrorKind::Timeout | ErrorKind::InsufficientLease) && !is_late {
                 let text = format!("without any fault, {owner:x} received: {error}");
                 ctx.ledger.fail("Liveness", text);
             }
             ctx.ledger.count.uncertain += u64::from(kind == ErrorKind::Indeterminate);
             kind == ErrorKind::Indeterminate && (params.scripted_hold.is_some() || ctx.random.chance(0.6))
         });
-        if verifies.await {
+        if verifies {
             return self.verify(error, params).await;
         }
         let refused = matches!(kind, ErrorKind::Busy | ErrorKind::NotConnected);
@@ -216,13 +217,13 @@ impl Worker {
         let begins = |ctx: &mut Context, client: &mut Client| {
             ctx.record.begins(ctx.now, client.who(), &params.key, Call::Verify { of: owner }, None)
         };
-        let op = self.with(begins).await;
+        let op = self.with(begins);
         let verdict = error.verify(VERIFY_TIMEOUT).await;
         if let Ok(Verdict::Held(ticket)) = verdict {
             self.hold(ticket, params, op, true).await;
             return End::Granted;
         }
-        self.with(|ctx, client| {
+        self.with(|ctx, _| {
             let (outcome, why) = match verdict {
                 Ok(_) => {
                     ctx.ledger.refused(owner, Rejection::NotAcquired);
@@ -231,28 +232,26 @@ impl Worker {
                 Err(_) => (Outcome::Indeterminate, "still indeterminate"),
             };
             ctx.record.ends(ctx.now, op, outcome);
-            ctx.note(Line::Refused { client: client.number, owner, why });
-        })
-        .await;
+            note(format_args!("{owner:x} {why}"));
+        });
         End::NotGranted
     }
 
     /// Holds a lock, sometimes beyond its lease, and releases it.
     async fn hold(&mut self, ticket: Ticket, params: &AcquireParams, op: usize, verified: bool) {
         let lease = u64::from(params.lease_secs) * SECOND;
-        self.accept(&ticket, lease, op, verified).await;
+        self.accept(&ticket, lease, op, verified);
         if let Some(hold) = params.scripted_hold {
             sleep(Duration::from_nanos(hold)).await;
             return self.release(ticket).await;
         }
         let pause = self.with(|ctx, _| {
-            match *ctx.workload.borrow() {
+            match ctx.workload {
                 Workload::Burst => ctx.random.around(10 * MILLISECOND),
                 // In the quiet phase, the lock is released immediately.
                 Workload::Normal | Workload::Quiet => ctx.random.between(0, lease * 6 / 5),
             }
         });
-        let pause = pause.await;
         let mut workload = self.workload.clone();
         tokio::select! {
             biased;
@@ -260,7 +259,7 @@ impl Worker {
             () = self.work(&ticket, params, pause) => {}
         }
         // Some holders let the lease expire.
-        if self.with(|ctx, _| *ctx.workload.borrow() != Workload::Quiet && ctx.random.chance(0.15)).await {
+        if self.with(|ctx, _| ctx.workload != Workload::Quiet && ctx.random.chance(0.15)) {
             let _ = ticket.detach();
             return;
         }
@@ -268,14 +267,14 @@ impl Worker {
     }
 
     /// Reports a new ticket to the checkers.
-    async fn accept(&self, ticket: &Ticket, lease: Time, op: usize, verified: bool) {
+    fn accept(&self, ticket: &Ticket, lease: Time, op: usize, verified: bool) {
         let (owner, token, left) = (ticket.owner(), ticket.token(), ticket.remaining());
         self.with(|ctx, client| {
             let left = u64::try_from(left.as_nanos()).unwrap_or(u64::MAX);
             let left = if ctx.plan.is(Mutant::CountsFromAnswer) { lease / 1_000 * 995 } else { left };
-            let until = client.clock.when(client.clock.at(ctx.now) + left);
+            let until = ctx.now + client.machine.true_duration(left);
             let left_ms = left / MILLISECOND;
-            ctx.note(Line::Granted { client: client.number, owner, token, left_ms, verified });
+            note(format_args!("{owner:x} holds {token}, {left_ms} ms left, verified: {verified}"));
             ctx.ledger.count.verified += u64::from(verified);
             ctx.ledger.holds(ctx.now, owner, token, until);
             let share = ticket.share().map(|it| (it.generation, it.slot, it.limit));
@@ -285,8 +284,7 @@ impl Worker {
             );
             let share = share.map(|(generation, slot, limit)| Share { generation, slot, limit });
             ctx.record.ends(ctx.now, op, Outcome::grant(token, until, share));
-        })
-        .await;
+        });
     }
 
     /// Releases token 0, or the ticket's token under another key. Neither is ever held.
@@ -299,26 +297,28 @@ impl Worker {
                 .filter(|other| ***other != *ticket.key());
             other.map_or_else(|| (ticket.key().into(), 0), |other| (Arc::clone(other), ticket.token()))
         });
-        let (key, token) = choice.await;
+        let (key, token) = choice;
         if self.broker.release(&key, token).await.is_ok() {
             self.with(|ctx, _| {
                 ctx.ledger.fail("Answer", format!("{token} was released, but never held {key}"));
-            })
-            .await;
+            });
         }
     }
 
     /// Works under the lock, sometimes renewing it.
     async fn work(&self, ticket: &Ticket, params: &AcquireParams, pause: Time) {
-        if self.with(|ctx, _| params.limit > 1 && ctx.random.chance(0.05)).await {
+        if params.is_permanent {
+return self.keep_until_lost(ticket, u64::from(params.lease_secs) * SECOND).await;
+}
+        if self.with(|ctx, _| params.limit > 1 && ctx.random.chance(0.05)) {
             self.release_foreign_token(ticket).await;
         }
         // Pure chance would rarely make a late attach meet a lease that is longer than its own.
-        if self.with(|ctx, _| ctx.ledger.has_lost_attach(ticket.owner()) && ctx.random.chance(0.5)).await {
+        if self.with(|ctx, _| ctx.ledger.has_lost_attach(ticket.owner()) && ctx.random.chance(0.5)) {
             self.renew(ticket, (u64::from(params.lease_secs) + 20).min(250)).await;
             return sleep(ticket.remaining()).await;
         }
-        let (renews, keeps) = self.with(|ctx, _| (ctx.random.chance(0.1), ctx.random.chance(0.02))).await;
+        let (renews, keeps) = self.with(|ctx, _| (ctx.random.chance(0.2), ctx.random.chance(0.05)));
         if keeps {
             return self.keep(ticket, params).await;
         }
@@ -326,16 +326,16 @@ impl Worker {
             return sleep(Duration::from_nanos(pause)).await;
         }
         sleep(Duration::from_nanos(pause / 2)).await;
-        let secs = self.with(|ctx, _| ctx.random.between(1, params.lease_secs.into())).await;
+        let secs = self.with(|ctx, _| ctx.random.between(1, params.lease_secs.into()));
         self.renew(ticket, secs).await;
         sleep(Duration::from_nanos(pause / 2)).await;
     }
 
     async fn renew(&self, ticket: &Ticket, secs: u64) {
         match ticket.renew(Duration::from_secs(secs)).await {
-            Ok(()) => self.holds_on(ticket).await,
+            Ok(()) => self.holds_on(ticket),
             Err(error) if error.is_not_held() => {
-                self.with(|ctx, _| ctx.ledger.not_held(ctx.now, ticket.token(), true)).await;
+                self.with(|ctx, _| ctx.ledger.not_held(ctx.now, ticket.token(), true));
             }
             Err(_) => {}
         }
@@ -348,7 +348,7 @@ impl Worker {
         let polls = async {
             for _ in 0..12 {
                 sleep(lease / 5).await;
-                self.holds_on(ticket).await;
+                self.holds_on(ticket);
             }
         };
         tokio::select! {
@@ -359,15 +359,14 @@ impl Worker {
     }
 
     /// Reports the ticket's current expiry to the ledger.
-    async fn holds_on(&self, ticket: &Ticket) {
+    fn holds_on(&self, ticket: &Ticket) {
         self.with(|ctx, client| {
             let left = u64::try_from(ticket.remaining().as_nanos()).unwrap_or(u64::MAX);
             if left > 0 {
-                let until = client.clock.when(client.clock.at(ctx.now) + left);
+                let until = ctx.now + client.machine.true_duration(left);
                 ctx.ledger.holds_on(ctx.now, ticket.token(), until);
             }
-        })
-        .await;
+        });
     }
 
     async fn release(&mut self, ticket: Ticket) {
@@ -376,12 +375,12 @@ impl Worker {
             if !ctx.plan.is(Mutant::ActsAfterRelease) {
                 ctx.ledger.releases(ctx.now, token);
             }
-            ctx.note(Line::Releases { client: client.number, token });
+            note(format_args!("releases {token}"));
             ctx.record.begins(ctx.now, client.who(), ticket.key(), Call::Release { token }, None)
         };
-        let op = self.with(begins).await;
+        let op = self.with(begins);
         let outcome = ticket.release().await.map_err(|error| error.kind());
-        self.with(|ctx, client| {
+        self.with(|ctx, _| {
             let (outcome, how) = match outcome {
                 Ok(()) => {
                     ctx.ledger.released(token);
@@ -395,17 +394,20 @@ impl Worker {
                 Err(_) => (Outcome::Indeterminate, "release unconfirmed"),
             };
             ctx.record.ends(ctx.now, op, outcome);
-            ctx.note(Line::Released { client: client.number, token, how });
-        })
-        .await;
+            note(format_args!("{token} {how}"));
+        });
     }
 }
 
-async fn change_limit(placement: Placement, changes: Vec<(Time, u16)>) {
+async fn change_limit(owner: u64, placement: Placement, changes: Vec<(Time, u16)>) {
     for (pause, limit) in changes {
         sleep(Duration::from_nanos(pause)).await;
-        // The ledger learns the effect from the leader's inputs.
-        drop(placement.set_limit(limit).await);
+        context::with(|ctx| ctx.ledger.confirm_limit(owner, None));
+        let result = placement.set_limit(limit).await;
+        note(format_args!("{owner:x} sets the limit {limit}: {result:?}"));
+        if result.is_ok() {
+            context::with(|ctx| ctx.ledger.confirm_limit(owner, Some(limit)));
+        }
     }
 }
 

@@ -2,9 +2,9 @@
 
 /// A violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Broken {
+pub(crate) struct Broken {
     /// The rule.
-    pub rule: &'static str,
+    pub(crate) rule: &'static str,
     /// The observation.
-    pub text: String,
+    pub(crate) text: String,
 }

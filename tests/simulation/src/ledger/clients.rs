@@ -24,6 +24,7 @@ impl Ledger {
             had_place: false,
             has_place: false,
             has_lost_attach: false,
+confirmed_limit: None,
             token: None,
             kept: None,
         };
@@ -36,6 +37,16 @@ impl Ledger {
     pub(crate) fn campaigns(&mut self, client: (u8, u32), owner: u64, key: &Arc<str>) {
         self.asks(client, owner, key);
         self.asks.entry(owner).and_modify(|ask| ask.is_campaign = true);
+    }
+
+    /// A change of the limit was confirmed, or with `None`, has started.
+    pub(crate) fn confirm_limit(&mut self, owner: u64, limit: Option<u16>) {
+        self.asks.entry(owner).and_modify(|ask| ask.confirmed_limit = limit.filter(|_| ask.token.is_none()));
+    }
+
+    /// Whether the acquire ever had a queue entry in the log.
+    pub(crate) fn had_place(&self, owner: u64) -> bool {
+        self.asks.get(&owner).is_some_and(|ask| ask.had_place)
     }
 
     /// A client received a timeout.

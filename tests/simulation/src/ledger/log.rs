@@ -1,25 +1,21 @@
 //! The committed log, and the state that nodes derive from it.
 
-use std::rc::Rc;
-
+use ticketing_cluster::observer::{Command, Entry};
 use ticketing_engine::{Effect, Epoch, Progress, Replica, Share, record};
 
 use super::{Broken, End, Grant, Ledger, PLACE_GRACE, PROMPT};
-use crate::cluster::log::{Command, Entry};
 use crate::time::{SECOND, Time};
-use crate::trace::{Line, Trace};
 
 impl Ledger {
     /// Whether no node has applied the entry yet.
     pub(crate) fn is_new(&self, index: u64) -> bool {
-        index > self.entries.len() as u64
+        index >= self.entries.len() as u64
     }
 
     /// A node has applied an entry.
     pub(crate) fn applied(
         &mut self,
         now: Time,
-        trace: &mut Trace,
         (index, slot): (u64, u8),
         entry: &Entry,
         counts: bool,
@@ -29,10 +25,9 @@ impl Ledger {
             self.run(now, slot, entry);
         }
         let (hash, progress) = (replica.table().hash(), replica.progress());
-        let seen = usize::try_from(index - 1).ok().and_then(|before| self.entries.get(before));
+        let seen = usize::try_from(index).ok().and_then(|index| self.entries.get(index));
         if let Some((other, other_hash, other_progress)) = seen {
-            let same = Rc::ptr_eq(&other.command, &entry.command) || other.command == entry.command;
-            if !same || other.term != entry.term {
+if other != entry {
                 let text = format!("node {slot} has {entry:?} at {index}, others have {other:?}");
                 self.fail("Log", text);
             } else if (*other_hash, *other_progress) != (hash, progress) {
@@ -40,7 +35,7 @@ impl Ledger {
             }
             return;
         }
-        if index != self.entries.len() as u64 + 1 {
+        if index != self.entries.len() as u64 {
             return self.fail(
                 "Log",
                 format!("node {slot} applies {index}, but no node has applied its predecessor"),
@@ -48,29 +43,30 @@ impl Ledger {
         }
         self.entries.push((entry.clone(), hash, progress));
         self.count.committed += 1;
-        trace.note(now, Line::Committed { index, term: entry.term, what: describe(&entry.command, counts) });
         if self.state_lost && index > self.last_acknowledged {
             self.fail("Identity", format!("entry {index} commits although a quorum has lost its state"));
         }
-        if let (Some(node), Command::Batch { record, .. }) = (self.lagging, &*entry.command)
-            && record::decode(record).into_iter().flatten().any(is_of_this_release)
-        {
-            self.fail("Upgrade", format!("entry {index} commits, and member {node} cannot read it"));
-        }
-        match &*entry.command {
+        match &entry.command {
             Command::Batch { epoch, record, .. } if counts => {
                 self.record_batch(now, *epoch, progress, record);
             }
             Command::Batch { .. } => self.count.skipped += 1,
-            Command::Epoch { epoch, .. } => self.epoch = Some(*epoch),
+            Command::Epoch { epoch, .. } if counts => {
+self.count.epochs += 1;
+self.epoch = Some(*epoch);
+}
+Command::Admit => self.count.replaced += 1,
+Command::Epoch { .. } | Command::Other => {}
         }
     }
 
     /// A node installed a snapshot at this index.
-    pub(crate) fn installed(&mut self, index: u64, slot: u8, replica: &Replica) {
+    pub(crate) fn installed(&mut self, now: Time, (index, slot): (u64, u8), replica: &Replica) {
+let held = replica.table().locks().chain(replica.table().shares().map(|(held, _)| held));
+self.running.insert(slot, held.map(|held| (held.token, now)).collect());
         self.count.snapshots += 1;
         let state = (replica.table().hash(), replica.progress());
-        let entry = usize::try_from(index).ok().and_then(|index| self.entries.get(index.checked_sub(1)?));
+        let entry = usize::try_from(index).ok().and_then(|index| self.entries.get(index));
         if entry.is_some_and(|(_, hash, progress)| (*hash, *progress) != state) {
             self.fail("Replica", format!("node {slot} got a snapshot that is not the state of {index}"));
         }
@@ -191,6 +187,9 @@ impl Ledger {
             Some(ask) => {
                 let (refused, had_place) = (ask.refused, ask.had_place);
                 let before = ask.token.replace(token);
+if let Some((share, limit)) = share.zip(ask.confirmed_limit).filter(|(it, limit)| it.limit > *limit) {
+self.fail("Limit", format!("{owner:x} lowered its limit to {limit}, but is granted {share:?}"));
+}
                 if let Some(no) = refused.filter(|_| !had_place) {
                     self.fail("Answer", format!("{token} is granted to {owner:x}, which received {no:?}"));
                 }
@@ -209,7 +208,7 @@ impl Ledger {
             first_end: now + lease,
             epoch,
             ended: None,
-            applied_at: None,
+            applied_at: now,
             expired_at: None,
             renewed_until: None,
             release_at: None,
@@ -252,7 +251,7 @@ impl Ledger {
 
     /// Starts or ends a node's local lease timer for each grant in this entry.
     fn run(&mut self, now: Time, slot: u8, entry: &Entry) {
-        let Command::Batch { record, .. } = &*entry.command else { return };
+        let Command::Batch { record, .. } = &entry.command else { return };
         let running = self.running.entry(slot).or_default();
         for effect in record::decode(record).into_iter().flatten() {
             match effect {
@@ -276,23 +275,9 @@ impl Ledger {
         }
     }
 
-    /// The age of each lease at a node, as a snapshot carries it.
-    pub(crate) fn ages(&self, now: Time, slot: u8) -> Vec<(u64, Time)> {
-        let running = self.running.get(&slot).into_iter().flatten();
-        running.map(|(&token, &since)| (token, now - since)).collect()
-    }
-
-    /// A node restored a snapshot, and its leases continue from these ages.
-    pub(crate) fn resumed(&mut self, now: Time, slot: u8, ages: &[(u64, Time)]) {
-        let running = ages.iter().map(|&(token, age)| (token, now.saturating_sub(age)));
-        self.running.insert(slot, running.collect());
-    }
-
-    /// The granting engine learned that the grant was applied, which starts its lease.
-    pub(crate) fn begins(&mut self, now: Time, token: u64) {
-        if let Some(grant) = self.grants.get_mut(&token) {
-            grant.applied_at.get_or_insert(now);
-        }
+    /// The leader proposed a grant.
+    pub(crate) fn proposed(&mut self, now: Time, epoch: Epoch, token: u64) {
+        self.proposals.insert((epoch, token), now);
     }
 
     /// The leader decided to renew a lease.
@@ -313,7 +298,7 @@ impl Ledger {
             return false;
         }
         // The grace period starts no earlier than the commit.
-        let since = grant.applied_at.unwrap_or(now);
+        let since = grant.applied_at;
         if now > until.max(ready).max(since) + PROMPT {
             self.fail("Orphan", format!("{token} was unclaimed and held too long"));
         }
@@ -359,11 +344,11 @@ impl Ledger {
         // the grant.
         let may_be_away = grant.holder.is_none() || is_verified;
         let max = if may_be_away { max.max(PLACE_GRACE) } else { max };
-        if now < since + min {
-            self.fail("Lease", format!("{token} expires after {} ms", (now - since) / 1_000_000));
+        let proposed = self.proposals.get(&(grant.epoch, token)).copied().unwrap_or(since);
+        if now < proposed + min {
+            self.fail("Lease", format!("{token} expires after {} ms", (now - proposed) / 1_000_000));
             return;
         }
-        let since = grant.applied_at.filter(|_| epoch == Some(grant.epoch)).unwrap_or(since);
         if now > (since + max).max(ready) + PROMPT {
             let late = (now - (since + max).max(ready)) / 1_000_000;
             self.fail("Lease", format!("{token} expires {late} ms late"));
@@ -371,28 +356,11 @@ impl Ledger {
     }
 }
 
-/// Whether the previous release cannot read this record.
-const fn is_of_this_release(effect: Effect<'_>) -> bool {
-    match effect {
-        Effect::Renew { .. }
-        | Effect::Wait { .. }
-        | Effect::Leave { .. }
-        | Effect::Share { .. }
-        | Effect::Declare { .. }
-        | Effect::WaitWithLimit { .. } => true,
-        Effect::Grant { .. }
-        | Effect::Release { .. }
-        | Effect::Expire { .. }
-        | Effect::HandOff { .. }
-        | Effect::AddTombstone { .. }
-        | Effect::RemoveTombstone { .. } => false,
-    }
-}
-
 /// Formats a command for the trace.
-fn describe(command: &Command, counts: bool) -> String {
+pub(crate) fn describe(command: &Command, counts: bool) -> String {
     let what = match command {
         Command::Epoch { epoch, .. } => epoch.to_string(),
+Command::Admit | Command::Other => format!("{command:?}"),
         Command::Batch { epoch, seq, record } => {
             let effects = record::decode(record).into_iter().flatten().map(|effect| match effect {
                 Effect::Grant { owner, token, lease_secs, .. } => {

@@ -16,11 +16,13 @@ mod tests;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+use ticketing_cluster::observer::Entry;
 use ticketing_engine::{Epoch, Share};
 
-use crate::cluster::log::Entry;
 use crate::time::{MILLISECOND, SECOND, Time};
-pub use broken::Broken;
+pub(crate) use broken::Broken;
+pub(crate) use log::describe;
 use holders::Holders;
 
 /// The maximum delay between a deadline and an available server's decision, for internal messages
@@ -31,7 +33,7 @@ pub(crate) const PROMPT: Time = 250 * MILLISECOND;
 pub(crate) const PLACE_GRACE: Time = 3 * SECOND;
 
 /// Event counts, to check that a run exercised enough to be meaningful.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Count {
     /// Acquires that clients started.
     pub asked: u64,
@@ -73,9 +75,9 @@ pub struct Count {
     pub epochs: u64,
     /// Snapshots that were installed.
     pub snapshots: u64,
-    /// Upgrades of the whole cluster.
-    pub upgrades: u64,
-    /// Voters that were replaced.
+    /// Auto-renewed locks that were lost.
+    pub lost: u64,
+    /// Nodes that joined under a new ID.
     pub replaced: u64,
     /// Faults of all kinds.
     pub faults: u64,
@@ -106,12 +108,14 @@ struct Acquire {
     /// A verify for it reached a server.
     verified: bool,
     /// It had a queue entry in the log. Its final response does not wait for a commit, so another
-    /// leader may still grant it without the client's last_id.
+    /// leader may still grant it without the client's knowledge.
     had_place: bool,
     /// That entry still exists.
     has_place: bool,
     /// An attach may still arrive on a connection that the client considers closed.
     has_lost_attach: bool,
+    /// The limit of its last change, if that was confirmed.
+    confirmed_limit: Option<u16>,
     token: Option<u64>,
     /// The grant that its caller accepted.
     kept: Option<u64>,
@@ -129,8 +133,8 @@ struct Grant {
     first_end: Time,
     epoch: Epoch,
     ended: Option<End>,
-    /// When the granting engine learned that it was applied.
-    applied_at: Option<Time>,
+    /// When a node first applied it.
+    applied_at: Time,
     /// When a server first decided that its lease had expired, and in which epoch.
     expired_at: Option<(Time, Option<Epoch>)>,
     /// The latest expiry that any server decided on in a renewal, whether or not it committed.
@@ -175,12 +179,12 @@ enum End {
 pub(crate) struct Ledger {
     broken: Option<Broken>,
     pub(crate) count: Count,
-    /// The applied log from index 1, with the table's hash and progress after each entry.
+    /// The applied log from index 0, with the table's hash and progress after each entry.
     entries: Vec<(Entry, u64, ticketing_engine::Progress)>,
-    /// A member that runs the previous release and cannot read all records.
-    pub(crate) lagging: Option<u64>,
     /// The latest epoch.
-    epoch: Option<Epoch>,
+    pub(crate) epoch: Option<Epoch>,
+    /// When each grant was proposed. No lease starts earlier.
+    proposals: BTreeMap<(Epoch, u64), Time>,
     last_token: u64,
     grants: BTreeMap<u64, Grant>,
     asks: BTreeMap<u64, Acquire>,
@@ -194,7 +198,7 @@ pub(crate) struct Ledger {
     holders: Vec<u64>,
     /// Undelivered grants, with their epoch and their still-open connection.
     unclaimed: Vec<(Epoch, u64, u64)>,
-    /// For each slot, the start of each token's local lease, in true time.
+    /// For each slot, the latest possible start of each token's local lease, in true time.
     running: BTreeMap<u8, BTreeMap<u64, Time>>,
     /// The highest token that any client has received.
     max_observed: u64,

@@ -1,16 +1,14 @@
 //! Violates each rule once.
 
-use std::rc::Rc;
 use std::sync::Arc;
 
+use ticketing_cluster::observer::{Command, Entry};
 use ticketing_engine::{Answer, Effect, Epoch, Replica, Share, record};
 
 use super::holders::Holders;
 use super::queues::Queues;
 use super::{Ledger, Rejection};
-use crate::cluster::log::{Command, Entry};
 use crate::time::{SECOND, Time};
-use crate::trace::Trace;
 
 const EPOCH: Epoch = Epoch { term: 1, run: 1 };
 const KEY: &[u8] = b"k";
@@ -33,15 +31,14 @@ impl Fixture {
 
     fn commit(&mut self, command: Command) {
         self.index += 1;
-        let entry = Entry { term: 1, command: Rc::new(command) };
-        let counts = match &*entry.command {
+        let entry = Entry { term: 1, command };
+        let counts = match &entry.command {
             Command::Epoch { epoch, first_token } => self.replica.begin(1, *epoch, *first_token),
             Command::Batch { epoch, seq, record } => {
                 self.replica.apply(self.now, 1, *epoch, *seq, record).unwrap()
             }
         };
-        let mut trace = Trace::new(1);
-        self.ledger.applied(self.now, &mut trace, (self.index, 0), &entry, counts, &self.replica);
+        self.ledger.applied(self.now, (self.index - 1, 0), &entry, counts, &self.replica);
     }
 
     fn effect(&mut self, effect: Effect<'_>) {
@@ -302,18 +299,17 @@ fn an_orphaned_grant_is_released() {
 #[test]
 fn two_nodes_have_one_log_and_one_state() {
     let entry =
-        |first_token| Entry { term: 1, command: Rc::new(Command::Epoch { epoch: EPOCH, first_token }) };
-    let mut trace = Trace::new(1);
+        |first_token| Entry { term: 1, command: Command::Epoch { epoch: EPOCH, first_token } };
     let mut other = Replica::new([1; 2]);
     assert!(other.begin(1, EPOCH, 1));
     let mut fixture = Fixture::new();
-    fixture.ledger.applied(0, &mut trace, (1, 1), &entry(1), true, &other);
+    fixture.ledger.applied(0, (0, 1), &entry(1), true, &other);
     fixture.passes();
-    fixture.ledger.applied(0, &mut trace, (1, 1), &entry(2), true, &other);
+    fixture.ledger.applied(0, (0, 1), &entry(2), true, &other);
     fixture.violates("Log");
 
     let mut fixture = Fixture::new();
-    fixture.ledger.applied(0, &mut trace, (1, 1), &entry(1), true, &Replica::new([1; 2]));
+    fixture.ledger.applied(0, (0, 1), &entry(1), true, &Replica::new([1; 2]));
     fixture.violates("Replica");
 }
 
@@ -454,21 +450,6 @@ fn an_unclaimed_grant_is_released_in_time() {
         let until = fixture.now + 3 * SECOND;
         assert!(fixture.ledger.keeps(fixture.now + after * SECOND, 1, until, 0));
         if is_right { fixture.passes() } else { fixture.violates("Orphan") }
-    }
-}
-
-#[test]
-fn nothing_is_written_that_a_member_cannot_read() {
-    for (lagging, rule) in [(None, None), (Some(2), Some("Upgrade"))] {
-        let mut fixture = Fixture::held();
-        fixture.ledger.lagging = lagging;
-        fixture.releases(1);
-        fixture.ledger.broken = None;
-        fixture.asks(2);
-        fixture.grants(2, 2);
-        fixture.passes();
-        fixture.effect(Effect::Renew { key: KEY, token: 2, lease_secs: 20, held_secs: 0 });
-        assert_eq!(fixture.ledger.broken().map(|broken| broken.rule), rule);
     }
 }
 

@@ -2,13 +2,14 @@
 //! inject driver bugs.
 
 use ticketing_engine::{Answer, Batch, ConnId, Decider, Effect, Epoch, Input, Nanos, Request, Stats};
-use ticketing_server::sans_io::Interceptor;
+use ticketing_server::simulation::{Interceptor, now};
 
 use super::{Node, with};
 use crate::context::Context;
 use crate::ledger::holders::Holders;
 use crate::ledger::{Broken, PLACE_GRACE};
 use crate::mutant::Mutant;
+use crate::plan::Checkers;
 use crate::time::{SECOND, Time};
 
 /// Up to this size, the decider is checked after every batch, which identifies the faulty one. The
@@ -16,21 +17,9 @@ use crate::time::{SECOND, Time};
 const SMALL: u64 = 500;
 const TURNS_PER_CHECK: u64 = 100;
 
-/// The maximum time for a driver to learn that its node was deposed.
-const DEPOSED: u64 = SECOND;
-
-/// The interceptor of one process.
+/// The interceptor of the process on this machine.
 #[derive(Debug)]
-pub(super) struct Tap(
-    /// The slot and the incarnation.
-    (u8, u32),
-);
-
-impl Tap {
-    pub(super) const fn new(process: (u8, u32)) -> Self {
-        Self(process)
-    }
-}
+pub(super) struct Tap(pub(super) u8);
 
 impl Interceptor for Tap {
     fn input(&mut self, decider: &Decider, input: Input<'_>) -> bool {
@@ -40,7 +29,6 @@ impl Interceptor for Tap {
             node.server.has_decided |= !matches!(input, Input::Tick);
             node.note_input(ctx, decider, input)
         })
-        .unwrap_or(true)
     }
 
     fn batch(&mut self, epoch: Epoch, batch: &Batch) {
@@ -48,8 +36,7 @@ impl Interceptor for Tap {
             node.server.has_decided = true;
             let mut handed_off = None;
             for effect in batch.effects() {
-                if ctx.plan.is_extended
-                    && let Err(Broken { rule, text }) = node.server.holders.apply(effect)
+                if let Err(Broken { rule, text }) = node.server.holders.apply(effect)
                 {
                     ctx.ledger.fail(rule, format!("node {} decides: {text}", node.slot));
                 }
@@ -69,7 +56,7 @@ impl Interceptor for Tap {
     fn answer(&mut self, now: Nanos, ConnId(to): ConnId, answer: Answer<'_>) {
         with(self.0, |ctx, node| {
             node.server.has_decided = true;
-            let ready = node.clock.at(node.server.ready());
+            let ready = node.clock.at(node.ready());
             node.server.queues.answered(&mut ctx.ledger, (now, ready), to, answer);
         });
     }
@@ -77,29 +64,26 @@ impl Interceptor for Tap {
     fn turn(&mut self, decider: &Decider, waits: bool) {
         with(self.0, |ctx, node| {
             node.note_epoch(ctx, decider);
-            let server = &mut node.server;
+            let ready = node.clock.at(node.ready());
+let server = &mut node.server;
             // Without an epoch nothing more is proposed.
             server.waits = waits && decider.epoch().is_some();
             if !server.waits {
                 server
                     .queues
-                    .settle(&mut ctx.ledger, (node.clock.at(ctx.now), node.clock.at(server.ready())));
+                    .settle(&mut ctx.ledger, (now(), ready));
             }
             server.stats = (decider.stats(), decider.pending());
             server.turns += 1;
-            let deadline = node.raft.deposed_at.max(server.awake_since) + DEPOSED;
             // Earlier decisions may still be pending, and later responses for the same key wait for them.
             let is_settled = decider.pending() == 0;
-            if ctx.plan.is_extended && is_settled && decider.epoch().is_some() && !server.draining {
-                server.queues.check_admission(&mut ctx.ledger, node.clock.at(ctx.now), &server.holders);
-            }
-            if node.raft.leading.is_none() && ctx.now > deadline && is_settled && !server.queues.is_empty() {
-                let text = format!("node {} is not the leader, but still has waiters", node.slot);
-                ctx.ledger.fail("Epoch", text);
+server.committing_since = server.committing_since.or(Some(ctx.now)).filter(|_| !is_settled);
+            if is_settled && decider.epoch().is_some() && !server.draining {
+                server.queues.check_admission(&mut ctx.ledger, now(), &server.holders);
             }
             let Stats { held, waiters, tombstones, connections, .. } = server.stats.0;
             let is_small = held + waiters + tombstones + connections <= SMALL;
-            if ctx.checks
+            if ctx.plan.checkers == Checkers::All
                 && std::mem::take(&mut server.has_decided)
                 && (is_small || server.turns.is_multiple_of(TURNS_PER_CHECK))
                 && let Err(invariant) = decider.check()
@@ -114,8 +98,10 @@ impl Node {
     /// Waiters with entries in the log carry over into a new epoch, with a grace period to reattach.
     fn note_epoch(&mut self, ctx: &Context, decider: &Decider) {
         if decider.epoch().is_some() && decider.epoch() != self.server.deciding {
-            self.server.queues.begin(self.local(ctx), self.replica.table());
-            self.server.holders = Holders::of(self.replica.table());
+            let table = self.server.epoch_table.take().expect("an applied epoch entry");
+            self.server.queues.begin(now(), &table);
+            self.server.holders = Holders::of(&table);
+            self.server.ready_since = ctx.now;
         }
         self.server.deciding = decider.epoch();
     }
@@ -132,7 +118,7 @@ impl Node {
                 return !ctx.plan.is(Mutant::ForgetsUndelivered);
             }
             Input::Detached(ConnId(id)) => {
-                self.server.queues.parted(id, self.local(ctx) + PLACE_GRACE);
+                self.server.queues.parted(id, now() + PLACE_GRACE);
                 ctx.ledger.parted(ctx.now, id, decider.epoch());
                 return !ctx.plan.is(Mutant::ForgetsClosed);
             }
@@ -141,7 +127,10 @@ impl Node {
                 ctx.ledger.unclaimed(id, token, decider.epoch());
                 return !ctx.plan.is(Mutant::ForgetsUndelivered);
             }
-            Input::Drain => self.server.queues.drains(),
+            Input::Drain => {
+self.server.draining = true;
+self.server.queues.drains();
+}
             Input::Retire => self.server.queues.dismissed(),
             Input::Tick
             | Input::Committed(_)
@@ -170,7 +159,7 @@ impl Node {
                 }
             }
             Request::Extend { wait_secs, limit, owner, key, received } => {
-                let (now, until) = (self.local(ctx), received + u64::from(wait_secs) * SECOND);
+                let (now, until) = (now(), received + u64::from(wait_secs) * SECOND);
                 self.server.queues.extended(now, (id, owner), key, until, limit);
             }
             Request::Verify { owner, .. } => {
@@ -179,7 +168,7 @@ impl Node {
             }
             Request::Cancel { owner, .. } => self.server.queues.withdrawn(Some(id), owner),
             Request::Attach { owner, key, .. } if decider.epoch().is_some() => {
-                let now = self.local(ctx);
+                let now = now();
                 self.server.queues.attached(now, id, owner, key);
             }
             Request::Acquire { .. }
@@ -195,7 +184,7 @@ impl Node {
 
     fn note_effect(&mut self, ctx: &mut Context, epoch: Epoch, effect: Effect<'_>) {
         // Under backpressure, the decision was made earlier.
-        let ready = if self.server.waits { ctx.now } else { self.server.ready() };
+        let ready = if self.server.waits { ctx.now } else { self.ready() };
         if let Effect::Expire { token, .. } | Effect::HandOff { ended: token, expired: true, .. } = effect {
             ctx.ledger.expires(ctx.now, (self.slot, Some(epoch)), token, ready);
         }
@@ -222,6 +211,7 @@ impl Node {
         | Effect::Share { key, owner, token, .. }
         | Effect::HandOff { key, owner, token, .. } = effect
         {
+ctx.ledger.proposed(ctx.now, epoch, token);
             self.server.queues.granted(&mut ctx.ledger, key, (owner, token), from);
         }
     }

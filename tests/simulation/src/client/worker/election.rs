@@ -20,13 +20,13 @@ impl Worker {
             let call = Call::campaign(wait_secs, lease_secs, value);
             (ctx.record.begins(ctx.now, client.who(), ELECTION, call, None), value.to_string(), ctx.fair)
         });
-        let (op, value, fair) = started.await;
+        let (op, value, fair) = started;
         let lease = Duration::from_secs(lease_secs.into());
         let options =
             CampaignOptions::default().with_wait(Duration::from_secs(wait_secs.into())).with_lease(lease);
         match self.broker.campaign_with(ELECTION, &value, options).await {
             Ok(leadership) => {
-                self.accept(leadership.ticket(), u64::from(lease_secs) * SECOND, op, false).await;
+                self.accept(leadership.ticket(), u64::from(lease_secs) * SECOND, op, false);
                 self.lead(leadership, lease).await;
                 End::Granted
             }
@@ -39,8 +39,7 @@ impl Worker {
                     if !is_valid {
                         ctx.ledger.fail("Answer", format!("the campaign for {value} failed: {error}"));
                     }
-                })
-                .await;
+                });
                 End::Refused
             }
         }
@@ -48,11 +47,11 @@ impl Worker {
 
     /// Leads for up to two lease periods, and resigns unless the leadership is lost first.
     async fn lead(&mut self, leadership: Leadership, lease: Duration) {
-        let polls = self.with(|ctx, _| ctx.random.between(0, 10)).await;
+        let polls = self.with(|ctx, _| ctx.random.between(0, 10));
         let work = async {
             for _ in 0..polls {
                 sleep(lease / 5).await;
-                self.holds_on(leadership.ticket()).await;
+                self.holds_on(leadership.ticket());
             }
         };
         let mut workload = self.workload.clone();
@@ -91,7 +90,7 @@ impl Worker {
         let started = self.with(|ctx, client| {
             (ctx.record.begins(ctx.now, client.who(), ELECTION, Call::Observe, None), ctx.fair)
         });
-        let (op, fair) = started.await;
+        let (op, fair) = started;
         let result = observation.await;
         self.with(|ctx, _| match &result {
             Ok(leader) => {
@@ -104,8 +103,7 @@ impl Worker {
                 ctx.record.ends(ctx.now, op, Outcome::Indeterminate);
             }
             Err(error) => ctx.ledger.fail("Answer", format!("an observation failed: {error}")),
-        })
-        .await;
+        });
         result.is_ok()
     }
 }

@@ -1,0 +1,63 @@
+//! Reports the applied log to a simulation's checkers. A server sets no observer.
+
+use std::sync::OnceLock;
+
+use bytes::Bytes;
+use openraft::EntryPayload;
+use ticketing_engine::{Epoch, Replica, Seq};
+
+use crate::types::raft;
+
+/// Called after each change of any replica in this process, with the log index and the new state. It must
+/// not call into the node.
+pub static OBSERVER: OnceLock<fn(u64, Change, &Replica)> = OnceLock::new();
+
+/// The cause of a replica's new state.
+#[derive(Debug)]
+pub enum Change {
+    /// The entry took effect.
+    Applied(Entry),
+    /// The entry had no effect.
+    Skipped(Entry),
+    /// A snapshot was installed, from the leader or from disk.
+    Snapshot,
+}
+
+/// A committed log entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    /// The term in which it was appended.
+    pub term: u64,
+    /// Its payload.
+    pub command: Command,
+}
+
+/// The payload of an entry, as far as it concerns locks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "the fields are the arguments of `Replica::begin` and `Replica::apply`")]
+pub enum Command {
+    /// Starts a leadership epoch.
+    Epoch { epoch: Epoch, first_token: u64 },
+    /// The effects of one batch.
+    Batch { epoch: Epoch, seq: Seq, record: Bytes },
+    /// Admits a node under a new ID.
+    Admit,
+    /// Any other entry.
+    Other,
+}
+
+impl Entry {
+    pub(crate) fn of(entry: &raft::Entry) -> Self {
+        let command = match entry.payload {
+            EntryPayload::Normal(raft::Command::Epoch { term, run, first_token }) => {
+                Command::Epoch { epoch: Epoch { term, run }, first_token }
+            }
+            EntryPayload::Normal(raft::Command::Batch { term, run, seq, ref record, .. }) => {
+                Command::Batch { epoch: Epoch { term, run }, seq, record: record.clone() }
+            }
+            EntryPayload::Normal(raft::Command::Admit { .. }) => Command::Admit,
+            EntryPayload::Normal(_) | EntryPayload::Blank | EntryPayload::Membership(_) => Command::Other,
+        };
+        Self { term: *entry.log_id.leader_id, command }
+    }
+}

@@ -1,0 +1,49 @@
+//! Starts a client process, and further workers in it.
+
+use std::future::pending;
+
+use ticketing::TicketBroker;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+
+use super::params::ScriptedAcquire;
+use super::worker::Worker;
+use super::{Client, Process, with};
+use crate::address::{CLIENT_PORT, address};
+use crate::context::Context;
+
+impl Client {
+    pub(crate) fn start(&mut self, ctx: &Context) {
+        self.incarnation += 1;
+        let (number, nodes) = (self.number, ctx.plan.nodes);
+        self.machine.pid = Some(self.machine.spawn(format!("client {number}"), async move {
+            let broker = TicketBroker::builder()
+                .addresses((0..nodes).map(|slot| address(slot, CLIENT_PORT).to_string()))
+                // The default name depends on the real machine.
+                .client_name("simulation")
+                .build()
+                .expect("valid settings");
+            with(number, |ctx, client| {
+                let workload = watch::Sender::new(ctx.workload);
+                client.process = Some(Process { runtime: Handle::current(), broker, workload });
+                (0..ctx.plan.workers).for_each(|_| client.spawn(Worker::run));
+                client.spawn(Worker::run_holder);
+            });
+            pending::<()>().await;
+        }));
+    }
+
+    pub(crate) fn start_scripted(&self, acquire: ScriptedAcquire) {
+        self.spawn(|worker| worker.run_scripted(acquire));
+    }
+
+    pub(crate) fn start_probe(&self) {
+        self.spawn(Worker::probe);
+    }
+
+    fn spawn<F: Future<Output = ()> + Send + 'static>(&self, work: impl FnOnce(Worker) -> F) {
+        if let Some(Process { runtime, broker, workload }) = &self.process {
+            runtime.spawn(work(Worker::new(self.who(), broker.clone(), workload.subscribe())));
+        }
+    }
+}

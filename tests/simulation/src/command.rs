@@ -1,0 +1,58 @@
+//! The command line.
+
+#![expect(clippy::print_stdout, reason = "the output of the command")]
+
+use std::process::{self, ExitCode};
+
+use clap::Parser;
+
+use crate::campaign::{Failure, Simulator};
+use crate::run::{Setup, run};
+
+/// Runs the production server and client under simulated faults.
+#[derive(Clone, Copy, Debug, Parser)]
+struct Options {
+    /// The number of seeds to run, on all cores.
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
+    runs: u64,
+    /// The first seed.
+    #[arg(long, default_value_t = 1)]
+    first: u64,
+    /// Replay only this seed, and print the end of its trace. `RUST_LOG` selects the logs in it.
+    #[arg(long, conflicts_with_all = ["runs", "first"])]
+    seed: Option<u64>,
+    /// The number of trace lines to print.
+    #[arg(long, default_value_t = 50, requires = "seed")]
+    lines: usize,
+    /// Print the outcome as JSON.
+    #[arg(long, requires = "seed")]
+    json: bool,
+    #[command(flatten)]
+    setup: Setup,
+}
+
+/// Runs the command. It fails if a run violates a rule.
+#[must_use]
+pub fn main() -> ExitCode {
+    let Options { runs, first, seed, lines, json, setup } = Options::parse();
+    if let Some(seed) = seed {
+        run(seed, setup, lines, move |outcome| {
+            let has_failed = !outcome.violations.is_empty();
+            if json {
+                println!("{}", serde_json::json!(outcome));
+            } else if has_failed {
+                println!("{}", Failure { seed, setup, outcome });
+            } else {
+                println!("{}\ndigest {:016x}: {:?}", outcome.trace.join("\n"), outcome.digest, outcome.count);
+            }
+            process::exit(has_failed.into());
+        });
+    }
+    let program = std::env::current_exe().expect("the path of this program");
+    let campaign = Simulator(&program).campaign(first..first.saturating_add(runs), setup);
+    println!("{campaign}");
+    campaign.failure.map_or(ExitCode::SUCCESS, |failure| {
+        println!("{failure}");
+        ExitCode::FAILURE
+    })
+}

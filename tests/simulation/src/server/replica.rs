@@ -1,0 +1,40 @@
+//! Reports the entries and snapshots that nodes apply to the ledger.
+
+use ticketing_cluster::observer::{Change, Command};
+use ticketing_engine::Replica;
+use ticketing_kernel::Pid;
+
+use super::{all, with};
+use crate::ledger::describe;
+use crate::plan::Checkers;
+use crate::trace;
+
+pub(crate) fn observe(index: u64, change: Change, replica: &Replica) {
+    let slot = all(|nodes| nodes.iter().find(|node| node.machine.pid == Pid::current()).map(|node| node.slot));
+    with(slot.expect("a server process"), |ctx, node| {
+        // Nodes that apply an entry later reach the same state, so they are only sampled.
+        let is_checked = ctx.ledger.is_new(index) || index % 16 == u64::from(node.slot);
+        if ctx.plan.checkers == Checkers::All
+            && (is_checked || matches!(change, Change::Snapshot))
+            && let Err(invariant) = replica.check()
+        {
+            ctx.ledger.fail("Invariant", format!("node {}: violated: {invariant}", node.slot));
+        }
+        let (entry, counts) = match change {
+            Change::Applied(entry) => (entry, true),
+            Change::Skipped(entry) => (entry, false),
+            Change::Snapshot => {
+                trace::note(format_args!("snapshot of entry {index}"));
+                return ctx.ledger.installed(ctx.now, (index, node.slot), replica);
+            }
+        };
+        if ctx.ledger.is_new(index) {
+            trace::note(format_args!("entry {index} of term {}: {}", entry.term, describe(&entry.command, counts)));
+        }
+        ctx.ledger.applied(ctx.now, (index, node.slot), &entry, counts, replica);
+        node.server.committing_since = node.server.committing_since.map(|_| ctx.now);
+        if counts && matches!(entry.command, Command::Epoch { .. }) {
+            node.server.epoch_table = Some(replica.table().clone());
+        }
+    });
+}

@@ -1,0 +1,89 @@
+//! Continuous checks: a healthy quorum serves, and memory stays bounded.
+
+use std::time::Duration;
+
+use super::{Endpoint, World, fail, is_voter};
+use crate::time::{MILLISECOND, SECOND, Time};
+use crate::{client, context, server};
+
+/// A connected, healthy quorum serves within this time. It covers a shutdown and several split votes.
+const MAX_OUTAGE: Time = 8 * SECOND;
+
+/// A leader that has waited longer for its quorum does not count as serving.
+const MAX_QUORUM_WAIT: Time = 250 * MILLISECOND;
+
+/// The heap of a server with a few clients and locks, apart from its log.
+const MAX_HEAP_BYTES: usize = 8 << 20;
+
+impl World {
+    pub(super) fn check_progress(&mut self, now: Time) {
+        let leader = self.leader();
+        let serves = leader.is_some_and(|slot| self.serves(slot));
+        if serves || !self.must_serve() {
+            self.served_at = now;
+        } else if now - self.served_at > MAX_OUTAGE {
+            fail("Liveness", format!("a healthy quorum has not served for {} s", MAX_OUTAGE / SECOND));
+        }
+        for number in 0..self.plan.clients {
+            let endpoint = Endpoint::Client(number);
+            let is_cut_off = self.cuts.iter().any(|&(from, to)| from == endpoint || to == endpoint)
+                && leader.is_none_or(|slot| !self.is_connected(endpoint, Endpoint::Node(slot)));
+            let is_healthy = self.is_healthy(endpoint) && !is_cut_off;
+            client::with(number, |ctx, client| {
+                if is_healthy && now >= client.proxy_fails_until {
+                    ctx.availability(number).sample(now, serves);
+                } else {
+                    ctx.availability(number).disturb(now);
+                }
+            });
+        }
+        context::with(|ctx| {
+            while let Some((_, token)) = ctx.received.pop_front_if(|(due, _)| *due <= now) {
+                ctx.ledger.check_wanted(token);
+            }
+        });
+        let max_bytes = MAX_HEAP_BYTES + 2 * self.plan.log_memory.unwrap_or(ticketing_cluster::LOG_MEMORY);
+        for node in self.nodes() {
+            let bytes = node.machine().pid.map_or(0, ticketing_kernel::Pid::heap_bytes);
+            if bytes > max_bytes {
+                fail("Memory", format!("{node:?} uses {bytes} bytes"));
+            }
+        }
+    }
+
+    /// Whether this leader can commit promptly.
+    fn serves(&self, slot: u8) -> bool {
+        let leader = Endpoint::Node(slot);
+        let is_reachable = |&node: &Endpoint| self.is_healthy(node) && self.is_connected(leader, node);
+        self.is_healthy(leader)
+            && self.nodes().into_iter().filter(is_reachable).count() >= self.quorum()
+            && server::with(slot, |ctx, node| {
+                let max_wait = Duration::from_nanos(MAX_QUORUM_WAIT);
+                node.server.committing_since.is_none_or(|since| ctx.now - since < MAX_QUORUM_WAIT)
+                    && node.server.cluster.as_ref().is_some_and(|cluster| cluster.out_of_touch() < max_wait)
+            })
+    }
+
+    /// Whether a quorum is healthy and fully connected. A slow node may be a slow leader, which is allowed.
+    fn must_serve(&self) -> bool {
+        let healthy: Vec<_> = self.nodes().into_iter().filter(|&node| self.is_healthy(node)).collect();
+        let is_quorum = |subset: u32| {
+            let nodes = || (0..).zip(&healthy).filter(|(bit, _)| subset >> bit & 1 == 1).map(|(_, &node)| node);
+            nodes().count() >= self.quorum() && nodes().all(|one| nodes().all(|other| self.is_connected(one, other)))
+        };
+        self.slow_disks.is_empty() && self.slow_machines.is_empty() && (0..1 << healthy.len()).any(is_quorum)
+    }
+
+    fn is_healthy(&self, endpoint: Endpoint) -> bool {
+        endpoint.machine().runs()
+            && !self.slow_machines.contains(&endpoint)
+            && match endpoint {
+                Endpoint::Node(slot) => is_voter(slot) && !self.slow_disks.contains(&slot),
+                Endpoint::Client(_) => true,
+            }
+    }
+
+    fn is_connected(&self, one: Endpoint, other: Endpoint) -> bool {
+        !self.cuts.contains(&(one, other)) && !self.cuts.contains(&(other, one))
+    }
+}
