@@ -15,8 +15,7 @@ impl Clock {
     /// The system clock that includes suspend time, because leases also expire while the machine sleeps.
     pub(crate) const SYSTEM: Self = Self(|| AT_BOOT + since_boot());
 
-    /// A custom clock, for tests.
-    #[cfg(test)]
+    /// A custom clock, for tests and simulations.
     pub(crate) const fn of(read: fn() -> Nanos) -> Self {
         Self(read)
     }

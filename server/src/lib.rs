@@ -58,6 +58,8 @@ mod in_process;
 #[cfg(feature = "full")]
 mod mode;
 mod phase;
+#[doc(hidden)]
+pub mod sans_io;
 #[cfg(feature = "full")]
 mod server;
 mod shared;

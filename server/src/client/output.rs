@@ -14,7 +14,7 @@ use tokio_rustls::server::TlsStream;
 use crate::client::mailbox::{IDLE_CAPACITY, UndeliveredGrant};
 
 /// The byte stream of a session.
-pub(crate) trait Transport: AsyncRead + AsyncWrite + Unpin {
+pub trait Transport: AsyncRead + AsyncWrite + Unpin {
     /// Whether a failed write may have sent some of its bytes.
     const FAILED_WRITE_MAY_SEND: bool;
 }

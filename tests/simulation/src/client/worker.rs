@@ -405,7 +405,7 @@ async fn change_limit(owner: u64, placement: Placement, changes: Vec<(Time, u16)
         context::with(|ctx| ctx.ledger.confirm_limit(owner, None));
         let result = placement.set_limit(limit).await;
         note(format_args!("{owner:x} sets the limit {limit}: {result:?}"));
-        if result.is_ok() {
+        if result.is_ok_and(|place| place.place > 0) {
             context::with(|ctx| ctx.ledger.confirm_limit(owner, Some(limit)));
         }
     }

@@ -1,7 +1,5 @@
 //! Continuous checks: a healthy quorum serves, and memory stays bounded.
 
-use std::time::Duration;
-
 use super::{Endpoint, World, fail, is_voter};
 use crate::time::{MILLISECOND, SECOND, Time};
 use crate::{client, context, server};
@@ -58,9 +56,7 @@ impl World {
         self.is_healthy(leader)
             && self.nodes().into_iter().filter(is_reachable).count() >= self.quorum()
             && server::with(slot, |ctx, node| {
-                let max_wait = Duration::from_nanos(MAX_QUORUM_WAIT);
                 node.server.committing_since.is_none_or(|since| ctx.now - since < MAX_QUORUM_WAIT)
-                    && node.server.cluster.as_ref().is_some_and(|cluster| cluster.out_of_touch() < max_wait)
             })
     }
 
