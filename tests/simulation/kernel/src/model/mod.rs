@@ -1,0 +1,12 @@
+//! The state of the simulated system, in safe code that never blocks.
+
+mod disks;
+mod epoll;
+mod file;
+pub(crate) mod kernel;
+mod links;
+mod machine;
+mod network;
+pub(crate) mod scheduler;
+mod sockets;
+pub(crate) mod tcp;
