@@ -57,8 +57,12 @@ impl Engine {
         let Some(lock) = self.locks.get(lock) else { return };
         let ends_ms = ends_ms(received, now, lease_secs);
         let answer = Answer::Granted { token, owner, ends_ms, share, key: &lock.key };
-        let dependency =
-            CommitDependency::Lease { grant: id, secs: lease_secs, was_replicated: admitted.was_replicated };
+        let dependency = CommitDependency::Lease {
+            grant: id,
+            secs: lease_secs,
+            since: now,
+            was_replicated: admitted.was_replicated,
+        };
         self.pipeline.answer(&mut self.connections, connection, answer, dependency);
     }
 

@@ -61,7 +61,7 @@ impl Engine {
         }
         let token = if fault!(ClaimsReturnOldToken) { old_token } else { token };
         let ends_ms = ends_ms(received, now, lease_secs.min(secs));
-        let dependency = CommitDependency::Lease { grant: id, secs, was_replicated: false };
+        let dependency = CommitDependency::Lease { grant: id, secs, since: now, was_replicated: false };
         self.answer(connection, Answer::Claimed { token, owner, ends_ms, share, key }, dependency);
     }
 

@@ -119,6 +119,26 @@ impl Decider {
         self.engine.handle(now, input);
     }
 
+    /// Logs a renewal of every grant whose batch is not settled, to make up for a delayed commit. Returns
+    /// the batch of the last renewal, or `None` if there is no such grant or renewals are disabled.
+    pub fn renew_pending_grants(&mut self, now: Nanos) -> Option<Seq> {
+        self.engine.renew_pending_grants(now)
+    }
+
+    /// Makes the unsettled grants that were [renewed](Self::renew_pending_grants) at `renewed_at` report their
+    /// new expiry. The renewals must have committed, in the current epoch.
+    pub fn confirm_renewed_grants(&mut self, renewed_at: Nanos) {
+        self.engine.confirm_renewed_grants(renewed_at);
+    }
+
+    /// Returns whether an unsettled grant of `epoch` has used up more than a third of its lease.
+    #[must_use]
+    pub fn has_stale_grants(&self, now: Nanos, epoch: Epoch) -> bool {
+        let past = self.past.iter().map(|(epoch, engine)| (*epoch, engine));
+        let mut engines = past.chain([(self.engine_epoch, &self.engine)]);
+        engines.any(|(other, engine)| other == Some(epoch) && engine.has_stale_grants(now))
+    }
+
     /// Seals the open batch and returns it for proposal.
     pub fn seal(&mut self) -> Option<(Epoch, Batch)> {
         let epoch = self.epoch?;

@@ -112,6 +112,7 @@ mod hash;
 mod inspect;
 mod invariant;
 mod key_arena;
+mod late_grants;
 mod lease;
 mod locks;
 mod observers;

@@ -25,7 +25,7 @@ use crate::grant::GrantId;
 use crate::hash::Seed;
 use crate::invariant::ensure;
 use crate::key_arena::{KeyArena, Keyed as _};
-use crate::types::{Answer, ConnId, Effect, Seq};
+use crate::types::{Answer, ConnId, Effect, Nanos, Seq};
 
 /// The effects that form one log entry and are applied atomically.
 ///
@@ -86,6 +86,8 @@ pub(crate) enum CommitDependency {
         grant: GrantId,
         /// The lease, in seconds.
         secs: u8,
+        /// The start of the lease that the response reports.
+        since: Nanos,
         /// The grantee had a replicated queue entry, which remains if the batch is lost.
         was_replicated: bool,
     },
@@ -388,7 +390,17 @@ impl Pipeline {
         self.uncommitted().filter(|pending| pending.dependency == CommitDependency::Tombstone).count()
     }
 
-    fn uncommitted(&self) -> impl Iterator<Item = &PendingAnswer> {
+    /// Returns the sequence number that the open batch will have.
+    pub(crate) const fn open_seq(&self) -> Seq {
+        self.last_seq + 1
+    }
+
+    pub(crate) fn uncommitted_mut(&mut self) -> impl Iterator<Item = &mut PendingAnswer> {
+        let batches = self.sealed.iter_mut().chain([&mut self.open]).filter(|batch| !batch.is_settled());
+        batches.flat_map(|batch| batch.answers.values_mut())
+    }
+
+    pub(crate) fn uncommitted(&self) -> impl Iterator<Item = &PendingAnswer> {
         let batches = self.all().filter(|batch| !batch.is_settled());
         batches.flat_map(|batch| batch.answers.iter()).map(|(pending, _)| pending)
     }
