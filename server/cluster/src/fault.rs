@@ -16,4 +16,18 @@ ticketing_engine::faults! {
     NewClusterReusesTokens,
     /// A node uses only the feature level that every member has reported since it started.
     LevelFalls,
+    /// A grant whose commit has stalled is neither renewed nor reserved.
+    SendsLateGrants,
+    /// A leader keeps announcing a successor that has failed.
+    KeepsFailedTransferTarget,
+    /// A leader chooses a successor without checking that it can persist an entry.
+    TransfersWithoutProbe,
+    /// A node reads the system uptime before recovery, so the next start counts that recovery as downtime.
+    ReadsUptimeBeforeRecovery,
+}
+
+/// Whether [`Fault::SendsLateGrants`] is active. The server's driver implements it.
+#[must_use]
+pub fn sends_late_grants() -> bool {
+    fault!(SendsLateGrants)
 }

@@ -20,7 +20,7 @@ impl Cluster {
     /// after `time`.
     pub async fn hand_over(&self, time: Duration) {
         if let Some(running) = self.0.running() {
-            running.hand_over(time, || running.best_transfer_target()).await;
+            running.hand_over(time, || running.transfer_targets()).await;
         }
     }
 

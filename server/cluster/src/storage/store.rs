@@ -104,6 +104,8 @@ impl Store {
         uptime: fn() -> Option<Uptime>,
     ) -> Result<(Self, Identity, RecoveredState), DataDirError> {
         let StorageFiles { checkpoint, directory, watermark, acknowledged } = place;
+        let stale_uptime = fault!(ReadsUptimeBeforeRecovery).then(uptime);
+        let uptime = || stale_uptime.clone().unwrap_or_else(uptime);
         let mut contents = checkpoint.read()?;
         let checkpointed = contents.commits;
         let wal = Wal::read(directory, &mut contents)?;

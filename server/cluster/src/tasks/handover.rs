@@ -7,11 +7,16 @@
 //! 2. The server reports that it has [drained](Cluster::drained): clients have stopped sending, and every
 //!    grant and queue entry is committed.
 //! 3. Raft transfers leadership. Waiters reattach to the successor, which restores their queues from the log.
+//!
+//! The successor is [probed](probe) before step 1 and until step 3. If it fails, the leader withdraws the
+//! announcement and keeps serving. Step 3 cannot be undone: the leader stops its heartbeats, so a failure
+//! from then on leads to an ordinary election.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use crate::node::{Cluster, Running};
@@ -22,8 +27,11 @@ use crate::types::raft::NodeId;
 /// the server waits for a stalled client.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Delay between attempts. The successor rejects a transfer until it has the whole log.
+/// Delay between probes, and between attempts. The successor rejects a transfer until it has the whole log.
 const RETRY: Duration = Duration::from_millis(50);
+
+/// The polling interval while a probe waits for replication.
+const PROBE_POLL: Duration = Duration::from_millis(1);
 
 /// Withdraws the announcement however the transfer ends, including by cancellation.
 struct Announcement<'a>(&'a Handover);
@@ -49,42 +57,128 @@ impl Running {
         self.raft.server_metrics().borrow_watched().current_leader == Some(self.node)
     }
 
-    /// Transfers leadership to the node that `choose` returns, as soon as it returns one. Completes when
+    /// Transfers leadership to one of the `candidates`, as soon as one passes a probe. Completes when
     /// this node is no longer the leader, or after `time`. Cancellation safe.
-    pub(crate) async fn hand_over(&self, time: Duration, choose: impl Fn() -> Option<NodeId>) {
+    pub(crate) async fn hand_over(&self, time: Duration, candidates: impl Fn() -> Vec<NodeId>) {
         let deposed = async {
             let mut metrics = self.raft.server_metrics();
             while self.is_leader() && metrics.changed().await.is_ok() {}
         };
+        // A slower node could not finish an election in time.
+        let max_delay = Duration::from_millis(self.raft.config().election_timeout_max);
         tokio::select! {
             biased;
             () = deposed => {}
             () = sleep(time) => {}
-            () = self.keep_transferring(choose) => {}
-        }
-    }
-
-    /// Runs until it is dropped.
-    async fn keep_transferring(&self, choose: impl Fn() -> Option<NodeId>) {
-        let _exclusive = self.handover.exclusive.lock().await;
-        let _announcement = Announcement(&self.handover);
-        let mut drained = Some(self.handover.drained.notified());
-        loop {
-            if let Some(successor) = choose() {
-                self.handover.successor.send_replace(Some(successor));
-                if let Some(drained) = drained.take() {
-                    if timeout(DRAIN_TIMEOUT, drained).await.is_err() {
-                        warn!(
-                            "requests in flight did not commit in time; attempting the leadership transfer anyway"
-                        );
-                    }
-                    // The best successor may have changed meanwhile.
-                    continue;
-                }
-                // This fails only if Raft has stopped, and then this node is not the leader.
-                let _ = self.raft.trigger().transfer_leader(successor).await;
-            }
-            sleep(RETRY).await;
+            () = keep_transferring(self, &self.handover, max_delay, candidates) => {}
         }
     }
 }
+
+/// What a transfer needs from the leader's Raft node.
+trait Consensus {
+    fn next_index(&self) -> u64;
+
+    /// Returns whether an empty entry has committed.
+    async fn append_blank(&self) -> bool;
+
+    /// The followers that have persisted the entry at `index`.
+    fn followers_with(&self, index: u64) -> Vec<NodeId>;
+
+    async fn transfer_to(&self, node: NodeId);
+}
+
+impl Consensus for Running {
+    fn next_index(&self) -> u64 {
+        self.raft.metrics().borrow_watched().last_log_index.map_or(0, |last| last + 1)
+    }
+
+    async fn append_blank(&self) -> bool {
+        self.raft.write_blank().await.is_ok()
+    }
+
+    fn followers_with(&self, index: u64) -> Vec<NodeId> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let followers = metrics.replication.iter().flatten().filter(|(node, _)| **node != self.node);
+        followers
+            .filter(|(_, last)| last.is_some_and(|last| last.index >= index))
+            .map(|(node, _)| *node)
+            .collect()
+    }
+
+    async fn transfer_to(&self, node: NodeId) {
+        // This fails only if Raft has stopped, and then this node is not the leader.
+        let _ = self.raft.trigger().transfer_leader(node).await;
+    }
+}
+
+/// Runs until it is dropped.
+async fn keep_transferring(
+    raft: &impl Consensus,
+    handover: &Handover,
+    max_delay: Duration,
+    candidates: impl Fn() -> Vec<NodeId>,
+) {
+    let _exclusive = handover.exclusive.lock().await;
+    loop {
+        if let Some(successor) = probe(raft, &candidates(), max_delay).await {
+            let _announcement = Announcement(handover);
+            if drain(raft, handover, successor, max_delay).await {
+                loop {
+                    if !fault!(KeepsFailedTransferTarget) || candidates().contains(&successor) {
+                        raft.transfer_to(successor).await;
+                    }
+                    sleep(RETRY).await;
+                }
+            }
+            warn!(node = successor, "leadership transfer target stopped replicating; resuming service");
+        }
+        sleep(RETRY).await;
+    }
+}
+
+/// Announces `successor` and waits until the server has drained. Returns `false` if the successor fails.
+async fn drain(raft: &impl Consensus, handover: &Handover, successor: NodeId, max_delay: Duration) -> bool {
+    let mut drained = pin!(timeout(DRAIN_TIMEOUT, handover.drained.notified()));
+    handover.successor.send_replace(Some(successor));
+    loop {
+        if let Ok(result) = timeout(RETRY, &mut drained).await {
+            if result.is_err() {
+                warn!("requests in flight did not commit in time; attempting the leadership transfer anyway");
+            }
+            return true;
+        }
+        if !fault!(KeepsFailedTransferTarget) && probe(raft, &[successor], max_delay).await.is_none() {
+            return false;
+        }
+    }
+}
+
+/// Appends an entry, and returns the oldest member among the `candidates` that persists it within `max_delay`
+/// of the fastest follower. Heartbeats would not do: an idle node with a stalled disk still responds to them.
+async fn probe(raft: &impl Consensus, candidates: &[NodeId], max_delay: Duration) -> Option<NodeId> {
+    let preferred = *candidates.iter().min()?;
+    if fault!(TransfersWithoutProbe) {
+        return Some(preferred);
+    }
+    let index = raft.next_index();
+    let replicated = async {
+        while raft.followers_with(index).is_empty() {
+            sleep(PROBE_POLL).await;
+        }
+        let deadline = Instant::now() + max_delay;
+        while !raft.followers_with(index).contains(&preferred) && Instant::now() < deadline {
+            sleep(PROBE_POLL).await;
+        }
+    };
+    // Only a failure of the write matters. Its success may be waiting for this node's own stalled disk.
+    tokio::select! {
+        biased;
+        false = raft.append_blank() => None,
+        () = replicated => raft.followers_with(index).into_iter().filter(|node| candidates.contains(node)).min(),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -199,7 +199,7 @@ impl Running {
             // The next leader performs the replacement.
             if let Some(target) = self.best_transfer_target() {
                 info!(name, heir = target, "transferring leadership before this node is replaced");
-                self.hand_over(Duration::from_secs(3), || self.best_transfer_target()).await;
+                self.hand_over(Duration::from_secs(3), || self.transfer_targets()).await;
             }
             return false;
         }

@@ -12,9 +12,6 @@ use crate::types::cluster_state::ClusterState;
 /// How long the target may take to become the leader.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Timeout of the liveness probe of the target.
-const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
-
 /// Timeout of a request that is forwarded to the leader.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -82,25 +79,14 @@ impl Inner {
         if slot.is_some() && fits(&running.node) {
             return Ok(());
         }
-        let target = || running.transfer_targets().into_iter().filter(&fits).min();
-        // Probe the target: a node that has just crashed still looks responsive in the metrics.
-        let probe = async |node: u64| {
-            let peer = running.peers.to(&running.member(node)?, node);
-            let deadline = Instant::now() + PROBE_TIMEOUT;
-            peer.call(kind::HELLO, Vec::new(), deadline).await.ok().map(|_| node)
-        };
-        let live_target = match target() {
-            Some(node) => probe(node).await,
-            None => None,
-        };
-        let Some(node) = live_target else {
+        let candidates = || running.transfer_targets().into_iter().filter(&fits).collect::<Vec<_>>();
+        if let Some(node) = candidates().into_iter().min() {
+            info!(node, "transferring leadership");
+            running.hand_over(TRANSFER_TIMEOUT, candidates).await;
+        }
+        if running.is_leader() {
             return Err("the target node is unreachable or has not caught up: see `ticketing-server status`"
                 .to_owned());
-        };
-        info!(node, "transferring leadership");
-        running.hand_over(TRANSFER_TIMEOUT, target).await;
-        if running.is_leader() {
-            return Err(format!("no other node became the leader within {} s", TRANSFER_TIMEOUT.as_secs()));
         }
         Ok(())
     }

@@ -16,9 +16,10 @@ use ticketing_history::Rule;
 
 use scenarios::Scenario;
 
-/// The scenario that exposes a fault, and one rule that it must violate.
-const fn expected(fault: Fault) -> (Scenario, Rule) {
-    match fault {
+/// The scenario that exposes a fault, and one rule that it must violate. `None` if the fault needs precise
+/// timing, which only the simulation has.
+const fn expected(fault: Fault) -> Option<(Scenario, Rule)> {
+    Some(match fault {
         Fault::LosesLogTailOnRecovery => (scenarios::power_loss, Rule::Exclusion),
         Fault::AcknowledgesBeforeCommit => (scenarios::isolated_leader, Rule::UniqueToken),
         Fault::SkipsSomeBatches => (scenarios::isolated_leader, Rule::Exclusion),
@@ -26,7 +27,11 @@ const fn expected(fault: Fault) -> (Scenario, Rule) {
         Fault::EmptySnapshots => (scenarios::rejoin_by_snapshot, Rule::Exclusion),
         Fault::NewClusterReusesTokens => (scenarios::total_state_loss, Rule::TokenOrder),
         Fault::LevelFalls => (scenarios::restart_with_a_member_down, Rule::FeatureLevel),
-    }
+        Fault::SendsLateGrants
+        | Fault::KeepsFailedTransferTarget
+        | Fault::TransfersWithoutProbe
+        | Fault::ReadsUptimeBeforeRecovery => return None,
+    })
 }
 
 #[test]
@@ -36,9 +41,9 @@ fn every_injected_fault_is_detected() {
     }
     let mut escaped = Vec::new();
     for &fault in Fault::ALL {
+        let Some((scenario, rule)) = expected(fault) else { continue };
         Fault::seed(Some(fault));
         let began = Instant::now();
-        let (scenario, rule) = expected(fault);
         let broken = scenario();
         println!("{fault:?}: {:?}", broken.iter().map(|violation| violation.rule).collect::<Vec<_>>());
         match broken.iter().find(|violation| violation.rule == rule) {
