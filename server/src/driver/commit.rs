@@ -15,6 +15,7 @@ use ticketing_engine::{Batch, BatchOutcome, Epoch, Replica, Seq, record};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
+use crate::driver::late_commits::{LateCommits, Settlement};
 use crate::driver::timings::Timings;
 use crate::handover::Backlog;
 
@@ -116,7 +117,7 @@ pub(crate) enum Commit<L> {
 #[derive(Debug)]
 pub(crate) enum Event {
     /// The outcome of a batch is known.
-    Settled(Epoch, Seq, BatchOutcome),
+    Settled(Settlement),
     /// This node's state or its leader changed.
     State(Box<ClusterState>),
 }
@@ -142,7 +143,7 @@ impl<L: Log> Commit<L> {
     pub(crate) fn deadline(&self) -> Option<Instant> {
         match self {
             Self::Memory => None,
-            Self::Log(proposals) => proposals.in_flight.front().map(|(.., until)| *until),
+            Self::Log(proposals) => proposals.in_flight.front().map(|(.., start)| *start + OUTCOME_TIMEOUT),
         }
     }
 }
@@ -151,6 +152,7 @@ impl<L: Log> Commit<L> {
 #[derive(Debug)]
 pub(crate) struct Proposals<L> {
     pub(crate) log: L,
+    pub(crate) late: Box<LateCommits>,
     state: watch::Receiver<ClusterState>,
     outcome_sender: mpsc::UnboundedSender<(Epoch, Seq, BatchOutcome)>,
     /// Effectively bounded: there is one message per batch in flight.
@@ -163,7 +165,7 @@ impl<L: Log> Proposals<L> {
         let mut state = log.state();
         state.mark_changed();
         let (outcome_sender, outcomes) = mpsc::unbounded_channel();
-        Self { log, state, outcome_sender, outcomes, in_flight: VecDeque::new() }
+        Self { log, late: Box::default(), state, outcome_sender, outcomes, in_flight: VecDeque::new() }
     }
 
     /// Whether another batch may be proposed.
@@ -184,7 +186,7 @@ impl<L: Log> Proposals<L> {
         let record = Bytes::from(record.into_boxed_slice());
         let (seq, outcome_sender) = (batch.seq(), self.outcome_sender.clone());
         let (start, timings) = (Instant::now(), Arc::clone(timings));
-        self.in_flight.push_back((epoch, seq, start + OUTCOME_TIMEOUT));
+        self.in_flight.push_back((epoch, seq, start));
         let settled = move |outcome| {
             if outcome == BatchOutcome::Applied {
                 timings.commit.observe(start.elapsed());
@@ -222,8 +224,14 @@ impl<L: Log> Proposals<L> {
                 return Some(event);
             }
         }
-        let (epoch, seq, _) = self.in_flight.pop_front_if(|(.., until)| *until <= Instant::now())?;
-        Some(Event::Settled(epoch, seq, BatchOutcome::Unknown))
+        let (epoch, seq, _) =
+            self.in_flight.pop_front_if(|(.., start)| start.elapsed() >= OUTCOME_TIMEOUT)?;
+        Some(Event::Settled(Settlement {
+            epoch,
+            seq,
+            outcome: BatchOutcome::Unknown,
+            latency: OUTCOME_TIMEOUT,
+        }))
     }
 
     fn state(&mut self) -> Event {
@@ -234,7 +242,7 @@ impl<L: Log> Proposals<L> {
     fn settled(&mut self, epoch: Epoch, seq: Seq, outcome: BatchOutcome) -> Option<Event> {
         let position =
             self.in_flight.iter().position(|(in_flight, number, _)| (*in_flight, *number) == (epoch, seq))?;
-        self.in_flight.remove(position);
-        Some(Event::Settled(epoch, seq, outcome))
+        let (.., start) = self.in_flight.remove(position)?;
+        Some(Event::Settled(Settlement { epoch, seq, outcome, latency: start.elapsed() }))
     }
 }

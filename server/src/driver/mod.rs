@@ -7,6 +7,7 @@
 pub(crate) mod commit;
 mod grants;
 pub(crate) mod interceptor;
+mod late_commits;
 mod leadership;
 pub(crate) mod timings;
 
@@ -202,12 +203,11 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
     fn handle_event(&mut self, event: Event) {
         let now = self.clock.now();
         match event {
-            Event::Settled(epoch, seq, outcome) => {
-                self.decider.settle(now, epoch, seq, outcome);
-                if let Commit::Log(proposals) = &self.commit
-                    && outcome != BatchOutcome::Applied
-                {
-                    proposals.log.abandon_epoch(epoch);
+            Event::Settled(settlement) => {
+                let Commit::Log(proposals) = &mut self.commit else { return };
+                proposals.late.settle(&mut self.decider, now, settlement);
+                if settlement.outcome != BatchOutcome::Applied {
+                    proposals.log.abandon_epoch(settlement.epoch);
                 }
             }
             Event::State(state) => {
@@ -221,11 +221,16 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
                 self.published.update(|report| report.leadership.observe(now, leader));
             }
         }
+        if let Commit::Log(proposals) = &mut self.commit {
+            let is_served =
+                self.decider.epoch().is_some() || matches!(self.status.borrow().leader, Leader::Remote(_));
+            proposals.late.observe(is_served, || Some(proposals.log.replica()?.table().last_token()));
+        }
     }
 
     /// Starts or ends a leadership epoch.
     fn change_epoch(&mut self, now: Nanos, state: &ClusterState) {
-        let Commit::Log(proposals) = &self.commit else { return };
+        let Commit::Log(proposals) = &mut self.commit else { return };
         if self.decider.epoch() == state.epoch {
             return;
         }
@@ -235,14 +240,15 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
             self.last_epoch.is_none_or(|last| last.0 != epoch.0 || last.1 < epoch.1)
         };
         let next = state.identity.zip(state.epoch).filter(is_next);
-        match next.zip(proposals.log.replica()) {
-            Some(((identity, epoch), replica)) => {
-                self.last_epoch = Some((identity, epoch));
-                let config =
-                    ticketing_engine::Config { next_token: replica.progress().first_token, ..self.engine };
-                self.decider.begin_epoch(now, epoch, Engine::restore(now, config, replica.table()));
-            }
-            None => self.decider.end_epoch(now),
+        self.decider.end_epoch(now);
+        proposals.late.epoch_ended(&mut self.decider, now);
+        if let Some(((identity, epoch), replica)) = next.zip(proposals.log.replica()) {
+            self.last_epoch = Some((identity, epoch));
+            let config =
+                ticketing_engine::Config { next_token: replica.progress().first_token, ..self.engine };
+            let mut engine = Engine::restore(now, config, replica.table());
+            proposals.late.reserve(&mut engine, now, replica.table());
+            self.decider.begin_epoch(now, epoch, engine);
         }
     }
 
@@ -277,6 +283,7 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
         self.commit_decisions(now, work).await;
         self.send_responses(now, work);
         if let Commit::Log(proposals) = &self.commit
+            && !proposals.late.is_renewing()
             && self.handover.advance(proposals.backlog())
         {
             proposals.log.drained();

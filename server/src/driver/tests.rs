@@ -1,3 +1,5 @@
+mod outages;
+
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ticketing_cluster::Cluster;
@@ -34,8 +36,11 @@ impl Fixture {
     }
 
     fn with(clock: Clock) -> Self {
-        let (sender, driver) = driver(clock);
-        let published = driver.published.clone();
+        Self::spawn(driver::<Cluster>(clock))
+    }
+
+    fn spawn<L: Log>((sender, driver): (mpsc::Sender<Message>, Driver<L, Checked>)) -> Self {
+        let (published, clock) = (driver.published.clone(), driver.clock);
         let task = tokio::spawn(driver.run());
         Self { driver: sender, published, clock, task }
     }
@@ -59,7 +64,7 @@ impl Fixture {
     }
 }
 
-fn driver(clock: Clock) -> (mpsc::Sender<Message>, Driver<Cluster, Checked>) {
+fn driver<L>(clock: Clock) -> (mpsc::Sender<Message>, Driver<L, Checked>) {
     let (sender, inbox) = mpsc::channel(64);
     let engine = Config::default();
     let mut decider = Decider::new(engine);
@@ -248,7 +253,7 @@ async fn driver_exits_when_the_last_sender_is_dropped() {
 
 #[tokio::test(start_paused = true)]
 async fn follower_rejects_requests_and_redirects_to_the_leader() {
-    let (sender, mut driver) = driver(paused_clock());
+    let (sender, mut driver) = driver::<Cluster>(paused_clock());
     driver.decider.end_epoch(0);
     driver.status.send_modify(|status| status.leader = Leader::Remote("leader:1".into()));
     let published = driver.published.clone();

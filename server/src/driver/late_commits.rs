@@ -1,0 +1,117 @@
+//! Settles batches so that a stalled commit does not cost a waiter its grant.
+//!
+//! A lease runs from the decision, so a quorum outage or a stalled disk uses up the grants that are pending.
+//!
+//! * If the epoch survives, those grants are renewed, and sent once the renewal has committed.
+//! * Otherwise their clients reattach, and the next epoch reserves the grants for them.
+
+use std::time::Duration;
+
+use ticketing_engine::{BatchOutcome, Decider, Engine, Epoch, Nanos, Seq, Table};
+
+/// A commit has stalled if it takes this much longer than twice the usual time. The threshold is relative
+/// because a renewal gains nothing if every commit is slow.
+const STALL: Duration = Duration::from_millis(500);
+
+/// The result of a proposal.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Settlement {
+    pub(crate) epoch: Epoch,
+    pub(crate) seq: Seq,
+    pub(crate) outcome: BatchOutcome,
+    pub(crate) latency: Duration,
+}
+
+/// A renewal of the pending grants that has not committed yet.
+#[derive(Clone, Copy, Debug)]
+struct Renewal {
+    epoch: Epoch,
+    seq: Seq,
+    at: Nanos,
+}
+
+/// Sits between the log's outcomes and the [`Decider`].
+#[derive(Debug, Default)]
+pub(crate) struct LateCommits {
+    /// The latest commit latencies: one more than a single stall can affect.
+    latencies: [Duration; 3],
+    renewal: Option<Renewal>,
+    /// Committed batches that wait for the renewal. The engine holds each of them anyway.
+    deferred: Vec<Seq>,
+    is_served: bool,
+    /// The last token that had committed when this node saw service stop.
+    last_token: Option<u64>,
+}
+
+impl LateCommits {
+    /// Reports an outcome to `decider`, now or after a renewal.
+    pub(crate) fn settle(&mut self, decider: &mut Decider, now: Nanos, settlement: Settlement) {
+        let Settlement { epoch, seq, outcome, latency } = settlement;
+        if outcome != BatchOutcome::Applied || is_disabled() {
+            if outcome != BatchOutcome::Applied && decider.epoch() == Some(epoch) {
+                decider.end_epoch(now);
+                self.epoch_ended(decider, now);
+            }
+            return decider.settle(now, epoch, seq, outcome);
+        }
+        if decider.epoch() != Some(epoch) {
+            return settle_retired(decider, now, epoch, seq);
+        }
+
+        let has_stalled = self.latencies.iter().any(|&usual| latency > STALL + 2 * usual);
+        self.latencies.rotate_right(1);
+        self.latencies[0] = latency;
+        self.deferred.push(seq);
+        if let Some(renewal) = self.renewal.take_if(|renewal| renewal.seq <= seq) {
+            decider.confirm_renewed_grants(renewal.at);
+        }
+        if has_stalled && self.renewal.is_none() {
+            self.renewal = decider.renew_pending_grants(now).map(|seq| Renewal { epoch, seq, at: now });
+        }
+        if self.renewal.is_none() {
+            self.deferred.drain(..).for_each(|seq| decider.settle(now, epoch, seq, outcome));
+        }
+    }
+
+    /// Whether responses wait for a renewal.
+    pub(crate) const fn is_renewing(&self) -> bool {
+        self.renewal.is_some()
+    }
+
+    /// Stops waiting for a renewal, which a retired engine may never have proposed.
+    pub(crate) fn epoch_ended(&mut self, decider: &mut Decider, now: Nanos) {
+        if let Some(Renewal { epoch, .. }) = self.renewal.take() {
+            self.deferred.drain(..).for_each(|seq| settle_retired(decider, now, epoch, seq));
+        }
+    }
+
+    /// Records whether this node has an epoch or follows a leader.
+    pub(crate) fn observe(&mut self, is_served: bool, last_token: impl FnOnce() -> Option<u64>) {
+        if std::mem::replace(&mut self.is_served, is_served) != is_served {
+            self.last_token = if is_served { None } else { last_token() };
+        }
+    }
+
+    /// Reserves the grants that have committed since service stopped, in an engine restored from `table`.
+    pub(crate) fn reserve(&self, engine: &mut Engine, now: Nanos, table: &Table) {
+        if let Some(last_token) = self.last_token.filter(|_| !is_disabled()) {
+            engine.reserve_late_grants(now, table, last_token);
+        }
+    }
+}
+
+/// Settles a committed batch of an epoch that can no longer renew. An unknown outcome makes the clients
+/// reattach, which gets them a full lease.
+fn settle_retired(decider: &mut Decider, now: Nanos, epoch: Epoch, seq: Seq) {
+    let outcome =
+        if decider.has_stale_grants(now, epoch) { BatchOutcome::Unknown } else { BatchOutcome::Applied };
+    decider.settle(now, epoch, seq, outcome);
+}
+
+#[cfg(feature = "seeded-faults")]
+use ticketing_cluster::fault::sends_late_grants as is_disabled;
+
+#[cfg(not(feature = "seeded-faults"))]
+const fn is_disabled() -> bool {
+    false
+}
