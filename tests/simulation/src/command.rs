@@ -7,7 +7,7 @@ use std::process::{self, ExitCode};
 use clap::Parser;
 
 use crate::campaign::{Failure, Simulator};
-use crate::run::{Setup, run};
+use crate::run::{Outcome, Setup, run};
 
 /// Runs the production server and client under simulated faults.
 #[derive(Clone, Copy, Debug, Parser)]
@@ -36,7 +36,7 @@ struct Options {
 pub fn main() -> ExitCode {
     let Options { runs, first, seed, lines, json, setup } = Options::parse();
     if let Some(seed) = seed {
-        run(seed, setup, lines, move |outcome| {
+        let exit = move |outcome: Outcome| {
             let has_failed = !outcome.violations.is_empty();
             if json {
                 println!("{}", serde_json::json!(outcome));
@@ -46,7 +46,10 @@ pub fn main() -> ExitCode {
                 println!("{}\ndigest {:016x}: {:?}", outcome.trace.join("\n"), outcome.digest, outcome.count);
             }
             process::exit(has_failed.into());
-        });
+        };
+        // This thread may already have seeded its hash maps from the real system.
+        let _ = std::thread::spawn(move || run(seed, setup, lines, exit)).join();
+        return ExitCode::FAILURE;
     }
     let program = std::env::current_exe().expect("the path of this program");
     let campaign = Simulator(&program).campaign(first..first.saturating_add(runs), setup);

@@ -46,7 +46,7 @@ pub struct Outcome {
 
 /// Runs one seed, and passes the outcome with the last `lines` of the trace to `exit`. The threads of a
 /// simulation cannot be stopped, so the process must end there.
-pub fn run(seed: u64, setup: Setup, lines: usize, exit: impl Fn(Outcome) + Copy + Send + Sync + 'static) {
+pub(crate) fn run(seed: u64, setup: Setup, lines: usize, exit: impl Fn(Outcome) + Copy + Send + Sync + 'static) {
     let finish = move |count, violations| {
         let simulated = Duration::from_nanos(kernel::now());
         let outcome = Outcome { simulated, digest: kernel::digest(), count, violations, trace: trace::lines() };

@@ -84,6 +84,8 @@ self.running.insert(slot, held.map(|held| (held.token, now)).collect());
                 self.fail(rule, text);
             }
             match effect {
+                // The record of the restart grace period.
+                Effect::Grant { owner: 0, lease_secs: 0, .. } => {}
                 Effect::Grant { key, owner, token, lease_secs } => {
                     self.grant(now, (key, owner, None), (token, lease_secs, None), epoch, progress);
                 }
@@ -136,9 +138,16 @@ self.running.insert(slot, held.map(|held| (held.token, now)).collect());
                 Effect::Renew { token, lease_secs, .. } => {
                     if let Some(grant) = self.grants.get_mut(&token) {
                         grant.lease = u64::from(lease_secs) * SECOND;
+                        // A delayed grant can be renewed before it commits.
+                        if !grant.received {
+                            grant.renewed_until = grant.renewed_until.max(Some(now + grant.lease));
+                        }
                         self.count.renewed += 1;
                     }
                 }
+                // The reservation of an unclaimed grant.
+                Effect::Wait { key: [], place, .. } => _ = self.reservations.insert(place),
+                Effect::Leave { place } if self.reservations.remove(&place) => {}
                 Effect::Wait { owner, place, .. } | Effect::WaitWithLimit { owner, place, .. } => {
                     self.count.places += 1;
                     if let Some(other) = self.places.insert(place, owner) {
@@ -331,6 +340,8 @@ self.fail("Limit", format!("{owner:x} lowered its limit to {limit}, but is grant
         }
         // It may have been granted by this epoch, and not be applied yet.
         let Some(since) = since else { return };
+        // A new leader gives the owner of a possibly undelivered grant time to reattach.
+        let ready = if epoch > Some(grant.epoch) { ready + PLACE_GRACE } else { ready };
         let (min, max) = (grant.lease / 10_000 * 9_974, grant.lease / 1_000 * 1_011);
         if let Some(until) = grant.renewed_until {
             // A renewal runs from the decision, whose time only that node knows. Early expiry is

@@ -13,7 +13,7 @@ pub(crate) mod queues;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -190,6 +190,8 @@ pub(crate) struct Ledger {
     asks: BTreeMap<u64, Acquire>,
     /// The owner of each queue entry in the log.
     places: BTreeMap<u64, u64>,
+    /// The entries that mark a grant as unclaimed.
+    reservations: BTreeSet<u64>,
     /// The holders according to the log.
     held: Holders,
     /// The successive leaders of each key.

@@ -81,6 +81,9 @@ server.committing_since = server.committing_since.or(Some(ctx.now)).filter(|_| !
             if is_settled && decider.epoch().is_some() && !server.draining {
                 server.queues.check_admission(&mut ctx.ledger, now(), &server.holders);
             }
+            if decider.epoch().is_none() && is_settled && !server.queues.is_empty() {
+                ctx.ledger.fail("Epoch", format!("node {} is not the leader, but still has waiters", node.slot));
+            }
             let Stats { held, waiters, tombstones, connections, .. } = server.stats.0;
             let is_small = held + waiters + tombstones + connections <= SMALL;
             if ctx.plan.checkers == Checkers::All

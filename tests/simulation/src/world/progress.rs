@@ -10,8 +10,8 @@ const MAX_OUTAGE: Time = 8 * SECOND;
 /// A leader that has waited longer for its quorum does not count as serving.
 const MAX_QUORUM_WAIT: Time = 250 * MILLISECOND;
 
-/// The heap of a server with a few clients and locks, apart from its log.
-const MAX_HEAP_BYTES: usize = 8 << 20;
+/// The heap of a server with a few clients and locks, apart from its log. Most of it is reserved but untouched.
+const MAX_HEAP_BYTES: usize = 36 << 20;
 
 impl World {
     pub(super) fn check_progress(&mut self, now: Time) {
