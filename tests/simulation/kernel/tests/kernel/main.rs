@@ -3,6 +3,9 @@
 #![cfg(test)]
 #![cfg(all(target_os = "linux", target_env = "gnu", target_pointer_width = "64"))]
 
+mod disks;
+mod network;
+mod processes;
 mod replay;
 mod support;
 

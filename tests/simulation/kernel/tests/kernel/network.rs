@@ -1,0 +1,161 @@
+//! TCP behavior under each fault.
+
+use std::io::ErrorKind::{self, ConnectionRefused, ConnectionReset, TimedOut, WouldBlock};
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::time::Duration;
+
+use socket2::{SockRef, TcpKeepalive};
+use ticketing_kernel::{self as kernel, Connection, Io, Pid, Side};
+
+use crate::support::{SECOND, SERVER, host, on, simulate, sleep};
+
+/// Connects two new hosts, and returns the client's and the server's socket.
+fn connect() -> (Connection, TcpStream, TcpStream) {
+    let server = host(1);
+    let listener = on(server, || TcpListener::bind(SERVER).unwrap());
+    let client = on(host(2), || TcpStream::connect(SERVER).unwrap());
+    let server = on(server, move || listener.accept().unwrap().0);
+    (kernel::connections().pop().unwrap(), client, server)
+}
+
+/// Returns the received text, the error that ended it, and the whole seconds that this took.
+fn drain(mut socket: &TcpStream) -> (String, Option<ErrorKind>, u64) {
+    let (start, mut text) = (kernel::now(), String::new());
+    let error = socket.read_to_string(&mut text).err().map(|error| error.kind());
+    (text, error, (kernel::now() - start) / SECOND)
+}
+
+fn enable_keepalive(socket: &TcpStream) {
+    let [idle, interval] = [5, 2].map(Duration::from_secs);
+    let keepalive = TcpKeepalive::new().with_time(idle).with_interval(interval).with_retries(3);
+    SockRef::from(socket).set_tcp_keepalive(&keepalive).unwrap();
+}
+
+#[test]
+fn a_blocked_direction_delivers_after_healing() {
+    simulate(|| {
+        let (link, mut client, mut server) = connect();
+        kernel::set_blocked(link.client, link.server, true);
+        kernel::set_latency(link.server, link.client, SECOND, SECOND);
+        link.client.spawn(move || {
+            sleep(30);
+            kernel::set_blocked(link.client, link.server, false);
+        });
+        client.write_all(b"held").unwrap();
+        server.write_all(b"x").unwrap();
+        client.peek(&mut [0]).unwrap();
+        client.read_exact(&mut [0]).unwrap();
+        assert_eq!(kernel::now() / SECOND, 1);
+        drop(client);
+        assert_eq!(drain(&server), ("held".into(), None, 29));
+    });
+}
+
+#[test]
+fn keepalive_closes_only_a_silent_connection() {
+    simulate(|| {
+        let [(link, silent, _peer), (healthy, idle, _idle_peer)] = [connect(), connect()];
+        enable_keepalive(&silent);
+        enable_keepalive(&idle);
+        link.id.silence();
+        assert_eq!(drain(&silent), ("".into(), Some(TimedOut), 11));
+        sleep(100);
+        assert_eq!(kernel::connections(), [healthy]);
+    });
+}
+
+#[test]
+fn the_user_timeout_covers_lost_data_lost_acknowledgments_and_a_closed_window() {
+    simulate(|| {
+        kernel::set_buffer_bytes(10);
+        for (loses_data, loses_acknowledgments, bytes) in
+            [(true, false, 1), (false, true, 1), (false, false, 20)]
+        {
+            let (link, mut client, _server) = connect();
+            SockRef::from(&client).set_tcp_user_timeout(Some(Duration::from_millis(7500))).unwrap();
+            kernel::set_blocked(link.client, link.server, loses_data);
+            kernel::set_blocked(link.server, link.client, loses_acknowledgments);
+            client.write_all(&vec![0; bytes]).unwrap();
+            assert_eq!(drain(&client), ("".into(), Some(TimedOut), 7));
+        }
+    });
+}
+
+#[test]
+fn a_power_failure_is_silent_until_the_host_boots() {
+    simulate(|| {
+        let (link, client, _server) = connect();
+        enable_keepalive(&client);
+        link.server.power_off();
+        link.client.spawn(move || {
+            sleep(6);
+            link.server.spawn(|| ());
+        });
+        assert_eq!(drain(&client), ("".into(), Some(ConnectionReset), 7));
+        assert_eq!(TcpStream::connect(SERVER).unwrap_err().kind(), ConnectionRefused);
+    });
+}
+
+#[test]
+fn an_abortive_close_resets_the_peer() {
+    simulate(|| {
+        let causes: [fn(Connection, &TcpStream, &TcpStream); 3] = [
+            |link, _, _| link.id.reset(),
+            |_, client, _| SockRef::from(client).set_linger(Some(Duration::ZERO)).unwrap(),
+            |_, _, mut server| server.write_all(b"unread").unwrap(),
+        ];
+        for cause in causes {
+            let (link, client, server) = connect();
+            cause(link, &client, &server);
+            sleep(1);
+            drop(client);
+            assert_eq!(drain(&server), ("".into(), Some(ConnectionReset), 0));
+        }
+    });
+}
+
+#[test]
+fn stalled_bytes_arrive_after_a_one_sided_reset() {
+    simulate(|| {
+        let (_, mut client, mut server) = connect();
+        kernel::set_tap(|link, side, io| {
+            if io == Io::Wrote(b"late") {
+                link.id.stall(side, 20 * SECOND);
+                link.id.reset_side(side);
+            }
+        });
+        client.write_all(b"late").unwrap();
+        assert_eq!(drain(&client), ("".into(), Some(ConnectionReset), 0));
+        drop(client);
+        server.write_all(b"discarded").unwrap();
+        assert_eq!(drain(&server), ("late".into(), None, 20));
+    });
+}
+
+#[test]
+fn a_choked_socket_accepts_a_partial_write() {
+    simulate(|| {
+        let (link, mut client, _server) = connect();
+        link.id.choke(Side::Client, 3);
+        client.set_nonblocking(true).unwrap();
+        assert_eq!(client.write(b"hello").unwrap(), 3);
+        sleep(10);
+        assert_eq!(client.write(b"lo").unwrap_err().kind(), WouldBlock);
+    });
+}
+
+#[test]
+fn a_kill_from_the_tap_closes_the_socket() {
+    simulate(|| {
+        let listener = on(host(1), || TcpListener::bind(SERVER).unwrap());
+        kernel::set_tap(|_, _, _| Pid::current().into_iter().for_each(Pid::kill));
+        host(2).spawn(|| {
+            let mut socket = TcpStream::connect(SERVER).unwrap();
+            socket.write_all(b"first").unwrap();
+            socket.write_all(b"second").unwrap();
+        });
+        sleep(1);
+        assert_eq!(drain(&listener.accept().unwrap().0), ("first".into(), None, 0));
+    });
+}
