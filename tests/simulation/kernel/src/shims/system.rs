@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use libc::{CLOCK_MONOTONIC, CLOCK_REALTIME, c_char, c_int, c_long, c_uint, clockid_t, timespec};
 use rand::RngExt;
 
+use super::descriptors::fcntl;
 use super::intercept::{intercept, status, unsupported};
 use crate::model::scheduler::Wait;
 use crate::runtime::{block, with};
@@ -48,6 +49,7 @@ intercept!(
                 status(futex_wait(&*(a as *const AtomicU32), c as u32, deadline)).into()
             }
             (libc::SYS_getrandom, _) => getrandom(a as *mut u8, b, 0) as c_long,
+            (libc::SYS_fcntl, _) => fcntl(a as c_int, b as c_int, c).into(),
             (libc::SYS_gettid | libc::SYS_statx, _) => real::syscall(number, a, b, c, d, e, f),
             _ => unsupported(format_args!("syscall({number}, {a:#x}, {b:#x})")),
         }
