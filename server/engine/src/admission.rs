@@ -64,11 +64,13 @@ impl Engine {
             was_replicated: admitted.was_replicated,
         };
         self.pipeline.answer(&mut self.connections, connection, answer, dependency);
+        self.reserve_if_detached(connection, id);
     }
 
     /// Ends a grant. If it is the key's last one, the head of the queue is granted in the same batch.
     pub(crate) fn end_grant(&mut self, now: Nanos, id: GrantId, expired: bool) {
         let Some(lock) = self.locks.lock_of(id) else { return };
+        self.end_reservation(id);
         if !id.is_exclusive() && self.locks.get(lock).is_some_and(|lock| lock.holder_count() > 1) {
             self.remove_grant(lock, id, expired);
             return self.update_admissible(lock);

@@ -78,6 +78,8 @@ impl Engine {
             )?;
             running += usize::from(timer.is_some());
         }
+        let is_unused = |&id: &GrantId| self.locks.grant(id).is_some_and(|grant| !grant.verified);
+        ensure(self.reservations.keys().all(is_unused), "no client relies on a reserved grant")?;
         ensure(running == self.leases.len(), "each lease timer belongs to a current grant")
     }
 

@@ -47,6 +47,7 @@ impl Engine {
         }
         self.stats.given_back += 1;
         self.stats.released += 1;
+        self.end_reservation(id);
         self.replace_grant(now, id, false, (holder, secs));
         if let Some(grant) = self.locks.grant_mut(id) {
             grant.verified = is_in_use && !fault!(RevokesClaimsInUse);

@@ -135,6 +135,10 @@ impl Connections {
         }
     }
 
+    pub(crate) const fn has_detached(&self) -> bool {
+        !self.grace_timers.is_empty()
+    }
+
     pub(crate) fn next_deadline(&self) -> Option<Nanos> {
         self.grace_timers.next_deadline()
     }

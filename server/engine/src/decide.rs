@@ -181,6 +181,9 @@ impl Engine {
             grant.verified = !fault!(RevokesVerifiedGrants);
             grant.connection = connection;
             let answer = Answer::Verified { token: grant.token, owner, share: self.locks.share(id), key };
+            if !fault!(VerifyKeepsReservation) {
+                self.end_reservation(id);
+            }
             return self.answer(connection, answer, CommitDependency::Commit);
         }
         if let Some(lock) = held

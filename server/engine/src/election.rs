@@ -45,6 +45,7 @@ impl Engine {
             // As for a renewal, a client that presents the token has received the grant.
             (grant.verified, grant.connection) = (true, connection);
         }
+        self.end_reservation(id);
         self.answer(connection, Answer::Declared { token, key }, CommitDependency::Commit);
     }
 

@@ -1,6 +1,6 @@
 //! The engine's public API. The logic is in `decide`, `admission` and `transitions`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ticketing_timers::Timers;
 
@@ -112,6 +112,8 @@ pub struct Engine {
     pub(crate) mode: Mode,
     pub(crate) locks: Locks,
     pub(crate) leases: Timers<GrantId>,
+    /// The entry number of each grant's [reservation](crate::reservation).
+    pub(crate) reservations: BTreeMap<GrantId, u64>,
     pub(crate) waiters: Waiters,
     /// The generation and lock ID of each shared key whose first waiter fits. Ordering by
     /// generation makes the output independent of how lock IDs are allocated.
@@ -144,6 +146,7 @@ impl Engine {
             mode: Mode::Serving,
             locks: Locks::new(seed),
             leases: Timers::new(),
+            reservations: BTreeMap::new(),
             waiters: Waiters::new(seed),
             admissible: BTreeSet::new(),
             observers: Observers::default(),

@@ -1,10 +1,12 @@
 //! Long waits. No request waits for more than 255 s, but a client can keep extending its wait.
 //!
-//! Extensions are not logged. A new leader instead restarts the wait of every acquire with a limit.
+//! Deadlines are not logged. A new leader instead restarts the wait of every acquire with a limit. A changed
+//! limit is logged, because a new leader admits waiters before they have reattached.
 
 use crate::engine::Engine;
-use crate::types::{Answer, ConnId, Nanos};
-use crate::waiters::NewWaiter;
+use crate::pipeline::CommitDependency;
+use crate::types::{Answer, ConnId, Effect, Nanos};
+use crate::waiters::{NewWaiter, Waiter};
 
 /// A request to extend a wait.
 #[derive(Clone, Copy, Debug)]
@@ -25,10 +27,11 @@ impl Engine {
             let waiters = waiters.filter(|(_, waiter)| waiter.connection == connection && waiter.limit > 0);
             waiters.map(|(id, waiter)| (waiter.position, id)).min()
         });
+        let mut needs_commit = false;
         match (lock, found) {
             (Some(lock), Some((_, id))) => {
                 self.waiters.extend(id, received, wait_secs);
-                self.waiters.change_limit(id, limit);
+                needs_commit = self.change_limit(id, limit, key);
                 self.update_admissible(lock);
             }
             (Some(lock), None) if fault!(ExtendCreatesPlace) => {
@@ -42,6 +45,24 @@ impl Engine {
         }
         let (place, waiters) = self.rank(lock, found.map(|(position, _)| position));
         let answer = Answer::Extended { owner, place, waiters, key };
-        self.pipeline.answer_immediately(&mut self.connections, connection, answer);
+        if needs_commit {
+            self.answer(connection, answer, CommitDependency::Commit);
+        } else {
+            self.pipeline.answer_immediately(&mut self.connections, connection, answer);
+        }
+    }
+
+    /// Changes the limit of a waiter and of its queue entry. Returns whether the response must wait for a
+    /// commit. A repeated limit waits too, because the first change may not have committed.
+    fn change_limit(&mut self, id: u32, limit: u16, key: &[u8]) -> bool {
+        let before = self.waiters.change_limit(id, limit);
+        let logged = before.filter(|waiter| waiter.is_replicated && !fault!(LimitChangeIsNotLogged));
+        if let Some(Waiter { owner, arrival: place, lease_secs, .. }) = logged.filter(|it| it.limit != limit)
+        {
+            // The same number keeps the position.
+            self.pipeline.stage(Effect::Leave { place });
+            self.pipeline.stage(Effect::WaitWithLimit { key, owner, place, lease_secs, limit });
+        }
+        logged.is_some()
     }
 }

@@ -135,4 +135,10 @@ faults! {
     ValueSurvivesHandOff,
     /// An observer gets its response without a commit.
     ObservesWithoutCommit,
+    /// A waiter's new limit is known only to the leader.
+    LimitChangeIsNotLogged,
+    /// A new leader treats an unclaimed grant as delivered, so it lasts for its whole lease.
+    RestoresUnclaimedAsDelivered,
+    /// A verified grant stays reserved in the log, so a new leader revokes it.
+    VerifyKeepsReservation,
 }

@@ -36,6 +36,7 @@
 //! | hand-off | The end of one exclusive grant and the next one of the same key, as one atomic effect. |
 //! | attach | A request that resumes an acquire on a new connection. |
 //! | claim | An attach by the current holder, which yields a new token and a new lease. |
+//! | reservation | The log record of a grant that no client has received. |
 //! | verify | A request that determines the outcome of an acquire whose response was lost. |
 //! | tombstone | The record of a negative verify. It rejects that acquire if it arrives late. |
 //!
@@ -49,7 +50,7 @@
 //! pipeline.rs                   batches and responses that await a commit
 //! locks.rs, queue.rs, ...       keys, grants, waiters, observers, connections and tombstones
 //! record.rs, replica.rs, table/ the log encoding and the replicated state machine
-//! decider.rs, restore.rs        a node's engines, one per leadership epoch
+//! decider.rs, restore.rs        a node's engines, one per leadership epoch; what survives a failover
 //! ```
 //!
 //! # Invariants
@@ -122,6 +123,7 @@ mod queue;
 pub mod record;
 mod renew;
 mod replica;
+mod reservation;
 mod restore;
 mod small_map;
 mod store;

@@ -546,6 +546,7 @@ pub(crate) fn if_rejected(original: PendingAnswer) -> Answer<'static> {
             Answer::Elsewhere { owner, key }
         }
         Answer::Granted { owner, key, .. } => Answer::Busy { owner, key },
+        Answer::Extended { owner, waiters, key, .. } => Answer::Extended { owner, place: 0, waiters, key },
         Answer::Observed { id, key, .. } => Answer::ObserveRejected { id, key },
         // As far as this node knows, the previous grant is still valid.
         Answer::Claimed { owner, key, .. } | Answer::Unknown { owner, key } => {
@@ -554,7 +555,6 @@ pub(crate) fn if_rejected(original: PendingAnswer) -> Answer<'static> {
         Answer::TimedOut { .. }
         | Answer::Busy { .. }
         | Answer::AcquireRejected { .. }
-        | Answer::Extended { .. }
         | Answer::Declared { .. }
         | Answer::DeclareRejected { .. }
         | Answer::ObserveRejected { .. }

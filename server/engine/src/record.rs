@@ -20,7 +20,8 @@
 //! | 13 | wait with a limit | lease (1), limit (2), owner (8), queue entry number (8) |
 //! | 14 | declare | token (8), length of the value (1), value |
 //!
-//! Kinds 2, 3 and 10 also apply to shares. Kind 11 is unassigned.
+//! Kinds 2, 3 and 10 also apply to shares. Kind 11 is unassigned. Kind 8 with an empty key is a
+//! [reservation](crate::QueueEntryRef::reserved_token).
 //!
 //! ```
 //! use ticketing_engine::{Effect, record};

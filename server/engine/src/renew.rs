@@ -25,6 +25,9 @@ impl Engine {
         if fault!(RenewsBySlot) && found.is_none() {
             found = self.locks.find(key).and_then(|lock| self.locks.grants_of(lock).last());
         }
+        if let Some(id) = found {
+            self.end_reservation(id);
+        }
         let is_leader = found.and_then(|id| self.locks.value(self.locks.lock_of(id)?)).is_some();
         let max_hold_secs = if is_leader { self.limits.leader_hold_secs } else { self.max_hold_secs };
         let Some((id, grant)) = found.and_then(|id| Some((id, self.locks.grant_mut(id)?))) else {

@@ -1,8 +1,31 @@
 //! Builds a new leader's engine from the replicated table.
+//!
+//! Every field of the engine is replicated, derived or safe to lose. A new field needs a row here.
+//!
+//! | State | After a failover |
+//! |---|---|
+//! | Grant: key, owner, token, share, value, lease | Replicated. The lease runs from its proposal. |
+//! | Grant: `held_since` | Derived. Each table counts the hold time, and renewals log it. |
+//! | Grant: `verified`, `is_unclaimed`; `reservations` | Replicated as a [reservation](crate::reservation). A grant without one counts as in use. |
+//! | Grant: `claims` | Lost. Each leader allows one more claim at the hold limit, or restarts a hold that no client has received. |
+//! | Grant: `connection` | Lost. It is only reported, and the next renewal sets it. |
+//! | Waiter: key, owner, `arrival`, `limit`, `wait_secs` | Replicated with a delay. A waiter without an entry loses its position, and its attach reports that. |
+//! | Waiter: `connection`, `received`, a changed `lease_secs` | Lost. The attach sets them, also for a grant that precedes it. |
+//! | Waiter: an extended deadline | Lost. The wait restarts at the maximum, and the client enforces its own deadline. |
+//! | Waiter: `position`, `keeps_place`, `is_replicated` | Derived from the entries and their order. |
+//! | `tombstones`, `next_token` | Replicated. Tombstone quotas end with their connections. |
+//! | `leases`, `admissible`, `backlog_at`, occupancy, indexes | Derived. |
+//! | `connections` | Lost. Waiters and reserved grants get a new grace period to find the leader. |
+//! | `observers` | Lost. Clients repeat the request with the last token that they have seen. |
+//! | `pipeline` | Lost. No response that depends on an uncommitted batch has been sent. |
+//! | `renews`, `extended_records` | Derived from the feature level, by the caller. |
+//! | `limits`, `place_grace_secs`, `max_hold_secs`, `seed`, `mode`, `stats`, `expired` | Local to each node. |
+
+use std::collections::BTreeMap;
 
 use crate::config::Config;
 use crate::engine::Engine;
-use crate::grant::{Grant, Holder};
+use crate::grant::{Grant, GrantId, Holder};
 use crate::lease::seconds;
 use crate::table::{LockRef, QueueEntryRef, Table};
 use crate::types::{ConnId, Effect, Nanos, Share};
@@ -15,7 +38,8 @@ impl Engine {
     /// commit. Leases and tombstones keep the start times in the table; any that have already
     /// expired are due at the first [`Tick`](crate::Input::Tick). Replicated waiters keep their
     /// order and have a grace period from `now` in which to reattach. Those with a limit also get a
-    /// new wait of 255 s, and those that fit are admitted at the first input.
+    /// new wait of 255 s, and those that fit are admitted at the first input. A grant that the log
+    /// records as unclaimed is revoked unless its owner reattaches within the same period.
     ///
     /// The first token is the greater of the table's next token and the one in `config`. The engine
     /// must use the same clock as the table.
@@ -55,6 +79,12 @@ impl Engine {
             engine.tombstones.committed(tombstone.owner, tombstone.key, tombstone.since);
         }
         engine.restore_waiters(now, table);
+        engine.restore_reservations(now, table);
+        if engine.connections.get(ConnId::FORMER).is_some() {
+            // Limits do not apply to queue entries that were already admitted.
+            engine.connections.entry(ConnId::FORMER).has_attached = true;
+            engine.connections.detach(now, ConnId::FORMER, engine.place_grace_secs.max(1));
+        }
         engine
     }
 
@@ -74,7 +104,7 @@ impl Engine {
 
     /// Restores the replicated waiters, ahead of any that arrive at this leader.
     fn restore_waiters(&mut self, now: Nanos, table: &Table) {
-        let mut places = table.places().collect::<Vec<_>>();
+        let mut places = table.places().filter(|it| it.reserved_token().is_none()).collect::<Vec<_>>();
         if fault!(NewLeaderReversesQueues) {
             places.reverse();
         }
@@ -113,10 +143,34 @@ impl Engine {
             }
         }
         self.backlog_at = now;
-        if self.waiters.len() > 0 {
-            // Limits do not apply to queue entries that were already admitted.
-            self.connections.entry(ConnId::FORMER).has_attached = true;
-            self.connections.detach(now, ConnId::FORMER, self.place_grace_secs.max(1));
+    }
+
+    /// Marks the restored grants that have a reservation as unclaimed.
+    fn restore_reservations(&mut self, now: Nanos, table: &Table) {
+        let reservations = || table.places().filter_map(|it| Some((it.reserved_token()?, it.place)));
+        let mut grants: BTreeMap<u64, Option<GrantId>> =
+            reservations().map(|(token, _)| (token, None)).collect();
+        if grants.is_empty() {
+            return;
+        }
+        for held in table.locks().chain(table.shares().map(|(held, _)| held)) {
+            if let Some(id) = grants.get_mut(&held.token) {
+                *id = self.locks.find_grant(held.key, held.token);
+            }
+        }
+        self.connections.entry(ConnId::FORMER);
+        for (token, place) in reservations() {
+            self.waiters.skip_entry_number(place);
+            if let Some(id) = grants.remove(&token).flatten()
+                && let Some(grant) = self.locks.grant_mut(id)
+                && !fault!(RestoresUnclaimedAsDelivered)
+            {
+                grant.verified = false;
+                self.reservations.insert(id, place);
+                self.keep_unclaimed(now, ConnId::FORMER, (id, token));
+            } else {
+                self.pipeline.stage(Effect::Leave { place });
+            }
         }
     }
 }

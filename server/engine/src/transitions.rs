@@ -129,7 +129,12 @@ impl Engine {
     }
 
     /// Holds a grant for its owner to claim. Returns false if the acquire's connection is closed.
-    fn keep_unclaimed(&mut self, now: Nanos, connection: ConnId, (id, token): (GrantId, u64)) -> bool {
+    pub(crate) fn keep_unclaimed(
+        &mut self,
+        now: Nanos,
+        connection: ConnId,
+        (id, token): (GrantId, u64),
+    ) -> bool {
         let Some(unclaimed) = self.connections.unclaimed_mut(connection) else { return false };
         if unclaimed.insert(token, id).is_some() {
             return true;
@@ -144,6 +149,8 @@ impl Engine {
             self.leases.cancel(timer);
             grant.lease = Some(self.leases.set(now, u16::from(self.place_grace_secs), id));
         }
+        self.reserve(id);
+        self.pipeline.cut();
         true
     }
 
@@ -274,6 +281,7 @@ impl Engine {
         self.reject_observers();
         self.connections.end_graces();
         self.admissible.clear();
+        self.reservations.clear();
         self.locks = Locks::new(self.seed);
         self.leases = ticketing_timers::Timers::new();
         self.waiters = Waiters::new(self.seed);

@@ -207,7 +207,8 @@ pub enum Input<'a> {
     Refused(Seq),
     /// The outcome of the batch with this sequence number is indeterminate. This also ends the epoch.
     Unknown(Seq),
-    /// Enables or disables renewals. They may be enabled only if every node can decode renewal records.
+    /// Enables or disables renewals and reservations. They may be enabled only if every node can decode
+    /// log records 8 to 10.
     Renewals(bool),
     /// Enables or disables [`Request::AcquireWithLimit`] and [`Request::Declare`]. They may be
     /// enabled only if every node can decode log records 12 to 14 and version 3 snapshots.
@@ -500,10 +501,11 @@ pub enum Effect<'a> {
         token: u64,
         /// Length of the lease from now on, in seconds.
         lease_secs: u8,
-        /// The hold time so far, in seconds.
+        /// The hold time so far, in seconds, rounded up.
         held_secs: u32,
     },
-    /// Adds a queue entry for a held key.
+    /// Adds a queue entry for a held key, or with an empty key a
+    /// [reservation](crate::QueueEntryRef::reserved_token).
     Wait {
         /// The lock's name.
         key: &'a [u8],
@@ -532,7 +534,8 @@ pub enum Effect<'a> {
         /// The waiter's limit, at least 1.
         limit: u16,
     },
-    /// Removes a queue entry. The waiter has left, or the same batch grants it the key.
+    /// Removes a queue entry. The waiter has left, or the same batch grants it the key or adds the
+    /// entry again with another limit.
     Leave {
         /// The entry number.
         place: u64,

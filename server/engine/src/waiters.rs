@@ -189,11 +189,21 @@ impl Waiters {
         }
     }
 
-    /// Replaces a waiter's limit, unless the old or the new one is exclusive.
-    pub(crate) fn change_limit(&mut self, id: u32, limit: u16) {
-        if let Some(waiter) = self.store.get_mut(id).filter(|waiter| waiter.limit > 1 && limit > 1) {
-            waiter.limit = limit;
-        }
+    /// Replaces a waiter's limit and returns its previous state, unless the old or the new limit is exclusive.
+    pub(crate) fn change_limit(&mut self, id: u32, limit: u16) -> Option<Waiter> {
+        let waiter = self.store.get_mut(id).filter(|waiter| waiter.limit > 1 && limit > 1)?;
+        Some(std::mem::replace(waiter, Waiter { limit, ..*waiter }))
+    }
+
+    /// Allocates the number of a log entry that belongs to no waiter.
+    pub(crate) const fn take_entry_number(&mut self) -> u64 {
+        self.next_arrival += 1;
+        self.next_arrival - 1
+    }
+
+    /// Makes all later entry numbers greater than `place`.
+    pub(crate) fn skip_entry_number(&mut self, place: u64) {
+        self.next_arrival = self.next_arrival.max(place.saturating_add(1));
     }
 
     /// Returns whether [`Waiters::write_next`] has work, now or later. It initially returns true
@@ -260,7 +270,7 @@ impl Waiters {
         if let Some(waiter) = self.store.get_mut(id) {
             (waiter.arrival, waiter.is_replicated) = (place, true);
             self.replicated += 1;
-            self.next_arrival = self.next_arrival.max(place.saturating_add(1));
+            self.skip_entry_number(place);
         }
     }
 

@@ -18,6 +18,8 @@ mod cluster;
 mod election;
 #[path = "behaviour/epoch.rs"]
 mod epoch;
+#[path = "behaviour/scenarios/failover.rs"]
+mod failover;
 #[path = "behaviour/fixture.rs"]
 mod fixture;
 #[path = "behaviour/lockstep.rs"]
@@ -96,8 +98,14 @@ fn fault_is_reported_at_the_step_that_triggers_it() {
     }
 }
 
-/// The faults of shares, long waits and elections, each with a scenario that detects it.
-const INTERLEAVINGS: [(Fault, fn()); 15] = [
+/// The faults of shares, long waits, elections and failover, each with a scenario that detects it.
+const INTERLEAVINGS: [(Fault, fn()); 18] = [
+    (Fault::LimitChangeIsNotLogged, failover::changed_limit_survives_a_failover::<Engine>),
+    (
+        Fault::RestoresUnclaimedAsDelivered,
+        failover::dead_waiter_delays_a_new_leader_by_the_grace_period::<Engine>,
+    ),
+    (Fault::VerifyKeepsReservation, failover::grant_in_use_is_not_revoked_by_a_new_leader::<Engine>),
     (Fault::ReadersBarge, shares::reader_queues_behind_a_waiting_writer::<Engine>),
     (Fault::IgnoresHolderLimits, shares::smallest_limit_applies::<Engine>),
     (Fault::NoAdmissionOnLeave, shares::departing_writer_unblocks_readers::<Engine>),

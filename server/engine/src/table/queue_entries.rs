@@ -28,7 +28,7 @@ const TIMES: u64 = 1 << TIME_BITS;
 /// The remaining bits hold the offset of the entry number.
 const NUMBERS: u64 = 1 << (u64::BITS - TIME_BITS);
 
-/// A replicated queue entry: one waiter for a held key.
+/// A replicated queue entry: one waiter for a held key, or a [reservation](Self::reserved_token).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueEntryRef<'a> {
     /// The lock's name.
@@ -89,6 +89,13 @@ struct Names {
 }
 
 impl QueueEntryRef<'_> {
+    /// If this entry is a reservation and not a waiter, returns the token of the grant that no client has
+    /// received. A reservation has the empty key, which no lock has, and the token in place of an owner.
+    #[must_use]
+    pub const fn reserved_token(&self) -> Option<u64> {
+        if self.key.is_empty() { Some(self.owner) } else { None }
+    }
+
     /// Returns this entry's contribution to the table digest.
     pub(super) fn digest(self) -> u64 {
         digest::of_place(self.key, self.owner, self.place, [self.wait_secs, self.lease_secs], self.limit)

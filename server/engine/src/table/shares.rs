@@ -109,12 +109,13 @@ impl Shares {
         &mut self,
         key: &'k [u8],
         token: u64,
-        lease: (Nanos, u8, u32),
+        (since, lease_secs, held_secs): (Nanos, u8, u32),
     ) -> Option<[(LockRef<'k>, Share); 2]> {
         let hash = self.keys.seed().of_key(key);
         let entry = self.keys.find_mut(hash, |it| *it.key == *key)?.by_token.get_mut(token)?;
         let before = entry.view(key, token);
-        (entry.since, entry.lease_secs, entry.held_secs) = lease;
+        entry.held_secs = before.0.held_secs_at(since, held_secs);
+        (entry.since, entry.lease_secs) = (since, lease_secs);
         Some([before, entry.view(key, token)])
     }
 

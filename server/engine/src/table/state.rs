@@ -20,8 +20,8 @@ use crate::types::{Effect, MILLISECOND, Nanos, Share};
 ///
 /// A node applies every committed batch, and builds an engine from the table when it becomes the
 /// leader ([`Engine::restore`](crate::Engine::restore)). Times use the node's own clock and are at
-/// or after the proposal of the grant or tombstone. They are the only part that differs between
-/// nodes.
+/// or after the proposal of the grant or tombstone. They and the hold times are the only parts that
+/// differ between nodes.
 ///
 /// Cloning is O(1) and copy-on-write, so a snapshot can be written from a clone without blocking updates.
 ///
@@ -262,7 +262,8 @@ impl Table {
         self.tombstones.check()?;
         self.places.check()?;
         ensure(
-            self.places().all(|place| self.current_token(place.key).is_some()),
+            self.places()
+                .all(|place| place.reserved_token().is_some() || self.current_token(place.key).is_some()),
             "each queue entry is for a held key",
         )?;
         for LockRef { key, token, .. } in self.locks() {
@@ -375,7 +376,7 @@ impl Table {
     ) -> Result<(), Rule> {
         let hash = self.locks.seed().of_key(key);
         let [before, after] = if let Some(lock) = self.locks.find_mut(hash, |lock| lock.is(key, token)) {
-            let before = lock.digest();
+            let (before, held_secs) = (lock.digest(), lock.view().held_secs_at(since, held_secs));
             (lock.since, lock.lease_secs, lock.held_secs) = (since, lease_secs, held_secs);
             [before, lock.digest()]
         } else if let Some(renewed) = self.shares.renew(key, token, (since, lease_secs, held_secs)) {

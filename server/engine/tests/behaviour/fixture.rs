@@ -1,10 +1,10 @@
 //! A fixture that drives an engine or a model in scripted tests.
 
-use ticketing_engine::{Config, ConnId, Effect, Input, Limits, Nanos, Request, SECOND, Seq, Table};
+use ticketing_engine::{Config, ConnId, Effect, Input, Limits, Nanos, Request, SECOND, Seq, Table, record};
 
 use crate::model::Key;
 use crate::model_table::ModelTable;
-use crate::state_machine::StateMachine;
+use crate::state_machine::{StateMachine, describe_effects};
 
 /// The key that most scenarios use.
 pub(crate) const K: Key = b"k";
@@ -22,6 +22,11 @@ pub(crate) struct Fixture<M> {
     machine: M,
     pub(crate) now: Nanos,
     in_flight: Vec<Seq>,
+    /// The result of all sealed batches.
+    pub(crate) table: Table,
+    model_table: ModelTable,
+    /// The records that `model_table` lacks. It accepts only the usual keys, so it catches up at a failover.
+    unapplied: Vec<(Nanos, Vec<u8>)>,
 }
 
 /// Returns a configuration with limits that no scenario reaches.
@@ -44,7 +49,15 @@ pub(crate) fn high_limits() -> Config {
 
 impl<M: StateMachine> Fixture<M> {
     pub(crate) fn new(config: &Config) -> Self {
-        Self { machine: M::new(config), now: BEGIN, in_flight: Vec::new() }
+        let (table, model_table) = (Table::new([8, 9]), ModelTable::default());
+        Self {
+            machine: M::new(config),
+            now: BEGIN,
+            in_flight: Vec::new(),
+            table,
+            model_table,
+            unapplied: Vec::new(),
+        }
     }
 
     /// Restores a machine from these effects, each applied the given time before the usual start time.
@@ -55,7 +68,20 @@ impl<M: StateMachine> Fixture<M> {
             table.apply(now - ago, effect).unwrap();
             model_table.apply(now - ago, effect).unwrap();
         }
-        Self { machine: M::restore(now, config, &table, &model_table), now, in_flight: Vec::new() }
+        let machine = M::restore(now, config, &table, &model_table);
+        Self { machine, now, in_flight: Vec::new(), table, model_table, unapplied: Vec::new() }
+    }
+
+    /// Replaces the machine with a new leader that has received a snapshot of all sealed batches.
+    pub(crate) fn fail_over(&mut self, config: &Config) {
+        for (since, bytes) in self.unapplied.drain(..) {
+            record::decode(&bytes).unwrap().for_each(|effect| self.model_table.apply(since, effect).unwrap());
+        }
+        let mut snapshot = Vec::new();
+        self.table.write(self.now, &mut snapshot);
+        self.table = Table::read(self.now, [8, 9], &snapshot).unwrap();
+        self.machine = M::restore(self.now, config, &self.table, &self.model_table);
+        self.in_flight.clear();
     }
 
     pub(crate) fn handle(&mut self, input: Input<'static>) {
@@ -128,8 +154,12 @@ impl<M: StateMachine> Fixture<M> {
 
     /// Seals a batch and returns its effects, "barrier" if it is empty, or "-" if there is none.
     pub(crate) fn seal(&mut self) -> String {
-        let Some((seq, effects)) = self.machine.seal() else { return NOTHING.to_owned() };
+        let Some((seq, bytes)) = self.machine.seal() else { return NOTHING.to_owned() };
         self.in_flight.push(seq);
+        let effects = record::decode(&bytes).unwrap();
+        self.table.apply_batch(self.now, effects.clone()).unwrap();
+        let effects = describe_effects(effects);
+        self.unapplied.push((self.now, bytes));
         if effects.is_empty() { "barrier".to_owned() } else { effects.join("; ") }
     }
 

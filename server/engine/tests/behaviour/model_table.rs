@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::hash::Hasher as _;
 
 use siphasher::sip::SipHasher13;
-use ticketing_engine::{Effect, LockRef, Nanos, QueueEntryRef, Share, Table};
+use ticketing_engine::{Effect, LockRef, Nanos, QueueEntryRef, SECOND, Share, Table};
 
 use crate::fixture::{K, OTHER, THIRD, VALUES};
 use crate::model::Key;
 use crate::schedule::KEYS;
 use crate::state_machine::{effect as describe, known};
 
-const ALL_KEYS: [Key; 6] = [KEYS[0], KEYS[1], KEYS[2], K, OTHER, THIRD];
+const ALL_KEYS: [Key; 7] = [KEYS[0], KEYS[1], KEYS[2], K, OTHER, THIRD, b""];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ModelLock {
@@ -71,6 +71,13 @@ impl ModelTable {
                 let share = self.shares.get_mut(&(key, token)).map(|(lock, _)| lock);
                 let lock = self.locks.get_mut(key).filter(|lock| lock.token == token).or(share);
                 let renew = |lock: &mut ModelLock| {
+                    // The node's own count stands if rounding explains its difference from the leader's.
+                    let own = u64::from(lock.held_secs) + (now / SECOND).saturating_sub(lock.since / SECOND);
+                    let held_secs = if now > lock.since && (own..=own + 2).contains(&held_secs.into()) {
+                        own.try_into().unwrap()
+                    } else {
+                        held_secs.saturating_sub((!now.is_multiple_of(SECOND)).into())
+                    };
                     (lock.lease_secs, lock.since, lock.held_secs) = (lease_secs, now, held_secs);
                 };
                 lock.map(renew).is_some()
@@ -79,7 +86,7 @@ impl ModelTable {
                 let since = now.saturating_sub(u64::from(waited_ms) * 1_000_000);
                 let key = known(&ALL_KEYS, key);
                 let queued = ModelQueueEntry { key, owner, wait_secs, lease_secs, limit: 0, since };
-                self.is_held(key) && self.places.insert(place, queued).is_none()
+                (key.is_empty() || self.is_held(key)) && self.places.insert(place, queued).is_none()
             }
             Effect::WaitWithLimit { key, owner, place, lease_secs, limit } => {
                 let key = known(&ALL_KEYS, key);

@@ -1,6 +1,8 @@
 //! The interface shared by the engine and the model, and text descriptions of inputs and outputs.
 
-use ticketing_engine::{Answer, Config, ConnId, Effect, Engine, Input, Nanos, Request, Seq, Share, Table};
+use ticketing_engine::{
+    Answer, Config, ConnId, Effect, Engine, Input, Nanos, Request, Seq, Share, Table, record,
+};
 
 use crate::model::{Key, Model};
 use crate::model_table::ModelTable;
@@ -11,8 +13,8 @@ pub(crate) trait StateMachine {
     /// Restores a machine. Both tables have the same content.
     fn restore(now: Nanos, config: &Config, table: &Table, model_table: &ModelTable) -> Self;
     fn handle(&mut self, now: Nanos, input: Input<'static>);
-    /// Returns the sequence number of the batch and descriptions of its effects.
-    fn seal(&mut self) -> Option<(Seq, Vec<String>)>;
+    /// Returns the sequence number of the batch and its log record.
+    fn seal(&mut self) -> Option<(Seq, Vec<u8>)>;
     /// Returns descriptions of the responses.
     fn drain(&mut self) -> Vec<String>;
     fn next_deadline(&self) -> Option<Nanos>;
@@ -32,10 +34,10 @@ impl StateMachine for Engine {
         self.check().unwrap();
     }
 
-    fn seal(&mut self) -> Option<(Seq, Vec<String>)> {
+    fn seal(&mut self) -> Option<(Seq, Vec<u8>)> {
         let batch = Self::seal(self)?;
         self.check().unwrap();
-        let sealed = (batch.seq(), describe_effects(batch.effects()));
+        let sealed = (batch.seq(), encode(batch.effects()));
         self.recycle(batch);
         Some(sealed)
     }
@@ -65,9 +67,9 @@ impl StateMachine for Model {
         Self::handle(self, now, input);
     }
 
-    fn seal(&mut self) -> Option<(Seq, Vec<String>)> {
+    fn seal(&mut self) -> Option<(Seq, Vec<u8>)> {
         let (seq, effects) = Self::seal(self)?;
-        Some((seq, describe_effects(effects.into_iter())))
+        Some((seq, encode(effects.into_iter())))
     }
 
     fn drain(&mut self) -> Vec<String> {
@@ -77,6 +79,12 @@ impl StateMachine for Model {
     fn next_deadline(&self) -> Option<Nanos> {
         Self::next_deadline(self)
     }
+}
+
+fn encode<'a>(effects: impl Iterator<Item = Effect<'a>>) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    record::encode(effects, &mut bytes);
+    bytes
 }
 
 /// Describes effects. Consecutive `Leave` effects are sorted, because their order is unspecified.
@@ -158,6 +166,7 @@ pub(crate) fn effect(effect: Effect<'_>) -> String {
         Effect::Renew { key, token, lease_secs, held_secs } => {
             format!("renew {} {token} for {lease_secs} s after {held_secs} s", name(key))
         }
+        Effect::Wait { key: b"", owner: token, place, .. } => format!("reserve {token} at {place}"),
         Effect::Wait { key, owner, place, wait_secs, waited_ms, lease_secs } => {
             let key = name(key);
             format!(

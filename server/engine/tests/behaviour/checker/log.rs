@@ -170,7 +170,8 @@ impl Checker {
                 format!("ORPH: {} {token} was held until expiry although no client knew of it", name(key))
             });
         } else if !asked {
-            require(&mut self.violations, of_this_epoch, || {
+            let may_revoke = of_this_epoch || self.is_reserved(token);
+            require(&mut self.violations, may_revoke, || {
                 format!("LOST: {} {token} was revoked by an engine that did not grant it", name(key))
             });
             let was_never_sent = !grant.sent && self.abandoned.contains_key(&(grant.owner, key));
@@ -243,10 +244,19 @@ impl Checker {
                     _ => false,
                 }
             }
+            Effect::Wait { key: b"", owner: token, place, .. } => {
+                let is_unused =
+                    |it: &Grant| !it.verified && (!it.sent || self.undelivered.contains(&(token, it.key)));
+                self.held.contains_key(&token)
+                    && self.grants.get(&token).is_some_and(is_unused)
+                    && self.reservations.insert(place, token).is_none()
+            }
             Effect::Wait { key, owner, place, .. } | Effect::WaitWithLimit { key, owner, place, .. } => {
                 self.holders(key).count() > 0 && self.places.insert(place, (owner, key)).is_none()
             }
-            Effect::Leave { place } => self.places.remove(&place).is_some(),
+            Effect::Leave { place } => {
+                self.places.remove(&place).is_some() != self.reservations.remove(&place).is_some()
+            }
             Effect::AddTombstone { key, owner } => {
                 let holds = self.holders(key).any(|held| held.owner == owner);
                 self.ever_tombstoned.insert((owner, key));
@@ -282,7 +292,7 @@ impl Checker {
     }
 
     fn own(&self, effect: Effect<'_>) -> Effect<'static> {
-        let own = |key| known(self.keys, key);
+        let own = |key: &[u8]| if key.is_empty() { b"" } else { known(self.keys, key) };
         match effect {
             Effect::Grant { key, owner, token, lease_secs } => {
                 Effect::Grant { key: own(key), owner, token, lease_secs }

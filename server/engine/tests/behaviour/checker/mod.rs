@@ -21,7 +21,7 @@
 //!
 //! One engine is the leader at a time. After a failover only the applied batches of the previous
 //! engine count, whatever else it decides. A lock granted in an earlier epoch ends only by release
-//! or expiry, because the new leader cannot know whether a client received it.
+//! or expiry, unless the log has a reservation for it. No client may learn a token while it is reserved.
 
 mod election;
 mod log;
@@ -146,6 +146,8 @@ pub(crate) struct Checker {
     ever_tombstoned: BTreeSet<(u64, Key)>,
     /// The owner and key of each replicated queue entry.
     places: BTreeMap<u64, (u64, Key)>,
+    /// The token of each committed reservation, by entry number.
+    reservations: BTreeMap<u64, u64>,
     in_flight: BTreeMap<Seq, Vec<Effect<'static>>>,
 
     grants: BTreeMap<u64, Grant>,
@@ -210,6 +212,7 @@ impl Checker {
             tombstones: BTreeMap::new(),
             ever_tombstoned: BTreeSet::new(),
             places: BTreeMap::new(),
+            reservations: BTreeMap::new(),
             in_flight: BTreeMap::new(),
             grants: BTreeMap::new(),
             shares: BTreeMap::new(),
@@ -417,6 +420,10 @@ impl Checker {
     pub(crate) fn sent_to(&self, conn: ConnId) -> Vec<(u64, Key)> {
         let sent = self.grants.iter().filter(|(_, grant)| grant.sent_to == Some(conn));
         sent.map(|(&token, grant)| (token, grant.key)).collect()
+    }
+
+    fn is_reserved(&self, token: u64) -> bool {
+        self.reservations.values().any(|&reserved| reserved == token)
     }
 
     fn stop_relying(&mut self, token: u64, key: Key) {

@@ -161,6 +161,7 @@ impl Checker {
 
     /// Returns the committed grant that a response refers to, if there is one.
     fn committed_grant(&mut self, to: ConnId, (owner, key, token): (u64, Key, u64)) -> Option<Grant> {
+        self.check_not_reserved(token);
         let actual = self
             .grants
             .get_mut(&token)
@@ -205,6 +206,7 @@ impl Checker {
     }
 
     fn check_verified(&mut self, owner: u64, key: Key, token: u64) {
+        self.check_not_reserved(token);
         let actual = self.grants.get_mut(&token).filter(|grant| {
             grant.committed && (grant.owner, grant.key) == (owner, key) && grant.ended != Some(End::Revoked)
         });
@@ -212,6 +214,12 @@ impl Checker {
             Some(grant) => grant.verified = true,
             None => self
                 .violation(format!("REPLY: {} {token} was falsely reported as held by {owner}", name(key))),
+        }
+    }
+
+    fn check_not_reserved(&mut self, token: u64) {
+        if self.is_reserved(token) {
+            self.violation(format!("LOST: {token} was sent to a client, but a new leader would revoke it"));
         }
     }
 

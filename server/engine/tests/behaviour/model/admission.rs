@@ -14,6 +14,7 @@ impl Model {
     /// Ends a grant. If it was the key's last one, the next waiter is granted in the same step.
     pub(super) fn end(&mut self, now: Nanos, ended: u64, expired: bool) {
         let Lock { key, share, .. } = self.locks.remove(&ended).unwrap();
+        self.end_reservation(ended);
         let mut next = None;
         while next.is_none() && self.holders(key).count() == 0 && self.queue(key).count() > 0 {
             next = self.take_head(now, key);
@@ -102,6 +103,9 @@ impl Model {
     fn hold(&mut self, now: Nanos, conn: ConnId, lock: Lock, received: Nanos) {
         let Lock { key, owner, token, share, .. } = lock;
         self.locks.insert(token, lock);
+        if self.detached.contains_key(&conn) {
+            self.reserve(token, key);
+        }
         let ends_ms = ends_ms(now, received, lock.reported_secs.unwrap());
         self.respond_after_commit(conn, key, Answer::Granted { token, owner, ends_ms, share, key });
     }

@@ -24,6 +24,7 @@ impl Model {
         if lock.value.replace(value).is_none() {
             self.effect(Effect::Declare { key, token, value });
         }
+        self.end_reservation(token);
         self.respond_after_commit(conn, key, Answer::Declared { token, key });
     }
 

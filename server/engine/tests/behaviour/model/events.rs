@@ -46,6 +46,7 @@ impl Model {
         if let Some(lock) = self.lock_mut(key, token) {
             lock.reported_secs = None;
         }
+        self.reserve(token, key);
         let grace = u64::from(self.grace_secs) * SECOND;
         let is_short =
             |lock: &Lock| lock.key == key && lock.lease.is_some_and(|lease| lease.due < now + grace);
@@ -140,6 +141,8 @@ impl Model {
                     let of = unsent.iter().find(|(_, unsent, _)| *unsent == token).map(|&(conn, ..)| conn);
                     if let Some(conn) = of.filter(|conn| self.detached.contains_key(conn)) {
                         self.keep_unclaimed(now, conn, token, key);
+                    } else if of.is_some() {
+                        self.undelivered(now, token, key);
                     }
                 }
                 Effect::AddTombstone { key, owner } => {
@@ -157,7 +160,6 @@ impl Model {
                 | Effect::RemoveTombstone { .. } => {}
             }
         }
-        self.revoke(now, self.unsent());
     }
 
     /// Later decisions depend on a lost batch, so the epoch ends.

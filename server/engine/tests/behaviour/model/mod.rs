@@ -142,6 +142,8 @@ pub(crate) struct Model {
     detached: BTreeMap<ConnId, Timer>,
     /// Grants that wait for their owners, and the connection of each acquire.
     unclaimed: BTreeSet<(ConnId, u64, Key)>,
+    /// The entry number of each token that the log records as unclaimed.
+    reservations: BTreeMap<u64, u64>,
     grace_secs: u8,
     max_hold_secs: u64,
     renews: bool,
@@ -176,6 +178,7 @@ impl Model {
             closed: BTreeSet::new(),
             detached: BTreeMap::new(),
             unclaimed: BTreeSet::new(),
+            reservations: BTreeMap::new(),
             grace_secs: config.place_grace_secs,
             max_hold_secs: config.max_hold_secs.into(),
             renews: config.renews,
@@ -281,6 +284,21 @@ impl Model {
 
     fn lock_of(&self, owner: u64, key: Key) -> Option<Lock> {
         self.holders(key).find(|lock| lock.owner == owner).copied()
+    }
+
+    fn reserve(&mut self, token: u64, key: Key) {
+        if self.renews && self.is_revocable(token, key) && !self.reservations.contains_key(&token) {
+            let (owner, place) = (token, self.next_arrival);
+            self.next_arrival += 1;
+            self.reservations.insert(token, place);
+            self.effect(Effect::Wait { key: b"", owner, place, wait_secs: 0, waited_ms: 0, lease_secs: 0 });
+        }
+    }
+
+    fn end_reservation(&mut self, token: u64) {
+        if let Some(place) = self.reservations.remove(&token) {
+            self.effect(Effect::Leave { place });
+        }
     }
 
     fn stop_waiting(&mut self, conn: ConnId) {
@@ -404,6 +422,7 @@ fn rejection(was_replicated: BTreeSet<u64>) -> impl Fn(Key, Answer<'static>) -> 
             Answer::Elsewhere { owner, key }
         }
         Answer::Granted { owner, .. } => Answer::Busy { owner, key },
+        Answer::Extended { owner, waiters, .. } => Answer::Extended { owner, place: 0, waiters, key },
         Answer::Observed { id, .. } => Answer::ObserveRejected { id, key },
         Answer::Claimed { owner, .. } | Answer::Unknown { owner, .. } => Answer::Elsewhere { owner, key },
         _ => Answer::NotLeader,

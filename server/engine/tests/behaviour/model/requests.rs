@@ -78,6 +78,7 @@ impl Model {
                 return self.respond_after_commit(conn, key, Answer::Unknown { owner, key });
             }
             let (ended, token) = (old.token, self.take_token());
+            self.end_reservation(ended);
             let share = old.share;
             if let Some(Share { generation, slot, limit }) = share {
                 self.effect(Effect::Release { key, token: ended });
@@ -170,15 +171,23 @@ impl Model {
     ) {
         let is_match = |it: &Waiter| (it.conn, it.owner, it.key) == (conn, owner, key) && it.limit > 0;
         let place = self.queue(key).position(is_match).map_or(0, |index| index + 1);
+        let [place, waiters] = [place, self.queue(key).count()].map(|it| it.try_into().unwrap());
+        let extended = Answer::Extended { owner, place, waiters, key };
         if let Some(index) = self.waiters.iter().position(is_match) {
             self.extend_wait(index, wait_secs, received);
-            let waiter = &mut self.waiters[index];
-            if waiter.limit > 1 && limit > 1 {
-                waiter.limit = limit;
+            let Waiter { limit: before, arrival: place, lease_secs, is_replicated, .. } = self.waiters[index];
+            if before > 1 && limit > 1 {
+                self.waiters[index].limit = limit;
+                if is_replicated && limit != before {
+                    self.effect(Effect::Leave { place });
+                    self.effect(Effect::WaitWithLimit { key, owner, place, lease_secs, limit });
+                }
+                if is_replicated {
+                    return self.respond_after_commit(conn, key, extended);
+                }
             }
         }
-        let [place, waiters] = [place, self.queue(key).count()].map(|it| it.try_into().unwrap());
-        self.respond_in_order(conn, key, Answer::Extended { owner, place, waiters, key });
+        self.respond_in_order(conn, key, extended);
     }
 
     pub(super) fn extend_wait(&mut self, index: usize, wait_secs: u8, received: Nanos) {
@@ -217,6 +226,7 @@ impl Model {
         };
         lock.verified = true;
         let (lock, held) = (*lock, lock.held(now));
+        self.end_reservation(token);
         let max_hold_secs =
             if lock.value.is_some() { self.limits.leader_hold_secs.into() } else { self.max_hold_secs };
         let secs = u64::from(lease_secs).min(max_hold_secs.saturating_sub(held));
@@ -246,6 +256,7 @@ impl Model {
         }
         if let Some(Lock { token, share, .. }) = self.lock_of(owner, key) {
             self.lock_mut(key, token).unwrap().verified = true;
+            self.end_reservation(token);
             self.respond_after_commit(conn, key, Answer::Verified { token, owner, share, key });
             return;
         }

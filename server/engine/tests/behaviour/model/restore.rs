@@ -36,6 +36,18 @@ impl Model {
         for (&arrival, &ModelQueueEntry { key, owner, wait_secs, lease_secs, limit, since }) in
             &model_table.places
         {
+            model.next_arrival = arrival + 1;
+            if key.is_empty() {
+                model.reservations.insert(owner, arrival);
+                if let Some(lock) = model.locks.get_mut(&owner) {
+                    lock.verified = false;
+                    let key = lock.key;
+                    model.keep_unclaimed(now, FORMER, owner, key);
+                } else {
+                    model.end_reservation(owner);
+                }
+                continue;
+            }
             model.latest_received = model.latest_received.max(since);
             let wait = model.timer(model.latest_received, Kind::Wait, wait_secs.into());
             model.waiters.push(Waiter {
@@ -50,7 +62,6 @@ impl Model {
                 keeps_place: true,
                 is_replicated: true,
             });
-            model.next_arrival = arrival + 1;
         }
         for index in 0..model.waiters.len() {
             if model.waiters[index].limit > 0 {

@@ -19,6 +19,7 @@ macro_rules! scenarios {
 
 mod election;
 mod epoch;
+mod failover;
 mod hold_time;
 mod limits;
 mod long_waits;

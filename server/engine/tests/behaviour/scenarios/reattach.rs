@@ -45,7 +45,7 @@ fn detached_grant_is_claimed_with_a_new_token<M: StateMachine>() {
     assert_eq!(fixture.settle(), "c1: released k 1");
     fixture.advance(2 * SECOND);
     attach(&mut fixture, 9, 2);
-    assert_eq!(fixture.seal(), "release k 2 and grant 3 to 2 for 20 s");
+    assert_eq!(fixture.seal(), "4 leaves; release k 2 and grant 3 to 2 for 20 s");
     fixture.commit();
     assert_eq!(fixture.responses(), "c9: claimed k for 2 under 3 for 20000 ms");
     fixture.advance(2 * SECOND);

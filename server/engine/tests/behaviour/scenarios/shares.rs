@@ -115,7 +115,10 @@ pub(crate) fn restored_readers_that_fit_are_admitted<M: StateMachine>() {
     let mut fixture = Fixture::<M>::after(&high_limits(), &applied);
     assert_eq!(fixture.next_deadline(), Some(fixture.now));
     fixture.tick();
-    assert_eq!(fixture.seal(), "3 leaves; grant k 2 to 3 for 10 s, slot 1 of 65535, generation 1");
+    assert_eq!(
+        fixture.seal(),
+        "3 leaves; grant k 2 to 3 for 10 s, slot 1 of 65535, generation 1; reserve 2 at 4"
+    );
     fixture.commit();
     fixture.attach(9, K, 3, LEASE_SECS);
     assert_eq!(fixture.settle(), "c9: claimed k for 3 under 3 for 10000 ms, slot 1 of 65535, generation 1");
@@ -125,9 +128,15 @@ pub(crate) fn failover_during_admission_keeps_shares_and_order<M: StateMachine>(
     let applied = [share(1, 0, 3), share(2, 2, 3), queued(3, 3), queued(4, 3)].map(|effect| (SECOND, effect));
     let mut fixture = Fixture::<M>::after(&high_limits(), &applied);
     fixture.acquire_with_limit(5, K, 5, 3, 30);
-    assert_eq!(fixture.seal(), "3 leaves; grant k 3 to 3 for 10 s, slot 1 of 3, generation 1");
+    assert_eq!(
+        fixture.seal(),
+        "3 leaves; grant k 3 to 3 for 10 s, slot 1 of 3, generation 1; reserve 3 at 6"
+    );
     fixture.release(9, K, 2);
-    assert_eq!(fixture.seal(), "release k 2; 4 leaves; grant k 4 to 4 for 10 s, slot 2 of 3, generation 1");
+    assert_eq!(
+        fixture.seal(),
+        "release k 2; 4 leaves; grant k 4 to 4 for 10 s, slot 2 of 3, generation 1; reserve 4 at 7"
+    );
 }
 
 pub(crate) fn release_needs_a_token_of_the_key<M: StateMachine>() {
