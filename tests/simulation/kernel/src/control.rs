@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 
+use crate::model::disks::Disks;
 use crate::model::kernel::Kernel;
 use crate::model::scheduler::Wait;
 use crate::model::tcp::Tcp;
@@ -13,6 +14,7 @@ use crate::runtime::{self, or_fatal, with};
 use crate::types::{CONTROLLER, ConnId, Connection, Host, Io, Pid, Side};
 
 /// Starts the simulation. The calling thread becomes the controller, whose clock shows true time.
+/// The working directory changes to a temporary directory that contains the disks.
 ///
 /// If this thread has already used a `HashMap` or `rand::rng`, their thread-local seeds remain random.
 pub fn start(seed: u64) {
@@ -108,7 +110,7 @@ impl Host {
 
     /// The real directory that represents the disk. The controller's changes to it are durable immediately.
     pub fn disk(self) -> PathBuf {
-        with(|kernel| kernel.disks.path(self))
+        Disks::path(self)
     }
 
     /// Sets the range of the duration of a sync, by default 0.2 to 2 ms. Syncs in flight complete within `max`.

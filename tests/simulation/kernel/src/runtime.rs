@@ -35,13 +35,15 @@ pub(crate) fn is_simulated() -> bool {
 pub(crate) fn start(seed: u64) {
     let memory = Path::new("/dev/shm");
     let parent = if memory.is_dir() { memory.to_owned() } else { env::temp_dir() };
-    // The length is fixed because paths can appear in messages.
+    // The length is fixed because resolved paths count as heap usage.
     let root = parent.join(format!("ticketing-kernel-{:010}", process::id()));
     if ROOT.set(root.clone()).is_err() {
         fatal("an OS process can run only one simulation");
     }
     remove_disks();
     or_fatal(fs::create_dir(&root));
+    or_fatal(env::set_current_dir(root));
+    let root = or_fatal(env::current_dir());
     thread::spawn(watchdog);
     pin_to_current_cpu();
     *KERNEL.lock().unwrap_or_else(PoisonError::into_inner) = Some(Kernel::new(seed, root));

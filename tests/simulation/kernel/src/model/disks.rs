@@ -16,6 +16,9 @@ use rand::rngs::StdRng;
 use super::file::Content;
 use crate::types::{CONTROLLER, Host, Pid};
 
+/// A name for the root directory that is the same in every run, because programs send paths in error messages.
+pub(crate) const ROOT_ALIAS: &str = "/proc/self/cwd";
+
 /// A file or directory. Unlike an inode number, it is deterministic and never reused.
 type Node = (Host, u64);
 /// A directory and a name in it.
@@ -59,12 +62,12 @@ impl Disks {
         Self { root, ..Self::default() }
     }
 
-    pub(crate) fn path(&self, host: Host) -> PathBuf {
-        self.root.join(host.0.to_string())
+    pub(crate) fn path(host: Host) -> PathBuf {
+        Path::new(ROOT_ALIAS).join(host.0.to_string())
     }
 
     pub(crate) fn mount(&mut self, host: Host) -> io::Result<()> {
-        self.restore((host, 0), &self.path(host))
+        self.restore((host, 0), &Self::path(host))
     }
 
     /// Returns `None` unless the path exists on a simulated disk.
@@ -164,7 +167,7 @@ impl Disks {
         for (_, content) in self.files.range_mut((host, 0)..(host, u64::MAX)) {
             content.write_back(&mut survives);
         }
-        fs::remove_dir_all(self.path(host))?;
+        fs::remove_dir_all(Self::path(host))?;
         self.mount(host)
     }
 

@@ -1,6 +1,6 @@
 //! The state of the simulated system, in safe code that never blocks.
 
-mod disks;
+pub(crate) mod disks;
 mod epoll;
 mod file;
 pub(crate) mod kernel;

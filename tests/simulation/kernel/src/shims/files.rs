@@ -10,11 +10,12 @@ use libc::{c_char, c_int, c_uint};
 use rand::RngExt;
 
 use super::intercept::{intercept, status, unsupported};
+use crate::model::disks::ROOT_ALIAS;
 use crate::model::scheduler::Wait;
 use crate::runtime::{switch, with};
 
-/// Backtraces need these. The rest of `/proc` and `/sys` would make a run depend on the real machine.
-const REAL_PROC_FILES: [&str; 2] = ["/proc/self/exe", "/proc/self/maps"];
+/// For the disks and backtraces. The rest of `/proc` and `/sys` would make a run depend on the real machine.
+const REAL_PROC_FILES: [&str; 3] = [ROOT_ALIAS, "/proc/self/exe", "/proc/self/maps"];
 
 pub(super) fn as_path(name: &CStr) -> &Path {
     Path::new(OsStr::from_bytes(name.to_bytes()))
@@ -24,7 +25,9 @@ intercept!(
     fn open64(name: *const c_char, flags: c_int, mode: c_uint) -> c_int {
         let path = as_path(CStr::from_ptr(name));
         let text = path.to_str().unwrap_or_default();
-        if (path.starts_with("/proc") || path.starts_with("/sys")) && !REAL_PROC_FILES.contains(&text) {
+        if (path.starts_with("/proc") || path.starts_with("/sys"))
+            && !REAL_PROC_FILES.iter().any(|real| path.starts_with(real))
+        {
             let Some(content) = with(|kernel| kernel.machine().proc_file(text, kernel.now)) else {
                 return status(Err(libc::ENOENT));
             };

@@ -22,12 +22,12 @@ async fn echo() {
 
 async fn send_nondeterministic_values() {
     let (mut reader, mut writer) = TcpStream::connect(SERVER).await.unwrap().into_split();
+    let identity = (std::process::id(), host(9).disk());
     for _ in 0..200 {
         let branch = tokio::select! { () = async {} => 0, () = async {} => 1 };
         let random = tokio::task::spawn_blocking(rand::random::<u64>).await.unwrap();
         let order: HashSet<u8> = (0..20).collect();
-        let sent =
-            format!("{:?}", (branch, random, order, Instant::now(), SystemTime::now(), std::process::id()));
+        let sent = format!("{:?}", (branch, random, order, Instant::now(), SystemTime::now(), &identity));
         let mut received = vec![0; sent.len()];
         tokio::try_join!(writer.write_all(sent.as_bytes()), reader.read_exact(&mut received)).unwrap();
         assert_eq!(received, sent.as_bytes());
