@@ -63,6 +63,9 @@ impl Acquire {
         }
         self.lost = Some(Reattach { is_unknown, ..lost });
         self.permit = Some(self.broker_ref.0.quotas.admit_unbounded(QuotaClass::Acquire));
+        // A wait that is about to expire still needs the response of the next leader.
+        let wait_ends = self.started_at.saturating_add(u64::from(self.params.wait_secs) * SECOND);
+        self.until = self.until.max(self.broker_ref.0.now().min(wait_ends).saturating_add(MIN_SESSION_WAIT));
         self.wait(RETRY_DELAY);
         None
     }

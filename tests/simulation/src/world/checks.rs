@@ -39,7 +39,10 @@ impl World {
         for number in 0..self.plan.clients {
             self.crash(Endpoint::Client(number), Crash::Process, 60 * MINUTE);
         }
-        self.expect("all state is freed", MAX_STATE_LIFETIME, Self::is_empty)?;
+        if !self.wait(MAX_STATE_LIFETIME, Self::is_empty)? {
+            let stats = server::all(|nodes| nodes.iter().map(|node| node.server.stats).collect::<Vec<_>>());
+            fail("Memory", format!("state outlives all clients: {stats:?}"));
+        }
         self.expect("all replicas are equal", 5 * SECOND, |world| {
             let applied = |&slot: &u8| cluster(slot).map(|cluster| cluster.status().applied);
             world.members.iter().map(applied).is_sorted_by(|one, other| one.is_some() && one == other)
