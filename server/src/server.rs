@@ -93,9 +93,15 @@ impl Server {
         Self::start_with(config, ()).await
     }
 
-    pub(crate) async fn start_with(config: Config, interceptor: impl Interceptor) -> Result<Self, StartError> {
+    pub(crate) async fn start_with(
+        config: Config,
+        interceptor: impl Interceptor,
+    ) -> Result<Self, StartError> {
         let mut runtime = ServerRuntime::start(config.threads).await.map_err(|error| no_thread(&error))?;
-        let instance = runtime.spawn(Instance::start(config, interceptor)).await.map_err(|error| no_thread(&error))??;
+        let instance = runtime
+            .spawn(Instance::start(config, interceptor))
+            .await
+            .map_err(|error| no_thread(&error))??;
         runtime.cluster.clone_from(&instance.cluster);
         Ok(Self { instance, runtime })
     }

@@ -16,7 +16,10 @@ pub use crate::driver::interceptor::Interceptor;
 ///
 /// # Errors
 /// As for [`Server::start`].
-pub async fn start(config: Config, interceptor: impl Interceptor) -> Result<(Server, Option<Cluster>), StartError> {
+pub async fn start(
+    config: Config,
+    interceptor: impl Interceptor,
+) -> Result<(Server, Option<Cluster>), StartError> {
     let server = Server::start_with(config, interceptor).await?;
     let cluster = server.cluster();
     Ok((server, cluster))

@@ -64,7 +64,10 @@ impl FromStr for Bug {
     fn from_str(name: &str) -> Result<Self, Self::Err> {
         Self::all().find(|bug| bug.to_string() == name).ok_or_else(|| {
             let known: Vec<_> = Self::all().map(|bug| bug.to_string()).collect();
-            format!("expected one of {} (bugs in the server need the feature seeded-faults)", known.join(", "))
+            format!(
+                "expected one of {} (bugs in the server need the feature seeded-faults)",
+                known.join(", ")
+            )
         })
     }
 }

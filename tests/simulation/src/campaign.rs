@@ -108,8 +108,13 @@ impl Campaign {
 
 impl fmt::Display for Campaign {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (hours, speed) = (self.simulated.as_secs_f64() / 3600.0, self.simulated.div_duration_f64(self.took));
-        write!(f, "{} runs, {hours:.1} cluster-hours at {speed:.0} times real time per core: {:?}", self.runs, self.count)
+        let (hours, speed) =
+            (self.simulated.as_secs_f64() / 3600.0, self.simulated.div_duration_f64(self.took));
+        write!(
+            f,
+            "{} runs, {hours:.1} cluster-hours at {speed:.0} times real time per core: {:?}",
+            self.runs, self.count
+        )
     }
 }
 
@@ -121,7 +126,11 @@ impl fmt::Display for Failure {
         if let Some((rule, text)) = self.outcome.violations.first() {
             writeln!(f, "seed {} violates the rule \"{rule}\": {text}", self.seed)?;
         }
-        let features = if matches!(self.setup.bug, None | Some(Bug::Mutant(_))) { "" } else { " --features seeded-faults" };
+        let features = if matches!(self.setup.bug, None | Some(Bug::Mutant(_))) {
+            ""
+        } else {
+            " --features seeded-faults"
+        };
         let arguments = arguments(self.seed, self.setup).join(" ");
         write!(f, "to replay: cargo run -p ticketing-simulation{features} -- {arguments}")
     }

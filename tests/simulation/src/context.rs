@@ -66,7 +66,7 @@ pub(crate) fn start(plan: Plan, random: Random) {
             record: Record::default(),
             availability: BTreeMap::new(),
             fair: false,
-forbids_errors: false,
+            forbids_errors: false,
             workload: Workload::Normal,
             extensions: Extensions::default(),
             received: VecDeque::new(),

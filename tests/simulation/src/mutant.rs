@@ -23,5 +23,14 @@ pub enum Mutant {
 
 impl Mutant {
     /// Every mutant.
-    pub const ALL: &[Self] = &[Self::ForgetsClosed, Self::ForgetsUndelivered, Self::CountsFromAnswer, Self::RebasesOnSend, Self::VerifyCountsFromExtend, Self::DriftBeyondMargin, Self::ActsAfterRelease, Self::KeepsLateGrant];
+    pub const ALL: &[Self] = &[
+        Self::ForgetsClosed,
+        Self::ForgetsUndelivered,
+        Self::CountsFromAnswer,
+        Self::RebasesOnSend,
+        Self::VerifyCountsFromExtend,
+        Self::DriftBeyondMargin,
+        Self::ActsAfterRelease,
+        Self::KeepsLateGrant,
+    ];
 }

@@ -40,8 +40,8 @@ impl Record {
 
     /// When a request started.
     pub(crate) fn invoked(&self, index: usize) -> Time {
- self.history.ops[index].invoked
-}
+        self.history.ops[index].invoked
+    }
 
     /// Records that an acquire was sent.
     pub(crate) fn submitted(&mut self, owner: u64, connection: u64) {

@@ -46,10 +46,16 @@ pub struct Outcome {
 
 /// Runs one seed, and passes the outcome with the last `lines` of the trace to `exit`. The threads of a
 /// simulation cannot be stopped, so the process must end there.
-pub(crate) fn run(seed: u64, setup: Setup, lines: usize, exit: impl Fn(Outcome) + Copy + Send + Sync + 'static) {
+pub(crate) fn run(
+    seed: u64,
+    setup: Setup,
+    lines: usize,
+    exit: impl Fn(Outcome) + Copy + Send + Sync + 'static,
+) {
     let finish = move |count, violations| {
         let simulated = Duration::from_nanos(kernel::now());
-        let outcome = Outcome { simulated, digest: kernel::digest(), count, violations, trace: trace::lines() };
+        let outcome =
+            Outcome { simulated, digest: kernel::digest(), count, violations, trace: trace::lines() };
         kernel::finish();
         exit(outcome);
     };
@@ -76,7 +82,8 @@ pub(crate) fn run(seed: u64, setup: Setup, lines: usize, exit: impl Fn(Outcome) 
 
     let (count, violations) = context::with(|ctx| {
         let broken = ctx.ledger.broken().filter(|_| setup.checkers != Checkers::History);
-        let mut violations = Vec::from_iter(broken.map(|broken| (broken.rule.to_owned(), broken.text.clone())));
+        let mut violations =
+            Vec::from_iter(broken.map(|broken| (broken.rule.to_owned(), broken.text.clone())));
         if completed.is_ok() || violations.is_empty() {
             // A standalone server skips tokens at every start.
             let found = ctx.record.violations(&ctx.ledger, ctx.plan.nodes > 1);

@@ -56,13 +56,7 @@ struct Log;
 
 impl io::Write for Log {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        // The path of a disk differs between replays.
-        let text = String::from_utf8_lossy(line);
-        let words = text.split_whitespace().map(|word| match word.rsplit_once('/') {
-            Some((directory, name)) if directory.contains("ticketing-") => name,
-            _ => word,
-        });
-        note(words.collect::<Vec<_>>().join(" "));
+        note(String::from_utf8_lossy(line).trim());
         Ok(line.len())
     }
 

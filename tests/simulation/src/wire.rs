@@ -44,6 +44,10 @@ pub(crate) fn tap(connection: Connection, side: Side, io: Io<'_>) {
                     let longest = ctx.random.pick(&PROXY_DELAYS).unwrap_or(0);
                     id.stall(Side::Client, ctx.random.between(0, longest));
                     id.reset_side(Side::Client);
+                    // Leaves the responses unsent.
+                    if ctx.random.chance(0.3) {
+                        id.choke(Side::Server, 0);
+                    }
                 }
             }
             Io::Read(bytes) => wire.received(ctx, bytes),

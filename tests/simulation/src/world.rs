@@ -167,7 +167,9 @@ impl World {
     /// The machine whose engine decides in the latest epoch.
     fn leader(&self) -> Option<u8> {
         let epoch = context::with(|ctx| ctx.ledger.epoch)?;
-        server::all(|nodes| nodes.iter().find(|node| node.server.deciding == Some(epoch)).map(|node| node.slot))
+        server::all(|nodes| {
+            nodes.iter().find(|node| node.server.deciding == Some(epoch)).map(|node| node.slot)
+        })
     }
 
     /// Whether there is a leader, and every member is a voter.

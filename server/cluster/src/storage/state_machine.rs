@@ -148,7 +148,8 @@ impl StateMachine {
         };
         state.applied = Some(log_id);
         if let Some((observe, entry)) = observed {
-            let change = if applied == Applied::Skipped { Change::Skipped(entry) } else { Change::Applied(entry) };
+            let change =
+                if applied == Applied::Skipped { Change::Skipped(entry) } else { Change::Applied(entry) };
             observe(log_id.index, change, &state.image.replica);
         }
         Ok(applied)

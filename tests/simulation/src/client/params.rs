@@ -51,7 +51,8 @@ impl AcquireParams {
             limit_changes: Vec::new(),
             queries_position: false,
             cancel_after: None,
-            scripted_hold: None, is_permanent: false,
+            scripted_hold: None,
+            is_permanent: false,
         }
     }
 
@@ -63,7 +64,7 @@ impl AcquireParams {
             limit,
             limit_changes,
             scripted_hold: Some(hold),
-cancel_after: granted_by.map(|at| at.saturating_sub(ticketing_kernel::now())),
+            cancel_after: granted_by.map(|at| at.saturating_sub(ticketing_kernel::now())),
             ..Self::exclusive("script".into(), wait_secs, lease_secs)
         }
     }

@@ -77,7 +77,9 @@ impl Worker {
     pub(super) async fn run_scripted(mut self, acquire: ScriptedAcquire) {
         let end = self.acquire_and_hold(&AcquireParams::scripted(acquire)).await;
         if acquire.granted_by.is_some() && end != End::Granted {
-            self.with(|ctx, _| ctx.ledger.fail("Healthy waiter", format!("not granted in time: {acquire:?}")));
+            self.with(|ctx, _| {
+                ctx.ledger.fail("Healthy waiter", format!("not granted in time: {acquire:?}"))
+            });
         }
     }
 
@@ -192,12 +194,21 @@ impl Worker {
             let invoked = ctx.record.invoked(op);
             // After its wait, a client no longer tries to reattach.
             let still_waits = ctx.now + SECOND < invoked + u64::from(params.wait_secs) * SECOND / 100 * 98;
-            if still_waits && ctx.ledger.had_place(owner) && ctx.availability(client).disturbed_at < invoked {
+            // A lease runs from the decision, so a persistently slow commit can use up a short one.
+            let is_spent = kind == ErrorKind::InsufficientLease && params.lease_secs < 3;
+            if still_waits
+                && !is_spent
+                && ctx.ledger.had_place(owner)
+                && ctx.availability(client).disturbed_at < invoked
+            {
                 ctx.ledger.fail("Healthy waiter", format!("{owner:x} lost its position: {error}"));
             }
             let is_late =
                 kind == ErrorKind::Indeterminate && UNRELIABLE_WAITS_SECS.contains(&params.wait_secs);
-            if (fair || ctx.forbids_errors) && !matches!(kind, ErrorKind::Timeout | ErrorKind::InsufficientLease) && !is_late {
+            if (fair || ctx.forbids_errors)
+                && !matches!(kind, ErrorKind::Timeout | ErrorKind::InsufficientLease)
+                && !is_late
+            {
                 let text = format!("without any fault, {owner:x} received: {error}");
                 ctx.ledger.fail("Liveness", text);
             }
@@ -308,8 +319,8 @@ impl Worker {
     /// Works under the lock, sometimes renewing it.
     async fn work(&self, ticket: &Ticket, params: &AcquireParams, pause: Time) {
         if params.is_permanent {
-return self.keep_until_lost(ticket, u64::from(params.lease_secs) * SECOND).await;
-}
+            return self.keep_until_lost(ticket, u64::from(params.lease_secs) * SECOND).await;
+        }
         if self.with(|ctx, _| params.limit > 1 && ctx.random.chance(0.05)) {
             self.release_foreign_token(ticket).await;
         }

@@ -24,7 +24,7 @@ impl Ledger {
             had_place: false,
             has_place: false,
             has_lost_attach: false,
-confirmed_limit: None,
+            confirmed_limit: None,
             token: None,
             kept: None,
         };

@@ -27,7 +27,7 @@ impl Ledger {
         let (hash, progress) = (replica.table().hash(), replica.progress());
         let seen = usize::try_from(index).ok().and_then(|index| self.entries.get(index));
         if let Some((other, other_hash, other_progress)) = seen {
-if other != entry {
+            if other != entry {
                 let text = format!("node {slot} has {entry:?} at {index}, others have {other:?}");
                 self.fail("Log", text);
             } else if (*other_hash, *other_progress) != (hash, progress) {
@@ -52,18 +52,18 @@ if other != entry {
             }
             Command::Batch { .. } => self.count.skipped += 1,
             Command::Epoch { epoch, .. } if counts => {
-self.count.epochs += 1;
-self.epoch = Some(*epoch);
-}
-Command::Admit => self.count.replaced += 1,
-Command::Epoch { .. } | Command::Other => {}
+                self.count.epochs += 1;
+                self.epoch = Some(*epoch);
+            }
+            Command::Admit => self.count.replaced += 1,
+            Command::Epoch { .. } | Command::Other => {}
         }
     }
 
     /// A node installed a snapshot at this index.
     pub(crate) fn installed(&mut self, now: Time, (index, slot): (u64, u8), replica: &Replica) {
-let held = replica.table().locks().chain(replica.table().shares().map(|(held, _)| held));
-self.running.insert(slot, held.map(|held| (held.token, now)).collect());
+        let held = replica.table().locks().chain(replica.table().shares().map(|(held, _)| held));
+        self.running.insert(slot, held.map(|held| (held.token, now)).collect());
         self.count.snapshots += 1;
         let state = (replica.table().hash(), replica.progress());
         let entry = usize::try_from(index).ok().and_then(|index| self.entries.get(index));
@@ -196,9 +196,14 @@ self.running.insert(slot, held.map(|held| (held.token, now)).collect());
             Some(ask) => {
                 let (refused, had_place) = (ask.refused, ask.had_place);
                 let before = ask.token.replace(token);
-if let Some((share, limit)) = share.zip(ask.confirmed_limit).filter(|(it, limit)| it.limit > *limit) {
-self.fail("Limit", format!("{owner:x} lowered its limit to {limit}, but is granted {share:?}"));
-}
+                if let Some((share, limit)) =
+                    share.zip(ask.confirmed_limit).filter(|(it, limit)| it.limit > *limit)
+                {
+                    self.fail(
+                        "Limit",
+                        format!("{owner:x} lowered its limit to {limit}, but is granted {share:?}"),
+                    );
+                }
                 if let Some(no) = refused.filter(|_| !had_place) {
                     self.fail("Answer", format!("{token} is granted to {owner:x}, which received {no:?}"));
                 }
@@ -371,7 +376,7 @@ self.fail("Limit", format!("{owner:x} lowered its limit to {limit}, but is grant
 pub(crate) fn describe(command: &Command, counts: bool) -> String {
     let what = match command {
         Command::Epoch { epoch, .. } => epoch.to_string(),
-Command::Admit | Command::Other => format!("{command:?}"),
+        Command::Admit | Command::Other => format!("{command:?}"),
         Command::Batch { epoch, seq, record } => {
             let effects = record::decode(record).into_iter().flatten().map(|effect| match effect {
                 Effect::Grant { owner, token, lease_secs, .. } => {

@@ -22,8 +22,8 @@ use ticketing_engine::{Epoch, Share};
 
 use crate::time::{MILLISECOND, SECOND, Time};
 pub(crate) use broken::Broken;
-pub(crate) use log::describe;
 use holders::Holders;
+pub(crate) use log::describe;
 
 /// The maximum delay between a deadline and an available server's decision, for internal messages
 /// and batching.

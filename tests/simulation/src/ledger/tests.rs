@@ -298,8 +298,7 @@ fn an_orphaned_grant_is_released() {
 
 #[test]
 fn two_nodes_have_one_log_and_one_state() {
-    let entry =
-        |first_token| Entry { term: 1, command: Command::Epoch { epoch: EPOCH, first_token } };
+    let entry = |first_token| Entry { term: 1, command: Command::Epoch { epoch: EPOCH, first_token } };
     let mut other = Replica::new([1; 2]);
     assert!(other.begin(1, EPOCH, 1));
     let mut fixture = Fixture::new();

@@ -20,7 +20,9 @@ impl Node {
         let (stop, stopped) = oneshot::channel();
         self.server.stop = Some(stop);
         self.machine.pid = Some(self.machine.spawn(format!("node {slot}"), async move {
-            with(slot, |ctx, node| node.clock = Clock::new(simulation::now(), ctx.now, node.machine.drift_ppm));
+            with(slot, |ctx, node| {
+                node.clock = Clock::new(simulation::now(), ctx.now, node.machine.drift_ppm)
+            });
             let result = serve(slot, config, stopped).await;
             trace::note(format_args!("exits: {result:?}"));
             with(slot, |ctx, node| {
@@ -74,7 +76,8 @@ impl Node {
 }
 
 async fn serve(slot: u8, config: Config, stopped: oneshot::Receiver<()>) -> Result<(), String> {
-    let (mut server, cluster) = simulation::start(config, Tap(slot)).await.map_err(|error| error.to_string())?;
+    let (mut server, cluster) =
+        simulation::start(config, Tap(slot)).await.map_err(|error| error.to_string())?;
     with(slot, |_, node| node.server.cluster = cluster);
     let failure = tokio::select! {
         reason = server.failed() => Some(reason),

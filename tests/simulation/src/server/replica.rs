@@ -10,7 +10,8 @@ use crate::plan::Checkers;
 use crate::trace;
 
 pub(crate) fn observe(index: u64, change: Change, replica: &Replica) {
-    let slot = all(|nodes| nodes.iter().find(|node| node.machine.pid == Pid::current()).map(|node| node.slot));
+    let slot =
+        all(|nodes| nodes.iter().find(|node| node.machine.pid == Pid::current()).map(|node| node.slot));
     with(slot.expect("a server process"), |ctx, node| {
         // Nodes that apply an entry later reach the same state, so they are only sampled.
         let is_checked = ctx.ledger.is_new(index) || index % 16 == u64::from(node.slot);
@@ -29,7 +30,11 @@ pub(crate) fn observe(index: u64, change: Change, replica: &Replica) {
             }
         };
         if ctx.ledger.is_new(index) {
-            trace::note(format_args!("entry {index} of term {}: {}", entry.term, describe(&entry.command, counts)));
+            trace::note(format_args!(
+                "entry {index} of term {}: {}",
+                entry.term,
+                describe(&entry.command, counts)
+            ));
         }
         ctx.ledger.applied(ctx.now, (index, node.slot), &entry, counts, replica);
         node.server.committing_since = node.server.committing_since.map(|_| ctx.now);

@@ -36,8 +36,7 @@ impl Interceptor for Tap {
             node.server.has_decided = true;
             let mut handed_off = None;
             for effect in batch.effects() {
-                if let Err(Broken { rule, text }) = node.server.holders.apply(effect)
-                {
+                if let Err(Broken { rule, text }) = node.server.holders.apply(effect) {
                     ctx.ledger.fail(rule, format!("node {} decides: {text}", node.slot));
                 }
                 // The renewal record that follows a claim only carries the hold time; no client requested it.
@@ -65,24 +64,23 @@ impl Interceptor for Tap {
         with(self.0, |ctx, node| {
             node.note_epoch(ctx, decider);
             let ready = node.clock.at(node.ready());
-let server = &mut node.server;
+            let server = &mut node.server;
             // Without an epoch nothing more is proposed.
             server.waits = waits && decider.epoch().is_some();
             if !server.waits {
-                server
-                    .queues
-                    .settle(&mut ctx.ledger, (now(), ready));
+                server.queues.settle(&mut ctx.ledger, (now(), ready));
             }
             server.stats = (decider.stats(), decider.pending());
             server.turns += 1;
             // Earlier decisions may still be pending, and later responses for the same key wait for them.
             let is_settled = decider.pending() == 0;
-server.committing_since = server.committing_since.or(Some(ctx.now)).filter(|_| !is_settled);
+            server.committing_since = server.committing_since.or(Some(ctx.now)).filter(|_| !is_settled);
             if is_settled && decider.epoch().is_some() && !server.draining {
                 server.queues.check_admission(&mut ctx.ledger, now(), &server.holders);
             }
             if decider.epoch().is_none() && is_settled && !server.queues.is_empty() {
-                ctx.ledger.fail("Epoch", format!("node {} is not the leader, but still has waiters", node.slot));
+                ctx.ledger
+                    .fail("Epoch", format!("node {} is not the leader, but still has waiters", node.slot));
             }
             let Stats { held, waiters, tombstones, connections, .. } = server.stats.0;
             let is_small = held + waiters + tombstones + connections <= SMALL;
@@ -131,9 +129,9 @@ impl Node {
                 return !ctx.plan.is(Mutant::ForgetsUndelivered);
             }
             Input::Drain => {
-self.server.draining = true;
-self.server.queues.drains();
-}
+                self.server.draining = true;
+                self.server.queues.drains();
+            }
             Input::Retire => self.server.queues.dismissed(),
             Input::Tick
             | Input::Committed(_)
@@ -214,7 +212,7 @@ self.server.queues.drains();
         | Effect::Share { key, owner, token, .. }
         | Effect::HandOff { key, owner, token, .. } = effect
         {
-ctx.ledger.proposed(ctx.now, epoch, token);
+            ctx.ledger.proposed(ctx.now, epoch, token);
             self.server.queues.granted(&mut ctx.ledger, key, (owner, token), from);
         }
     }

@@ -55,7 +55,10 @@ impl World {
         let results = || client::all(|clients| clients.iter().map(|client| client.probe).collect::<Vec<_>>());
         self.expect("all probes complete", MINUTE, |_| !results().contains(&None))?;
         if results().contains(&Some(!is_granted)) {
-            fail(if is_granted { "Liveness" } else { "Identity" }, format!("probes granted: {:?}", results()));
+            fail(
+                if is_granted { "Liveness" } else { "Identity" },
+                format!("probes granted: {:?}", results()),
+            );
         }
         Ok(())
     }
@@ -64,7 +67,8 @@ impl World {
     fn is_empty(&self) -> bool {
         self.members.iter().all(|&slot| {
             let Some(replica) = cluster(slot).and_then(|cluster| cluster.replica()) else { return false };
-            let (table, (stats, pending)) = (replica.table(), server::with(slot, |_, node| node.server.stats));
+            let (table, (stats, pending)) =
+                (replica.table(), server::with(slot, |_, node| node.server.stats));
             let Stats { held, waiters, observers, tombstones, connections, .. } = stats;
             table.held() + table.share_count() + table.queued() + pending == 0
                 && held + waiters + observers + connections == 0
@@ -75,7 +79,9 @@ impl World {
     /// A quorum loses its state at once, after which the cluster must never commit again.
     fn lose_quorum(&mut self) {
         let last = self.members.iter().filter_map(|&slot| Some(cluster(slot)?.status().last_log_index)).max();
-        context::with(|ctx| (ctx.ledger.state_lost, ctx.ledger.last_acknowledged) = (true, last.unwrap_or(0)));
+        context::with(|ctx| {
+            (ctx.ledger.state_lost, ctx.ledger.last_acknowledged) = (true, last.unwrap_or(0))
+        });
         for node in self.nodes().into_iter().take(self.quorum()) {
             let (crash, lasts) = (self.any_crash(), self.random.around(SECOND));
             self.crash(node, crash, lasts);

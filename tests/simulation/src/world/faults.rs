@@ -7,6 +7,9 @@ use crate::time::{MILLISECOND, Time};
 use crate::trace::note;
 use crate::{client, context, server};
 
+/// A fault of one connection, with its name in the trace.
+pub(super) type ConnectionFault = (&'static str, fn(ConnId));
+
 /// How a process ends without a shutdown.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Crash {
@@ -29,7 +32,9 @@ impl World {
         let machine = endpoint.machine();
         match endpoint {
             Endpoint::Node(slot) => server::with(slot, |_, node| node.ended()),
-            Endpoint::Client(number) if machine.is_up() => client::with(number, |ctx, client| client.ended(ctx)),
+            Endpoint::Client(number) if machine.is_up() => {
+                client::with(number, |ctx, client| client.ended(ctx))
+            }
             Endpoint::Client(_) => {}
         }
         match crash {
@@ -51,7 +56,8 @@ impl World {
             if pid.is_alive() {
                 note(format_args!("{} {endpoint:?}", if is_paused { "pause" } else { "resume" }));
                 pid.pause(is_paused);
-                endpoint.with(|machine| (machine.is_paused, machine.awake_since) = (is_paused, kernel::now()));
+                endpoint
+                    .with(|machine| (machine.is_paused, machine.awake_since) = (is_paused, kernel::now()));
             }
         };
         set(true);
@@ -59,7 +65,8 @@ impl World {
     }
 
     pub(super) fn cut(&mut self, links: Vec<Link>, lasts: Time) {
-        let block = |(from, to): Link, is_cut| kernel::set_blocked(from.machine().host, to.machine().host, is_cut);
+        let block =
+            |(from, to): Link, is_cut| kernel::set_blocked(from.machine().host, to.machine().host, is_cut);
         note(format_args!("cut for {} ms: {links:?}", lasts / MILLISECOND));
         links.iter().for_each(|&link| block(link, true));
         self.cuts.extend(&links);
@@ -83,7 +90,11 @@ impl World {
     }
 
     pub(super) fn slow_disk(&mut self, slot: u8, sync_time: Time, lasts: Time) {
-        note(format_args!("fsync takes {} ms on node {slot}, for {} ms", sync_time / MILLISECOND, lasts / MILLISECOND));
+        note(format_args!(
+            "fsync takes {} ms on node {slot}, for {} ms",
+            sync_time / MILLISECOND,
+            lasts / MILLISECOND
+        ));
         let host = Endpoint::Node(slot).machine().host;
         self.slow_disks.push(slot);
         host.set_sync_time(sync_time / 2, sync_time);
@@ -98,7 +109,7 @@ impl World {
     pub(super) fn break_connections(
         &mut self,
         mut is_selected: impl FnMut(&mut Self, &Connection) -> bool,
-        (name, fault): (&str, fn(ConnId)),
+        (name, fault): ConnectionFault,
     ) {
         for connection in kernel::connections() {
             if is_selected(self, &connection) {
@@ -112,9 +123,20 @@ impl World {
         }
     }
 
-    pub(super) fn disconnect(&mut self, client: u8) {
+    pub(super) fn break_connections_of(&mut self, client: u8, fault: ConnectionFault) {
         let host = Endpoint::Client(client).machine().host;
-        self.break_connections(|_, connection| connection.client == host, ("reset", ConnId::reset));
+        self.break_connections(|_, connection| connection.client == host, fault);
+    }
+
+    pub(super) fn disconnect(&mut self, client: u8) {
+        self.break_connections_of(client, ("reset", ConnId::reset));
+    }
+
+    pub(super) fn fail_proxy(&mut self, number: u8, lasts: Time) {
+        note(format_args!("the proxy of client {number} fails for {} ms", lasts / MILLISECOND));
+        client::with(number, |ctx, client| client.proxy_fails_until = ctx.now + lasts);
+        // Forces all waiters to reattach.
+        self.disconnect(number);
     }
 
     /// Requests a leadership transfer to this machine, or to the best candidate.

@@ -2,9 +2,8 @@
 
 use ticketing_kernel::{self as kernel, ConnId, Side};
 
-use super::faults::Crash;
+use super::faults::{ConnectionFault, Crash};
 use super::{Endpoint, Step, World, between};
-use crate::address::CLIENT_PORT;
 use crate::context::{self, Workload};
 use crate::time::{MILLISECOND, MINUTE, SECOND, Time};
 use crate::trace::note;
@@ -60,8 +59,6 @@ const FAULTS: &[(u32, Fault)] = &[
     (6, Fault::PauseClient),
     (7, Fault::Burst),
 ];
-
-type ConnectionFault = (&'static str, fn(ConnId));
 
 const CONNECTION_FAULTS: [ConnectionFault; 4] = [
     ("reset", ConnId::reset),
@@ -130,7 +127,8 @@ impl World {
                 self.cut(links, lasts);
             }
             Fault::Split => {
-                let (some, others): (Vec<_>, Vec<_>) = self.endpoints().into_iter().partition(|_| self.random.chance(0.5));
+                let (some, others): (Vec<_>, Vec<_>) =
+                    self.endpoints().into_iter().partition(|_| self.random.chance(0.5));
                 self.cut(between(&some, &others), lasts);
             }
             Fault::CutClient => {
@@ -168,22 +166,19 @@ impl World {
             }
             Fault::UnsentResponses => {
                 // The server's writes block, at a frame boundary or inside a frame.
-                let choke: fn(ConnId) =
-                    if self.random.chance(0.7) { |id| id.choke(Side::Server, 0) } else { |id| id.choke(Side::Server, 9) };
-                let host = client.machine().host;
-                self.break_connections(|_, it| (it.client, it.port) == (host, CLIENT_PORT), ("choke", choke));
+                let choke: fn(ConnId) = if self.random.chance(0.7) {
+                    |id| id.choke(Side::Server, 0)
+                } else {
+                    |id| id.choke(Side::Server, 9)
+                };
+                self.break_connections_of(number, ("choke", choke));
                 if self.random.chance(0.5) {
                     self.repair_in(lasts / 2, move |world| world.disconnect(number));
                 } else {
                     self.repair_in(lasts / 2, move |world| world.crash(client, Crash::Process, SECOND));
                 }
             }
-            Fault::FailingProxy => {
-                note(format_args!("the proxy of {client:?} fails for {} ms", lasts / MILLISECOND));
-                client::with(number, |ctx, client| client.proxy_fails_until = ctx.now + lasts);
-                // Forces all waiters to reattach.
-                self.disconnect(number);
-            }
+            Fault::FailingProxy => self.fail_proxy(number, lasts),
             Fault::CrashClient => {
                 let crash = self.any_crash();
                 self.crash(client, crash, lasts);

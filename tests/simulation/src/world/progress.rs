@@ -64,8 +64,10 @@ impl World {
     fn must_serve(&self) -> bool {
         let healthy: Vec<_> = self.nodes().into_iter().filter(|&node| self.is_healthy(node)).collect();
         let is_quorum = |subset: u32| {
-            let nodes = || (0..).zip(&healthy).filter(|(bit, _)| subset >> bit & 1 == 1).map(|(_, &node)| node);
-            nodes().count() >= self.quorum() && nodes().all(|one| nodes().all(|other| self.is_connected(one, other)))
+            let nodes =
+                || (0..).zip(&healthy).filter(|(bit, _)| subset >> bit & 1 == 1).map(|(_, &node)| node);
+            nodes().count() >= self.quorum()
+                && nodes().all(|one| nodes().all(|other| self.is_connected(one, other)))
         };
         self.slow_disks.is_empty() && self.slow_machines.is_empty() && (0..1 << healthy.len()).any(is_quorum)
     }

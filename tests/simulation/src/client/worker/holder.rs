@@ -20,7 +20,8 @@ impl Worker {
         let key = format!("holder-{}-{}", self.who.0, self.who.1);
         // The shortest recommended lease, and the default of an election.
         let lease_secs = if self.who.0 == 0 { 5 } else { 10 };
-        let params = AcquireParams { is_permanent: true, ..AcquireParams::exclusive(key.into(), 15, lease_secs) };
+        let params =
+            AcquireParams { is_permanent: true, ..AcquireParams::exclusive(key.into(), 15, lease_secs) };
         while *self.workload.borrow() != Workload::Quiet {
             self.acquire_and_hold(&params).await;
             sleep(Duration::from_secs(1)).await;
@@ -41,7 +42,10 @@ impl Worker {
             ctx.ledger.count.lost += 1;
             if available >= RENEWAL_TIME && !ctx.ledger.is_superseded(ticket.token()) {
                 let (token, millis) = (ticket.token(), available / MILLISECOND);
-                ctx.ledger.fail("Healthy holder", format!("{token} is lost, but the leader was reachable for {millis} ms"));
+                ctx.ledger.fail(
+                    "Healthy holder",
+                    format!("{token} is lost, but the leader was reachable for {millis} ms"),
+                );
             }
         });
     }

@@ -1,0 +1,109 @@
+//! Scripts in which nodes fail or undergo maintenance, while the clients stay healthy.
+
+use ticketing_kernel as kernel;
+
+use super::{READER, WRITER};
+use crate::client::{self, ScriptedAcquire};
+use crate::time::{MILLISECOND, MINUTE, SECOND, Time};
+use crate::world::faults::Crash;
+use crate::world::{Endpoint, Step, World, is_voter};
+use crate::{context, server};
+
+impl World {
+    pub(super) fn quorum_outage(&mut self, leader: u8) -> Step {
+        let (starts, lasts) =
+            (self.random.between(SECOND, 2 * SECOND), self.random.between(5 * SECOND, 12 * SECOND));
+        self.acquire(0, ScriptedAcquire { lease_secs: 3, ..WRITER })?;
+        let granted_by = Some(kernel::now() + starts + lasts + 6 * SECOND);
+        self.acquire(1, ScriptedAcquire { lease_secs: 3, granted_by, ..READER })?;
+        self.pass(starts)?;
+        // With stalled disks, the leader usually remains the leader.
+        let stalls = self.plan.durable && self.random.chance(0.7);
+        for slot in (0..self.plan.nodes).filter(|&slot| slot != leader) {
+            if stalls {
+                self.slow_disk(slot, 60 * MINUTE, lasts);
+            } else {
+                self.pause(Endpoint::Node(slot), lasts);
+            }
+        }
+        self.pass(lasts + 6 * SECOND)
+    }
+
+    pub(super) fn transfer_target_crash(&mut self, leader: u8) -> Step {
+        let target = (leader + 1) % self.plan.nodes;
+        if self.random.chance(0.5) {
+            // A slow client delays the drain.
+            self.pause(Endpoint::Client(1), SECOND);
+        }
+        self.transfer(Some(target));
+        self.pass_messages(20)?;
+        self.crash_node(target, 8 * SECOND);
+        self.expect_service(2_500 * MILLISECOND)
+    }
+
+    pub(super) fn stalled_follower(&mut self, leader: u8) -> Step {
+        // The oldest follower is the preferred target.
+        let stalled = u8::from(leader == 0);
+        self.slow_disk(stalled, 60 * MINUTE, 7 * SECOND);
+        self.transfer(None);
+        self.expect_service(400 * MILLISECOND)?;
+        self.expect("a healthy node is the leader", 2 * SECOND, |world| {
+            world.leader().is_some_and(|new| new != leader && new != stalled)
+        })
+    }
+
+    pub(super) fn server_outage(&mut self) -> Step {
+        let lasts = self.random.between(3 * SECOND, 5 * SECOND);
+        self.nodes().into_iter().for_each(|node| self.crash(node, Crash::Process, lasts));
+        self.pass(10 * SECOND)
+    }
+
+    pub(super) fn slow_start(&mut self) -> Step {
+        self.crash(Endpoint::Node(0), Crash::Process, 0);
+        self.slow_disk(0, SECOND, 8 * SECOND);
+        self.pass(9 * SECOND)?;
+        self.acquire(0, ScriptedAcquire { lease_secs: 10, ..WRITER })?;
+        self.crash(Endpoint::Node(0), Crash::Process, 0);
+        self.pass(11 * SECOND)
+    }
+
+    pub(super) fn replacement(&mut self) -> Step {
+        let (old, new) = (self.any_node(), self.plan.nodes);
+        server::with(old, |_, node| {
+            node.is_replaceable = true;
+            node.operate(format!("/replace/n{old}"));
+        });
+        self.pass(SECOND)?;
+        server::with(new, |_, node| node.member = old);
+        self.members[usize::from(old)] = new;
+        self.pass_messages(150)?;
+        // An in-memory cluster of three survives the loss of only one member's state.
+        let victim = if self.random.chance(0.3) { old } else { self.any_node() };
+        self.crash_node(victim, SECOND);
+        // A failover cancels the permission, but the new machine joins once the old one is decommissioned.
+        self.wait(10 * SECOND, |_| is_voter(new))?;
+        self.expect("the other members are voters", 20 * SECOND, |world| world.may_end(old))?;
+        self.crash(Endpoint::Node(old), Crash::Power, Time::MAX / 2);
+        self.expect("the replacement completes", 20 * SECOND, Self::is_complete)
+    }
+
+    pub(super) fn maintenance(&mut self) -> Step {
+        context::with(|ctx| ctx.forbids_errors = true);
+        for slot in self.members.clone() {
+            // Some of these waits expire during the transfer.
+            for _ in 0..20 {
+                client::with(1, |_, client| {
+                    client.start_scripted(ScriptedAcquire { wait_secs: 1, ..WRITER })
+                });
+                self.pass(30 * MILLISECOND)?;
+            }
+            self.pass(600 * MILLISECOND)?;
+            self.transfer(None);
+            self.pass(2 * SECOND)?;
+            self.stop(slot, 0);
+            self.expect("the node rejoins", 20 * SECOND, Self::is_complete)?;
+        }
+        context::with(|ctx| ctx.forbids_errors = false);
+        Ok(())
+    }
+}

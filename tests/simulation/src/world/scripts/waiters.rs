@@ -1,0 +1,106 @@
+//! Scripts in which a waiter loses its connection or its leader.
+
+use ticketing_kernel::{self as kernel, Side};
+
+use super::{LONG, READER, WRITER};
+use crate::client::ScriptedAcquire;
+use crate::time::{MILLISECOND, SECOND};
+use crate::world::faults::Crash;
+use crate::world::{Endpoint, Step, World, between};
+
+impl World {
+    pub(super) fn stale_extension(&mut self, leader: u8) -> Step {
+        self.acquire(0, ScriptedAcquire { hold: 58 * SECOND, ..LONG })?;
+        // The client extends this wait after a minute.
+        self.acquire(1, ScriptedAcquire { wait_secs: 256, ..LONG })?;
+        self.pass(55 * SECOND)?;
+        let isolated = [Endpoint::Node(leader), Endpoint::Client(1)];
+        let others: Vec<_> = self.endpoints().into_iter().filter(|it| !isolated.contains(it)).collect();
+        self.cut(between(&isolated, &others), 6 * SECOND);
+        // Each new leader keeps the unclaimed grant, so that the client finally learns of it from a verify.
+        for round in 0..140 {
+            self.pass(1_500 * MILLISECOND)?;
+            self.transfer(None);
+            if round == 3 {
+                self.isolate(1, 198 * SECOND);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn long_wait(&mut self, leader: u8) -> Step {
+        self.acquire(0, LONG)?;
+        self.acquire(0, LONG)?;
+        self.acquire(1, ScriptedAcquire { granted_by: Some(kernel::now() + 290 * SECOND), ..LONG })?;
+        self.pass(265 * SECOND)?;
+        self.crash_node(leader, SECOND);
+        self.pass(30 * SECOND)
+    }
+
+    pub(super) fn unsent_grant(&mut self) -> Step {
+        self.acquire(0, ScriptedAcquire { hold: 2_200 * MILLISECOND, ..WRITER })?;
+        self.acquire(1, WRITER)?;
+        self.acquire(1, WRITER)?;
+        self.acquire(0, ScriptedAcquire { granted_by: Some(kernel::now() + 5 * SECOND), ..WRITER })?;
+        self.break_connections_of(1, ("choke", |id| id.choke(Side::Server, 0)));
+        self.pass(SECOND / 2)?;
+        self.disconnect(1);
+        self.crash(Endpoint::Client(1), Crash::Process, SECOND);
+        self.pass(5 * SECOND)
+    }
+
+    pub(super) fn crossing_extension(&mut self) -> Step {
+        self.acquire(0, ScriptedAcquire { hold: 1_200 * MILLISECOND, ..WRITER })?;
+        self.acquire(1, ScriptedAcquire { later_limits: &[3], ..READER })?;
+        self.break_connections_of(1, ("stall", |id| id.stall(Side::Server, 700 * MILLISECOND)));
+        self.pass(2 * SECOND)
+    }
+
+    pub(super) fn verified_grant(&mut self, leader: u8) -> Step {
+        self.acquire(0, ScriptedAcquire { hold: 1_500 * MILLISECOND, ..WRITER })?;
+        self.acquire(1, ScriptedAcquire { wait_secs: 2, ..WRITER })?;
+        self.isolate(1, 1_800 * MILLISECOND);
+        self.pass(3 * SECOND)?;
+        self.crash_node(leader, SECOND);
+        self.pass(5 * SECOND)
+    }
+
+    pub(super) fn failing_proxies(&mut self) -> Step {
+        for _ in 0..20 {
+            (0..self.plan.clients).for_each(|number| self.fail_proxy(number, SECOND / 2));
+            self.pass(2 * SECOND)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn closing_connection(&mut self) -> Step {
+        self.acquire(0, READER)?;
+        [WRITER, READER, READER, READER].into_iter().try_for_each(|acquire| self.acquire(1, acquire))?;
+        // The engine removes reattached waiters in an arbitrary order.
+        self.disconnect(1);
+        self.pass(2 * SECOND)?;
+        self.crash(Endpoint::Client(1), Crash::Process, SECOND);
+        self.pass(5 * SECOND)
+    }
+
+    pub(super) fn lowered_limit(&mut self, leader: u8) -> Step {
+        self.acquire(0, READER)?;
+        self.acquire(0, READER)?;
+        self.acquire(0, ScriptedAcquire { wait_secs: 3, ..WRITER })?;
+        self.acquire(1, ScriptedAcquire { later_limits: &[2], ..READER })?;
+        self.pass(3 * SECOND)?;
+        self.crash_node(leader, SECOND);
+        self.pass(5 * SECOND)
+    }
+
+    pub(super) fn dead_waiter(&mut self, leader: u8) -> Step {
+        self.acquire(0, ScriptedAcquire { hold: 2 * SECOND, ..WRITER })?;
+        self.acquire(1, WRITER)?;
+        // The hold, the failover and one grace period.
+        self.acquire(0, ScriptedAcquire { granted_by: Some(kernel::now() + 8 * SECOND), ..WRITER })?;
+        self.crash(Endpoint::Client(1), Crash::Process, SECOND);
+        self.pass(SECOND)?;
+        self.crash_node(leader, SECOND);
+        self.pass(8 * SECOND)
+    }
+}
