@@ -71,7 +71,9 @@ pub(super) fn match_cluster(connections: &mut [Connection]) -> ClusterMatcher {
         return ClusterMatcher::Unsettled;
     }
     // A stalled session may be left over from before a restart, and is about to be replaced.
-    if rival.is_some() && connections.iter().filter_map(|one| one.handle.as_ref()).any(|it| it.is_stalled()) {
+    let is_stalled =
+        |one: &Connection| one.handle.as_ref().is_some_and(|it| one.is_suspect || it.is_stalled());
+    if rival.is_some() && connections.iter().any(is_stalled) {
         return ClusterMatcher::Unsettled;
     }
     if let Some(rival) = rival.filter(|_| all_tried) {
@@ -146,6 +148,26 @@ mod tests {
         // One server stops.
         lose(&directory, 0);
         assert_eq!((routed(&directory), refusal(&directory)), (Some(1), None));
+    }
+
+    #[test]
+    fn session_from_before_a_restart_is_a_rival_only_if_it_responds() {
+        let directory = directory(2);
+        let open = |number, run| {
+            let ((domain, run), extensions) = (standalone(run), ticketing_protocol::Extensions::SUPPORTED);
+            let server_info = ServerInfo { domain: Some(domain), run, extensions, ..ServerInfo::default() };
+            let session = SessionHandle::new(number, "s:1".into(), server_info);
+            directory.opened(&session.0, None).unwrap();
+            session
+        };
+        let (_first, (half_open, _commands)) = (open(0, 1), open(1, 1));
+        lose(&directory, 0);
+        let _second = open(0, 2);
+        assert_eq!((routed(&directory), refusal(&directory)), (None, None));
+        directory.set_suspect(&half_open, false);
+        assert_eq!(refusal(&directory), Some(ErrorKind::WrongDomain));
+        lose(&directory, 1);
+        assert_eq!((routed(&directory), refusal(&directory)), (Some(0), None));
     }
 
     #[test]

@@ -40,6 +40,8 @@ pub(super) struct Connection {
     pub(super) server_info: Option<ServerInfo>,
     /// The server belongs to another cluster. It gets no requests and no vote.
     pub(super) is_foreign: bool,
+    /// The open session may be dead, and its greeting and notice may be stale.
+    pub(super) is_suspect: bool,
     pub(super) handle: Option<Arc<SessionHandle>>,
     /// The server's last leader notice, with its sequence number among the notices of all servers. It
     /// counts only while the session is open.
@@ -59,6 +61,7 @@ impl Connection {
             is_hinted,
             server_info: None,
             is_foreign: false,
+            is_suspect: false,
             handle: None,
             notice: None,
             reported_leadership: Leadership::Undisputed,

@@ -12,7 +12,7 @@ use super::cluster_matcher::{ClusterMatcher, match_cluster};
 use super::connection::{Connection, ConnectionStatus};
 use super::diagnosis::{explanation, refusal};
 use super::hints::{Hint, is_wanted, unknown_leader};
-use super::leader::{candidates, has_address, leadership, leads};
+use super::leader::{candidates, has_address, has_unconfirmed_leader, leadership, leads};
 use crate::connection::{Command, SessionHandle};
 use crate::connection_error::{At, ConnectionError, chain};
 use crate::held_locks::HeldLocks;
@@ -39,6 +39,8 @@ pub(crate) struct Route {
     pub(super) handles: Vec<Arc<SessionHandle>>,
     /// Whether those sessions are known to be with the leader.
     pub(crate) leads: bool,
+    /// Whether a server names another leader, which has not confirmed that.
+    pub(super) is_disputed: bool,
     /// Set if every connection fails with a configuration error.
     pub(crate) refusal: Option<Arc<At<ConnectionError>>>,
     /// The best explanation of why no session is available.
@@ -134,8 +136,9 @@ impl Directory {
             return None;
         }
         let connection = state.connection(handle.connection)?;
-        let is_known =
-            connection.server_info.replace(handle.server_info.clone()).as_ref() == Some(&handle.server_info);
+        let before = connection.server_info.replace(handle.server_info.clone());
+        let is_known = before.as_ref() == Some(&handle.server_info);
+        connection.is_suspect = false;
         connection.handle = Some(Arc::clone(handle));
         connection.error = None;
         let previous = connection.notice.take().filter(|_| is_known);
@@ -146,7 +149,19 @@ impl Directory {
             (Some(notice), _) => self.apply_notice(&mut state, handle.connection, notice),
             (None, _) => {}
         }
+        if let Some(run) = before.and_then(|it| it.run).filter(|&run| handle.server_info.run != Some(run)) {
+            state.suspect_run(run);
+        }
         self.publish(&mut state, Some(handle.connection))
+    }
+
+    /// Records that a session has become silent, or has responded again.
+    pub(super) fn set_suspect(&self, handle: &SessionHandle, is_suspect: bool) {
+        let mut state = self.lock();
+        if let Some(connection) = state.connection(handle.connection) {
+            connection.is_suspect = is_suspect;
+        }
+        self.publish(&mut state, None);
     }
 
     /// Publishes a leader notice, then returns the leadership status of the session that received it.
@@ -324,6 +339,18 @@ impl State {
         self.connections.iter_mut().find(|connection| connection.id == id)
     }
 
+    /// A standalone server seems to have restarted. Its earlier sessions are dead, unless they respond.
+    fn suspect_run(&mut self, run: u32) {
+        for connection in &mut self.connections {
+            if let Some(handle) = &connection.handle
+                && handle.server_info.run == Some(run)
+                && handle.server_info.extensions.has(Extensions::REVOCATIONS)
+            {
+                connection.is_suspect = handle.send(Command::Suspect).is_ok();
+            }
+        }
+    }
+
     /// Adds a connection for a reported leader that is not yet known. Returns whether there was one.
     fn add_hint(&mut self) -> bool {
         if self.only_configured || self.phase > Phase::Draining {
@@ -363,6 +390,7 @@ impl State {
             ClusterMatcher::Settled | ClusterMatcher::Unsettled => refusal(connections),
         };
         let error = explanation(connections, *only_configured, self.error.as_ref());
-        Route { phase: *phase, handles, leads, refusal, error }
+        let is_disputed = has_unconfirmed_leader(connections);
+        Route { phase: *phase, handles, leads, is_disputed, refusal, error }
     }
 }

@@ -76,6 +76,8 @@ pub(crate) struct Driver<S> {
     write_deferred: bool,
     is_stalled: bool,
     is_silent: bool,
+    /// The directory considers the session suspect.
+    is_suspect: bool,
     silence: watch::Sender<bool>,
     finished: bool,
 }
@@ -123,6 +125,7 @@ impl<S: Socket> Driver<S> {
             write_deferred: false,
             is_stalled: false,
             is_silent: false,
+            is_suspect: false,
             silence: watch::Sender::new(false),
             finished: false,
         }))
@@ -164,6 +167,9 @@ impl<S: Socket> Driver<S> {
         if is_silent != self.is_silent {
             self.silence.send_replace(is_silent);
         }
+        if is_silent && !std::mem::replace(&mut self.is_suspect, true) {
+            self.shared.directory.set_suspect(&self.handle, true);
+        }
         (self.is_stalled, self.is_silent) = (is_stalled, is_silent);
     }
 
@@ -199,6 +205,10 @@ impl<S: Socket> Driver<S> {
             // Update the route before unsent requests are returned for rerouting.
             self.session.set_leadership(now, self.shared.directory.on_notice(&self.handle, notice));
         }
+        if std::mem::take(&mut self.is_suspect) {
+            self.handle.set_stalled(false);
+            self.shared.directory.set_suspect(&self.handle, false);
+        }
         apply_revocations(&mut self.session, &self.handle, &self.shared);
         read.map(|()| true)
     }
@@ -219,6 +229,10 @@ impl<S: Socket> Driver<S> {
                     self.session.set_leadership(now, latest);
                 }
                 Command::Probe(urgency) => self.session.probe(now, urgency),
+                Command::Suspect => {
+                    self.is_suspect = true;
+                    self.session.probe(now, Urgency::Urgent);
+                }
                 Command::Retire => self.retiring = true,
                 Command::Drain => self.session.drain(),
                 Command::Stop => stop = true,

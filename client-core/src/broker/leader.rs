@@ -1,7 +1,7 @@
 //! Determines the leader from the servers' notices.
 //!
 //! Several servers may claim leadership, because a paused or partitioned leader does not know that it
-//! was deposed. Notices therefore count as votes: the claimant named by the most open sessions wins,
+//! was deposed. Notices therefore count as votes: the claimant named by the most responsive sessions wins,
 //! and the most recent claim breaks a tie.
 //!
 //! Addresses in notices are matched against the addresses advertised in greetings, which may differ
@@ -57,9 +57,18 @@ pub(super) fn votes(connections: &[Connection]) -> impl Iterator<Item = (&Connec
 
 /// The winner among the servers that claim leadership.
 fn leader(connections: &[Connection]) -> Option<&str> {
-    let vote_count = |named: &str| votes(connections).filter(|(_, other, _)| *other == named).count();
+    let vote_count = |named: &str| {
+        votes(connections).filter(|(voter, other, _)| *other == named && !voter.is_suspect).count()
+    };
     let claims = votes(connections).filter(|(voter, named, _)| name(voter) == *named);
     claims.max_by_key(|&(_, named, at)| (vote_count(named), at)).map(|(_, named, _)| named)
+}
+
+/// Whether the latest notice names a server other than the winner.
+pub(super) fn has_unconfirmed_leader(connections: &[Connection]) -> bool {
+    votes(connections)
+        .max_by_key(|&(.., at)| at)
+        .is_some_and(|(_, named, _)| leader(connections) != Some(named))
 }
 
 /// Whether a session's server is the leader; `None` if unknown.
@@ -290,6 +299,19 @@ mod tests {
         let _b = open(&directory, 1, Some("y:1"), leader("x:1"));
         let (_c, leadership) = open(&directory, 2, Some("z:1"), leader("z:1"));
         assert_eq!((chosen(&directory), leadership), (vec![0], Leadership::Elsewhere));
+    }
+
+    #[test]
+    fn silent_sessions_do_not_outvote_a_new_leader() {
+        let directory = directory();
+        let a = open(&directory, 0, Some("x:1"), leader("x:1"));
+        let _b = open(&directory, 1, Some("y:1"), leader("x:1"));
+        directory.set_suspect(&a.0.0, true);
+        assert_eq!(chosen(&directory), [0], "the only claimant");
+        let _c = open(&directory, 2, Some("z:1"), leader("z:1"));
+        assert_eq!(chosen(&directory), [2]);
+        directory.set_suspect(&a.0.0, false);
+        assert_eq!(chosen(&directory), [0]);
     }
 
     #[test]

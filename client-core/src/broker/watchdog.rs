@@ -1,4 +1,4 @@
-//! Probes the sessions while none is with the leader.
+//! Probes the sessions while none is known to be with the current leader.
 //!
 //! An idle session expects no data, so if it is dead, it would miss its server's election without any timeout.
 
@@ -19,8 +19,12 @@ const FIRST_PROBE_DELAY: Duration = Duration::from_millis(300);
 pub(super) async fn probe_while_leaderless(shared: Arc<Shared>) {
     let mut routes = shared.directory.watch();
     let is_stopping = |route: &Route| route.phase >= Phase::Stopping;
-    let needs_no_probe = |route: &Route| route.leads || is_stopping(route);
-    while routes.wait_for(|route| !route.leads || is_stopping(route)).await.is_ok_and(|it| !is_stopping(&it))
+    let is_led = |route: &Route| route.leads && !route.is_disputed;
+    let needs_no_probe = |route: &Route| is_led(route) || is_stopping(route);
+    while routes
+        .wait_for(|route| !is_led(route) || is_stopping(route))
+        .await
+        .is_ok_and(|it| !is_stopping(&it))
     {
         if timeout(FIRST_PROBE_DELAY, routes.wait_for(needs_no_probe)).await.is_ok() {
             continue;

@@ -42,6 +42,8 @@ pub(crate) enum Command {
     Leadership(Leadership),
     /// Check that the connection still carries data.
     Probe(Urgency),
+    /// Probe urgently, and report the next input to the directory.
+    Suspect,
     /// The session is no longer needed: close it once it is idle.
     Retire,
     /// The client is closing: cancel the waiters.

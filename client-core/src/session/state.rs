@@ -153,7 +153,7 @@ impl<R: Reply> SessionState<R> {
     }
 
     /// Queues an extension of the wait of an `S` acquire, unless one is pending. After an attach (`has_moved`),
-    /// it is always sent and repeats the limit: a new leader knows only the original limit, and a pending
+    /// it is always sent and repeats the limit: the last change may not have been logged, and a pending
     /// extension precedes the attach.
     pub(super) fn extend_wait(&mut self, index: usize, has_moved: bool) {
         let Some(Slot { request, .. }) = self.requests.get(index) else { return };
