@@ -67,7 +67,7 @@ fn ci(report: &mut Report) {
 
 fn remaining(report: &mut Report) {
     report.step_if("ignored-tests", tools::require(&["openssl", "bash", "dash", "setsid"]), || {
-        let elsewhere = [SUITES, RUST_CONFORMANCE, MUTANTS, "package(=ticketing-chaos)"].join(" | ");
+        let elsewhere = [SUITES, RUST_CONFORMANCE, SIMULATION, "package(=ticketing-chaos)"].join(" | ");
         nextest::run(&[], "only", &format!("not ({elsewhere})"))
     });
     let others = format!("not ({}) & not ({})", smoke(), compatibility::UPGRADE_TESTS);
@@ -82,10 +82,14 @@ fn remaining(report: &mut Report) {
     report.step_if("deploy", deploy::require(), deploy::check);
     manual::steps(report);
     report.step_if("instructions", instructions::require(), instructions::compare);
-    report.step("simulation", simulation::run);
-    report.step("mutants", || nextest::run(&[], "only", MUTANTS));
+    report.step("simulation", || simulation::test("simulation"));
+    report.step("mutants", || simulation::test("seeded"));
     report.step("seeded-faults", || {
-        nextest::run(&["--features", simulation::SEEDED_FAULTS, "--test", "seeded"], "all", "all()")
+        nextest::run(
+            &["--features", simulation::SEEDED_FAULTS, "--test", "seeded"],
+            "all",
+            &format!("not {SIMULATION}"),
+        )
     });
 }
 
@@ -99,8 +103,8 @@ const C_COMPILER_TESTS: &str =
 /// The tests that run every conformance scenario with the Rust clients.
 const RUST_CONFORMANCE: &str = "(binary(=conformance) & test(every_case_passes))";
 
-/// The test that injects bugs into the simulation, one at a time.
-const MUTANTS: &str = "test(every_mutant_is_caught)";
+/// These tests need an optimized build.
+const SIMULATION: &str = "package(=ticketing-simulation)";
 
 /// The chaos tests that CI runs: at least one for each kind of fault.
 const SMOKE: [&str; 15] = [

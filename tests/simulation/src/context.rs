@@ -32,6 +32,7 @@ pub(crate) struct Context {
     pub(crate) record: Record,
     /// By client.
     pub(crate) availability: BTreeMap<u8, Availability>,
+    pub(crate) leader_paused_at: Time,
     /// Faults and their effects have ended, so every new request must get a response.
     pub(crate) fair: bool,
     /// Only routine maintenance is in progress, so no acquire may fail.
@@ -65,6 +66,7 @@ pub(crate) fn start(plan: Plan, random: Random) {
             ledger: Ledger::default(),
             record: Record::default(),
             availability: BTreeMap::new(),
+            leader_paused_at: 0,
             fair: false,
             forbids_errors: false,
             workload: Workload::Normal,

@@ -1,114 +1,66 @@
-//! No run violates a rule, and every injected bug does.
+//! Fixed seeds violate no rule and replay exactly.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
+#![cfg(all(target_os = "linux", target_env = "gnu"))]
+#![allow(clippy::unwrap_used, clippy::panic)]
 
-use std::thread::available_parallelism;
-use std::time::Duration;
+use std::ops::Range;
+use std::path::Path;
+use std::process::Command;
 
-use ticketing_simulation::{Campaign, Count, Mutant, campaign, run};
+use clap::ValueEnum as _;
+use ticketing_simulation::{Bug, Count, Mutant, Script, Setup, Simulator};
 
-/// `cargo xtask test --all` also simulates 1,000 hours: `cargo run -p ticketing-simulation -- --hours 1000`.
-const HOURS: u64 = 100;
-
-/// Every mutant must be detected within this many hours.
-const MUTANT_HOURS: u64 = 500;
-
-fn number(variable: &str, default: u64) -> u64 {
-    std::env::var(variable).map_or(default, |text| text.parse().expect("a whole number"))
+fn simulator() -> Simulator<'static> {
+    Simulator(Path::new(env!("CARGO_BIN_EXE_ticketing-simulation")))
 }
 
-fn threads() -> usize {
-    available_parallelism().map_or(1, Into::into)
-}
-
-#[test]
-fn no_rule_is_violated_in_ten_hours() {
-    simulate(1, 10);
-}
-
-/// `SIMULATION_HOURS` and `SIMULATION_FIRST_SEED` override the duration and the seeds.
-#[test]
-#[ignore = "slow: a minute of CPU time"]
-fn no_rule_is_violated_in_a_hundred_hours() {
-    let hours = number("SIMULATION_HOURS", HOURS);
-    let count = simulate(number("SIMULATION_FIRST_SEED", 1), hours);
-    if hours >= 100 {
-        assert_something_happened(count, hours);
-    }
-}
-
-/// Panics on a violation.
-fn simulate(first_seed: u64, hours: u64) -> Count {
-    let all = campaign(first_seed, threads(), Duration::from_secs(hours * 3600), None);
-    println!("{all}");
-    if let Some(failure) = all.failure {
+fn simulate(seeds: Range<u64>, script: Option<Script>) -> Count {
+    let campaign = simulator().campaign(seeds, Setup { script, ..Setup::default() });
+    if let Some(failure) = campaign.failure {
         panic!("\n{failure}");
     }
-    all.count
-}
-
-/// Checks that the runs exercised enough to be meaningful.
-fn assert_something_happened(count: Count, hours: u64) {
-    assert!(count.granted > 100 * hours, "{count:?}");
-    for happened in [
-        count.timed_out,
-        count.busy,
-        count.renewed,
-        count.places,
-        count.expired,
-        count.handed_off,
-        count.epochs,
-    ] {
-        assert!(happened > 10 * hours, "{count:?}");
-    }
-    for happened in [count.shared, count.extended, count.declared, count.observed] {
-        assert!(happened > 5 * hours, "{count:?}");
-    }
-    for happened in [count.uncertain, count.verified, count.claimed, count.snapshots, count.replaced] {
-        assert!(happened > hours, "{count:?}");
-    }
-    for happened in [count.skipped, count.superseded, count.upgrades] {
-        assert!(happened > hours / 10, "{count:?}");
-    }
+    campaign.count
 }
 
 #[test]
-#[ignore = "slow: 40 runs"]
-fn the_same_seed_gives_the_same_run() {
-    for seed in 1..=20 {
-        let again = std::thread::spawn(move || run(seed, None));
-        assert_eq!(run(seed, None), again.join().unwrap(), "seed {seed}");
+fn every_short_script_passes() {
+    for &script in Script::value_variants().iter().filter(|script| !Script::LONG.contains(script)) {
+        assert!(simulate(1..2, Some(script)).granted > 0, "{script:?}");
     }
-    assert_ne!(run(1, None).digest, run(2, None).digest);
+}
+
+/// Seed 1 has in-memory nodes, and seed 3 has disks.
+#[test]
+fn a_seed_passes_and_replays_to_the_same_trace() {
+    let digests = [1, 3].map(|seed| {
+        let replay = std::thread::spawn(move || simulator().run(seed, Setup::default()));
+        let outcome = simulator().run(seed, Setup::default());
+        assert_eq!(outcome.violations, [], "to replay: cargo run -p ticketing-simulation -- --seed={seed}");
+        assert!(outcome.count.faults > 10 && outcome.count.epochs > 3, "{:?}", outcome.count);
+        assert_eq!(outcome, replay.join().unwrap(), "seed {seed}");
+        outcome.digest
+    });
+    assert_ne!(digests[0], digests[1]);
 }
 
 #[test]
-#[ignore = "slow: minutes of CPU time"]
-fn every_mutant_is_caught() {
-    let hours = Duration::from_secs(MUTANT_HOURS * 3600);
-    let mut escaped = Vec::new();
-    for &mutant in Mutant::ALL {
-        // On one thread, the first seed that detects it is always the same.
-        let Campaign { failure, runs, .. } = campaign(1, 1, hours, Some(mutant));
-        match failure {
-            Some(failure) => {
-                let broken = failure.outcome.broken.clone().unwrap();
-                println!("{mutant}: {} ({} of run {runs})", broken.rule, failure.seed);
-                assert_eq!(run(failure.seed, Some(mutant)), failure.outcome, "not reproducible: {mutant}");
-            }
-            None => escaped.push(mutant),
-        }
-    }
-    assert_eq!(escaped, [], "not caught in {MUTANT_HOURS} hours");
+fn a_failure_prints_the_command_that_replays_it() {
+    let bug = Some(Bug::Mutant(Mutant::ActsAfterRelease));
+    let setup = Setup { bug, script: Some(Script::CrossingExtension), ..Setup::default() };
+    let text = simulator().campaign(7..8, setup).failure.unwrap().to_string();
+    assert!(text.contains("seed 7 violates the rule \"Lost lock\": "), "{text}");
+
+    let (_, arguments) = text.rsplit_once("cargo run -p ticketing-simulation -- ").unwrap();
+    let replay = Command::new(simulator().0).args(arguments.split(' ')).output().unwrap();
+    assert_eq!((replay.status.code(), String::from_utf8(replay.stdout).unwrap()), (Some(1), text + "\n"));
 }
 
 #[test]
-fn a_failure_names_the_rule_and_the_command_that_reproduces_it() {
-    let mutant = Some(Mutant::SettlesAtAppend);
-    let failure = campaign(7, 1, Duration::from_secs(3600), mutant).failure.unwrap();
-    let text = failure.to_string();
-    assert!(text.contains("seed 7 violates the rule \"Commit\": "), "{text}");
-    assert!(text.ends_with("-- --seed 7 --mutant settles-at-append"), "{text}");
-    let lines = text.lines().filter(|line| line.starts_with("  ")).count();
-    assert!((5..=50).contains(&lines), "{text}");
+#[ignore = "slow: ten CPU-minutes with --profile simulation"]
+fn many_seeds_pass_and_exercise_every_path() {
+    for script in Script::LONG {
+        simulate(1..5, Some(script));
+    }
+    let count = serde_json::json!(simulate(1..201, None));
+    assert!(count.as_object().unwrap().values().all(|events| events.as_u64() >= Some(10)), "{count}");
 }

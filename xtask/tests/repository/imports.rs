@@ -24,6 +24,7 @@ const ROOTS: &[&str] = &[
     "server/src/main.rs",
     "tests/application/src/main.rs",
     "tests/history/src/lib.rs",
+    "tests/simulation/kernel/src/lib.rs",
     "tests/simulation/src/lib.rs",
     "common/timers/src/lib.rs",
     "xtask/src/main.rs",

@@ -23,6 +23,9 @@ use crate::trace::note;
 
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The time in which a client replaces a broken connection to its leader.
+const DETECTION_TIME: Time = 6 * SECOND;
+
 /// The waits whose response may miss the client's 5 s grace period, given up to 2% clock drift. The
 /// client itself ends a longer wait.
 const UNRELIABLE_WAITS_SECS: RangeInclusive<u32> = 241..=255;
@@ -194,12 +197,13 @@ impl Worker {
             let invoked = ctx.record.invoked(op);
             // After its wait, a client no longer tries to reattach.
             let still_waits = ctx.now + SECOND < invoked + u64::from(params.wait_secs) * SECOND / 100 * 98;
-            // A lease runs from the decision, so a persistently slow commit can use up a short one.
-            let is_spent = kind == ErrorKind::InsufficientLease && params.lease_secs < 3;
+            // A persistently slow commit uses up a short lease, and so does the time before a request is read.
+            let is_spent = kind == ErrorKind::InsufficientLease
+                && (params.lease_secs < 3 || ctx.leader_paused_at >= invoked);
             if still_waits
                 && !is_spent
                 && ctx.ledger.had_place(owner)
-                && ctx.availability(client).disturbed_at < invoked
+                && ctx.availability(client).disturbed_at + DETECTION_TIME < invoked
             {
                 ctx.ledger.fail("Healthy waiter", format!("{owner:x} lost its position: {error}"));
             }

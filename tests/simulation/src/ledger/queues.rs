@@ -306,6 +306,13 @@ impl Queues {
                     owner == waiter.owner && conn.is_none_or(|conn| conn == waiter.conn)
                 })
             };
+            // A client cancels a reattached wait that is overdue, which hides the late timeout.
+            let is_overdue =
+                |it: &&Waiter| it.queues && it.is_there(now) && now > it.extended_until.max(ready) + PROMPT;
+            if let Some(waiter) = self.keys.values().flatten().filter(is_overdue).find(|it| is_withdrawn(it))
+            {
+                ledger.fail("Wait", format!("the wait of {:x} has not expired", waiter.owner));
+            }
             self.keys.retain(|_, waiters| {
                 waiters.retain(|waiter| !closed.contains(&waiter.conn) && !is_withdrawn(waiter));
                 !waiters.is_empty()

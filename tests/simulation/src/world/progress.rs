@@ -36,6 +36,9 @@ impl World {
             });
         }
         context::with(|ctx| {
+            if leader.is_some_and(|slot| Endpoint::Node(slot).machine().is_paused) {
+                ctx.leader_paused_at = now;
+            }
             while let Some((_, token)) = ctx.received.pop_front_if(|(due, _)| *due <= now) {
                 ctx.ledger.check_wanted(token);
             }

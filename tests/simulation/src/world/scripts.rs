@@ -38,6 +38,8 @@ pub enum Script {
     StalledFollower,
     /// All servers refuse connections for several seconds.
     ServerOutage,
+    /// The leader is partitioned from its peers, while a waiter's connection to the next one is dead.
+    SilentSuccessor,
     /// A standalone server starts slowly, grants a lock and restarts.
     SlowStart,
     /// A member moves to another machine, and a node crashes meanwhile.
@@ -107,6 +109,7 @@ impl World {
             Script::TransferTargetCrash => self.without_loss(|world| world.transfer_target_crash(leader)),
             Script::StalledFollower => self.without_loss(|world| world.stalled_follower(leader)),
             Script::ServerOutage => self.server_outage(),
+            Script::SilentSuccessor => self.silent_successor(leader),
             Script::SlowStart => self.slow_start(),
             Script::Replacement => self.replacement(),
             Script::Maintenance => self.without_loss(Self::maintenance),

@@ -333,7 +333,7 @@ impl Tcp {
             end.fail(ETIMEDOUT);
         } else if is_reachable && !is_stuck {
             (end.unacknowledged_since, end.last_received, end.probes) = (None, now, 0);
-            if end.in_flight.is_empty() && self[side.peer()].state == State::Closed {
+            if self.endpoints.iter().all(|end| end.in_flight.is_empty()) && self[side.peer()].is_reset() {
                 self[side.peer()].abort();
             }
         }

@@ -97,7 +97,7 @@ impl World {
                 });
                 self.pass(30 * MILLISECOND)?;
             }
-            self.pass(600 * MILLISECOND)?;
+            self.pass(400 * MILLISECOND)?;
             self.transfer(None);
             self.pass(2 * SECOND)?;
             self.stop(slot, 0);

@@ -1,6 +1,6 @@
 //! Scripts in which a waiter loses its connection or its leader.
 
-use ticketing_kernel::{self as kernel, Side};
+use ticketing_kernel::{self as kernel, ConnId, Side};
 
 use super::{LONG, READER, WRITER};
 use crate::client::ScriptedAcquire;
@@ -43,6 +43,7 @@ impl World {
         self.acquire(1, WRITER)?;
         self.acquire(0, ScriptedAcquire { granted_by: Some(kernel::now() + 5 * SECOND), ..WRITER })?;
         self.break_connections_of(1, ("choke", |id| id.choke(Side::Server, 0)));
+        self.pause(Endpoint::Client(1), SECOND);
         self.pass(SECOND / 2)?;
         self.disconnect(1);
         self.crash(Endpoint::Client(1), Crash::Process, SECOND);
@@ -63,6 +64,17 @@ impl World {
         self.pass(3 * SECOND)?;
         self.crash_node(leader, SECOND);
         self.pass(5 * SECOND)
+    }
+
+    pub(super) fn silent_successor(&mut self, leader: u8) -> Step {
+        self.acquire(0, ScriptedAcquire { hold: 7 * SECOND, ..WRITER })?;
+        self.acquire(1, ScriptedAcquire { granted_by: Some(kernel::now() + 9 * SECOND), ..WRITER })?;
+        // A guess that is right for some seeds.
+        let next = Endpoint::Node((leader + 1) % self.plan.nodes);
+        let hosts = (Endpoint::Client(1).machine().host, next.machine().host);
+        self.break_connections(|_, it| (it.client, it.server) == hosts, ("silence", ConnId::silence));
+        self.cut(between(&[Endpoint::Node(leader)], &self.nodes()), 8 * SECOND);
+        self.pass(9 * SECOND)
     }
 
     pub(super) fn failing_proxies(&mut self) -> Step {
