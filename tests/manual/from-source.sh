@@ -54,11 +54,11 @@ acquires_lock "$work/client/bin/python" -c "$(block README.md python "acquired, 
 PATH=$work/client/bin:$PATH follow docs/python.md "pip install ./bindings"
 
 step Ruby
-follow docs/languages.md "gem install"
-acquires_lock ruby -e "$(block docs/languages.md ruby "acquired, token")"
+follow docs/ruby.md "gem install"
+acquires_lock ruby -e "$(block docs/ruby.md ruby "acquired, token")"
 
 step "Kotlin and Swift sources"
-follow docs/languages.md "xtask bindings"
+follow docs/swift.md "xtask bindings"
 ls bindings/uniffi/generated/{kotlin/ticketing/ticketing_uniffi.kt,swift/Ticketing.swift}
 
 step C

@@ -9,7 +9,7 @@ require_relative 'support'
 class DocsTest < Minitest::Test
   include Support
 
-  PAGES = %w[docs/languages.md bindings/uniffi/ruby/README.md].freeze
+  PAGES = %w[docs/ruby.md bindings/uniffi/ruby/README.md].freeze
 
   PAGES.each do |page|
     define_method("test_the_examples_of_#{page.tr('^a-z', '_')}_run") do
