@@ -107,6 +107,7 @@ dpkg --install /test/next.deb
 await ticketing lock cluster --wait 5 -- true
 
 step "remove: stops all servers, preserving data and configuration"
+systemctl cat ticketing-server >/tmp/packaged.service
 dpkg --remove ticketing
 if pgrep ticketing-serv; then fail "a server is still running"; fi
 [ -e /var/lib/ticketing/server ] || fail "the data was deleted"
@@ -133,18 +134,19 @@ sed -n 's/^Take a lock: //p' output | sh | grep mine
 stop
 
 step "manual setup: a user, a secret and TLS"
-follow docs/operations.md "CN=Ticketing CA"
-follow docs/operations.md "CN=locks.example.com"
+follow docs/tls.md "CN=Ticketing CA"
+follow docs/tls.md "CN=locks.example.com"
 echo 10.0.0.1 locks.example.com >>/etc/hosts
 client=(ticketing --server locks.example.com:5225 --tls-ca ca.pem --secret-file /etc/ticketing/client-secret)
-serve docs/operations.md useradd "/^cargo install/d"
+serve docs/deployment.md useradd "/^cargo install/d"
 token=$("${client[@]}" acquire by-hand --lease 250 --token-only)
 stop
 
 step "documented systemd unit: recovers the held lock"
-block docs/operations.md toml listen >/etc/ticketing/server.toml
-block docs/operations.md ini ExecStart >/etc/systemd/system/ticketing.service
-follow docs/operations.md "enable --now"
+block docs/deployment.md toml listen >/etc/ticketing/server.toml
+sed 's|/usr/bin|/usr/local/bin|' /tmp/packaged.service >/etc/systemd/system/ticketing-server.service
+systemctl daemon-reload
+follow docs/deployment.md "enable --now"
 await is_ready 127.0.0.1:9225
 "${client[@]}" release by-hand --token "$token"
 

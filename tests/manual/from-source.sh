@@ -42,7 +42,7 @@ step "the server and the CLI"
 start README.md "cargo install"
 acquires_lock follow README.md "ticketing lock"
 follow docs/install.md "--path server"
-follow docs/operations.md "--root" "1!d; s|/usr/local|$work/system|"
+follow docs/deployment.md "--root" "1!d; s|/usr/local|$work/system|"
 "$work/system/bin/ticketing-server" --version
 
 step sizing

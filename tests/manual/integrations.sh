@@ -19,7 +19,7 @@ trap 'jobs -p | xargs -r kill; wait; rm -rf "$work"' EXIT
 cd "$work"
 unset "${!TICKETING_@}"
 for host in 1 2 3; do ip address add "10.0.0.$host/32" dev lo; done
-TICKETING_ADMIN=0.0.0.0:9225 TICKETING_ADMIN_ALLOW_REMOTE=true serve docs/operations.md "loopback only"
+TICKETING_ADMIN=0.0.0.0:9225 TICKETING_ADMIN_ALLOW_REMOTE=true serve docs/deployment.md "loopback only"
 await ticketing ping
 
 step "psql: a write succeeds unless its fencing token is stale"
@@ -31,7 +31,7 @@ follow docs/cli.md "report.sql" | grep -x "UPDATE 0"
 
 step "Prometheus: loads the rules and scrapes every target"
 cp "$pages/deploy/monitoring/alerts.yml" .
-block docs/operations.md yaml "scrape_configs" >prometheus.yml
+block docs/monitoring.md yaml "scrape_configs" >prometheus.yml
 echo "global: { scrape_interval: 2s }" >>prometheus.yml
 promtool check config prometheus.yml
 prometheus --config.file prometheus.yml --storage.tsdb.path metrics --log.level warn &

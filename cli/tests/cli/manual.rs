@@ -126,7 +126,7 @@ fn every_command_in_the_runbook_runs() {
         let mut operator = sandbox.shell(&block.replace("127.0.0.1:9225", &admin));
         operator.env("TICKETING_ADMIN", &admin).run().expect(0);
     }
-    // The systemd unit in the docs and those in the Debian package have different names.
+    // The units of a standalone server and of a cluster node have different names.
     let ran = sandbox.ran();
     assert_eq!(ran.matches("journalctl -u ticketing* ").count(), ran.matches("journalctl").count(), "{ran}");
 }
@@ -194,7 +194,7 @@ fn json_output_has_the_documented_fields() {
 
 /// Creates a CA and a certificate as documented. With `clientAuth` in `purposes`, it is a node certificate.
 fn create_certificates(sandbox: &Sandbox, purposes: &str) {
-    let page = "docs/operations.md";
+    let page = "docs/tls.md";
     sandbox.shell(&block(page, "CN=Ticketing CA")).run().expect(0);
     let certificate = block(page, "CN=locks.example.com");
     assert!(certificate.contains("extendedKeyUsage=serverAuth "));
@@ -208,7 +208,7 @@ fn documented_server_config_serves_tls_clients() {
     let dir = sandbox.0.path().display();
     create_certificates(&sandbox, "serverAuth");
     sandbox.shell("openssl rand -hex 32 > client-secret").run().expect(0);
-    let settings = blocks("docs/operations.md", "toml").swap_remove(0);
+    let settings = blocks("docs/deployment.md", "toml").swap_remove(0);
     // The test chooses the addresses.
     let settings = settings.lines().filter(|line| !line.starts_with("listen") && !line.starts_with("admin"));
     let settings = settings.collect::<Vec<_>>().join("\n");
@@ -258,14 +258,13 @@ fn bootstrap_cluster(as_services: bool) {
     let admins = ["a", "b", "c"].map(|slot| (slot, free_addr().to_string()));
     let start = |(slot, admin): &(&str, String)| {
         let start = if as_services {
-            let settings = settings.replace("slot = \"a\"", &format!("slot = \"{slot}\""));
             let settings = settings.replace("/var/lib/ticketing", &format!("{dir}/state-{slot}"));
             fs::write(
                 sandbox.0.path().join(format!("{slot}.toml")),
                 settings.replace("127.0.0.1:9225", admin),
             )
             .unwrap();
-            format!("ticketing-server --config {slot}.toml")
+            format!("ticketing-server --config {slot}.toml --slot {slot}")
         } else {
             with_flags.replace("--slot a", &format!("--slot {slot}")).replace("127.0.0.1:9225", admin)
         };
@@ -317,14 +316,14 @@ fn bootstrap_cluster(as_services: bool) {
     sandbox.shell("rm -rf state-?").run().expect(0);
     let _nodes = start_all();
     let init = block(PAGE, if as_services { "init --config" } else { "--new-identity" });
-    let init = init.replace("/etc/ticketing/server.toml", "a.toml");
+    let init = init.replace("/etc/ticketing/cluster.toml", "a.toml");
     sandbox.shell(&format!("{list}\n{init}")).run().expect(0);
 }
 
 #[test]
 #[ignore = "slow: starts three clusters and waits for their elections"]
 fn documented_recovery_from_quorum_loss_works() {
-    const PAGE: &str = "docs/operations.md";
+    const PAGE: &str = "docs/recovery.md";
     /// Higher than any token derived from the wall clock.
     const HIGHEST_TOKEN: u64 = 1 << 62;
 
