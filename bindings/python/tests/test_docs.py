@@ -12,7 +12,14 @@ import ticketing
 from support import BIN, Server, blocks, python, stdout_of
 from ticketing import fencing
 
-PAGES = ["docs/python.md", "docs/fencing.md", "docs/sizing.md", "README.md", "bindings/python/README.md"]
+PAGES = [
+    "docs/python.md",
+    "docs/fencing.md",
+    "docs/recipes.md",
+    "docs/sizing.md",
+    "README.md",
+    "bindings/python/README.md",
+]
 SNIPPETS = [
     pytest.param(snippet, id=f"{page}-{number}")
     for page in PAGES

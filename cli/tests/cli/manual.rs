@@ -88,6 +88,28 @@ fn readme_examples_of_shares_and_elections_run() {
 }
 
 #[test]
+fn tutorial_runs_across_a_server_crash() {
+    let steps = blocks("docs/tutorial.md", "sh");
+    let [serve, before_crash @ .., after_crash] = steps.as_slice() else { panic!("too few steps") };
+    let sandbox = Sandbox::new(&[]);
+    let run = |script: &str| {
+        let address = free_addr().to_string();
+        let serve = serve.replace("127.0.0.1:9225", "127.0.0.1:0");
+        // Dropping the handle kills the server.
+        let _server = sandbox.shell(&format!("exec {serve} --listen {address}")).start();
+        let client = |script| sandbox.shell(script).env("TICKETING_SERVERS", &address).run();
+        wait_until("the server is ready", TIMEOUT, || client("ticketing ping").code == 0);
+        client(script).expect(0).stdout
+    };
+    let output = run(&format!("{}\necho $dave > token", before_crash.join("\n")))
+        + &run(&format!("dave=$(cat token)\n{after_crash}"));
+    assert_eq!(
+        output.lines().filter(|line| line.ends_with("the seat")).collect::<Vec<_>>(),
+        ["Bob has the seat", "Carol has lost the seat", "Dave still had the seat"]
+    );
+}
+
+#[test]
 fn every_command_in_the_cli_page_runs() {
     let server = Server::start(&[]);
     let sandbox =

@@ -39,9 +39,11 @@ const WHOLE: &[(&str, &[&str], &str)] = &[
     ("docs/node.md", &["js", "ts"], "bindings/node/test/docs.test.mjs"),
     ("docs/python.md", &["python"], "bindings/python/tests/test_docs.py"),
     ("docs/python.md", &["toml"], "bindings/python/tests/test_testing.py"),
+    ("docs/recipes.md", &["python"], "bindings/python/tests/test_docs.py"),
     ("docs/sizing.md", &["python"], "bindings/python/tests/test_docs.py"),
     ("docs/testing.md", &["js"], "bindings/node/test/support.mjs"),
     ("docs/testing.md", &["python"], "bindings/python/tests/test_testing.py"),
+    ("docs/tutorial.md", &["sh"], "cli/tests/cli/manual.rs"),
 ];
 
 /// The guides, each with the file in tests/application that it shows. The application test runs those files.
