@@ -35,13 +35,15 @@ const WHOLE: &[(&str, &[&str], &str)] = &[
         &["kotlin"],
         "bindings/java/kotlin/src/test/kotlin/io/github/ticketinglock/coroutines/ManualTest.kt",
     ),
-    ("docs/languages.md", &["ruby"], "bindings/uniffi/ruby/test/test_docs.rb"),
+    ("docs/ruby.md", &["ruby"], "bindings/uniffi/ruby/test/test_docs.rb"),
     ("docs/node.md", &["js", "ts"], "bindings/node/test/docs.test.mjs"),
     ("docs/python.md", &["python"], "bindings/python/tests/test_docs.py"),
     ("docs/python.md", &["toml"], "bindings/python/tests/test_testing.py"),
+    ("docs/recipes.md", &["python"], "bindings/python/tests/test_docs.py"),
     ("docs/sizing.md", &["python"], "bindings/python/tests/test_docs.py"),
     ("docs/testing.md", &["js"], "bindings/node/test/support.mjs"),
     ("docs/testing.md", &["python"], "bindings/python/tests/test_testing.py"),
+    ("docs/tutorial.md", &["sh"], "cli/tests/cli/manual.rs"),
 ];
 
 /// The guides, each with the file in tests/application that it shows. The application test runs those files.
@@ -51,7 +53,7 @@ const SERVICES: [(&str, &str); 10] = [
     ("docs/go.md", "go/service.go"),
     ("docs/java.md", "java/Service.java"),
     ("docs/kotlin.md", "kotlin/Service.kt"),
-    ("docs/languages.md", "ruby/service.rb"),
+    ("docs/ruby.md", "ruby/service.rb"),
     ("docs/node.md", "node/service.mjs"),
     ("docs/python.md", "python-asyncio/service.py"),
     ("docs/python.md", "python-threads/service.py"),
