@@ -19,7 +19,8 @@ pub enum Bug {
 }
 
 impl Bug {
-    fn all() -> impl Iterator<Item = Self> {
+    /// Every bug of this build.
+    pub fn all() -> impl Iterator<Item = Self> {
         let all = Mutant::ALL.iter().copied().map(Self::Mutant);
         #[cfg(feature = "seeded-faults")]
         let all = all

@@ -306,13 +306,6 @@ impl Queues {
                     owner == waiter.owner && conn.is_none_or(|conn| conn == waiter.conn)
                 })
             };
-            // A client cancels a reattached wait that is overdue, which hides the late timeout.
-            let is_overdue =
-                |it: &&Waiter| it.queues && it.is_there(now) && now > it.extended_until.max(ready) + PROMPT;
-            if let Some(waiter) = self.keys.values().flatten().filter(is_overdue).find(|it| is_withdrawn(it))
-            {
-                ledger.fail("Wait", format!("the wait of {:x} has not expired", waiter.owner));
-            }
             self.keys.retain(|_, waiters| {
                 waiters.retain(|waiter| !closed.contains(&waiter.conn) && !is_withdrawn(waiter));
                 !waiters.is_empty()
@@ -343,6 +336,14 @@ impl Queues {
             if let Some(waiter) = ahead.min_by_key(|waiter| waiter.arrival) {
                 ledger.fail("Order", format!("{:x} arrived earlier and is still waiting", waiter.owner));
             }
+        }
+    }
+
+    /// Checks that no wait is overdue. Requires that all decisions are known.
+    pub(crate) fn check_deadlines(&self, ledger: &mut Ledger, (now, ready): (Nanos, Nanos)) {
+        let mut waiters = self.keys.values().flatten().filter(|it| it.queues && it.is_there(now));
+        if let Some(waiter) = waiters.find(|it| now > it.extended_until.max(ready) + PROMPT) {
+            ledger.fail("Wait", format!("the wait of {:x} has not expired", waiter.owner));
         }
     }
 

@@ -33,6 +33,7 @@ impl Fixture {
         self.index += 1;
         let entry = Entry { term: 1, command };
         let counts = match &entry.command {
+            Command::Admit | Command::Other => true,
             Command::Epoch { epoch, first_token } => self.replica.begin(1, *epoch, *first_token),
             Command::Batch { epoch, seq, record } => {
                 self.replica.apply(self.now, 1, *epoch, *seq, record).unwrap()
@@ -445,7 +446,6 @@ fn an_unclaimed_grant_is_released_in_time() {
         let mut fixture = Fixture::new();
         fixture.asks(1);
         fixture.grants(1, 1);
-        fixture.ledger.begins(fixture.now, 1);
         let until = fixture.now + 3 * SECOND;
         assert!(fixture.ledger.keeps(fixture.now + after * SECOND, 1, until, 0));
         if is_right { fixture.passes() } else { fixture.violates("Orphan") }

@@ -76,6 +76,7 @@ impl Interceptor for Tap {
             let is_settled = decider.pending() == 0;
             server.committing_since = server.committing_since.or(Some(ctx.now)).filter(|_| !is_settled);
             if is_settled && decider.epoch().is_some() && !server.draining {
+                server.queues.check_deadlines(&mut ctx.ledger, (now(), ready));
                 server.queues.check_admission(&mut ctx.ledger, now(), &server.holders);
             }
             if decider.epoch().is_none() && is_settled && !server.queues.is_empty() {
