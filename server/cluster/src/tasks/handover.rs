@@ -33,6 +33,10 @@ const RETRY: Duration = Duration::from_millis(50);
 /// The polling interval while a probe waits for replication.
 const PROBE_POLL: Duration = Duration::from_millis(1);
 
+/// How long a probe waits for the preferred candidate if another one has passed. It is short, because a
+/// shutdown has only two seconds for the whole transfer.
+const PREFERENCE: Duration = Duration::from_millis(250);
+
 /// Withdraws the announcement however the transfer ends, including by cancellation.
 struct Announcement<'a>(&'a Handover);
 
@@ -155,8 +159,8 @@ async fn drain(raft: &impl Consensus, handover: &Handover, successor: NodeId, ma
     }
 }
 
-/// Appends an entry, and returns the oldest member among the `candidates` that persists it within `max_delay`
-/// of the fastest follower. Heartbeats would not do: an idle node with a stalled disk still responds to them.
+/// Appends an entry, and returns one of the `candidates`, preferably the oldest member, that persists it within
+/// `max_delay` of the fastest follower. Heartbeats would not do: an idle node with a stalled disk responds to them.
 async fn probe(raft: &impl Consensus, candidates: &[NodeId], max_delay: Duration) -> Option<NodeId> {
     let preferred = *candidates.iter().min()?;
     if fault!(TransfersWithoutProbe) {
@@ -167,8 +171,13 @@ async fn probe(raft: &impl Consensus, candidates: &[NodeId], max_delay: Duration
         while raft.followers_with(index).is_empty() {
             sleep(PROBE_POLL).await;
         }
-        let deadline = Instant::now() + max_delay;
-        while !raft.followers_with(index).contains(&preferred) && Instant::now() < deadline {
+        let start = Instant::now();
+        loop {
+            let best = raft.followers_with(index).into_iter().filter(|node| candidates.contains(node)).min();
+            let limit = if best.is_some() { PREFERENCE } else { max_delay };
+            if best == Some(preferred) || start.elapsed() >= limit {
+                return best;
+            }
             sleep(PROBE_POLL).await;
         }
     };
@@ -176,7 +185,7 @@ async fn probe(raft: &impl Consensus, candidates: &[NodeId], max_delay: Duration
     tokio::select! {
         biased;
         false = raft.append_blank() => None,
-        () = replicated => raft.followers_with(index).into_iter().filter(|node| candidates.contains(node)).min(),
+        best = replicated => best,
     }
 }
 

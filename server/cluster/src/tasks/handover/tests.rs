@@ -80,6 +80,17 @@ async fn a_follower_that_cannot_persist_is_never_announced() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn only_the_last_candidate_is_awaited_for_an_election_timeout() {
+    for (candidates, waits) in [(&[2, 3][..], false), (&[2], true)] {
+        let start = Instant::now();
+        let leader =
+            FakeLeader { fails_at: start, log: RefCell::default(), transferred_to: RefCell::default() };
+        probe(&leader, candidates, MAX_DELAY).await;
+        assert_eq!(start.elapsed() >= MAX_DELAY, waits);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_target_that_fails_during_the_drain_is_withdrawn() {
     for fails_after_ms in (1..550).step_by(60) {
         for (candidates, expected) in [(&[2][..], None), (&[2, 3], Some(3))] {
