@@ -131,6 +131,12 @@ impl Decider {
         self.engine.confirm_renewed_grants(renewed_at);
     }
 
+    /// Lets the responses to renewals and releases be sent while the caller defers [settling](Self::settle)
+    /// their batches. Every batch up to `committed` must have been applied, in the current epoch.
+    pub fn acknowledge_holders(&mut self, committed: Seq) {
+        self.engine.pipeline.acknowledge_holders(committed);
+    }
+
     /// Returns whether an unsettled grant of `epoch` has used up more than a third of its lease.
     #[must_use]
     pub fn has_stale_grants(&self, now: Nanos, epoch: Epoch) -> bool {

@@ -22,7 +22,7 @@ pub(crate) struct Grant {
     pub(crate) verified: bool,
     /// The grant's response was never sent, and the grant waits for its owner to reattach.
     pub(crate) is_unclaimed: bool,
-    /// The lease with which it was granted.
+    /// The lease with which it was granted or last renewed.
     pub(crate) lease_secs: u8,
     /// The lease timer, which is set when the grant commits.
     pub(crate) lease: Option<TimerId>,

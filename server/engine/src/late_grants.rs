@@ -62,11 +62,12 @@ impl Engine {
     /// Gives the owners of stale grants with a token above `last_token` the grace period to reattach before
     /// the grants expire. Call it after [`Engine::restore`], with the same table and with the last token that
     /// had committed when the previous epoch ended.
-    pub fn reserve_late_grants(&mut self, now: Nanos, table: &Table, last_token: u64) {
+    ///
+    /// A client may have received such a grant, so unlike one with a reservation it is never revoked.
+    pub fn prolong_late_grants(&mut self, now: Nanos, table: &Table, last_token: u64) {
         if table.last_token() <= last_token {
             return;
         }
-        let grace_end = now.saturating_add(u64::from(self.place_grace_secs) * SECOND);
         let grants = table.locks().chain(table.shares().map(|(held, _)| held));
         let mut late = grants
             .filter(|held| held.token > last_token && is_stale(now, held.since, held.lease_secs))
@@ -74,12 +75,8 @@ impl Engine {
         // The order of expiry must not depend on the hash seed.
         late.sort_unstable_by_key(|held| held.token);
         for held in late {
-            if let Some(id) = self.locks.find_grant(held.key, held.token)
-                && let Some(timer) = self.locks.grant_mut(id).and_then(|grant| grant.lease.as_mut())
-                && self.leases.get(*timer).is_some_and(|(deadline, _)| deadline < grace_end)
-            {
-                self.leases.cancel(*timer);
-                *timer = self.leases.set(now, u16::from(self.place_grace_secs), id);
+            if let Some(id) = self.locks.find_grant(held.key, held.token) {
+                self.prolong_for_reattach(now, id);
             }
         }
     }

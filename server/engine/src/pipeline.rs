@@ -14,9 +14,9 @@
 //! recycled
 //! ```
 //!
-//! Responses that do not depend on a commit may be sent in any state.
+//! Responses that do not depend on a commit, or no longer do, may be sent in any state.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use hashbrown::HashTable;
 
@@ -276,6 +276,29 @@ impl Pipeline {
         }
     }
 
+    /// Lets the responses to renewals and releases up to batch `committed` be sent before it is settled,
+    /// unless they would overtake another response for the same connection and key.
+    pub(crate) fn acknowledge_holders(&mut self, committed: Seq) {
+        let mut blocked = BTreeSet::new();
+        for batch in self.sealed.iter_mut().filter(|batch| batch.seq <= committed && !batch.is_settled()) {
+            let gates = batch.answers.iter().map(|(it, key)| self.seed.of_connection(it.connection, key));
+            let gates = gates.collect::<Vec<_>>();
+            for (pending, gate) in batch.answers.values_mut().zip(gates) {
+                if pending.dependency == CommitDependency::Independent || blocked.contains(&gate) {
+                    continue;
+                }
+                if let Answer::Renewed { .. } | Answer::Released { .. } | Answer::NotHeld { .. } =
+                    pending.answer
+                {
+                    pending.dependency = CommitDependency::Independent;
+                    (batch.independent, batch.scanned) = (batch.independent + 1, 0);
+                } else {
+                    blocked.insert(gate);
+                }
+            }
+        }
+    }
+
     /// Settles the oldest unsettled batch if it has committed, and returns its index for [`Pipeline::pending`].
     pub(crate) fn settle_next(&mut self) -> Option<usize> {
         let index = self.sealed.iter().position(|batch| !batch.is_settled())?;
@@ -341,19 +364,36 @@ impl Pipeline {
         held_back: impl Fn(ConnId, &[u8]) -> bool,
         mut out: impl FnMut(ConnId, Answer<'_>),
     ) {
-        let is_ready = |pending: &PendingAnswer, key: &[u8]| !held_back(pending.connection, key);
-        let is_independent = |pending: &PendingAnswer, key: &[u8]| {
-            pending.dependency == CommitDependency::Independent && is_ready(pending, key)
+        let (seed, abandoned) = (self.seed, self.abandoned);
+        let mut emit = |batch: &mut PendingBatch, earlier: &[PendingBatch]| {
+            // Clients match extensions by order and measure a lease from the match, so one must not
+            // overtake another even when the epoch has ended.
+            let overtakes = |pending: &PendingAnswer, key: &[u8]| {
+                abandoned && matches!(pending.answer, Answer::Extended { .. }) && {
+                    let gate = seed.of_connection(pending.connection, key);
+                    earlier.iter().any(|batch| !batch.is_settled() && batch.has_gate(gate))
+                }
+            };
+            let is_settled = batch.is_settled();
+            if is_settled || batch.independent > 0 {
+                batch.emit(connections, &mut out, |pending, key| {
+                    (is_settled || pending.dependency == CommitDependency::Independent)
+                        && !held_back(pending.connection, key)
+                        && !overtakes(pending, key)
+                });
+            }
         };
-        for batch in self.sealed.iter_mut().filter(|batch| batch.is_settled()) {
-            batch.emit(connections, &mut out, is_ready);
+        let sealed = self.sealed.make_contiguous();
+        for is_settled in [true, false] {
+            for index in 0..sealed.len() {
+                if let (earlier, [batch, ..]) = sealed.split_at_mut(index)
+                    && batch.is_settled() == is_settled
+                {
+                    emit(batch, earlier);
+                }
+            }
         }
-        for batch in self.sealed.iter_mut().filter(|batch| !batch.is_settled() && batch.independent > 0) {
-            batch.emit(connections, &mut out, is_independent);
-        }
-        if self.open.independent > 0 {
-            self.open.emit(connections, &mut out, is_independent);
-        }
+        emit(&mut self.open, sealed);
         while let Some(batch) =
             self.sealed.pop_front_if(|batch| batch.is_settled() && batch.answers.is_empty())
         {

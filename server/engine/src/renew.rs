@@ -44,7 +44,10 @@ impl Engine {
         // An uncommitted grant has no lease timer yet.
         let timer = grant.lease.and_then(|timer| Some((timer, self.leases.get(timer)?.0)));
         let ends_at = now.saturating_add(u64::from(secs) * SECOND);
-        let is_longer = |deadline| deadline < ends_at || fault!(RenewalsShortenLeases);
+        // Only a grace period outlasts a restart of the whole lease, and no client knows about that time.
+        let restarts = secs >= grant.lease_secs;
+        let is_longer =
+            |deadline| deadline < ends_at || restarts && deadline > ends_at || fault!(RenewalsShortenLeases);
         match timer.filter(|&(_, deadline)| self.renews && secs > 0 && is_longer(deadline)) {
             None => {
                 let unchanged = Answer::Renewed { token, ends_ms: 0, key };
@@ -53,6 +56,7 @@ impl Engine {
             Some((timer, _)) => {
                 self.leases.cancel(timer);
                 grant.lease = Some(self.leases.set(now, u16::from(secs), id));
+                grant.lease_secs = secs;
                 self.stats.renewed += 1;
                 self.pipeline.stage(Effect::Renew { key, token, lease_secs: secs, held_secs });
                 let ends_ms = ends_ms(received, now, secs);

@@ -118,6 +118,9 @@ impl Engine {
                 continue;
             };
             let since = if fault!(NewLeaderRestartsWaits) { now } else { since };
+            // This wait restarts below. Its entry may date from a change of the limit, and that time would
+            // delay the start of every wait that is inserted after it.
+            let since = if limit > 0 && !fault!(RestoresOldDeadline) { 0 } else { since };
             let connection = ConnId::FORMER;
             let new_waiter = NewWaiter {
                 connection,

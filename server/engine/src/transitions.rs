@@ -141,17 +141,22 @@ impl Engine {
         }
         let Some(grant) = self.locks.grant_mut(id).filter(|grant| grant.token == token) else { return true };
         grant.is_unclaimed = true;
-        // A short lease must not expire before its owner has had time to reattach.
+        self.prolong_for_reattach(now, id);
+        self.reserve(id);
+        self.pipeline.cut();
+        true
+    }
+
+    /// Keeps a lease from expiring before its owner has had the grace period to reattach.
+    pub(crate) fn prolong_for_reattach(&mut self, now: Nanos, id: GrantId) {
         let grace = u64::from(self.place_grace_secs) * SECOND;
-        if let Some(timer) = grant.lease
+        if let Some(grant) = self.locks.grant_mut(id)
+            && let Some(timer) = grant.lease
             && self.leases.get(timer).is_some_and(|(deadline, _)| deadline < now + grace)
         {
             self.leases.cancel(timer);
             grant.lease = Some(self.leases.set(now, u16::from(self.place_grace_secs), id));
         }
-        self.reserve(id);
-        self.pipeline.cut();
-        true
     }
 
     /// Retains a connection's waiters and unsent grants for the grace period, so that its client

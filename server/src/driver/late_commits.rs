@@ -3,7 +3,7 @@
 //! A lease runs from the decision, so a quorum outage or a stalled disk uses up the grants that are pending.
 //!
 //! * If the epoch survives, those grants are renewed, and sent once the renewal has committed.
-//! * Otherwise their clients reattach, and the next epoch reserves the grants for them.
+//! * Otherwise their clients reattach, and the next epoch prolongs the grants for them.
 
 use std::time::Duration;
 
@@ -12,6 +12,9 @@ use ticketing_engine::{BatchOutcome, Decider, Engine, Epoch, Nanos, Seq, Table};
 /// A commit has stalled if it takes this much longer than twice the usual time. The threshold is relative
 /// because a renewal gains nothing if every commit is slow.
 const STALL: Duration = Duration::from_millis(500);
+
+/// The limit of consecutive renewals. Without one, a log that keeps stalling would never deliver a grant.
+const MAX_RENEWALS: u8 = 3;
 
 /// The result of a proposal.
 #[derive(Clone, Copy, Debug)]
@@ -28,6 +31,8 @@ struct Renewal {
     epoch: Epoch,
     seq: Seq,
     at: Nanos,
+    /// The number of consecutive renewals, including this one.
+    count: u8,
 }
 
 /// Sits between the log's outcomes and the [`Decider`].
@@ -62,13 +67,22 @@ impl LateCommits {
         self.latencies.rotate_right(1);
         self.latencies[0] = latency;
         self.deferred.push(seq);
+        let mut count = 1;
         if let Some(renewal) = self.renewal.take_if(|renewal| renewal.seq <= seq) {
             decider.confirm_renewed_grants(renewal.at);
+            count += renewal.count;
         }
-        if has_stalled && self.renewal.is_none() {
-            self.renewal = decider.renew_pending_grants(now).map(|seq| Renewal { epoch, seq, at: now });
+        if has_stalled
+            && self.renewal.is_none()
+            && (count == 1 || count <= MAX_RENEWALS && decider.has_stale_grants(now, epoch))
+        {
+            self.renewal =
+                decider.renew_pending_grants(now).map(|seq| Renewal { epoch, seq, at: now, count });
         }
-        if self.renewal.is_none() {
+        if self.renewal.is_some() {
+            // A holder has already waited out the stall, and may be about to lose its lock.
+            decider.acknowledge_holders(seq);
+        } else {
             self.deferred.drain(..).for_each(|seq| decider.settle(now, epoch, seq, outcome));
         }
     }
@@ -92,10 +106,10 @@ impl LateCommits {
         }
     }
 
-    /// Reserves the grants that have committed since service stopped, in an engine restored from `table`.
-    pub(crate) fn reserve(&self, engine: &mut Engine, now: Nanos, table: &Table) {
+    /// Prolongs the grants that have committed since service stopped, in an engine restored from `table`.
+    pub(crate) fn prolong(&self, engine: &mut Engine, now: Nanos, table: &Table) {
         if let Some(last_token) = self.last_token.filter(|_| !is_disabled()) {
-            engine.reserve_late_grants(now, table, last_token);
+            engine.prolong_late_grants(now, table, last_token);
         }
     }
 }

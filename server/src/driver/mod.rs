@@ -247,7 +247,7 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
             let config =
                 ticketing_engine::Config { next_token: replica.progress().first_token, ..self.engine };
             let mut engine = Engine::restore(now, config, replica.table());
-            proposals.late.reserve(&mut engine, now, replica.table());
+            proposals.late.prolong(&mut engine, now, replica.table());
             self.decider.begin_epoch(now, epoch, engine);
         }
     }

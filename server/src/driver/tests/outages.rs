@@ -133,14 +133,17 @@ impl Scenario {
         replica.table().locks().map(|held| (held.owner, (held.since - self.started) / MILLISECOND)).next()
     }
 
-    async fn assert_head_claims_a_full_lease(&mut self) {
+    /// Sends a message on a new connection.
+    async fn connect(&self, message: ClientMessage<'_>) -> Arc<Mailbox> {
         let (mailbox, mut requests) = (connection(3), Requests::default());
-        requests.push(
-            ClientMessage::Attach { lease: 3, owner: 2, key: key("k") }.into(),
-            self.fixture.clock.now(),
-        );
+        requests.push(message.into(), self.fixture.clock.now());
         mailbox.submit(requests.outstanding());
         self.fixture.driver.send(Message::Requests(Arc::clone(&mailbox), requests)).await.unwrap();
+        mailbox
+    }
+
+    async fn assert_head_claims_a_full_lease(&mut self) {
+        let mailbox = self.connect(ClientMessage::Attach { lease: 3, owner: 2, key: key("k") }).await;
         while self.commit().await {}
         assert_eq!(self.fixture.responses(&mailbox).await, granted_until(3, 3000));
     }
@@ -171,12 +174,53 @@ async fn a_grant_has_its_full_lease_after_an_outage() {
 #[tokio::test(start_paused = true)]
 async fn a_stalled_renewal_is_repeated_but_a_slow_log_does_not_starve_the_grant() {
     let mut scenario = Scenario::start().await;
-    for millis in [4000, 5000, 6000, 7000] {
+    for millis in [4100, 5200, 6300, 7400] {
         scenario.sleep_until(millis).await;
         assert!(scenario.commit().await);
     }
-    assert_eq!(scenario.holder(), Some((2, 6000)));
-    assert_eq!(scenario.fixture.responses(&scenario.head).await, granted_until(2, 9000));
+    assert_eq!(scenario.holder(), Some((2, 6300)));
+    assert_eq!(scenario.fixture.responses(&scenario.head).await, granted_until(2, 9300));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_renewal_is_not_repeated_for_a_usable_grant() {
+    let mut scenario = Scenario::start().await;
+    for millis in [3600, 4200] {
+        scenario.sleep_until(millis).await;
+        assert!(scenario.commit().await);
+    }
+    assert_eq!(scenario.fixture.responses(&scenario.head).await, granted_until(2, 6600));
+}
+
+#[tokio::test(start_paused = true)]
+async fn alternating_stalls_do_not_starve_the_grant() {
+    let mut scenario = Scenario::start().await;
+    for millis in [4100, 5200, 6300, 7400] {
+        scenario.sleep_until(millis).await;
+        scenario.fixture.send(&scenario.others, &[release(99)]).await;
+        assert!(scenario.commit().await && scenario.commit().await);
+    }
+    assert_eq!(scenario.fixture.responses(&scenario.head).await, granted_until(2, 9300));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_holder_does_not_wait_for_the_renewal_of_other_grants() {
+    let mut scenario = Scenario::start().await;
+    let holder = scenario.connect(ClientMessage::Renew { lease: 3, token: 1, key: key("k") }).await;
+    settle().await;
+    let frames = [
+        ClientFrame::Acquire { wait: 0, lease: 3, owner: 4, key: key("other") },
+        ClientFrame::Release { token: 99, key: key("other") },
+    ];
+    scenario.fixture.send(&scenario.head, &frames).await;
+    scenario.fixture.responses(&scenario.others).await;
+    scenario.sleep_until(1500).await;
+    scenario.fixture.send(&scenario.others, &[release(99)]).await;
+    assert!(scenario.commit().await);
+    assert_ne!(scenario.fixture.responses(&holder).await, b"");
+    assert!(scenario.commit().await);
+    assert_eq!(scenario.fixture.responses(&scenario.head).await, b"", "overtook the grant of its key");
+    assert_eq!(scenario.fixture.responses(&scenario.others).await, b"", "sent before its commit");
 }
 
 #[tokio::test(start_paused = true)]

@@ -56,6 +56,8 @@ struct Lock {
     value: Option<&'static [u8]>,
     /// Set when the grant commits.
     lease: Option<Timer>,
+    /// The lease in the latest log record.
+    logged_secs: u8,
     /// In seconds.
     held_since: i64,
     /// An attach created this grant.
@@ -77,6 +79,7 @@ impl Lock {
             share,
             value: None,
             lease: None,
+            logged_secs: lease_secs,
             held_since: (now / SECOND).cast_signed(),
             is_claim: false,
             is_capped: false,
@@ -229,7 +232,7 @@ impl Model {
     }
 
     pub(crate) fn drain(&mut self) -> Vec<Response> {
-        self.pipeline.drain(&self.closed)
+        self.pipeline.drain(&self.closed, self.retired)
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Nanos> {

@@ -172,17 +172,25 @@ impl Pipeline {
     }
 
     /// Returns the ready response: all those of settled batches, then the immediate ones of the
-    /// others, each in decision order.
-    pub(super) fn drain(&mut self, closed: &BTreeSet<ConnId>) -> Vec<Response> {
+    /// others, each in decision order. After retirement, an extension still waits for earlier batches.
+    pub(super) fn drain(&mut self, closed: &BTreeSet<ConnId>, retired: bool) -> Vec<Response> {
         let mut responses = Vec::new();
         for settled in [true, false] {
-            for batch in self.batches.iter_mut().filter(|batch| batch.settled == settled) {
-                let leaving = batch.answers.extract_if(.., |decided| decided.when == SendWhen::Immediately);
+            let mut gates = BTreeSet::new();
+            for batch in &mut self.batches {
+                let leaving = batch.answers.extract_if(.., |Decided { response, key, when }| {
+                    let is_extension = matches!(response.answer, Answer::Extended { .. });
+                    let waits = retired && is_extension && gates.contains(&(response.to, *key));
+                    batch.settled == settled && *when == SendWhen::Immediately && !waits
+                });
                 responses.extend(leaving.map(|decided| decided.response));
+                gates.extend(
+                    batch.answers.iter().filter(|it| it.is_gated()).map(|it| (it.response.to, it.key)),
+                );
             }
         }
         responses.retain(|response| !closed.contains(&response.to));
-        self.batches.retain(|batch| !batch.settled);
+        self.batches.retain(|batch| !batch.settled || !batch.answers.is_empty());
         responses
     }
 

@@ -230,13 +230,17 @@ impl Model {
         let max_hold_secs =
             if lock.value.is_some() { self.limits.leader_hold_secs.into() } else { self.max_hold_secs };
         let secs = u64::from(lease_secs).min(max_hold_secs.saturating_sub(held));
-        let is_longer = lock.lease.is_some_and(|lease| lease.due < now + secs * SECOND);
+        let is_longer = lock.lease.is_some_and(|lease| {
+            let is_prolonged = lease.due > now + secs * SECOND && secs >= lock.logged_secs.into();
+            is_prolonged || lease.due < now + secs * SECOND
+        });
         if !self.renews || secs == 0 || !is_longer {
             return self.respond_in_order(conn, key, Answer::Renewed { token, ends_ms: 0, key });
         }
         let lease = self.timer(now, Kind::Lease, secs.try_into().unwrap());
         self.lock_mut(key, token).unwrap().lease = Some(lease);
         let (lease_secs, held_secs) = (secs.try_into().unwrap(), held.try_into().unwrap());
+        self.lock_mut(key, token).unwrap().logged_secs = lease_secs;
         self.effect(Effect::Renew { key, token, lease_secs, held_secs });
         let ends_ms = ends_ms(now, received, lease_secs);
         self.respond_after_commit(conn, key, Answer::Renewed { token, ends_ms, key });

@@ -48,7 +48,9 @@ impl Model {
                 }
                 continue;
             }
-            model.latest_received = model.latest_received.max(since);
+            if limit == 0 {
+                model.latest_received = model.latest_received.max(since);
+            }
             let wait = model.timer(model.latest_received, Kind::Wait, wait_secs.into());
             model.waiters.push(Waiter {
                 conn: FORMER,

@@ -1,6 +1,6 @@
 //! A new leader continues from what the previous one has logged: limits, reservations and hold times.
 
-use ticketing_engine::{Config, ConnId, Effect, Input, SECOND, Table};
+use ticketing_engine::{Config, ConnId, Effect, Input, Request, SECOND, Table};
 
 use crate::fixture::{Fixture, K, LEASE_SECS, NOTHING, high_limits};
 use crate::state_machine::StateMachine;
@@ -8,6 +8,9 @@ use crate::state_machine::StateMachine;
 scenarios![
     changed_limit_survives_a_failover,
     limit_change_is_acknowledged_after_its_commit,
+    extensions_stay_in_order_when_the_epoch_ends,
+    limit_change_does_not_prolong_other_waits,
+    grace_period_does_not_prevent_a_renewal,
     dead_waiter_delays_a_new_leader_by_the_grace_period,
     reserved_grant_can_be_claimed_after_a_long_election,
     grant_in_use_is_not_revoked_by_a_new_leader,
@@ -52,6 +55,54 @@ fn limit_change_is_acknowledged_after_its_commit<M: StateMachine>() {
     assert_eq!(fixture.responses(), NOTHING);
     fixture.handle(Input::Retire);
     assert!(fixture.responses().starts_with("c6: extended 0 of 3 in k for 4; c5: extended 0 of 3"));
+}
+
+/// A client matches them by order, and would otherwise measure a lease from too late an extension.
+fn extensions_stay_in_order_when_the_epoch_ends<M: StateMachine>() {
+    for ends_at in 0..3 {
+        let mut fixture = waiters_with_limit::<M>(5);
+        fixture.extend(4, K, 4, 0, 6);
+        fixture.seal();
+        if ends_at == 0 {
+            fixture.handle(Input::Retire);
+        }
+        fixture.extend(4, K, 4, 0, 2);
+        if ends_at == 2 {
+            fixture.seal();
+            fixture.handle(Input::Refused(3));
+        }
+        fixture.handle(Input::Retire);
+        assert!(!fixture.responses().contains("extended"));
+        fixture.commit();
+        assert!(fixture.responses().starts_with("c4: extended 2 of 3 in k for 4; c4: extended 0 of"));
+    }
+}
+
+fn limit_change_does_not_prolong_other_waits<M: StateMachine>() {
+    let mut fixture = waiters_with_limit::<M>(2);
+    let (lease_secs, received, keeps_place) = (LEASE_SECS, fixture.now, true);
+    fixture.send(6, Request::Acquire { wait_secs: 6, lease_secs, owner: 6, key: K, received, keeps_place });
+    fixture.handle(Input::WriteAllPlaces);
+    fixture.settle();
+    fixture.advance(5 * SECOND);
+    fixture.extend(4, K, 4, 0, 3);
+    fixture.settle();
+    fixture.fail_over(&high_limits());
+    assert_eq!(fixture.next_deadline(), Some(received + 6 * SECOND));
+}
+
+fn grace_period_does_not_prevent_a_renewal<M: StateMachine>() {
+    for mut fixture in unclaimed_grants::<M>() {
+        fixture.fail_over(&Config { place_grace_secs: 30, ..high_limits() });
+        fixture.verify(7, K, 2);
+        fixture.settle();
+        // No renewal may shorten a lease that the client knows.
+        for (lease_secs, is_renewed) in [(1, false), (LEASE_SECS, true), (20, true), (LEASE_SECS, false)] {
+            fixture.advance(SECOND);
+            fixture.renew(7, K, 2, lease_secs);
+            assert_eq!(fixture.seal() != NOTHING, is_renewed, "{lease_secs} s");
+        }
+    }
 }
 
 /// Token 2 is granted to owner 2, who never receives it, and owner 3 waits. There is one fixture for each
