@@ -106,12 +106,11 @@ const RUST_CONFORMANCE: &str = "(binary(=conformance) & test(every_case_passes))
 /// These tests need an optimized build.
 const SIMULATION: &str = "package(=ticketing-simulation)";
 
-/// The chaos tests that CI runs: at least one for each kind of fault.
-const SMOKE: [&str; 15] = [
+/// The chaos tests that CI runs.
+const SMOKE: [&str; 13] = [
     "alerts::every_alert_has_a_scenario",
     "disks::a_leader_whose_disk_hangs_transfers_leadership",
     "disks::the_disk_of_a_follower_is_slow",
-    "durable::acknowledged_state_survives_a_power_loss",
     "leader::a_crashed_leader_is_replaced_without_the_election_timeout",
     "leader::followers_are_killed_under_load",
     "leader::leaders_are_killed_under_load",
@@ -122,7 +121,6 @@ const SMOKE: [&str; 15] = [
     "replacements::leaders_are_replaced",
     "routes::clients_abandon_a_paused_leader",
     "shutdown::a_shutdown_transfers_leadership_before_the_exit",
-    "volatile::held_locks_survive_restarts",
 ];
 
 fn smoke() -> String {

@@ -101,7 +101,7 @@ impl Servers {
         }
     }
 
-    /// Follows the runbook in docs/operations.md.
+    /// Follows the runbook in docs/tls.md.
     pub(crate) fn rotate_secret(&mut self) {
         let (old, new) = (secret(self.rotations), secret(self.rotations + 1));
         self.rotations += 1;

@@ -29,8 +29,6 @@ pub struct Load {
     pub waits: &'static [u8],
     /// The lease durations to choose from, in seconds.
     pub leases: &'static [u8],
-    /// The holder limits to choose from. 1 is an exclusive lock.
-    pub limits: &'static [u16],
     /// The maximum hold time, except when `oversleep` applies.
     pub hold: Duration,
     /// The maximum pause before a worker's next acquire.
@@ -64,7 +62,6 @@ impl Default for Load {
             seed: 1,
             waits: &[0, 1, 3, 10],
             leases: &[2, 5, 30],
-            limits: &[1],
             hold: Duration::from_millis(3),
             pause: Duration::from_millis(3),
             query_position: 10,

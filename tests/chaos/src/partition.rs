@@ -49,13 +49,6 @@ impl Partition {
         Self::between(&side(left), &side(right))
     }
 
-    /// Each host can reach only its neighbours in `row`.
-    pub fn chain(row: &[Host]) -> Self {
-        let far = |index: usize| row.get(index + 2..).unwrap_or_default();
-        let cuts = row.iter().enumerate().map(|(index, &host)| Self::between(&[host], far(index)));
-        cuts.fold(Self::none(), BitOr::bitor)
-    }
-
     /// Whether traffic from `from` to `to` is blocked.
     #[must_use]
     pub fn is_cut(&self, from: Host, to: Host) -> bool {
@@ -110,7 +103,6 @@ mod tests {
         assert_eq!(connectivity(&Partition::isolate(b, &ALL)), ".-xxx -.--- x-.xx x-x.x x-xx.");
         assert_eq!(connectivity(&Partition::between(&[a, b], &[c, d, e])), ".x--- x.--- --.xx --x.x --xx.");
         assert_eq!(connectivity(&Partition::bridge(&[a, b], c, &[d, e])), ".xx-- x.x-- xx.xx --x.x --xx.");
-        assert_eq!(connectivity(&Partition::chain(&ALL)), ".x--- x.x-- -x.x- --x.x ---x.");
         let both = Partition::one_way(a, b) | Partition::one_way(b, a);
         assert_eq!(both, Partition::between(&[a], &[b]));
     }

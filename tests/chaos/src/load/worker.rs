@@ -8,7 +8,7 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use ticketing::{Acquire, ErrorKind, Placement, Ticket, TicketBroker, TicketError, Verdict};
-use ticketing_history::{Call, Nanos, Op, Outcome, Returned, Share};
+use ticketing_history::{Call, Nanos, Op, Outcome, Returned};
 
 use super::{Load, Shared};
 use crate::now;
@@ -109,14 +109,8 @@ impl Worker {
         let (wait, lease) = (Duration::from_secs(wait_secs.into()), Duration::from_secs(lease_secs.into()));
         let timeout = if self.chance(self.load.cancel) { self.up_to(wait) } else { Duration::MAX };
         let queries_position = self.chance(self.load.query_position) && wait_secs > 0;
-        let limit = self.load.limits[self.random.random_range(0..self.load.limits.len())];
-        let mut call = Call::acquire_with_limit(wait_secs.into(), lease_secs, limit);
-        if let Call::Acquire { reattached, .. } = &mut call {
-            // The client does not report whether it has reattached.
-            *reattached = limit > 1;
-        }
-        let op = self.record.invoke(key, call);
-        let acquire = self.broker.acquire(key, wait, lease).limit(limit);
+        let op = self.record.invoke(key, Call::acquire(wait_secs, lease_secs));
+        let acquire = self.broker.acquire(key, wait, lease);
         let acquire = if self.load.resolve { acquire.resolve() } else { acquire };
         let placement = queries_position.then(|| acquire.placement());
         let result = tokio::time::timeout(timeout, self.await_with_position(op, acquire, placement)).await;
@@ -161,9 +155,7 @@ impl Worker {
     fn granted(&self, op: usize, at: Nanos, ticket: &Ticket) {
         // Read the clock first, so that the recorded expiry is never later than the real one.
         let ends = now() + u64::try_from(ticket.remaining().as_nanos()).expect("at most a lease");
-        let share =
-            ticket.share().map(|it| Share { generation: it.generation, slot: it.slot, limit: it.limit });
-        self.record.end_at(op, at, Outcome::grant(ticket.token(), ends, share));
+        self.record.end_at(op, at, Outcome::grant(ticket.token(), ends, None));
         self.shared.granted.fetch_add(1, Ordering::Relaxed);
         self.shared.last_grant.fetch_max(at, Ordering::Relaxed);
     }

@@ -42,10 +42,11 @@ fn acquire_throughout(mut writer: TcpStream, cut: impl FnOnce()) -> u64 {
     })
 }
 
-/// Isolates the leader together with `with` followers. It sends no definite response, and the majority
-/// elects a new leader.
-fn isolate_the_leader(nodes: usize, with: usize) {
-    let cluster = Cluster::builder().nodes(nodes).start_in_lab();
+/// The isolated leader sends no definite response, and the majority elects a new leader.
+#[test]
+#[ignore = "requires root, iproute2 and nftables"]
+fn the_leader_is_isolated() {
+    let cluster = Cluster::builder().start_in_lab();
     let running = cluster.load(&Load { leases: &[1, 2, 5], oversleep: 2, keys: 20, ..load() });
     running.wait_granted(100, TIMEOUT);
     let token = Client::new(&cluster).take("held", 0, 250);
@@ -54,12 +55,8 @@ fn isolate_the_leader(nodes: usize, with: usize) {
     let mut waiter = cluster.session(leader);
     waiter.acquire("held", 3, 2, 5);
     let others: Vec<Host> = cluster.hosts().filter(|&host| host != leader).collect();
-    let (minority_followers, majority) = others.split_at(with);
-    let minority = [&[leader], minority_followers].concat();
-    let cut = Partition::between(&minority, majority);
-    let links =
-        minority.iter().flat_map(|&from| majority.iter().map(move |&to| Partition::one_way(from, to)));
-    let outgoing = links.fold(Partition::none(), |all, one| all | one);
+    let cut = Partition::isolate(leader, &others);
+    let outgoing = others.iter().fold(Partition::none(), |cut, &to| cut | Partition::one_way(leader, to));
     let mut early = Vec::new();
     let sent = acquire_throughout(session.tcp().try_clone().unwrap(), || {
         // At least one acquire is granted before the partition.
@@ -129,18 +126,6 @@ fn isolate_the_leader(nodes: usize, with: usize) {
     cluster.wait_all_voters();
     running.wait_granted(50, TIMEOUT);
     finish_and_check(running, &cluster);
-}
-
-#[test]
-#[ignore = "requires root, iproute2 and nftables"]
-fn the_leader_is_isolated() {
-    isolate_the_leader(3, 0);
-}
-
-#[test]
-#[ignore = "requires root, iproute2 and nftables"]
-fn the_leader_is_in_a_minority_of_two() {
-    isolate_the_leader(5, 1);
 }
 
 /// The permitted memory growth during a period in which a node cannot commit or compact.

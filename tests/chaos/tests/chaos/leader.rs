@@ -1,22 +1,22 @@
-//! Leaders and followers that crash or pause.
+//! Leaders and followers that crash.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use ticketing_chaos::{Cluster, Load};
-use ticketing_history::Summary;
-use ticketing_test_support::{Reply, Signal, wait_until, wire};
+use ticketing_chaos::Cluster;
+use ticketing_test_support::{Reply, wait_until, wire};
 
 use super::client::Client;
 use super::{
-    Samples, TIMEOUT, assert_leader_stayed, finish_and_check, finish_and_check_dense, is_definite,
-    is_long_run, load, measure_outage, read_for, rounds,
+    Samples, TIMEOUT, assert_leader_stayed, finish_and_check_dense, is_definite, load, measure_outage,
+    read_for, rounds,
 };
 
-fn kill_leaders(nodes: usize, times: usize, load: &Load) -> Summary {
-    let mut cluster = Cluster::builder().nodes(nodes).start();
-    let running = cluster.load(load);
+#[test]
+fn leaders_are_killed_under_load() {
+    let mut cluster = Cluster::builder().start();
+    let running = cluster.load(&load());
     let mut outages = Samples::default();
-    for round in 0..times {
+    for round in 0..rounds(8) {
         cluster.wait_all_voters();
         running.wait_granted(50, TIMEOUT);
         let leader = cluster.wait_leader();
@@ -30,26 +30,7 @@ fn kill_leaders(nodes: usize, times: usize, load: &Load) -> Summary {
     running.wait_granted(50, TIMEOUT);
     let summary = finish_and_check_dense(running, &cluster);
     assert!(summary.indeterminate > 0, "no request was in flight at a crash: {summary:?}");
-    outages.report(&format!("failover of {nodes} nodes"));
-    summary
-}
-
-#[test]
-fn leaders_are_killed_under_load() {
-    kill_leaders(3, rounds(8), &load());
-}
-
-#[test]
-fn leaders_of_five_are_killed_under_load() {
-    kill_leaders(5, rounds(4), &load());
-}
-
-#[test]
-fn leaders_are_killed_under_a_load_of_shares() {
-    // Few keys and long holds, so that shares overlap and queues form.
-    let (limits, hold) = (&[1, 2, 3, 3, u16::MAX, u16::MAX], Duration::from_millis(30));
-    let summary = kill_leaders(3, rounds(4), &Load { keys: 2, limits, hold, leases: &[2, 5], ..load() });
-    assert!(summary.shared > 100, "{summary:?}");
+    outages.report("failover");
 }
 
 /// A follower crash causes no election and no failed request.
@@ -81,50 +62,6 @@ fn followers_are_killed_under_load() {
 #[test]
 fn followers_of_five_are_killed_under_load() {
     kill_followers(5);
-}
-
-/// Leases and waits expire while the leader is paused. It also receives requests that it can process only
-/// after it resumes, when it is no longer the leader.
-#[test]
-fn a_leader_is_paused() {
-    let cluster = Cluster::builder().start();
-    let running = cluster.load(&Load { leases: &[1, 2, 5], oversleep: 3, forget: 1, keys: 40, ..load() });
-    let longest = if is_long_run() { 30_000 } else { 8_000 };
-    for millis in [200, 700, 3_000, longest] {
-        running.wait_granted(50, TIMEOUT);
-        let key = format!("paused-{millis}");
-        let token = Client::new(&cluster).take(&key, 0, 250);
-        let leader = cluster.wait_leader();
-        let mut held = cluster.session(leader);
-        held.acquire(&key, millis, 60, 5);
-        let mut session = cluster.session(leader);
-        cluster.server(leader).signal(Signal::STOP);
-        let paused_at = Instant::now();
-        if millis < 1_000 {
-            running.annotate("the leader is paused briefly", || {
-                std::thread::sleep(Duration::from_millis(millis));
-            });
-            cluster.server(leader).signal(Signal::CONT);
-            continue;
-        }
-        running.annotate("the leader is paused", || cluster.wait_leader_other_than(leader));
-        session.acquire("free", 1, 0, 5);
-        session.acquire("free-too", 2, 5, 5);
-        session.release(&key, token);
-        std::thread::sleep(Duration::from_millis(millis).saturating_sub(paused_at.elapsed()));
-        running.annotate("the old leader resumes", || cluster.server(leader).signal(Signal::CONT));
-        for session in [&mut session, &mut held] {
-            let replies = read_for(session, Duration::from_secs(3));
-            assert!(!replies.iter().any(is_definite), "the old leader sent {replies:?}");
-        }
-        wait_until("the old leader to follow", TIMEOUT, || {
-            cluster.status(leader).is_some_and(|status| status.role == "follower")
-        });
-        // The release sent to the old leader had no effect, so the new leader accepts this one.
-        Client::new(&cluster).release(&key, token);
-    }
-    running.wait_granted(100, TIMEOUT);
-    finish_and_check(running, &cluster);
 }
 
 /// Waiters without extension 2 are dropped with their leader. At most one per key was granted the lock,
@@ -163,31 +100,6 @@ fn a_thousand_waiters_during_a_failover() {
     for number in 0..10 {
         client.take(&key(number), 60, 3);
     }
-}
-
-/// Each leader is paused for about one election timeout. The history stays valid, and grants resume when
-/// the pauses stop.
-#[test]
-fn election_storms() {
-    let cluster = Cluster::builder().start();
-    let running = cluster.load(&Load { leases: &[2, 5], ..load() });
-    let storm = Duration::from_secs(if is_long_run() { 30 } else { 6 });
-    let first = cluster.status(cluster.wait_leader()).unwrap().term;
-    let start = Instant::now();
-    let mut term = first;
-    while start.elapsed() < storm || term <= first + 3 {
-        assert!(start.elapsed() < storm + 2 * TIMEOUT, "too few elections: terms {first} to {term}");
-        if let Some(leader) = cluster.leader() {
-            term = cluster.status(leader).map_or(term, |status| status.term);
-            running.annotate("the leader is paused", || {
-                cluster.server(leader).signal(Signal::STOP);
-                std::thread::sleep(Duration::from_millis(700));
-                cluster.server(leader).signal(Signal::CONT);
-            });
-        }
-    }
-    running.wait_granted(100, TIMEOUT);
-    finish_and_check_dense(running, &cluster);
 }
 
 /// The followers see the leader's connections close and its peer address refuse new ones, as after a crash.

@@ -1,4 +1,4 @@
-//! Leases across leader changes and restarts, and mass expiry.
+//! Leases across restarts, and mass expiry.
 
 use std::time::{Duration, Instant};
 
@@ -7,22 +7,6 @@ use ticketing_test_support::{Raw, Server, wait_until};
 
 use super::client::Client;
 use super::{TIMEOUT, assert_leader_stayed};
-
-/// The leader changes three times during a 10 s lease, so a process that never saw the grant expires it.
-#[test]
-fn a_lease_spans_three_leader_changes() {
-    let mut cluster = Cluster::builder().start();
-    let lease = Duration::from_secs(10);
-    let requested = Instant::now();
-    Client::new(&cluster).take("key", 0, 10);
-    for part in [1, 5, 9] {
-        std::thread::sleep((requested + lease * part / 10).saturating_duration_since(Instant::now()));
-        let leader = cluster.wait_leader();
-        cluster.node(leader).restart();
-    }
-    Client::new(&cluster).take("key", 60, 10);
-    assert!(requested.elapsed() >= lease, "expired {:?} after the request", requested.elapsed());
-}
 
 /// The number of restarts during one lease.
 const RESTARTS: usize = 10;

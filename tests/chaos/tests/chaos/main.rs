@@ -17,7 +17,6 @@ mod isolated;
 mod leader;
 mod leases;
 mod levels;
-mod long_wait;
 mod maintenance;
 mod matrix;
 mod misconfiguration;

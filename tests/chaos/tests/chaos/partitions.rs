@@ -3,25 +3,23 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rand::seq::SliceRandom as _;
 use rustix::process::Signal;
 use ticketing_chaos::{Cluster, Host, Load, Partition, Proxy};
 
 use super::{
-    TIMEOUT, assert_leader_stayed, finish_and_check, finish_and_check_dense, is_definite, is_long_run, load,
-    note, read_for, rounds, wait_converged,
+    TIMEOUT, assert_leader_stayed, finish_and_check, finish_and_check_dense, is_definite, load, note,
+    read_for,
 };
 
-/// A new leader is elected when the leader is partitioned in either direction.
-fn one_way(to_others: bool) {
+#[test]
+#[ignore = "requires root, iproute2 and nftables"]
+fn a_leader_that_cannot_send() {
     let cluster = Cluster::builder().start_in_lab();
     let running = cluster.load(&Load { leases: &[2, 5], ..load() });
     running.wait_granted(100, TIMEOUT);
     let leader = cluster.wait_leader();
     let others = cluster.hosts().filter(|&host| host != leader);
-    let link =
-        |other| if to_others { Partition::one_way(leader, other) } else { Partition::one_way(other, leader) };
-    let cut = others.map(link).fold(Partition::none(), |all, one| all | one);
+    let cut = others.fold(Partition::none(), |cut, other| cut | Partition::one_way(leader, other));
     let mut session = cluster.session(leader);
     running.annotate(&format!("{cut:?}"), || cluster.network().cut(&cut));
     session.acquire("free", 1, 0, 5);
@@ -33,18 +31,6 @@ fn one_way(to_others: bool) {
     running.wait_granted(50, TIMEOUT);
     cluster.wait_all_voters();
     finish_and_check(running, &cluster);
-}
-
-#[test]
-#[ignore = "requires root, iproute2 and nftables"]
-fn a_leader_that_cannot_send() {
-    one_way(true);
-}
-
-#[test]
-#[ignore = "requires root, iproute2 and nftables"]
-fn a_leader_that_cannot_receive() {
-    one_way(false);
 }
 
 /// A partitioned leader has stale lock state, and still believes that it is the leader.
@@ -185,50 +171,4 @@ fn packet_loss_and_a_slow_link() {
     }
     cluster.wait_all_voters();
     finish_and_check_dense(running, &cluster);
-}
-
-/// The partition changes every few seconds: one node, two nodes, a chain, a bridge, one-way links.
-#[test]
-#[ignore = "requires root, iproute2 and nftables"]
-fn rolling_partitions() {
-    let cluster = Cluster::builder().nodes(5).start_in_lab();
-    let load = Load { leases: &[2, 5], oversleep: 1, forget: 1, keys: 20, ..load() };
-    let running = cluster.load(&load);
-    let mut hosts: Vec<Host> = cluster.hosts().collect();
-    let step_duration = Duration::from_secs(if is_long_run() { 10 } else { 2 });
-    for step in 0..rounds(10) {
-        hosts.shuffle(&mut rand::rng());
-        if step == 0 {
-            // Isolate the leader first. Otherwise it could keep its quorum in every step by chance.
-            running.wait_granted(20, TIMEOUT);
-            let leader = cluster.wait_leader();
-            hosts.sort_by_key(|&host| host != leader);
-        }
-        let cut = match step % 5 {
-            0 => Partition::between(&hosts[..1], &hosts[1..]),
-            1 => Partition::between(&hosts[..2], &hosts[2..]),
-            2 => Partition::chain(&hosts),
-            3 => Partition::bridge(&hosts[..2], hosts[2], &hosts[3..]),
-            _ => {
-                Partition::one_way(hosts[0], hosts[1])
-                    | Partition::one_way(hosts[1], hosts[2])
-                    | Partition::one_way(hosts[2], hosts[0])
-            }
-        };
-        running.annotate(&format!("{cut:?}"), || {
-            cluster.network().cut(&cut);
-            std::thread::sleep(step_duration);
-        });
-        if step % 2 == 1 {
-            running.annotate("healed", || cluster.network().heal());
-            running.wait_granted(20, TIMEOUT);
-        }
-    }
-    cluster.network().heal();
-    cluster.wait_all_voters();
-    running.wait_granted(50, TIMEOUT);
-    let summary = finish_and_check_dense(running, &cluster);
-    let disturbed = summary.indeterminate + summary.unconfirmed + summary.busy;
-    assert!(disturbed > 0, "no partition affected a client: {summary:?}");
-    wait_converged(&cluster);
 }

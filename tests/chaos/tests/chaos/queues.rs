@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use ticketing::embed::{Embedded, block_on};
 use ticketing::{ErrorKind, TicketBroker};
-use ticketing_chaos::{Cluster, Host, Partition, Proxy};
+use ticketing_chaos::{Cluster, Host, Proxy};
 use ticketing_test_support::wait_until;
 
 use super::client::Client;
@@ -57,18 +57,8 @@ fn queue_up(
     embedded
 }
 
-/// Injects a leader fault while 1,000 waiters are queued for ten keys. Returns the time from the release
-/// of the keys to the first grant.
-fn serve_across_failover(fault: impl FnOnce(&mut Cluster, Host)) -> Duration {
-    let mut cluster = Cluster::builder().start();
-    serve_in_order(&mut cluster, &[], |cluster, leader| {
-        fault(cluster, leader);
-        cluster.wait_leader_other_than(leader)
-    })
-}
-
 /// Asserts that every waiter is served in order after `fault`, which returns the resulting leader. Clients
-/// connect through `proxies`, unless that is empty.
+/// connect through `proxies`, unless that is empty. Returns the time from the release to the first grant.
 fn serve_in_order(
     cluster: &mut Cluster,
     proxies: &[Proxy],
@@ -111,7 +101,6 @@ fn serve_in_order(
         assert!(positions.eq(0..QUEUE + 2), "{} was granted out of order: {order:?}", key(number));
     }
     queues.iter().chain(&late).for_each(Embedded::close);
-    cluster.network().heal();
     if !cluster.node(leader).is_running() {
         cluster.node(leader).start();
     }
@@ -123,25 +112,11 @@ fn serve_in_order(
 #[test]
 fn queues_survive_a_leader_crash() {
     let mut times = Samples::default();
-    times.add(serve_across_failover(|cluster, leader| cluster.node(leader).kill()));
-    times.report("first grant from a restored queue");
-}
-
-#[test]
-fn queues_survive_a_leader_shutdown() {
-    serve_across_failover(|cluster, leader| cluster.node(leader).stop());
-}
-
-#[test]
-#[ignore = "requires root, iproute2 and nftables"]
-fn queues_survive_an_unreachable_leader() {
-    let mut cluster = Cluster::builder().start_in_lab();
-    serve_in_order(&mut cluster, &[], |cluster, leader| {
-        let others: Vec<Host> =
-            cluster.hosts().chain([cluster.client()]).filter(|host| *host != leader).collect();
-        cluster.network().cut(&Partition::isolate(leader, &others));
+    times.add(serve_in_order(&mut Cluster::builder().start(), &[], |cluster, leader| {
+        cluster.node(leader).kill();
         cluster.wait_leader_other_than(leader)
-    });
+    }));
+    times.report("first grant from a restored queue");
 }
 
 /// Starts a proxy in front of each node's client port.

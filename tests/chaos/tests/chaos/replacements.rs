@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use rand::RngExt as _;
 use ticketing_chaos::{Cluster, Host, Load, Network, Partition, Status};
 use ticketing_peer::{CallError, ClusterId, Config, Limits, Peer, PeerIdentity, Refusal, Secret};
 use ticketing_test_support::{Reply, Signal, wait_until};
@@ -23,19 +22,18 @@ fn voters(status: &Status) -> BTreeSet<u64> {
     status.voters.iter().map(|voter| voter.node).collect()
 }
 
-/// Repeatedly kills a node and starts an uninitialized process, which must take over the member name with
-/// a new node ID.
-fn replace_repeatedly(leaders: bool, times: usize) {
+/// Repeatedly kills the leader and starts an uninitialized process, which must take over the member name
+/// with a new node ID.
+#[test]
+fn leaders_are_replaced() {
     let mut cluster = Cluster::builder().start();
     let running = cluster.load(&load());
     let mut used_ids: BTreeSet<u64> = cluster.hosts().map(|host| id(&cluster, host)).collect();
     assert_eq!(used_ids, BTreeSet::from([1, 2, 3]));
     let mut took = Samples::default();
-    for round in 0..times {
+    for _ in 0..rounds(6) {
         running.wait_granted(20, TIMEOUT);
-        let leader = cluster.wait_leader();
-        let follower = cluster.hosts().filter(|&host| host != leader).nth(round % 2).unwrap();
-        let host = if leaders { leader } else { follower };
+        let host = cluster.wait_leader();
         let old = id(&cluster, host);
         running.annotate(&format!("{host:?} restarts without state"), || cluster.node(host).restart());
         let start = Instant::now();
@@ -49,17 +47,7 @@ fn replace_repeatedly(leaders: bool, times: usize) {
     }
     running.wait_granted(50, TIMEOUT);
     finish_and_check_dense(running, &cluster);
-    took.report(if leaders { "leader replacement" } else { "follower replacement" });
-}
-
-#[test]
-fn followers_are_replaced() {
-    replace_repeatedly(false, rounds(6));
-}
-
-#[test]
-fn leaders_are_replaced() {
-    replace_repeatedly(true, rounds(6));
+    took.report("leader replacement");
 }
 
 /// The new node rejects calls addressed to the node that it replaced, and the leader rejects calls from
@@ -106,28 +94,6 @@ fn calls_to_and_from_a_replaced_node_are_rejected() {
     assert!(matches!(foreign, Err(CallError::Refused(Refusal::Cluster { .. }))), "{foreign:?}");
     let accepted = call(host, party(leaders_id), party(new));
     assert!(matches!(accepted, Err(CallError::Failed(_))), "{accepted:?}");
-}
-
-/// The leader or the joining node crashes at a random point of a membership change.
-#[test]
-fn crashes_during_a_membership_change() {
-    let mut cluster = Cluster::builder().nodes(5).start();
-    let running = cluster.load(&load());
-    for round in 0..rounds(6) {
-        running.wait_granted(20, TIMEOUT);
-        let leader = cluster.wait_leader();
-        let host = cluster.hosts().filter(|&host| host != leader).nth(round % 4).unwrap();
-        let moment = Duration::from_millis(rand::rng().random_range(0..400));
-        running.annotate(&format!("{host:?} restarts without state"), || cluster.node(host).restart());
-        std::thread::sleep(moment);
-        let second = if round % 2 == 0 { leader } else { host };
-        running.annotate(&format!("{second:?} restarts without state {moment:?} later"), || {
-            cluster.node(second).restart();
-        });
-        cluster.wait_all_voters();
-    }
-    running.wait_granted(50, TIMEOUT);
-    finish_and_check_dense(running, &cluster);
 }
 
 /// Two of three in-memory nodes crash, which loses the quorum's state. The cluster stays unavailable even

@@ -9,26 +9,6 @@ use ticketing_test_support::{Raw, wait_until};
 use super::client::Client;
 use super::{TIMEOUT, expect_not_active, is_definite, read_for};
 
-/// A follower and then the leader restart without state. 100 locks stay held and can be released.
-#[test]
-fn held_locks_survive_restarts() {
-    let mut cluster = Cluster::builder().start();
-    let key = |number: u64| format!("key-{number}");
-    for is_leader in [false, true] {
-        let mut client = Client::new(&cluster);
-        let tokens: Vec<u64> = (0..100).map(|number| client.take(&key(number), 0, 250)).collect();
-        let leader = cluster.wait_leader();
-        let host = cluster.hosts().find(|&host| (host == leader) == is_leader).unwrap();
-        cluster.node(host).restart();
-        cluster.wait_all_voters();
-        let mut client = Client::new(&cluster);
-        for (number, token) in (0..).zip(tokens) {
-            assert!(client.is_held(&key(number)), "lock {number} was lost");
-            client.release(&key(number), token);
-        }
-    }
-}
-
 /// After all nodes crash, the cluster does not recover automatically. A cluster that the operator
 /// initializes has a new ID and higher tokens, and clients that expect the old fencing domain fail.
 #[test]

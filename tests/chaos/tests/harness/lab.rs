@@ -61,7 +61,6 @@ fn partitions_block_the_expected_links() {
         (Partition::one_way(a, c), ".x-x x.xx xx.x xxx."),
         (Partition::isolate(b, &[a, b, c, d]), ".-xx -.-- x-.x x-x."),
         (Partition::bridge(&[a], b, &[c, d]), ".x-- x.xx -x.x -xx."),
-        (Partition::chain(&[a, b, c, d]), ".x-- x.x- -x.x --x."),
         (Partition::none(), ".xxx x.xx xx.x xxx."),
     ] {
         network.cut(&cut);
