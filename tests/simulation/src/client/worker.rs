@@ -406,7 +406,15 @@ impl Worker {
                     // As with a resent release, one of the client's own requests ended the grant.
                     (Outcome::NotHeld { retried: ctx.ledger.is_superseded(token) }, "was not held")
                 }
-                Err(_) => (Outcome::Indeterminate, "release unconfirmed"),
+                Err(kind) => {
+                    if ctx.fair {
+                        ctx.ledger.fail(
+                            "Liveness",
+                            format!("without any fault, the release of {token} failed: {kind}"),
+                        );
+                    }
+                    (Outcome::Indeterminate, "release unconfirmed")
+                }
             };
             ctx.record.ends(ctx.now, op, outcome);
             note(format_args!("{token} {how}"));

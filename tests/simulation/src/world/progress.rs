@@ -10,8 +10,8 @@ const MAX_OUTAGE: Time = 8 * SECOND;
 /// A leader that has waited longer for its quorum does not count as serving.
 const MAX_QUORUM_WAIT: Time = 250 * MILLISECOND;
 
-/// The heap of a server with a few clients and locks, apart from its log. Most of it is reserved but untouched.
-const MAX_HEAP_BYTES: usize = 36 << 20;
+/// The heap of a server with a few clients, a few locks and a short log. A new process has allocated 27 MB.
+const MAX_HEAP_BYTES: usize = 40 << 20;
 
 impl World {
     pub(super) fn check_progress(&mut self, now: Time) {
@@ -43,10 +43,9 @@ impl World {
                 ctx.ledger.check_wanted(token);
             }
         });
-        let max_bytes = MAX_HEAP_BYTES + 2 * self.plan.log_memory.unwrap_or(ticketing_cluster::LOG_MEMORY);
         for node in self.nodes() {
             let bytes = node.machine().pid.map_or(0, ticketing_kernel::Pid::heap_bytes);
-            if bytes > max_bytes {
+            if bytes > MAX_HEAP_BYTES {
                 fail("Memory", format!("{node:?} uses {bytes} bytes"));
             }
         }
@@ -72,7 +71,9 @@ impl World {
             nodes().count() >= self.quorum()
                 && nodes().all(|one| nodes().all(|other| self.is_connected(one, other)))
         };
-        self.slow_disks.is_empty() && self.slow_machines.is_empty() && (0..1 << healthy.len()).any(is_quorum)
+        self.slow_disks.is_empty()
+            && !self.nodes().iter().any(|node| self.slow_machines.contains(node))
+            && (0..1 << healthy.len()).any(is_quorum)
     }
 
     fn is_healthy(&self, endpoint: Endpoint) -> bool {

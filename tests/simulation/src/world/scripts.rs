@@ -40,6 +40,8 @@ pub enum Script {
     ServerOutage,
     /// The leader is partitioned from its peers, while a waiter's connection to the next one is dead.
     SilentSuccessor,
+    /// A client can reach only a deposed leader, for longer than a proposal may take.
+    IsolatedLeader,
     /// A standalone server starts slowly, grants a lock and restarts.
     SlowStart,
     /// A member moves to another machine, and a node crashes meanwhile.
@@ -110,6 +112,7 @@ impl World {
             Script::StalledFollower => self.without_loss(|world| world.stalled_follower(leader)),
             Script::ServerOutage => self.server_outage(),
             Script::SilentSuccessor => self.silent_successor(leader),
+            Script::IsolatedLeader => self.isolated_leader(leader),
             Script::SlowStart => self.slow_start(),
             Script::Replacement => self.replacement(),
             Script::Maintenance => self.without_loss(Self::maintenance),

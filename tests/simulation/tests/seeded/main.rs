@@ -34,6 +34,7 @@ const fn script(bug: Bug) -> Option<Script> {
             | Fault::RevokesClaimsInUse
             | Fault::RenewsBySlot,
         ) => Script::FailingProxies,
+        Engine(Fault::UnknownIsApplied) => Script::IsolatedLeader,
         Engine(Fault::AdmitsWhileClosing) => Script::ClosingConnection,
         Engine(Fault::NewLeaderRestartsWaits) => Script::Maintenance,
         Engine(Fault::RestoresOldDeadline) => Script::LongWait,
@@ -48,7 +49,7 @@ const fn script(bug: Bug) -> Option<Script> {
     })
 }
 
-/// The rule that the history checker must report on its own, under random faults.
+/// The rule that the history checker must report on its own.
 const fn history_rule(fault: Fault) -> Option<Rule> {
     Some(match fault {
         Fault::ReleasesUnderAnyToken | Fault::ConfirmsEveryRelease => Rule::PhantomRelease,

@@ -4,7 +4,7 @@ use ticketing_kernel::{self as kernel, ConnId, Side};
 
 use super::{LONG, READER, WRITER};
 use crate::client::ScriptedAcquire;
-use crate::time::{MILLISECOND, SECOND};
+use crate::time::{MILLISECOND, SECOND, Time};
 use crate::world::faults::Crash;
 use crate::world::{Endpoint, Step, World, between};
 
@@ -14,9 +14,7 @@ impl World {
         // The client extends this wait after a minute.
         self.acquire(1, ScriptedAcquire { wait_secs: 256, ..LONG })?;
         self.pass(55 * SECOND)?;
-        let isolated = [Endpoint::Node(leader), Endpoint::Client(1)];
-        let others: Vec<_> = self.endpoints().into_iter().filter(|it| !isolated.contains(it)).collect();
-        self.cut(between(&isolated, &others), 6 * SECOND);
+        self.isolate_with_client(leader, 6 * SECOND);
         // Each new leader keeps the unclaimed grant, so that the client finally learns of it from a verify.
         for round in 0..140 {
             self.pass(1_500 * MILLISECOND)?;
@@ -26,6 +24,20 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    pub(super) fn isolated_leader(&mut self, leader: u8) -> Step {
+        self.isolate_with_client(leader, 13 * SECOND);
+        self.acquire(1, WRITER)?;
+        self.pass(2 * SECOND)?;
+        self.acquire(0, ScriptedAcquire { granted_by: Some(kernel::now() + 3 * SECOND), ..WRITER })?;
+        self.pass(13 * SECOND)
+    }
+
+    fn isolate_with_client(&mut self, leader: u8, lasts: Time) {
+        let isolated = [Endpoint::Node(leader), Endpoint::Client(1)];
+        let others: Vec<_> = self.endpoints().into_iter().filter(|it| !isolated.contains(it)).collect();
+        self.cut(between(&isolated, &others), lasts);
     }
 
     pub(super) fn long_wait(&mut self, leader: u8) -> Step {
