@@ -81,7 +81,7 @@ impl Worker {
         let end = self.acquire_and_hold(&AcquireParams::scripted(acquire)).await;
         if acquire.granted_by.is_some() && end != End::Granted {
             self.with(|ctx, _| {
-                ctx.ledger.fail("Healthy waiter", format!("not granted in time: {acquire:?}"))
+                ctx.ledger.fail("Healthy waiter", format!("not granted in time: {acquire:?}"));
             });
         }
     }

@@ -21,7 +21,7 @@ impl Node {
         self.server.stop = Some(stop);
         self.machine.pid = Some(self.machine.spawn(format!("node {slot}"), async move {
             with(slot, |ctx, node| {
-                node.clock = Clock::new(simulation::now(), ctx.now, node.machine.drift_ppm)
+                node.clock = Clock::new(simulation::now(), ctx.now, node.machine.drift_ppm);
             });
             let result = serve(slot, config, stopped).await;
             trace::note(format_args!("exits: {result:?}"));

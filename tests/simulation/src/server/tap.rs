@@ -17,6 +17,9 @@ use crate::time::{SECOND, Time};
 const SMALL: u64 = 500;
 const TURNS_PER_CHECK: u64 = 100;
 
+/// The time in which a deposed leader dismisses its waiters.
+const DEPOSED: Time = 6 * SECOND;
+
 /// The interceptor of the process on this machine.
 #[derive(Debug)]
 pub(super) struct Tap(pub(super) u8);
@@ -79,7 +82,9 @@ impl Interceptor for Tap {
                 server.queues.check_deadlines(&mut ctx.ledger, (now(), ready));
                 server.queues.check_admission(&mut ctx.ledger, now(), &server.holders);
             }
-            if decider.epoch().is_none() && is_settled && !server.queues.is_empty() {
+            // The connection of a waiter with an unknown outcome takes a moment to close.
+            let is_deposed = decider.epoch().is_none() && now() > ready + DEPOSED;
+            if is_deposed && is_settled && !server.queues.is_empty() {
                 ctx.ledger
                     .fail("Epoch", format!("node {} is not the leader, but still has waiters", node.slot));
             }
@@ -103,9 +108,10 @@ impl Node {
             let table = self.server.epoch_table.take().expect("an applied epoch entry");
             self.server.queues.begin(now(), &table);
             self.server.holders = Holders::of(&table);
+        }
+        if std::mem::replace(&mut self.server.deciding, decider.epoch()) != decider.epoch() {
             self.server.ready_since = ctx.now;
         }
-        self.server.deciding = decider.epoch();
     }
 
     fn note_input(&mut self, ctx: &mut Context, decider: &Decider, input: Input<'_>) -> bool {

@@ -80,7 +80,7 @@ impl World {
     fn lose_quorum(&mut self) {
         let last = self.members.iter().filter_map(|&slot| Some(cluster(slot)?.status().last_log_index)).max();
         context::with(|ctx| {
-            (ctx.ledger.state_lost, ctx.ledger.last_acknowledged) = (true, last.unwrap_or(0))
+            (ctx.ledger.state_lost, ctx.ledger.last_acknowledged) = (true, last.unwrap_or(0));
         });
         for node in self.nodes().into_iter().take(self.quorum()) {
             let (crash, lasts) = (self.any_crash(), self.random.around(SECOND));

@@ -33,7 +33,7 @@ impl World {
         match endpoint {
             Endpoint::Node(slot) => server::with(slot, |_, node| node.ended()),
             Endpoint::Client(number) if machine.is_up() => {
-                client::with(number, |ctx, client| client.ended(ctx))
+                client::with(number, |ctx, client| client.ended(ctx));
             }
             Endpoint::Client(_) => {}
         }

@@ -93,7 +93,7 @@ impl World {
             // Some of these waits expire during the transfer.
             for _ in 0..20 {
                 client::with(1, |_, client| {
-                    client.start_scripted(ScriptedAcquire { wait_secs: 1, ..WRITER })
+                    client.start_scripted(ScriptedAcquire { wait_secs: 1, ..WRITER });
                 });
                 self.pass(30 * MILLISECOND)?;
             }
