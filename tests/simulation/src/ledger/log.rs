@@ -348,6 +348,10 @@ impl Ledger {
         // A new leader gives the owner of a possibly undelivered grant time to reattach.
         let ready = if epoch > Some(grant.epoch) { ready + PLACE_GRACE } else { ready };
         let (min, max) = (grant.lease / 10_000 * 9_974, grant.lease / 1_000 * 1_011);
+        // A short lease must not expire before its owner can reconnect. Meanwhile, a verify reports
+        // the grant.
+        let may_be_away = grant.holder.is_none() || is_verified;
+        let max = if may_be_away { max.max(PLACE_GRACE) } else { max };
         if let Some(until) = grant.renewed_until {
             // A renewal runs from the decision, whose time only that node knows. Early expiry is
             // therefore checked only against the holder's deadline.
@@ -356,10 +360,6 @@ impl Ledger {
             }
             return;
         }
-        // A short lease must not expire before its owner can reconnect. Meanwhile, a verify reports
-        // the grant.
-        let may_be_away = grant.holder.is_none() || is_verified;
-        let max = if may_be_away { max.max(PLACE_GRACE) } else { max };
         let proposed = self.proposals.get(&(grant.epoch, token)).copied().unwrap_or(since);
         if now < proposed + min {
             self.fail("Lease", format!("{token} expires after {} ms", (now - proposed) / 1_000_000));
