@@ -30,4 +30,4 @@ pub use ledger::Count;
 pub use mutant::Mutant;
 pub use plan::Checkers;
 pub use run::{Outcome, Setup};
-pub use world::Script;
+pub use world::scripts::Script;

@@ -12,7 +12,8 @@ use crate::bug::Bug;
 use crate::ledger::Count;
 use crate::plan::{Checkers, Plan};
 use crate::random::Random;
-use crate::world::{Script, World};
+use crate::world::World;
+use crate::world::scripts::Script;
 use crate::{context, server, trace, wire};
 
 /// Everything that determines a run, apart from its seed.

@@ -4,7 +4,7 @@ mod checks;
 mod faults;
 mod nemesis;
 mod progress;
-mod scripts;
+pub(crate) mod scripts;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,8 +21,6 @@ use crate::random::Random;
 use crate::server::{self, Node};
 use crate::time::{MILLISECOND, SECOND, Time};
 use crate::trace::note;
-
-pub use scripts::Script;
 
 /// The interval at which the controller samples the processes.
 const TICK: Time = 50 * MILLISECOND;

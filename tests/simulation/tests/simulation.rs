@@ -29,6 +29,12 @@ fn every_short_script_passes() {
     }
 }
 
+#[test]
+fn fixed_seeds_pass() {
+    let count = simulate(4..10, None);
+    assert!(count.snapshots > 0 && count.replaced > 0 && count.shared > 0, "{count:?}");
+}
+
 /// Seed 1 has in-memory nodes, and seed 3 has disks.
 #[test]
 fn a_seed_passes_and_replays_to_the_same_trace() {

@@ -8,7 +8,7 @@ mod broken;
 mod clients;
 mod elections;
 pub(crate) mod holders;
-mod log;
+pub(crate) mod log;
 pub(crate) mod queues;
 #[cfg(test)]
 mod tests;
@@ -23,7 +23,6 @@ use ticketing_engine::{Epoch, Share};
 use crate::time::{MILLISECOND, SECOND, Time};
 pub(crate) use broken::Broken;
 use holders::Holders;
-pub(crate) use log::describe;
 
 /// The maximum delay between a deadline and an available server's decision, for internal messages
 /// and batching.

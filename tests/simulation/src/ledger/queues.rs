@@ -80,7 +80,7 @@ impl Queues {
         places.sort_unstable_by_key(|queued| queued.place);
         let mut latest = 0;
         for QueueEntryRef { key, owner, wait_secs, limit, since, .. } in places {
-            latest = since.max(latest);
+            latest = if limit > 0 { latest } else { since.max(latest) };
             let from = if limit > 0 { now } else { latest };
             self.asked(FORMER, owner, key, from + u64::from(wait_secs) * SECOND, (true, true));
             self.has_limit(key, limit);

@@ -5,7 +5,7 @@ use ticketing_engine::Replica;
 use ticketing_kernel::Pid;
 
 use super::{all, with};
-use crate::ledger::describe;
+use crate::ledger::log::describe;
 use crate::plan::Checkers;
 use crate::trace;
 

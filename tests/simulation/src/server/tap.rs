@@ -200,9 +200,14 @@ impl Node {
             ctx.ledger.renews(ctx.now, epoch, token, lease_secs);
         }
         let from = match effect {
-            Effect::Release { token, .. }
-            | Effect::Expire { token, .. }
-            | Effect::HandOff { ended: token, .. } => self.note_end(ctx, token, ready),
+            // A lease can expire before the grace period of its connection does.
+            Effect::Expire { token, .. } | Effect::HandOff { ended: token, expired: true, .. } => {
+                self.note_end(ctx, token, ready);
+                None
+            }
+            Effect::Release { token, .. } | Effect::HandOff { ended: token, .. } => {
+                self.note_end(ctx, token, ready)
+            }
             Effect::Wait { key, owner, .. } | Effect::WaitWithLimit { key, owner, .. } => {
                 self.server.queues.writes(key, owner);
                 None

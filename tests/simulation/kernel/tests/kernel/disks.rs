@@ -31,8 +31,8 @@ fn outcomes(change: fn(Host, &Path, File)) -> Vec<String> {
 fn only_unsynced_sectors_are_lost() {
     simulate(|| {
         assert_eq!(
-            outcomes(|_, _, file| file.write_all_at(&[b'b'; 1024], 0).unwrap()),
-            ["aa", "ab", "ba", "bb"]
+            outcomes(|_, _, file| file.write_all_at(&[b'x'; 1024], 0).unwrap()),
+            ["aa", "ax", "xa", "xx"]
         );
         assert_eq!(outcomes(|_, _, file| file.set_len(512).unwrap()), ["a", "aa"]);
         let synced = outcomes(|_, path, _| {
