@@ -1,43 +1,14 @@
 //! `ticketing`: the command-line client of the lock service.
 //!
-//! `args` defines the command line, each subcommand has its own module, and `exit` and
-//! `failure` define exit codes and error reporting.
+//! Each directory imports only those after it: `commands`, `admin`, `supervise`, `client`, `args`, `output`.
 
-mod acquire;
 mod admin;
 mod args;
-mod bench;
-mod command_lease;
-mod connect;
-mod duration;
-mod elect;
-mod exit;
-mod failure;
-mod forced_releases;
-mod generate;
-mod grace;
-mod grant;
-mod grant_format;
-mod grant_input;
-mod held_locks;
-mod ignored_env;
-mod interrupt;
-mod key_for;
-mod leader;
-mod lease_plan;
-mod lock;
-mod locks;
-mod outcome;
+mod client;
+mod commands;
 mod output;
-mod ping;
-mod release;
-mod renew;
 mod runtime;
-mod status;
-mod system;
-mod time_format;
-mod top;
-mod wait;
+mod supervise;
 
 use std::io::{ErrorKind, IsTerminal as _, Write as _};
 use std::process::ExitCode;
@@ -46,11 +17,13 @@ use clap::CommandFactory as _;
 use ticketing_inputs::arguments;
 use tracing_subscriber::EnvFilter;
 
+use crate::admin::{forced_releases, locks, status, top};
 use crate::args::{Acquire, Cli, Command, with_hints};
-use crate::exit::Exit;
+use crate::commands::{acquire, bench, elect, generate, key_for, leader, lock, ping, release, renew};
 use crate::output::Format;
+use crate::output::exit::Exit;
 #[cfg(unix)]
-use crate::system::{guard, signals};
+use crate::supervise::system::{guard, signals};
 
 fn main() -> ExitCode {
     // Internal entry point, deliberately absent from the clap definition.

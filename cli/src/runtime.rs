@@ -2,7 +2,7 @@
 
 use tokio::runtime::{Builder, Runtime};
 
-use crate::failure::Failure;
+use crate::output::failure::Failure;
 
 /// Creates a single-threaded runtime, which is enough for one caller.
 pub(crate) fn runtime() -> Result<Runtime, Failure> {

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use clap::Args;
 
+use crate::args::duration;
 use crate::args::loss_signal::LossSignal;
-use crate::{duration, exit};
+use crate::output::exit;
 
 /// Run a command as the leader of an election.
 ///

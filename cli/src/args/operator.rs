@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
-use crate::duration;
+use crate::args::duration;
 
 /// Admin API addresses and credentials.
 #[derive(Args, Debug)]

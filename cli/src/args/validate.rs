@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use crate::args::grace::Grace;
 use crate::args::{Acquire, Elect, Leader, Lock, Release, Renew, Request};
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::grace::Grace;
+use crate::output::exit::Exit;
+use crate::output::failure::Failure;
 
 const MAX_LEASE: Duration = Duration::from_secs(250);
 const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);

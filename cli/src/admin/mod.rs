@@ -1,0 +1,7 @@
+//! The subcommands that use the admin API.
+
+mod connection;
+pub(crate) mod forced_releases;
+pub(crate) mod locks;
+pub(crate) mod status;
+pub(crate) mod top;

@@ -1,0 +1,6 @@
+//! Connects to the servers and acquires locks.
+
+mod connect;
+pub(crate) mod grant;
+pub(crate) mod held_locks;
+pub(crate) mod wait;

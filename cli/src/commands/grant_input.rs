@@ -1,0 +1,39 @@
+//! Reads the grants that `renew` and `release` act on.
+
+use std::io::{self, IsTerminal as _, Read as _};
+use std::time::Duration;
+
+use ticketing::{ExtendedGrant, Grant};
+
+use crate::output::exit::Exit;
+use crate::output::failure::Failure;
+
+/// Far more than the JSON of 32 grants.
+const MAX_INPUT_BYTES: u64 = 1 << 20;
+
+/// Returns the grants, and whether they were given as a JSON array.
+///
+/// With a `token`, `lock` is a key. Otherwise it is JSON, or absent or `-` for stdin. `advice` completes the
+/// error for a missing grant.
+pub(crate) fn read(
+    lock: Option<&str>,
+    token: Option<u64>,
+    advice: &str,
+) -> Result<(Vec<ExtendedGrant>, bool), Failure> {
+    let json = match (lock, token) {
+        (Some(key), Some(token)) => {
+            let grant =
+                Grant { key: key.to_owned(), token, owner: 0, domain: None, remaining: Duration::ZERO };
+            return Ok((vec![grant.into()], false));
+        }
+        (None, _) if io::stdin().is_terminal() => String::new(),
+        (None | Some("-"), _) => io::read_to_string(io::stdin().take(MAX_INPUT_BYTES))
+            .map_err(|error| Failure::new(Exit::Usage, format!("cannot read a grant from stdin: {error}")))?,
+        (Some(json), None) => json.to_owned(),
+    };
+    let json = json.trim_start_matches('\u{feff}').trim_start();
+    if !json.starts_with(['{', '[']) {
+        return Err(Failure::new(Exit::Usage, format!("no grant given: {advice}")));
+    }
+    Ok((ExtendedGrant::list_from_json(json)?, json.starts_with('[')))
+}

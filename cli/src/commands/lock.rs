@@ -1,0 +1,146 @@
+//! `ticketing lock`: runs a command while holding a lock.
+
+use std::ffi::OsString;
+use std::process::Command;
+
+use ticketing::{LossReason, TicketBroker};
+
+use crate::args::{Connection, Lock};
+use crate::client::wait::Wait;
+use crate::output::exit::Exit;
+use crate::output::failure::Failure;
+use crate::output::{self, Format};
+use crate::runtime::runtime;
+use crate::supervise::command_lease::CommandLease;
+use crate::supervise::interrupt;
+use crate::supervise::lease_plan::LeasePlan;
+use crate::supervise::outcome::CommandOutcome;
+use crate::supervise::system::exec;
+use crate::supervise::system::supervise::Supervisor;
+
+/// Runs the subcommand. Returns the exit code.
+pub(crate) fn run(args: &Lock, connection: &Connection, format: Format) -> i32 {
+    let wait = &Wait::new(args.request.wait, args.request.deadline);
+    let acquire = async |broker: &TicketBroker| {
+        CommandLease::acquire(broker, &args.keys, wait, LeasePlan::new(args)).await
+    };
+    let job = Job { keys: &args.keys, command: &args.command, wait, restart: false, format };
+    let result = args.validate().and_then(|()| job.run(connection, acquire));
+    exit_code(result, args.request.quiet, format)
+}
+
+/// Reports a failure on stderr, because stdout belongs to the command.
+pub(crate) fn exit_code(result: Result<i32, Failure>, quiet: bool, format: Format) -> i32 {
+    result.unwrap_or_else(|failure| {
+        if !(quiet && failure.is_timeout()) {
+            failure.report_to_stderr(format);
+        }
+        failure.code.into()
+    })
+}
+
+/// A command and the locks that it needs.
+pub(crate) struct Job<'a> {
+    pub(crate) keys: &'a [String],
+    pub(crate) command: &'a [OsString],
+    pub(crate) wait: &'a Wait,
+    /// Whether to acquire and run again after an exit or a loss.
+    pub(crate) restart: bool,
+    pub(crate) format: Format,
+}
+
+impl Job<'_> {
+    /// Runs the command under the lease that `acquire` obtains. Returns the command's exit code.
+    pub(crate) fn run(
+        &self,
+        connection: &Connection,
+        mut acquire: impl AsyncFnMut(&TicketBroker) -> Result<CommandLease, Failure>,
+    ) -> Result<i32, Failure> {
+        // Report a mistyped command before waiting for the lock.
+        let command = exec::find(self.command)?;
+        runtime()?.block_on(async {
+            let broker = connection.broker()?;
+            let mut supervisor = Supervisor::start()?;
+            let result = self.supervise(command, &mut supervisor, async || acquire(&broker).await).await;
+            let missed_deadline = result.is_err() && self.wait.is_past_deadline();
+            interrupt::close(&broker, &mut supervisor.dismiss(), missed_deadline).await;
+            result
+        })
+    }
+
+    async fn supervise(
+        &self,
+        mut command: Command,
+        supervisor: &mut Supervisor,
+        mut acquire: impl AsyncFnMut() -> Result<CommandLease, Failure>,
+    ) -> Result<i32, Failure> {
+        loop {
+            let lease = interrupt::wait(acquire(), self.keys, supervisor.signals()).await?;
+            if let Some(warning) = lease.warning() {
+                output::note(&format!("warning: {warning}"));
+            }
+            lease.held().export(self.keys, &mut command);
+            let outcome = tokio::select! {
+                biased;
+                outcome = supervisor.run(command, &lease) => outcome,
+                never = lease.extend() => match never {},
+            };
+            let has_ended = matches!(outcome, Ok(CommandOutcome::Exited(_) | CommandOutcome::Lost));
+            let result = finish(outcome, lease).await;
+            let code = result.as_ref().map_or_else(|failure| failure.code.into(), |code| *code);
+            if !self.restart || !has_ended || supervisor.signals().is_stop_requested(code) {
+                return result;
+            }
+            supervisor.reset()?;
+            if let Err(failure) = result {
+                failure.report_to_stderr(self.format);
+            }
+            output::note(&format!("term ended with exit code {code}; campaigning again"));
+            command = exec::find(self.command)?;
+        }
+    }
+}
+
+/// Releases the lock if that is safe, and returns the command's exit code.
+async fn finish(outcome: Result<CommandOutcome, Failure>, lease: CommandLease) -> Result<i32, Failure> {
+    let (names, single) = (lease.held().names(), lease.held().single());
+    let failure = match outcome {
+        Ok(CommandOutcome::Exited(code)) => {
+            lease.finish().await;
+            return Ok(code);
+        }
+        Ok(CommandOutcome::Lost) => {
+            let reason = lease.loss().unwrap_or(LossReason::LeaseExpiring);
+            // Work that the command started elsewhere may still be stopping, and the server may be unreachable.
+            lease.let_expire();
+            Failure::new(Exit::Lost, format!("command terminated: {}", describe_loss(reason, &names)))
+                .with_loss_reason(reason)
+        }
+        Ok(CommandOutcome::Alive) => {
+            lease.let_expire();
+            let what = "cannot kill the command; it may still be running";
+            Failure::new(Exit::Lost, format!("{what}; {names} stays locked until the lease expires"))
+        }
+        Err(failure) => {
+            lease.finish().await;
+            failure
+        }
+    };
+    Err(match single {
+        Some((key, token)) => failure.with_lock(&key, token),
+        None => failure,
+    })
+}
+
+fn describe_loss(reason: LossReason, names: &str) -> String {
+    let expiring = format!("the lease of {names} was about to expire");
+    if matches!(reason, LossReason::NotHeld | LossReason::Revoked) {
+        format!("lost {names}; {reason}")
+    } else if reason == LossReason::TimeLimit {
+        format!("{expiring}; the --keep limit was reached")
+    } else if reason == LossReason::LeaseExpiring {
+        format!("{expiring}; increase --lease, or auto-renew with --keep DURATION")
+    } else {
+        format!("{expiring}; {reason}")
+    }
+}

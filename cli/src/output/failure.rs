@@ -1,0 +1,166 @@
+//! Error reporting: one line of text, or one JSON object.
+
+use std::error::Error as _;
+use std::io;
+
+use serde_json::json;
+use ticketing::{LossReason, TicketError};
+
+use crate::output::exit::{self, Exit};
+use crate::output::{self, Format};
+
+/// The error of a subcommand, with its exit code.
+#[derive(Debug)]
+pub(crate) struct Failure {
+    pub(crate) code: u8,
+    kind: String,
+    message: String,
+    key: Option<String>,
+    owner: Option<u64>,
+    token: Option<u64>,
+    loss_reason: Option<LossReason>,
+}
+
+impl Failure {
+    pub(crate) fn new(exit: Exit, message: impl Into<String>) -> Self {
+        Self {
+            code: exit.code(),
+            kind: exit.name(),
+            message: message.into(),
+            key: None,
+            owner: None,
+            token: None,
+            loss_reason: None,
+        }
+    }
+
+    /// An error of the client, followed by `advice` unless that is empty.
+    pub(crate) fn with_advice(error: &TicketError, advice: &str) -> Self {
+        let separator = if advice.is_empty() { "" } else { "; " };
+        Self {
+            key: error.key().map(str::to_owned),
+            owner: error.owner(),
+            token: error.token(),
+            ..Self::new(error.kind().into(), chain(error) + separator + advice)
+        }
+    }
+
+    /// A local system error.
+    pub(crate) fn system(what: &str, error: impl std::fmt::Display) -> Self {
+        Self::new(Exit::System, format!("{what}: {error}"))
+    }
+
+    /// A signal interrupted `ticketing` during `what`.
+    pub(crate) fn interrupted(signal: i32, what: &str) -> Self {
+        Self {
+            code: exit::of_signal(signal),
+            kind: "interrupted".to_owned(),
+            ..Self::new(Exit::System, format!("signal {signal} interrupted {what}"))
+        }
+    }
+
+    /// Attaches the lock's key and token.
+    pub(crate) fn with_lock(mut self, key: &str, token: u64) -> Self {
+        self.key = Some(key.to_owned());
+        self.token = Some(token);
+        self
+    }
+
+    pub(crate) const fn with_loss_reason(mut self, reason: LossReason) -> Self {
+        self.loss_reason = Some(reason);
+        self
+    }
+
+    /// Whether this is the timeout of a wait, which `--quiet` does not report.
+    pub(crate) const fn is_timeout(&self) -> bool {
+        self.code == Exit::Timeout.code()
+    }
+
+    /// The message, without the program name.
+    pub(crate) fn message(&self) -> &str {
+        &self.message
+    }
+
+    /// Prints the message to stderr and, in JSON mode, an object to stdout.
+    pub(crate) fn report(&self, format: Format) {
+        output::note(&self.message);
+        if format == Format::Json {
+            output::line(&self.to_json());
+        }
+    }
+
+    /// Reports to stderr only, for use when stdout belongs to the child command.
+    pub(crate) fn report_to_stderr(&self, format: Format) {
+        match format {
+            Format::Human => output::note(&self.message),
+            Format::Json => output::stderr_line(&self.to_json()),
+        }
+    }
+
+    fn to_json(&self) -> String {
+        // Strings, because many JSON parsers cannot represent 64-bit integers.
+        let number = |number: Option<u64>| number.map(|number| number.to_string());
+        let mut object = json!({
+            "error": self.kind,
+            "exit_code": self.code,
+            "message": self.message,
+        });
+        for (name, value) in [
+            ("key", self.key.clone()),
+            ("owner", number(self.owner)),
+            ("token", number(self.token)),
+            ("reason", self.loss_reason.map(|reason| reason.as_str().to_owned())),
+        ] {
+            if let Some(value) = value {
+                object[name] = value.into();
+            }
+        }
+        object.to_string()
+    }
+}
+
+/// Prints a subcommand's main output. A broken pipe is not an error.
+pub(crate) fn print_result(text: &str) -> Result<(), Failure> {
+    match output::try_line(text) {
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+        written => written.map_err(|error| Failure::system("cannot write the result", error)),
+    }
+}
+
+/// Formats an error and its causes on one line.
+pub(crate) fn chain(error: &TicketError) -> String {
+    let text = match error.key() {
+        // The library's message gives advice that applies only to API callers.
+        Some(key) if error.is_indeterminate() => {
+            format!("lock {key:?}: the request was sent, but its outcome is unknown")
+        }
+        _ if error.is_invalid_input() => with_flag_name(error.to_string()),
+        _ => error.to_string(),
+    };
+    text + &causes(error)
+}
+
+/// Names the flag in the message of a check that only the client makes.
+fn with_flag_name(message: String) -> String {
+    let flags = [("cannot read secret file", "--secret-file"), ("invalid value", "invalid --value")];
+    let renamed =
+        flags.iter().find_map(|(start, flag)| Some(format!("{flag}{}", message.strip_prefix(start)?)));
+    renamed.unwrap_or(message)
+}
+
+/// Formats the causes of an error, each after a colon.
+pub(crate) fn causes(error: &TicketError) -> String {
+    let mut text = String::new();
+    let mut cause = error.source();
+    while let Some(deeper) = cause {
+        text += &format!(": {deeper}");
+        cause = deeper.source();
+    }
+    text
+}
+
+impl From<TicketError> for Failure {
+    fn from(error: TicketError) -> Self {
+        Self::with_advice(&error, Exit::from(error.kind()).advice())
+    }
+}

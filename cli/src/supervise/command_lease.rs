@@ -1,0 +1,252 @@
+//! The lease under which `ticketing lock` runs its command: when it is renewed, when the command must stop,
+//! and whether the lock is released afterwards.
+
+use std::cell::{Cell, OnceCell};
+use std::convert::Infallible;
+use std::future;
+use std::time::{Duration, Instant};
+
+use ticketing::{Kept, Leadership, LossReason, TicketBroker, TicketError};
+use tokio::time::{sleep, timeout};
+
+use crate::args::grace::Grace;
+use crate::client::grant;
+use crate::client::held_locks::HeldLocks;
+use crate::client::wait::Wait;
+use crate::output;
+use crate::output::exit::Exit;
+use crate::output::failure::Failure;
+use crate::supervise::lease_plan::{LeasePlan, ShortLease};
+
+/// Maximum delay between two checks of the lease, and between renewal attempts.
+const MAX_DELAY: Duration = Duration::from_secs(1);
+
+/// Held locks and the schedule of their lease.
+#[derive(Debug)]
+pub(crate) struct CommandLease {
+    held: HeldLocks,
+    plan: LeasePlan,
+    /// The client's auto-renewal. Without it, the command gets the lease of the acquire.
+    kept: Option<Kept>,
+    /// Reports a revocation if there is no auto-renewal.
+    section: Option<Kept>,
+    /// The start of the run time and of the minimum hold.
+    started: Instant,
+    /// The time after `started` at which [`extend`](Self::extend) takes over the renewals.
+    extend_after: Duration,
+    /// The grace period of the current lease.
+    grace: Cell<Grace>,
+    /// What prevents `extend` from renewing, once it has taken over.
+    obstacle: Cell<Option<LossReason>>,
+    loss: OnceCell<LossReason>,
+}
+
+impl CommandLease {
+    /// Acquires the locks and starts auto-renewal if the plan needs it. Dropping the future releases them.
+    pub(crate) async fn acquire(
+        broker: &TicketBroker,
+        keys: &[String],
+        wait: &Wait,
+        plan: LeasePlan,
+    ) -> Result<Self, Failure> {
+        if let Some(short) = plan.short {
+            match grant::wait_for_all(broker, keys, plan.options(wait.total, Some(short)), plan.limit, wait)
+                .await
+            {
+                Ok(held) => {
+                    if let Some(lease) = Self::with_short_lease(held, plan, short).await? {
+                        return Ok(lease);
+                    }
+                }
+                // A server without extensions does not report how much of the lease the wait left.
+                Err(failure) if failure.code == Exit::InsufficientLease.code() && !wait.left().is_zero() => {}
+                Err(failure) => return Err(failure),
+            }
+        }
+        let held =
+            grant::wait_for_all(broker, keys, plan.options(wait.total, None), plan.limit, wait).await?;
+        let mut lease = Self::new(held, plan);
+        if let Some(keep) = plan.keep {
+            lease.kept = Some(lease.held.keep(keep)?);
+            lease.extend_after = keep.saturating_sub(plan.lease);
+        } else {
+            lease.section = Some(lease.held.enter()?);
+        }
+        Ok(lease)
+    }
+
+    pub(crate) fn of_leader(leadership: Leadership, plan: LeasePlan) -> Self {
+        let kept = Some(leadership.monitor());
+        Self { kept, ..Self::new(leadership.into_ticket().into(), plan) }
+    }
+
+    /// Renews a short lease to cover the minimum hold. If the server cannot renew it for as long as the
+    /// command may run, releases the locks and returns `None`. Nothing has run yet, so the caller can acquire
+    /// them again with the full lease.
+    async fn with_short_lease(
+        held: HeldLocks,
+        plan: LeasePlan,
+        short: ShortLease,
+    ) -> Result<Option<Self>, TicketError> {
+        let renewed = held.renew(short.first_renewal).await;
+        let mut lease = Self::new(held, plan);
+        match renewed.and_then(|()| lease.held.keep(plan.keep.unwrap_or(plan.lease))) {
+            // `--max-hold` limits renewals, but not the first lease.
+            Ok(kept) if kept.warning().is_some() && plan.keep.is_none() => {}
+            Ok(kept) => {
+                lease.kept = Some(kept);
+                lease.extend_after = plan.min_hold;
+                lease.grace.set(short.grace);
+                return Ok(Some(lease));
+            }
+            Err(error) if error.is_unsupported() || error.is_busy() || error.is_not_held() => {}
+            Err(error) => return Err(error),
+        }
+        // If this fails, so does the next acquire.
+        let _ = lease.held.release().await;
+        Ok(None)
+    }
+
+    fn new(held: HeldLocks, plan: LeasePlan) -> Self {
+        Self {
+            held,
+            plan,
+            kept: None,
+            section: None,
+            started: Instant::now(),
+            extend_after: Duration::MAX,
+            grace: Cell::new(plan.grace),
+            obstacle: Cell::new(None),
+            loss: OnceCell::new(),
+        }
+    }
+
+    pub(crate) const fn held(&self) -> &HeldLocks {
+        &self.held
+    }
+
+    /// A warning if `--keep` exceeds the server's maximum hold time.
+    pub(crate) fn warning(&self) -> Option<&str> {
+        self.kept.as_ref()?.warning()
+    }
+
+    /// Makes the renewals that the client's auto-renewal does not: those that replace a short lease with the
+    /// full one, and those that add the grace period to the end of the run time.
+    pub(crate) async fn extend(&self) -> Infallible {
+        let LeasePlan { lease, grace, .. } = self.plan;
+        sleep(self.extend_after.saturating_sub(self.started.elapsed())).await;
+        // The client renews when two thirds remain. Starting earlier avoids duplicate renewals.
+        let threshold = lease / 4 * 3;
+        while self.loss.get().is_none() {
+            let (remaining, needed) = (self.held.remaining(), self.run_time_left(grace.term()));
+            if remaining > grace.term() * 2 {
+                self.grace.set(grace);
+            }
+            if remaining >= needed {
+                break;
+            }
+            if remaining > threshold {
+                self.obstacle.set(Some(LossReason::RenewalUnconfirmed));
+                sleep((remaining - threshold).min(MAX_DELAY)).await;
+                continue;
+            }
+            // The server declines a renewal that ends before its own, slightly later, expiry.
+            let margin = Duration::from_secs(1) + lease / 100;
+            let renewed = self.held.renew(needed.saturating_add(margin).min(lease)).await;
+            let is_rejected = renewed.as_ref().is_err_and(|error| error.is_busy() || error.is_unsupported());
+            let obstacle =
+                if is_rejected { LossReason::RenewalRejected } else { LossReason::RenewalUnconfirmed };
+            self.obstacle.set(Some(obstacle));
+            sleep((lease / 10).min(MAX_DELAY)).await;
+        }
+        future::pending().await
+    }
+
+    /// The time until `extra` after the end of the run time. Unlimited if only the first lease limits it.
+    fn run_time_left(&self, extra: Duration) -> Duration {
+        let limit = if self.kept.is_some() { self.plan.run_time() } else { Duration::MAX };
+        limit.saturating_add(extra).saturating_sub(self.started.elapsed())
+    }
+
+    /// The time until the command must be terminated. Zero is final, and means that the lock is lost.
+    pub(crate) fn until_term(&self) -> Duration {
+        let lease_left = self.held.remaining().saturating_sub(self.grace.get().term());
+        let left = lease_left.min(self.run_time_left(Duration::ZERO));
+        if left.is_zero() || self.kept.as_ref().is_some_and(Kept::is_lost) {
+            self.loss.get_or_init(|| self.diagnose());
+        }
+        if self.loss.get().is_some() { Duration::ZERO } else { left }
+    }
+
+    /// Sleeps until the lease must be checked again: for `pause`, or until the client reports a loss.
+    pub(crate) async fn sleep(&self, pause: Duration) {
+        match self.kept.as_ref().or(self.section.as_ref()).filter(|monitor| !monitor.is_lost()) {
+            Some(monitor) => drop(timeout(pause, monitor.lost()).await),
+            None => sleep(pause).await,
+        }
+    }
+
+    /// Why the lock is lost, if it is. The CLI's own time limit without `--keep` counts as an expiring lease.
+    pub(crate) fn loss(&self) -> Option<LossReason> {
+        self.until_term();
+        self.loss.get().copied()
+    }
+
+    fn diagnose(&self) -> LossReason {
+        let Some(kept) = &self.kept else {
+            return self.section.as_ref().map_or(LossReason::LeaseExpiring, Kept::expected_loss_reason);
+        };
+        let reason = kept.expected_loss_reason();
+        let is_past_limit = self.started.elapsed() >= self.plan.keep.unwrap_or(self.plan.run_time());
+        match (reason, self.plan.keep) {
+            (LossReason::NotHeld | LossReason::Revoked, _) => reason,
+            (_, Some(_)) if is_past_limit => LossReason::TimeLimit,
+            (_, None) if is_past_limit => LossReason::LeaseExpiring,
+            (LossReason::TimeLimit, _) => self.obstacle.get().unwrap_or(LossReason::RenewalUnconfirmed),
+            _ => self.obstacle.get().unwrap_or(reason),
+        }
+    }
+
+    /// Leaves the locks held until their leases expire.
+    pub(crate) fn let_expire(self) {
+        self.held.detach();
+    }
+
+    /// Releases the locks after all processes of the command have exited, unless they are lost or within
+    /// their minimum hold. The command's exit code stands in any case, so a problem is only a warning.
+    pub(crate) async fn finish(self) {
+        if let Some(reason) = self.loss() {
+            let state = if self.held.remaining().is_zero() { "not held" } else { "about to expire" };
+            output::note(&format!("{} {state} when the command exited: {reason}", self.held.names()));
+            self.let_expire();
+        } else if self.started.elapsed() < self.plan.min_hold {
+            self.let_expire();
+        } else if let Err(error) = self.held.release().await {
+            output::note(Failure::from(error).message());
+        }
+    }
+}
+
+#[cfg(unix)]
+impl CommandLease {
+    pub(crate) const fn loss_signal(&self) -> crate::args::LossSignal {
+        self.plan.loss_signal
+    }
+
+    /// The time that the command's processes get between SIGTERM and the expiry of the full lease.
+    pub(crate) const fn grace_period(&self) -> Duration {
+        self.plan.grace.term()
+    }
+
+    /// The time until the command must be killed.
+    pub(crate) fn until_kill(&self) -> Duration {
+        let full = self.plan.grace;
+        let lease_left = self.held.remaining().saturating_sub(self.grace.get().kill());
+        lease_left.min(self.run_time_left(full.term().saturating_sub(full.kill())))
+    }
+
+    /// The time until the guard kills the command: after the supervisor would have, but before lease expiry.
+    pub(crate) fn until_guard(&self) -> Duration {
+        self.held.remaining().saturating_sub(self.grace.get().kill() / 2)
+    }
+}
