@@ -7,19 +7,19 @@ use ticketing_protocol::handshake::Domain;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
-use crate::address::Address;
 use crate::broker::{BrokerRef, Directory, Shared, run_tasks};
 use crate::client::TicketBroker;
-use crate::client_name;
+use crate::config::address::Address;
+use crate::config::client_name;
+use crate::config::credential_file::read_secret;
+use crate::config::options::{Secret, TlsOptions};
+use crate::config::tls::{BadTls, Tls};
 use crate::connection::{Config, Credential};
-use crate::credential_file::read_secret;
-use crate::environment::Environment;
-use crate::error::{Cause, TicketError};
-use crate::input::Invalid;
-use crate::options::{Secret, TlsOptions};
-use crate::quota::Quotas;
-use crate::release::compensate;
-use crate::tls::{BadTls, Tls};
+use crate::lock::release::compensate;
+use crate::operation::error::{Cause, TicketError};
+use crate::operation::input::Invalid;
+use crate::state::quota::Quotas;
+use crate::system::environment::Environment;
 
 /// Default limit on pending acquires and, separately, on pending releases.
 const MAX_PENDING: usize = 16_384;

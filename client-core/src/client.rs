@@ -5,24 +5,24 @@ use std::time::Duration;
 
 use tracing::Instrument as _;
 
-use crate::acquire::Acquire;
-use crate::adopt::adopt;
 use crate::broker::{BrokerRef, ConnectionStatus, Phase, Shared};
-use crate::candidate::Candidate;
-use crate::clock::nanos;
-use crate::election::{Leadership, campaign};
-use crate::elector::Elector;
-use crate::error::{Cause, TicketError};
-use crate::grant::ExtendedGrant;
-use crate::held_locks::Lock;
-use crate::input::{Invalid, check_key};
-use crate::key_status::{KeyStatus, Leader};
-use crate::multi_lock::{AcquireAll, Tickets};
-use crate::observe::{Watch, observe};
-use crate::options::{AcquireOptions, CampaignOptions};
-use crate::quota::QuotaClass;
-use crate::release::ExplicitRelease;
-use crate::ticket::Ticket;
+use crate::config::options::{AcquireOptions, CampaignOptions};
+use crate::election::candidate::Candidate;
+use crate::election::elector::Elector;
+use crate::election::leadership::{Leadership, campaign};
+use crate::election::observe::{Watch, observe};
+use crate::lock::acquire::Acquire;
+use crate::lock::adopt::adopt;
+use crate::lock::grant::ExtendedGrant;
+use crate::lock::multi_lock::{AcquireAll, Tickets};
+use crate::lock::release::ExplicitRelease;
+use crate::lock::ticket::Ticket;
+use crate::operation::error::{Cause, TicketError};
+use crate::operation::input::{Invalid, check_key};
+use crate::state::held_locks::Lock;
+use crate::state::quota::QuotaClass;
+use crate::system::clock::nanos;
+use crate::types::key_status::{KeyStatus, Leader};
 
 /// The client. It acquires and releases locks, and manages its own connections.
 ///

@@ -43,98 +43,65 @@
 //! [`Ticket::remaining`] is not enough, because the pause can follow the check. Protect data with the fencing
 //! token: write it in the same transaction as the data, and only if the stored token is not greater.
 
-// Modules are grouped by layer, and none imports from a later group. First: values and errors.
-mod address;
-mod claimed_shares;
-mod clock;
-mod connection_error;
-mod credential_file;
-mod environment;
-mod error_kind;
-mod fork;
-mod held_locks;
-mod input;
-mod key;
-mod key_status;
-mod lease_state;
-mod loss_reason;
-mod options;
-mod quota;
-mod share;
-mod threads;
-mod tls;
+// In layers: no module imports from a later group. README.md describes each.
+mod system;
+mod types;
 
-// One connection: the sans-I/O state machine, then its socket.
+mod config;
 mod session;
+mod state;
 
 mod connection;
 
-// The connection pool and leader tracking.
 mod broker;
 
-// Client operations.
-mod deadline;
-mod error;
-mod observe;
-mod orphan;
-mod placement;
-mod retry;
+mod operation;
 
-mod grant;
 mod lease;
-mod monitor;
-mod release;
-mod renewal;
 
-mod acquire;
-mod adopt;
-mod ticket;
-mod verify;
+mod lock;
 
 mod election;
-mod multi_lock;
-
-mod candidate;
-mod elector;
 
 mod client;
-mod client_name;
 
 mod builder;
 
-// Adapters for threads, language bindings, databases and simulations.
+pub mod fencing;
+mod runtime;
+
 pub mod blocking;
 pub mod bridge;
-pub mod embed;
-#[cfg(any(feature = "fencing-mysql", feature = "fencing-postgres", feature = "fencing-sqlite"))]
-pub mod fencing;
+
+mod compat;
 #[doc(hidden)]
 pub mod sans_io;
 
-pub use acquire::Acquire;
 pub use broker::ConnectionStatus;
 pub use builder::Builder;
 pub use client::TicketBroker;
-pub use election::Leadership;
-pub use elector::{Elector, Term};
-pub use error::TicketError;
-pub use error_kind::ErrorKind;
-pub use grant::{ExtendedGrant, Grant};
-pub use key::key_for;
-pub use key_status::{KeyStatus, Leader};
-pub use loss_reason::LossReason;
-pub use monitor::Kept;
-pub use multi_lock::{AcquireAll, Tickets};
-pub use observe::Watch;
+pub use compat::embed;
 /// Legacy alias of [`Secret`].
 #[doc(hidden)]
-pub use options::Secret as Token;
-pub use options::{AcquireOptions, CampaignOptions, Secret, TlsOptions};
-pub use placement::{Place, Placement};
-pub use share::Share;
-pub use ticket::Ticket;
+pub use config::options::Secret as Token;
+pub use config::options::{AcquireOptions, CampaignOptions, Secret, TlsOptions};
+pub use election::elector::{Elector, Term};
+pub use election::leadership::Leadership;
+pub use election::observe::Watch;
+pub use lease::monitor::Kept;
+pub use lock::acquire::Acquire;
+pub use lock::grant::{ExtendedGrant, Grant};
+pub use lock::multi_lock::{AcquireAll, Tickets};
+pub use lock::placement::{Place, Placement};
+pub use lock::ticket::Ticket;
+pub use lock::verify::Verdict;
+pub use operation::error::TicketError;
 pub use ticketing_protocol::handshake::Domain;
-pub use verify::Verdict;
+pub use types::error_kind::ErrorKind;
+pub use types::key::key_for;
+pub use types::key_status::{KeyStatus, Leader};
+pub use types::loss_reason::LossReason;
+pub use types::share::Share;
 
 // Compiles the examples in the guide as doctests.
 #[cfg(doctest)]

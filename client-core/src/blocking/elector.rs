@@ -3,8 +3,8 @@
 use std::{future, thread};
 
 use super::monitor::Kept;
-use crate::embed::block_on;
-use crate::input::Invalid;
+use crate::operation::input::Invalid;
+use crate::system::threads::block_on;
 use crate::{ExtendedGrant, TicketError};
 
 /// The blocking counterpart of the async [`Elector`](crate::Elector). Dropping it requests a stop.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::embed::block_on;
+use crate::system::threads::block_on;
 
 /// A handle that reports the loss of a lock. See [`Ticket::keep`](super::Ticket::keep) and
 /// [`Ticket::enter`](super::Ticket::enter).

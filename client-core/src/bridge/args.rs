@@ -6,8 +6,8 @@ use std::time::Duration;
 use ticketing_protocol::limits::UNLIMITED_HOLDERS;
 
 use super::error::ErrorInfo;
-use crate::input::{check_limit, check_min_hold};
-use crate::options::AcquirePolicy;
+use crate::config::options::AcquirePolicy;
+use crate::operation::input::{check_limit, check_min_hold};
 use crate::{AcquireOptions, Builder, CampaignOptions, Domain, Secret, TicketError, TlsOptions};
 
 /// Client settings. See the methods of [`Builder`] with the same names.

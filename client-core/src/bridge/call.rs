@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use super::error::{Core, ErrorInfo};
 use super::handle::Handle;
-use crate::embed::Begun;
-use crate::fork::ForkGuard;
+use crate::runtime::Begun;
+use crate::system::fork::ForkGuard;
 use crate::{KeyStatus, Place, Placement};
 
 /// The result of a successful request.

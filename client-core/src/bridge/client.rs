@@ -12,11 +12,12 @@ use super::elector::Elector;
 use super::error::{Core, ErrorInfo};
 use super::handle::{Handle, Origin};
 use super::request::{Operation, Request, acquired, done, elected, position};
-use crate::candidate::Candidate;
-use crate::election::campaign;
-use crate::embed::{Embedded, Locks};
-use crate::fork::{ForkGuard, fork_generation, without_fork};
-use crate::observe::observe;
+use crate::election::candidate::Candidate;
+use crate::election::leadership::campaign;
+use crate::election::observe::observe;
+use crate::lock::locks::Locks;
+use crate::runtime::Embedded;
+use crate::system::fork::{ForkGuard, fork_generation, without_fork};
 use crate::{Builder, ConnectionStatus, ExtendedGrant, TicketBroker, TicketError};
 
 /// A client with a dedicated thread. Cheap to clone; clones share one client.

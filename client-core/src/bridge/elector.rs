@@ -6,8 +6,8 @@ use super::call::Output;
 use super::error::{Core, ErrorInfo};
 use super::request::{Operation, Request, elected};
 use crate::TicketBroker;
-use crate::candidate::Candidate;
-use crate::fork::ForkGuard;
+use crate::election::candidate::Candidate;
+use crate::system::fork::ForkGuard;
 
 /// Wins one term after another; see [`crate::Elector`]. Cheap to clone.
 ///

@@ -5,9 +5,9 @@ use std::panic::{self, AssertUnwindSafe};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use crate::connection_error::chain;
-use crate::embed::Embedded;
-use crate::fork::ForkGuard;
+use crate::runtime::Embedded;
+use crate::system::fork::ForkGuard;
+use crate::types::connection_error::chain;
 use crate::{ErrorKind, LossReason, TicketError};
 
 /// The client and its thread, in the process that started them.

@@ -18,16 +18,8 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-mod error;
-
-mod claims;
-mod dialect;
-mod statement;
-
-mod rule;
-
-pub use self::claims::{Claim, Claims};
-pub use self::dialect::{Dialect, TABLE};
-pub use self::error::{InvalidInput, Reason, Rejection};
-pub use self::rule::{Fence, Response, Step};
-pub use self::statement::{Parameter, Placeholder, Statement};
+pub use crate::fencing::claims::{Claim, Claims};
+pub use crate::fencing::dialect::{Dialect, TABLE};
+pub use crate::fencing::rejection::{InvalidInput, Reason, Rejection};
+pub use crate::fencing::rule::{Fence, Response, Step};
+pub use crate::fencing::statement::{Parameter, Placeholder, Statement};

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use super::args::seconds;
 use super::error::{Core, ErrorInfo};
-use crate::embed::Locks;
-use crate::fork::ForkGuard;
+use crate::lock::locks::Locks;
+use crate::system::fork::ForkGuard;
 use crate::{Domain, ErrorKind, ExtendedGrant, Grant, Kept, LossReason, Share, Ticket, TicketError};
 
 /// One held lock, or several that were acquired together.

@@ -8,7 +8,7 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
 use super::queue::{Inner, Queue};
-use crate::fork::without_fork;
+use crate::system::fork::without_fork;
 
 type Subscription = (Weak<Inner>, Level);
 

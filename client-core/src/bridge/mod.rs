@@ -66,5 +66,6 @@ pub use self::handle::{Handle, LockInfo, Monitor};
 pub use self::queue::{Event, Queue};
 pub use self::request::{Batch, Request};
 pub use self::table::Table;
-pub use crate::fork::{ForkGuard, fork_generation, without_fork};
-pub use crate::input::{MAX_KEY_LIST, MULTI_LOCK_KEYS};
+pub use crate::operation::input::{MAX_KEY_LIST, MULTI_LOCK_KEYS};
+pub use crate::system::fork::{ForkGuard, fork_generation, without_fork};
+pub use crate::system::threads::{block_on, without_signals};

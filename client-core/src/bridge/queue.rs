@@ -17,8 +17,8 @@ use tracing::Level;
 
 use super::call::{Call, Sink};
 use super::error::Core;
-use crate::embed::{Embedded, after_batch};
-use crate::fork::ForkGuard;
+use crate::runtime::{Embedded, after_batch};
+use crate::system::fork::ForkGuard;
 
 /// Log events beyond this number are dropped. Completions are bounded by the reader's own submissions.
 const MAX_LOG_EVENTS: usize = 1024;

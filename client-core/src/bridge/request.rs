@@ -12,9 +12,11 @@ use super::call::{Call, Outcome, Output, Target, claim};
 use super::error::{Core, ErrorInfo};
 use super::handle::{Handle, Monitor, Origin};
 use super::queue::Queue;
-use crate::embed::{Here, Locks, WakePolicy, block_on};
-use crate::input::{check_key, check_limit};
-use crate::options::AcquirePolicy;
+use crate::config::options::AcquirePolicy;
+use crate::lock::locks::Locks;
+use crate::operation::input::{check_key, check_limit};
+use crate::runtime::{Here, WakePolicy};
+use crate::system::threads::block_on;
 use crate::{AcquireOptions, Placement, Ticket, TicketBroker, TicketError, Verdict};
 
 /// An operation that has not started. Invalid arguments are reported as its result, like any other failure.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-use crate::fork::without_fork;
+use crate::system::fork::without_fork;
 
 /// Sharding reduces contention between concurrent lookups.
 const SHARDS: usize = 16;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use ticketing_protocol::handshake::Domain;
 
 use super::connection::Connection;
-use crate::connection_error::{At, ConnectionError};
+use crate::types::connection_error::{At, ConnectionError};
 
 /// The result of comparing all greetings.
 #[derive(Clone, Debug, Default)]
@@ -96,8 +96,8 @@ mod tests {
     use super::super::directory::Directory;
     use super::*;
     use crate::connection::{ServerInfo, SessionHandle};
-    use crate::error_kind::ErrorKind;
     use crate::session::LeaderNotice;
+    use crate::types::error_kind::ErrorKind;
 
     const CLUSTER: Identity = (Domain([1; 16]), None);
 

@@ -6,8 +6,8 @@ use ticketing_protocol::handshake::Domain;
 use tokio::sync::Notify;
 
 use crate::connection::{ServerInfo, SessionHandle};
-use crate::connection_error::{At, ConnectionError};
 use crate::session::{LeaderNotice, Leadership};
+use crate::types::connection_error::{At, ConnectionError};
 
 /// The status of one of the client's connections.
 #[derive(Clone, Debug, PartialEq, Eq)]

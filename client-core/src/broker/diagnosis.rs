@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::connection::Connection;
 use super::leader::{has_address, is_awaiting_election, leads, votes};
-use crate::connection_error::{At, ConnectionError, LeaderUnreachable};
-use crate::error_kind::ErrorKind;
+use crate::types::connection_error::{At, ConnectionError, LeaderUnreachable};
+use crate::types::error_kind::ErrorKind;
 
 /// The first address's error, if every configured address fails with a configuration error.
 pub(super) fn refusal(connections: &[Connection]) -> Option<Arc<At<ConnectionError>>> {

@@ -9,9 +9,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::backoff::Backoff;
 use super::shared::Shared;
-use crate::address::Address;
+use crate::config::address::Address;
 use crate::connection::{ServerInfo, Stream, connect};
-use crate::connection_error::{At, ConnectionError, Stage, chain};
+use crate::types::connection_error::{At, ConnectionError, Stage, chain};
 
 /// An attempt that takes longer is reported as slow.
 const SLOW_CONNECT: Duration = Duration::from_millis(500);

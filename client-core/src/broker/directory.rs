@@ -14,9 +14,9 @@ use super::diagnosis::{explanation, refusal};
 use super::hints::{Hint, is_wanted, unknown_leader};
 use super::leader::{candidates, has_address, has_unconfirmed_leader, leadership, leads};
 use crate::connection::{Command, SessionHandle};
-use crate::connection_error::{At, ConnectionError, chain};
-use crate::held_locks::HeldLocks;
 use crate::session::{LeaderNotice, Leadership, Urgency};
+use crate::state::held_locks::HeldLocks;
+use crate::types::connection_error::{At, ConnectionError, chain};
 
 /// The lifecycle phase of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -20,10 +20,10 @@ use tokio::time::{Instant, Sleep};
 use super::directory::Phase;
 use super::shared::Shared;
 use crate::connection::{Caller, Command, SessionHandle, TcpSocket};
-use crate::connection_error::{At, ConnectionError};
-use crate::environment::ByteStream;
 use crate::session::{Outcome, Reply as _, Session, Urgency};
-use crate::threads::WakeBatch;
+use crate::system::environment::ByteStream;
+use crate::system::threads::WakeBatch;
+use crate::types::connection_error::{At, ConnectionError};
 
 /// Size of the read buffer.
 const READ_BYTES: usize = 32 * 1024;

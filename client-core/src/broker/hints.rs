@@ -9,7 +9,7 @@ use ticketing_protocol::handshake::Domain;
 use super::cluster_matcher::all_tried;
 use super::connection::Connection;
 use super::leader::{has_address, leads, votes};
-use crate::address::Address;
+use crate::config::address::Address;
 
 /// Maximum number of hinted addresses at a time.
 const MAX_HINTS: usize = 5;
@@ -66,8 +66,8 @@ mod tests {
     use super::super::directory::Directory;
     use super::*;
     use crate::connection::{Command, ServerInfo, SessionHandle};
-    use crate::connection_error::{At, ConnectionError};
     use crate::session::LeaderNotice;
+    use crate::types::connection_error::{At, ConnectionError};
 
     const DOMAIN: Domain = Domain([1; 16]);
 

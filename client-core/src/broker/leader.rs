@@ -165,8 +165,11 @@ mod tests {
     }
 
     fn lose(directory: &Directory, connection: usize) {
-        let what = crate::connection_error::ConnectionError::Closed;
-        directory.failed(connection, &Arc::new(crate::connection_error::At { address: "it:1".into(), what }));
+        let what = crate::types::connection_error::ConnectionError::Closed;
+        directory.failed(
+            connection,
+            &Arc::new(crate::types::connection_error::At { address: "it:1".into(), what }),
+        );
     }
 
     /// The last leadership status sent to a session as a command.

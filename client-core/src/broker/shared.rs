@@ -14,9 +14,9 @@ use super::backlog::Backlog;
 use super::directory::{Directory, Phase, Route};
 use super::rotation::Rotation;
 use crate::connection::{Config, SessionHandle};
-use crate::connection_error::{At, ConnectionError};
-use crate::held_locks::HeldLocks;
-use crate::quota::{QuotaClass, Quotas};
+use crate::state::held_locks::HeldLocks;
+use crate::state::quota::{QuotaClass, Quotas};
+use crate::types::connection_error::{At, ConnectionError};
 
 #[derive(Debug)]
 pub(crate) struct Shared {

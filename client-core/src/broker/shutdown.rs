@@ -12,11 +12,11 @@ use super::hints::Hint;
 use super::shared::Shared;
 use super::supervise::supervise;
 use super::watchdog::probe_while_leaderless;
-use crate::address::Address;
-use crate::connection_error::{At, ConnectionError};
-use crate::held_locks::Hold;
-use crate::quota::QuotaClass;
+use crate::config::address::Address;
 use crate::session::Urgency;
+use crate::state::held_locks::Hold;
+use crate::state::quota::QuotaClass;
+use crate::types::connection_error::{At, ConnectionError};
 
 /// How long to wait for running critical sections.
 const SECTIONS_DRAIN: Duration = Duration::from_secs(5);

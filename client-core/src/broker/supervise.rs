@@ -13,9 +13,9 @@ use super::dial::{Dialled, Dialler};
 use super::directory::Phase;
 use super::driver::{Driver, Socket};
 use super::shared::Shared;
-use crate::address::Address;
+use crate::config::address::Address;
 use crate::connection::{Command, SessionHandle, Stream};
-use crate::connection_error::{At, ConnectionError, chain};
+use crate::types::connection_error::{At, ConnectionError, chain};
 
 /// A session must last this long to reset the backoff.
 const HEALTHY_AFTER: Duration = Duration::from_secs(1);

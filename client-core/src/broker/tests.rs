@@ -12,12 +12,12 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::driver::{Driver, Socket};
 use super::{Directory, Shared};
-use crate::clock::SECOND;
 use crate::connection::{Caller, Command, Config, Credential, Response, ServerInfo, SessionHandle};
-use crate::connection_error::{At, ConnectionError};
-use crate::environment::{ByteStream, Environment};
-use crate::quota::{QuotaClass, Quotas};
 use crate::session::{Kind, LeaderNotice, Outcome, Reply as _, Request, UnansweredReason};
+use crate::state::quota::{QuotaClass, Quotas};
+use crate::system::clock::SECOND;
+use crate::system::environment::{ByteStream, Environment};
+use crate::types::connection_error::{At, ConnectionError};
 
 /// Accepts `room` bytes, then fails or blocks. Reads are always pending.
 #[derive(Debug)]

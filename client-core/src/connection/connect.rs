@@ -13,10 +13,10 @@ use super::credential::Credential;
 use super::handshake::{ServerInfo, handshake};
 use super::race::first_success;
 use super::socket::TcpSocket;
-use crate::address::Address;
-use crate::connection_error::{ConnectionError, Stage};
-use crate::environment::{ByteStream, Environment};
-use crate::tls::{Tls, Unverified};
+use crate::config::address::Address;
+use crate::config::tls::{Tls, Unverified};
+use crate::system::environment::{ByteStream, Environment};
+use crate::types::connection_error::{ConnectionError, Stage};
 
 /// For connect, TLS and handshake together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);

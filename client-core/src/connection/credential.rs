@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use crate::connection_error::chain;
+use crate::types::connection_error::chain;
 
 /// How long a connection attempt waits for a file. The result of a slower read applies to the next attempt.
 const READ_TIMEOUT: Duration = Duration::from_millis(250);

@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::connection_error::{ConnectionError, Stage};
+use crate::types::connection_error::{ConnectionError, Stage};
 
 /// The contents of a server's greeting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 
-use crate::connection_error::ConnectionError;
+use crate::types::connection_error::ConnectionError;
 
 /// The head start of each attempt.
 const STAGGER: Duration = Duration::from_millis(300);

@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use ticketing_protocol::RejectCode;
 use tokio::sync::oneshot;
 
-use crate::held_locks::Lock;
-use crate::key_status::KeyStatus;
-use crate::quota::Permit;
 use crate::session::{Kind, Outcome, Reply, Request, UnansweredReason};
-use crate::share::Share;
+use crate::state::held_locks::Lock;
+use crate::state::quota::Permit;
+use crate::types::key_status::KeyStatus;
+use crate::types::share::Share;
 
 /// The outcome of a request, as delivered to its caller.
 #[derive(Debug)]

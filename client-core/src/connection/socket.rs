@@ -16,8 +16,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 #[cfg(unix)]
-use crate::fork::CloseInChild;
-use crate::fork::without_fork;
+use crate::system::fork::CloseInChild;
+use crate::system::fork::without_fork;
 
 /// TCP keep-alive settings that detect a dead peer within about 10 s.
 const KEEP_ALIVE_IDLE: Duration = Duration::from_secs(5);
@@ -112,7 +112,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::threads::without_signals;
+    use crate::system::threads::without_signals;
 
     /// Whether SIGPIPE is pending on this thread, which must have it blocked.
     fn sigpipe_was_raised() -> bool {

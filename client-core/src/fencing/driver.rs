@@ -2,8 +2,11 @@
 
 use sqlx::{AssertSqlSafe, Database, Encode, Executor, FromRow, IntoArguments, Transaction, Type};
 
+use super::claims::Claims;
+use super::dialect::Dialect;
 use super::error::FencingError;
-use crate::bridge::fencing::{Claims, Dialect, Fence, Placeholder, Response, Step};
+use super::rule::{Fence, Response, Step};
+use super::statement::Placeholder;
 
 type Row = (Option<String>, Option<String>, Option<String>);
 

@@ -2,7 +2,7 @@
 
 use ticketing_protocol::handshake::Domain;
 
-use crate::bridge::fencing::{InvalidInput, Reason, Rejection};
+use super::rejection::{InvalidInput, Reason, Rejection};
 
 /// Why the write must not proceed. The transaction is rolled back.
 #[derive(Debug, thiserror::Error)]

@@ -26,9 +26,17 @@
 //! Each database has a Cargo feature and a module with a `guard` function and the `SCHEMA` of the fence
 //! table. See docs/fencing.md for the rule and its rationale.
 
-mod error;
+// The rule, without I/O. Bindings reach it through `bridge::fencing`.
+pub(crate) mod claims;
+pub(crate) mod dialect;
+pub(crate) mod rejection;
+pub(crate) mod rule;
+pub(crate) mod statement;
 
+#[cfg(any(feature = "fencing-mysql", feature = "fencing-postgres", feature = "fencing-sqlite"))]
 mod driver;
+#[cfg(any(feature = "fencing-mysql", feature = "fencing-postgres", feature = "fencing-sqlite"))]
+mod error;
 
 #[cfg(feature = "fencing-mysql")]
 pub mod mysql;
@@ -37,5 +45,6 @@ pub mod postgres;
 #[cfg(feature = "fencing-sqlite")]
 pub mod sqlite;
 
+pub use self::claims::{Claim, Claims};
+#[cfg(any(feature = "fencing-mysql", feature = "fencing-postgres", feature = "fencing-sqlite"))]
 pub use self::error::FencingError;
-pub use crate::bridge::fencing::{Claim, Claims};

@@ -2,9 +2,11 @@
 
 use sqlx::{MySql, Transaction};
 
+use super::claims::Claims;
+use super::dialect::{Dialect, TABLE};
 use super::driver;
 use super::error::FencingError;
-use crate::bridge::fencing::{Claims, Dialect, Placeholder, TABLE};
+use super::statement::Placeholder;
 
 /// The statement that creates the fence table, for use in a migration. One table serves all keys and
 /// any number of applications.

@@ -6,8 +6,8 @@ use ticketing_protocol::Extensions;
 use ticketing_protocol::limits::{IDLE_KEEP_ALIVE, PENDING_KEEP_ALIVE};
 
 use super::leadership::Leadership;
-use crate::clock::{MILLISECOND, SECOND, nanos};
-use crate::connection_error::ConnectionError;
+use crate::system::clock::{MILLISECOND, SECOND, nanos};
+use crate::types::connection_error::ConnectionError;
 
 /// Read timeout while requests are pending. A server that normally sends keep-alives and is silent this
 /// long has stalled, even if its kernel still acknowledges segments.

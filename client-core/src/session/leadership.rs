@@ -1,6 +1,6 @@
 //! Leader notices and their effect on a session.
 
-use crate::clock::MILLISECOND;
+use crate::system::clock::MILLISECOND;
 
 /// A server's report of the leader's address, which is empty if unknown.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -21,8 +21,8 @@ use std::sync::Arc;
 use ticketing_protocol::{Decoder, Extensions, Responses};
 use ticketing_timers::Timers;
 
-use crate::clock::SECOND;
-use crate::connection_error::{At, ConnectionError};
+use crate::system::clock::SECOND;
+use crate::types::connection_error::{At, ConnectionError};
 use keepalive::Keepalive;
 pub(crate) use keepalive::Urgency;
 use leadership::Redirects;

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use ticketing_protocol::{ClientFrame, ClientMessage, Key, RejectCode, RequestFrame, Value};
 
-use crate::clock::{MILLISECOND, SECOND};
-use crate::connection_error::{At, ConnectionError};
-use crate::key_status::KeyStatus;
-use crate::share::Share;
+use crate::system::clock::{MILLISECOND, SECOND};
+use crate::types::connection_error::{At, ConnectionError};
+use crate::types::key_status::KeyStatus;
+use crate::types::share::Share;
 
 /// The fraction of a lease that the holder relies on. The remainder is a margin for clock drift.
 pub(crate) const USABLE_LEASE_PER_MILLE: u64 = 995;

@@ -7,9 +7,9 @@ use super::outbox::Entry;
 use super::pending::{Cutoff, Sent, State};
 use super::request::{CorrelationKey, Kind, Outcome, Reply, Request, UnansweredReason};
 use super::state::{PROBE_KEY, SessionState};
-use crate::connection_error::ConnectionError;
-use crate::key_status::{KeyStatus, Leader};
-use crate::share::Share;
+use crate::types::connection_error::ConnectionError;
+use crate::types::key_status::{KeyStatus, Leader};
+use crate::types::share::Share;
 
 const fn is_attach(kind: Kind) -> bool {
     matches!(kind, Kind::Attach { .. })

@@ -11,7 +11,7 @@ use super::leadership::{LeaderNotice, Redirects};
 use super::outbox::{Entry, Outbox};
 use super::pending::{Cutoff, PendingRequests, Sent, Slot, State};
 use super::request::{CorrelationKey, Kind, Outcome, Reply, Request, UnansweredReason};
-use crate::clock::{MILLISECOND, SECOND};
+use crate::system::clock::{MILLISECOND, SECOND};
 
 /// How long after its wait an unanswered acquire is considered lost.
 const RESPONSE_GRACE: u64 = 5 * SECOND;

@@ -20,7 +20,7 @@ use ticketing_protocol::{
 };
 
 use super::*;
-use crate::clock::{MILLISECOND, SECOND};
+use crate::system::clock::{MILLISECOND, SECOND};
 
 const SEC: u64 = SECOND;
 const START: u64 = 1_000_000 * SECOND;

@@ -1,0 +1,3 @@
+//! Items that exist only so that programs written for earlier releases keep compiling.
+
+pub mod embed;

@@ -1,0 +1,7 @@
+//! Addresses, credentials, TLS and options.
+
+pub(crate) mod address;
+pub(crate) mod client_name;
+pub(crate) mod credential_file;
+pub(crate) mod options;
+pub(crate) mod tls;

@@ -1,0 +1,5 @@
+//! Lease expiry, renewal and loss notification.
+
+pub(crate) mod monitor;
+pub(crate) mod renewal;
+pub(crate) mod timing;

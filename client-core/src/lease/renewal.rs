@@ -1,0 +1,162 @@
+//! Auto-renewal, which continues until the lock is released or lost.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use ticketing_protocol::Extensions;
+
+use crate::broker::{Phase, Shared};
+use crate::lease::monitor::{Kept, MonitorGuard};
+use crate::lease::timing::{CLOCK_CHECK_INTERVAL, Lease, loss_notice, usable};
+use crate::operation::error::Cause;
+use crate::operation::input::{Invalid, secs};
+use crate::system::clock::nanos;
+use crate::types::error_kind::ErrorKind;
+use crate::types::loss_reason::LossReason;
+
+/// Delay between renewal attempts, or a tenth of the lease if that is shorter.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// Delay after an attempt that reached no leader. The lock may be lost soon, so there must be no long gap.
+const UNCONFIRMED_RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// The most by which the server's expiry exceeds the client's estimate: 0.5% of the longest wait and lease.
+const MAX_UNCERTAINTY_SECS: u8 = 3;
+
+/// The monitors of a ticket or a set of tickets.
+#[derive(Debug, Default)]
+pub(crate) struct Monitors {
+    pub(crate) renewal: OnceLock<MonitorGuard>,
+    /// Separate from the other, so that `keep` can follow a loss of the unrenewed lease.
+    section: OnceLock<MonitorGuard>,
+}
+
+impl Monitors {
+    /// Returns the monitor of the critical section.
+    pub(crate) fn section(&self, shared: &Arc<Shared>, leases: &[Lease], lease_secs: u8) -> Kept {
+        self.section.get_or_init(|| MonitorGuard::new(shared, leases, lease_secs, None)).0.clone()
+    }
+
+    /// Stops auto-renewal, and reports a loss or, with `None`, a release.
+    pub(crate) fn end(&self, outcome: Option<LossReason>) {
+        self.renewal.get().into_iter().chain(self.section.get()).for_each(|monitor| monitor.end(outcome));
+    }
+
+    /// Renews `leases` so that they are not lost before `up_to` from now. Losing one stops renewal of all.
+    pub(crate) fn keep(
+        &self,
+        shared: &Arc<Shared>,
+        leases: Vec<Lease>,
+        lease_secs: u8,
+        up_to: Duration,
+    ) -> Result<Kept, Cause> {
+        if shared.is_closing() {
+            return Err(Cause::Closed);
+        }
+        let warning = check_server(shared, lease_secs, up_to)?;
+        self.start_renewal(shared, leases, lease_secs, up_to, warning)
+    }
+
+    /// Like [`keep`](Self::keep), without checking the client or the server.
+    pub(crate) fn start_renewal(
+        &self,
+        shared: &Arc<Shared>,
+        leases: Vec<Lease>,
+        lease_secs: u8,
+        up_to: Duration,
+        warning: Option<String>,
+    ) -> Result<Kept, Cause> {
+        let monitor = MonitorGuard::new(shared, &leases, lease_secs, warning);
+        let kept = monitor.0.clone();
+        if let Err(unused) = self.renewal.set(monitor) {
+            unused.discard();
+            return Err(Cause::Invalid(Invalid::AlreadyKept));
+        }
+        if let (Some(warning), Some(first)) = (kept.warning(), leases.first()) {
+            tracing::warn!(key = &*first.key, "{warning}");
+        }
+        let until = shared.now().saturating_add(nanos(up_to.saturating_add(loss_notice(lease_secs))));
+        leases.iter().for_each(|lease| lease.state.set_obstacle(LossReason::RenewalUnconfirmed));
+        // A holder that is finishing after a stop request still needs its lock.
+        let monitor = kept.loss_only();
+        shared.spawn(async move {
+            let renew = |lease| renew_until(lease, lease_secs, until, |it| lease.state.set_obstacle(it));
+            let mut renewals: FuturesUnordered<_> = leases.iter().map(renew).collect();
+            tokio::select! {
+                biased;
+                _ = monitor.lost() => {}
+                // The lock is no longer held. Declare the loss now, so that it keeps this reason.
+                _ = renewals.next() => { let _ = monitor.loss_reason(); }
+            }
+        });
+        Ok(kept)
+    }
+}
+
+/// Fails if `up_to` needs renewals and the server does not support them, so that the caller does not start
+/// work under a lock that it is certain to lose. Returns a warning if the server limits the hold time.
+///
+/// Succeeds when disconnected, because the next connection may reach a different server.
+fn check_server(shared: &Shared, lease_secs: u8, up_to: Duration) -> Result<Option<String>, Cause> {
+    let needs_renewals = up_to > Duration::from_secs(lease_secs.into());
+    let Some(handle) = shared.pick().filter(|_| needs_renewals) else { return Ok(None) };
+    if !handle.server_info.extensions.has(Extensions::RENEWALS) {
+        return Err(Cause::RenewalUnsupported);
+    }
+    let max_hold = handle.server_info.max_hold_secs.map(|secs| Duration::from_secs(secs.into()));
+    Ok(max_hold.filter(|max_hold| up_to > *max_hold).map(|max_hold| {
+        format!(
+            "keep time of {} exceeds the server's --max-hold of {}; the lock will be lost at that limit",
+            secs(&up_to),
+            secs(&max_hold)
+        )
+    }))
+}
+
+/// Renews the lease for as long as the future is polled. Returns when the lock is no longer held.
+pub(crate) async fn hold(lease: Lease, lease_secs: u8) {
+    tokio::select! {
+        biased;
+        // Shutdown releases the lock. Delays return immediately after that, so the other branches would
+        // spin.
+        () = lease.shared.reached(Phase::Draining) => std::future::pending().await,
+        () = lease.state.near_expiry(&lease.shared, Duration::ZERO) => {}
+        () = renew_until(&lease, lease_secs, u64::MAX, drop) => {}
+    }
+}
+
+/// Renews the lease whenever a third of it has elapsed, until its expiry reaches `until`. Reports what
+/// currently prevents an extension. Returns if the lock is no longer held.
+async fn renew_until(lease: &Lease, lease_secs: u8, until: u64, report: impl Fn(LossReason)) {
+    let duration = Duration::from_secs(lease_secs.into());
+    let mut extra_secs = 0;
+    while lease.state.expiry() < until {
+        let early = lease.left().saturating_sub(duration / 3 * 2);
+        if !early.is_zero() {
+            lease.shared.pause(early.min(CLOCK_CHECK_INTERVAL)).await;
+            continue;
+        }
+        let needed_secs = until.saturating_sub(lease.shared.now()).div_ceil(usable(1));
+        let secs = u8::try_from(needed_secs).unwrap_or(u8::MAX).saturating_add(extra_secs);
+        let previous_expiry = lease.state.expiry();
+        let is_rejected = match lease.renew_unbounded(secs.clamp(1, lease_secs)).await {
+            Ok(()) => lease.state.expiry() == previous_expiry,
+            Err(error) if error.is_not_held() => return,
+            Err(error) => {
+                tracing::debug!(%error, "lease renewal failed; retrying");
+                matches!(error.kind(), ErrorKind::Busy | ErrorKind::Unsupported)
+            }
+        };
+        // The server also declines a renewal that ends before its own, slightly later, expiry.
+        extra_secs = if is_rejected { MAX_UNCERTAINTY_SECS } else { 0 };
+        report(if is_rejected { LossReason::RenewalRejected } else { LossReason::RenewalUnconfirmed });
+        if !is_rejected && lease.state.expiry() == previous_expiry {
+            lease.shared.pause(UNCONFIRMED_RETRY_DELAY).await;
+        } else if lease.state.expiry() < until {
+            lease.shared.pause((duration / 10).min(MAX_RETRY_DELAY)).await;
+        }
+    }
+    report(LossReason::TimeLimit);
+    std::future::pending::<()>().await;
+}

@@ -1,0 +1,510 @@
+//! The caller side of an acquire.
+//!
+//! It runs in the caller's task: choose a session, enqueue the request, await the response. The future is
+//! written by hand so that only the response channel allocates, and so that it is cancel-safe at every point.
+
+mod recovery;
+mod send;
+
+use std::fmt;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use ticketing_protocol::Extensions;
+use ticketing_protocol::limits::UNLIMITED_HOLDERS;
+use tokio::sync::oneshot;
+use tracing::Span;
+
+use crate::broker::{BrokerRef, Lane, NoSession, Phase, Recovery};
+use crate::config::options::{AcquireOptions, AcquirePolicy};
+use crate::connection::{Command, Response, SessionHandle, Unanswered};
+use crate::lock::placement::{Placement, SentTo};
+use crate::lock::ticket::Ticket;
+use crate::lock::verify::Verdict;
+use crate::operation::error::{Cause, TicketError};
+use crate::operation::input::{AcquireParams, Invalid, check_key, check_limit};
+use crate::session::UnansweredReason;
+use crate::state::quota::{Permit, QuotaClass};
+use crate::system::clock::SECOND;
+
+/// How long a try-lock waits for a session. Also the minimum time allowed to replace a lost session.
+const MIN_SESSION_WAIT: u64 = SECOND;
+
+/// How early a server may end a long wait that still counts as a timeout: more than the clock drift over the
+/// wait of one frame.
+const TIMEOUT_TOLERANCE: u64 = 2 * SECOND;
+
+/// A pending acquire: a future that resolves to a [`Ticket`].
+///
+/// The request and its wait start on the first poll. Polling after completion returns `InvalidInput`. Unless a
+/// connection fails, one client's acquires of one key join its queue in the order in which they were created and
+/// first polled.
+///
+/// The future can be dropped at any time without affecting other requests. An unsent request is never sent. A
+/// sent request is removed from the server's queue (with protocol extension 1). If a grant still arrives, the
+/// client releases it immediately, however many acquires are dropped at once. If the response is lost, the
+/// client verifies the acquire in the background and releases any grant.
+///
+/// ```
+/// # let server = ticketing_test_support::Server::start(&[]);
+/// # let address = server.addr().to_string();
+/// # tokio::runtime::Runtime::new()?.block_on(async {
+/// use std::time::Duration;
+/// use ticketing::TicketBroker;
+///
+/// let broker = TicketBroker::connect([address])?;
+/// let (wait, lease) = (Duration::from_secs(60), Duration::from_secs(60));
+/// let held = broker.acquire("seat:12", wait, lease).await?;
+///
+/// let mut acquire = broker.acquire("seat:12", wait, lease);
+/// let placement = acquire.placement();
+/// let limit = Duration::from_millis(500);
+/// assert!(tokio::time::timeout(limit, &mut acquire).await.is_err());
+/// assert_eq!(placement.place().await?.place, 1, "the head of the queue");
+///
+/// held.release().await?;
+/// acquire.await?.release().await?;
+/// # Ok::<(), ticketing::TicketError>(())
+/// # })?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[must_use = "futures do nothing unless awaited"]
+pub struct Acquire {
+    broker_ref: Arc<BrokerRef>,
+    key: Arc<str>,
+    owner: u64,
+    params: AcquireParams,
+    started_at: u64,
+    /// Deadline for sending the request, or for finding a session to reattach on.
+    until: u64,
+    /// Set after the session is lost, when the server may still have the queue entry.
+    lost: Option<Reattach>,
+    permit: Option<Permit>,
+    handle: Option<Arc<SessionHandle>>,
+    /// Set while the acquire is pending.
+    lane: Option<Lane>,
+    step: Step,
+    /// A timer that starts on its first poll.
+    deadline: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    /// Shared with [`Placement`] handles. Allocated only if one is created.
+    sent_to: OnceLock<Arc<SentTo>>,
+    span: Span,
+}
+
+type SessionWait = Pin<Box<dyn Future<Output = Result<Arc<SessionHandle>, NoSession>> + Send>>;
+
+enum Step {
+    /// Validation failed.
+    Invalid(Option<TicketError>),
+    Begin,
+    Choose,
+    /// In the backlog, from which any acquire may send it.
+    Backlog(SessionWait, oneshot::Receiver<Response>),
+    /// Waiting for a session to reattach on.
+    Wait(SessionWait),
+    Sent(oneshot::Receiver<Response>),
+    /// The outcome is unknown, so a verify settles it. The cause is returned if that fails.
+    Verify(Pin<Box<dyn Future<Output = Result<Verdict, Cause>> + Send>>, Option<Cause>),
+    Done,
+}
+
+/// The state of an acquire that is reattaching after losing its session.
+struct Reattach {
+    unanswered: Unanswered,
+    /// Whether a server has reported the acquire as unknown.
+    is_unknown: bool,
+    /// The original server has confirmed that it will not decide the acquire. If the next leader does not
+    /// know it, it can never be granted.
+    is_settled: bool,
+    _recovery: Recovery,
+}
+
+impl Acquire {
+    pub(crate) fn new(broker_ref: Arc<BrokerRef>, key: &str, options: &AcquireOptions) -> Self {
+        Self::with_params(broker_ref, key, AcquireParams::check(options))
+    }
+
+    #[inline]
+    pub(crate) fn with_params(
+        broker_ref: Arc<BrokerRef>,
+        key: &str,
+        params: Result<AcquireParams, Invalid>,
+    ) -> Self {
+        let (key, params, step) = match check_key(key).and(params) {
+            Ok(params) => (key, params, Step::Begin),
+            // An invalid key can be arbitrarily large and is never sent, so do not copy it.
+            Err(invalid) => ("", AcquireParams::NONE, Step::Invalid(Some(invalid.into()))),
+        };
+        let owner = broker_ref.0.next_owner();
+        Self {
+            broker_ref,
+            key: key.into(),
+            owner,
+            params,
+            started_at: 0,
+            until: 0,
+            lost: None,
+            permit: None,
+            handle: None,
+            lane: None,
+            step,
+            deadline: None,
+            sent_to: OnceLock::new(),
+            span: Span::none(),
+        }
+    }
+
+    /// Makes the key a semaphore: the acquire is granted together with other holders, up to `limit` including
+    /// itself. The default of 1 is an exclusive lock. Call this before the first poll.
+    ///
+    /// The queue stays FIFO, so a waiter that does not fit blocks those behind it. If holders disagree, the
+    /// smallest limit applies. Each holder has its own token and lease, and a [`Share`](crate::Share) for
+    /// fencing. Acquiring several permits one after another can deadlock.
+    ///
+    /// ```
+    /// # let server = ticketing_test_support::Server::start(&[]);
+    /// # let address = server.addr().to_string();
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// # let broker = ticketing::TicketBroker::connect([address])?;
+    /// let lease = std::time::Duration::from_secs(60);
+    /// let first = broker.try_acquire("builds", lease).limit(2).await?;
+    /// let second = broker.try_acquire("builds", lease).limit(2).await?;
+    /// assert_eq!((first.slot(), second.slot()), (0, 1));
+    /// assert!(broker.try_acquire("builds", lease).limit(2).await.unwrap_err().is_timeout());
+    /// # Ok::<(), ticketing::TicketError>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// The acquire fails with `InvalidInput` if `limit` is 0 or it has already started. It fails with
+    /// `Unsupported` if the server cannot share a key, and never falls back to an exclusive lock.
+    pub fn limit(mut self, limit: u16) -> Self {
+        let invalid = match check_limit(limit.into(), 1) {
+            _ if matches!(self.step, Step::Invalid(_)) => return self,
+            Ok(_) if !matches!(self.step, Step::Begin) => Invalid::AlreadyStarted,
+            Ok(limit) => {
+                self.params.limit = limit;
+                if limit > 1 {
+                    self.params.extensions = self.params.extensions.union(Extensions::SHARES);
+                }
+                if let Some(sent_to) = self.sent_to.get() {
+                    sent_to.lock().limit = limit;
+                }
+                return self;
+            }
+            Err(invalid) => invalid,
+        };
+        // Dropping `self` cancels a request that has started.
+        Self::with_params(Arc::clone(&self.broker_ref), &self.key, Err(invalid))
+    }
+
+    /// Requests a shared (read) lock: the highest [limit](Self::limit), 65,535. Readers exclude only an
+    /// exclusive holder (a writer), and a reader that arrives after a waiting writer queues behind it.
+    pub fn shared(self) -> Self {
+        self.limit(UNLIMITED_HOLDERS)
+    }
+
+    /// Resolves an [`Indeterminate`](crate::ErrorKind::Indeterminate) outcome instead of returning it.
+    ///
+    /// The client [verifies](TicketError::verify) the acquire, and returns a confirmed grant. Once the server has
+    /// confirmed that it will never be granted, a new acquire with a new owner joins the back of the queue for
+    /// the rest of the wait. No acquire is sent twice, and a `Busy` response is still returned. The outcome stays
+    /// `Indeterminate` if no leader responds within the rest of the wait, or 5 s if that is longer.
+    ///
+    /// The acquire fails with `InvalidInput` if it has already started.
+    pub fn resolve(self) -> Self {
+        self.configure("resolve", |this| this.params.resolve = true)
+    }
+
+    /// Cancels the acquire `after` its first poll, even if the server is unresponsive. Unlike the wait, which
+    /// still applies, this is not rounded up to a second.
+    ///
+    /// The acquire then fails with `Timeout`, or `NotConnected` if it found no connection, and a late grant is
+    /// released. With a deadline of 0, nothing is sent. It fails with `InvalidInput` if it has already started.
+    pub fn deadline(self, after: Duration) -> Self {
+        self.configure("deadline", |this| {
+            let shared = Arc::clone(&this.broker_ref.0);
+            this.deadline = Some(Box::pin(async move { shared.elapsed(after).await }));
+        })
+    }
+
+    /// Applies [`resolve`](Self::resolve) and [`deadline`](Self::deadline) if they are set.
+    #[inline]
+    pub(crate) fn with_policy(mut self, AcquirePolicy { resolve, deadline }: AcquirePolicy) -> Self {
+        self.params.resolve = resolve;
+        match deadline {
+            Some(after) => self.deadline(after),
+            None => self,
+        }
+    }
+
+    fn configure(mut self, option: &'static str, set: impl FnOnce(&mut Self)) -> Self {
+        if !matches!(self.step, Step::Begin | Step::Invalid(_)) {
+            return Self::with_params(
+                Arc::clone(&self.broker_ref),
+                &self.key,
+                Err(Invalid::LateOption(option)),
+            );
+        }
+        set(&mut self);
+        self
+    }
+
+    /// Returns the unique owner ID of this acquire. It also appears in tickets, errors and tracing events.
+    /// [Resolution](Self::resolve) can change it.
+    #[must_use]
+    pub fn owner(&self) -> u64 {
+        self.owner
+    }
+
+    /// Returns a handle that any task can use to query the queue position of this acquire, or to change its
+    /// limit.
+    #[must_use]
+    pub fn placement(&self) -> Placement {
+        Placement::new(Arc::clone(&self.broker_ref.0), Arc::clone(&self.key), self.sent_to())
+    }
+
+    fn sent_to(&self) -> Arc<SentTo> {
+        Arc::clone(
+            self.sent_to.get_or_init(|| SentTo::new(self.handle.clone(), self.params.limit, self.owner)),
+        )
+    }
+
+    fn begin(&mut self) -> Result<(), Cause> {
+        self.span = tracing::debug_span!("acquire", key = &*self.key, owner = self.owner);
+        let shared = &self.broker_ref.0;
+        let timeout = match self.params.wait_secs {
+            0 => MIN_SESSION_WAIT,
+            secs => u64::from(secs) * SECOND,
+        };
+        self.started_at = shared.now();
+        self.until = self.started_at.saturating_add(timeout);
+        self.permit = shared.quotas.admit(QuotaClass::Acquire);
+        if self.permit.is_none() {
+            return Err(Cause::ClientCapacity(shared.quotas.max_pending()));
+        }
+        self.lane = Some(shared.affinity.enter(&self.key));
+        self.step = Step::Choose;
+        Ok(())
+    }
+
+    /// Whether the grant came from an in-memory server that has since restarted. Once the ticket exists, a
+    /// restart ends its lease instead.
+    fn has_server_restarted(&self) -> bool {
+        let run = self.handle.as_ref().and_then(|handle| handle.server_info.volatile_run());
+        run.is_some_and(|run| self.broker_ref.0.held.has_restarted(run))
+    }
+
+    fn handle_response(&mut self, response: Response) -> Option<Result<Ticket, Cause>> {
+        let closing = || self.broker_ref.0.directory.route().phase > Phase::Open;
+        Some(match response {
+            // Dropping the response drops the guard, which releases the lock.
+            Response::Granted { .. } if closing() => Err(Cause::Closed),
+            Response::Granted { hold, ends_at } => {
+                let domain = self.handle.as_ref().and_then(|handle| handle.server_info.domain);
+                let broker_ref = Arc::clone(&self.broker_ref);
+                let ticket = Ticket::accept(hold, broker_ref, self.owner, domain, ends_at, self.params);
+                if self.has_server_restarted() {
+                    let wanted = Duration::from_nanos(self.params.min_remaining);
+                    return Some(Err(Cause::InsufficientLease { left: Duration::ZERO, wanted }));
+                }
+                ticket
+            }
+            Response::TimedOut if self.is_cut_short() => Err(Cause::WaitNotExtended),
+            Response::TimedOut => Err(Cause::Timeout),
+            // A rejected attach leaves the original request unresolved.
+            Response::Rejected(_) if self.lost.is_some() => {
+                Err(self.no_session_error(NoSession::Timeout(None)))
+            }
+            Response::Rejected(code) => Err(code.into()),
+            // Shutdown may have cancelled the waiter.
+            Response::Busy if closing() => Err(Cause::Closed),
+            Response::Busy => Err(Cause::Busy),
+            Response::Unsent(permit) => {
+                self.permit = Some(permit);
+                self.handle = None;
+                if self.broker_ref.0.now() < self.until {
+                    self.step = Step::Choose;
+                    return None;
+                }
+                let why = self.broker_ref.0.directory.route().error.clone();
+                Err(self.no_session_error(NoSession::Timeout(why)))
+            }
+            Response::Unanswered(unanswered) => Err(self.handle_unanswered(unanswered)?),
+            Response::Elsewhere => {
+                self.lost.get_or_insert_with(|| Reattach {
+                    unanswered: Unanswered {
+                        sent_at: self.started_at,
+                        why: UnansweredReason::Moved,
+                        claim: Arc::default(),
+                        permit: None,
+                    },
+                    is_unknown: false,
+                    is_settled: true,
+                    _recovery: self.broker_ref.0.recovery.clone(),
+                });
+                Err(self.retry_attach(false)?)
+            }
+            Response::Unknown if self.lost.as_ref().is_some_and(|lost| lost.is_settled) => {
+                Err(if self.wait_elapsed() { Cause::Timeout } else { Cause::PositionLost })
+            }
+            Response::Unknown => Err(self.retry_attach(true)?),
+            // Not valid responses to an acquire.
+            Response::Moved(_)
+            | Response::Renewed { .. }
+            | Response::NotRenewed
+            | Response::Released
+            | Response::NotHeld
+            | Response::Declared
+            | Response::Observed(_)
+            | Response::Stalled(_)
+            | Response::Place { .. } => Err(self.runtime_shutdown()),
+        })
+    }
+
+    /// Whether the full wait has elapsed. Always `false` for a try-lock, whose `Timeout` means that the key
+    /// is held, which only a server can report.
+    fn wait_elapsed(&self) -> bool {
+        let waited = self.broker_ref.0.now().saturating_sub(self.started_at);
+        self.params.wait_secs > 0 && waited >= u64::from(self.params.wait_secs) * SECOND
+    }
+
+    /// Whether a long wait has a significant part left.
+    fn is_cut_short(&self) -> bool {
+        self.params.is_long() && self.broker_ref.0.now().saturating_add(TIMEOUT_TOLERANCE) < self.until
+    }
+
+    fn poll_outcome(&mut self, cx: &mut Context<'_>) -> Poll<Result<Ticket, Cause>> {
+        if self.deadline.as_mut().is_some_and(|timer| timer.as_mut().poll(cx).is_ready()) {
+            let is_unsent = self.leave_backlog();
+            self.cancel();
+            let why = self.broker_ref.0.directory.route().error.clone();
+            return Poll::Ready(Err(if is_unsent { Cause::NotConnected(why) } else { Cause::Deadline }));
+        }
+        loop {
+            match ready!(self.poll_steps(cx)) {
+                Err(cause) if self.params.resolve => self.recover(cause)?,
+                outcome => return Poll::Ready(outcome),
+            }
+        }
+    }
+
+    /// Withdraws the request, and releases any grant.
+    fn cancel(&mut self) {
+        // While reattaching, no session tracks the original request.
+        let mut is_orphan =
+            matches!(self.step, Step::Verify(..)) || self.lost.is_some() && !matches!(self.step, Step::Done);
+        if let Step::Sent(response) = &mut self.step {
+            // Closing the channel prevents further responses. One that already arrived is dropped here,
+            // which releases its grant.
+            response.close();
+            match (response.try_recv(), &self.handle) {
+                (Ok(Response::Granted { .. } | Response::TimedOut | Response::Busy), _) => is_orphan = false,
+                (Ok(response), _) => is_orphan |= response.is_unresolved(),
+                // If the session is closed, there is nothing to cancel.
+                (Err(_), Some(handle)) => {
+                    _ = handle.send(Command::Abandon { owner: self.owner, key: Arc::clone(&self.key) });
+                }
+                (Err(_), None) => {}
+            }
+        }
+        if is_orphan {
+            self.broker_ref.0.quotas.resolve_orphan(&self.key, self.owner);
+        }
+    }
+
+    fn poll_steps(&mut self, cx: &mut Context<'_>) -> Poll<Result<Ticket, Cause>> {
+        loop {
+            match &mut self.step {
+                Step::Begin => self.begin()?,
+                Step::Choose => self.choose()?,
+                Step::Backlog(session, _) => {
+                    let session = session.as_mut().poll(cx);
+                    if session.is_pending() && self.broker_ref.0.backlog.contains(self.position()) {
+                        return Poll::Pending;
+                    }
+                    if self.leave_backlog()
+                        && let Poll::Ready(Err(no_session)) = session
+                    {
+                        return Poll::Ready(Err(no_session.into()));
+                    }
+                }
+                Step::Wait(handle) => match ready!(handle.as_mut().poll(cx)) {
+                    Ok(handle) if self.can_reattach(&handle) => self.submit(handle)?,
+                    // The new leader runs an older version that cannot reattach.
+                    Ok(_) => return Poll::Ready(Err(self.no_session_error(NoSession::Timeout(None)))),
+                    Err(no_session) => return Poll::Ready(Err(self.no_session_error(no_session))),
+                },
+                Step::Sent(response) => {
+                    let response = ready!(Pin::new(response).poll(cx));
+                    // Once there is a response, `drop` has nothing to cancel.
+                    self.step = Step::Done;
+                    let outcome = match response {
+                        Ok(response) => self.handle_response(response),
+                        Err(_) => Some(Err(self.runtime_shutdown())),
+                    };
+                    if let Some(outcome) = outcome {
+                        return Poll::Ready(outcome);
+                    }
+                }
+                Step::Verify(verdict, fallback) => {
+                    let verdict = ready!(verdict.as_mut().poll(cx));
+                    let fallback = fallback.take();
+                    let not_acquired = if self.wait_elapsed() { Cause::Timeout } else { Cause::PositionLost };
+                    return Poll::Ready(match (verdict, fallback) {
+                        (Ok(Verdict::Held(ticket)), _) => Ok(ticket),
+                        (Ok(Verdict::NotAcquired), _) => Err(not_acquired),
+                        // The grant is gone, and an owner is never granted a lock twice.
+                        (Err(Cause::InsufficientLease { .. } | Cause::RevokedOnArrival), _)
+                            if self.params.resolve =>
+                        {
+                            Err(not_acquired)
+                        }
+                        (Err(cause), None) | (Err(_), Some(cause)) => Err(cause),
+                    });
+                }
+                Step::Invalid(_) | Step::Done => {
+                    return Poll::Ready(Err(Cause::Invalid(Invalid::AlreadyCompleted)));
+                }
+            }
+        }
+    }
+}
+
+impl Future for Acquire {
+    type Output = Result<Ticket, TicketError>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let this = &mut *self;
+        if let Step::Invalid(error) = &mut this.step {
+            // The error carries no key.
+            return Poll::Ready(Err(error.take().unwrap_or_else(|| Invalid::AlreadyCompleted.into())));
+        }
+        let span = this.span.clone();
+        let _inside = span.enter();
+        let outcome = ready!(this.poll_outcome(cx));
+        this.step = Step::Done;
+        (this.permit, this.deadline, this.lost) = (None, None, None);
+        this.leave_lane();
+        Poll::Ready(outcome.map_err(|cause| cause.for_acquire(&this.key, this.owner)))
+    }
+}
+
+impl Drop for Acquire {
+    fn drop(&mut self) {
+        if matches!(self.step, Step::Backlog(..)) {
+            self.leave_backlog();
+        }
+        self.cancel();
+        self.leave_lane();
+    }
+}
+
+impl fmt::Debug for Acquire {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Acquire").field("key", &self.key).field("owner", &self.owner).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,160 @@
+//! Chooses a session for an acquire, and sends it in call order.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ticketing_protocol::Extensions;
+use tokio::sync::oneshot;
+
+use super::{Acquire, Step};
+use crate::broker::{Phase, Route};
+use crate::connection::{Caller, Command, Response, SessionHandle};
+use crate::operation::error::Cause;
+use crate::session::{Kind, Outcome, Reply as _, Request};
+use crate::state::quota::QuotaClass;
+
+impl Acquire {
+    /// Sends the request, or waits for a session.
+    pub(super) fn choose(&mut self) -> Result<(), Cause> {
+        if self.lost.is_some() {
+            self.wait(Duration::ZERO);
+            return Ok(());
+        }
+        let shared = &self.broker_ref.0;
+        let handle = {
+            let route = shared.directory.route();
+            if route.phase > Phase::Open {
+                return Err(Cause::Closed);
+            }
+            shared.backlog.flush(&route);
+            shared.pick_in_lane(&route, self.lane)
+        };
+        match handle {
+            Some(handle) => self.submit(handle)?,
+            None => self.wait(Duration::ZERO),
+        }
+        Ok(())
+    }
+
+    pub(super) fn submit(&mut self, handle: Arc<SessionHandle>) -> Result<(), Cause> {
+        Cause::require(&handle, self.params.extensions)?;
+        let (caller, response) = self.caller();
+        // Held across the send, so that a concurrent change of the limit is either part of this request or
+        // follows it on this session.
+        let mut target = self.sent_to.get().map(|sent_to| sent_to.lock());
+        if let Some(target) = &mut target {
+            self.params.limit = target.limit;
+            (target.session, target.owner) = (Some(Arc::clone(&handle)), self.owner);
+        }
+        let sent = handle.send(Command::Submit(self.request(), caller));
+        drop(target);
+        match sent {
+            Ok(()) => {
+                self.handle = Some(handle);
+                self.step = Step::Sent(response);
+            }
+            Err(Command::Submit(_, caller)) => {
+                // The session has just closed.
+                self.permit = caller.into_permit();
+                self.wait(Duration::ZERO);
+            }
+            Err(_) => {}
+        }
+        Ok(())
+    }
+
+    fn caller(&mut self) -> (Caller, oneshot::Receiver<Response>) {
+        // A new acquire after resolution takes the place of its predecessor, so no limit applies.
+        let unbounded = || self.broker_ref.0.quotas.admit_unbounded(QuotaClass::Acquire);
+        Caller::new(self.permit.take().unwrap_or_else(unbounded))
+    }
+
+    /// The position in the client's call order.
+    pub(super) fn position(&self) -> u64 {
+        self.owner.wrapping_sub(self.broker_ref.0.config.first_owner)
+    }
+
+    fn join_backlog(&mut self) -> oneshot::Receiver<Response> {
+        let (mut caller, response) = self.caller();
+        let (shared, sent_to, mut request) = (Arc::clone(&self.broker_ref.0), self.sent_to(), self.request());
+        let (lane, owner, extensions) = (self.lane, self.owner, self.params.extensions);
+        let submit = move |route: &Route| {
+            let handle = shared.pick_in_lane(route, lane);
+            // The acquire then chooses a session itself, and reports a missing extension.
+            let Some(handle) = handle.filter(|handle| handle.server_info.extensions.has(extensions)) else {
+                return caller.notify(&request, Outcome::Unsent);
+            };
+            let mut target = sent_to.lock();
+            (target.session, target.owner) = (Some(Arc::clone(&handle)), owner);
+            if let Kind::Acquire { limit: Some(limit), .. } = &mut request.kind {
+                *limit = target.limit;
+            }
+            if let Err(Command::Submit(request, mut caller)) = handle.send(Command::Submit(request, caller)) {
+                caller.notify(&request, Outcome::Unsent);
+            }
+        };
+        self.broker_ref.0.backlog.push(self.position(), Box::new(submit));
+        response
+    }
+
+    /// Withdraws the request from the backlog and returns `true`, or continues with it if it has been sent.
+    pub(super) fn leave_backlog(&mut self) -> bool {
+        match std::mem::replace(&mut self.step, Step::Done) {
+            Step::Backlog(..) if self.broker_ref.0.backlog.withdraw(self.position()) => return true,
+            Step::Backlog(_, response) => {
+                self.handle = self.sent_to.get().and_then(|sent_to| sent_to.lock().session.clone());
+                self.step = Step::Sent(response);
+            }
+            step @ (Step::Invalid(_)
+            | Step::Begin
+            | Step::Choose
+            | Step::Wait(_)
+            | Step::Sent(_)
+            | Step::Verify(..)
+            | Step::Done) => self.step = step,
+        }
+        false
+    }
+
+    pub(super) fn leave_lane(&mut self) {
+        if let Some(lane) = self.lane.take() {
+            self.broker_ref.0.affinity.leave(lane);
+        }
+    }
+
+    fn request(&self) -> Request {
+        let (owner, lease_secs) = (self.owner, self.params.lease_secs);
+        let limit = self.params.is_extended().then_some(self.params.limit);
+        let wait_secs = u8::try_from(self.params.wait_secs).unwrap_or(u8::MAX);
+        let kind = match self.lost {
+            None => Kind::Acquire { owner, wait_secs, lease_secs, limit },
+            Some(_) => Kind::Attach { owner, lease_secs, limit },
+        };
+        Request::new(Arc::clone(&self.key), kind, self.until)
+    }
+
+    /// Whether this acquire can resume on a session. One that lacks its extensions would report a share as an
+    /// exclusive grant.
+    pub(super) fn can_reattach(&self, handle: &SessionHandle) -> bool {
+        handle.server_info.extensions.has(Extensions::PLACES.union(self.params.extensions))
+    }
+
+    pub(super) fn wait(&mut self, pause: Duration) {
+        let (shared, until) = (Arc::clone(&self.broker_ref.0), self.until);
+        let (is_unsent, lane) = (self.lost.is_none(), self.lane);
+        let session = Box::pin(async move {
+            shared.pause(pause).await;
+            let chooser = Arc::clone(&shared);
+            let choose = move |route: &Route| {
+                if is_unsent {
+                    chooser.backlog.flush(route);
+                    return route.pick(0).cloned();
+                }
+                // Only the leader has the queue entries to reattach to.
+                chooser.pick_in_lane(route, lane).filter(|_| route.leads)
+            };
+            shared.session(until, Phase::Open, choose).await
+        });
+        self.step = if is_unsent { Step::Backlog(session, self.join_backlog()) } else { Step::Wait(session) };
+    }
+}

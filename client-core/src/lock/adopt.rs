@@ -1,0 +1,71 @@
+//! Adoption of a detached lock by another client.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use ticketing_protocol::limits::LEASE_SECS;
+
+use crate::broker::{BrokerRef, Phase};
+use crate::lease::timing::Lease;
+use crate::lock::grant::ExtendedGrant;
+use crate::lock::ticket::Ticket;
+use crate::operation::error::{Cause, TicketError};
+use crate::operation::input::{AcquireParams, Invalid, MULTI_LOCK_KEYS, check_key, check_lease};
+use crate::state::held_locks::Lock;
+use crate::state::lease_state::LeaseState;
+use crate::state::quota::RELEASE_TIMEOUT;
+
+/// Confirms each grant with the server, then takes ownership of all. After an error or a cancellation, every
+/// lock is still detached. The tickets are in key order.
+pub(crate) async fn adopt(
+    broker_ref: &Arc<BrokerRef>,
+    mut grants: Vec<ExtendedGrant>,
+    lease: Duration,
+) -> Result<(Vec<Ticket>, u8), TicketError> {
+    let lease_secs = check_lease(lease)?;
+    grants.sort_by(|a, b| (&a.grant.key, a.grant.token).cmp(&(&b.grant.key, b.grant.token)));
+    grants.dedup_by(|a, b| (&a.grant.key, a.grant.token) == (&b.grant.key, b.grant.token));
+    if !MULTI_LOCK_KEYS.contains(&grants.len()) {
+        return Err(Invalid::KeyCount("grants", grants.len()).into());
+    }
+    grants.iter().try_for_each(|extended| check_key(&extended.grant.key))?;
+
+    let shared = &broker_ref.0;
+    let until = shared.now().saturating_add(RELEASE_TIMEOUT);
+    let session = Arc::clone(shared).session(until, Phase::Open, |route| route.pick(0).cloned()).await;
+    let domain = session.map_err(Cause::from)?.server_info.domain;
+    let mut leases = Vec::with_capacity(grants.len());
+    for ExtendedGrant { grant, .. } in &grants {
+        let key = grant.key.as_str().into();
+        // The same token may belong to another holder in this domain.
+        if let Some(expected) = grant.domain.filter(|_| grant.domain != domain) {
+            return Err(Cause::ForeignGrant { expected, found: domain.into() }.for_token(&key, grant.token));
+        }
+        // `remaining` is stale by an unknown amount, so the lease counts as expired until it is renewed.
+        leases.push(Lease { shared: Arc::clone(shared), key, token: grant.token, state: LeaseState::new(1) });
+    }
+    TicketError::merge(join_all(leases.iter().map(|lease| confirm(lease, lease_secs))).await)?;
+
+    let params = AcquireParams { lease_secs, ..AcquireParams::NONE };
+    let own = |(Lease { key, token, state, .. }, ExtendedGrant { grant, share }): (Lease, ExtendedGrant)| {
+        let lease = (Lock { key, token }, share, state, shared.now());
+        Ticket::register(lease, Arc::clone(broker_ref), grant.owner, domain, params).ok_or(Cause::Closed)
+    };
+    Ok((leases.into_iter().zip(grants).map(own).collect::<Result<_, _>>()?, lease_secs))
+}
+
+/// Renews the lease in order to learn its expiry.
+async fn confirm(lease: &Lease, mut secs: u8) -> Result<(), TicketError> {
+    loop {
+        match lease.renew(secs).await {
+            // The server extended the lease, although by less than requested.
+            Err(error) if error.is_busy() && !lease.left().is_zero() => return Ok(()),
+            // The server reports the expiry only when it extends the lease, which may already be longer.
+            Err(error) if error.is_busy() && secs < *LEASE_SECS.end() => {
+                secs = secs.saturating_mul(2).min(*LEASE_SECS.end());
+            }
+            outcome => return outcome,
+        }
+    }
+}

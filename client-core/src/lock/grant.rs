@@ -1,0 +1,291 @@
+//! A held lock as plain data, and its JSON form.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use ticketing_protocol::handshake::Domain;
+
+use crate::operation::error::TicketError;
+use crate::operation::input::{Invalid, check_key};
+use crate::types::share::Share;
+
+const NUMBER: &str = "an unsigned 64-bit integer as a decimal string";
+
+/// A held lock as plain data. Dropping it does not release the lock.
+///
+/// Use it to hand a lock to another process, in any language. That process
+/// [adopts](crate::TicketBroker::adopt) the grant, or [releases](crate::TicketBroker::release) the lock by key
+/// and token. A shared lock needs an [`ExtendedGrant`].
+///
+/// ```
+/// use ticketing::Grant;
+///
+/// let json = r#"{"key":"seat:12","token":"9","owner":"7","domain":null,"remaining":29.5}"#;
+/// let grant = Grant::from_json(json)?;
+/// assert_eq!((grant.key.as_str(), grant.token), ("seat:12", 9));
+/// assert_eq!(grant.to_json(), json);
+/// # Ok::<(), ticketing::TicketError>(())
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Grant {
+    /// The lock key.
+    pub key: String,
+    /// The fencing token.
+    pub token: u64,
+    /// The owner ID of the acquire.
+    pub owner: u64,
+    /// The fencing domain, if the server reported one.
+    pub domain: Option<Domain>,
+    /// A lower bound on the remaining lease time when the ticket was detached.
+    pub remaining: Duration,
+}
+
+impl Grant {
+    /// Returns the JSON form that all SDKs share. `token` and `owner` are decimal strings, because a JSON
+    /// number cannot hold 64 bits everywhere. `remaining` is in seconds.
+    #[must_use]
+    pub fn to_json(&self) -> String {
+        let Self { key, token, owner, domain, remaining } = self;
+        let (key, domain) = (json!(key), json!(domain.map(|domain| domain.to_string())));
+        let remaining = remaining.as_secs_f64();
+        format!(
+            r#"{{"key":{key},"token":"{token}","owner":"{owner}","domain":{domain},"remaining":{remaining}}}"#
+        )
+    }
+
+    /// Parses the [JSON form](Self::to_json). Only `key` and `token` are required, and unknown fields are
+    /// ignored. The fields of a share are discarded with a warning: use [`ExtendedGrant::from_json`].
+    ///
+    /// # Errors
+    /// `InvalidInput`, which names the invalid field.
+    pub fn from_json(json: &str) -> Result<Self, TicketError> {
+        Ok(Self::from_value(&parse(json)?)?)
+    }
+
+    /// Parses a JSON array of grants, or a single grant.
+    ///
+    /// # Errors
+    /// See [`from_json`](Self::from_json).
+    pub fn list_from_json(json: &str) -> Result<Vec<Self>, TicketError> {
+        Ok(parse_list(json, Self::from_value)?)
+    }
+
+    fn from_value(value: &Value) -> Result<Self, Invalid> {
+        let grant = Self::common_fields(value)?;
+        if value.get("generation").is_some_and(|generation| !generation.is_null()) {
+            grant.warn_share_discarded();
+        }
+        Ok(grant)
+    }
+
+    fn warn_share_discarded(&self) {
+        tracing::warn!(
+            key = self.key,
+            token = self.token,
+            "share discarded: a Grant is fenced by its token, which rejects concurrent holders; use \
+             detach_extended and ExtendedGrant"
+        );
+    }
+
+    fn common_fields(value: &Value) -> Result<Self, Invalid> {
+        if !value.is_object() {
+            return Err(Invalid::Grant("expected a JSON object with `key` and `token`".into()));
+        }
+        let key = field(value, "key", "a string", Value::as_str)?.ok_or_else(|| missing("key"))?;
+        check_key(key).map_err(|invalid| Invalid::Grant(invalid.to_string()))?;
+        let seconds = |value: &Value| Duration::try_from_secs_f64(value.as_f64()?).ok();
+        Ok(Self {
+            key: key.to_owned(),
+            token: field(value, "token", NUMBER, number)?.ok_or_else(|| missing("token"))?,
+            owner: field(value, "owner", NUMBER, number)?.unwrap_or_default(),
+            domain: field(value, "domain", "32 hexadecimal digits", |it| Domain::parse(it.as_str()?))?,
+            remaining: field(value, "remaining", "a number of seconds", seconds)?.unwrap_or_default(),
+        })
+    }
+}
+
+/// A [`Grant`] that is either exclusive or shared. It is accepted wherever a grant is adopted or fenced.
+///
+/// Without its share, a shared lock can still be renewed and released. It is then fenced by its token, which
+/// rejects stale holders but also concurrent ones.
+///
+/// ```
+/// use ticketing::ExtendedGrant;
+///
+/// let json = r#"{"key":"builds","token":"9","generation":"7","slot":2,"limit":4}"#;
+/// let permit = ExtendedGrant::from_json(json)?;
+/// assert_eq!((permit.grant.token, permit.generation(), permit.slot()), (9, 7, 2));
+/// # Ok::<(), ticketing::TicketError>(())
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ExtendedGrant {
+    /// The fields that every grant has.
+    pub grant: Grant,
+    /// `None` for an exclusive lock.
+    pub share: Option<Share>,
+}
+
+impl From<Grant> for ExtendedGrant {
+    fn from(grant: Grant) -> Self {
+        Self { grant, share: None }
+    }
+}
+
+impl ExtendedGrant {
+    /// Converts to a [`Grant`], with a warning if that loses a share.
+    pub(crate) fn discard_share(self) -> Grant {
+        if self.share.is_some() {
+            self.grant.warn_share_discarded();
+        }
+        self.grant
+    }
+
+    /// See [`Ticket::generation`](crate::Ticket::generation).
+    #[must_use]
+    pub fn generation(&self) -> u64 {
+        self.share.map_or(self.grant.token, |share| share.generation)
+    }
+
+    /// See [`Ticket::slot`](crate::Ticket::slot).
+    #[must_use]
+    pub fn slot(&self) -> u16 {
+        self.share.map_or(0, |share| share.slot)
+    }
+
+    /// Returns the [JSON form of the grant](Grant::to_json). A share adds `generation`, as a decimal string,
+    /// and the numbers `slot` and `limit`.
+    #[must_use]
+    pub fn to_json(&self) -> String {
+        let json = self.grant.to_json();
+        let Some(Share { generation, slot, limit }) = self.share else { return json };
+        let fields = json.strip_suffix('}').unwrap_or(&json);
+        format!(r#"{fields},"generation":"{generation}","slot":{slot},"limit":{limit}}}"#)
+    }
+
+    /// Parses the [JSON form](Self::to_json). The fields of a share are given either all or not at all.
+    ///
+    /// # Errors
+    /// `InvalidInput`, which names the invalid field.
+    pub fn from_json(json: &str) -> Result<Self, TicketError> {
+        Ok(Self::from_value(&parse(json)?)?)
+    }
+
+    /// Parses a JSON array of grants, or a single grant.
+    ///
+    /// # Errors
+    /// See [`from_json`](Self::from_json).
+    pub fn list_from_json(json: &str) -> Result<Vec<Self>, TicketError> {
+        Ok(parse_list(json, Self::from_value)?)
+    }
+
+    fn from_value(value: &Value) -> Result<Self, Invalid> {
+        let grant = Grant::common_fields(value)?;
+        let small = |name| field(value, name, "a number up to 65535", |it| u16::try_from(number(it)?).ok());
+        let share = match (field(value, "generation", NUMBER, number)?, small("slot")?, small("limit")?) {
+            (None, None, None) => return Ok(grant.into()),
+            (generation, slot, limit) => Share {
+                generation: generation.ok_or_else(|| missing("generation"))?,
+                slot: slot.ok_or_else(|| missing("slot"))?,
+                limit: limit.ok_or_else(|| missing("limit"))?,
+            },
+        };
+        // A fence would store a greater generation, and then reject later holders.
+        if share.generation > grant.token {
+            return Err(Invalid::Grant("`generation` must not exceed `token`".into()));
+        }
+        if share.slot >= share.limit {
+            return Err(Invalid::Grant("`slot` must be less than `limit`".into()));
+        }
+        Ok(Self { grant, share: Some(share) })
+    }
+}
+
+fn parse_list<T>(json: &str, read: fn(&Value) -> Result<T, Invalid>) -> Result<Vec<T>, Invalid> {
+    let value = parse(json)?;
+    value.as_array().map_or(std::slice::from_ref(&value), Vec::as_slice).iter().map(read).collect()
+}
+
+fn missing(name: &str) -> Invalid {
+    Invalid::Grant(format!("`{name}` is missing"))
+}
+
+fn parse(json: &str) -> Result<Value, Invalid> {
+    let json = json.strip_prefix('\u{feff}').unwrap_or(json);
+    serde_json::from_str(json).map_err(|error| Invalid::Grant(format!("not valid JSON: {error}")))
+}
+
+/// Reads a field. A missing field and `null` are both `None`.
+fn field<'a, T>(
+    object: &'a Value,
+    name: &str,
+    expected: &str,
+    read: impl FnOnce(&'a Value) -> Option<T>,
+) -> Result<Option<T>, Invalid> {
+    let invalid = || Invalid::Grant(format!("`{name}` must be {expected}"));
+    object.get(name).filter(|value| !value.is_null()).map(|value| read(value).ok_or_else(invalid)).transpose()
+}
+
+fn number(value: &Value) -> Option<u64> {
+    value.as_u64().or_else(|| value.as_str()?.parse().ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_round_trips_extreme_values() {
+        let grant = Grant {
+            key: "\"\\\0é😀".into(),
+            token: u64::MAX,
+            owner: u64::MAX - 1,
+            domain: Some(Domain([0xab; 16])),
+            remaining: Duration::from_millis(248_750),
+        };
+        assert_eq!(Grant::from_json(&format!("\u{feff}{}\r\n", grant.to_json())).unwrap(), grant);
+        let list = format!("[{0},{0}]", grant.to_json());
+        assert_eq!(Grant::list_from_json(&list).unwrap(), [grant.clone(), grant]);
+        assert_eq!(Grant::list_from_json(r#"{"key":"k","token":7,"new":1}"#).unwrap()[0].token, 7);
+    }
+
+    #[test]
+    fn share_round_trips_and_is_validated() {
+        let grant = Grant::from_json(r#"{"key":"k","token":"18446744073709551615"}"#).unwrap();
+        let mut extended = ExtendedGrant::from(grant.clone());
+        assert_eq!(extended.to_json(), grant.to_json());
+        extended.share = Some(Share::new(u64::MAX - 1, 65_534, 65_535));
+        assert_eq!(ExtendedGrant::from_json(&extended.to_json()).unwrap(), extended);
+        assert_eq!(Grant::from_json(&extended.to_json()).unwrap(), grant);
+        for (fields, expected) in [
+            (r#""slot":0,"limit":2"#, "`generation` is missing"),
+            (r#""generation":"5","limit":2"#, "`slot` is missing"),
+            (r#""generation":"5","slot":0,"limit":65536"#, "`limit` must be"),
+            (r#""generation":"5","slot":2,"limit":2"#, "`slot` must be less"),
+            (r#""generation":"8","slot":0,"limit":2"#, "`generation` must not exceed"),
+        ] {
+            let error =
+                ExtendedGrant::from_json(&format!(r#"{{"key":"k","token":"7",{fields}}}"#)).unwrap_err();
+            assert!(error.is_invalid_input() && error.to_string().contains(expected), "{fields}: {error}");
+        }
+    }
+
+    #[test]
+    fn errors_name_the_invalid_field() {
+        for (json, expected) in [
+            ("", "not valid JSON"),
+            ("[]", "JSON object"),
+            (r#"{"token":"1"}"#, "`key` is missing"),
+            (r#"{"key":"a b","token":"1"}"#, "0x20"),
+            (r#"{"key":"k"}"#, "`token` is missing"),
+            (r#"{"key":"k","token":1.8e19}"#, "`token` must be"),
+            (r#"{"key":"k","token":"-1"}"#, "`token` must be"),
+            (r#"{"key":"k","token":"1","owner":true}"#, "`owner` must be"),
+            (r#"{"key":"k","token":"1","domain":"x"}"#, "`domain` must be"),
+            (r#"{"key":"k","token":"1","remaining":-1}"#, "`remaining` must be"),
+        ] {
+            let error = Grant::from_json(json).unwrap_err();
+            assert!(error.is_invalid_input() && error.to_string().contains(expected), "{json}: {error}");
+        }
+    }
+}

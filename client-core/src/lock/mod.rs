@@ -1,0 +1,13 @@
+//! The life cycle of a lock, from acquire to release.
+
+pub(crate) mod acquire;
+pub(crate) mod adopt;
+pub(crate) mod claimed_shares;
+pub(crate) mod grant;
+pub(crate) mod locks;
+pub(crate) mod multi_lock;
+pub(crate) mod orphan;
+pub(crate) mod placement;
+pub(crate) mod release;
+pub(crate) mod ticket;
+pub(crate) mod verify;

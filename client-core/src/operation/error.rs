@@ -1,0 +1,405 @@
+//! The crate's opaque error type. A kind exists only where callers need to handle it differently; details go
+//! in the message and the source chain.
+
+use std::error::Error as StdError;
+use std::fmt;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use ticketing_protocol::handshake::Domain;
+use ticketing_protocol::{Extensions, RejectCode};
+
+use crate::broker::{BrokerRef, NoSession};
+use crate::config::tls::BadTls;
+use crate::connection::{Claim, SessionHandle};
+use crate::operation::input::{AcquireParams, Invalid, secs};
+use crate::types::connection_error::{At, ConnectionError, DomainText, chain};
+use crate::types::error_kind::ErrorKind;
+use crate::types::loss_reason::LossReason;
+
+/// The error returned by all client operations.
+///
+/// Match on [`kind`](TicketError::kind). The message and the [`source`](StdError::source) chain are for
+/// diagnostics.
+///
+/// ```
+/// # tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+/// use std::time::Duration;
+/// use ticketing::{ErrorKind, TicketBroker};
+///
+/// let broker = TicketBroker::connect(["127.0.0.1:5225"])?;
+/// let second = Duration::from_secs(1);
+/// let error = broker.acquire("two words", second, second).await.unwrap_err();
+/// assert_eq!(error.kind(), ErrorKind::InvalidInput);
+/// # broker.close().await;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// # })?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+pub struct TicketError(Box<Inner>);
+
+struct Inner {
+    cause: Cause,
+    key: Option<Arc<str>>,
+    owner: Option<u64>,
+    token: Option<u64>,
+    others: Vec<TicketError>,
+}
+
+/// The state needed to verify an indeterminate acquire.
+#[derive(Clone, Debug)]
+pub(crate) struct IndeterminateAcquire {
+    /// Weak, so that a stored error does not keep connections open.
+    pub(crate) broker_ref: Weak<BrokerRef>,
+    pub(crate) key: Arc<str>,
+    pub(crate) owner: u64,
+    pub(crate) params: AcquireParams,
+    /// Timestamp taken before the first byte of the acquire was written.
+    pub(crate) sent_at: u64,
+    pub(crate) claim: Arc<Claim>,
+    /// The session on which the acquire is still pending. It cannot be used to verify.
+    pub(crate) pending_on: Option<Arc<SessionHandle>>,
+    /// Part of a failed multi-lock acquire: a grant is released instead of returned.
+    pub(crate) is_disowned: bool,
+}
+
+impl IndeterminateAcquire {
+    /// Verifies the acquire in the background, and releases the lock if it was granted.
+    pub(crate) fn abandon(&self) {
+        if let Some(broker_ref) = self.broker_ref.upgrade() {
+            broker_ref.0.quotas.resolve_orphan(&self.key, self.owner);
+        }
+    }
+}
+
+/// The detailed cause of a [`TicketError`].
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Cause {
+    #[error("timed out waiting for the lock")]
+    Timeout,
+    #[error("the deadline passed before a grant arrived; the acquire was cancelled")]
+    Deadline,
+    // The protocol's `B` frame carries no reason.
+    #[error("the server rejected the request as busy; retry later")]
+    Busy,
+    #[error("queue position lost in a leader change; the lock was not acquired; retry")]
+    PositionLost,
+    #[error(
+        "the server ended the wait early because it was not extended in time; the lock was not acquired; retry"
+    )]
+    WaitNotExtended,
+    #[error("the grant was released by force before it arrived; the lock was not acquired")]
+    RevokedOnArrival,
+    #[error("timed out waiting for a usable connection; nothing was sent")]
+    NotConnected(#[source] Option<Arc<At<ConnectionError>>>),
+    #[error(
+        "acquire outcome is unknown: the request was sent but no response arrived; do not enter the \
+         critical section; call verify or let the lease expire"
+    )]
+    Indeterminate {
+        #[source]
+        why: Option<Arc<At<ConnectionError>>>,
+        unresolved: Box<IndeterminateAcquire>,
+    },
+    #[error(
+        "{}; the lock was released",
+        if .left.is_zero() {
+            "lease expired before the grant could be used".to_owned()
+        } else {
+            format!("only {} of the lease remained, less than the required {}", secs(.left), secs(.wanted))
+        }
+    )]
+    InsufficientLease { left: Duration, wanted: Duration },
+    #[error("not held under this token: the lease expired or the lock was already released")]
+    NotHeld,
+    #[error("lost before the critical section ended: {0}")]
+    Lost(LossReason),
+    #[error("the grant belongs to fencing domain {expected}, but the server has {found}")]
+    ForeignGrant { expected: Domain, found: DomainText },
+    #[error("release not confirmed within 5 s; at worst the lock is held until its lease expires")]
+    ReleaseUnconfirmed {
+        #[source]
+        why: Option<Arc<At<ConnectionError>>>,
+        /// Whether any attempt was sent.
+        sent: bool,
+    },
+    #[error(
+        "release response was lost and the lock is no longer held: either the release succeeded or the \
+         lease had already expired"
+    )]
+    ReleasedOrExpired,
+    #[error(
+        "renewal rejected: the maximum hold time (--max-hold) is reached, or a cluster node runs a version \
+         without renewal support; the previous expiry stands"
+    )]
+    NotRenewed,
+    #[error("renewal not confirmed within 5 s; the previous expiry stands")]
+    RenewalUnconfirmed(#[source] Option<Arc<At<ConnectionError>>>),
+    #[error("the leader's value was not confirmed within 5 s; the lock was released")]
+    DeclarationUnconfirmed(#[source] Option<Arc<At<ConnectionError>>>),
+    #[error("cannot connect to any server")]
+    Refused(#[source] Arc<At<ConnectionError>>),
+    #[error("TLS setup failed")]
+    BadTls(#[source] BadTls),
+    #[error("{0}")]
+    Invalid(Invalid),
+    #[error("too many pending requests: the client limit is {0}")]
+    ClientCapacity(usize),
+    #[error("client is closed")]
+    Closed,
+    #[error("server does not support protocol extension 1, which this call requires")]
+    Unsupported,
+    #[error(
+        "server does not support lease renewal: it runs an older version or has protocol extension 3 \
+         disabled (--max-hold 0)"
+    )]
+    RenewalUnsupported,
+    #[error(
+        "server does not support shared locks, semaphores or waits above 255 s (protocol extension 4): \
+         upgrade it"
+    )]
+    SharesUnsupported,
+    #[error(
+        "server does not support elections or status queries (protocol extension 5): upgrade it, or \
+         enable renewal (--max-hold)"
+    )]
+    ElectionsUnsupported,
+    #[error(
+        "shared locks, semaphores, waits above 255 s and elections require feature level 4: upgrade every \
+         node, then run `ticketing-server finish-upgrade`"
+    )]
+    UpgradeUnfinished,
+}
+
+impl Cause {
+    /// Checks that a server has the extensions that shares, long waits or elections require.
+    pub(crate) const fn require(handle: &SessionHandle, required: Extensions) -> Result<(), Self> {
+        if handle.server_info.extensions.has(required) {
+            Ok(())
+        } else if required.has(Extensions::ELECTIONS) {
+            Err(Self::ElectionsUnsupported)
+        } else {
+            Err(Self::SharesUnsupported)
+        }
+    }
+
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Timeout | Self::Deadline => ErrorKind::Timeout,
+            Self::Busy | Self::PositionLost | Self::WaitNotExtended | Self::NotRenewed => ErrorKind::Busy,
+            Self::NotConnected(_) | Self::RenewalUnconfirmed(_) | Self::DeclarationUnconfirmed(_) => {
+                ErrorKind::NotConnected
+            }
+            Self::Indeterminate { .. } => ErrorKind::Indeterminate,
+            Self::InsufficientLease { .. } | Self::RevokedOnArrival => ErrorKind::InsufficientLease,
+            Self::NotHeld | Self::Lost(_) => ErrorKind::NotHeld,
+            Self::ForeignGrant { .. } => ErrorKind::WrongDomain,
+            Self::ReleaseUnconfirmed { .. } | Self::ReleasedOrExpired => ErrorKind::ReleaseUnconfirmed,
+            Self::Refused(error) => error.what.configuration().unwrap_or(ErrorKind::NotConnected),
+            Self::BadTls(_) => ErrorKind::Tls,
+            Self::Invalid(_) => ErrorKind::InvalidInput,
+            Self::ClientCapacity(_) => ErrorKind::ClientCapacity,
+            Self::Closed => ErrorKind::Closed,
+            Self::Unsupported
+            | Self::RenewalUnsupported
+            | Self::SharesUnsupported
+            | Self::ElectionsUnsupported
+            | Self::UpgradeUnfinished => ErrorKind::Unsupported,
+        }
+    }
+
+    /// Builds an error with the key of a query.
+    pub(crate) fn for_key(self, key: &Arc<str>) -> TicketError {
+        TicketError(Box::new(Inner { key: Some(Arc::clone(key)), ..Inner::of(self) }))
+    }
+
+    /// Builds an error with the key and owner of an acquire.
+    pub(crate) fn for_acquire(self, key: &Arc<str>, owner: u64) -> TicketError {
+        let key = Some(Arc::clone(key));
+        TicketError(Box::new(Inner { key, owner: Some(owner), ..Inner::of(self) }))
+    }
+
+    /// Builds an error with the key and token of a renewal or release.
+    pub(crate) fn for_token(self, key: &Arc<str>, token: u64) -> TicketError {
+        let key = Some(Arc::clone(key));
+        TicketError(Box::new(Inner { key, token: Some(token), ..Inner::of(self) }))
+    }
+}
+
+impl Inner {
+    const fn of(cause: Cause) -> Self {
+        Self { cause, key: None, owner: None, token: None, others: Vec::new() }
+    }
+}
+
+impl From<Cause> for TicketError {
+    fn from(cause: Cause) -> Self {
+        Self(Box::new(Inner::of(cause)))
+    }
+}
+
+impl From<NoSession> for Cause {
+    fn from(no_session: NoSession) -> Self {
+        match no_session {
+            NoSession::Closed => Self::Closed,
+            NoSession::Refused(error) => Self::Refused(error),
+            NoSession::Timeout(error) => Self::NotConnected(error),
+        }
+    }
+}
+
+impl From<RejectCode> for Cause {
+    fn from(code: RejectCode) -> Self {
+        match code {
+            RejectCode::UPGRADE_UNFINISHED => Self::UpgradeUnfinished,
+            RejectCode::CONFLICT => Self::Invalid(Invalid::ConflictingValue),
+            _ => Self::Busy,
+        }
+    }
+}
+
+impl From<Invalid> for TicketError {
+    fn from(invalid: Invalid) -> Self {
+        Cause::Invalid(invalid).into()
+    }
+}
+
+/// Defines one `is_*` predicate per kind.
+macro_rules! predicates {
+    ($($name:ident: $kind:ident,)*) => { $(
+        #[doc = concat!("Returns `true` if the kind is [`ErrorKind::", stringify!($kind), "`].")]
+        #[must_use]
+        pub fn $name(&self) -> bool {
+            self.kind() == ErrorKind::$kind
+        }
+    )* };
+}
+
+impl TicketError {
+    /// Returns the error kind.
+    #[must_use]
+    pub fn kind(&self) -> ErrorKind {
+        self.0.cause.kind()
+    }
+
+    /// Returns `true` if the same call may succeed later. See [`ErrorKind::is_transient`].
+    #[must_use]
+    pub fn is_transient(&self) -> bool {
+        self.kind().is_transient()
+    }
+
+    /// Returns why the lock was lost, for an error of [`Ticket::exit`](crate::Ticket::exit).
+    #[must_use]
+    pub const fn loss_reason(&self) -> Option<LossReason> {
+        if let Cause::Lost(reason) = self.0.cause { Some(reason) } else { None }
+    }
+
+    /// Returns the requested key, if it was valid.
+    #[must_use]
+    pub fn key(&self) -> Option<&str> {
+        self.0.key.as_deref()
+    }
+
+    /// Returns the owner ID of the acquire, as sent to the server.
+    #[must_use]
+    pub fn owner(&self) -> Option<u64> {
+        self.0.owner
+    }
+
+    /// Returns the fencing token of the failed renewal or release.
+    #[must_use]
+    pub fn token(&self) -> Option<u64> {
+        self.0.token
+    }
+
+    /// Returns the errors for the other locks of a multi-lock call, each with its own key. See
+    /// [`Tickets`](crate::Tickets).
+    #[must_use]
+    pub fn others(&self) -> &[Self] {
+        &self.0.others
+    }
+
+    /// Merges the results of a multi-lock call. `NotHeld` goes first because the caller must not miss it.
+    pub(crate) fn merge(outcomes: impl IntoIterator<Item = Result<(), Self>>) -> Result<(), Self> {
+        let mut errors: Vec<_> = outcomes.into_iter().filter_map(Result::err).collect();
+        errors.sort_by_key(|error| !error.is_not_held());
+        let mut errors = errors.into_iter();
+        let Some(mut first) = errors.next() else { return Ok(()) };
+        first.0.others = errors.collect();
+        Err(first)
+    }
+
+    /// Whether the server responded with `B`, as opposed to the other causes of [`ErrorKind::Busy`].
+    pub(crate) fn is_busy_response(&self) -> bool {
+        matches!(self.0.cause, Cause::Busy)
+    }
+
+    /// Takes over verification of an indeterminate acquire. The error can still be verified, but never yields
+    /// a ticket.
+    pub(crate) fn disown(&mut self) -> Option<IndeterminateAcquire> {
+        let Cause::Indeterminate { unresolved, .. } = &mut self.0.cause else { return None };
+        unresolved.is_disowned = true;
+        Some(IndeterminateAcquire::clone(unresolved))
+    }
+
+    predicates! {
+        is_timeout: Timeout,
+        is_busy: Busy,
+        is_not_connected: NotConnected,
+        is_indeterminate: Indeterminate,
+        is_insufficient_lease: InsufficientLease,
+        is_not_held: NotHeld,
+        is_release_unconfirmed: ReleaseUnconfirmed,
+        is_auth: Auth,
+        is_tls: Tls,
+        is_wrong_domain: WrongDomain,
+        is_invalid_input: InvalidInput,
+        is_client_capacity: ClientCapacity,
+        is_closed: Closed,
+        is_unsupported: Unsupported,
+    }
+
+    /// Returns `true` if a [`ReleaseUnconfirmed`](ErrorKind::ReleaseUnconfirmed) release was sent and its
+    /// response was lost.
+    ///
+    /// Such a release most likely succeeded, in which case the critical section was protected. To be certain,
+    /// check the fencing token in the database. Always `false` for [`NotHeld`](ErrorKind::NotHeld): that lock
+    /// was already gone, most likely because its lease expired.
+    #[must_use]
+    pub const fn may_have_released(&self) -> bool {
+        matches!(self.0.cause, Cause::ReleaseUnconfirmed { sent: true, .. } | Cause::ReleasedOrExpired)
+    }
+
+    /// Returns the state needed for verification, if the acquire is indeterminate.
+    pub(crate) fn unresolved(&self) -> Option<&IndeterminateAcquire> {
+        if let Cause::Indeterminate { unresolved, .. } = &self.0.cause { Some(unresolved) } else { None }
+    }
+}
+
+impl fmt::Display for TicketError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(key) = self.key() {
+            write!(f, "lock {key:?}: ")?;
+        }
+        self.0.cause.fmt(f)?;
+        self.others().iter().try_for_each(|other| write!(f, "; {other}"))
+    }
+}
+
+impl fmt::Debug for TicketError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TicketError")
+            .field("kind", &self.kind())
+            .field("key", &self.key())
+            .field("owner", &self.owner())
+            .field("token", &self.token())
+            .field("cause", &chain(&self.0.cause))
+            .finish()
+    }
+}
+
+impl StdError for TicketError {
+    fn source(&self) -> Option<&(dyn StdError + 'static)> {
+        self.0.cause.source()
+    }
+}

@@ -1,0 +1,256 @@
+//! Argument validation, done before anything is sent. Values are never clamped. Fractional seconds are
+//! rounded up because the wire protocol uses whole seconds.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use ticketing_protocol::limits::{LEASE_SECS, MAX_WAIT_SECS, UNLIMITED_HOLDERS};
+use ticketing_protocol::{Extensions, InvalidKey, InvalidValue, Key, Value};
+
+use crate::config::address::BadAddress;
+use crate::config::options::AcquireOptions;
+use crate::session::USABLE_LEASE_PER_MILLE;
+use crate::system::clock::nanos;
+use crate::types::error_kind::ErrorKind;
+
+/// An invalid argument or API misuse.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Invalid {
+    #[error("{0}")]
+    Key(InvalidKey),
+    #[error(
+        "invalid lease of {} s: must be {} s to {} s{}",
+        .0.as_secs_f64(), LEASE_SECS.start(), LEASE_SECS.end(),
+        if .0.is_zero() { "" } else { "; use keep to hold a lock for longer" }
+    )]
+    Lease(Duration),
+    #[error("invalid wait of {} s: must be at most {MAX_LONG_WAIT_SECS} s (24 hours)", .0.as_secs_f64())]
+    Wait(Duration),
+    #[error("invalid limit of {limit}: must be {min} to {UNLIMITED_HOLDERS}")]
+    Limit { limit: i64, min: u16 },
+    #[error("cannot set the limit of an acquire that has started; use its placement")]
+    AlreadyStarted,
+    #[error("cannot set {0} on an acquire that has started")]
+    LateOption(&'static str),
+    #[error("an elector campaigns until it is stopped: omit wait and deadline")]
+    ElectorWait,
+    #[error("the elector was already started")]
+    ElectorStarted,
+    #[error("the elector was stopped and cannot be started; create a new one")]
+    ElectorStopped,
+    #[error("an async elector must be started inside a tokio runtime")]
+    ElectorRuntime,
+    #[error("cannot change the limit of an exclusive acquire")]
+    NotShared,
+    #[error("invalid value: {0}")]
+    Value(InvalidValue),
+    #[error("the server rejected the value: the grant is shared, or already has another value")]
+    ConflictingValue,
+    #[error(
+        "invalid minimum remaining time of {} for a lease of {}: must be less than {}",
+        secs(.min_remaining), secs(.lease), secs(.max)
+    )]
+    MinRemaining { min_remaining: Duration, lease: Duration, max: Duration },
+    #[error("{0}")]
+    Address(BadAddress),
+    #[error("no address given: specify at least one server as host:port")]
+    NoAddress,
+    #[error("both secret and its legacy alias token are set: set only secret")]
+    ConflictingSecrets,
+    #[error("both secret and secret_file are set: set only one")]
+    ConflictingSecretFile,
+    #[error("cannot read secret file {0}: {1}")]
+    SecretFile(std::path::PathBuf, std::io::Error),
+    #[error("invalid limit of 0 pending requests: must be at least 1")]
+    MaxPending,
+    #[error("the async client must be built inside a tokio runtime (the blocking client has its own)")]
+    NoRuntime,
+    #[error("cannot start the client thread: {0}")]
+    NoThread(std::io::Error),
+    #[error("only an indeterminate acquire can be verified, but the error kind is {0}")]
+    NotIndeterminate(ErrorKind),
+    #[error("acquire was already verified and its ticket returned")]
+    AlreadyVerified,
+    #[error("acquire has already completed; start a new one")]
+    AlreadyCompleted,
+    #[error("keep was already called on this ticket; the first time limit stands")]
+    AlreadyKept,
+    #[error(
+        "invalid {}: expected {} to {} distinct locks, got {}",
+        .0, MULTI_LOCK_KEYS.start(), MULTI_LOCK_KEYS.end(), if *.1 == 0 { "none" } else { "more" }
+    )]
+    KeyCount(&'static str, usize),
+    #[error("invalid keys: the list has more than {MAX_KEY_LIST} elements")]
+    KeyList,
+    #[error("key {0} of the multi-lock acquire: {1}")]
+    KeyAt(usize, InvalidKey),
+    #[error("invalid grant: {0}")]
+    Grant(String),
+    #[error("invalid hold_at_least of {} s: must be at most {} s, the longest lease", .0.as_secs_f64(), LEASE_SECS.end())]
+    MinHold(Duration),
+}
+
+/// The number of distinct keys that a multi-lock acquire accepts.
+pub const MULTI_LOCK_KEYS: RangeInclusive<usize> = 1..=32;
+
+/// The length limit of a key list, including duplicates.
+pub const MAX_KEY_LIST: usize = 4096;
+
+/// The longest wait. One frame carries at most [`MAX_WAIT_SECS`].
+const MAX_LONG_WAIT_SECS: u32 = 24 * 3600;
+
+/// Validated acquire options, in wire units.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct AcquireParams {
+    pub(crate) wait_secs: u32,
+    pub(crate) lease_secs: u8,
+    /// The maximum number of holders; 1 for an exclusive lock.
+    pub(crate) limit: u16,
+    /// The extensions that the server must support. With any, the acquire is sent as `S`.
+    pub(crate) extensions: Extensions,
+    /// In nanoseconds.
+    pub(crate) min_remaining: u64,
+    /// See [`Acquire::resolve`](crate::Acquire::resolve).
+    pub(crate) resolve: bool,
+}
+
+impl AcquireParams {
+    /// Placeholder for an acquire that failed validation.
+    pub(crate) const NONE: Self = Self {
+        wait_secs: 0,
+        lease_secs: 0,
+        limit: 1,
+        extensions: Extensions::NONE,
+        min_remaining: 0,
+        resolve: false,
+    };
+
+    pub(crate) fn check(options: &AcquireOptions) -> Result<Self, Invalid> {
+        let AcquireOptions { wait, lease, min_remaining } = *options;
+        let wait_secs =
+            whole_secs::<u32>(wait).filter(|&secs| secs <= MAX_LONG_WAIT_SECS).ok_or(Invalid::Wait(wait))?;
+        let lease_secs = check_lease(lease)?;
+        let min_remaining = min_remaining.unwrap_or_default();
+        // The usable part of a new lease at zero latency.
+        let max = Duration::from_millis(u64::from(lease_secs) * USABLE_LEASE_PER_MILLE);
+        if min_remaining >= max {
+            return Err(Invalid::MinRemaining { min_remaining, lease, max });
+        }
+        let params = Self { wait_secs, lease_secs, min_remaining: nanos(min_remaining), ..Self::NONE };
+        Ok(if params.is_long() { Self { extensions: Extensions::SHARES, ..params } } else { params })
+    }
+
+    /// Whether the wait exceeds what one frame carries.
+    pub(crate) fn is_long(&self) -> bool {
+        self.wait_secs > u32::from(MAX_WAIT_SECS)
+    }
+
+    pub(crate) fn is_extended(&self) -> bool {
+        self.extensions != Extensions::NONE
+    }
+}
+
+/// Validates a limit of at least `min` holders.
+pub(crate) fn check_limit(limit: i64, min: u16) -> Result<u16, Invalid> {
+    u16::try_from(limit).ok().filter(|&limit| limit >= min).ok_or(Invalid::Limit { limit, min })
+}
+
+/// Validates the key and the value of a campaign.
+pub(crate) fn check_value(key: &str, value: &str) -> Result<(), Invalid> {
+    Value::new(Key::new(key).map_err(Invalid::Key)?, value).map(drop).map_err(Invalid::Value)
+}
+
+/// Validates a lease and converts it to whole seconds.
+pub(crate) fn check_lease(lease: Duration) -> Result<u8, Invalid> {
+    whole_secs::<u8>(lease).filter(|secs| LEASE_SECS.contains(secs)).ok_or(Invalid::Lease(lease))
+}
+
+/// Validates a minimum hold, and returns the lease in seconds that covers it.
+pub(crate) fn check_min_hold(hold: Duration) -> Result<u8, Invalid> {
+    whole_secs::<u8>(hold).filter(|secs| secs <= LEASE_SECS.end()).ok_or(Invalid::MinHold(hold))
+}
+
+pub(crate) fn check_key(key: &str) -> Result<(), Invalid> {
+    Key::new(key).map(drop).map_err(Invalid::Key)
+}
+
+/// Rounds up to whole seconds. `None` if they do not fit.
+pub(crate) fn whole_secs<T: TryFrom<u64>>(duration: Duration) -> Option<T> {
+    let up = u64::from(duration.subsec_nanos() > 0);
+    duration.as_secs().checked_add(up).and_then(|secs| T::try_from(secs).ok())
+}
+
+/// Formats a duration in seconds, with millisecond precision.
+pub(crate) fn secs(duration: &Duration) -> String {
+    let millis = duration.as_secs_f64() * 1000.0;
+    format!("{} s", millis.round() / 1000.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn params(wait: f64, lease: f64) -> Result<(u32, u8), Invalid> {
+        let options = AcquireOptions {
+            wait: Duration::from_secs_f64(wait),
+            lease: Duration::from_secs_f64(lease),
+            min_remaining: None,
+        };
+        AcquireParams::check(&options).map(|params| (params.wait_secs, params.lease_secs))
+    }
+
+    #[test]
+    fn fractions_are_rounded_up() {
+        for (wait, lease, expected) in [
+            (0.0, 1.0, (0, 1)),
+            (0.001, 0.5, (1, 1)),
+            (254.5, 249.1, (255, 250)),
+            (255.0, 250.0, (255, 250)),
+            (86_399.5, 1.0, (86_400, 1)),
+            (1.000_000_001, 1.000_000_001, (2, 2)),
+        ] {
+            assert_eq!(params(wait, lease).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn out_of_range_values_are_rejected_not_clamped() {
+        for lease in [0.0, 250.1, 251.0, 256.0, 1e9] {
+            assert!(matches!(params(1.0, lease), Err(Invalid::Lease(_))), "{lease}");
+        }
+        for wait in [86_400.1, 86_401.0, 1e9, 4_294_967_296.0] {
+            assert!(matches!(params(wait, 1.0), Err(Invalid::Wait(_))), "{wait}");
+        }
+        let message = params(1.0, 250.000_000_1).unwrap_err().to_string();
+        assert_eq!(
+            message,
+            "invalid lease of 250.0000001 s: must be 1 s to 250 s; use keep to hold a lock for longer"
+        );
+        let longest = AcquireOptions { wait: Duration::MAX, ..AcquireOptions::default() };
+        assert!(matches!(AcquireParams::check(&longest), Err(Invalid::Wait(_))));
+        // The 0.5% drift margin applies to the lease after rounding up.
+        let with_min = |min_remaining| AcquireOptions {
+            lease: Duration::from_millis(1_500),
+            min_remaining: Some(min_remaining),
+            ..AcquireOptions::default()
+        };
+        for too_much in [1_990, 1_995, 2_000, 2_001] {
+            let result = AcquireParams::check(&with_min(Duration::from_millis(too_much)));
+            assert!(matches!(result, Err(Invalid::MinRemaining { .. })), "{result:?}");
+        }
+        let max = Duration::from_millis(1_990) - Duration::from_nanos(1);
+        assert_eq!(
+            AcquireParams::check(&with_min(max)).map(|params| params.min_remaining).ok(),
+            Some(1_989_999_999)
+        );
+    }
+
+    #[test]
+    fn key_errors_name_the_violated_rule() {
+        for (key, rule) in [("", "empty"), ("a b", "0x20"), ("a\n", "0x0a"), (&"k".repeat(129), "129 bytes")]
+        {
+            let text = check_key(key).unwrap_err().to_string();
+            assert!(text.contains(rule), "{text}");
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! The client's view of one lease.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
+
+use crate::types::loss_reason::LossReason;
+
+/// The state that a ticket shares with its renewals and monitors.
+#[derive(Debug)]
+pub(crate) struct LeaseState {
+    /// The holder's estimate of the expiry, in nanoseconds on the client's clock. Renewals only extend it.
+    /// 0 means not held and is final, so a delayed response cannot revive the lock.
+    expiry: AtomicU64,
+    is_entered: AtomicBool,
+    is_stop_requested: AtomicBool,
+    changed: Notify,
+    reasons: Mutex<Reasons>,
+}
+
+#[derive(Debug)]
+struct Reasons {
+    /// What currently prevents an extension. Final once the lock is not held.
+    obstacle: LossReason,
+    /// The loss that the holder was notified of, other than a close.
+    declared: Option<LossReason>,
+}
+
+impl LeaseState {
+    pub(crate) fn new(expiry: u64) -> Arc<Self> {
+        let reasons = Mutex::new(Reasons { obstacle: LossReason::LeaseExpiring, declared: None });
+        let (is_entered, is_stop_requested, changed) = Default::default();
+        Arc::new(Self { expiry: AtomicU64::new(expiry), is_entered, is_stop_requested, changed, reasons })
+    }
+
+    /// Records the start of the critical section.
+    pub(crate) fn enter(&self) {
+        self.is_entered.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_entered(&self) -> bool {
+        self.is_entered.load(Ordering::Acquire)
+    }
+
+    /// Signals the holder to finish its work. The lease is unaffected.
+    pub(crate) fn request_stop(&self) {
+        self.is_stop_requested.store(true, Ordering::Release);
+        self.changed.notify_waiters();
+    }
+
+    pub(crate) fn is_stop_requested(&self) -> bool {
+        self.is_stop_requested.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn expiry(&self) -> u64 {
+        self.expiry.load(Ordering::Acquire)
+    }
+
+    /// Why the lease will be lost unless it is extended again.
+    pub(crate) fn obstacle(&self) -> LossReason {
+        self.reasons().obstacle
+    }
+
+    pub(crate) fn set_obstacle(&self, obstacle: LossReason) {
+        let mut reasons = self.reasons();
+        if self.expiry() != 0 {
+            reasons.obstacle = obstacle;
+        }
+    }
+
+    pub(crate) fn declared_loss(&self) -> Option<LossReason> {
+        self.reasons().declared
+    }
+
+    pub(crate) fn declare_loss(&self, reason: LossReason) {
+        self.reasons().declared = Some(reason);
+    }
+
+    pub(crate) fn extend_to(&self, to: u64) {
+        let later = |at: u64| (at != 0).then_some(at.max(to));
+        // Fails only if the lock is no longer held.
+        let _ = self.expiry.fetch_update(Ordering::AcqRel, Ordering::Acquire, later);
+    }
+
+    /// Records that the server no longer has the grant. The first reason stands.
+    pub(crate) fn end(&self, reason: LossReason) {
+        let mut reasons = self.reasons();
+        if self.expiry.swap(0, Ordering::AcqRel) != 0 {
+            reasons.obstacle = reason;
+        }
+        drop(reasons);
+        self.changed.notify_waiters();
+    }
+
+    /// Completes on the next [`end`](Self::end) or stop request, even if that precedes the first poll.
+    pub(crate) fn changed(&self) -> Notified<'_> {
+        self.changed.notified()
+    }
+
+    fn reasons(&self) -> MutexGuard<'_, Reasons> {
+        self.reasons.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,203 @@
+//! Limits on pending requests, and the background release queue. Each queued release holds a permit, which
+//! bounds the queue.
+
+use std::fmt;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use tokio::sync::mpsc;
+
+use crate::state::held_locks::Lock;
+use crate::system::clock::SECOND;
+
+/// Maximum number of dropped tickets awaiting release and, separately, of deferred releases.
+const MAX_DROPPED: usize = 16_384;
+
+/// Total timeout across all attempts, independent of the remaining lease time.
+pub(crate) const RELEASE_TIMEOUT: u64 = 5 * SECOND;
+
+/// The quota that a request counts against. Releases have their own, so that waiting acquires can never block
+/// a release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum QuotaClass {
+    Acquire,
+    /// The release of a grant that arrived after its acquire was abandoned. It inherits the acquire's permit,
+    /// so it is admitted however many acquires are abandoned at once.
+    Late,
+    Release,
+    Renewal,
+    /// The release of a dropped ticket.
+    Dropped,
+    /// A release that waits for the end of a minimum hold.
+    Deferred,
+}
+
+/// A client's request limits and current usage.
+#[derive(Debug)]
+pub(crate) struct Quotas {
+    max_pending: usize,
+    pending: [AtomicUsize; 6],
+    compensations: mpsc::UnboundedSender<Compensation>,
+    now: fn() -> u64,
+}
+
+/// A permit for one pending request.
+pub(crate) struct Permit {
+    quotas: Arc<Quotas>,
+    class: QuotaClass,
+}
+
+/// A release request.
+pub(crate) struct Release {
+    pub(crate) lock: Lock,
+    pub(crate) permit: Permit,
+    pub(crate) until: u64,
+}
+
+/// A background release.
+pub(crate) enum Compensation {
+    New(Release),
+    /// An in-flight release whose caller dropped the future.
+    InFlight(Lock, Background),
+    Orphan(Orphan),
+}
+
+/// A cancelled acquire whose outcome is unknown.
+pub(crate) struct Orphan {
+    pub(crate) key: Arc<str>,
+    pub(crate) owner: u64,
+    pub(crate) permit: Permit,
+    pub(crate) until: u64,
+}
+
+/// A release future that only logs its outcome.
+pub(crate) type Background = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+impl Release {
+    pub(crate) fn new(permit: Permit, lock: Lock) -> Self {
+        let until = (permit.quotas.now)().saturating_add(RELEASE_TIMEOUT);
+        Self { lock, permit, until }
+    }
+}
+
+impl Quotas {
+    pub(crate) fn new(
+        max_pending: usize,
+        compensations: mpsc::UnboundedSender<Compensation>,
+        now: fn() -> u64,
+    ) -> Self {
+        Self { max_pending, pending: Default::default(), compensations, now }
+    }
+
+    pub(crate) const fn max_pending(&self) -> usize {
+        self.max_pending
+    }
+
+    /// Returns a permit, or `None` if the limit is reached.
+    pub(crate) fn admit(self: &Arc<Self>, class: QuotaClass) -> Option<Permit> {
+        let permit = self.admit_unbounded(class);
+        let (pending, limit) = match class {
+            QuotaClass::Acquire => {
+                (self.pending(QuotaClass::Acquire) + self.pending(QuotaClass::Late), self.max_pending)
+            }
+            QuotaClass::Late | QuotaClass::Release | QuotaClass::Renewal => {
+                (self.pending(class), self.max_pending)
+            }
+            QuotaClass::Dropped | QuotaClass::Deferred => (self.pending(class), MAX_DROPPED),
+        };
+        (pending <= limit).then_some(permit)
+    }
+
+    /// Returns a permit regardless of the limit, for requests that are bounded elsewhere.
+    pub(crate) fn admit_unbounded(self: &Arc<Self>, class: QuotaClass) -> Permit {
+        self.count(class).fetch_add(1, Ordering::AcqRel);
+        Permit { quotas: Arc::clone(self), class }
+    }
+
+    /// Returns the number of pending requests, including records of unanswered ones.
+    pub(crate) fn pending(&self, class: QuotaClass) -> usize {
+        self.count(class).load(Ordering::Acquire)
+    }
+
+    const fn count(&self, class: QuotaClass) -> &AtomicUsize {
+        let [acquires, late, releases, renewals, dropped, deferred] = &self.pending;
+        match class {
+            QuotaClass::Acquire => acquires,
+            QuotaClass::Late => late,
+            QuotaClass::Release => releases,
+            QuotaClass::Renewal => renewals,
+            QuotaClass::Dropped => dropped,
+            QuotaClass::Deferred => deferred,
+        }
+    }
+
+    /// Releases the lock of a dropped ticket.
+    pub(crate) fn release_in_background(self: &Arc<Self>, lock: Lock) {
+        match self.admit(QuotaClass::Dropped) {
+            Some(permit) => self.compensate(Compensation::New(Release::new(permit, lock))),
+            None => tracing::warn!(
+                key = &*lock.key,
+                token = lock.token,
+                "too many tickets dropped at once; lock stays held until its lease expires"
+            ),
+        }
+    }
+
+    /// Releases the locks of all tickets. No limit applies: the number of tickets bounds the work.
+    pub(crate) fn release_all(self: &Arc<Self>, locks: impl IntoIterator<Item = Lock>) {
+        for lock in locks {
+            let permit = self.admit_unbounded(QuotaClass::Dropped);
+            self.compensate(Compensation::New(Release::new(permit, lock)));
+        }
+    }
+
+    /// Verifies a cancelled acquire in the background, and releases any grant. It takes the place of that
+    /// acquire in the quota, so no limit applies.
+    pub(crate) fn resolve_orphan(self: &Arc<Self>, key: &Arc<str>, owner: u64) {
+        let (permit, until) =
+            (self.admit_unbounded(QuotaClass::Late), (self.now)().saturating_add(RELEASE_TIMEOUT));
+        self.compensate(Compensation::Orphan(Orphan { key: Arc::clone(key), owner, permit, until }));
+    }
+
+    /// Queues a background release. If the client is closed, the lock stays held until its lease expires.
+    pub(crate) fn compensate(&self, compensation: Compensation) {
+        if let Err(unsent) = self.compensations.send(compensation)
+            && let Compensation::New(Release { lock, .. }) | Compensation::InFlight(lock, _) = &unsent.0
+        {
+            tracing::warn!(
+                key = &*lock.key,
+                token = lock.token,
+                "client is closed; unreleased lock stays held until its lease expires"
+            );
+        }
+    }
+}
+
+impl Permit {
+    pub(crate) fn quotas(&self) -> Arc<Quotas> {
+        Arc::clone(&self.quotas)
+    }
+
+    /// Releases an unclaimed grant, reusing the permit of its acquire.
+    pub(crate) fn release_in_background(mut self, lock: Lock) {
+        let quotas = Arc::clone(&self.quotas);
+        quotas.count(QuotaClass::Late).fetch_add(1, Ordering::AcqRel);
+        quotas.count(self.class).fetch_sub(1, Ordering::AcqRel);
+        self.class = QuotaClass::Late;
+        quotas.compensate(Compensation::New(Release::new(self, lock)));
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        self.quotas.count(self.class).fetch_sub(1, Ordering::AcqRel);
+    }
+}
+
+impl fmt::Debug for Permit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Permit").field(&self.class).finish()
+    }
+}

@@ -1,0 +1,42 @@
+//! The client's injectable dependencies: clock, randomness, transport and task wrapper.
+//!
+//! Production code uses the system's. A simulation supplies its own and runs the client on a tokio runtime
+//! with virtual time, which drives all delays and timeouts.
+
+use std::future::Future;
+use std::io;
+use std::pin::Pin;
+
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use crate::system::clock;
+
+/// A background task of the client.
+pub type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// A byte stream to a server.
+pub trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> ByteStream for S {}
+
+/// A connection attempt.
+pub type Connecting = Pin<Box<dyn Future<Output = io::Result<Box<dyn ByteStream>>> + Send>>;
+
+/// The client's injectable dependencies.
+#[derive(Clone, Copy, Debug)]
+pub struct Environment {
+    /// Returns nanoseconds on a monotonic clock that advances during suspend.
+    pub now: fn() -> u64,
+    /// Returns a uniformly random number. It seeds the owner IDs, which must not collide between clients.
+    pub random: fn() -> u64,
+    /// Connects to `host:port`. `None` uses TCP, with TLS if configured.
+    pub connect: Option<fn(&str) -> Connecting>,
+    /// Wraps each task before it is spawned.
+    pub task: fn(Task) -> Task,
+}
+
+impl Environment {
+    /// The production environment.
+    pub(crate) const SYSTEM: Self =
+        Self { now: clock::now, random: rand::random, connect: None, task: |task| task };
+}

@@ -1,0 +1,6 @@
+//! Operating system services: the clock, threads and fork handling.
+
+pub(crate) mod clock;
+pub(crate) mod environment;
+pub(crate) mod fork;
+pub(crate) mod threads;

@@ -1,0 +1,224 @@
+//! Detailed connection errors, for diagnostics.
+
+use std::error::Error as StdError;
+use std::fmt;
+use std::io;
+use std::sync::Arc;
+
+use ticketing_inputs::Invisible;
+use ticketing_protocol::handshake::{BadHandshake, Domain};
+use ticketing_protocol::{Malformed, Reason};
+
+use crate::types::error_kind::ErrorKind;
+
+/// Why a connection failed to open or was closed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ConnectionError {
+    #[error("cannot resolve host name")]
+    Resolve(#[source] io::Error),
+    #[error("host name resolved to no addresses")]
+    NoAddress,
+    #[error("cannot connect")]
+    Connect(#[source] io::Error),
+    #[error("no {0} within 5 s{advice}", advice = .0.advice())]
+    Timeout(Stage),
+    #[error("no {0} yet{advice}", advice = .0.advice())]
+    NotYet(Stage),
+    #[error("the server closed the connection before its {0}{advice}", advice = .0.advice())]
+    ClosedBefore(Stage),
+    #[error("TLS handshake failed")]
+    Tls(#[source] io::Error),
+    #[error("invalid handshake")]
+    Handshake(#[source] BadHandshake),
+    #[error("authentication failed: the client secret does not match the server's{}", hint(.0))]
+    AuthFailed(Option<Invisible>),
+    #[error("authentication failed: the server requires a client secret, and none is set")]
+    SecretRequired,
+    #[error("wrong fencing domain: the server has {found}, expected {expected}")]
+    WrongDomain { expected: Domain, found: DomainText },
+    #[error(
+        "mismatched servers: this server and {0} are not in the same cluster and would grant the same locks \
+         independently; configure the nodes of one cluster, or one standalone server"
+    )]
+    MismatchedServers(Arc<str>),
+    #[error(
+        "the server is not granting locks yet (not_active): it is waiting for old leases to expire, or its \
+         cluster has no quorum or is not initialized; see the server log"
+    )]
+    NotActive,
+    #[error("the server rejected the connection: {0}")]
+    Refused(Box<str>),
+    #[error("the server closed the connection")]
+    Closed,
+    #[error("I/O error")]
+    Io(#[source] io::Error),
+    #[error("protocol violation by the server")]
+    Malformed(#[source] Malformed),
+    #[error("unsolicited response from the server ({0})")]
+    Unsolicited(&'static str),
+    #[error("no data received for 6 s while requests were pending")]
+    ReadTimeout,
+    #[error("the leader changed and this server left requests unanswered")]
+    LeaderChanged,
+    #[error("idle connection did not respond to a probe")]
+    ProbeTimeout,
+    #[error("connection was silent while the server responded on a new one")]
+    Replaced,
+    #[error("write stalled for 5 s")]
+    WriteTimeout,
+    #[error("timed out waiting for a response")]
+    Overdue,
+    #[error("the server reports {0} as the leader")]
+    Elsewhere(Box<str>, #[source] LeaderUnreachable),
+    #[error("the cluster has no leader: an election is in progress, or a quorum of its nodes is unreachable")]
+    NoLeader,
+    #[error("the server is no longer advertised by any node")]
+    Retired,
+    #[error("client was closed")]
+    Stopped,
+    #[error("client runtime shut down")]
+    RuntimeShutdown,
+}
+
+/// Why the client has no session with the leader.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LeaderUnreachable {
+    #[error("the leader is unreachable from this client")]
+    Failed(#[source] Arc<At<ConnectionError>>),
+    #[error("that node denies being the leader")]
+    Denied,
+    #[error("the leader is not a configured address, and the client is restricted to configured addresses")]
+    NotConfigured,
+    #[error("not connected to the leader yet")]
+    NotYet,
+}
+
+/// A stage of connection setup.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Stage {
+    Connection,
+    Tls,
+    Greeting,
+    FirstFrame,
+}
+
+impl Stage {
+    /// A suffix for errors at this stage.
+    const fn advice(self) -> &'static str {
+        match self {
+            Self::Greeting => " (check the port and whether it requires TLS)",
+            Self::Connection | Self::Tls | Self::FirstFrame => "",
+        }
+    }
+}
+
+impl fmt::Display for Stage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Connection => "connection",
+            Self::Tls => "TLS handshake",
+            Self::Greeting => "greeting",
+            Self::FirstFrame => "first frame",
+        })
+    }
+}
+
+/// Displays the domain that a server reported, if any.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DomainText(Option<Domain>);
+
+impl From<Option<Domain>> for DomainText {
+    fn from(domain: Option<Domain>) -> Self {
+        Self(domain)
+    }
+}
+
+impl fmt::Display for DomainText {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            Some(domain) => domain.fmt(f),
+            None => f.write_str("(none)"),
+        }
+    }
+}
+
+impl ConnectionError {
+    /// Converts the reason in an `E` frame.
+    pub(crate) fn refused(reason: &str) -> Self {
+        match Reason::parse(reason) {
+            Some(Reason::AuthFailed) => Self::AuthFailed(None),
+            Some(Reason::NotActive) => Self::NotActive,
+            Some(_) | None => Self::Refused(reason.into()),
+        }
+    }
+
+    /// Returns the kind if this is a configuration error, which retrying cannot fix.
+    pub(crate) const fn configuration(&self) -> Option<ErrorKind> {
+        match self {
+            Self::AuthFailed(_) | Self::SecretRequired => Some(ErrorKind::Auth),
+            Self::Tls(_) => Some(ErrorKind::Tls),
+            Self::WrongDomain { .. } | Self::MismatchedServers(_) => Some(ErrorKind::WrongDomain),
+            Self::Resolve(_)
+            | Self::NoAddress
+            | Self::Connect(_)
+            | Self::Timeout(_)
+            | Self::NotYet(_)
+            | Self::ClosedBefore(_)
+            | Self::Handshake(_)
+            | Self::NotActive
+            | Self::Refused(_)
+            | Self::Closed
+            | Self::Io(_)
+            | Self::Malformed(_)
+            | Self::Unsolicited(_)
+            | Self::ReadTimeout
+            | Self::ProbeTimeout
+            | Self::Replaced
+            | Self::LeaderChanged
+            | Self::WriteTimeout
+            | Self::Overdue
+            | Self::Elsewhere(..)
+            | Self::NoLeader
+            | Self::Retired
+            | Self::Stopped
+            | Self::RuntimeShutdown => None,
+        }
+    }
+}
+
+/// Formats the hint about invisible characters in a rejected secret.
+fn hint(invisible: &Option<Invisible>) -> String {
+    invisible.map(|invisible| format!("; {invisible}")).unwrap_or_default()
+}
+
+/// A value tagged with a server address.
+#[derive(Debug)]
+pub(crate) struct At<T> {
+    /// The address as configured, or as advertised by a server.
+    pub address: Arc<str>,
+    /// The tagged value.
+    pub what: T,
+}
+
+impl<T: fmt::Display> fmt::Display for At<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.address, self.what)
+    }
+}
+
+impl<T: std::error::Error> std::error::Error for At<T> {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        self.what.source()
+    }
+}
+
+/// Formats an error and its source chain on one line.
+pub(crate) fn chain(error: &dyn StdError) -> String {
+    let mut text = error.to_string();
+    let mut next = error.source();
+    while let Some(source) = next {
+        text = format!("{text}: {source}");
+        next = source.source();
+    }
+    text
+}
