@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import picture
+import plot
 import results
 import servers
 
@@ -163,7 +163,7 @@ def main() -> int:
     if arguments.plot:
         what = f"{arguments.tasks} tasks share {arguments.keys} locks. Medians of {rounds} rounds."
         named = {f"{each.language}: {each.name}".replace("`", ""): row for each, row in rows.items()}
-        arguments.plot.write_text(picture.draw(named, "Ticketing", what))
+        arguments.plot.write_text(plot.draw(named, "Ticketing", what))
     for contender, number in violations.items():
         if number:
             print(f"{contender.language}, {contender.name}: mutual exclusion violations: {number}", file=sys.stderr)

@@ -49,7 +49,8 @@ impl Workload {
 pub(crate) struct Comparison {
     pub(crate) workload: &'static str,
     pub(crate) product: Figures,
-    pub(crate) floor: Figures,
+    #[serde(rename = "floor")]
+    pub(crate) baseline: Figures,
     pub(crate) verdict: Finding,
 }
 
@@ -58,18 +59,18 @@ pub(crate) fn measure(workload: Workload, stage: &Stage) -> Result<Comparison> {
     let cycles = workload.cycles(&stage.plan).to_string();
     let server = stage.server()?;
     let server_address = server.addr().to_string();
-    let (_floor_server, floor_address) = stage.floor_server()?;
-    let floor_address = floor_address.to_string();
+    let (_baseline_server, baseline_address) = stage.baseline_server()?;
+    let baseline_address = baseline_address.to_string();
     let this = env::current_exe()?;
     let product = ["--server", &server_address, "--json", "bench", workload.name(), "--cycles", &cycles];
-    let floor = ["floor-client", &floor_address, "--tasks", workload.tasks(), "--cycles", &cycles];
+    let baseline = ["baseline-client", &baseline_address, "--tasks", workload.tasks(), "--cycles", &cycles];
     let mut rounds: Vec<(Figures, Figures)> = Vec::new();
     for _ in 0..stage.plan.rounds {
         stage.step(workload.name());
-        rounds.push((process::json(&stage.ticketing, &product)?, process::json(&this, &floor)?));
+        rounds.push((process::json(&stage.ticketing, &product)?, process::json(&this, &baseline)?));
     }
     let ratio = |of: fn(&Figures) -> f64| {
-        median(rounds.iter().map(|(product, floor)| of(product) / of(floor)).collect())
+        median(rounds.iter().map(|(product, baseline)| of(product) / of(baseline)).collect())
     };
     let verdict = match workload {
         Workload::Contended | Workload::OwnKey => Finding::new(
@@ -85,11 +86,11 @@ pub(crate) fn measure(workload: Workload, stage: &Stage) -> Result<Comparison> {
             Target::AtMost(1.5),
         ),
     };
-    let (product, floor): (Vec<_>, Vec<_>) = rounds.into_iter().unzip();
+    let (product, baseline): (Vec<_>, Vec<_>) = rounds.into_iter().unzip();
     Ok(Comparison {
         workload: workload.name(),
         product: Figures::median(&product),
-        floor: Figures::median(&floor),
+        baseline: Figures::median(&baseline),
         verdict,
     })
 }

@@ -34,7 +34,7 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
     standalone.iter().try_for_each(|server| stage.share_cores(server.pid()))?;
     let clusters: [Cluster; 2] = [start(stage, false)?, start(stage, true)?];
     let [memory_nodes, disk_nodes] = clusters.each_ref().map(Cluster::clients);
-    let (_echo, echo) = stage.floor_server()?;
+    let (_echo, echo) = stage.baseline_server()?;
 
     let mut rounds = Vec::new();
     for _ in 0..stage.plan.rounds {
@@ -43,7 +43,7 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
         let many = |servers| stage.bench(servers, &["contended"], MANY * stage.plan.durable_cycles);
         rounds.push(Round {
             appends_us: COMMITS * append_us(directory.path(), stage.plan.durable_cycles)?,
-            echo: floor(&echo.to_string(), stage.plan.durable_cycles)?,
+            echo: baseline(&echo.to_string(), stage.plan.durable_cycles)?,
             standalone: Results { one: one(&disk)?, many: many(&disk)?, in_memory: many(&memory)? },
             nodes: Results {
                 one: one(&disk_nodes)?,
@@ -142,8 +142,8 @@ impl Results {
 }
 
 /// Measures one task against the echo server.
-fn floor(echo: &str, cycles: u64) -> Result<Figures> {
-    let args = ["floor-client", echo, "--tasks", "1", "--cycles", &cycles.to_string()];
+fn baseline(echo: &str, cycles: u64) -> Result<Figures> {
+    let args = ["baseline-client", echo, "--tasks", "1", "--cycles", &cycles.to_string()];
     process::json(&env::current_exe()?, &args)
 }
 

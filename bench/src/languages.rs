@@ -1,5 +1,5 @@
 //! Compares each SDK with the Rust client on the same workloads and server. Programs that only
-//! exchange frames with the [baseline](crate::floor) echo server show each language's upper bound.
+//! exchange frames with the [baseline](crate::baseline) echo server show each language's upper bound.
 
 use std::path::Path;
 
@@ -62,7 +62,7 @@ pub(crate) fn read(file: &Path) -> Result<Vec<Client>> {
 pub(crate) fn measure(stage: &Stage, clients: &[Client]) -> Result<Vec<Finding>> {
     let server = stage.server()?;
     stage.share_cores(server.pid())?;
-    let (echo, echo_address) = stage.floor_server()?;
+    let (echo, echo_address) = stage.baseline_server()?;
     stage.share_cores(echo.pid())?;
     let servers = Servers { server: server.addr().to_string(), echo: echo_address.to_string() };
     let cycles = (LONGER * stage.plan.cycles).to_string();

@@ -1,12 +1,12 @@
-//! Benchmarks of Ticketing, with a bare echo server and client as the baseline (see [`floor`]).
+//! Benchmarks of Ticketing, with a bare echo server and client as the baseline (see [`baseline`]).
 
+mod baseline;
 mod cluster;
 mod comparison;
 mod cores;
 mod disks;
 mod failover;
 mod figures;
-mod floor;
 mod languages;
 mod plan;
 mod process;
@@ -95,9 +95,9 @@ struct Run {
 #[derive(Debug, Subcommand)]
 enum Role {
     /// Run the baseline echo server, which prints its address.
-    FloorServer,
+    BaselineServer,
     /// Run the baseline echo client, which prints its results.
-    FloorClient {
+    BaselineClient {
         /// The echo server's address.
         address: SocketAddr,
         /// Concurrent tasks.
@@ -217,10 +217,10 @@ fn main() -> Result<ExitCode> {
     let Cli { run, role } = Cli::parse();
     match role {
         None => measure(&run),
-        Some(Role::FloorServer) => floor_server().map(|()| ExitCode::SUCCESS),
-        Some(Role::FloorClient { address, tasks, cycles }) => {
+        Some(Role::BaselineServer) => baseline_server().map(|()| ExitCode::SUCCESS),
+        Some(Role::BaselineClient { address, tasks, cycles }) => {
             let runtime = runtime::Builder::new_current_thread().enable_io().build()?;
-            let figures = runtime.block_on(floor::client::run(address, tasks, cycles))?;
+            let figures = runtime.block_on(baseline::client::run(address, tasks, cycles))?;
             writeln!(stdout(), "{}", serde_json::to_string(&figures)?)?;
             Ok(ExitCode::SUCCESS)
         }
@@ -289,14 +289,14 @@ fn measure(run: &Run) -> Result<ExitCode> {
     Ok(if report.missed() + failed > 0 { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
-fn floor_server() -> Result<()> {
+fn baseline_server() -> Result<()> {
     process::end_with_parent();
     // One thread, because with two a request sometimes waits for the other to wake up.
     let runtime = runtime::Builder::new_current_thread().enable_io().build()?;
     runtime.block_on(async {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         writeln!(stdout(), "{}", listener.local_addr()?)?;
-        Ok(floor::server::serve(listener).await?)
+        Ok(baseline::server::serve(listener).await?)
     })
 }
 

@@ -31,9 +31,9 @@ impl Drop for Helper {
 }
 
 /// Starts the echo server and returns its address.
-pub(crate) fn floor_server() -> Result<(Helper, SocketAddr)> {
+pub(crate) fn baseline_server() -> Result<(Helper, SocketAddr)> {
     let mut command = Command::new(env::current_exe()?);
-    command.arg("floor-server").stdin(Stdio::piped()).stdout(Stdio::piped());
+    command.arg("baseline-server").stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut helper = Helper(command.spawn().context("cannot start the echo server")?);
     let stdout = helper.0.stdout.take().context("cannot capture the echo server's stdout")?;
     let mut line = String::new();

@@ -105,13 +105,13 @@ impl fmt::Display for Report {
                 "target",
                 "",
             ]);
-            for Comparison { workload, product, floor, verdict } in &self.comparisons {
+            for Comparison { workload, product, baseline, verdict } in &self.comparisons {
                 table.add_row([
                     (*workload).to_owned(),
                     Number(product.cycles_per_sec).to_string(),
-                    Number(floor.cycles_per_sec).to_string(),
+                    Number(baseline.cycles_per_sec).to_string(),
                     format!("{:.0} / {:.0}", product.p50_us, product.p99_us),
-                    format!("{:.0} / {:.0}", floor.p50_us, floor.p99_us),
+                    format!("{:.0} / {:.0}", baseline.p50_us, baseline.p99_us),
                     format!("{}: {} {}", verdict.what, Number(verdict.value), verdict.unit),
                     verdict.target(),
                     verdict.verdict(self.judged).to_owned(),

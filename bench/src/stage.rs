@@ -72,8 +72,8 @@ impl Stage {
     }
 
     /// Starts an echo server on the servers' cores and returns its address.
-    pub(crate) fn floor_server(&self) -> Result<(Helper, SocketAddr)> {
-        let (helper, address) = process::floor_server()?;
+    pub(crate) fn baseline_server(&self) -> Result<(Helper, SocketAddr)> {
+        let (helper, address) = process::baseline_server()?;
         self.cores.give_to_server(helper.pid())?;
         Ok((helper, address))
     }
