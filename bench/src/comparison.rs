@@ -77,7 +77,8 @@ pub(crate) fn measure(workload: Workload, stage: &Stage) -> Result<Comparison> {
             "throughput vs. baseline",
             100.0 * ratio(|figures| figures.cycles_per_sec),
             "%",
-            Target::AtLeast(50.0),
+            // The baseline has no counterpart to waiting in a queue.
+            if matches!(workload, Workload::OwnKey) { Target::AtLeast(50.0) } else { Target::None },
         ),
         Workload::Sequential => Finding::new(
             "p50 latency vs. baseline",

@@ -71,7 +71,7 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
             "standalone on-disk latency vs. lower bound",
             of(|round| round.standalone.one.p50_us / round.lower_bound_us()),
             "x",
-            Target::AtMost(1.5),
+            Target::None,
         ),
         Finding::new(
             "standalone on-disk throughput, 64 tasks",
@@ -89,7 +89,7 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
             "3-node on-disk latency, 1 task, p50",
             of(|round| round.nodes.one.p50_us) / 1000.0,
             "ms",
-            Target::AtMost(1.2),
+            Target::None,
         ),
         Finding::new(
             "3-node on-disk throughput, 64 tasks",

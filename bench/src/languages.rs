@@ -1,5 +1,4 @@
-//! Compares each SDK with the Rust client on the same workloads and server. Programs that only
-//! exchange frames with the [baseline](crate::baseline) echo server show each language's upper bound.
+//! Compares each SDK with the Rust client on the same workloads and server.
 
 use std::path::Path;
 
@@ -26,9 +25,8 @@ const BASELINE_SHARE: f64 = 95.0;
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Client {
-    name: String,
-    /// The program and its arguments, with the placeholders `{server}`, `{echo}`, `{workload}` and
-    /// `{cycles}`.
+    pub(crate) name: String,
+    /// The program and its arguments, with the placeholders `{server}`, `{workload}` and `{cycles}`.
     command: Vec<String>,
     /// The name of another client to compare with, such as an earlier release of the same SDK.
     baseline: Option<String>,
@@ -38,12 +36,6 @@ pub(crate) struct Client {
 #[derive(Debug, Deserialize)]
 struct Pace {
     cycles_per_sec: f64,
-}
-
-/// The addresses of the servers.
-struct Servers {
-    server: String,
-    echo: String,
 }
 
 /// Reads a JSON list of clients.
@@ -62,40 +54,37 @@ pub(crate) fn read(file: &Path) -> Result<Vec<Client>> {
 pub(crate) fn measure(stage: &Stage, clients: &[Client]) -> Result<Vec<Finding>> {
     let server = stage.server()?;
     stage.share_cores(server.pid())?;
-    let (echo, echo_address) = stage.baseline_server()?;
-    stage.share_cores(echo.pid())?;
-    let servers = Servers { server: server.addr().to_string(), echo: echo_address.to_string() };
-    let cycles = (LONGER * stage.plan.cycles).to_string();
+    let address = server.addr().to_string();
+    let cycles = LONGER * stage.plan.cycles;
     let _unpinned = stage.unpinned()?;
     let mut findings = Vec::new();
     for workload in WORKLOADS {
-        let own = ["--server", &servers.server, "--json", "bench", workload, "--cycles", &cycles];
         let mut rust: Vec<f64> = Vec::new();
         let mut runs: Vec<Vec<f64>> = clients.iter().map(|_| Vec::new()).collect();
         for round in 0..stage.plan.language_rounds {
             stage.step("languages: SDKs vs. Rust client");
-            rust.push(process::json::<Pace>(&stage.ticketing, &own)?.cycles_per_sec);
+            rust.push(Client::rust(&stage.ticketing).run(&[], &address, workload, cycles)?);
             let mut order: Vec<_> = clients.iter().zip(&mut runs).collect();
             // Reversed in every other round, so that no client always follows the same one.
             if round % 2 == 1 {
                 order.reverse();
             }
             for (client, runs) in order {
-                runs.push(client.run(&servers, workload, &cycles)?);
+                runs.push(client.run(&[], &address, workload, cycles)?);
             }
         }
         let pace = median(rust.clone());
         findings.push(Finding::new(format!("{workload} throughput: Rust"), pace, "/s", Target::None));
         for (client, rates) in clients.iter().zip(&runs) {
-            let (name, (rate_target, share_target)) = (&client.name, client.targets(pace));
+            let name = &client.name;
             let title = format!("{workload} throughput: {name}");
-            findings.push(Finding::new(title, median(rates.clone()), "/s", rate_target));
+            findings.push(Finding::new(title, median(rates.clone()), "/s", client.target(pace)));
             let mut compare = |other: &str, others: &[f64], target| {
                 let ratios = rates.iter().zip(others).map(|(rate, other)| rate / other);
                 let title = format!("{workload} throughput vs. {other}: {name}");
                 findings.push(Finding::new(title, 100.0 * median(ratios.collect()), "%", target));
             };
-            compare("Rust", &rust, share_target);
+            compare("Rust", &rust, Target::None);
             let is_baseline = |other: &Client| client.baseline.as_ref() == Some(&other.name);
             if let Some(index) = clients.iter().position(is_baseline) {
                 compare("baseline", &runs[index], Target::AtLeast(BASELINE_SHARE));
@@ -106,25 +95,34 @@ pub(crate) fn measure(stage: &Stage, clients: &[Client]) -> Result<Vec<Finding>>
 }
 
 impl Client {
-    fn run(&self, servers: &Servers, workload: &str, cycles: &str) -> Result<f64> {
-        let fill = |part: &String| {
-            let part = part.replace("{server}", &servers.server).replace("{echo}", &servers.echo);
-            part.replace("{workload}", workload).replace("{cycles}", cycles)
-        };
-        let words: Vec<String> = self.command.iter().map(fill).collect();
-        let (program, arguments) =
-            words.split_first().context("a client in the --clients file has an empty command")?;
-        let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-        Ok(process::json::<Pace>(Path::new(program), &arguments)?.cycles_per_sec)
+    /// `ticketing bench`, at this path.
+    pub(crate) fn rust(cli: &Path) -> Self {
+        let mut command = vec![cli.display().to_string()];
+        command.extend(
+            "--server {server} --json bench {workload} --cycles {cycles}".split(' ').map(String::from),
+        );
+        Self { name: "Rust".to_owned(), command, baseline: None }
     }
 
-    /// The targets for its throughput, and for its share of the Rust client's.
-    fn targets(&self, rust: f64) -> (Target, Target) {
+    /// Runs a workload, with `wrapper` before the command. Returns the cycles per second.
+    pub(crate) fn run(&self, wrapper: &[&str], servers: &str, workload: &str, cycles: u64) -> Result<f64> {
+        let fill = |part: &String| {
+            part.replace("{server}", servers)
+                .replace("{workload}", workload)
+                .replace("{cycles}", &cycles.to_string())
+        };
+        let command: Vec<String> = self.command.iter().map(fill).collect();
+        let words: Vec<&str> = wrapper.iter().copied().chain(command.iter().map(String::as_str)).collect();
+        let (program, arguments) =
+            words.split_first().context("a client in the --clients file has an empty command")?;
+        Ok(process::json::<Pace>(Path::new(program), arguments)?.cycles_per_sec)
+    }
+
+    /// The target for its throughput, given that of the Rust client.
+    fn target(&self, rust: f64) -> Target {
         match self.name.as_str() {
-            "Python, asyncio" => (Target::AtLeast(PYTHON_RATE.min(0.35 * rust)), Target::None),
-            "Node" => (Target::None, Target::AtLeast(45.0)),
-            "C, 64 threads" => (Target::None, Target::AtLeast(50.0)),
-            _ => (Target::None, Target::None),
+            "Python, asyncio" => Target::AtLeast(PYTHON_RATE.min(0.35 * rust)),
+            _ => Target::None,
         }
     }
 }

@@ -4,6 +4,7 @@ mod baseline;
 mod cluster;
 mod comparison;
 mod cores;
+mod costs;
 mod disks;
 mod failover;
 mod figures;
@@ -15,6 +16,7 @@ mod releases;
 mod report;
 mod revocation;
 mod scale;
+mod sizing;
 mod stage;
 
 use std::io::{Write as _, stderr, stdout};
@@ -144,6 +146,14 @@ enum Part {
     Languages,
     /// This server version vs. another. Requires `--other-server`.
     Releases,
+    /// Total memory of servers under load. Not run by default.
+    Memory,
+    /// Write volume and data directory size. Not run by default.
+    DiskUsage,
+    /// Throughput by round-trip time between nodes. Not run by default.
+    Network,
+    /// CPU time, context switches and system calls per cycle. Requires perf and root. Not run by default.
+    Costs,
 }
 
 /// External programs to measure.
@@ -160,7 +170,7 @@ impl Part {
             Self::Held => 1 + plan.rounds,
             Self::Waiters => 4,
             Self::Places => 2,
-            Self::Idle => 1,
+            Self::Idle | Self::Memory | Self::DiskUsage | Self::Network | Self::Costs => 1,
             Self::Cluster => 2 * plan.rounds,
             Self::Durable => plan.rounds,
             Self::Failover => plan.failovers,
@@ -169,6 +179,11 @@ impl Part {
             Self::Languages => 2 * plan.language_rounds,
             Self::Releases => releases::steps(plan.rounds),
         }
+    }
+
+    /// Whether it runs only if `--only` names it.
+    const fn is_optional(self) -> bool {
+        matches!(self, Self::Memory | Self::DiskUsage | Self::Network | Self::Costs)
     }
 
     /// Whether to run without spinners. They delay the kernel threads that complete disk I/O, which
@@ -183,7 +198,7 @@ impl Part {
                 | Self::Revocation
                 | Self::Languages
                 | Self::Releases
-        )
+        ) || self.is_optional()
     }
 
     fn measure(self, stage: &Stage, report: &mut Report, others: &Others, keep_awake: bool) -> Result<()> {
@@ -203,6 +218,10 @@ impl Part {
             Self::Revocation => report.findings.extend(revocation::measure(stage)?),
             Self::Growth => report.findings.extend(scale::growth::measure(stage)?),
             Self::Languages => report.findings.extend(languages::measure(stage, &others.clients)?),
+            Self::Memory => report.findings.extend(sizing::memory::measure(stage)?),
+            Self::DiskUsage => report.findings.extend(sizing::disk::measure(stage)?),
+            Self::Network => report.findings.extend(sizing::network::measure(stage)?),
+            Self::Costs => report.findings.extend(costs::measure(stage, &others.clients)?),
             Self::Releases => {
                 let other =
                     others.release.as_ref().context("--only releases requires --other-server FILE")?;
@@ -234,7 +253,7 @@ fn main() -> Result<ExitCode> {
 }
 
 fn measure(run: &Run) -> Result<ExitCode> {
-    ensure!(!cfg!(debug_assertions), "debug builds are not representative: add --release");
+    ensure!(run.quick || !cfg!(debug_assertions), "debug builds are not representative: add --release");
     let mut plan = if run.quick { Plan::QUICK } else { Plan::FULL };
     if let Some(rounds) = run.rounds {
         (plan.rounds, plan.language_rounds) = (rounds, rounds);
@@ -250,6 +269,7 @@ fn measure(run: &Run) -> Result<ExitCode> {
     let is_possible = |part: &&Part| {
         (**part != Part::Languages || !others.clients.is_empty())
             && (**part != Part::Releases || others.release.is_some())
+            && (!part.is_optional() || run.only.contains(part))
     };
     let parts: Vec<Part> = all.iter().filter(is_possible).copied().collect();
     ensure!(

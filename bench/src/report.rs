@@ -39,6 +39,11 @@ impl Finding {
         Self { what: what.into(), value, unit, target }
     }
 
+    /// A size without a target.
+    pub(crate) fn mebibytes(what: String, bytes: u64) -> Self {
+        Self::new(what, bytes as f64 / f64::from(1 << 20), "MiB", Target::None)
+    }
+
     fn is_missed(&self) -> bool {
         // NaN counts as a miss.
         self.value.is_nan()

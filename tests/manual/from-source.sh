@@ -46,7 +46,7 @@ follow docs/deployment.md "--root" "1!d; s|/usr/local|$work/system|"
 "$work/system/bin/ticketing-server" --version
 
 step sizing
-follow docs/sizing.md sizing.py "s/^sudo chrt -r 1 //"
+follow docs/sizing.md ticketing-bench "s/$/ --quick/"
 
 step Python
 PATH=$work/client/bin:$PATH follow README.md "pip install"

@@ -42,24 +42,21 @@ fn clients(python: &Path, node: &Path, c: &Path) -> Result<String> {
         let arguments = "--server {server} --workload {workload} --cycles {cycles} --form ";
         command(&[python, &cycles_py], &(arguments.to_owned() + form))
     };
-    let node = |program: &str, arguments: &str| command(&[Path::new("node"), &node.join(program)], arguments);
     let clients = [
         ("Python, asyncio", python("asyncio")?),
         ("Python, uvloop", python("uvloop")?),
         ("Python, 64 threads", python("threads")?),
-        ("Node", node("bench.mjs", "{server} {workload} --cycles {cycles}")?),
-        ("Node, echo only", node("floor.mjs", "{echo} {cycles}")?),
-        ("C, 64 threads", command(&[&c.join("ticketing-c-cycles")], "{workload} 64 {cycles} {server}")?),
-        ("C, 64 threads, echo only", command(&[&c.join("ticketing-c-floor")], "{echo} {cycles}")?),
+        ("Node", command(&[Path::new("node"), node], "{server} {workload} --cycles {cycles}")?),
+        ("C, 64 threads", command(&[c], "{workload} 64 {cycles} {server}")?),
     ];
     let list = clients.map(|(name, command)| serde_json::json!({ "name": name, "command": command }));
     Ok(serde_json::Value::from(list.to_vec()).to_string())
 }
 
-/// Installs the addon and returns the directory of the benchmark programs.
+/// Installs the addon and returns the path of the benchmark program.
 fn node(release: &Path) -> Result<PathBuf> {
     install_release_addon(release)?;
-    Ok(paths::root().join("bindings/node/bench"))
+    Ok(paths::root().join("bindings/node/bench/bench.mjs"))
 }
 
 /// Installs the release build of the Node.js addon.
@@ -67,17 +64,16 @@ pub(crate) fn install_release_addon(release: &Path) -> Result<()> {
     node::install_addon(&release.join(format!("{DLL_PREFIX}ticketing_node{DLL_SUFFIX}")))
 }
 
-/// Compiles the benchmark programs and returns their directory.
+/// Compiles the benchmark program and returns its path.
 fn c(release: &Path) -> Result<PathBuf> {
     let package = paths::root().join("bindings/c");
     // The dynamic loader looks for the library by its soname.
     fs::copy(release.join("libticketing_c.so"), release.join("libticketing.so.1"))?;
-    for (source, program) in [("cycles.c", "ticketing-c-cycles"), ("floor.c", "ticketing-c-floor")] {
-        let mut compiler = Command::new("cc");
-        compiler.args(["-O2", "-pthread", "-o"]).arg(release.join(program));
-        compiler.arg(package.join("bench").join(source)).arg("-I").arg(package.join("include"));
-        compiler.arg("-L").arg(release).arg("-lticketing_c").arg("-Wl,-rpath").arg(release);
-        cargo::run(compiler.stdin(Stdio::null()))?;
-    }
-    Ok(release.to_owned())
+    let program = release.join("ticketing-c-cycles");
+    let mut compiler = Command::new("cc");
+    compiler.args(["-O2", "-pthread", "-o"]).arg(&program);
+    compiler.arg(package.join("bench/cycles.c")).arg("-I").arg(package.join("include"));
+    compiler.arg("-L").arg(release).arg("-lticketing_c").arg("-Wl,-rpath").arg(release);
+    cargo::run(compiler.stdin(Stdio::null()))?;
+    Ok(program)
 }

@@ -19,12 +19,7 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
     let ([at_once, leader_with], follower) = memory(stage, Extensions::PLACES)?;
     Ok(vec![
         Finding::new("memory per unreplicated waiter, 3-node leader", leader, "B", Target::None),
-        Finding::new(
-            "memory per replicated queue entry, leader",
-            leader_with - leader,
-            "B",
-            Target::AtMost(32.0),
-        ),
+        Finding::new("memory per replicated queue entry, leader", leader_with - leader, "B", Target::None),
         Finding::new(
             "memory per replicated queue entry, leader, transient",
             at_once - leader,

@@ -1,6 +1,6 @@
 //! A cluster of real server processes on loopback.
 
-use std::io::Write as _;
+use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
@@ -26,28 +26,37 @@ impl Cluster {
     /// Starts uninitialized nodes. If `durable`, each has a data directory.
     #[must_use]
     pub fn blank(nodes: usize, durable: bool) -> Self {
-        Self::uninitialized_with(&Server::builder(), nodes, durable)
+        Self::uninitialized_with(&Server::builder(), nodes, durable, Ok)
     }
 
-    fn uninitialized_with(server: &ServerBuilder, nodes: usize, durable: bool) -> Self {
+    fn uninitialized_with(
+        server: &ServerBuilder,
+        nodes: usize,
+        durable: bool,
+        proxy: impl Fn(SocketAddr) -> io::Result<SocketAddr>,
+    ) -> Self {
         let dir = tempfile::tempdir().expect("create a temporary directory");
         let secret = dir.path().join("peer-secret");
         let mut file = std::fs::File::create(&secret).expect("create the peer secret file");
         file.write_all(PEER_SECRET.as_bytes()).expect("write the peer secret");
-        let addrs = (0..2 * nodes).map(|_| free_addr()).collect::<Vec<_>>();
-        let member = |(name, addrs): (char, &[SocketAddr])| format!("{name}={}@{}", addrs[0], addrs[1]);
-        let slots = ('a'..).zip(addrs.chunks(2)).map(member).collect::<Vec<_>>().join(",");
-        let builders = ('a'..).zip(addrs.chunks(2)).map(|(name, addrs)| {
-            let builder = server
+        let (mut members, mut builders) = (Vec::new(), Vec::new());
+        for name in ('a'..).take(nodes).map(String::from) {
+            let (peer, client) = (free_addr(), free_addr());
+            let advertised = proxy(peer).expect("start the proxy");
+            members.push(format!("{name}={advertised}@{client}"));
+            let mut builder = server
                 .clone()
-                .args(["--cluster", &slots, "--slot", &name.to_string()])
-                .arg("--peer-secret-file")
+                .args(["--slot", &name, "--peer-secret-file"])
                 .arg(&secret)
-                .listen(addrs[1])
+                .listen(client)
                 .admin();
-            if durable { builder.data_dir(&dir.path().join(name.to_string())) } else { builder }
-        });
-        let builders = builders.collect::<Vec<_>>();
+            if advertised != peer {
+                builder = builder.args(["--peer-listen", &peer.to_string()]);
+            }
+            builders.push(if durable { builder.data_dir(&dir.path().join(name)) } else { builder });
+        }
+        let slots = members.join(",");
+        let builders: Vec<_> = builders.into_iter().map(|node| node.args(["--cluster", &slots])).collect();
         let nodes = builders.iter().map(|builder| Some(builder.start())).collect();
         Self { nodes, builders, slots, dir }
     }
@@ -62,18 +71,29 @@ impl Cluster {
     /// server.
     #[must_use]
     pub fn start_of(program: Option<&Path>, nodes: usize, durable: bool) -> Self {
-        Self::initialized_with(&Server::builder().program(program.map(Path::to_owned)), nodes, durable)
+        Self::initialized_with(&Server::builder().program(program.map(Path::to_owned)), nodes, durable, Ok)
     }
 
     /// Like [`Cluster::start`], with the longest election timeout, so that a one-second stall does not
     /// depose the leader.
     #[must_use]
     pub fn steady(nodes: usize, durable: bool) -> Self {
-        Self::initialized_with(&Server::builder().args(["--peer-round-trip", "500"]), nodes, durable)
+        Self::initialized_with(&Server::builder().args(["--peer-round-trip", "500"]), nodes, durable, Ok)
     }
 
-    fn initialized_with(server: &ServerBuilder, nodes: usize, durable: bool) -> Self {
-        let cluster = Self::uninitialized_with(server, nodes, durable);
+    /// Like [`Cluster::start`], in memory. `proxy` maps each node's peer address to the one that its peers dial.
+    #[must_use]
+    pub fn behind_proxies(nodes: usize, proxy: impl Fn(SocketAddr) -> io::Result<SocketAddr>) -> Self {
+        Self::initialized_with(&Server::builder(), nodes, false, proxy)
+    }
+
+    fn initialized_with(
+        server: &ServerBuilder,
+        nodes: usize,
+        durable: bool,
+        proxy: impl Fn(SocketAddr) -> io::Result<SocketAddr>,
+    ) -> Self {
+        let cluster = Self::uninitialized_with(server, nodes, durable, proxy);
         let (success, output) = cluster.init();
         assert!(success, "init failed: {output}");
         let _ = cluster.leader();

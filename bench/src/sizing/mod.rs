@@ -1,0 +1,6 @@
+//! The figures of docs/sizing.md. Servers have default settings and are not pinned.
+
+pub(crate) mod disk;
+mod load;
+pub(crate) mod memory;
+pub(crate) mod network;
