@@ -21,6 +21,10 @@ pub(crate) fn quick(report: &mut Report) {
     report.step_if("ruff", python::require(), || {
         cargo::run(python::tool("ruff")?.args(["check", "--no-cache"]))
     });
+    report.step_if("links", python::require(), || {
+        let flags = ["--offline", "--include-fragments", "--no-progress", "--extensions", "md"];
+        cargo::run(python::tool("lychee")?.args(flags).args([".", ".github"]))
+    });
     report.step_if("shellcheck", tools::require(&["shellcheck"]), || {
         let script = "shellcheck .ci/run tests/manual/*.sh tests/application/cli/*.sh \
                       deploy/*/*.sh deploy/debian/post* deploy/debian/prerm";

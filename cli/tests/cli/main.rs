@@ -10,7 +10,6 @@ mod election;
 mod exit_codes;
 mod failover;
 mod lease;
-mod links;
 mod lock;
 mod manual;
 mod min_hold;

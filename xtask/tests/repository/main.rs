@@ -1,7 +1,5 @@
 //! Checks of the repository as a whole.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test")]
 
-mod architecture;
-mod imports;
-mod manual;
+mod docs;
 mod suites;
