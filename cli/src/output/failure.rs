@@ -50,12 +50,12 @@ impl Failure {
         Self::new(Exit::System, format!("{what}: {error}"))
     }
 
-    /// A signal interrupted `ticketing` during `what`.
+    /// A signal cancelled `what`. This is how a standby normally stops, so the message does not read as a fault.
     pub(crate) fn interrupted(signal: i32, what: &str) -> Self {
         Self {
             code: exit::of_signal(signal),
             kind: "interrupted".to_owned(),
-            ..Self::new(Exit::System, format!("signal {signal} interrupted {what}"))
+            ..Self::new(Exit::System, format!("stopping on request (signal {signal}); cancelled {what}"))
         }
     }
 

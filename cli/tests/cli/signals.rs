@@ -84,6 +84,7 @@ fn signal_cancels_the_wait_and_leaves_the_queue() {
         wait_for_queue(&mut Raw::open_extended(server.addr()), "k", 1);
         waiting.signal(signal);
         let run = waiting.finish().expect(code);
+        assert!(run.stderr.contains("stopping on request"), "{run:?}");
         assert!(run.stderr.contains("the wait for \"k\""), "{run:?}");
         assert!(!ran.exists());
     }
