@@ -1,0 +1,246 @@
+//! Handles to held locks.
+
+use std::time::Duration;
+
+use super::monitor::Kept;
+use crate::system::threads::block_on;
+use crate::{Domain, ExtendedGrant, Grant, Share, TicketError};
+
+/// A handle to a held lock. Dropping it releases the lock in the background.
+#[derive(Debug)]
+#[must_use = "dropping a ticket releases the lock immediately"]
+pub struct Ticket(pub(crate) crate::Ticket);
+
+impl Ticket {
+    /// The lock key.
+    #[must_use]
+    pub fn key(&self) -> &str {
+        self.0.key()
+    }
+
+    /// The fencing token. It is greater than that of every earlier grant in the domain.
+    #[must_use]
+    pub fn token(&self) -> u64 {
+        self.0.token()
+    }
+
+    /// The number to fence with: the [generation](Share::generation) of a share, and otherwise the token.
+    #[must_use]
+    pub fn generation(&self) -> u64 {
+        self.0.generation()
+    }
+
+    /// The [slot](Share::slot) of a share, and otherwise 0.
+    #[must_use]
+    pub fn slot(&self) -> u16 {
+        self.0.slot()
+    }
+
+    /// The share, or `None` for an exclusive lock.
+    #[must_use]
+    pub fn share(&self) -> Option<Share> {
+        self.0.share()
+    }
+
+    /// The owner ID of the acquire, as sent to the server.
+    #[must_use]
+    pub fn owner(&self) -> u64 {
+        self.0.owner()
+    }
+
+    /// The fencing domain in which tokens are comparable, if the server reported one.
+    #[must_use]
+    pub fn domain(&self) -> Option<Domain> {
+        self.0.domain()
+    }
+
+    /// A lower bound on the remaining lease time. Zero after expiry.
+    #[must_use]
+    pub fn remaining(&self) -> Duration {
+        self.0.remaining()
+    }
+
+    /// Renews the lease for `lease` from now (1 s to 250 s). The token does not change.
+    ///
+    /// # Errors
+    /// See [`Ticket::renew`](crate::Ticket::renew).
+    pub fn renew(&self, lease: Duration) -> Result<(), TicketError> {
+        block_on(self.0.renew(lease))
+    }
+
+    /// Auto-renews the lease on the client's thread until the ticket is released, detached or dropped, or
+    /// `up_to` has elapsed.
+    ///
+    /// ```
+    /// # let server = ticketing_test_support::Server::start(&[]);
+    /// # let address = server.addr().to_string();
+    /// # use std::time::Duration;
+    /// # use ticketing::blocking::TicketBroker;
+    /// # let broker = TicketBroker::connect([address])?;
+    /// let ticket = broker.acquire("report", Duration::ZERO, Duration::from_secs(30))?;
+    /// let kept = ticket.keep(Duration::from_secs(6 * 3600))?;
+    /// for page in 1..=100 {
+    ///     if kept.is_lost() {
+    ///         break;
+    ///     }
+    ///     // Write the page, guarded by ticket.token().
+    ///     # let _ = page;
+    /// }
+    /// ticket.release()?;
+    /// # Ok::<(), ticketing::TicketError>(())
+    /// ```
+    ///
+    /// # Errors
+    /// See [`Ticket::keep`](crate::Ticket::keep).
+    pub fn keep(&self, up_to: Duration) -> Result<Kept, TicketError> {
+        self.0.keep(up_to).map(Kept)
+    }
+
+    /// Marks the start of the critical section. The returned handle reports when the work must stop.
+    ///
+    /// # Errors
+    /// See [`Ticket::enter`](crate::Ticket::enter).
+    pub fn enter(&self) -> Result<Kept, TicketError> {
+        self.0.enter().map(Kept)
+    }
+
+    /// Ends the critical section and releases the lock. After a loss, the lease is left to expire instead.
+    ///
+    /// # Errors
+    /// See [`Ticket::exit`](crate::Ticket::exit).
+    pub fn exit(self) -> Result<(), TicketError> {
+        block_on(self.0.exit())
+    }
+
+    /// Delays the release of the lock until `duration` (at most 250 s) after the grant.
+    ///
+    /// # Errors
+    /// See [`Ticket::hold_at_least`](crate::Ticket::hold_at_least).
+    pub fn hold_at_least(&self, duration: Duration) -> Result<(), TicketError> {
+        block_on(self.0.hold_at_least(duration))
+    }
+
+    /// Releases the lock, and reports whether it was still held.
+    ///
+    /// # Errors
+    /// See [`Ticket::release`](crate::Ticket::release).
+    pub fn release(self) -> Result<(), TicketError> {
+        block_on(self.0.release())
+    }
+
+    /// Converts the ticket into plain data. The lock stays held until it is released explicitly or its lease
+    /// expires.
+    ///
+    /// A `Grant` cannot fence a share: use [`detach_extended`](Self::detach_extended) for those.
+    #[must_use]
+    pub fn detach(self) -> Grant {
+        self.0.detach()
+    }
+
+    /// Like [`detach`](Ticket::detach), and preserves the share.
+    #[must_use]
+    pub fn detach_extended(self) -> ExtendedGrant {
+        self.0.detach_extended()
+    }
+
+    /// Returns the lock as plain data, without detaching it.
+    #[must_use]
+    pub fn to_grant(&self) -> ExtendedGrant {
+        self.0.to_grant()
+    }
+}
+
+/// A set of held locks. Dropping it releases them in the background.
+/// See [`TicketBroker::acquire_all`](super::TicketBroker::acquire_all).
+#[derive(Debug)]
+#[must_use = "dropping the tickets releases the locks immediately"]
+pub struct Tickets(pub(crate) crate::Tickets);
+
+impl Tickets {
+    /// Returns the key and fencing token of each lock, in bytewise key order.
+    pub fn tokens(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.0.tokens()
+    }
+
+    /// Returns the fencing token for `key`, or `None` if it is not in the set.
+    #[must_use]
+    pub fn token(&self, key: &str) -> Option<u64> {
+        self.0.token(key)
+    }
+
+    /// The fencing domain in which tokens are comparable, if the server reported one.
+    #[must_use]
+    pub fn domain(&self) -> Option<Domain> {
+        self.0.domain()
+    }
+
+    /// Returns the shortest remaining time of all leases.
+    #[must_use]
+    pub fn remaining(&self) -> Duration {
+        self.0.remaining()
+    }
+
+    /// Renews all leases for `lease` from now (1 s to 250 s).
+    ///
+    /// # Errors
+    /// See [`Tickets::renew`](crate::Tickets::renew).
+    pub fn renew(&self, lease: Duration) -> Result<(), TicketError> {
+        block_on(self.0.renew(lease))
+    }
+
+    /// Auto-renews all leases until `up_to` has elapsed. The returned handle reports when any lock is
+    /// lost.
+    ///
+    /// # Errors
+    /// See [`Tickets::keep`](crate::Tickets::keep).
+    pub fn keep(&self, up_to: Duration) -> Result<Kept, TicketError> {
+        self.0.keep(up_to).map(Kept)
+    }
+
+    /// Marks the start of the critical section. The returned handle reports when the work must stop.
+    ///
+    /// # Errors
+    /// See [`Tickets::enter`](crate::Tickets::enter).
+    pub fn enter(&self) -> Result<Kept, TicketError> {
+        self.0.enter().map(Kept)
+    }
+
+    /// Ends the critical section and releases all locks. After a loss, the lease is left to expire instead.
+    ///
+    /// # Errors
+    /// See [`Tickets::exit`](crate::Tickets::exit).
+    pub fn exit(self) -> Result<(), TicketError> {
+        block_on(self.0.exit())
+    }
+
+    /// Delays the release of all locks until `duration` (at most 250 s) after the grant.
+    ///
+    /// # Errors
+    /// See [`Tickets::hold_at_least`](crate::Tickets::hold_at_least).
+    pub fn hold_at_least(&self, duration: Duration) -> Result<(), TicketError> {
+        block_on(self.0.hold_at_least(duration))
+    }
+
+    /// Releases all locks, and reports those that were no longer held.
+    ///
+    /// # Errors
+    /// See [`Tickets::release`](crate::Tickets::release).
+    pub fn release(self) -> Result<(), TicketError> {
+        block_on(self.0.release())
+    }
+
+    /// Converts the tickets into plain data. The locks stay held until they are released explicitly or their
+    /// leases expire.
+    ///
+    /// A `Grant` cannot fence a share: use [`detach_extended`](Self::detach_extended) for those.
+    #[must_use]
+    pub fn detach(self) -> Vec<Grant> {
+        self.0.detach()
+    }
+
+    /// Like [`detach`](Tickets::detach), and preserves the shares of adopted grants.
+    #[must_use]
+    pub fn detach_extended(self) -> Vec<ExtendedGrant> {
+        self.0.detach_extended()
+    }
+}
