@@ -138,9 +138,8 @@ impl Builder {
         self
     }
 
-    /// Legacy alias of [`secret`](Self::secret). Set only one of the two.
-    #[doc(hidden)]
-    pub fn token(mut self, secret: impl Into<Secret>) -> Self {
+    /// Sets the secret under its former option name, `token`, which the SDKs still accept.
+    pub(crate) fn legacy_secret(mut self, secret: impl Into<Secret>) -> Self {
         self.legacy_secret = secret.into();
         self
     }

@@ -13,7 +13,7 @@ use crate::election::leadership::{Leadership, campaign};
 use crate::election::observe::{Watch, observe};
 use crate::lock::acquire::Acquire;
 use crate::lock::adopt::adopt;
-use crate::lock::grant::ExtendedGrant;
+use crate::lock::grant::PortableGrant;
 use crate::lock::multi_lock::{AcquireAll, Tickets};
 use crate::lock::release::ExplicitRelease;
 use crate::lock::ticket::Ticket;
@@ -144,9 +144,9 @@ impl TicketBroker {
         AcquireAll::new(Arc::clone(&self.0), keys, options)
     }
 
-    /// Takes over a [detached](Ticket::detach) lock, whichever client acquired it. The server confirms the
+    /// Takes over a [detached](Ticket::into_grant) lock, whichever client acquired it. The server confirms the
     /// grant by renewing it for `lease` from now (1 s to 250 s). The token does not change. `grant` is a
-    /// [`Grant`](crate::Grant), or an [`ExtendedGrant`], whose share the ticket takes over.
+    /// [`PortableGrant`], whose share the ticket takes over.
     ///
     /// A lease is never shortened: if more than `lease` remains, it is extended to at most twice that. A grant
     /// carries no exclusive claim, so hand it to only one process.
@@ -156,12 +156,12 @@ impl TicketBroker {
     /// # let address = server.addr().to_string();
     /// # tokio::runtime::Runtime::new()?.block_on(async {
     /// # use std::time::Duration;
-    /// # use ticketing::{Grant, TicketBroker};
+    /// # use ticketing::{PortableGrant, TicketBroker};
     /// # let (web, worker) = (TicketBroker::connect([&address])?, TicketBroker::connect([&address])?);
     /// let lease = Duration::from_secs(30);
-    /// let message = web.try_acquire("order:7", lease).await?.detach().to_json();
+    /// let message = web.try_acquire("order:7", lease).await?.into_grant().to_json();
     ///
-    /// let ticket = worker.adopt(&Grant::from_json(&message)?, lease).await?;
+    /// let ticket = worker.adopt(&PortableGrant::from_json(&message)?, lease).await?;
     /// ticket.renew(lease * 2).await?;
     /// ticket.release().await?;
     /// # Ok::<(), ticketing::TicketError>(())
@@ -175,7 +175,7 @@ impl TicketBroker {
     /// - `NotHeld`: the lease has expired, the lock was released, or the grant was never issued.
     /// - `WrongDomain`: the grant comes from another fencing domain.
     /// - The other errors of [`Ticket::renew`].
-    pub async fn adopt<G: Clone + Into<ExtendedGrant>>(
+    pub async fn adopt<G: Clone + Into<PortableGrant>>(
         &self,
         grant: &G,
         lease: Duration,
@@ -188,7 +188,7 @@ impl TicketBroker {
     ///
     /// # Errors
     /// See [`adopt`](TicketBroker::adopt).
-    pub async fn adopt_all<G: Clone + Into<ExtendedGrant>>(
+    pub async fn adopt_all<G: Clone + Into<PortableGrant>>(
         &self,
         grants: &[G],
         lease: Duration,
@@ -199,7 +199,7 @@ impl TicketBroker {
     }
 
     /// Releases the lock if it is held under `token`, whichever client acquired it. Use this for a
-    /// [`Grant`](crate::Grant); a ticket releases its own lock.
+    /// [`PortableGrant`]; a ticket releases its own lock.
     ///
     /// # Errors
     /// The errors of [`Ticket::release`], and `InvalidInput`. After `ClientCapacity`
@@ -324,7 +324,7 @@ impl TicketBroker {
     /// unknown. Every lock that a ticket still holds is released, and then all tasks exit.
     ///
     /// Those tickets report zero [remaining](Ticket::remaining) time, and releasing them returns
-    /// `Closed`. To let a lock outlive the client, [detach](Ticket::detach) it first.
+    /// `Closed`. To let a lock outlive the client, [detach](Ticket::into_grant) it first.
     ///
     /// A [running section](Ticket::enter) is notified instead, and has 5 s to end while its auto-renewal
     /// continues. Otherwise its lease is left to expire, as is that of a lock within its

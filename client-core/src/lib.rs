@@ -25,7 +25,8 @@
 //! * [`Tickets`] is a set of locks acquired together, without deadlocks.
 //! * [`Elector`] runs a function whenever this process is the leader of an election.
 //! * [`Leadership`] is a won election. [`Watch`] follows its [`Leader`], and [`KeyStatus`] describes any key.
-//! * [`Grant`] is a held lock as data, which another process can adopt. [`key_for`] maps any name to a key.
+//! * [`PortableGrant`] is a held lock as data, which another process can adopt.
+//! * [`key_for`] maps any name to a key.
 //! * [`TicketError`] is the error type. Match on its [`ErrorKind`], which is the same in every language.
 //! * `fencing` enforces fencing tokens in your database. Each database has a Cargo feature
 //!   (`fencing-postgres`, `fencing-mysql`, `fencing-sqlite`).
@@ -80,17 +81,16 @@ pub mod sans_io;
 pub use broker::ConnectionStatus;
 pub use builder::Builder;
 pub use client::TicketBroker;
-pub use compat::embed;
-/// Legacy alias of [`Secret`].
 #[doc(hidden)]
-pub use config::options::Secret as Token;
+pub use compat::Token;
+pub use compat::{ExtendedGrant, embed};
 pub use config::options::{AcquireOptions, CampaignOptions, Secret, TlsOptions};
 pub use election::elector::{Elector, Term};
 pub use election::leadership::Leadership;
 pub use election::observe::Watch;
 pub use lease::monitor::Kept;
 pub use lock::acquire::Acquire;
-pub use lock::grant::{ExtendedGrant, Grant};
+pub use lock::grant::{Grant, PortableGrant};
 pub use lock::multi_lock::{AcquireAll, Tickets};
 pub use lock::placement::{Place, Placement};
 pub use lock::ticket::Ticket;

@@ -4,7 +4,7 @@ use std::ffi::{c_char, c_int};
 use std::mem::offset_of;
 
 use ticketing::bridge::{MULTI_LOCK_KEYS, seconds};
-use ticketing::{Domain, ExtendedGrant, Share, key_for};
+use ticketing::{Domain, PortableGrant, Share, key_for};
 use ticketing_protocol::limits::MAX_KEY_BYTES;
 
 use crate::event::{domain_fields, share_fields};
@@ -48,7 +48,7 @@ unsafe impl Extensible for Grant {
 }
 
 impl Grant {
-    fn of(ExtendedGrant { grant, share, .. }: &ExtendedGrant) -> Self {
+    fn of(PortableGrant { grant, share, .. }: &PortableGrant) -> Self {
         let (key, key_len) = (char_array::<{ MAX_KEY_BYTES + 1 }>(&grant.key), grant.key.len());
         let (token, owner, remaining) = (grant.token, grant.owner, grant.remaining.as_secs_f64());
         let (has_domain, domain) = domain_fields(grant.domain);
@@ -75,7 +75,7 @@ impl Grant {
         let domain = (self.has_domain != 0).then_some(Domain(self.domain));
         let remaining = seconds("remaining", self.remaining)?;
         let &Self { token, owner, generation, slot, share_limit, .. } = self;
-        let mut grant = ExtendedGrant::from(ticketing::Grant { key, token, owner, domain, remaining });
+        let mut grant = PortableGrant::from(ticketing::Grant { key, token, owner, domain, remaining });
         grant.share = (share_limit != 0).then_some(Share::new(generation, slot, share_limit));
         Ok(grant.to_json())
     }
@@ -196,7 +196,7 @@ pub unsafe extern "C" fn ticketing_grant_from_json(
     grant: *mut Grant,
 ) -> c_int {
     guarded(|| {
-        let parsed = ExtendedGrant::from_json(&string(json, Some(json_len), MAX_BYTES, "json")?)?;
+        let parsed = PortableGrant::from_json(&string(json, Some(json_len), MAX_BYTES, "json")?)?;
         Structs::new(grant, "grant").map(|out| out.write(0, &Grant::of(&parsed)))
     })
 }

@@ -2,7 +2,7 @@
 
 use pyo3::prelude::*;
 use pyo3::types::PyString;
-use ticketing::{ExtendedGrant, Grant};
+use ticketing::{Grant, PortableGrant};
 
 use crate::args::text;
 use crate::error::exception;
@@ -10,7 +10,7 @@ use crate::error::exception;
 /// The fields of Python's `Grant` and, for a share, its generation, slot and limit.
 pub(crate) type Fields = ((String, u64, u64, Option<String>, f64), Option<(u64, u16, u16)>);
 
-pub(crate) fn fields(ExtendedGrant { grant, share, .. }: ExtendedGrant) -> Fields {
+pub(crate) fn fields(PortableGrant { grant, share, .. }: PortableGrant) -> Fields {
     let Grant { key, token, owner, domain, remaining } = grant;
     let share = share.map(|share| (share.generation, share.slot, share.limit));
     ((key, token, owner, domain.as_ref().map(ToString::to_string), remaining.as_secs_f64()), share)
@@ -18,11 +18,11 @@ pub(crate) fn fields(ExtendedGrant { grant, share, .. }: ExtendedGrant) -> Field
 
 #[pyfunction]
 pub(crate) fn parse_grant(json: &Bound<'_, PyString>) -> PyResult<Fields> {
-    ExtendedGrant::from_json(&text("grant", json)?).map(fields).map_err(exception)
+    PortableGrant::from_json(&text("grant", json)?).map(fields).map_err(exception)
 }
 
 /// Rewrites the JSON of a grant in the form that all SDKs produce.
 #[pyfunction]
 pub(crate) fn format_grant(json: &str) -> PyResult<String> {
-    Ok(ExtendedGrant::from_json(json).map_err(exception)?.to_json())
+    Ok(PortableGrant::from_json(json).map_err(exception)?.to_json())
 }

@@ -45,7 +45,7 @@ impl Handle {
 
     /// The JSON of each grant.
     fn grants(&self) -> Vec<String> {
-        self.0.grants().iter().map(ticketing::ExtendedGrant::to_json).collect()
+        self.0.grants().iter().map(ticketing::PortableGrant::to_json).collect()
     }
 
     fn domain(&self) -> Option<String> {

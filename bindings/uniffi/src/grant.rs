@@ -1,7 +1,7 @@
 //! A held lock as plain data, and its JSON form.
 
 use ticketing::bridge::{ErrorInfo, seconds};
-use ticketing::{Domain, ExtendedGrant};
+use ticketing::{Domain, PortableGrant};
 
 use crate::error::TicketError;
 
@@ -58,30 +58,30 @@ impl Grant {
 /// Parses the JSON form of a grant. Fails with `InvalidInput`, which names the invalid field.
 #[uniffi::export]
 pub fn grant_from_json(json: String) -> Result<Grant, TicketError> {
-    Ok(ExtendedGrant::from_json(&json).map_err(ErrorInfo::from)?.into())
+    Ok(PortableGrant::from_json(&json).map_err(ErrorInfo::from)?.into())
 }
 
 /// Parses a JSON array of grants, or a single grant. Fails like `grant_from_json`.
 #[uniffi::export]
 pub fn grants_from_json(json: String) -> Result<Vec<Grant>, TicketError> {
-    let grants = ExtendedGrant::list_from_json(&json).map_err(ErrorInfo::from)?;
+    let grants = PortableGrant::list_from_json(&json).map_err(ErrorInfo::from)?;
     Ok(grants.into_iter().map(Grant::from).collect())
 }
 
 impl Grant {
-    pub(crate) fn to_core(&self) -> Result<ExtendedGrant, ErrorInfo> {
+    pub(crate) fn to_core(&self) -> Result<PortableGrant, ErrorInfo> {
         let invalid = || ErrorInfo::invalid("invalid grant: `domain` must be 32 hexadecimal digits");
         let domain = self.domain.as_deref().map(|it| Domain::parse(it).ok_or_else(invalid)).transpose()?;
         let remaining = seconds("remaining", self.remaining)?;
         let (key, token, owner) = (self.key.clone(), self.token, self.owner);
-        let mut grant = ExtendedGrant::from(ticketing::Grant { key, token, owner, domain, remaining });
+        let mut grant = PortableGrant::from(ticketing::Grant { key, token, owner, domain, remaining });
         grant.share = self.share.map(|it| ticketing::Share::new(it.generation, it.slot, it.limit));
         Ok(grant)
     }
 }
 
-impl From<ExtendedGrant> for Grant {
-    fn from(ExtendedGrant { grant, share, .. }: ExtendedGrant) -> Self {
+impl From<PortableGrant> for Grant {
+    fn from(PortableGrant { grant, share, .. }: PortableGrant) -> Self {
         let ticketing::Grant { key, token, owner, domain, remaining } = grant;
         let domain = domain.map(|domain| domain.to_string());
         let share = share.map(|it| Share { generation: it.generation, slot: it.slot, limit: it.limit });

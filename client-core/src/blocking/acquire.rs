@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use super::ticket::{Ticket, Tickets};
-use crate::TicketError;
+use crate::operation::error::TicketError;
 use crate::system::threads::block_on;
 
 /// An acquire that has not started.
 /// See [`TicketBroker::request`](super::TicketBroker::request).
 #[derive(Debug)]
 #[must_use = "an acquire does nothing before wait()"]
-pub struct Acquire(pub(super) crate::Acquire);
+pub struct Acquire(pub(super) crate::lock::acquire::Acquire);
 
 impl Acquire {
     /// Allows up to `limit` holders, including this one. See [`Acquire::limit`](crate::Acquire::limit).
@@ -52,7 +52,7 @@ impl Acquire {
 /// See [`TicketBroker::request_all`](super::TicketBroker::request_all).
 #[derive(Debug)]
 #[must_use = "an acquire does nothing before wait()"]
-pub struct AcquireAll(pub(super) crate::AcquireAll);
+pub struct AcquireAll(pub(super) crate::lock::multi_lock::AcquireAll);
 
 impl AcquireAll {
     /// Resolves an indeterminate outcome. See [`Acquire::resolve`](crate::Acquire::resolve).
@@ -76,14 +76,14 @@ impl AcquireAll {
 
 /// Queries the queue position of an acquire, or changes its limit, from any thread.
 #[derive(Clone, Debug)]
-pub struct Placement(crate::Placement);
+pub struct Placement(crate::lock::placement::Placement);
 
 impl Placement {
     /// Queries the server for the current queue position.
     ///
     /// # Errors
     /// See [`Placement::place`](crate::Placement::place).
-    pub fn place(&self) -> Result<crate::Place, TicketError> {
+    pub fn place(&self) -> Result<crate::lock::placement::Place, TicketError> {
         block_on(self.0.place())
     }
 
@@ -91,7 +91,7 @@ impl Placement {
     ///
     /// # Errors
     /// See [`Placement::set_limit`](crate::Placement::set_limit).
-    pub fn set_limit(&self, limit: u16) -> Result<crate::Place, TicketError> {
+    pub fn set_limit(&self, limit: u16) -> Result<crate::lock::placement::Place, TicketError> {
         block_on(self.0.set_limit(limit))
     }
 }

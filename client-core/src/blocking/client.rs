@@ -2,16 +2,19 @@
 
 use std::time::Duration;
 
+use ticketing_protocol::handshake::Domain;
+
 use super::acquire::{Acquire, AcquireAll, Verdict};
 use super::election::{Leadership, Watch};
 use super::elector::Elector;
 use super::ticket::{Ticket, Tickets};
+use crate::broker::ConnectionStatus;
+use crate::config::options::{AcquireOptions, CampaignOptions, Secret, TlsOptions};
+use crate::lock::grant::PortableGrant;
+use crate::operation::error::TicketError;
 use crate::runtime::Embedded;
 use crate::system::threads::block_on;
-use crate::{
-    AcquireOptions, CampaignOptions, ConnectionStatus, Domain, ExtendedGrant, KeyStatus, Leader, Secret,
-    TicketError, TlsOptions,
-};
+use crate::types::key_status::{KeyStatus, Leader};
 
 /// The blocking counterpart of the async [`TicketBroker`](crate::TicketBroker). It acquires and releases
 /// locks, and manages its own connections.
@@ -129,7 +132,7 @@ impl TicketBroker {
     ///
     /// # Errors
     /// See [`TicketBroker::adopt`](crate::TicketBroker::adopt).
-    pub fn adopt<G: Clone + Into<ExtendedGrant>>(
+    pub fn adopt<G: Clone + Into<PortableGrant>>(
         &self,
         grant: &G,
         lease: Duration,
@@ -141,7 +144,7 @@ impl TicketBroker {
     ///
     /// # Errors
     /// See [`TicketBroker::adopt`](crate::TicketBroker::adopt).
-    pub fn adopt_all<G: Clone + Into<ExtendedGrant>>(
+    pub fn adopt_all<G: Clone + Into<PortableGrant>>(
         &self,
         grants: &[G],
         lease: Duration,
@@ -213,8 +216,8 @@ impl TicketBroker {
     /// See [`TicketError::verify`].
     pub fn verify(&self, error: &TicketError, timeout: Duration) -> Result<Verdict, TicketError> {
         block_on(error.verify(timeout)).map(|verdict| match verdict {
-            crate::Verdict::Held(ticket) => Verdict::Held(Ticket(ticket)),
-            crate::Verdict::NotAcquired => Verdict::NotAcquired,
+            crate::lock::verify::Verdict::Held(ticket) => Verdict::Held(Ticket(ticket)),
+            crate::lock::verify::Verdict::NotAcquired => Verdict::NotAcquired,
         })
     }
 
@@ -242,7 +245,7 @@ impl TicketBroker {
 /// Builds a [`TicketBroker`], with the same settings as the async [`Builder`](crate::Builder).
 #[derive(Clone, Debug, Default)]
 #[must_use = "a builder does nothing before build()"]
-pub struct Builder(pub(crate) crate::Builder);
+pub struct Builder(pub(crate) crate::builder::Builder);
 
 impl Builder {
     /// Adds a server address. See [`Builder::address`](crate::Builder::address).
@@ -264,12 +267,6 @@ impl Builder {
     /// Reads the client secret from a file; see [`crate::Builder::secret_file`].
     pub fn secret_file(self, path: impl Into<std::path::PathBuf>) -> Self {
         Self(self.0.secret_file(path))
-    }
-
-    /// Legacy alias of [`secret`](Self::secret).
-    #[doc(hidden)]
-    pub fn token(self, secret: impl Into<Secret>) -> Self {
-        Self(self.0.token(secret))
     }
 
     /// Enables TLS. Default: plain TCP.

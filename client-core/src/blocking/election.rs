@@ -1,14 +1,16 @@
 //! Leaderships and watches.
 
 use super::monitor::Kept;
+use crate::lock::grant::PortableGrant;
+use crate::operation::error::TicketError;
 use crate::system::threads::block_on;
-use crate::{ExtendedGrant, Leader, TicketError};
+use crate::types::key_status::Leader;
 
 /// The leadership of an election. Dropping it resigns in the background.
 /// See [`TicketBroker::campaign`](super::TicketBroker::campaign).
 #[derive(Debug)]
 #[must_use = "dropping the leadership resigns immediately"]
-pub struct Leadership(pub(super) crate::Leadership);
+pub struct Leadership(pub(super) crate::election::leadership::Leadership);
 
 impl Leadership {
     /// The fencing token. It is greater than that of every earlier leader.
@@ -19,7 +21,7 @@ impl Leadership {
 
     /// Returns the underlying lock as plain data, for fencing.
     #[must_use]
-    pub fn to_grant(&self) -> ExtendedGrant {
+    pub fn to_grant(&self) -> PortableGrant {
         self.0.ticket().to_grant()
     }
 
@@ -31,7 +33,7 @@ impl Leadership {
 
     /// Blocks until the leadership is lost, and returns why. See [`Leadership::lost`](crate::Leadership::lost).
     #[must_use]
-    pub fn lost(&self) -> crate::LossReason {
+    pub fn lost(&self) -> crate::types::loss_reason::LossReason {
         block_on(self.0.lost())
     }
 
@@ -47,7 +49,7 @@ impl Leadership {
 /// An endless iterator over the leaders of an election. See [`Watch::next`](crate::Watch::next).
 #[derive(Debug)]
 #[must_use = "a watch does nothing until `next` is called"]
-pub struct Watch(pub(super) crate::Watch);
+pub struct Watch(pub(super) crate::election::observe::Watch);
 
 impl Iterator for Watch {
     type Item = Result<Option<Leader>, TicketError>;

@@ -3,18 +3,19 @@
 use std::{future, thread};
 
 use super::monitor::Kept;
+use crate::lock::grant::PortableGrant;
+use crate::operation::error::TicketError;
 use crate::operation::input::Invalid;
 use crate::system::threads::block_on;
-use crate::{ExtendedGrant, TicketError};
 
 /// The blocking counterpart of the async [`Elector`](crate::Elector). Dropping it requests a stop.
 #[derive(Debug)]
 #[must_use = "dropping an elector stops it"]
-pub struct Elector(pub(super) crate::Elector);
+pub struct Elector(pub(super) crate::election::elector::Elector);
 
 /// One period of leadership. See the async [`Term`](crate::Term).
 #[derive(Debug)]
-pub struct Term(crate::Term);
+pub struct Term(crate::election::elector::Term);
 
 impl Elector {
     /// Starts a thread that campaigns, and calls `lead` for each term.
@@ -63,7 +64,7 @@ impl Term {
 
     /// Returns the underlying lock as plain data, for fencing.
     #[must_use]
-    pub fn to_grant(&self) -> ExtendedGrant {
+    pub fn to_grant(&self) -> PortableGrant {
         self.0.ticket().to_grant()
     }
 

@@ -7,7 +7,7 @@ use crate::system::threads::block_on;
 /// A handle that reports the loss of a lock. See [`Ticket::keep`](super::Ticket::keep) and
 /// [`Ticket::enter`](super::Ticket::enter).
 #[derive(Clone, Debug)]
-pub struct Kept(pub(super) crate::Kept);
+pub struct Kept(pub(super) crate::lease::monitor::Kept);
 
 impl Kept {
     /// Blocks until the lock is lost (`true`) or released (`false`). See [`Kept::lost`](crate::Kept::lost).
@@ -43,7 +43,7 @@ impl Kept {
 
     /// Returns why the lock is lost, or `None` if it is still held or was released.
     #[must_use]
-    pub fn loss_reason(&self) -> Option<crate::LossReason> {
+    pub fn loss_reason(&self) -> Option<crate::types::loss_reason::LossReason> {
         self.0.loss_reason()
     }
 

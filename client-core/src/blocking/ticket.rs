@@ -2,14 +2,18 @@
 
 use std::time::Duration;
 
+use ticketing_protocol::handshake::Domain;
+
 use super::monitor::Kept;
+use crate::lock::grant::PortableGrant;
+use crate::operation::error::TicketError;
 use crate::system::threads::block_on;
-use crate::{Domain, ExtendedGrant, Grant, Share, TicketError};
+use crate::types::share::Share;
 
 /// A handle to a held lock. Dropping it releases the lock in the background.
 #[derive(Debug)]
 #[must_use = "dropping a ticket releases the lock immediately"]
-pub struct Ticket(pub(crate) crate::Ticket);
+pub struct Ticket(pub(super) crate::lock::ticket::Ticket);
 
 impl Ticket {
     /// The lock key.
@@ -128,24 +132,16 @@ impl Ticket {
         block_on(self.0.release())
     }
 
-    /// Converts the ticket into plain data. The lock stays held until it is released explicitly or its lease
+    /// Detaches the lock as plain data. The lock stays held until it is released explicitly or its lease
     /// expires.
-    ///
-    /// A `Grant` cannot fence a share: use [`detach_extended`](Self::detach_extended) for those.
     #[must_use]
-    pub fn detach(self) -> Grant {
-        self.0.detach()
-    }
-
-    /// Like [`detach`](Ticket::detach), and preserves the share.
-    #[must_use]
-    pub fn detach_extended(self) -> ExtendedGrant {
-        self.0.detach_extended()
+    pub fn into_grant(self) -> PortableGrant {
+        self.0.into_grant()
     }
 
     /// Returns the lock as plain data, without detaching it.
     #[must_use]
-    pub fn to_grant(&self) -> ExtendedGrant {
+    pub fn to_grant(&self) -> PortableGrant {
         self.0.to_grant()
     }
 }
@@ -154,7 +150,7 @@ impl Ticket {
 /// See [`TicketBroker::acquire_all`](super::TicketBroker::acquire_all).
 #[derive(Debug)]
 #[must_use = "dropping the tickets releases the locks immediately"]
-pub struct Tickets(pub(crate) crate::Tickets);
+pub struct Tickets(pub(super) crate::lock::multi_lock::Tickets);
 
 impl Tickets {
     /// Returns the key and fencing token of each lock, in bytewise key order.
@@ -229,18 +225,10 @@ impl Tickets {
         block_on(self.0.release())
     }
 
-    /// Converts the tickets into plain data. The locks stay held until they are released explicitly or their
+    /// Detaches the locks as plain data. The locks stay held until they are released explicitly or their
     /// leases expire.
-    ///
-    /// A `Grant` cannot fence a share: use [`detach_extended`](Self::detach_extended) for those.
     #[must_use]
-    pub fn detach(self) -> Vec<Grant> {
-        self.0.detach()
-    }
-
-    /// Like [`detach`](Tickets::detach), and preserves the shares of adopted grants.
-    #[must_use]
-    pub fn detach_extended(self) -> Vec<ExtendedGrant> {
-        self.0.detach_extended()
+    pub fn into_grants(self) -> Vec<PortableGrant> {
+        self.0.into_grants()
     }
 }

@@ -51,7 +51,7 @@ pub struct TlsConfig {
 impl Config {
     pub(super) fn into_builder(self) -> Result<Builder, ErrorInfo> {
         let builder = Builder::default().addresses(self.addresses).only_configured(self.only_configured);
-        let mut builder = builder.secret(self.secret).token(self.legacy_secret);
+        let mut builder = builder.secret(self.secret).legacy_secret(self.legacy_secret);
         if let Some(TlsConfig { ca_file, ca_pem, server_name, dangerously_accept_any_certificate: any }) =
             self.tls
         {

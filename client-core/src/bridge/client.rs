@@ -18,7 +18,7 @@ use crate::election::observe::observe;
 use crate::lock::locks::Locks;
 use crate::runtime::Embedded;
 use crate::system::fork::{ForkGuard, fork_generation, without_fork};
-use crate::{Builder, ConnectionStatus, ExtendedGrant, TicketBroker, TicketError};
+use crate::{Builder, ConnectionStatus, PortableGrant, TicketBroker, TicketError};
 
 /// A client with a dedicated thread. Cheap to clone; clones share one client.
 ///
@@ -77,8 +77,8 @@ impl Client {
 
     /// Takes over a detached lock for `lease` seconds; see [`TicketBroker::adopt`]. The result is
     /// [`Output::Acquired`]. If it is never claimed, the lock stays detached.
-    pub fn adopt(&self, grant: impl Into<ExtendedGrant>, lease: f64) -> Request {
-        let grant: ExtendedGrant = grant.into();
+    pub fn adopt(&self, grant: impl Into<PortableGrant>, lease: f64) -> Request {
+        let grant: PortableGrant = grant.into();
         self.adoption(
             lease,
             |broker, lease| async move { broker.adopt(&grant, lease).await.map(Locks::from) },
@@ -86,19 +86,19 @@ impl Client {
     }
 
     /// Takes over a [set](Handle::is_set) of detached locks; see [`TicketBroker::adopt_all`].
-    pub fn adopt_all(&self, grants: Vec<impl Into<ExtendedGrant>>, lease: f64) -> Request {
-        let grants: Vec<ExtendedGrant> = grants.into_iter().map(Into::into).collect();
+    pub fn adopt_all(&self, grants: Vec<impl Into<PortableGrant>>, lease: f64) -> Request {
+        let grants: Vec<PortableGrant> = grants.into_iter().map(Into::into).collect();
         self.adoption(lease, |broker, lease| async move {
             broker.adopt_all(&grants, lease).await.map(Locks::from)
         })
     }
 
-    /// Adopts the [JSON form](ExtendedGrant::to_json) of a grant as one lock, or an array of them as a set.
+    /// Adopts the [JSON form](PortableGrant::to_json) of a grant as one lock, or an array of them as a set.
     pub fn adopt_json(&self, json: &str, lease: f64) -> Request {
         let request = if json.trim_start_matches('\u{feff}').trim_start().starts_with('[') {
-            ExtendedGrant::list_from_json(json).map(|grants| self.adopt_all(grants, lease))
+            PortableGrant::list_from_json(json).map(|grants| self.adopt_all(grants, lease))
         } else {
-            ExtendedGrant::from_json(json).map(|grant| self.adopt(grant, lease))
+            PortableGrant::from_json(json).map(|grant| self.adopt(grant, lease))
         };
         request.unwrap_or_else(|error| ErrorInfo::from(error).into())
     }

@@ -1,3 +1,28 @@
 //! Items that exist only so that programs written for earlier releases keep compiling.
 
 pub mod embed;
+mod grant;
+
+use crate::blocking;
+use crate::builder::Builder;
+/// Former name of [`Secret`](crate::Secret).
+#[doc(hidden)]
+pub use crate::config::options::Secret as Token;
+/// Former name of [`PortableGrant`](crate::PortableGrant).
+pub use crate::lock::grant::PortableGrant as ExtendedGrant;
+
+impl Builder {
+    /// Former name of [`secret`](Self::secret). Set only one of the two.
+    #[doc(hidden)]
+    pub fn token(self, secret: impl Into<Token>) -> Self {
+        self.legacy_secret(secret)
+    }
+}
+
+impl blocking::Builder {
+    /// Former name of [`secret`](Self::secret). Set only one of the two.
+    #[doc(hidden)]
+    pub fn token(self, secret: impl Into<Token>) -> Self {
+        Self(self.0.legacy_secret(secret))
+    }
+}

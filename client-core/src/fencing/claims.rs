@@ -8,7 +8,7 @@ use ticketing_protocol::limits::{MAX_KEY_BYTES, UNLIMITED_HOLDERS};
 use super::dialect::Dialect;
 use super::rejection::InvalidInput;
 use crate::lock::claimed_shares;
-use crate::{ExtendedGrant, Grant, Leadership, Share, Term, Ticket, Tickets, key_for};
+use crate::{Grant, Leadership, PortableGrant, Share, Term, Ticket, Tickets, key_for};
 
 /// The values that a fence checks, taken from a ticket or a grant, or passed on by their holder.
 ///
@@ -51,7 +51,7 @@ impl<'a> From<&'a Grant> for Claim<'a> {
 
 /// The locks that protect one write.
 ///
-/// Converts from anything that converts to a [`Claim`], from [`Tickets`], from an [`ExtendedGrant`], and from a
+/// Converts from anything that converts to a [`Claim`], from [`Tickets`], from a [`PortableGrant`], and from a
 /// list of either kind of grant. For any other combination of claims, `collect` an iterator.
 #[derive(Clone, Debug, Default)]
 pub struct Claims(Vec<OwnedClaim>);
@@ -81,8 +81,8 @@ fn split_legacy_key(text: &str) -> Option<(&str, Share)> {
     Some((key, Share::new(generation.parse().ok()?, slot.parse().ok()?, limit.parse().ok()?)))
 }
 
-impl From<ExtendedGrant> for OwnedClaim {
-    fn from(ExtendedGrant { grant: Grant { key, token, domain, .. }, share }: ExtendedGrant) -> Self {
+impl From<PortableGrant> for OwnedClaim {
+    fn from(PortableGrant { grant: Grant { key, token, domain, .. }, share }: PortableGrant) -> Self {
         Self { key, token, domain, share }
     }
 }
@@ -129,7 +129,7 @@ impl OwnedClaim {
 
 impl Claims {
     /// Parses the input of a binding. Each of `locks` is a key, a decimal token and a hexadecimal domain.
-    /// Each of `grants` is the JSON text of an [`ExtendedGrant`] or of an array of them. Only that form
+    /// Each of `grants` is the JSON text of a [`PortableGrant`] or of an array of them. Only that form
     /// carries a share.
     ///
     /// # Errors
@@ -149,7 +149,7 @@ impl Claims {
             });
         }
         for json in grants {
-            let list = ExtendedGrant::list_from_json(&json)
+            let list = PortableGrant::list_from_json(&json)
                 .map_err(|error| InvalidInput::Json(error.to_string()))?;
             claims.extend(list.into_iter().map(OwnedClaim::from));
         }
@@ -190,20 +190,20 @@ impl From<&Tickets> for Claims {
     }
 }
 
-impl From<&ExtendedGrant> for Claims {
-    fn from(grant: &ExtendedGrant) -> Self {
+impl From<&PortableGrant> for Claims {
+    fn from(grant: &PortableGrant) -> Self {
         std::slice::from_ref(grant).into()
     }
 }
 
-impl From<&[ExtendedGrant]> for Claims {
-    fn from(grants: &[ExtendedGrant]) -> Self {
+impl From<&[PortableGrant]> for Claims {
+    fn from(grants: &[PortableGrant]) -> Self {
         Self(grants.iter().cloned().map(OwnedClaim::from).collect())
     }
 }
 
-impl From<&Vec<ExtendedGrant>> for Claims {
-    fn from(grants: &Vec<ExtendedGrant>) -> Self {
+impl From<&Vec<PortableGrant>> for Claims {
+    fn from(grants: &Vec<PortableGrant>) -> Self {
         grants.as_slice().into()
     }
 }

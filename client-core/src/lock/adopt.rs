@@ -8,7 +8,7 @@ use ticketing_protocol::limits::LEASE_SECS;
 
 use crate::broker::{BrokerRef, Phase};
 use crate::lease::timing::Lease;
-use crate::lock::grant::ExtendedGrant;
+use crate::lock::grant::PortableGrant;
 use crate::lock::ticket::Ticket;
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::input::{AcquireParams, Invalid, MULTI_LOCK_KEYS, check_key, check_lease};
@@ -20,7 +20,7 @@ use crate::state::quota::RELEASE_TIMEOUT;
 /// lock is still detached. The tickets are in key order.
 pub(crate) async fn adopt(
     broker_ref: &Arc<BrokerRef>,
-    mut grants: Vec<ExtendedGrant>,
+    mut grants: Vec<PortableGrant>,
     lease: Duration,
 ) -> Result<(Vec<Ticket>, u8), TicketError> {
     let lease_secs = check_lease(lease)?;
@@ -29,14 +29,14 @@ pub(crate) async fn adopt(
     if !MULTI_LOCK_KEYS.contains(&grants.len()) {
         return Err(Invalid::KeyCount("grants", grants.len()).into());
     }
-    grants.iter().try_for_each(|extended| check_key(&extended.grant.key))?;
+    grants.iter().try_for_each(|it| check_key(&it.grant.key))?;
 
     let shared = &broker_ref.0;
     let until = shared.now().saturating_add(RELEASE_TIMEOUT);
     let session = Arc::clone(shared).session(until, Phase::Open, |route| route.pick(0).cloned()).await;
     let domain = session.map_err(Cause::from)?.server_info.domain;
     let mut leases = Vec::with_capacity(grants.len());
-    for ExtendedGrant { grant, .. } in &grants {
+    for PortableGrant { grant, .. } in &grants {
         let key = grant.key.as_str().into();
         // The same token may belong to another holder in this domain.
         if let Some(expected) = grant.domain.filter(|_| grant.domain != domain) {
@@ -48,7 +48,7 @@ pub(crate) async fn adopt(
     TicketError::merge(join_all(leases.iter().map(|lease| confirm(lease, lease_secs))).await)?;
 
     let params = AcquireParams { lease_secs, ..AcquireParams::NONE };
-    let own = |(Lease { key, token, state, .. }, ExtendedGrant { grant, share }): (Lease, ExtendedGrant)| {
+    let own = |(Lease { key, token, state, .. }, PortableGrant { grant, share }): (Lease, PortableGrant)| {
         let lease = (Lock { key, token }, share, state, shared.now());
         Ticket::register(lease, Arc::clone(broker_ref), grant.owner, domain, params).ok_or(Cause::Closed)
     };

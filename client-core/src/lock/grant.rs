@@ -11,21 +11,7 @@ use crate::types::share::Share;
 
 const NUMBER: &str = "an unsigned 64-bit integer as a decimal string";
 
-/// A held lock as plain data. Dropping it does not release the lock.
-///
-/// Use it to hand a lock to another process, in any language. That process
-/// [adopts](crate::TicketBroker::adopt) the grant, or [releases](crate::TicketBroker::release) the lock by key
-/// and token. A shared lock needs an [`ExtendedGrant`].
-///
-/// ```
-/// use ticketing::Grant;
-///
-/// let json = r#"{"key":"seat:12","token":"9","owner":"7","domain":null,"remaining":29.5}"#;
-/// let grant = Grant::from_json(json)?;
-/// assert_eq!((grant.key.as_str(), grant.token), ("seat:12", 9));
-/// assert_eq!(grant.to_json(), json);
-/// # Ok::<(), ticketing::TicketError>(())
-/// ```
+/// The fields that every [`PortableGrant`] has. Converts into an exclusive one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Grant {
     /// The lock key.
@@ -41,53 +27,7 @@ pub struct Grant {
 }
 
 impl Grant {
-    /// Returns the JSON form that all SDKs share. `token` and `owner` are decimal strings, because a JSON
-    /// number cannot hold 64 bits everywhere. `remaining` is in seconds.
-    #[must_use]
-    pub fn to_json(&self) -> String {
-        let Self { key, token, owner, domain, remaining } = self;
-        let (key, domain) = (json!(key), json!(domain.map(|domain| domain.to_string())));
-        let remaining = remaining.as_secs_f64();
-        format!(
-            r#"{{"key":{key},"token":"{token}","owner":"{owner}","domain":{domain},"remaining":{remaining}}}"#
-        )
-    }
-
-    /// Parses the [JSON form](Self::to_json). Only `key` and `token` are required, and unknown fields are
-    /// ignored. The fields of a share are discarded with a warning: use [`ExtendedGrant::from_json`].
-    ///
-    /// # Errors
-    /// `InvalidInput`, which names the invalid field.
-    pub fn from_json(json: &str) -> Result<Self, TicketError> {
-        Ok(Self::from_value(&parse(json)?)?)
-    }
-
-    /// Parses a JSON array of grants, or a single grant.
-    ///
-    /// # Errors
-    /// See [`from_json`](Self::from_json).
-    pub fn list_from_json(json: &str) -> Result<Vec<Self>, TicketError> {
-        Ok(parse_list(json, Self::from_value)?)
-    }
-
-    fn from_value(value: &Value) -> Result<Self, Invalid> {
-        let grant = Self::common_fields(value)?;
-        if value.get("generation").is_some_and(|generation| !generation.is_null()) {
-            grant.warn_share_discarded();
-        }
-        Ok(grant)
-    }
-
-    fn warn_share_discarded(&self) {
-        tracing::warn!(
-            key = self.key,
-            token = self.token,
-            "share discarded: a Grant is fenced by its token, which rejects concurrent holders; use \
-             detach_extended and ExtendedGrant"
-        );
-    }
-
-    fn common_fields(value: &Value) -> Result<Self, Invalid> {
+    pub(crate) fn common_fields(value: &Value) -> Result<Self, Invalid> {
         if !value.is_object() {
             return Err(Invalid::Grant("expected a JSON object with `key` and `token`".into()));
         }
@@ -104,43 +44,35 @@ impl Grant {
     }
 }
 
-/// A [`Grant`] that is either exclusive or shared. It is accepted wherever a grant is adopted or fenced.
+/// A held lock, exclusive or shared, as plain data. Dropping it does not release the lock.
 ///
-/// Without its share, a shared lock can still be renewed and released. It is then fenced by its token, which
-/// rejects stale holders but also concurrent ones.
+/// Use it to hand a lock to another process, in any language. That process fences its writes with the grant,
+/// [adopts](crate::TicketBroker::adopt) it, or [releases](crate::TicketBroker::release) the lock by key and token.
 ///
 /// ```
-/// use ticketing::ExtendedGrant;
+/// use ticketing::PortableGrant;
 ///
 /// let json = r#"{"key":"builds","token":"9","generation":"7","slot":2,"limit":4}"#;
-/// let permit = ExtendedGrant::from_json(json)?;
+/// let permit = PortableGrant::from_json(json)?;
 /// assert_eq!((permit.grant.token, permit.generation(), permit.slot()), (9, 7, 2));
 /// # Ok::<(), ticketing::TicketError>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct ExtendedGrant {
+pub struct PortableGrant {
     /// The fields that every grant has.
     pub grant: Grant,
     /// `None` for an exclusive lock.
     pub share: Option<Share>,
 }
 
-impl From<Grant> for ExtendedGrant {
+impl From<Grant> for PortableGrant {
     fn from(grant: Grant) -> Self {
         Self { grant, share: None }
     }
 }
 
-impl ExtendedGrant {
-    /// Converts to a [`Grant`], with a warning if that loses a share.
-    pub(crate) fn discard_share(self) -> Grant {
-        if self.share.is_some() {
-            self.grant.warn_share_discarded();
-        }
-        self.grant
-    }
-
+impl PortableGrant {
     /// See [`Ticket::generation`](crate::Ticket::generation).
     #[must_use]
     pub fn generation(&self) -> u64 {
@@ -153,17 +85,24 @@ impl ExtendedGrant {
         self.share.map_or(0, |share| share.slot)
     }
 
-    /// Returns the [JSON form of the grant](Grant::to_json). A share adds `generation`, as a decimal string,
-    /// and the numbers `slot` and `limit`.
+    /// Returns the JSON form that all SDKs share. `token` and `owner` are decimal strings, because a JSON
+    /// number cannot hold 64 bits everywhere. `remaining` is in seconds. A share adds `generation`, as a decimal
+    /// string, and the numbers `slot` and `limit`.
     #[must_use]
     pub fn to_json(&self) -> String {
-        let json = self.grant.to_json();
-        let Some(Share { generation, slot, limit }) = self.share else { return json };
-        let fields = json.strip_suffix('}').unwrap_or(&json);
-        format!(r#"{fields},"generation":"{generation}","slot":{slot},"limit":{limit}}}"#)
+        let Grant { key, token, owner, domain, remaining } = &self.grant;
+        let (key, domain) = (json!(key), json!(domain.map(|domain| domain.to_string())));
+        let remaining = remaining.as_secs_f64();
+        let share = self.share.map_or_else(String::new, |Share { generation, slot, limit }| {
+            format!(r#","generation":"{generation}","slot":{slot},"limit":{limit}"#)
+        });
+        format!(
+            r#"{{"key":{key},"token":"{token}","owner":"{owner}","domain":{domain},"remaining":{remaining}{share}}}"#
+        )
     }
 
-    /// Parses the [JSON form](Self::to_json). The fields of a share are given either all or not at all.
+    /// Parses the [JSON form](Self::to_json). Only `key` and `token` are required, and unknown fields are
+    /// ignored. The fields of a share are given either all or not at all.
     ///
     /// # Errors
     /// `InvalidInput`, which names the invalid field.
@@ -201,7 +140,7 @@ impl ExtendedGrant {
     }
 }
 
-fn parse_list<T>(json: &str, read: fn(&Value) -> Result<T, Invalid>) -> Result<Vec<T>, Invalid> {
+pub(crate) fn parse_list<T>(json: &str, read: fn(&Value) -> Result<T, Invalid>) -> Result<Vec<T>, Invalid> {
     let value = parse(json)?;
     value.as_array().map_or(std::slice::from_ref(&value), Vec::as_slice).iter().map(read).collect()
 }
@@ -210,7 +149,7 @@ fn missing(name: &str) -> Invalid {
     Invalid::Grant(format!("`{name}` is missing"))
 }
 
-fn parse(json: &str) -> Result<Value, Invalid> {
+pub(crate) fn parse(json: &str) -> Result<Value, Invalid> {
     let json = json.strip_prefix('\u{feff}').unwrap_or(json);
     serde_json::from_str(json).map_err(|error| Invalid::Grant(format!("not valid JSON: {error}")))
 }
@@ -252,11 +191,11 @@ mod tests {
     #[test]
     fn share_round_trips_and_is_validated() {
         let grant = Grant::from_json(r#"{"key":"k","token":"18446744073709551615"}"#).unwrap();
-        let mut extended = ExtendedGrant::from(grant.clone());
-        assert_eq!(extended.to_json(), grant.to_json());
-        extended.share = Some(Share::new(u64::MAX - 1, 65_534, 65_535));
-        assert_eq!(ExtendedGrant::from_json(&extended.to_json()).unwrap(), extended);
-        assert_eq!(Grant::from_json(&extended.to_json()).unwrap(), grant);
+        let mut portable = PortableGrant::from(grant.clone());
+        assert_eq!(portable.to_json(), grant.to_json());
+        portable.share = Some(Share::new(u64::MAX - 1, 65_534, 65_535));
+        assert_eq!(PortableGrant::from_json(&portable.to_json()).unwrap(), portable);
+        assert_eq!(Grant::from_json(&portable.to_json()).unwrap(), grant);
         for (fields, expected) in [
             (r#""slot":0,"limit":2"#, "`generation` is missing"),
             (r#""generation":"5","limit":2"#, "`slot` is missing"),
@@ -265,7 +204,7 @@ mod tests {
             (r#""generation":"8","slot":0,"limit":2"#, "`generation` must not exceed"),
         ] {
             let error =
-                ExtendedGrant::from_json(&format!(r#"{{"key":"k","token":"7",{fields}}}"#)).unwrap_err();
+                PortableGrant::from_json(&format!(r#"{{"key":"k","token":"7",{fields}}}"#)).unwrap_err();
             assert!(error.is_invalid_input() && error.to_string().contains(expected), "{fields}: {error}");
         }
     }
@@ -284,7 +223,7 @@ mod tests {
             (r#"{"key":"k","token":"1","domain":"x"}"#, "`domain` must be"),
             (r#"{"key":"k","token":"1","remaining":-1}"#, "`remaining` must be"),
         ] {
-            let error = Grant::from_json(json).unwrap_err();
+            let error = PortableGrant::from_json(json).unwrap_err();
             assert!(error.is_invalid_input() && error.to_string().contains(expected), "{json}: {error}");
         }
     }

@@ -8,7 +8,7 @@ use ticketing_protocol::handshake::Domain;
 
 use crate::lease::monitor::Kept;
 use crate::lease::renewal::Monitors;
-use crate::lock::grant::{ExtendedGrant, Grant};
+use crate::lock::grant::PortableGrant;
 use crate::lock::multi_lock::Tickets;
 use crate::lock::ticket::Ticket;
 use crate::operation::error::TicketError;
@@ -85,11 +85,10 @@ impl Locks {
         self.tickets().iter().map(Ticket::remaining).min().unwrap_or_default()
     }
 
-    /// Rechecks that each lease has the minimum remaining time that the acquire required; see
-    /// [`check_lease`](crate::embed::check_lease).
+    /// Rechecks that each lease has the minimum remaining time that the acquire required.
     ///
     /// # Errors
-    /// The error of that function for the first ticket that fails.
+    /// `InsufficientLease`, or `Closed` if the client was closed after the grant.
     pub fn check_lease(&self) -> Result<(), TicketError> {
         self.tickets().iter().try_for_each(Ticket::check_lease)
     }
@@ -168,24 +167,13 @@ impl Locks {
         }
     }
 
-    /// See [`Ticket::detach`] and [`Tickets::detach`]. Grants are in the order of
+    /// See [`Ticket::into_grant`] and [`Tickets::into_grants`]. Grants are in the order of
     /// [`tickets`](Locks::tickets).
-    ///
-    /// A `Grant` cannot fence a share: use [`detach_extended`](Self::detach_extended) for those.
     #[must_use]
-    pub fn detach(self) -> Vec<Grant> {
+    pub fn into_grants(self) -> Vec<PortableGrant> {
         match self.0 {
-            Held::One(ticket) => vec![ticket.detach()],
-            Held::All(tickets) => tickets.detach(),
-        }
-    }
-
-    /// Like [`detach`](Self::detach), with the generation and slot of each share.
-    #[must_use]
-    pub fn detach_extended(self) -> Vec<ExtendedGrant> {
-        match self.0 {
-            Held::One(ticket) => vec![ticket.detach_extended()],
-            Held::All(tickets) => tickets.detach_extended(),
+            Held::One(ticket) => vec![ticket.into_grant()],
+            Held::All(tickets) => tickets.into_grants(),
         }
     }
 }

@@ -21,7 +21,7 @@ use crate::config::options::{AcquireOptions, AcquirePolicy};
 use crate::lease::monitor::Kept;
 use crate::lease::renewal::{self, Monitors};
 use crate::lock::acquire::Acquire;
-use crate::lock::grant::{ExtendedGrant, Grant};
+use crate::lock::grant::PortableGrant;
 use crate::lock::ticket::Ticket;
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::input::{
@@ -390,20 +390,11 @@ impl Tickets {
         TicketError::merge(join_all(self.into_tickets().map(Ticket::release)).await)
     }
 
-    /// Converts the tickets into plain data, in the order of [`tokens`](Tickets::tokens). The locks stay held
+    /// Detaches the locks as plain data, in the order of [`tokens`](Tickets::tokens). The locks stay held
     /// until they are released explicitly or their leases expire.
-    ///
-    /// A `Grant` cannot fence a share: use [`detach_extended`](Self::detach_extended) for those.
     #[must_use]
-    pub fn detach(self) -> Vec<Grant> {
-        self.into_tickets().map(Ticket::detach).collect()
-    }
-
-    /// Like [`detach`](Tickets::detach), and preserves the shares of
-    /// [adopted](crate::TicketBroker::adopt_all) grants.
-    #[must_use]
-    pub fn detach_extended(self) -> Vec<ExtendedGrant> {
-        self.into_tickets().map(Ticket::detach_extended).collect()
+    pub fn into_grants(self) -> Vec<PortableGrant> {
+        self.into_tickets().map(Ticket::into_grant).collect()
     }
 }
 

@@ -14,7 +14,7 @@ use crate::lease::monitor::Kept;
 use crate::lease::renewal::Monitors;
 use crate::lease::timing::{Lease, loss_notice};
 use crate::lock::claimed_shares::ClaimedShare;
-use crate::lock::grant::{ExtendedGrant, Grant};
+use crate::lock::grant::{Grant, PortableGrant};
 use crate::lock::release::{ExplicitRelease, release_at};
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::input::{AcquireParams, check_lease, check_min_hold};
@@ -31,7 +31,7 @@ use crate::types::share::Share;
 /// starts a best-effort background release with a 5 s timeout; if that fails, the lease expires. Up to 16,384
 /// dropped tickets can await release. Beyond that, the client logs a warning and lets the lease expire.
 ///
-/// [`close`](crate::TicketBroker::close) releases every ticket that was not [detached](Ticket::detach).
+/// [`close`](crate::TicketBroker::close) releases every ticket that was not [detached](Ticket::into_grant).
 /// If another task may close the client, mark the critical section with [`enter`](Ticket::enter).
 ///
 /// A ticket alone does not protect a database, because a process can be paused past its lease expiry. Store
@@ -442,32 +442,23 @@ impl Ticket {
         ExplicitRelease::new(&self.broker_ref.0, permit, lock).instrument(span).await
     }
 
-    /// Converts the ticket into plain data. The lock stays held, even after the client is closed, until it is
+    /// Detaches the lock as plain data. The lock stays held, even after the client is closed, until it is
     /// released explicitly or its lease expires. Any client can [adopt](crate::TicketBroker::adopt) it.
-    ///
-    /// A [`Grant`] has no generation or slot, so this logs a warning for a share. Use
-    /// [`detach_extended`](Ticket::detach_extended).
     #[must_use]
-    pub fn detach(self) -> Grant {
-        self.detach_extended().discard_share()
-    }
-
-    /// Like [`detach`](Ticket::detach), and preserves the share.
-    #[must_use]
-    pub fn detach_extended(mut self) -> ExtendedGrant {
+    pub fn into_grant(mut self) -> PortableGrant {
         let remaining = self.take().map_or(Duration::ZERO, |_| self.broker_ref.0.left(self.lease.expiry()));
         self.grant_with(remaining)
     }
 
     /// Returns the lock as plain data, without detaching it.
     #[must_use]
-    pub fn to_grant(&self) -> ExtendedGrant {
+    pub fn to_grant(&self) -> PortableGrant {
         self.grant_with(self.remaining())
     }
 
-    fn grant_with(&self, remaining: Duration) -> ExtendedGrant {
+    fn grant_with(&self, remaining: Duration) -> PortableGrant {
         let (&Self { token, owner, domain, .. }, share) = (self, self.share());
-        ExtendedGrant { grant: Grant { key: self.key().to_owned(), token, owner, domain, remaining }, share }
+        PortableGrant { grant: Grant { key: self.key().to_owned(), token, owner, domain, remaining }, share }
     }
 }
 

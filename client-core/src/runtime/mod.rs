@@ -7,7 +7,7 @@ use std::future::Future;
 use std::marker::PhantomData;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, mpsc};
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::thread::{self, JoinHandle, ThreadId};
 
 use futures_util::FutureExt as _;
@@ -19,11 +19,9 @@ pub(crate) use self::intake::WakePolicy;
 use crate::broker::{Phase, Shared};
 use crate::builder::Builder;
 use crate::client::TicketBroker;
-use crate::lock::ticket::Ticket;
 use crate::operation::error::TicketError;
 use crate::operation::input::Invalid;
 use crate::system::threads::without_signals;
-use crate::types::connection_error::chain;
 
 /// A client whose connections and submissions run on a dedicated thread.
 ///
@@ -33,16 +31,16 @@ use crate::types::connection_error::chain;
 #[derive(Clone, Debug)]
 pub struct Embedded {
     broker: TicketBroker,
-    thread: Arc<BrokerThread>,
+    pub(crate) thread: Arc<BrokerThread>,
 }
 
 #[derive(Debug)]
-struct BrokerThread {
+pub(crate) struct BrokerThread {
     id: ThreadId,
     thread: Mutex<Option<JoinHandle<()>>>,
     process: u32,
     /// The number of in-flight submissions.
-    in_flight: Arc<AtomicUsize>,
+    pub(crate) in_flight: Arc<AtomicUsize>,
     intake: Arc<Intake<Job>>,
 }
 
@@ -58,14 +56,6 @@ pub struct Here {
 /// A handle to a future that a job started.
 #[derive(Clone, Debug)]
 pub struct Begun(AbortHandle);
-
-/// A handle to a submitted future.
-#[derive(Clone, Debug)]
-pub struct Submission {
-    thread: Arc<BrokerThread>,
-    /// Set once the task has started.
-    task: Arc<OnceLock<AbortHandle>>,
-}
 
 /// The startup result that the thread reports.
 type Started = Result<TicketBroker, TicketError>;
@@ -109,66 +99,9 @@ impl Embedded {
         &self.broker
     }
 
-    /// Runs a future on the client thread, then calls `done` there exactly once.
-    ///
-    /// `done` receives the output, or `None` if the future was [cancelled](Submission::cancel) or the
-    /// client was already closed. Closing the client lets in-flight futures complete: an acquire fails
-    /// with `Closed` or `Indeterminate`, depending on whether it was sent.
-    ///
-    /// Neither the future nor `done` may block, because that stalls all connections.
-    pub fn submit<F, D>(&self, future: F, done: D) -> Submission
-    where
-        F: Future<Output: Send> + Send + 'static,
-        D: FnOnce(Option<F::Output>) + Send + 'static,
-    {
-        self.submit_by(future, done, WakePolicy::Now)
-    }
-
-    /// Like [`submit`](Embedded::submit), but may defer waking the client thread, which costs a system call.
-    ///
-    /// Call [`wake`](Embedded::wake) after a batch of submissions. Without that call, the future still
-    /// starts within 2 ms.
-    ///
-    /// ```
-    /// # let server = ticketing_test_support::Server::start(&[]);
-    /// # let address = server.addr().to_string();
-    /// # use std::sync::mpsc;
-    /// # use std::time::Duration;
-    /// # use ticketing::{TicketBroker, embed::Embedded};
-    /// let embedded = Embedded::start(TicketBroker::builder().address(address))?;
-    /// let (sender, outcomes) = mpsc::channel();
-    /// for seat in ["seat:12", "seat:13"] {
-    ///     let sender = sender.clone();
-    ///     let acquire = embedded.broker().acquire(seat, Duration::from_secs(1), Duration::from_secs(1));
-    ///     embedded.submit_soon(acquire, move |outcome| drop(sender.send(outcome)));
-    /// }
-    /// embedded.wake();
-    /// assert!(outcomes.iter().take(2).all(|outcome| matches!(outcome, Some(Ok(_)))));
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn submit_soon<F, D>(&self, future: F, done: D) -> Submission
-    where
-        F: Future<Output: Send> + Send + 'static,
-        D: FnOnce(Option<F::Output>) + Send + 'static,
-    {
-        self.submit_by(future, done, WakePolicy::Soon)
-    }
-
-    /// Wakes the client thread to start [deferred](Embedded::submit_soon) submissions.
+    /// Wakes the client thread to start deferred jobs.
     pub fn wake(&self) {
         self.thread.intake.wake();
-    }
-
-    fn submit_by<F, D>(&self, future: F, done: D, policy: WakePolicy) -> Submission
-    where
-        F: Future<Output: Send> + Send + 'static,
-        D: FnOnce(Option<F::Output>) + Send + 'static,
-    {
-        let callback = CallOnce::new(&self.thread.in_flight, done);
-        let task = Arc::new(OnceLock::new());
-        let begun = Arc::clone(&task);
-        self.thread.intake.push(Box::new(move |_| _ = begun.set(spawn(future, callback))), policy);
-        Submission { thread: Arc::clone(&self.thread), task }
     }
 
     /// Runs a job on the client thread, so that many futures can be started with one system call.
@@ -195,7 +128,7 @@ impl Embedded {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn run(&self, job: impl FnOnce(&Here) + Send + 'static) {
-        self.thread.intake.push(Box::new(job), WakePolicy::Now);
+        self.thread.push(Box::new(job), WakePolicy::Now);
     }
 
     /// Like [`run`](Self::run), but returns the job if the thread has exited.
@@ -242,7 +175,12 @@ impl Embedded {
 }
 
 impl BrokerThread {
-    fn is_inherited(&self) -> bool {
+    /// Drops the job if the thread has exited.
+    pub(crate) fn push(&self, job: Job, policy: WakePolicy) {
+        self.intake.push(job, policy);
+    }
+
+    pub(crate) fn is_inherited(&self) -> bool {
         std::process::id() != self.process
     }
 }
@@ -253,7 +191,8 @@ impl Here {
         let _ = panic::catch_unwind(AssertUnwindSafe(|| job(self)));
     }
 
-    /// Like [`Embedded::submit`], but starts the future immediately.
+    /// Starts a future, then calls `done` exactly once: with its output, or with `None` if it was cancelled.
+    /// Neither may block, because that stalls all connections.
     pub fn begin<F, D>(&self, future: F, done: D) -> Begun
     where
         F: Future<Output: Send> + Send + 'static,
@@ -264,74 +203,19 @@ impl Here {
 }
 
 impl Begun {
-    /// See [`Submission::cancel`].
+    /// Drops the future. Has no effect after completion.
     pub fn cancel(&self) {
         self.0.abort();
     }
 }
 
-fn spawn<F, D>(future: F, mut callback: CallOnce<F::Output, D>) -> AbortHandle
+pub(crate) fn spawn<F, D>(future: F, mut callback: CallOnce<F::Output, D>) -> AbortHandle
 where
     F: Future<Output: Send> + Send + 'static,
     D: FnOnce(Option<F::Output>) + Send + 'static,
 {
     // An async block would store the future twice, and the whole task is copied several times.
     tokio::spawn(future.map(move |outcome| callback.call(Some(outcome)))).abort_handle()
-}
-
-impl Submission {
-    /// Cancels the submission by dropping its future.
-    ///
-    /// An unsent request is never sent, a waiter leaves its queue, and a late grant is released. The
-    /// cancellation is ordered before later submissions. It has no effect after completion or in a
-    /// [fork](Embedded::is_inherited).
-    pub fn cancel(&self) {
-        if self.thread.is_inherited() || self.task.get().is_some_and(AbortHandle::is_finished) {
-            return;
-        }
-        let task = Arc::clone(&self.task);
-        // Runs on the client thread, where the task has started by then.
-        let abort = move |_: &Here| {
-            if let Some(task) = task.get() {
-                task.abort();
-            }
-        };
-        self.thread.intake.push(Box::new(abort), WakePolicy::Now);
-    }
-}
-
-/// Rechecks that the lease has the minimum remaining time that the acquire required.
-///
-/// The client thread checks this when the grant arrives, but the host language's event loop may have
-/// been busy since. A binding should check again just before it returns the ticket to its caller, and
-/// drop a ticket that fails, which releases the lock.
-///
-/// ```
-/// # let server = ticketing_test_support::Server::start(&[]);
-/// # let address = server.addr().to_string();
-/// # use std::time::Duration;
-/// # use ticketing::embed::{self, Embedded};
-/// # use ticketing::{TicketBroker, TicketError};
-/// let embedded = Embedded::start(TicketBroker::builder().address(address))?;
-/// let second = Duration::from_secs(1);
-/// let ticket = embed::block_on(embedded.broker().acquire("seat:12", second, second))?;
-/// assert!(embed::check_lease(&ticket).is_ok());
-///
-/// std::thread::sleep(second);
-/// assert!(embed::check_lease(&ticket).is_err_and(|error| error.is_insufficient_lease()));
-/// # Ok::<(), TicketError>(())
-/// ```
-///
-/// # Errors
-/// `InsufficientLease`, or `Closed` if the client was closed after the grant.
-pub fn check_lease(ticket: &Ticket) -> Result<(), TicketError> {
-    ticket.check_lease()
-}
-
-/// Formats an error and all its causes on one line, for use as the error message in a binding.
-#[must_use]
-pub fn message(error: &TicketError) -> String {
-    chain(error)
 }
 
 /// How often in-flight futures are polled after the client has closed. All have been woken by then and
@@ -371,7 +255,7 @@ fn run(builder: Builder, report: &mpsc::Sender<Started>, here: &Here, intake: &I
 }
 
 /// Invokes the callback exactly once, whether the task completes or is dropped.
-struct CallOnce<T, D: FnOnce(Option<T>)> {
+pub(crate) struct CallOnce<T, D: FnOnce(Option<T>)> {
     done: Option<D>,
     outcome: PhantomData<fn(T)>,
     /// Dropped after the callback.
@@ -395,7 +279,7 @@ impl Drop for InFlight {
 }
 
 impl<T, D: FnOnce(Option<T>)> CallOnce<T, D> {
-    fn new(in_flight: &Arc<AtomicUsize>, done: D) -> Self {
+    pub(crate) fn new(in_flight: &Arc<AtomicUsize>, done: D) -> Self {
         Self { done: Some(done), outcome: PhantomData, _in_flight: InFlight::new(in_flight) }
     }
 

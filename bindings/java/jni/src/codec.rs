@@ -12,7 +12,7 @@
 use std::time::Duration;
 
 use ticketing::bridge::{ErrorCode, ErrorInfo, seconds};
-use ticketing::{ConnectionStatus, Domain, ExtendedGrant, Grant, KeyStatus, Leader, Share};
+use ticketing::{ConnectionStatus, Domain, Grant, KeyStatus, Leader, PortableGrant, Share};
 
 pub(crate) type Result<T> = std::result::Result<T, ErrorInfo>;
 
@@ -112,7 +112,7 @@ impl Decode for Share {
     }
 }
 
-impl Decode for ExtendedGrant {
+impl Decode for PortableGrant {
     fn decode(args: &mut Args<'_>, _: &str) -> Result<Self> {
         let invalid = || ErrorInfo::invalid("invalid grant: the domain must be 32 hexadecimal digits");
         let parse = |digits: String| Domain::parse(&digits).ok_or_else(invalid);
@@ -197,7 +197,7 @@ impl Encode for Share {
     }
 }
 
-impl Encode for ExtendedGrant {
+impl Encode for PortableGrant {
     fn encode(self, reply: Reply) -> Reply {
         let Grant { key, token, owner, domain, remaining } = self.grant;
         reply.put(key.as_str()).put(token).put(owner).put(domain).put(remaining).put(self.share)

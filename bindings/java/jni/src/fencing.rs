@@ -1,6 +1,6 @@
 //! The fencing statements and decision rule of the core, for `Fencing.java`.
 
-use ticketing::ExtendedGrant;
+use ticketing::PortableGrant;
 use ticketing::bridge::ErrorInfo;
 use ticketing::bridge::fencing::{Dialect, Fence, InvalidInput, Placeholder, Response, Step, TABLE};
 
@@ -16,7 +16,7 @@ pub(crate) fn schema(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
 /// native object to free.
 pub(crate) fn step(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
     let (dialect, table) = location(args)?;
-    let grants: Vec<ExtendedGrant> = args.get("grants")?;
+    let grants: Vec<PortableGrant> = args.get("grants")?;
     let in_transaction = Some(args.get("in_transaction")?);
     let fence = Fence::new(dialect, Placeholder::Question, &table, grants.as_slice().into(), in_transaction);
     let mut fence = fence.map_err(|error| invalid(&error))?;

@@ -7,7 +7,7 @@ use ticketing::bridge::{
     Call, Client, Config, Elector, ErrorCode, ErrorInfo, Event, Handle, Level, Output, Queue, Table,
     TlsConfig,
 };
-use ticketing::{ExtendedGrant, LossReason, key_for};
+use ticketing::{LossReason, PortableGrant, key_for};
 
 use crate::codec::{Args, Reply, Result, malformed};
 use crate::objects::{CALLS, CLIENTS, ELECTORS, HANDLES, UNRESOLVED, handle, put_error};
@@ -97,9 +97,9 @@ pub(crate) fn run(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
         "elector_is_stopped" => reply.put(args.get::<Elector>("elector")?.is_stopped()),
         "elector_token" => reply.put(args.get::<Elector>("elector")?.token()),
         "key_for" => reply.put(key_for(args.get::<String>("name")?).as_str()),
-        "format_grant" => reply.put(args.get::<ExtendedGrant>("grant")?.to_json().as_str()),
-        "parse_grant" => reply.put(ExtendedGrant::from_json(&args.get::<String>("JSON")?)?),
-        "parse_grants" => reply.put(ExtendedGrant::list_from_json(&args.get::<String>("JSON")?)?),
+        "format_grant" => reply.put(args.get::<PortableGrant>("grant")?.to_json().as_str()),
+        "parse_grant" => reply.put(PortableGrant::from_json(&args.get::<String>("JSON")?)?),
+        "parse_grants" => reply.put(PortableGrant::list_from_json(&args.get::<String>("JSON")?)?),
         "fence_schema" => fencing::schema(args, reply)?,
         "fence_step" => fencing::step(args, reply)?,
         unknown => return Err(malformed(unknown)),

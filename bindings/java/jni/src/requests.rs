@@ -1,6 +1,6 @@
 //! The operations that complete through the queue.
 
-use ticketing::ExtendedGrant;
+use ticketing::PortableGrant;
 use ticketing::bridge::{AcquireArgs, CampaignArgs, Client, Elector, ErrorInfo, Request, Table, seconds};
 
 use crate::codec::{Args, Decode, Result, malformed};
@@ -12,8 +12,8 @@ pub(crate) fn read(args: &mut Args<'_>) -> Result<Request> {
     Ok(match args.get::<String>("request")?.as_str() {
         "acquire" => client(args)?.acquire(args.get("key")?, args.get("options")?),
         "acquire_all" => client(args)?.acquire_all(args.get("key")?, args.get("options")?),
-        "adopt" => client(args)?.adopt(args.get::<ExtendedGrant>("grant")?, args.get("lease")?),
-        "adopt_all" => client(args)?.adopt_all(args.get::<Vec<ExtendedGrant>>("grant")?, args.get("lease")?),
+        "adopt" => client(args)?.adopt(args.get::<PortableGrant>("grant")?, args.get("lease")?),
+        "adopt_all" => client(args)?.adopt_all(args.get::<Vec<PortableGrant>>("grant")?, args.get("lease")?),
         "campaign" => client(args)?.campaign(args.get("name")?, args.get("value")?, args.get("options")?),
         "status" => client(args)?.status(args.get("key")?),
         "watch" => client(args)?.watch(args.get("name")?, args.get("seen")?),

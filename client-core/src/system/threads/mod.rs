@@ -39,18 +39,18 @@ const YIELDS_BEFORE_PARK: usize = 8;
 
 /// Blocks the current thread on one of the client's futures. The client thread performs the IO.
 ///
-/// Calling this on the client thread deadlocks; see [`is_own_thread`](crate::embed::Embedded::is_own_thread).
+/// Calling this on the client thread deadlocks.
 ///
 /// ```
 /// # let server = ticketing_test_support::Server::start(&[]);
 /// # let address = server.addr().to_string();
 /// use std::time::Duration;
 /// use ticketing::TicketBroker;
-/// use ticketing::embed::{Embedded, block_on};
+/// use ticketing::bridge::block_on;
 ///
-/// let embedded = Embedded::start(TicketBroker::builder().address(address))?;
-/// block_on(embedded.broker().wait_ready(Duration::from_secs(10)))?;
-/// embedded.close();
+/// let broker = TicketBroker::builder().address(address).build_dedicated()?;
+/// block_on(broker.wait_ready(Duration::from_secs(10)))?;
+/// block_on(broker.close());
 /// # Ok::<(), ticketing::TicketError>(())
 /// ```
 pub fn block_on<F: Future>(future: F) -> F::Output {

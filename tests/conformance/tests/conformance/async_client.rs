@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
 use ticketing::{
-    Elector, ExtendedGrant, Kept, Leadership, Placement, Term, Ticket, TicketBroker, TicketError, Tickets,
+    Elector, Kept, Leadership, Placement, PortableGrant, Term, Ticket, TicketBroker, TicketError, Tickets,
     Verdict, Watch,
 };
 use tokio::sync::{mpsc, oneshot};
@@ -29,7 +29,7 @@ async fn quick_cases_pass() {
 type Shared<T> = Arc<Mutex<HashMap<u64, T>>>;
 
 /// The runs of an elector's function that no `term` call has reported.
-type Runs = tokio::sync::Mutex<mpsc::UnboundedReceiver<(ExtendedGrant, Kept, oneshot::Sender<()>)>>;
+type Runs = tokio::sync::Mutex<mpsc::UnboundedReceiver<(PortableGrant, Kept, oneshot::Sender<()>)>>;
 
 /// The result of a successful acquire.
 enum Held {
@@ -138,8 +138,8 @@ impl runner::Session for Session {
                 reply.done();
             }
             "detach" => reply.detached(match self.take(call) {
-                Held::One(ticket) => Grants::One(ticket.detach_extended()),
-                Held::All(tickets) => Grants::All(tickets.detach_extended()),
+                Held::One(ticket) => Grants::One(ticket.into_grant()),
+                Held::All(tickets) => Grants::All(tickets.into_grants()),
             }),
             "remaining" => reply.remaining(match &self.tickets.lock().unwrap()[&of(call)] {
                 Held::One(ticket) => ticket.remaining(),

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use ticketing::blocking::{
     Elector, Kept, Leadership, Placement, Term, Ticket, TicketBroker, Tickets, Verdict, Watch,
 };
-use ticketing::{ExtendedGrant, TicketError};
+use ticketing::{PortableGrant, TicketError};
 
 use crate::runner::{
     self, Grants, Reply, Sharing, acquire_options, builder, campaign_options, key, keys, min_hold, new_limit,
@@ -24,7 +24,7 @@ async fn every_case_passes() {
 type Shared<T> = Arc<Mutex<HashMap<u64, T>>>;
 
 /// The runs of an elector's function that no `term` call has reported.
-type Runs = Mutex<mpsc::Receiver<(ExtendedGrant, Kept, mpsc::Sender<()>)>>;
+type Runs = Mutex<mpsc::Receiver<(PortableGrant, Kept, mpsc::Sender<()>)>>;
 
 /// The result of a successful acquire.
 enum Held {
@@ -120,8 +120,8 @@ impl runner::Session for Session {
                 reply.done();
             }
             "detach" => match self.tickets.lock().unwrap().remove(&of(call)).and_then(Arc::into_inner) {
-                Some(Held::One(ticket)) => reply.detached(Grants::One(ticket.detach_extended())),
-                Some(Held::All(tickets)) => reply.detached(Grants::All(tickets.detach_extended())),
+                Some(Held::One(ticket)) => reply.detached(Grants::One(ticket.into_grant())),
+                Some(Held::All(tickets)) => reply.detached(Grants::All(tickets.into_grants())),
                 // The cleanup of a failed case can overlap with a renewal. A panic would hide that failure.
                 None => reply.inexpressible(),
             },

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Map, Value, json};
 use ticketing::{
-    AcquireOptions, CampaignOptions, ConnectionStatus, Domain, ExtendedGrant, KeyStatus, Leader, LossReason,
-    Place, TicketError, TlsOptions,
+    AcquireOptions, CampaignOptions, ConnectionStatus, Domain, KeyStatus, Leader, LossReason, Place,
+    PortableGrant, TicketError, TlsOptions,
 };
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{ChildStdin, Command};
@@ -190,8 +190,8 @@ pub(crate) fn min_hold(call: &Value) -> Option<Duration> {
 
 /// The grant of a ticket, or the grants of a set.
 pub(crate) enum Grants {
-    One(ExtendedGrant),
-    All(Vec<ExtendedGrant>),
+    One(PortableGrant),
+    All(Vec<PortableGrant>),
 }
 
 impl Grants {
@@ -199,9 +199,9 @@ impl Grants {
     pub(crate) fn of(call: &Value) -> Result<Self, TicketError> {
         let json = text(call, "grant");
         if json.trim_start().starts_with('[') {
-            ExtendedGrant::list_from_json(json).map(Self::All)
+            PortableGrant::list_from_json(json).map(Self::All)
         } else {
-            ExtendedGrant::from_json(json).map(Self::One)
+            PortableGrant::from_json(json).map(Self::One)
         }
     }
 }
@@ -346,7 +346,7 @@ impl Reply {
     }
 
     /// Reports a won election, given its token and its lock.
-    pub(crate) fn elected(&self, token: u64, lock: &ExtendedGrant) {
+    pub(crate) fn elected(&self, token: u64, lock: &PortableGrant) {
         let grant = &lock.grant;
         self.ticket((token, lock.generation(), lock.slot()), grant.owner, grant.domain, grant.remaining);
     }
@@ -385,7 +385,7 @@ impl Reply {
         let json = match grants {
             Grants::One(grant) => grant.to_json(),
             Grants::All(grants) => {
-                format!("[{}]", grants.iter().map(ExtendedGrant::to_json).collect::<Vec<_>>().join(","))
+                format!("[{}]", grants.iter().map(PortableGrant::to_json).collect::<Vec<_>>().join(","))
             }
         };
         self.send("done", json!({ "json": json }));
