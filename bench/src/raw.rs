@@ -6,8 +6,9 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use ticketing_protocol::frame::{Request, Response, ResponseDecoder};
 use ticketing_protocol::handshake::{Greeting, Introduction, encode_response_wanting};
-use ticketing_protocol::{ClientFrame, Decoder, Extensions, Key, ServerFrame, ServerToClient};
+use ticketing_protocol::{Extensions, Key};
 
 const READ_BYTES: usize = 64 * 1024;
 
@@ -19,7 +20,7 @@ pub(crate) struct Connection {
     stream: TcpStream,
     /// Whether reads busy-poll instead of blocking.
     awake: bool,
-    decoder: Decoder<ServerToClient>,
+    decoder: ResponseDecoder,
     output: Vec<u8>,
     input: Vec<u8>,
 }
@@ -49,7 +50,7 @@ impl Connection {
         let mut leader = Vec::new();
         BufReader::new(&stream).read_until(b'\n', &mut leader)?;
         ensure!(leader.first() == Some(&b'L'), "handshake rejected: {}", String::from_utf8_lossy(&leader));
-        let decoder = Decoder::with(extensions);
+        let decoder = ResponseDecoder::with(extensions);
         Ok(Self { stream, awake: false, decoder, output: Vec::new(), input: Vec::new() })
     }
 
@@ -62,7 +63,7 @@ impl Connection {
     }
 
     /// Buffers a frame for the next write.
-    pub(crate) fn push(&mut self, frame: ClientFrame<'_>) {
+    pub(crate) fn push(&mut self, frame: Request<'_>) {
         frame.encode(&mut self.output);
     }
 
@@ -74,21 +75,17 @@ impl Connection {
     }
 
     /// Reads once and passes on the received frames.
-    pub(crate) fn receive(&mut self, mut on_frame: impl FnMut(ServerFrame<'_>)) -> Result<()> {
+    pub(crate) fn receive(&mut self, mut on_frame: impl FnMut(Response<'_>)) -> Result<()> {
         self.input.resize(READ_BYTES, 0);
         let bytes = self.read().context("cannot read from the server")?;
         ensure!(bytes > 0, "the server closed the connection");
         let mut error = None;
-        self.decoder.feed(&self.input[..bytes], |frame| match frame {
-            ServerFrame::Error { reason } => error = Some(reason.to_owned()),
-            ServerFrame::Leader { .. } | ServerFrame::Moved { .. } => {}
-            frame @ (ServerFrame::Granted { .. }
-            | ServerFrame::GrantedUntil { .. }
-            | ServerFrame::TimedOut { .. }
-            | ServerFrame::Busy { .. }
-            | ServerFrame::Released { .. }
-            | ServerFrame::NotHeld { .. }
-            | ServerFrame::Place { .. }) => on_frame(frame),
+        self.decoder.feed(&self.input[..bytes], |frame| {
+            if let Response::Error { reason } = frame {
+                error = Some(reason.to_owned());
+            } else if !matches!(frame, Response::Leader { .. } | Response::Moved { .. }) {
+                on_frame(frame);
+            }
         })?;
         error.map_or(Ok(()), |reason| bail!("the server sent an error: {reason}"))
     }
@@ -109,7 +106,7 @@ impl Connection {
     pub(crate) fn exchange(
         &mut self,
         count: usize,
-        mut expected: impl FnMut(ServerFrame<'_>) -> bool,
+        mut expected: impl FnMut(Response<'_>) -> bool,
     ) -> Result<()> {
         self.flush()?;
         self.expect(count, &mut expected)
@@ -119,7 +116,7 @@ impl Connection {
     pub(crate) fn expect(
         &mut self,
         count: usize,
-        mut expected: impl FnMut(ServerFrame<'_>) -> bool,
+        mut expected: impl FnMut(Response<'_>) -> bool,
     ) -> Result<()> {
         let (mut received, mut wrong) = (0, None);
         while received < count {
@@ -139,10 +136,10 @@ impl Connection {
 
     /// Acquires a key that is free; returns the token.
     pub(crate) fn take(&mut self, key: Key<'_>, owner: u64, lease_secs: u8) -> Result<u64> {
-        self.push(ClientFrame::Acquire { wait: 0, lease: lease_secs, owner, key });
+        self.push(Request::Acquire { wait: 0, lease: lease_secs, owner, key });
         let mut held = 0;
         self.exchange(1, |response| {
-            let ServerFrame::GrantedUntil { token, .. } = response else { return false };
+            let Response::GrantedUntil { token, .. } = response else { return false };
             held = token;
             true
         })?;
@@ -151,8 +148,8 @@ impl Connection {
 
     /// Releases a key that is held under this token.
     pub(crate) fn release(&mut self, key: Key<'_>, token: u64) -> Result<()> {
-        self.push(ClientFrame::Release { token, key });
-        self.exchange(1, |response| matches!(response, ServerFrame::Released { .. }))
+        self.push(Request::Release { token, key });
+        self.exchange(1, |response| matches!(response, Response::Released { .. }))
     }
 
     /// Returns the socket, for sending arbitrary bytes.

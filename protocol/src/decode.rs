@@ -8,7 +8,7 @@ use std::marker::PhantomData;
 
 use crate::direction::Direction;
 use crate::error::{DecodeError, Malformed};
-use crate::extensions::{Extension, Extensions};
+use crate::extensions::Extensions;
 use crate::limits::MAX_FRAME_BYTES;
 
 /// Decodes frames from a stream that arrives in pieces.
@@ -26,13 +26,7 @@ pub struct Decoder<D> {
 }
 
 impl<D: Direction> Decoder<D> {
-    /// Creates a decoder positioned at a frame boundary.
-    #[must_use]
-    pub const fn new(extension: Extension) -> Self {
-        Self::with(Extensions::of(extension))
-    }
-
-    /// Like [`new`](Self::new), for the set of extensions negotiated in the handshake.
+    /// Creates a decoder positioned at a frame boundary, for the set of extensions negotiated in the handshake.
     #[must_use]
     pub const fn with(extensions: Extensions) -> Self {
         Self { partial: Vec::new(), extensions, error: None, empty_frames: 0, direction: PhantomData }
@@ -41,8 +35,8 @@ impl<D: Direction> Decoder<D> {
     /// Returns the number of empty frames (heartbeats) received so far.
     ///
     /// ```
-    /// use ticketing_protocol::{ClientToServer, Decoder, Extension};
-    /// let mut decoder = Decoder::<ClientToServer>::new(Extension::On);
+    /// use ticketing_protocol::{Extensions, frame::RequestDecoder};
+    /// let mut decoder = RequestDecoder::with(Extensions::FIRST);
     /// decoder.feed(b"\nR\0\0\0\0\0\0\0\x01key\n\n", |_| ())?;
     /// assert_eq!(decoder.empty_frames(), 2);
     /// # Ok::<(), ticketing_protocol::Malformed>(())
@@ -59,7 +53,7 @@ impl<D: Direction> Decoder<D> {
     /// Returns [`Malformed`] if the stream is invalid. All frames before the error have been passed
     /// to `on_frame`. Every later call returns the same error.
     ///
-    /// For [`Requests`](crate::Requests), use [`decode`](Self::decode): this method reports an invalid
+    /// For requests, use [`decode`](Self::decode): this method reports an invalid
     /// limit as `BadOp`, and an invalid value as `BadText`.
     pub fn feed(&mut self, input: &[u8], on_frame: impl FnMut(D::Frame<'_>)) -> Result<(), Malformed> {
         self.decode(input, on_frame).map_err(DecodeError::to_malformed)
@@ -156,14 +150,14 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::direction::{ClientToServer, Requests, Responses, ServerToClient, ToClient, ToServer};
+    use crate::frame::{RequestDecoder, ResponseDecoder};
 
     /// The capacity limit for a partial frame. The `Vec` doubles as it grows to 193 bytes.
     const MAX_CAPACITY: usize = 2 * MAX_FRAME_BYTES;
 
     /// Feeds `pieces` and checks the buffer size after each.
     fn assert_bounded<'a>(pieces: impl IntoIterator<Item = &'a [u8]>) {
-        let mut decoder = Decoder::<ClientToServer>::new(Extension::On);
+        let mut decoder = RequestDecoder::with(Extensions::FIRST);
         for piece in pieces {
             let outcome = decoder.feed(piece, |_| ());
             assert!(decoder.partial.len() <= MAX_FRAME_BYTES);
@@ -200,38 +194,12 @@ mod tests {
     #[test]
     fn buffers_192_bytes_and_rejects_the_next() {
         for piece in [1, 7, 191, 192] {
-            let mut decoder = Decoder::<ServerToClient>::new(Extension::Off);
+            let mut decoder = ResponseDecoder::with(Extensions::NONE);
             for bytes in [b'L'; 192].chunks(piece) {
                 assert_eq!(decoder.feed(bytes, |_| ()), Ok(()));
             }
             assert_eq!(decoder.partial.len(), MAX_FRAME_BYTES);
             assert_eq!(decoder.feed(b"x", |_| ()), Err(Malformed::LineTooLong));
         }
-    }
-
-    #[test]
-    fn unknown_ops_are_rejected_immediately() {
-        fn taken<D: Direction>(extensions: impl Into<Extensions>) -> String {
-            let extensions = extensions.into();
-            let taken =
-                |op: &u8| Decoder::<D>::with(extensions).feed(&[*op], |_| ()) != Err(Malformed::BadOp(*op));
-            (0..=u8::MAX).filter(|op| *op != b'\n').filter(taken).map(char::from).collect()
-        }
-        assert_eq!(taken::<ClientToServer>(Extension::Off), "AR");
-        assert_eq!(taken::<ClientToServer>(Extension::On), "ACPRV");
-        assert_eq!(taken::<ServerToClient>(Extension::Off), "ABELMNRT");
-        assert_eq!(taken::<ServerToClient>(Extension::On), "ABEGLMNPRT");
-        assert_eq!(taken::<ClientToServer>(Extensions::ALL), "ACPRV");
-        assert_eq!(taken::<ServerToClient>(Extensions::ALL), "ABEGLMNPRT");
-        assert_eq!(taken::<ToServer>(Extensions::FIRST), "ACPRV");
-        assert_eq!(taken::<ToClient>(Extensions::FIRST), "ABEGLMNPRT");
-        assert_eq!(taken::<ToServer>(Extensions::ALL), "ACKPRVW");
-        assert_eq!(taken::<ToClient>(Extensions::ALL), "ABEGKLMNPRTUW");
-        assert_eq!(taken::<ToServer>(Extensions::SUPPORTED), "ACKPRVW");
-        assert_eq!(taken::<ToClient>(Extensions::SUPPORTED), "ABEGKLMNPRTUW");
-        assert_eq!(taken::<Requests>(Extensions::ALL), "ACKPRVW");
-        assert_eq!(taken::<Responses>(Extensions::ALL), "ABEGKLMNPRTUW");
-        assert_eq!(taken::<Requests>(Extensions::SUPPORTED), "ACDKOPRSVWX");
-        assert_eq!(taken::<Responses>(Extensions::SUPPORTED), "ABDEFGKLMNOPRSTUWXZ");
     }
 }

@@ -1,15 +1,5 @@
 //! Optional extensions to the base protocol.
 
-/// Whether extension 1 was negotiated in the handshake.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub enum Extension {
-    /// Base version 1: `G`, `C`, `P` and `V` are unknown ops.
-    #[default]
-    Off,
-    /// Extension 1.
-    On,
-}
-
 /// A set of extensions, either offered by one side or negotiated for a connection.
 ///
 /// ```
@@ -37,10 +27,9 @@ impl Extensions {
     pub const ELECTIONS: Self = Self(0b01_1101);
     /// Extension 6 (revocation notices) and extension 1, which it requires.
     pub const REVOCATIONS: Self = Self(0b10_0001);
-    /// Extensions 1 to 3: all that [`ToServer`](crate::ToServer) and [`ToClient`](crate::ToClient) decode.
+    /// Extensions 1 to 3. For every extension, use [`SUPPORTED`](Self::SUPPORTED).
     pub const ALL: Self = Self(7);
-    /// Every extension that this crate supports: all that [`Requests`](crate::Requests) and
-    /// [`Responses`](crate::Responses) decode. The set grows in later releases.
+    /// Every extension that this crate supports. The set grows in later releases.
     pub const SUPPORTED: Self = Self(0b11_1111);
 
     /// Each extension with its prerequisites, in numerical order. Extension N is bit N - 1.
@@ -77,18 +66,5 @@ impl Extensions {
     pub(crate) fn fields(self) -> impl Iterator<Item = &'static str> {
         let fields = [";ext=1", ";ext=2", ";ext=3", ";ext=4", ";ext=5", ";ext=6"].into_iter().zip(Self::EACH);
         fields.filter_map(move |(field, extension)| self.has(extension).then_some(field))
-    }
-
-    pub(crate) const fn of(extension: Extension) -> Self {
-        match extension {
-            Extension::Off => Self::NONE,
-            Extension::On => Self::FIRST,
-        }
-    }
-}
-
-impl From<Extension> for Extensions {
-    fn from(extension: Extension) -> Self {
-        Self::of(extension)
     }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 
 /// The reason in an `E` frame. Every `E` frame closes the connection.
 ///
-/// Clients must tolerate unknown reasons, so an [`Error`](crate::ServerFrame::Error) frame carries
+/// Clients must tolerate unknown reasons, so an [`Error`](crate::frame::Response::Error) frame carries
 /// text, which [`Reason::parse`] converts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reason {

@@ -1,18 +1,76 @@
-//! Every request: [`ClientMessage`], plus the frames of extensions 4 and 5.
+//! Requests and their codec.
 
-use crate::frame::{ClientFrame, end, end_with_value};
+use crate::direction::{Direction, Sealed};
+use crate::error::{DecodeError, Malformed};
+use crate::extensions::Extensions;
+use crate::fields::{end, end_with_value, key, key_and_value, one_number, u16_at, u64_at};
 use crate::key::Key;
-use crate::message::ClientMessage;
+use crate::limits::LEASE_SECS;
 use crate::value::Value;
 
-/// A request of any extension, from client to server. Later extensions add variants.
+/// A request, from client to server. Later extensions add variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum RequestFrame<'a> {
-    /// A frame of the base protocol or extensions 1 to 3.
-    Message(ClientMessage<'a>),
-    /// `S` (extension 4): acquire the key together with other holders, or with a wait that can be extended.
+pub enum Request<'a> {
+    /// `A`: acquire the lock, waiting in its queue if necessary.
     Acquire {
+        /// The maximum wait in seconds. 0 tries once without queueing.
+        wait: u8,
+        /// The lease (TTL) in seconds, 1 to 250.
+        lease: u8,
+        /// An ID that the client generates, unique to this acquire.
+        owner: u64,
+        /// The lock's name.
+        key: Key<'a>,
+    },
+    /// `R`: release the lock.
+    Release {
+        /// The fencing token of the grant.
+        token: u64,
+        /// The lock's name.
+        key: Key<'a>,
+    },
+    /// `C` (extension 1): leave the queue.
+    Cancel {
+        /// Owner of the acquire.
+        owner: u64,
+        /// The lock's name.
+        key: Key<'a>,
+    },
+    /// `P` (extension 1): query the queue position.
+    Place {
+        /// Owner of the acquire.
+        owner: u64,
+        /// The lock's name.
+        key: Key<'a>,
+    },
+    /// `V` (extension 1): determine the outcome of an acquire whose response was lost.
+    Verify {
+        /// Owner of the acquire.
+        owner: u64,
+        /// The lock's name.
+        key: Key<'a>,
+    },
+    /// `W` (extension 2): resume waiting for an acquire that was sent on another connection.
+    Attach {
+        /// The lease (TTL) in seconds, 1 to 250.
+        lease: u8,
+        /// Owner of the acquire.
+        owner: u64,
+        /// The lock's name.
+        key: Key<'a>,
+    },
+    /// `K` (extension 3): renew the lease.
+    Renew {
+        /// The new lease in seconds from now, 1 to 250.
+        lease: u8,
+        /// The fencing token of the grant.
+        token: u64,
+        /// The lock's name.
+        key: Key<'a>,
+    },
+    /// `S` (extension 4): acquire the key together with other holders, or with a wait that can be extended.
+    AcquireWithLimit {
         /// The maximum wait in seconds. 0 tries once without queueing.
         wait: u8,
         /// The lease (TTL) in seconds, 1 to 250.
@@ -57,12 +115,30 @@ pub enum RequestFrame<'a> {
     },
 }
 
-impl RequestFrame<'_> {
+impl Request<'_> {
     /// Appends the frame to `out`, LF included.
     pub fn encode(&self, out: &mut Vec<u8>) {
         match *self {
-            Self::Message(message) => message.encode(out),
-            Self::Acquire { wait, lease, owner, limit, key } => {
+            Self::Acquire { wait, lease, owner, key } => {
+                out.extend_from_slice(&[b'A', wait, lease]);
+                out.extend_from_slice(&owner.to_be_bytes());
+                end(out, key.as_str());
+            }
+            Self::Release { token, key } => one_number(out, b'R', token, key),
+            Self::Cancel { owner, key } => one_number(out, b'C', owner, key),
+            Self::Place { owner, key } => one_number(out, b'P', owner, key),
+            Self::Verify { owner, key } => one_number(out, b'V', owner, key),
+            Self::Attach { lease, owner, key } => {
+                out.extend_from_slice(&[b'W', lease]);
+                out.extend_from_slice(&owner.to_be_bytes());
+                end(out, key.as_str());
+            }
+            Self::Renew { lease, token, key } => {
+                out.extend_from_slice(&[b'K', lease]);
+                out.extend_from_slice(&token.to_be_bytes());
+                end(out, key.as_str());
+            }
+            Self::AcquireWithLimit { wait, lease, owner, limit, key } => {
                 out.extend_from_slice(&[b'S', wait, lease]);
                 out.extend_from_slice(&owner.to_be_bytes());
                 out.extend_from_slice(&limit.to_be_bytes());
@@ -89,14 +165,73 @@ impl RequestFrame<'_> {
     }
 }
 
-impl<'a> From<ClientMessage<'a>> for RequestFrame<'a> {
-    fn from(message: ClientMessage<'a>) -> Self {
-        Self::Message(message)
+impl Sealed for Request<'_> {}
+
+impl Direction for Request<'_> {
+    type Frame<'a> = Request<'a>;
+
+    #[inline]
+    fn header_bytes(op: u8, extensions: Extensions) -> Option<usize> {
+        match op {
+            b'A' => Some(10),
+            b'R' => Some(8),
+            b'C' | b'P' | b'V' if extensions.has(Extensions::FIRST) => Some(8),
+            b'W' if extensions.has(Extensions::PLACES) => Some(9),
+            b'K' if extensions.has(Extensions::RENEWALS) => Some(9),
+            b'S' if extensions.has(Extensions::SHARES) => Some(12),
+            b'X' if extensions.has(Extensions::SHARES) => Some(11),
+            b'D' if extensions.has(Extensions::ELECTIONS) => Some(8),
+            b'O' if extensions.has(Extensions::ELECTIONS) => Some(17),
+            _ => None,
+        }
+    }
+
+    /// Fields are validated in wire order, which determines the error of a frame with several faults.
+    #[inline]
+    fn read<'a>(op: u8, header: &[u8], text: &'a [u8]) -> Result<Request<'a>, DecodeError> {
+        Ok(match op {
+            b'A' => {
+                let (wait, lease) = (header[0], lease(header[1])?);
+                Request::Acquire { wait, lease, owner: u64_at(header, 2), key: key(text)? }
+            }
+            b'R' => Request::Release { token: u64_at(header, 0), key: key(text)? },
+            b'C' => Request::Cancel { owner: u64_at(header, 0), key: key(text)? },
+            b'P' => Request::Place { owner: u64_at(header, 0), key: key(text)? },
+            b'V' => Request::Verify { owner: u64_at(header, 0), key: key(text)? },
+            b'W' => Request::Attach { lease: lease(header[0])?, owner: u64_at(header, 1), key: key(text)? },
+            b'K' => Request::Renew { lease: lease(header[0])?, token: u64_at(header, 1), key: key(text)? },
+            b'S' => {
+                let (wait, lease, limit) = (header[0], lease(header[1])?, u16_at(header, 10));
+                if limit == 0 {
+                    return Err(DecodeError::BadLimit { op, limit });
+                }
+                Request::AcquireWithLimit { wait, lease, owner: u64_at(header, 2), limit, key: key(text)? }
+            }
+            b'X' => {
+                let (wait, limit) = (header[0], u16_at(header, 9));
+                if limit == 1 {
+                    return Err(DecodeError::BadLimit { op, limit });
+                }
+                Request::ExtendWait { wait, owner: u64_at(header, 1), limit, key: key(text)? }
+            }
+            b'D' => {
+                let (key, value) = key_and_value(text)?;
+                let value =
+                    Value::from_bytes(key, value.unwrap_or_default()).map_err(DecodeError::BadValue)?;
+                Request::Declare { token: u64_at(header, 0), key, value }
+            }
+            b'O' => Request::Observe {
+                wait: header[0],
+                id: u64_at(header, 1),
+                seen: u64_at(header, 9),
+                key: key(text)?,
+            },
+            _ => return Err(Malformed::BadOp(op).into()),
+        })
     }
 }
 
-impl<'a> From<ClientFrame<'a>> for RequestFrame<'a> {
-    fn from(frame: ClientFrame<'a>) -> Self {
-        Self::Message(frame.into())
-    }
+#[inline]
+fn lease(secs: u8) -> Result<u8, Malformed> {
+    if LEASE_SECS.contains(&secs) { Ok(secs) } else { Err(Malformed::BadLease(secs)) }
 }

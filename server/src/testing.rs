@@ -3,8 +3,9 @@
 use std::sync::{Arc, LazyLock};
 
 use ticketing_engine::{Nanos, SECOND};
+use ticketing_protocol::Key;
+use ticketing_protocol::frame::{Request, Response};
 use ticketing_protocol::handshake::Domain;
-use ticketing_protocol::{ClientFrame, Key, ServerFrame};
 use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -53,22 +54,22 @@ pub(crate) fn key(text: &str) -> Key<'_> {
     Key::new(text).unwrap()
 }
 
-pub(crate) fn request(frame: ClientFrame<'_>) -> Vec<u8> {
+pub(crate) fn request(frame: Request<'_>) -> Vec<u8> {
     let mut bytes = Vec::new();
     frame.encode(&mut bytes);
     bytes
 }
 
-pub(crate) fn response(frame: ServerFrame<'_>) -> Vec<u8> {
+pub(crate) fn response(frame: Response<'_>) -> Vec<u8> {
     let mut bytes = Vec::new();
     frame.encode(&mut bytes);
     bytes
 }
 
 pub(crate) fn acquire(owner: u64, wait: u8, name: &str) -> Vec<u8> {
-    request(ClientFrame::Acquire { wait, lease: 10, owner, key: key(name) })
+    request(Request::Acquire { wait, lease: 10, owner, key: key(name) })
 }
 
 pub(crate) fn release(token: u64, name: &str) -> Vec<u8> {
-    request(ClientFrame::Release { token, key: key(name) })
+    request(Request::Release { token, key: key(name) })
 }

@@ -3,8 +3,9 @@
 use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result, ensure};
+use ticketing_protocol::frame::{Request, Response, ResponseDecoder};
 use ticketing_protocol::handshake::{Greeting, Introduction, encode_response_wanting};
-use ticketing_protocol::{ClientFrame, Decoder, Extensions, Key, ServerFrame, ServerToClient};
+use ticketing_protocol::{Extensions, Key};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 
@@ -13,7 +14,7 @@ use crate::key;
 /// A connection to a server without a secret.
 pub(crate) struct Client {
     stream: BufReader<TcpStream>,
-    decoder: Decoder<ServerToClient>,
+    decoder: ResponseDecoder,
 }
 
 impl Client {
@@ -36,7 +37,7 @@ impl Client {
         line.clear();
         stream.read_until(b'\n', &mut line).await?;
         ensure!(line.first() == Some(&b'L'), "rejected: {}", String::from_utf8_lossy(&line));
-        Ok(Self { stream, decoder: Decoder::with(Extensions::PLACES) })
+        Ok(Self { stream, decoder: ResponseDecoder::with(Extensions::PLACES) })
     }
 
     /// Closes the connection, and waits until the server has done so too.
@@ -52,7 +53,7 @@ impl Client {
         let keys = keys.iter().map(|key| Key::new(key)).collect::<Result<Vec<_>, _>>()?;
         let acquire = |owner: u64, output: &mut Vec<u8>| {
             if let Some(&key) = usize::try_from(owner).ok().and_then(|task| keys.get(task)) {
-                ClientFrame::Acquire { wait: 60, lease: 10, owner, key }.encode(output);
+                Request::Acquire { wait: 60, lease: 10, owner, key }.encode(output);
             }
         };
         let (mut input, mut output) = (vec![0; 1 << 16], Vec::new());
@@ -64,9 +65,9 @@ impl Client {
             let count = self.stream.read(&mut input).await?;
             ensure!(count > 0, "the server has closed the connection");
             self.decoder.feed(&input[..count], |frame| {
-                if let ServerFrame::GrantedUntil { token, owner, key, .. } = frame {
+                if let Response::GrantedUntil { token, owner, key, .. } = frame {
                     granted += 1;
-                    ClientFrame::Release { token, key }.encode(&mut output);
+                    Request::Release { token, key }.encode(&mut output);
                     acquire(owner, &mut output);
                 }
             })?;

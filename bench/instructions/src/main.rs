@@ -8,7 +8,8 @@ use std::net::SocketAddr;
 use anyhow::{Context as _, Result, ensure};
 use clap::{Parser, ValueEnum};
 use ticketing_engine::{Answer, Config, ConnId, Engine, Input, Request};
-use ticketing_protocol::{ClientFrame, ClientToServer, Decoder, Extensions, Key, ServerFrame};
+use ticketing_protocol::frame::{self, RequestDecoder, Response};
+use ticketing_protocol::{Extensions, Key};
 use ticketing_server::InProcess;
 use tokio::runtime::Builder;
 
@@ -70,19 +71,18 @@ fn codec(times: u64) -> Result<()> {
     let keys = keys.iter().map(|key| Key::new(key)).collect::<Result<Vec<_>, _>>()?;
     let mut requests = Vec::new();
     for (owner, &key) in (0..).zip(&keys) {
-        ClientFrame::Acquire { wait: 60, lease: 10, owner, key }.encode(&mut requests);
-        ClientFrame::Release { token: owner, key }.encode(&mut requests);
+        frame::Request::Acquire { wait: 60, lease: 10, owner, key }.encode(&mut requests);
+        frame::Request::Release { token: owner, key }.encode(&mut requests);
     }
-    let mut decoder = Decoder::<ClientToServer>::with(Extensions::PLACES);
+    let mut decoder = RequestDecoder::with(Extensions::PLACES);
     let mut responses = Vec::new();
     for _ in 0..times / TASKS {
         responses.clear();
         decoder.feed(black_box(&requests), |frame| {
-            if let ClientFrame::Acquire { owner, key, .. } = frame {
-                ServerFrame::GrantedUntil { token: owner, owner, ends_ms: 10_000, key }
-                    .encode(&mut responses);
-            } else if let ClientFrame::Release { token, key } = frame {
-                ServerFrame::Released { token, key }.encode(&mut responses);
+            if let frame::Request::Acquire { owner, key, .. } = frame {
+                Response::GrantedUntil { token: owner, owner, ends_ms: 10_000, key }.encode(&mut responses);
+            } else if let frame::Request::Release { token, key } = frame {
+                Response::Released { token, key }.encode(&mut responses);
             }
         })?;
         ensure!(!black_box(&responses).is_empty(), "no response was encoded");

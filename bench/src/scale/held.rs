@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result};
-use ticketing_protocol::{ClientFrame, Key, ServerFrame};
+use ticketing_protocol::Key;
+use ticketing_protocol::frame::{Request, Response};
 
 use super::bytes_each;
 use crate::figures::median;
@@ -103,8 +104,8 @@ impl Table {
         let connection = connection.and_then(|index| self.connections.get_mut(index));
         let tokens = &mut self.tokens;
         connection.context("connection index out of range")?.expect(responses, |response| {
-            let ServerFrame::GrantedUntil { token, owner, .. } = response else {
-                return matches!(response, ServerFrame::Released { .. });
+            let Response::GrantedUntil { token, owner, .. } = response else {
+                return matches!(response, Response::Released { .. });
             };
             let slot = usize::try_from(owner).ok().and_then(|key| tokens.get_mut(key));
             slot.map(|slot| *slot = token).is_some()
@@ -118,10 +119,10 @@ impl Table {
             let name = name(self.next);
             let key = Key::from_bytes(&name)?;
             if release {
-                connection.push(ClientFrame::Release { token: self.tokens[index], key });
+                connection.push(Request::Release { token: self.tokens[index], key });
             }
             let owner = u64::from(self.next);
-            connection.push(ClientFrame::Acquire { wait: 0, lease: LEASE_SECS, owner, key });
+            connection.push(Request::Acquire { wait: 0, lease: LEASE_SECS, owner, key });
             self.next = if index + 1 == self.tokens.len() { 0 } else { self.next + 1 };
         }
         connection.flush()

@@ -1,7 +1,8 @@
 //! Ten thousand idle connections.
 
 use anyhow::Result;
-use ticketing_protocol::{ClientFrame, Key, ServerFrame};
+use ticketing_protocol::Key;
+use ticketing_protocol::frame::{Request, Response};
 
 use super::bytes_each;
 use crate::raw::Connection;
@@ -22,8 +23,8 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
     // Check that they are still usable.
     for connection in connections.iter_mut().step_by(100) {
         let key = Key::new("still-there")?;
-        connection.push(ClientFrame::Release { token: 1, key });
-        connection.exchange(1, |response| matches!(response, ServerFrame::NotHeld { .. }))?;
+        connection.push(Request::Release { token: 1, key });
+        connection.exchange(1, |response| matches!(response, Response::NotHeld { .. }))?;
     }
     Ok(vec![
         Finding::new("memory per idle connection", bytes / 1024.0, "KiB", Target::AtMost(20.0)),

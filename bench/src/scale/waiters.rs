@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use ticketing_protocol::{ClientFrame, Extensions, Key, ServerFrame};
+use ticketing_protocol::frame::{Request, Response};
+use ticketing_protocol::{Extensions, Key};
 
 use super::bytes_each;
 use crate::raw::Connection;
@@ -77,7 +78,7 @@ impl Crowd {
         let mut all = 0;
         for (connection, owners) in &mut self.connections {
             for owner in owners.clone() {
-                connection.push(ClientFrame::Acquire {
+                connection.push(Request::Acquire {
                     wait: WAIT_SECS,
                     lease: LEASE_SECS,
                     owner,
@@ -85,11 +86,11 @@ impl Crowd {
                 });
             }
             all = owners.end - 1;
-            connection.push(ClientFrame::Place { owner: all, key: self.key });
+            connection.push(Request::Place { owner: all, key: self.key });
             // Once the last one is queued, all are.
             connection.exchange(
                 1,
-                |response| matches!(response, ServerFrame::Place { place, .. } if u64::from(place) == all),
+                |response| matches!(response, Response::Place { place, .. } if u64::from(place) == all),
             )?;
         }
         Ok(all as f64 / started.elapsed().as_secs_f64())
@@ -107,18 +108,18 @@ impl Crowd {
             while released < owners.end - owners.start {
                 let (mut grant, mut wrong) = (None, false);
                 connection.receive(|response| {
-                    if let ServerFrame::GrantedUntil { token, owner, .. } = response {
+                    if let Response::GrantedUntil { token, owner, .. } = response {
                         wrong |= owner != next || grant.is_some();
                         grant = Some(token);
                         next += 1;
                     } else {
-                        wrong |= !matches!(response, ServerFrame::Released { .. });
+                        wrong |= !matches!(response, Response::Released { .. });
                         released += 1;
                     }
                 })?;
                 ensure!(!wrong, "out-of-order grant near owner {next}");
                 if let Some(token) = grant {
-                    connection.push(ClientFrame::Release { token, key });
+                    connection.push(Request::Release { token, key });
                     connection.flush()?;
                 }
             }
@@ -133,10 +134,10 @@ impl Crowd {
     fn cancel(&mut self) -> Result<()> {
         for (connection, owners) in &mut self.connections {
             for owner in owners.clone() {
-                connection.push(ClientFrame::Cancel { owner, key: self.key });
+                connection.push(Request::Cancel { owner, key: self.key });
             }
             let waiters = usize::try_from(owners.end - owners.start)?;
-            connection.exchange(waiters, |response| matches!(response, ServerFrame::Busy { .. }))?;
+            connection.exchange(waiters, |response| matches!(response, Response::Busy { .. }))?;
         }
         Ok(())
     }
@@ -146,9 +147,9 @@ impl Crowd {
         drop(self.connections);
         let mut left = u32::MAX;
         while left > 0 {
-            self.holder.push(ClientFrame::Place { owner: 0, key: self.key });
+            self.holder.push(Request::Place { owner: 0, key: self.key });
             self.holder.exchange(1, |response| {
-                let ServerFrame::Place { waiters, .. } = response else { return false };
+                let Response::Place { waiters, .. } = response else { return false };
                 left = waiters;
                 true
             })?;

@@ -13,7 +13,8 @@ use std::{env, fs, thread};
 use nix::libc;
 use nix::sys::signal::SigSet;
 use serde_json::Value;
-use ticketing_protocol::{ClientFrame, ClientToServer, Decoder, Extension, Key, ServerFrame};
+use ticketing_protocol::frame::{Request, RequestDecoder, Response};
+use ticketing_protocol::{Extensions, Key};
 use ticketing_test_support::{Server, TIMEOUT, free_addr, wait_until};
 
 pub(crate) const TICKETING: &str = env!("CARGO_BIN_EXE_ticketing");
@@ -267,7 +268,7 @@ fn serve(mut stream: TcpStream, fault: Fault) -> Option<()> {
     reader.read_line(&mut String::new()).ok()?;
     stream.write_all(format!("L{addr}\n").as_bytes()).ok()?;
 
-    let mut decoder = Decoder::<ClientToServer>::new(Extension::Off);
+    let mut decoder = RequestDecoder::with(Extensions::NONE);
     loop {
         let mut responses = Vec::new();
         let mut hang_up = false;
@@ -278,16 +279,16 @@ fn serve(mut stream: TcpStream, fault: Fault) -> Option<()> {
         reader.consume(bytes.len());
         decoder
             .feed(&bytes, |frame| match (frame, fault) {
-                (ClientFrame::Acquire { .. }, Fault::HangUp) => hang_up = true,
-                (ClientFrame::Acquire { owner, key, .. }, Fault::GrantToAll) => {
-                    ServerFrame::Granted { token: owner | 1, owner, key }.encode(&mut responses);
+                (Request::Acquire { .. }, Fault::HangUp) => hang_up = true,
+                (Request::Acquire { owner, key, .. }, Fault::GrantToAll) => {
+                    Response::Granted { token: owner | 1, owner, key }.encode(&mut responses);
                 }
-                (ClientFrame::Acquire { owner, .. }, Fault::GrantAnother) => {
+                (Request::Acquire { owner, .. }, Fault::GrantAnother) => {
                     let key = Key::new("another").unwrap();
-                    ServerFrame::Granted { token: 1, owner, key }.encode(&mut responses);
+                    Response::Granted { token: 1, owner, key }.encode(&mut responses);
                 }
-                (ClientFrame::Release { token, key }, _) => {
-                    ServerFrame::Released { token, key }.encode(&mut responses);
+                (Request::Release { token, key }, _) => {
+                    Response::Released { token, key }.encode(&mut responses);
                 }
                 _ => {}
             })

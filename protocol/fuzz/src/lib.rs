@@ -3,19 +3,20 @@
 //!
 //! The oracle for the decoder is a simple reference decoder that reads one byte at a time without lookahead.
 
-use ticketing_protocol::handshake::{Domain, Greeting, Response, digest, encode_response};
-use ticketing_protocol::{ClientFrame, ClientMessage, ClientToServer, Decoder, Direction, Extensions};
-use ticketing_protocol::{DecodeError, RequestFrame, Requests, ResponseFrame, Responses};
-use ticketing_protocol::{Malformed, ServerFrame, ServerMessage, ServerToClient, ToClient, ToServer};
+use ticketing_protocol::DecodeError;
+use ticketing_protocol::Malformed;
+use ticketing_protocol::frame::{Request, Response};
+use ticketing_protocol::handshake::{self, Domain, Greeting, digest, encode_response};
+use ticketing_protocol::{Decoder, Direction, Extensions};
 
 /// Body of the target `decode_client`.
 pub fn decode_client(data: &[u8]) {
-    decode::<Requests>(data);
+    decode::<Request>(data);
 }
 
 /// Body of the target `decode_server`.
 pub fn decode_server(data: &[u8]) {
-    decode::<Responses>(data);
+    decode::<Response>(data);
 }
 
 /// The first byte configures the run: its low bits select the extensions, and the whole byte seeds
@@ -39,12 +40,7 @@ fn decode<D: Side>(data: &[u8]) {
 /// Decodes `stream` whole, byte by byte, and in pieces of the lengths in `cuts` followed by the
 /// rest. Panics unless every run matches the reference decoder on the frames, the error and its
 /// offset.
-pub fn check_stream<D: Side>(
-    extensions: impl Into<Extensions>,
-    stream: &[u8],
-    cuts: impl IntoIterator<Item = usize>,
-) {
-    let extensions = extensions.into();
+pub fn check_stream<D: Side>(extensions: Extensions, stream: &[u8], cuts: impl IntoIterator<Item = usize>) {
     let expected = reference_decode::<D>(extensions, stream);
     check_pieces::<D>(extensions, [stream], &expected);
     check_pieces::<D>(extensions, stream.chunks(1), &expected);
@@ -210,10 +206,10 @@ const RESPONSES: [(u8, usize, Extensions); 19] = [
     (b'Z', 8, REVOCATIONS),
 ];
 
-impl Side for Requests {
+impl Side for Request<'_> {
     const OPS: &'static [(u8, usize, Extensions)] = &REQUESTS;
 
-    fn written(frame: RequestFrame<'_>) -> Vec<u8> {
+    fn written(frame: Request<'_>) -> Vec<u8> {
         let mut out = Vec::new();
         frame.encode(&mut out);
         out
@@ -221,100 +217,35 @@ impl Side for Requests {
 
     fn fault(op: u8, header: &[u8], text: &[u8]) -> Option<&'static str> {
         match (op, header) {
-            (b'S', [_, 0 | 251..=255, ..]) => Some("bad_lease"),
+            (b'A' | b'S', [_, 0 | 251..=255, ..]) | (b'W' | b'K', [0 | 251..=255, ..]) => Some("bad_lease"),
             (b'S', [.., 0, 0]) | (b'X', [.., 0, 1]) => Some("bad_limit"),
             (b'D', _) => key_and_value_fault(text, "bad_value"),
-            _ => ToServer::fault(op, header, text),
+            _ => key_fault(text),
         }
     }
 }
 
-impl Side for Responses {
+impl Side for Response<'_> {
     const OPS: &'static [(u8, usize, Extensions)] = &RESPONSES;
 
-    fn written(frame: ResponseFrame<'_>) -> Vec<u8> {
-        let mut out = Vec::new();
-        frame.encode(&mut out);
-        out
-    }
-
-    fn fault(op: u8, header: &[u8], text: &[u8]) -> Option<&'static str> {
-        match op {
-            b'O' if text.contains(&b' ') => key_and_value_fault(text, "bad_text"),
-            b'Z' => (!text.is_empty()).then_some("bad_text"),
-            _ => ToClient::fault(op, header, text),
-        }
-    }
-}
-
-impl Side for ToServer {
-    const OPS: &'static [(u8, usize, Extensions)] = REQUESTS.split_at(7).0;
-
-    fn written(message: ClientMessage<'_>) -> Vec<u8> {
-        let mut out = Vec::new();
-        message.encode(&mut out);
-        out
-    }
-
-    fn fault(op: u8, header: &[u8], text: &[u8]) -> Option<&'static str> {
-        if matches!(op, b'W' | b'K') && (header[0] == 0 || header[0] > 250) {
-            return Some("bad_lease");
-        }
-        ClientToServer::fault(op, header, text)
-    }
-}
-
-impl Side for ToClient {
-    const OPS: &'static [(u8, usize, Extensions)] = RESPONSES.split_at(13).0;
-
-    fn written(message: ServerMessage<'_>) -> Vec<u8> {
-        let mut out = Vec::new();
-        message.encode(&mut out);
-        out
-    }
-
-    fn fault(op: u8, header: &[u8], text: &[u8]) -> Option<&'static str> {
-        ServerToClient::fault(op, header, text)
-    }
-}
-
-impl Side for ClientToServer {
-    const OPS: &'static [(u8, usize, Extensions)] = REQUESTS.split_at(5).0;
-
-    fn written(frame: ClientFrame<'_>) -> Vec<u8> {
-        let mut out = Vec::new();
-        frame.encode(&mut out);
-        out
-    }
-
-    fn fault(op: u8, header: &[u8], text: &[u8]) -> Option<&'static str> {
-        if op == b'A' && (header[1] == 0 || header[1] > 250) {
-            return Some("bad_lease");
-        }
-        key_fault(text)
-    }
-}
-
-impl Side for ServerToClient {
-    const OPS: &'static [(u8, usize, Extensions)] = RESPONSES.split_at(10).0;
-
-    fn written(frame: ServerFrame<'_>) -> Vec<u8> {
+    fn written(frame: Response<'_>) -> Vec<u8> {
         let mut out = Vec::new();
         frame.encode(&mut out);
         out
     }
 
     fn fault(op: u8, _header: &[u8], text: &[u8]) -> Option<&'static str> {
-        let legal = match (op, std::str::from_utf8(text)) {
-            (b'M' | b'L', text) => text.is_ok(),
-            (b'E', Ok(reason)) => {
-                !reason.is_empty()
-                    && reason.chars().all(|letter| letter == '_' || letter.is_ascii_lowercase())
+        match op {
+            b'O' if text.contains(&b' ') => key_and_value_fault(text, "bad_text"),
+            b'Z' => (!text.is_empty()).then_some("bad_text"),
+            b'M' | b'L' => std::str::from_utf8(text).is_err().then_some("bad_text"),
+            b'E' => {
+                let legal =
+                    !text.is_empty() && text.iter().all(|byte| *byte == b'_' || byte.is_ascii_lowercase());
+                (!legal).then_some("bad_text")
             }
-            (b'E', Err(_)) => false,
-            _ => return key_fault(text),
-        };
-        (!legal).then_some("bad_text")
+            _ => key_fault(text),
+        }
     }
 }
 
@@ -359,7 +290,7 @@ fn greeting(data: &[u8]) {
 
 fn response(data: &[u8]) {
     let nonce = "AAECAwQFBgcICQoLDA0ODw";
-    if let Ok(response) = Response::parse(data) {
+    if let Ok(response) = handshake::Response::parse(data) {
         let later = [SHARES, ELECTIONS, REVOCATIONS].into_iter().filter(|&it| response.extensions.has(it));
         assert!(data.len() <= 128 + later.count() * ";ext=N".len());
         assert_eq!(response.proves(b"secret", nonce), &data[..43] == digest(b"secret", nonce).as_bytes());
@@ -369,9 +300,9 @@ fn response(data: &[u8]) {
         let mut line = Vec::new();
         encode_response(data, nonce, extension, &mut line);
         assert_eq!(line.pop(), Some(b'\n'));
-        let parsed = Response::parse(&line).expect("an encoded response parses");
+        let parsed = handshake::Response::parse(&line).expect("an encoded response parses");
         assert!(parsed.proves(data, nonce) && parsed.extension == extension);
         line[data.len() % 43] ^= 1;
-        assert!(!Response::parse(&line).expect("the format is unchanged").proves(data, nonce));
+        assert!(!handshake::Response::parse(&line).expect("the format is unchanged").proves(data, nonce));
     }
 }

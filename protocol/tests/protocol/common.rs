@@ -2,8 +2,9 @@
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use ticketing_protocol::{ClientFrame, ClientMessage, Extension, Key, ServerFrame, ServerMessage};
-use ticketing_protocol::{RejectCode, RequestFrame, ResponseFrame, Value};
+use ticketing_protocol::frame::{Request, Response};
+use ticketing_protocol::{Extensions, Key};
+use ticketing_protocol::{RejectCode, Value};
 
 /// Reads one file of vectors.
 pub fn load<T: DeserializeOwned>(file: &str) -> T {
@@ -87,8 +88,8 @@ pub struct ExpectedError {
     pub at: usize,
 }
 
-pub fn extension(on: bool) -> Extension {
-    if on { Extension::On } else { Extension::Off }
+pub fn extension(on: bool) -> Extensions {
+    if on { Extensions::FIRST } else { Extensions::NONE }
 }
 
 /// A frame from client to server.
@@ -103,15 +104,15 @@ pub enum FromClient {
 }
 
 impl FromClient {
-    pub fn frame(&self) -> ClientFrame<'_> {
+    pub fn frame(&self) -> Request<'_> {
         match self {
             Self::A { wait, lease, owner, key } => {
-                ClientFrame::Acquire { wait: *wait, lease: *lease, owner: owner.0, key: valid_key(key) }
+                Request::Acquire { wait: *wait, lease: *lease, owner: owner.0, key: valid_key(key) }
             }
-            Self::R { token, key } => ClientFrame::Release { token: token.0, key: valid_key(key) },
-            Self::C { owner, key } => ClientFrame::Cancel { owner: owner.0, key: valid_key(key) },
-            Self::P { owner, key } => ClientFrame::Place { owner: owner.0, key: valid_key(key) },
-            Self::V { owner, key } => ClientFrame::Verify { owner: owner.0, key: valid_key(key) },
+            Self::R { token, key } => Request::Release { token: token.0, key: valid_key(key) },
+            Self::C { owner, key } => Request::Cancel { owner: owner.0, key: valid_key(key) },
+            Self::P { owner, key } => Request::Place { owner: owner.0, key: valid_key(key) },
+            Self::V { owner, key } => Request::Verify { owner: owner.0, key: valid_key(key) },
         }
     }
 }
@@ -133,27 +134,27 @@ pub enum FromServer {
 }
 
 impl FromServer {
-    pub fn frame(&self) -> ServerFrame<'_> {
+    pub fn frame(&self) -> Response<'_> {
         match self {
             Self::A { token, owner, key } => {
-                ServerFrame::Granted { token: token.0, owner: owner.0, key: valid_key(key) }
+                Response::Granted { token: token.0, owner: owner.0, key: valid_key(key) }
             }
-            Self::G { token, owner, ends_ms, key } => ServerFrame::GrantedUntil {
+            Self::G { token, owner, ends_ms, key } => Response::GrantedUntil {
                 token: token.0,
                 owner: owner.0,
                 ends_ms: *ends_ms,
                 key: valid_key(key),
             },
-            Self::T { owner, key } => ServerFrame::TimedOut { owner: owner.0, key: valid_key(key) },
-            Self::B { owner, key } => ServerFrame::Busy { owner: owner.0, key: valid_key(key) },
-            Self::R { token, key } => ServerFrame::Released { token: token.0, key: valid_key(key) },
-            Self::N { token, key } => ServerFrame::NotHeld { token: token.0, key: valid_key(key) },
+            Self::T { owner, key } => Response::TimedOut { owner: owner.0, key: valid_key(key) },
+            Self::B { owner, key } => Response::Busy { owner: owner.0, key: valid_key(key) },
+            Self::R { token, key } => Response::Released { token: token.0, key: valid_key(key) },
+            Self::N { token, key } => Response::NotHeld { token: token.0, key: valid_key(key) },
             Self::P { owner, place, waiters, key } => {
-                ServerFrame::Place { owner: owner.0, place: *place, waiters: *waiters, key: valid_key(key) }
+                Response::Place { owner: owner.0, place: *place, waiters: *waiters, key: valid_key(key) }
             }
-            Self::M { address } => ServerFrame::Moved { address },
-            Self::L { address } => ServerFrame::Leader { address },
-            Self::E { reason } => ServerFrame::Error { reason },
+            Self::M { address } => Response::Moved { address },
+            Self::L { address } => Response::Leader { address },
+            Self::E { reason } => Response::Error { reason },
         }
     }
 }
@@ -199,25 +200,25 @@ pub enum LaterRequest {
 }
 
 impl LaterRequest {
-    pub fn frame(&self) -> RequestFrame<'_> {
+    pub fn frame(&self) -> Request<'_> {
         match *self {
             Self::W { lease, owner, ref key } => {
-                ClientMessage::Attach { lease, owner: owner.0, key: valid_key(key) }.into()
+                Request::Attach { lease, owner: owner.0, key: valid_key(key) }
             }
             Self::K { lease, token, ref key } => {
-                ClientMessage::Renew { lease, token: token.0, key: valid_key(key) }.into()
+                Request::Renew { lease, token: token.0, key: valid_key(key) }
             }
             Self::S { wait, lease, owner, limit, ref key } => {
-                RequestFrame::Acquire { wait, lease, owner: owner.0, limit, key: valid_key(key) }
+                Request::AcquireWithLimit { wait, lease, owner: owner.0, limit, key: valid_key(key) }
             }
             Self::X { wait, owner, limit, ref key } => {
-                RequestFrame::ExtendWait { wait, owner: owner.0, limit, key: valid_key(key) }
+                Request::ExtendWait { wait, owner: owner.0, limit, key: valid_key(key) }
             }
             Self::D { token, ref key, ref value } => {
-                RequestFrame::Declare { token: token.0, key: valid_key(key), value: valid_value(key, value) }
+                Request::Declare { token: token.0, key: valid_key(key), value: valid_value(key, value) }
             }
             Self::O { wait, id, seen, ref key } => {
-                RequestFrame::Observe { wait, id: id.0, seen: seen.0, key: valid_key(key) }
+                Request::Observe { wait, id: id.0, seen: seen.0, key: valid_key(key) }
             }
         }
     }
@@ -279,39 +280,33 @@ pub enum LaterResponse {
 }
 
 impl LaterResponse {
-    pub fn frame(&self) -> ResponseFrame<'_> {
+    pub fn frame(&self) -> Response<'_> {
         match *self {
-            Self::W { owner, ref key } => {
-                ServerMessage::Elsewhere { owner: owner.0, key: valid_key(key) }.into()
-            }
-            Self::U { owner, ref key } => {
-                ServerMessage::Unknown { owner: owner.0, key: valid_key(key) }.into()
-            }
+            Self::W { owner, ref key } => Response::Elsewhere { owner: owner.0, key: valid_key(key) },
+            Self::U { owner, ref key } => Response::Unknown { owner: owner.0, key: valid_key(key) },
             Self::K { token, ends_ms, ref key } => {
-                ServerMessage::Renewed { token: token.0, ends_ms, key: valid_key(key) }.into()
+                Response::Renewed { token: token.0, ends_ms, key: valid_key(key) }
             }
-            Self::S { token, owner, ends_ms, generation, slot, limit, ref key } => {
-                ResponseFrame::ShareGranted {
-                    token: token.0,
-                    owner: owner.0,
-                    ends_ms,
-                    generation: generation.0,
-                    slot,
-                    limit,
-                    key: valid_key(key),
-                }
-            }
+            Self::S { token, owner, ends_ms, generation, slot, limit, ref key } => Response::ShareGranted {
+                token: token.0,
+                owner: owner.0,
+                ends_ms,
+                generation: generation.0,
+                slot,
+                limit,
+                key: valid_key(key),
+            },
             Self::X { owner, position, waiters, ref key } => {
-                ResponseFrame::WaitExtended { owner: owner.0, position, waiters, key: valid_key(key) }
+                Response::WaitExtended { owner: owner.0, position, waiters, key: valid_key(key) }
             }
-            Self::F { request, code, id, ref key } => ResponseFrame::Rejected {
+            Self::F { request, code, id, ref key } => Response::Rejected {
                 op: request.try_into().unwrap(),
                 code: RejectCode(code),
                 id: id.0,
                 key: valid_key(key),
             },
-            Self::D { token, ref key } => ResponseFrame::Declared { token: token.0, key: valid_key(key) },
-            Self::O { id, token, holders, waiters, ref key, ref value } => ResponseFrame::Observed {
+            Self::D { token, ref key } => Response::Declared { token: token.0, key: valid_key(key) },
+            Self::O { id, token, holders, waiters, ref key, ref value } => Response::Observed {
                 id: id.0,
                 token: token.0,
                 holders,
@@ -319,7 +314,7 @@ impl LaterResponse {
                 key: valid_key(key),
                 value: value.as_ref().map(|value| valid_value(key, value)),
             },
-            Self::Z { token } => ResponseFrame::Revoked { token: token.0 },
+            Self::Z { token } => Response::Revoked { token: token.0 },
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use ticketing_protocol::{ClientFrame, ClientMessage, Decoder, Extensions, Key, Reason, ServerFrame};
-use ticketing_protocol::{ServerMessage, ToClient, ToServer};
+use ticketing_protocol::frame::{Request, RequestDecoder, Response, ResponseDecoder};
+use ticketing_protocol::{Extensions, Key, Reason};
 
 use crate::fuzz::{Side, check_stream};
 
@@ -37,22 +37,22 @@ fn client_frame() -> impl Strategy<Value = Vec<u8>> {
     (0..7, any::<u8>(), 1..=250_u8, number(), key()).prop_map(|(op, wait, lease, number, key)| {
         let key = Key::new(&key).unwrap();
         round_trip(match op {
-            0 => ClientFrame::Acquire { wait, lease, owner: number, key }.into(),
-            1 => ClientFrame::Release { token: number, key }.into(),
-            2 => ClientFrame::Cancel { owner: number, key }.into(),
-            3 => ClientFrame::Place { owner: number, key }.into(),
-            4 => ClientFrame::Verify { owner: number, key }.into(),
-            5 => ClientMessage::Attach { lease, owner: number, key },
-            _ => ClientMessage::Renew { lease, token: number, key },
+            0 => Request::Acquire { wait, lease, owner: number, key },
+            1 => Request::Release { token: number, key },
+            2 => Request::Cancel { owner: number, key },
+            3 => Request::Place { owner: number, key },
+            4 => Request::Verify { owner: number, key },
+            5 => Request::Attach { lease, owner: number, key },
+            _ => Request::Renew { lease, token: number, key },
         })
     })
 }
 
 /// Asserts that `decode(encode(frame)) == frame` and returns the encoding.
-fn round_trip(frame: ClientMessage<'_>) -> Vec<u8> {
-    let bytes = ToServer::written(frame);
+fn round_trip(frame: Request<'_>) -> Vec<u8> {
+    let bytes = Request::written(frame);
     let mut count = 0;
-    let read = Decoder::<ToServer>::with(Extensions::ALL).feed(&bytes, |seen| {
+    let read = RequestDecoder::with(Extensions::ALL).feed(&bytes, |seen| {
         assert_eq!(seen, frame);
         count += 1;
     });
@@ -70,28 +70,28 @@ fn server_frame() -> impl Strategy<Value = Vec<u8>> {
         |(op, token, owner, first, second, key, address, reason)| {
             let key = Key::new(&key).unwrap();
             round_trip_server(match op {
-                0 => ServerFrame::Granted { token, owner, key }.into(),
-                1 => ServerFrame::GrantedUntil { token, owner, ends_ms: first, key }.into(),
-                2 => ServerFrame::TimedOut { owner, key }.into(),
-                3 => ServerFrame::Busy { owner, key }.into(),
-                4 => ServerFrame::Released { token, key }.into(),
-                5 => ServerFrame::NotHeld { token, key }.into(),
-                6 => ServerFrame::Place { owner, place: first, waiters: second, key }.into(),
-                7 => ServerFrame::Moved { address: &address }.into(),
-                8 => ServerFrame::Leader { address: &address }.into(),
-                9 => ServerFrame::Error { reason: &reason }.into(),
-                10 => ServerMessage::Elsewhere { owner, key },
-                11 => ServerMessage::Unknown { owner, key },
-                _ => ServerMessage::Renewed { token, ends_ms: first, key },
+                0 => Response::Granted { token, owner, key },
+                1 => Response::GrantedUntil { token, owner, ends_ms: first, key },
+                2 => Response::TimedOut { owner, key },
+                3 => Response::Busy { owner, key },
+                4 => Response::Released { token, key },
+                5 => Response::NotHeld { token, key },
+                6 => Response::Place { owner, place: first, waiters: second, key },
+                7 => Response::Moved { address: &address },
+                8 => Response::Leader { address: &address },
+                9 => Response::Error { reason: &reason },
+                10 => Response::Elsewhere { owner, key },
+                11 => Response::Unknown { owner, key },
+                _ => Response::Renewed { token, ends_ms: first, key },
             })
         },
     )
 }
 
-fn round_trip_server(frame: ServerMessage<'_>) -> Vec<u8> {
-    let bytes = ToClient::written(frame);
+fn round_trip_server(frame: Response<'_>) -> Vec<u8> {
+    let bytes = Response::written(frame);
     let mut count = 0;
-    let read = Decoder::<ToClient>::with(Extensions::ALL).feed(&bytes, |seen| {
+    let read = ResponseDecoder::with(Extensions::ALL).feed(&bytes, |seen| {
         assert_eq!(seen, frame);
         count += 1;
     });
@@ -142,7 +142,7 @@ proptest! {
     fn client_stream_decodes_the_same_for_any_split(
         extensions in extensions(), bytes in stream(client_frame()), cuts in cuts(),
     ) {
-        check_stream::<ToServer>(extensions, &bytes, cuts);
+        check_stream::<Request>(extensions, &bytes, cuts);
     }
 
     #[test]
@@ -150,7 +150,7 @@ proptest! {
     fn server_stream_decodes_the_same_for_any_split(
         extensions in extensions(), bytes in stream(server_frame()), cuts in cuts(),
     ) {
-        check_stream::<ToClient>(extensions, &bytes, cuts);
+        check_stream::<Response>(extensions, &bytes, cuts);
     }
 
     // The decoder never needs more than 193 bytes of a frame to accept or reject it.
@@ -161,7 +161,7 @@ proptest! {
         let bytes = [&[op][..], &rest].concat();
         let mut frames = 0;
         let outcome =
-            Decoder::<ToServer>::with(Extensions::ALL).feed(&bytes[..193], |_| frames += 1);
+            RequestDecoder::with(Extensions::ALL).feed(&bytes[..193], |_| frames += 1);
         prop_assert!(outcome.is_err() || frames > 0);
     }
 }

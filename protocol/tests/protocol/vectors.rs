@@ -3,11 +3,10 @@
 
 use std::fmt::Debug;
 
-use ticketing_protocol::handshake::{
-    BadHandshake, Domain, Greeting, Response, digest, encode_response, nonce,
-};
-use ticketing_protocol::{ClientToServer, Decoder, Extension, Extensions, Malformed, Reason};
-use ticketing_protocol::{DecodeError, Requests, Responses, ServerToClient};
+use ticketing_protocol::DecodeError;
+use ticketing_protocol::frame::{Request, RequestDecoder, Response};
+use ticketing_protocol::handshake::{self, BadHandshake, Domain, Greeting, digest, encode_response, nonce};
+use ticketing_protocol::{Decoder, Extensions, Malformed, Reason};
 
 use crate::common::{
     Frames, FromClient, FromServer, Handshake, LaterExtension, MalformedVector, StreamVector, Streams,
@@ -21,9 +20,9 @@ fn client_frames() {
     assert_eq!(file.direction, "client_to_server");
     for vector in &file.frames {
         let frame = vector.frame.frame();
-        check_frame::<ClientToServer>(&vector.name, vector.extension, &vector.bytes.0, frame);
+        check_frame::<Request>(&vector.name, vector.extension, &vector.bytes.0, frame);
     }
-    assert_every_op::<ClientToServer>(file.frames.iter().map(|vector| vector.bytes.0[0]));
+    assert_every_op::<Request>(file.frames.iter().map(|vector| vector.bytes.0[0]));
 }
 
 #[test]
@@ -32,9 +31,9 @@ fn server_frames() {
     assert_eq!(file.direction, "server_to_client");
     for vector in &file.frames {
         let frame = vector.frame.frame();
-        check_frame::<ServerToClient>(&vector.name, vector.extension, &vector.bytes.0, frame);
+        check_frame::<Response>(&vector.name, vector.extension, &vector.bytes.0, frame);
     }
-    assert_every_op::<ServerToClient>(file.frames.iter().map(|vector| vector.bytes.0[0]));
+    assert_every_op::<Response>(file.frames.iter().map(|vector| vector.bytes.0[0]));
     for reason in Reason::ALL {
         let written = format!("E{reason}\n").into_bytes();
         assert!(file.frames.iter().any(|vector| vector.bytes.0 == written), "no vector with {reason}");
@@ -47,10 +46,10 @@ where
 {
     let expected_text = format!("{expected:?}");
     assert_eq!(D::written(expected), bytes, "{name}: written");
-    for extension in [Extension::Off, Extension::On] {
+    for extension in [Extensions::NONE, Extensions::FIRST] {
         let mut seen = Vec::new();
-        let outcome = Decoder::<D>::new(extension).feed(bytes, |frame| seen.push(format!("{frame:?}")));
-        if needs_extension && extension == Extension::Off {
+        let outcome = Decoder::<D>::with(extension).feed(bytes, |frame| seen.push(format!("{frame:?}")));
+        if needs_extension && extension == Extensions::NONE {
             assert_eq!(outcome, Err(Malformed::BadOp(bytes[0])), "{name}: without the extension");
         } else {
             assert_eq!((outcome, seen), (Ok(()), vec![expected_text.clone()]), "{name}: read");
@@ -60,7 +59,7 @@ where
 
 fn assert_every_op<D: Side>(ops: impl Iterator<Item = u8>) {
     let ops: Vec<u8> = ops.collect();
-    for (op, ..) in D::OPS {
+    for (op, ..) in D::OPS.iter().filter(|(.., needed)| Extensions::FIRST.has(*needed)) {
         assert!(ops.contains(op), "no vector with op {}", char::from(*op));
     }
 }
@@ -94,17 +93,17 @@ fn extension_6() {
 fn check_later_extension(number: u8, others: Extensions) {
     let file: LaterExtension = load(&format!("extension_{number}.json"));
     for vector in &file.client_to_server {
-        check_later::<Requests>(&vector.name, &vector.bytes.0, vector.frame.frame(), others);
+        check_later::<Request>(&vector.name, &vector.bytes.0, vector.frame.frame(), others);
     }
     for vector in &file.server_to_client {
-        check_later::<Responses>(&vector.name, &vector.bytes.0, vector.frame.frame(), others);
+        check_later::<Response>(&vector.name, &vector.bytes.0, vector.frame.frame(), others);
     }
     for vector in &file.malformed_to_server {
-        let reason = check_malformed::<Requests>(vector).reason();
+        let reason = check_malformed::<Request>(vector).reason();
         assert_eq!(reason.as_str(), vector.kind, "{}: the reason of the E frame", vector.name);
     }
     for vector in &file.malformed_to_client {
-        let error = check_malformed::<Responses>(vector);
+        let error = check_malformed::<Response>(vector);
         assert!(matches!(error, DecodeError::Malformed(_)), "{}: `feed` loses nothing", vector.name);
     }
 }
@@ -145,9 +144,9 @@ fn client_streams() {
     assert_eq!(file.direction, "client_to_server");
     for vector in &file.streams {
         let frames: Vec<_> = vector.frames.iter().map(|frame| format!("{:?}", frame.frame())).collect();
-        check_stream_vector::<ClientToServer, _>(vector, &frames);
+        check_stream_vector::<Request, _>(vector, &frames);
         // A server sends the error kind as the reason of its E frame.
-        let mut decoder = Decoder::<ClientToServer>::new(extension(vector.extension));
+        let mut decoder = RequestDecoder::with(extension(vector.extension));
         let reason = decoder.feed(&vector.bytes.0, |_| ()).err().map(|malformed| malformed.reason().as_str());
         assert_eq!(reason, vector.malformed.as_ref().map(|error| error.kind.as_str()), "{}", vector.name);
     }
@@ -160,7 +159,7 @@ fn server_streams() {
     assert_eq!(file.direction, "server_to_client");
     for vector in &file.streams {
         let frames: Vec<_> = vector.frames.iter().map(|frame| format!("{:?}", frame.frame())).collect();
-        check_stream_vector::<ServerToClient, _>(vector, &frames);
+        check_stream_vector::<Response, _>(vector, &frames);
     }
     assert_every_kind(["bad_key", "bad_op", "bad_text", "line_too_long"], &file.streams);
 }
@@ -171,7 +170,7 @@ where
 {
     let name = &vector.name;
     let extension = extension(vector.extension);
-    let mut decoder = Decoder::<D>::new(extension);
+    let mut decoder = Decoder::<D>::with(extension);
     let mut seen = Vec::new();
     let mut error = None;
     for (index, byte) in vector.bytes.0.iter().enumerate() {
@@ -244,7 +243,7 @@ fn responses() {
     let file: Handshake = load("handshake.json");
     for vector in &file.responses {
         let name = &vector.name;
-        let read = Response::parse(&vector.line.0);
+        let read = handshake::Response::parse(&vector.line.0);
         if let Some(error) = &vector.error {
             assert_eq!(read.map(|_| ()).map_err(error_of), Err(error.as_str()), "{name}");
             continue;

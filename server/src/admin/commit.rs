@@ -6,7 +6,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use ticketing_engine::ConnId;
-use ticketing_protocol::{ClientFrame, Extensions, Key};
+use ticketing_protocol::frame::Request;
+use ticketing_protocol::{Extensions, Key};
 use tokio::sync::mpsc::{self, error::TrySendError};
 use tokio::time::{sleep, timeout};
 
@@ -53,7 +54,7 @@ pub(crate) async fn release(admin: &Admin, key: Key<'_>, token: u64) -> Outcome 
     let shared = &admin.shared;
     let mailbox = Arc::new(Mailbox::new(shared.next_conn(), Extensions::NONE));
     let mut requests = Requests::default();
-    requests.push(ClientFrame::Release { token, key }.into(), shared.clock.now());
+    requests.push(Request::Release { token, key }, shared.clock.now());
     mailbox.submit(requests.outstanding());
     if shared.driver.send(Message::Requests(Arc::clone(&mailbox), requests)).await.is_err() {
         return Outcome::Unknown;

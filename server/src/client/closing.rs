@@ -6,7 +6,8 @@ use std::pin::Pin;
 use std::task::{Poll, ready};
 use std::time::Duration;
 
-use ticketing_protocol::{ErrorReason, Reason, ServerFrame};
+use ticketing_protocol::frame::Response;
+use ticketing_protocol::{ErrorReason, Reason};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::time::timeout;
 
@@ -42,7 +43,7 @@ pub(crate) enum Ending {
 /// Sends the error reason and closes the connection.
 pub(crate) async fn reject<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, reason: Reason) {
     let mut frame = Vec::new();
-    ServerFrame::Error { reason: reason.as_str() }.encode(&mut frame);
+    Response::Error { reason: reason.as_str() }.encode(&mut frame);
     let closing = async {
         stream.write_all(&frame).await?;
         lingering_close(&mut stream).await

@@ -1,8 +1,9 @@
 //! Decodes a client's requests and enforces the frame timeout.
 
 use ticketing_engine::Nanos;
+use ticketing_protocol::frame::RequestDecoder;
 use ticketing_protocol::limits::FRAME_TIMEOUT;
-use ticketing_protocol::{DecodeError, Decoder, Extensions};
+use ticketing_protocol::{DecodeError, Extensions};
 use tokio::time::{Duration, Instant};
 
 use crate::client::requests::Requests;
@@ -17,7 +18,7 @@ pub(crate) const FLOOD_PAUSE: Duration = Duration::from_millis(1);
 /// The input state of a session.
 #[derive(Debug)]
 pub(crate) struct Input {
-    decoder: Decoder<ticketing_protocol::Requests>,
+    decoder: RequestDecoder,
     /// Decoded requests that have not been submitted to the driver yet.
     pub(crate) requests: Requests,
     /// The deadline for completing the current frame.
@@ -40,7 +41,7 @@ pub(crate) struct KeepAlives {
 impl Input {
     pub(crate) fn new(extensions: Extensions) -> Self {
         Self {
-            decoder: Decoder::with(extensions),
+            decoder: RequestDecoder::with(extensions),
             requests: Requests::default(),
             frame_deadline: None,
             frame_held_since: None,

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use socket2::SockRef;
-use ticketing_protocol::{Reason, ServerFrame};
+use ticketing_protocol::Reason;
+use ticketing_protocol::frame::Response;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
@@ -111,7 +112,7 @@ fn reject(tcp: TcpStream, shared: &Shared) {
         return;
     }
     let mut frame = Vec::new();
-    ServerFrame::Error { reason: Reason::TooManyConnections.as_str() }.encode(&mut frame);
+    Response::Error { reason: Reason::TooManyConnections.as_str() }.encode(&mut frame);
     if let Ok(tcp) = tcp.into_std() {
         // A new socket's buffer has room, and the socket is closed even if the write fails.
         let _ = io::Write::write(&mut &tcp, &frame);

@@ -8,7 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
 use ticketing_engine::{Answer, ConnId, Engine, Input, Nanos};
-use ticketing_protocol::{Extensions, ServerFrame};
+use ticketing_protocol::Extensions;
+use ticketing_protocol::frame::Response;
 
 use crate::client::closing::Ending;
 use crate::client::requests::{Outstanding, Requests};
@@ -106,8 +107,8 @@ pub(crate) struct State {
 pub(crate) const IDLE_CAPACITY: usize = 4096;
 
 impl Mailbox {
-    pub(crate) fn new(id: ConnId, extensions: impl Into<Extensions>) -> Self {
-        Self { id, extensions: extensions.into(), contents: Mutex::default() }
+    pub(crate) fn new(id: ConnId, extensions: Extensions) -> Self {
+        Self { id, extensions, contents: Mutex::default() }
     }
 
     pub(crate) const fn extensions(&self) -> Extensions {
@@ -249,7 +250,7 @@ impl ResponseWriter<'_> {
         if let (Answer::Busy { .. } | Answer::ObserveRejected { .. }, Some(address)) =
             (answer, self.leader_hint)
         {
-            ServerFrame::Moved { address }.encode(&mut contents.frames);
+            Response::Moved { address }.encode(&mut contents.frames);
         }
         Ok(())
     }

@@ -8,8 +8,9 @@
 use std::time::Duration;
 
 use ticketing_engine::Request;
+use ticketing_protocol::Extensions;
+use ticketing_protocol::frame::Response;
 use ticketing_protocol::handshake::{ACK_KEY, Domain};
-use ticketing_protocol::{Extensions, ServerFrame};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -65,8 +66,8 @@ impl Notices {
     }
 
     /// The latest notice.
-    pub(super) fn frame(&self) -> ServerFrame<'_> {
-        ServerFrame::Leader { address: self.leader.address(&self.own_address) }
+    pub(super) fn frame(&self) -> Response<'_> {
+        Response::Leader { address: self.leader.address(&self.own_address) }
     }
 
     /// Reads the server's status and returns what the session must do about it.

@@ -4,9 +4,8 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use ticketing_protocol::{
-    Decoder, ErrorReason, Extensions, ResponseFrame, Responses, ServerFrame, ServerMessage,
-};
+use ticketing_protocol::frame::{Response, ResponseDecoder};
+use ticketing_protocol::{ErrorReason, Extensions};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
@@ -107,12 +106,12 @@ impl Output {
         }
     }
 
-    pub(crate) fn push<'a>(&mut self, frame: impl Into<ResponseFrame<'a>>) {
-        frame.into().encode(&mut self.frames);
+    pub(crate) fn push(&mut self, frame: Response<'_>) {
+        frame.encode(&mut self.frames);
     }
 
     pub(crate) fn push_error(&mut self, reason: ErrorReason) {
-        self.push(ServerFrame::Error { reason: reason.as_str() });
+        self.push(Response::Error { reason: reason.as_str() });
     }
 
     /// Discards the frames of which no byte was sent, and returns the grants among them.
@@ -120,7 +119,7 @@ impl Output {
         let (mut lost, mut end, mut kept, mut frame_bytes) = (Vec::new(), 0, 0, Vec::new());
         let sent = self.sent;
         // The server encoded these frames, so decoding cannot fail.
-        let _ = Decoder::<Responses>::with(extensions).feed(&self.frames, |frame| {
+        let _ = ResponseDecoder::with(extensions).feed(&self.frames, |frame| {
             frame_bytes.clear();
             frame.encode(&mut frame_bytes);
             let start = end;
@@ -138,24 +137,14 @@ impl Output {
 
 /// The new grant in this frame, if any. A response to a verify reports an earlier grant, and is
 /// marked by `ends_ms == 0`.
-fn grant(frame: ResponseFrame<'_>) -> Option<UndeliveredGrant> {
-    if let ResponseFrame::ShareGranted { token, ends_ms: 1.., key, .. } = frame {
-        return Some(UndeliveredGrant { token, key: key.as_bytes().into() });
-    }
-    let ResponseFrame::Message(ServerMessage::Frame(frame)) = frame else { return None };
-    match frame {
-        ServerFrame::Granted { token, key, .. } => Some((token, key)),
-        ServerFrame::GrantedUntil { token, ends_ms, key, .. } => (ends_ms != 0).then_some((token, key)),
-        ServerFrame::TimedOut { .. }
-        | ServerFrame::Busy { .. }
-        | ServerFrame::Released { .. }
-        | ServerFrame::NotHeld { .. }
-        | ServerFrame::Place { .. }
-        | ServerFrame::Moved { .. }
-        | ServerFrame::Leader { .. }
-        | ServerFrame::Error { .. } => None,
-    }
-    .map(|(token, key)| UndeliveredGrant { token, key: key.as_bytes().into() })
+fn grant(frame: Response<'_>) -> Option<UndeliveredGrant> {
+    let (Response::Granted { token, key, .. }
+    | Response::GrantedUntil { token, ends_ms: 1.., key, .. }
+    | Response::ShareGranted { token, ends_ms: 1.., key, .. }) = frame
+    else {
+        return None;
+    };
+    Some(UndeliveredGrant { token, key: key.as_bytes().into() })
 }
 
 #[cfg(test)]
@@ -175,11 +164,11 @@ mod tests {
             let frames = frames.iter().map(|(kind, token, name)| {
                 let (token, key) = (*token, key(name));
                 match kind {
-                    0 => ServerFrame::GrantedUntil { token, owner: 1, ends_ms: 1000, key },
-                    1 => ServerFrame::GrantedUntil { token, owner: 1, ends_ms: 0, key },
-                    2 => ServerFrame::Granted { token, owner: 0x0a0a_0a0a, key },
-                    3 => ServerFrame::Released { token, key },
-                    _ => ServerFrame::Leader { address: "host:1" },
+                    0 => Response::GrantedUntil { token, owner: 1, ends_ms: 1000, key },
+                    1 => Response::GrantedUntil { token, owner: 1, ends_ms: 0, key },
+                    2 => Response::Granted { token, owner: 0x0a0a_0a0a, key },
+                    3 => Response::Released { token, key },
+                    _ => Response::Leader { address: "host:1" },
                 }
             }).collect::<Vec<_>>();
             let mut output = Output::default();
@@ -194,8 +183,8 @@ mod tests {
                 let bytes = response(*frame);
                 if start < sent {
                     kept.extend_from_slice(&bytes);
-                } else if let ServerFrame::GrantedUntil { token, ends_ms: 1000, key, .. }
-                    | ServerFrame::Granted { token, key, .. } = frame
+                } else if let Response::GrantedUntil { token, ends_ms: 1000, key, .. }
+                    | Response::Granted { token, key, .. } = frame
                 {
                     expected.push(UndeliveredGrant { token: *token, key: key.as_bytes().into() });
                 }
@@ -208,7 +197,7 @@ mod tests {
 
     #[test]
     fn unsent_shares_are_undelivered_unless_they_respond_to_a_verify() {
-        let share = |token, ends_ms| ResponseFrame::ShareGranted {
+        let share = |token, ends_ms| Response::ShareGranted {
             token,
             owner: 1,
             ends_ms,
@@ -218,7 +207,7 @@ mod tests {
             key: key("k"),
         };
         let mut output = Output::default();
-        [share(1, 1000), ResponseFrame::Revoked { token: 9 }, share(2, 0), share(3, 1000)]
+        [share(1, 1000), Response::Revoked { token: 9 }, share(2, 0), share(3, 1000)]
             .into_iter()
             .for_each(|frame| output.push(frame));
         output.advance(1);

@@ -5,7 +5,7 @@
 //! wait for minutes, so they count as acquires.
 
 use ticketing_engine::{Nanos, Request};
-use ticketing_protocol::{ClientFrame, ClientMessage, Key, RequestFrame};
+use ticketing_protocol::frame;
 
 /// Requests that arrived together on one connection. All keys and values share one buffer, so a request needs
 /// no allocation.
@@ -42,22 +42,6 @@ enum Op {
 
 const _: () = assert!(size_of::<Item>() <= 24);
 
-impl Op {
-    const fn of(message: ClientMessage<'_>) -> (Self, Key<'_>) {
-        match message {
-            ClientMessage::Frame(ClientFrame::Acquire { wait, lease, owner, key }) => {
-                (Self::Acquire { wait_secs: wait, lease_secs: lease, owner }, key)
-            }
-            ClientMessage::Frame(ClientFrame::Release { token, key }) => (Self::Release { token }, key),
-            ClientMessage::Frame(ClientFrame::Cancel { owner, key }) => (Self::Cancel { owner }, key),
-            ClientMessage::Frame(ClientFrame::Place { owner, key }) => (Self::Place { owner }, key),
-            ClientMessage::Frame(ClientFrame::Verify { owner, key }) => (Self::Verify { owner }, key),
-            ClientMessage::Attach { lease, owner, key } => (Self::Attach { lease_secs: lease, owner }, key),
-            ClientMessage::Renew { lease, token, key } => (Self::Renew { lease_secs: lease, token }, key),
-        }
-    }
-}
-
 /// The number of requests that await a response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Outstanding {
@@ -67,22 +51,30 @@ pub(crate) struct Outstanding {
 
 impl Requests {
     /// Adds a request; `received` is when its frame arrived.
-    pub(crate) fn push(&mut self, frame: RequestFrame<'_>, received: Nanos) {
+    pub(crate) fn push(&mut self, frame: frame::Request<'_>, received: Nanos) {
         // A key and its value have at most 160 bytes.
         let length = |text: &[u8]| u8::try_from(text.len()).unwrap_or(u8::MAX);
         let (op, key) = match frame {
-            RequestFrame::Message(message) => Op::of(message),
-            RequestFrame::Acquire { wait, lease, owner, limit, key } => {
+            frame::Request::Acquire { wait, lease, owner, key } => {
+                (Op::Acquire { wait_secs: wait, lease_secs: lease, owner }, key)
+            }
+            frame::Request::Release { token, key } => (Op::Release { token }, key),
+            frame::Request::Cancel { owner, key } => (Op::Cancel { owner }, key),
+            frame::Request::Place { owner, key } => (Op::Place { owner }, key),
+            frame::Request::Verify { owner, key } => (Op::Verify { owner }, key),
+            frame::Request::Attach { lease, owner, key } => (Op::Attach { lease_secs: lease, owner }, key),
+            frame::Request::Renew { lease, token, key } => (Op::Renew { lease_secs: lease, token }, key),
+            frame::Request::AcquireWithLimit { wait, lease, owner, limit, key } => {
                 (Op::AcquireWithLimit { wait_secs: wait, lease_secs: lease, limit, owner }, key)
             }
-            RequestFrame::ExtendWait { wait, owner, limit, key } => {
+            frame::Request::ExtendWait { wait, owner, limit, key } => {
                 (Op::Extend { wait_secs: wait, limit, owner }, key)
             }
-            RequestFrame::Declare { token, key, value } => {
+            frame::Request::Declare { token, key, value } => {
                 self.texts.extend_from_slice(value.as_bytes());
                 (Op::Declare { token, value_bytes: length(value.as_bytes()) }, key)
             }
-            RequestFrame::Observe { wait, id, seen, key } => {
+            frame::Request::Observe { wait, id, seen, key } => {
                 self.texts.extend_from_slice(&seen.to_ne_bytes());
                 (Op::Observe { wait_secs: wait, id }, key)
             }
@@ -175,7 +167,7 @@ impl Requests {
 
 #[cfg(test)]
 mod tests {
-    use ticketing_protocol::Value;
+    use ticketing_protocol::{Key, Value};
 
     use super::*;
 
@@ -184,10 +176,10 @@ mod tests {
         let [one, two] = ["one", "two"].map(|text| Key::new(text).unwrap());
         let mut requests = Requests::default();
         for frame in [
-            RequestFrame::Declare { token: 1, key: one, value: Value::new(one, "a value").unwrap() },
-            RequestFrame::Acquire { wait: 2, lease: 3, owner: 4, limit: 5, key: two },
-            RequestFrame::ExtendWait { wait: 6, owner: 7, limit: 8, key: one },
-            RequestFrame::Observe { wait: 9, id: 10, seen: 11, key: two },
+            frame::Request::Declare { token: 1, key: one, value: Value::new(one, "a value").unwrap() },
+            frame::Request::AcquireWithLimit { wait: 2, lease: 3, owner: 4, limit: 5, key: two },
+            frame::Request::ExtendWait { wait: 6, owner: 7, limit: 8, key: one },
+            frame::Request::Observe { wait: 9, id: 10, seen: 11, key: two },
         ] {
             requests.push(frame, 77);
         }
@@ -219,16 +211,16 @@ mod tests {
         let key = |text| Key::new(text).unwrap();
         let mut requests = Requests::default();
         for frame in [
-            ClientFrame::Acquire { wait: 3, lease: 9, owner: 1, key: key(&long) },
-            ClientFrame::Release { token: 2, key: key(short) },
-            ClientFrame::Cancel { owner: 3, key: key(&long) },
-            ClientFrame::Place { owner: 4, key: key(short) },
-            ClientFrame::Verify { owner: 5, key: key(short) },
+            frame::Request::Acquire { wait: 3, lease: 9, owner: 1, key: key(&long) },
+            frame::Request::Release { token: 2, key: key(short) },
+            frame::Request::Cancel { owner: 3, key: key(&long) },
+            frame::Request::Place { owner: 4, key: key(short) },
+            frame::Request::Verify { owner: 5, key: key(short) },
         ] {
-            requests.push(frame.into(), 77);
+            requests.push(frame, 77);
         }
-        requests.push(ClientMessage::Attach { lease: 8, owner: 6, key: key(&long) }.into(), 77);
-        requests.push(ClientMessage::Renew { lease: 7, token: 7, key: key(short) }.into(), 77);
+        requests.push(frame::Request::Attach { lease: 8, owner: 6, key: key(&long) }, 77);
+        requests.push(frame::Request::Renew { lease: 7, token: 7, key: key(short) }, 77);
         assert_eq!(requests.outstanding(), Outstanding { acquires: 2, others: 4 });
         let (long, short) = (long.as_bytes(), short.as_bytes());
         assert_eq!(

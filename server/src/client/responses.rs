@@ -1,9 +1,8 @@
 //! Converts the engine's responses to the frames that a session's extensions allow.
 
 use ticketing_engine::{Answer, Rejection, Share};
-use ticketing_protocol::{
-    Extensions, Key, Reason, RejectCode, ResponseFrame, ServerFrame, ServerMessage, Value,
-};
+use ticketing_protocol::frame::Response;
+use ticketing_protocol::{Extensions, Key, Reason, RejectCode, Value};
 
 use crate::client::closing::Ending;
 
@@ -12,70 +11,61 @@ pub(crate) fn frame_of<'a>(
     answer: Answer<'a>,
     extensions: Extensions,
     leader: &'a str,
-) -> Result<ResponseFrame<'a>, Ending> {
+) -> Result<Response<'a>, Ending> {
     // Every key and value entered the engine through `Key` and `Value`. If one were invalid anyway, a
     // close without a reason would leave the outcome unknown to the client.
     let parse_key = |key| Key::from_bytes(key).map_err(|_| Ending::Quiet);
     let grant = |token, owner, ends_ms, share: Option<Share>, key| match share {
         Some(Share { generation, slot, limit }) if extensions.has(Extensions::SHARES) => {
-            ResponseFrame::ShareGranted { token, owner, ends_ms, generation, slot, limit, key }
+            Response::ShareGranted { token, owner, ends_ms, generation, slot, limit, key }
         }
-        Some(_) | None => ServerFrame::GrantedUntil { token, owner, ends_ms, key }.into(),
+        Some(_) | None => Response::GrantedUntil { token, owner, ends_ms, key },
     };
     Ok(match answer {
         Answer::Granted { token, owner, key, .. } if !extensions.has(Extensions::FIRST) => {
-            ServerFrame::Granted { token, owner, key: parse_key(key)? }.into()
+            Response::Granted { token, owner, key: parse_key(key)? }
         }
         Answer::Granted { token, owner, ends_ms, share, key }
         | Answer::Claimed { token, owner, ends_ms, share, key } => {
             grant(token, owner, ends_ms, share, parse_key(key)?)
         }
         Answer::Verified { token, owner, share, key } => grant(token, owner, 0, share, parse_key(key)?),
-        Answer::TimedOut { owner, key } => ServerFrame::TimedOut { owner, key: parse_key(key)? }.into(),
+        Answer::TimedOut { owner, key } => Response::TimedOut { owner, key: parse_key(key)? },
         Answer::Busy { owner, key } | Answer::VerifiedBusy { owner, key } => {
-            ServerFrame::Busy { owner, key: parse_key(key)? }.into()
+            Response::Busy { owner, key: parse_key(key)? }
         }
-        Answer::Released { token, key } => ServerFrame::Released { token, key: parse_key(key)? }.into(),
-        Answer::NotHeld { token, key } => ServerFrame::NotHeld { token, key: parse_key(key)? }.into(),
+        Answer::Released { token, key } => Response::Released { token, key: parse_key(key)? },
+        Answer::NotHeld { token, key } => Response::NotHeld { token, key: parse_key(key)? },
         Answer::Place { owner, place, waiters, key } => {
-            ServerFrame::Place { owner, place, waiters, key: parse_key(key)? }.into()
+            Response::Place { owner, place, waiters, key: parse_key(key)? }
         }
-        Answer::Elsewhere { owner, key } => ServerMessage::Elsewhere { owner, key: parse_key(key)? }.into(),
-        Answer::Unknown { owner, key } => ServerMessage::Unknown { owner, key: parse_key(key)? }.into(),
-        Answer::Renewed { token, ends_ms, key } => {
-            ServerMessage::Renewed { token, ends_ms, key: parse_key(key)? }.into()
-        }
+        Answer::Elsewhere { owner, key } => Response::Elsewhere { owner, key: parse_key(key)? },
+        Answer::Unknown { owner, key } => Response::Unknown { owner, key: parse_key(key)? },
+        Answer::Renewed { token, ends_ms, key } => Response::Renewed { token, ends_ms, key: parse_key(key)? },
         Answer::Extended { owner, place, waiters, key } => {
-            ResponseFrame::WaitExtended { owner, position: place, waiters, key: parse_key(key)? }
+            Response::WaitExtended { owner, position: place, waiters, key: parse_key(key)? }
         }
-        Answer::Declared { token, key } => ResponseFrame::Declared { token, key: parse_key(key)? },
+        Answer::Declared { token, key } => Response::Declared { token, key: parse_key(key)? },
         Answer::Observed { id, token, holders, waiters, key, value } => {
             let key = parse_key(key)?;
             let value = (!value.is_empty()).then(|| Value::from_bytes(key, value)).transpose();
-            ResponseFrame::Observed {
-                id,
-                token,
-                holders,
-                waiters,
-                key,
-                value: value.map_err(|_| Ending::Quiet)?,
-            }
+            Response::Observed { id, token, holders, waiters, key, value: value.map_err(|_| Ending::Quiet)? }
         }
         Answer::AcquireRejected { owner, reason, key } => rejected(b'S', reason, owner, parse_key(key)?),
         Answer::DeclareRejected { token, reason, key } => rejected(b'D', reason, token, parse_key(key)?),
         Answer::ObserveRejected { id, key } => {
-            ResponseFrame::Rejected { op: b'O', code: RejectCode::NOT_LEADER, id, key: parse_key(key)? }
+            Response::Rejected { op: b'O', code: RejectCode::NOT_LEADER, id, key: parse_key(key)? }
         }
-        Answer::NotLeader => ServerFrame::Moved { address: leader }.into(),
+        Answer::NotLeader => Response::Moved { address: leader },
         Answer::CloseUnknown => return Err(Ending::Quiet),
         Answer::CloseOverloaded => return Err(Ending::Because(Reason::Overloaded.into())),
     })
 }
 
-const fn rejected(op: u8, reason: Rejection, id: u64, key: Key<'_>) -> ResponseFrame<'_> {
+const fn rejected(op: u8, reason: Rejection, id: u64, key: Key<'_>) -> Response<'_> {
     let code = match reason {
         Rejection::Unsupported => RejectCode::UPGRADE_UNFINISHED,
         Rejection::Conflict => RejectCode::CONFLICT,
     };
-    ResponseFrame::Rejected { op, code, id, key }
+    Response::Rejected { op, code, id, key }
 }

@@ -12,8 +12,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use ticketing_protocol::frame::Response;
 use ticketing_protocol::limits::PENDING_KEEP_ALIVE;
-use ticketing_protocol::{Extensions, Reason, ResponseFrame};
+use ticketing_protocol::{Extensions, Reason};
 use tokio::io::ReadBuf;
 use tokio::time::{Instant, Sleep, sleep_until, timeout_at};
 
@@ -165,7 +166,7 @@ impl<S: Transport> Session<S> {
         }
         // Read after the status is marked as seen, so that a later revocation wakes the session again.
         if self.mailbox.extensions().has(Extensions::REVOCATIONS) {
-            let notify = |token| self.output.push(ResponseFrame::Revoked { token });
+            let notify = |token| self.output.push(Response::Revoked { token });
             self.shared.revocations.read(&mut self.revocation_cursor, notify);
         }
     }

@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use ticketing_cluster::Cluster;
 use ticketing_engine::{Config, SECOND};
-use ticketing_protocol::{ClientFrame, Extension, ServerFrame};
+use ticketing_protocol::Extensions;
+use ticketing_protocol::frame::{Request, Response};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, advance};
 
@@ -46,9 +47,9 @@ impl Fixture {
     }
 
     /// Submits requests as a session does.
-    async fn send(&self, mailbox: &Arc<Mailbox>, frames: &[ClientFrame<'_>]) {
+    async fn send(&self, mailbox: &Arc<Mailbox>, frames: &[Request<'_>]) {
         let mut requests = Requests::default();
-        frames.iter().for_each(|frame| requests.push((*frame).into(), self.clock.now()));
+        frames.iter().for_each(|frame| requests.push(*frame, self.clock.now()));
         mailbox.submit(requests.outstanding());
         self.driver.send(Message::Requests(Arc::clone(mailbox), requests)).await.unwrap();
     }
@@ -97,23 +98,23 @@ async fn settle() {
 }
 
 fn mailbox(id: u64) -> Arc<Mailbox> {
-    Arc::new(Mailbox::new(ConnId(id), Extension::Off))
+    Arc::new(Mailbox::new(ConnId(id), Extensions::NONE))
 }
 
-fn acquire(owner: u64, wait: u8) -> ClientFrame<'static> {
-    ClientFrame::Acquire { wait, lease: 10, owner, key: key("k") }
+fn acquire(owner: u64, wait: u8) -> Request<'static> {
+    Request::Acquire { wait, lease: 10, owner, key: key("k") }
 }
 
-fn release(token: u64) -> ClientFrame<'static> {
-    ClientFrame::Release { token, key: key("k") }
+fn release(token: u64) -> Request<'static> {
+    Request::Release { token, key: key("k") }
 }
 
 fn granted(token: u64, owner: u64) -> Vec<u8> {
-    response(ServerFrame::Granted { token, owner, key: key("k") })
+    response(Response::Granted { token, owner, key: key("k") })
 }
 
 fn released(token: u64) -> Vec<u8> {
-    response(ServerFrame::Released { token, key: key("k") })
+    response(Response::Released { token, key: key("k") })
 }
 
 #[tokio::test(start_paused = true)]
@@ -122,9 +123,9 @@ async fn responses_reach_their_connections_in_decision_order() {
     let (one, two) = (mailbox(1), mailbox(2));
     fixture.send(&one, &[acquire(10, 0), acquire(11, 0), acquire(12, 9)]).await;
     fixture.send(&two, &[release(1), acquire(20, 9), release(1)]).await;
-    let timed_out = response(ServerFrame::TimedOut { owner: 11, key: key("k") });
+    let timed_out = response(Response::TimedOut { owner: 11, key: key("k") });
     assert_eq!(fixture.responses(&one).await, [granted(1, 10), timed_out, granted(2, 12)].concat());
-    let not_held = response(ServerFrame::NotHeld { token: 1, key: key("k") });
+    let not_held = response(Response::NotHeld { token: 1, key: key("k") });
     assert_eq!(fixture.responses(&two).await, [released(1), not_held].concat());
     let report = fixture.published.read();
     assert_eq!((report.engine.held, report.engine.waiters, report.next_token), (1, 1, 3));
@@ -140,7 +141,7 @@ async fn waits_and_leases_expire_on_time_and_never_early() {
     advance(Duration::from_millis(2_999)).await;
     assert_eq!(fixture.responses(&one).await, b"");
     advance(Duration::from_millis(2)).await;
-    assert_eq!(fixture.responses(&one).await, response(ServerFrame::TimedOut { owner: 2, key: key("k") }));
+    assert_eq!(fixture.responses(&one).await, response(Response::TimedOut { owner: 2, key: key("k") }));
     advance(Duration::from_millis(6_998)).await;
     assert_eq!(fixture.responses(&two).await, b"");
     advance(Duration::from_millis(2)).await;
@@ -153,7 +154,7 @@ async fn a_grant_is_timed_from_the_arrival_of_its_acquire() {
     let fixture = Fixture::start();
     let (one, two) = (mailbox(1), mailbox(2));
     let mut late = Requests::default();
-    late.push(acquire(1, 0).into(), fixture.clock.now() - SECOND / 2);
+    late.push(acquire(1, 0), fixture.clock.now() - SECOND / 2);
     one.submit(late.outstanding());
     fixture.driver.send(Message::Requests(Arc::clone(&one), late)).await.unwrap();
     fixture.send(&two, &[acquire(2, 60), acquire(3, 60)]).await;
@@ -163,7 +164,7 @@ async fn a_grant_is_timed_from_the_arrival_of_its_acquire() {
     assert_eq!(fixture.responses(&two).await, granted(2, 2));
     advance(Duration::from_millis(1_000)).await;
     // A later token is sent to another client first.
-    fixture.send(&one, &[ClientFrame::Acquire { wait: 0, lease: 10, owner: 4, key: key("other") }]).await;
+    fixture.send(&one, &[Request::Acquire { wait: 0, lease: 10, owner: 4, key: key("other") }]).await;
     fixture.send(&two, &[release(2)]).await;
     assert_eq!(fixture.responses(&two).await, [released(2), granted(4, 3)].concat());
 
@@ -238,7 +239,7 @@ async fn draining_rejects_acquires_and_serves_releases() {
     fixture.send(&one, &[acquire(1, 0), acquire(2, 60)]).await;
     assert_eq!(fixture.responses(&one).await, granted(1, 1));
     fixture.driver.send(Message::Drain).await.unwrap();
-    let busy = |owner| response(ServerFrame::Busy { owner, key: key("k") });
+    let busy = |owner| response(Response::Busy { owner, key: key("k") });
     assert_eq!(fixture.responses(&one).await, busy(2));
     fixture.send(&one, &[acquire(3, 60), release(1)]).await;
     assert_eq!(fixture.responses(&one).await, [busy(3), released(1)].concat());
@@ -261,8 +262,8 @@ async fn follower_rejects_requests_and_redirects_to_the_leader() {
     let fixture = Fixture { driver: sender, published, clock: paused_clock(), task };
     let one = mailbox(1);
     fixture.send(&one, &[acquire(1, 9), release(7)]).await;
-    let busy = response(ServerFrame::Busy { owner: 1, key: key("k") });
-    let moved = response(ServerFrame::Moved { address: "leader:1" });
+    let busy = response(Response::Busy { owner: 1, key: key("k") });
+    let moved = response(Response::Moved { address: "leader:1" });
     assert_eq!(fixture.responses(&one).await, [busy, moved.clone(), moved].concat());
     assert!(!fixture.published.read().is_leader);
 }

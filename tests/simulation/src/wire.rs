@@ -4,10 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 use ticketing_kernel::{ConnId, Connection, Io, Side};
-use ticketing_protocol::{
-    ClientFrame, ClientMessage, Decoder, Extensions, Malformed, RequestFrame, Requests, ResponseFrame,
-    Responses, ServerFrame, ServerMessage,
-};
+use ticketing_protocol::frame::{Request, Response};
+use ticketing_protocol::{Decoder, Extensions, Malformed};
 
 use crate::address::PEER_PORT;
 use crate::client;
@@ -59,8 +57,8 @@ pub(crate) fn tap(connection: Connection, side: Side, io: Io<'_>) {
 /// Both directions of one connection.
 #[derive(Debug)]
 struct Wire {
-    sent: Lines<Requests>,
-    received: Lines<Responses>,
+    sent: Lines<Request<'static>>,
+    received: Lines<Response<'static>>,
     requests: OpenRequests,
 }
 
@@ -123,12 +121,12 @@ impl Wire {
 }
 
 impl OpenRequests {
-    fn sent(&mut self, ctx: &mut Context, frame: RequestFrame<'_>) {
+    fn sent(&mut self, ctx: &mut Context, frame: Request<'_>) {
         match frame {
-            RequestFrame::Message(ClientMessage::Frame(ClientFrame::Acquire { owner, .. })) => {
+            Request::Acquire { owner, .. } => {
                 ctx.record.submitted(owner, self.conn);
             }
-            RequestFrame::Acquire { owner, lease, key, .. } => {
+            Request::AcquireWithLimit { owner, lease, key, .. } => {
                 // A campaign does not reveal its owners to the caller.
                 if key.as_str() == ELECTION {
                     ctx.ledger.campaigns(self.client, owner, &ELECTION.into());
@@ -136,60 +134,65 @@ impl OpenRequests {
                 ctx.extensions.started(owner, lease);
                 ctx.record.submitted(owner, self.conn);
             }
-            RequestFrame::Message(ClientMessage::Frame(ClientFrame::Release { token, .. })) => {
+            Request::Release { token, .. } => {
                 ctx.ledger.release_sent(token);
             }
-            RequestFrame::Message(ClientMessage::Frame(ClientFrame::Verify { owner, .. })) => {
+            Request::Verify { owner, .. } => {
                 ctx.extensions.verifies(owner);
             }
-            RequestFrame::Message(ClientMessage::Attach { owner, lease, .. }) => {
+            Request::Attach { owner, lease, .. } => {
                 self.attached.push(owner);
                 ctx.record.reattached(owner);
                 ctx.extensions.started(owner, lease);
             }
-            RequestFrame::ExtendWait { owner, .. } => ctx.extensions.sent(ctx.now, owner),
-            RequestFrame::Observe { id, .. } => _ = self.observations.insert(id, ctx.now),
-            RequestFrame::Message(_) | RequestFrame::Declare { .. } => {}
+            Request::ExtendWait { owner, .. } => ctx.extensions.sent(ctx.now, owner),
+            Request::Observe { id, .. } => _ = self.observations.insert(id, ctx.now),
+            Request::Cancel { .. }
+            | Request::Place { .. }
+            | Request::Renew { .. }
+            | Request::Declare { .. } => {}
             _ => ctx.ledger.fail("Framing", format!("connection {}: unknown request {frame:?}", self.conn)),
         }
     }
 
-    fn received(&mut self, ctx: &mut Context, frame: ResponseFrame<'_>) {
+    fn received(&mut self, ctx: &mut Context, frame: Response<'_>) {
         match frame {
-            ResponseFrame::Message(ServerMessage::Frame(ServerFrame::Granted { token, owner, .. })) => {
+            Response::Granted { token, owner, .. } => {
                 self.granted(ctx, owner, token, 0);
             }
-            ResponseFrame::Message(ServerMessage::Frame(ServerFrame::GrantedUntil {
-                token,
-                owner,
-                ends_ms,
-                ..
-            }))
-            | ResponseFrame::ShareGranted { token, owner, ends_ms, .. } => {
+            Response::GrantedUntil { token, owner, ends_ms, .. }
+            | Response::ShareGranted { token, owner, ends_ms, .. } => {
                 self.granted(ctx, owner, token, ends_ms);
             }
-            ResponseFrame::Message(ServerMessage::Frame(ServerFrame::TimedOut { owner, .. })) => {
+            Response::TimedOut { owner, .. } => {
                 ctx.ledger.timed_out(owner);
             }
-            ResponseFrame::Message(ServerMessage::Frame(ServerFrame::Busy { owner, .. }))
-            | ResponseFrame::Rejected { id: owner, .. } => {
+            Response::Busy { owner, .. } | Response::Rejected { id: owner, .. } => {
                 self.observations.remove(&owner);
             }
-            ResponseFrame::WaitExtended { owner, position, .. } => {
+            Response::WaitExtended { owner, position, .. } => {
                 ctx.ledger.count.extended += u64::from(position > 0);
                 ctx.extensions.answered(owner, position);
             }
-            ResponseFrame::Declared { token, .. } => ctx.ledger.declared(token),
-            ResponseFrame::Observed { id, token, key, value, .. } => match self.observations.remove(&id) {
+            Response::Declared { token, .. } => ctx.ledger.declared(token),
+            Response::Observed { id, token, key, value, .. } => match self.observations.remove(&id) {
                 Some(sent) => {
                     let value = value.as_ref().map_or(&[][..], |value| value.as_bytes());
                     ctx.ledger.observed(sent, key.as_bytes(), token, value);
                 }
                 None => ctx.ledger.fail("Observation", format!("{id:x} is not pending")),
             },
-            ResponseFrame::Message(_) => {}
+            Response::Released { .. }
+            | Response::NotHeld { .. }
+            | Response::Place { .. }
+            | Response::Moved { .. }
+            | Response::Leader { .. }
+            | Response::Error { .. }
+            | Response::Elsewhere { .. }
+            | Response::Unknown { .. }
+            | Response::Renewed { .. } => {}
             // No operator forces a release.
-            ResponseFrame::Revoked { .. } | _ => {
+            Response::Revoked { .. } | _ => {
                 ctx.ledger.fail("Framing", format!("connection {}: unexpected {frame:?}", self.conn));
             }
         }

@@ -3,7 +3,7 @@ mod primitives;
 mod transfers;
 
 use ticketing_engine::{Answer, ConnId, Request};
-use ticketing_protocol::{Extension, Extensions, ServerFrame};
+use ticketing_protocol::{Extensions, frame};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
@@ -32,11 +32,11 @@ const AMPLE_CAPACITY: usize = 1 << 20;
 
 impl Fixture {
     fn start() -> Self {
-        Self::with(AMPLE_CAPACITY, Extension::Off, |_| {})
+        Self::with(AMPLE_CAPACITY, Extensions::NONE, |_| {})
     }
 
     /// `room` is the capacity of the stream between the session and the client.
-    fn with(room: usize, extension: impl Into<Extensions>, change: impl Fn(&mut Limits)) -> Self {
+    fn with(room: usize, extension: Extensions, change: impl Fn(&mut Limits)) -> Self {
         let config = config();
         let mut limits = config.limits;
         change(&mut limits);
@@ -117,7 +117,7 @@ fn granted(token: u64) -> Answer<'static> {
 }
 
 fn granted_frame(token: u64) -> Vec<u8> {
-    response(ServerFrame::Granted { token, owner: token, key: key("k") })
+    response(Response::Granted { token, owner: token, key: key("k") })
 }
 
 #[tokio::test(start_paused = true)]
@@ -131,7 +131,7 @@ async fn requests_from_one_read_are_batched() {
     assert_eq!(seen[1], Request::Release { token: 9, key: b"k" });
     fixture.respond(&[granted(1), Answer::NotHeld { token: 9, key: b"k" }]);
     fixture.expect(&granted_frame(1)).await;
-    fixture.expect(&response(ServerFrame::NotHeld { token: 9, key: key("k") })).await;
+    fixture.expect(&response(Response::NotHeld { token: 9, key: key("k") })).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -174,7 +174,7 @@ async fn frame_timeout_restarts_for_each_frame() {
     fixture.respond(&[Answer::Released { token: 1, key: b"k" }]);
     fixture
         .expect_end(
-            &[&response(ServerFrame::Released { token: 1, key: key("k") })[..], b"Eframe_timeout\n"].concat(),
+            &[&response(Response::Released { token: 1, key: key("k") })[..], b"Eframe_timeout\n"].concat(),
         )
         .await;
     assert_eq!(start.elapsed().as_secs(), 5);
@@ -310,7 +310,7 @@ async fn silence_does_not_count_while_reading_is_paused() {
 async fn responses_to_earlier_frames_precede_a_protocol_error() {
     for (bad, reason) in [
         (&b"x"[..], "bad_op"),
-        (&request(ticketing_protocol::ClientFrame::Cancel { owner: 1, key: key("k") }), "bad_op"),
+        (&request(frame::Request::Cancel { owner: 1, key: key("k") }), "bad_op"),
         (b"A\0\0\0\0\0\0\0\0\0\0k\n", "bad_lease"),
         (b"R\0\0\0\0\0\0\0\0two words\n", "bad_key"),
         (&[b'R'; 193], "line_too_long"),
@@ -401,7 +401,7 @@ async fn stalled_driver_does_not_block_a_close() {
 async fn unsent_grants_are_returned_on_disconnect() {
     // Room for two grants and one more byte.
     let room = b"Lme:1\n".len() + 2 * granted_frame(1).len() + 1;
-    let mut fixture = Fixture::with(room, Extension::Off, |_| {});
+    let mut fixture = Fixture::with(room, Extensions::NONE, |_| {});
     fixture.send(&acquire(1, 0, "k")).await;
     fixture.requests().await;
     fixture.respond(&[1, 2, 3, 4, 5].map(granted));
@@ -416,7 +416,7 @@ async fn unsent_grants_are_returned_on_disconnect() {
 
 #[tokio::test(start_paused = true)]
 async fn client_that_does_not_read_is_paused_and_then_disconnected() {
-    let mut fixture = Fixture::with(40, Extension::On, |limits| limits.unread_output = 100);
+    let mut fixture = Fixture::with(40, Extensions::FIRST, |limits| limits.unread_output = 100);
     fixture.send(&acquire(1, 0, "k")).await;
     fixture.requests().await;
     // 27 bytes each: one frame and part of the next are sent, and the rest exceeds the limit.
@@ -432,14 +432,14 @@ async fn client_that_does_not_read_is_paused_and_then_disconnected() {
     assert_eq!(lost.iter().map(|grant| grant.token).collect::<Vec<_>>(), [3, 4, 5, 6]);
     // A client that resumes reading gets complete frames, then the reason.
     let frames = [1, 2].map(|token| {
-        response(ServerFrame::GrantedUntil { token, owner: token, ends_ms: 10_000, key: key("k") })
+        response(Response::GrantedUntil { token, owner: token, ends_ms: 10_000, key: key("k") })
     });
     fixture.expect_end(&[b"Lme:1\n", &frames.concat()[..], b"Eoverloaded\n"].concat()).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn slow_reader_stays_connected() {
-    let mut fixture = Fixture::with(40, Extension::Off, |limits| limits.unread_output = 100);
+    let mut fixture = Fixture::with(40, Extensions::NONE, |limits| limits.unread_output = 100);
     fixture.send(&acquire(1, 0, "k")).await;
     fixture.requests().await;
     fixture.respond(&(1..20).map(granted).collect::<Vec<_>>());
@@ -455,7 +455,7 @@ async fn slow_reader_stays_connected() {
 #[tokio::test(start_paused = true)]
 async fn back_pressure_is_not_a_stalled_frame() {
     for completes in [true, false] {
-        let mut fixture = Fixture::with(40, Extension::Off, |limits| limits.unread_output = 100);
+        let mut fixture = Fixture::with(40, Extensions::NONE, |limits| limits.unread_output = 100);
         fixture.expect(b"Lme:1\n").await;
         let frame = release(1, "k");
         let (head, tail) = frame.split_at(3);
@@ -496,9 +496,9 @@ async fn keep_alive_flood_is_throttled() {
 #[tokio::test(start_paused = true)]
 async fn reading_pauses_at_the_in_flight_limit() {
     let mut fixture =
-        Fixture::with(AMPLE_CAPACITY, Extension::On, |limits| limits.engine.in_flight_per_connection = 2);
+        Fixture::with(AMPLE_CAPACITY, Extensions::FIRST, |limits| limits.engine.in_flight_per_connection = 2);
     fixture.expect(b"Lme:1\n").await;
-    let place = request(ticketing_protocol::ClientFrame::Place { owner: 1, key: key("k") });
+    let place = request(frame::Request::Place { owner: 1, key: key("k") });
     fixture.send(&[&place[..], &place].concat()).await;
     fixture.requests().await;
     // No responses yet, as in a cluster before the commit.
@@ -536,7 +536,7 @@ async fn driver_can_close_a_connection() {
 
 #[tokio::test(start_paused = true)]
 async fn input_after_an_error_is_discarded_for_a_bounded_time() {
-    let mut fixture = Fixture::with(1 << 16, Extension::Off, |_| {});
+    let mut fixture = Fixture::with(1 << 16, Extensions::NONE, |_| {});
     fixture.expect(b"Lme:1\n").await;
     // Without a line feed: one frame that is far too long.
     fixture.send(&vec![b'A'; 10 << 20]).await;

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use ticketing_engine::{Replica, Seq};
-use ticketing_protocol::{ClientMessage, Extensions};
 
 use super::*;
 use crate::driver::commit::Proposals;
@@ -63,7 +62,7 @@ fn connection(id: u64) -> Arc<Mailbox> {
 }
 
 fn granted_until(token: u64, ends_ms: u32) -> Vec<u8> {
-    response(ServerFrame::GrantedUntil { token, owner: 2, ends_ms, key: key("k") })
+    response(Response::GrantedUntil { token, owner: 2, ends_ms, key: key("k") })
 }
 
 impl Scenario {
@@ -84,7 +83,7 @@ impl Scenario {
         this.begin_epoch(1).await;
         for (owner, mailbox) in (1..).zip([&this.others, &this.head, &this.others]) {
             this.fixture
-                .send(mailbox, &[ClientFrame::Acquire { wait: 250, lease: 3, owner, key: key("k") }])
+                .send(mailbox, &[Request::Acquire { wait: 250, lease: 3, owner, key: key("k") }])
                 .await;
         }
         // Replicate the queue.
@@ -134,16 +133,16 @@ impl Scenario {
     }
 
     /// Sends a message on a new connection.
-    async fn connect(&self, message: ClientMessage<'_>) -> Arc<Mailbox> {
+    async fn connect(&self, message: Request<'_>) -> Arc<Mailbox> {
         let (mailbox, mut requests) = (connection(3), Requests::default());
-        requests.push(message.into(), self.fixture.clock.now());
+        requests.push(message, self.fixture.clock.now());
         mailbox.submit(requests.outstanding());
         self.fixture.driver.send(Message::Requests(Arc::clone(&mailbox), requests)).await.unwrap();
         mailbox
     }
 
     async fn assert_head_claims_a_full_lease(&mut self) {
-        let mailbox = self.connect(ClientMessage::Attach { lease: 3, owner: 2, key: key("k") }).await;
+        let mailbox = self.connect(Request::Attach { lease: 3, owner: 2, key: key("k") }).await;
         while self.commit().await {}
         assert_eq!(self.fixture.responses(&mailbox).await, granted_until(3, 3000));
     }
@@ -206,11 +205,11 @@ async fn alternating_stalls_do_not_starve_the_grant() {
 #[tokio::test(start_paused = true)]
 async fn a_holder_does_not_wait_for_the_renewal_of_other_grants() {
     let mut scenario = Scenario::start().await;
-    let holder = scenario.connect(ClientMessage::Renew { lease: 3, token: 1, key: key("k") }).await;
+    let holder = scenario.connect(Request::Renew { lease: 3, token: 1, key: key("k") }).await;
     settle().await;
     let frames = [
-        ClientFrame::Acquire { wait: 0, lease: 3, owner: 4, key: key("other") },
-        ClientFrame::Release { token: 99, key: key("other") },
+        Request::Acquire { wait: 0, lease: 3, owner: 4, key: key("other") },
+        Request::Release { token: 99, key: key("other") },
     ];
     scenario.fixture.send(&scenario.head, &frames).await;
     scenario.fixture.responses(&scenario.others).await;

@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 
 use ticketing_chaos::{Cluster, Direction, Load, Proxy};
 use ticketing_history::Summary;
-use ticketing_protocol::{ClientFrame, ClientMessage, Decoder, Extensions, RequestFrame, Requests};
+use ticketing_protocol::Extensions;
+use ticketing_protocol::frame::{Request, RequestDecoder};
 
 use super::{TIMEOUT, finish_and_check, rounds};
 
@@ -21,17 +22,14 @@ impl Sent {
     /// Adds the bytes of one connection. Panics if an acquire was sent before.
     fn add(&mut self, stream: &[u8]) {
         let after_handshake = stream.splitn(2, |&byte| byte == b'\n').nth(1).unwrap_or_default();
-        let on_frame = |frame: RequestFrame<'_>| match frame {
-            RequestFrame::Acquire { owner, .. }
-            | RequestFrame::Message(ClientMessage::Frame(ClientFrame::Acquire { owner, .. })) => {
+        let on_frame = |frame: Request<'_>| match frame {
+            Request::AcquireWithLimit { owner, .. } | Request::Acquire { owner, .. } => {
                 assert!(self.acquires.insert(owner), "sent twice: {frame:?}");
             }
-            RequestFrame::Message(
-                ClientMessage::Frame(ClientFrame::Verify { owner, .. }) | ClientMessage::Attach { owner, .. },
-            ) => _ = self.queried.insert(owner),
+            Request::Verify { owner, .. } | Request::Attach { owner, .. } => _ = self.queried.insert(owner),
             _ => {}
         };
-        Decoder::<Requests>::with(Extensions::SUPPORTED).feed(after_handshake, on_frame).unwrap();
+        RequestDecoder::with(Extensions::SUPPORTED).feed(after_handshake, on_frame).unwrap();
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
-use ticketing_protocol::{Decoder, ServerToClient};
+use ticketing_protocol::frame::ResponseDecoder;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 
@@ -117,7 +117,7 @@ where
     C: AsyncRead + Unpin,
 {
     let (shared, mut driver) = shared();
-    let mailbox = Arc::new(Mailbox::new(ConnId(1), Extension::Off));
+    let mailbox = Arc::new(Mailbox::new(ConnId(1), Extensions::NONE));
     let session = Session::new(stream, Arc::clone(&mailbox), Arc::clone(&shared), "me:1".to_owned());
     let (stop, stopped) = oneshot::channel::<()>();
     let session = tokio::spawn(session.run(acquire(1, 0, "k"), async {
@@ -146,8 +146,8 @@ where
     let mut bytes = Vec::new();
     // EOF without TLS `close_notify` is an error, reported after the received data.
     let _ = client.read_to_end(&mut bytes).await;
-    let read = Decoder::<ServerToClient>::new(Extension::Off).feed(&bytes, |frame| {
-        if let ServerFrame::Granted { token, .. } = frame {
+    let read = ResponseDecoder::with(Extensions::NONE).feed(&bytes, |frame| {
+        if let Response::Granted { token, .. } = frame {
             delivery.arrived.push(token);
         }
     });

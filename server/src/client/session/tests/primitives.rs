@@ -1,18 +1,18 @@
 //! A session's part in shares, observations and revocation notices.
 
 use ticketing_engine::{Rejection, Share};
-use ticketing_protocol::{RejectCode, RequestFrame};
+use ticketing_protocol::RejectCode;
 
 use super::*;
 
-fn encoded(frame: ResponseFrame<'_>) -> Vec<u8> {
+fn encoded(frame: Response<'_>) -> Vec<u8> {
     let mut bytes = Vec::new();
     frame.encode(&mut bytes);
     bytes
 }
 
 impl Fixture {
-    async fn send_frame(&mut self, frame: RequestFrame<'_>) {
+    async fn send_frame(&mut self, frame: frame::Request<'_>) {
         let mut bytes = Vec::new();
         frame.encode(&mut bytes);
         self.send(&bytes).await;
@@ -25,7 +25,7 @@ async fn parked_observers_do_not_pause_reading() {
         limits.engine.in_flight_per_connection = 2;
     });
     for id in 1..=3 {
-        fixture.send_frame(RequestFrame::Observe { wait: 255, id, seen: 0, key: key("k") }).await;
+        fixture.send_frame(frame::Request::Observe { wait: 255, id, seen: 0, key: key("k") }).await;
         assert!(matches!(fixture.driver.try_recv(), Ok(Message::Requests(..))), "observer {id} was not read");
         fixture.respond(&[]);
     }
@@ -34,11 +34,10 @@ async fn parked_observers_do_not_pause_reading() {
 #[tokio::test(start_paused = true)]
 async fn each_response_completes_its_request() {
     let (name, key) = (key("k"), &b"k"[..]);
-    let acquire = RequestFrame::Acquire { wait: 0, lease: 1, owner: 1, limit: 2, key: name };
+    let acquire = frame::Request::AcquireWithLimit { wait: 0, lease: 1, owner: 1, limit: 2, key: name };
     let value = ticketing_protocol::Value::new(name, "v").unwrap();
-    let declare = RequestFrame::Declare { token: 2, key: name, value };
-    let unsupported =
-        |op, id| ResponseFrame::Rejected { op, code: RejectCode::UPGRADE_UNFINISHED, id, key: name };
+    let declare = frame::Request::Declare { token: 2, key: name, value };
+    let unsupported = |op, id| Response::Rejected { op, code: RejectCode::UPGRADE_UNFINISHED, id, key: name };
     let mut fixture = Fixture::with(AMPLE_CAPACITY, Extensions::SUPPORTED, |_| {});
     fixture.expect(b"Lme:1\n").await;
     for (request, answer, expected) in [
@@ -52,21 +51,21 @@ async fn each_response_completes_its_request() {
             Answer::DeclareRejected { token: 2, reason: Rejection::Unsupported, key },
             unsupported(b'D', 2),
         ),
-        (declare, Answer::Declared { token: 2, key }, ResponseFrame::Declared { token: 2, key: name }),
+        (declare, Answer::Declared { token: 2, key }, Response::Declared { token: 2, key: name }),
         (
-            RequestFrame::ExtendWait { wait: 1, owner: 1, limit: 0, key: name },
+            frame::Request::ExtendWait { wait: 1, owner: 1, limit: 0, key: name },
             Answer::Extended { owner: 1, place: 2, waiters: 3, key },
-            ResponseFrame::WaitExtended { owner: 1, position: 2, waiters: 3, key: name },
+            Response::WaitExtended { owner: 1, position: 2, waiters: 3, key: name },
         ),
         (
-            RequestFrame::Observe { wait: 0, id: 1, seen: 0, key: name },
+            frame::Request::Observe { wait: 0, id: 1, seen: 0, key: name },
             Answer::Observed { id: 1, token: 0, holders: 2, waiters: 3, key, value: b"" },
-            ResponseFrame::Observed { id: 1, token: 0, holders: 2, waiters: 3, key: name, value: None },
+            Response::Observed { id: 1, token: 0, holders: 2, waiters: 3, key: name, value: None },
         ),
         (
-            RequestFrame::Observe { wait: 9, id: 1, seen: 0, key: name },
+            frame::Request::Observe { wait: 9, id: 1, seen: 0, key: name },
             Answer::ObserveRejected { id: 1, key },
-            ResponseFrame::Rejected { op: b'O', code: RejectCode::NOT_LEADER, id: 1, key: name },
+            Response::Rejected { op: b'O', code: RejectCode::NOT_LEADER, id: 1, key: name },
         ),
     ] {
         fixture.send_frame(request).await;
@@ -84,10 +83,10 @@ async fn a_session_without_extension_4_sees_a_share_as_a_plain_grant() {
     let verified =
         Answer::Verified { token, owner, share: Some(Share { generation, slot, limit }), key: b"k" };
     for (extensions, expected) in [
-        (Extensions::ALL, ServerFrame::GrantedUntil { token, owner, ends_ms: 0, key: key("k") }.into()),
+        (Extensions::ALL, Response::GrantedUntil { token, owner, ends_ms: 0, key: key("k") }),
         (
             Extensions::SHARES,
-            ResponseFrame::ShareGranted { token, owner, ends_ms: 0, generation, slot, limit, key: key("k") },
+            Response::ShareGranted { token, owner, ends_ms: 0, generation, slot, limit, key: key("k") },
         ),
     ] {
         let mut fixture = Fixture::with(AMPLE_CAPACITY, extensions, |_| {});
@@ -99,7 +98,7 @@ async fn a_session_without_extension_4_sees_a_share_as_a_plain_grant() {
 
 #[tokio::test(start_paused = true)]
 async fn only_a_session_with_extension_6_gets_revocation_notices_and_each_once() {
-    let notices = [1, 2, 3].map(|token| encoded(ResponseFrame::Revoked { token })).concat();
+    let notices = [1, 2, 3].map(|token| encoded(Response::Revoked { token })).concat();
     for (extensions, expected) in [(Extensions::REVOCATIONS, notices), (Extensions::ELECTIONS, Vec::new())] {
         let mut fixture = Fixture::with(AMPLE_CAPACITY, extensions, |_| {});
         fixture.expect(b"Lme:1\n").await;
