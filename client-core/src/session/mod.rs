@@ -18,7 +18,8 @@ mod tests;
 
 use std::sync::Arc;
 
-use ticketing_protocol::{Decoder, Extensions, Responses};
+use ticketing_protocol::Extensions;
+use ticketing_protocol::frame::ResponseDecoder;
 use ticketing_timers::Timers;
 
 use crate::system::clock::SECOND;
@@ -40,7 +41,7 @@ const STALL_AFTER: u64 = SECOND;
 /// One connection after its handshake.
 #[derive(Debug)]
 pub(crate) struct Session<R> {
-    decoder: Decoder<Responses>,
+    decoder: ResponseDecoder,
     state: SessionState<R>,
 }
 
@@ -63,7 +64,7 @@ impl<R: Reply> Session<R> {
             redirects: Redirects::default(),
             revoked: Vec::new(),
         };
-        Self { decoder: Decoder::with(extensions), state }
+        Self { decoder: ResponseDecoder::with(extensions), state }
     }
 
     /// Enables acknowledgement of each `L`.

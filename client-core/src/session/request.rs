@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ticketing_protocol::{ClientFrame, ClientMessage, Key, RejectCode, RequestFrame, Value};
+use ticketing_protocol::{Key, RejectCode, Value, frame};
 
 use crate::system::clock::{MILLISECOND, SECOND};
 use crate::types::connection_error::{At, ConnectionError};
@@ -187,29 +187,27 @@ impl Request {
 
     /// Builds the frame to send at `now`. Never `None` for a validated request.
     #[inline]
-    pub(crate) fn frame<'a>(&'a self, key: Key<'a>, now: u64) -> Option<RequestFrame<'a>> {
+    pub(crate) fn frame<'a>(&'a self, key: Key<'a>, now: u64) -> Option<frame::Request<'a>> {
         Some(match self.kind {
             Kind::Acquire { owner, lease_secs: lease, limit, .. } => {
                 let wait = self.wait_secs(now);
                 match limit {
-                    None => ClientFrame::Acquire { wait, lease, owner, key }.into(),
-                    Some(limit) => RequestFrame::Acquire { wait, lease, owner, limit, key },
+                    None => frame::Request::Acquire { wait, lease, owner, key },
+                    Some(limit) => frame::Request::AcquireWithLimit { wait, lease, owner, limit, key },
                 }
             }
-            Kind::Attach { owner, lease_secs: lease, .. } => {
-                ClientMessage::Attach { lease, owner, key }.into()
-            }
+            Kind::Attach { owner, lease_secs: lease, .. } => frame::Request::Attach { lease, owner, key },
             Kind::Extend { owner, limit, .. } => {
-                RequestFrame::ExtendWait { wait: self.wait_secs(now), owner, limit, key }
+                frame::Request::ExtendWait { wait: self.wait_secs(now), owner, limit, key }
             }
-            Kind::Renew { token, lease_secs: lease } => ClientMessage::Renew { lease, token, key }.into(),
-            Kind::Verify { owner, .. } => ClientFrame::Verify { owner, key }.into(),
-            Kind::Place { owner } => ClientFrame::Place { owner, key }.into(),
-            Kind::Release { token } => ClientFrame::Release { token, key }.into(),
+            Kind::Renew { token, lease_secs: lease } => frame::Request::Renew { lease, token, key },
+            Kind::Verify { owner, .. } => frame::Request::Verify { owner, key },
+            Kind::Place { owner } => frame::Request::Place { owner, key },
+            Kind::Release { token } => frame::Request::Release { token, key },
             Kind::Declare { token } => {
-                RequestFrame::Declare { token, key, value: Value::new(key, self.value.as_deref()?).ok()? }
+                frame::Request::Declare { token, key, value: Value::new(key, self.value.as_deref()?).ok()? }
             }
-            Kind::Observe { id, wait_secs: wait, seen } => RequestFrame::Observe { wait, id, seen, key },
+            Kind::Observe { id, wait_secs: wait, seen } => frame::Request::Observe { wait, id, seen, key },
         })
     }
 

@@ -1,6 +1,7 @@
 //! Matches server frames to pending requests.
 
-use ticketing_protocol::{RejectCode, ResponseFrame, ServerFrame, ServerMessage};
+use ticketing_protocol::RejectCode;
+use ticketing_protocol::frame::Response;
 
 use super::leadership::{LeaderNotice, Redirects};
 use super::outbox::Entry;
@@ -26,82 +27,19 @@ const fn is_renewal(kind: Kind) -> bool {
 impl<R: Reply> SessionState<R> {
     /// # Errors
     /// A fatal error; the session must be closed.
-    pub(super) fn handle_frame(&mut self, frame: ResponseFrame<'_>) -> Result<(), ConnectionError> {
+    pub(super) fn handle_frame(&mut self, frame: Response<'_>) -> Result<(), ConnectionError> {
         let after_rejection = std::mem::take(&mut self.after_rejection);
         match frame {
-            ResponseFrame::Message(message) => self.handle_message(message, after_rejection),
-            ResponseFrame::ShareGranted { token, owner, ends_ms, generation, slot, limit, key } => {
-                self.granted(token, owner, ends_ms, Some(Share { generation, slot, limit }), key.as_str())
-            }
-            ResponseFrame::WaitExtended { owner, position, waiters, key } => {
-                self.wait_extended(owner, position, waiters, key.as_str())
-            }
-            ResponseFrame::Rejected { op, code, id, key } => {
-                self.after_rejection = code == RejectCode::NOT_LEADER;
-                let correlation_key = match op {
-                    b'D' | b'K' | b'R' => CorrelationKey::Token(id),
-                    b'P' => CorrelationKey::Place(id),
-                    b'X' => CorrelationKey::Extend(id),
-                    _ => CorrelationKey::Owner(id),
-                };
-                let has_op = |kind: Kind| kind.op() == op;
-                self.complete(correlation_key, key.as_str(), "F", has_op, |_, _| Outcome::Rejected(code))
-            }
-            ResponseFrame::Declared { token, key } => {
-                let declares = |kind| matches!(kind, Kind::Declare { .. });
-                self.complete(CorrelationKey::Token(token), key.as_str(), "D", declares, |_, _| {
-                    Outcome::Declared
-                })
-            }
-            ResponseFrame::Observed { id, token, holders, waiters, key, value } => {
-                let value = value.map(|value| value.as_str().to_owned()).unwrap_or_default();
-                let status =
-                    KeyStatus { leader: (token != 0).then_some(Leader { value, token }), holders, waiters };
-                let observes = |kind| matches!(kind, Kind::Observe { .. });
-                self.complete(CorrelationKey::Owner(id), key.as_str(), "O", observes, |_, _| {
-                    Outcome::Observed(status)
-                })
-            }
-            ResponseFrame::Revoked { token } => {
-                self.revoked.push(token);
-                Ok(())
-            }
-            _ => Err(ConnectionError::Unsolicited("a frame of an unknown extension")),
-        }
-    }
-
-    fn handle_message(
-        &mut self,
-        message: ServerMessage<'_>,
-        after_rejection: bool,
-    ) -> Result<(), ConnectionError> {
-        let frame = match message {
-            ServerMessage::Frame(frame) => frame,
-            ServerMessage::Elsewhere { owner, key } => {
-                return self.complete(CorrelationKey::Owner(owner), key.as_str(), "W", waits, |_, _| {
-                    Outcome::Elsewhere
-                });
-            }
-            ServerMessage::Unknown { owner, key } => {
-                return self.complete(CorrelationKey::Owner(owner), key.as_str(), "U", is_attach, |_, _| {
-                    Outcome::Unknown
-                });
-            }
-            ServerMessage::Renewed { token, ends_ms, key } => {
-                return self.renewed(token, ends_ms, key.as_str());
-            }
-        };
-        match frame {
-            ServerFrame::Granted { token, owner, key } => self.granted(token, owner, 0, None, key.as_str()),
-            ServerFrame::GrantedUntil { token, owner, ends_ms, key } => {
+            Response::Granted { token, owner, key } => self.granted(token, owner, 0, None, key.as_str()),
+            Response::GrantedUntil { token, owner, ends_ms, key } => {
                 self.granted(token, owner, ends_ms, None, key.as_str())
             }
-            ServerFrame::TimedOut { owner, key } => {
+            Response::TimedOut { owner, key } => {
                 self.complete(CorrelationKey::Owner(owner), key.as_str(), "T", waits, |_, _| {
                     Outcome::TimedOut
                 })
             }
-            ServerFrame::Busy { owner, key } => {
+            Response::Busy { owner, key } => {
                 self.after_rejection = true;
                 self.complete(
                     CorrelationKey::Owner(owner),
@@ -114,41 +52,89 @@ impl<R: Reply> SessionState<R> {
                     },
                 )
             }
-            ServerFrame::Released { token, key } => {
+            Response::Released { token, key } => {
                 let releases = |kind| matches!(kind, Kind::Release { .. });
                 self.complete(CorrelationKey::Token(token), key.as_str(), "R", releases, |_, _| {
                     Outcome::Released
                 })
             }
-            ServerFrame::NotHeld { token, key } => self.complete(
+            Response::NotHeld { token, key } => self.complete(
                 CorrelationKey::Token(token),
                 key.as_str(),
                 "N",
                 |_| true,
                 |_, _| Outcome::NotHeld,
             ),
-            ServerFrame::Place { owner: 0, key, .. } if self.probes > 0 && key.as_str() == PROBE_KEY => {
+            Response::Place { owner: 0, key, .. } if self.probes > 0 && key.as_str() == PROBE_KEY => {
                 self.probes -= 1;
                 Ok(())
             }
-            ServerFrame::Place { owner, place, waiters, key } => {
+            Response::Place { owner, place, waiters, key } => {
                 let outcome = Outcome::Place { place, waiters };
                 self.complete(CorrelationKey::Place(owner), key.as_str(), "P", |_| true, |_, _| outcome)
             }
-            ServerFrame::Moved { address } => {
+            Response::Moved { address } => {
                 self.redirects.count += usize::from(!after_rejection);
                 self.redirects.has_new = true;
                 self.notice = Some(LeaderNotice::Moved(address.into()));
                 Ok(())
             }
-            ServerFrame::Leader { address } => {
+            Response::Leader { address } => {
                 self.notice = Some(LeaderNotice::Leader(address.into()));
                 if self.acknowledges {
                     self.outbox.push(Entry::Ack);
                 }
                 Ok(())
             }
-            ServerFrame::Error { reason } => Err(ConnectionError::refused(reason)),
+            Response::Error { reason } => Err(ConnectionError::refused(reason)),
+            Response::Elsewhere { owner, key } => {
+                self.complete(CorrelationKey::Owner(owner), key.as_str(), "W", waits, |_, _| {
+                    Outcome::Elsewhere
+                })
+            }
+            Response::Unknown { owner, key } => {
+                self.complete(CorrelationKey::Owner(owner), key.as_str(), "U", is_attach, |_, _| {
+                    Outcome::Unknown
+                })
+            }
+            Response::Renewed { token, ends_ms, key } => self.renewed(token, ends_ms, key.as_str()),
+            Response::ShareGranted { token, owner, ends_ms, generation, slot, limit, key } => {
+                self.granted(token, owner, ends_ms, Some(Share { generation, slot, limit }), key.as_str())
+            }
+            Response::WaitExtended { owner, position, waiters, key } => {
+                self.wait_extended(owner, position, waiters, key.as_str())
+            }
+            Response::Rejected { op, code, id, key } => {
+                self.after_rejection = code == RejectCode::NOT_LEADER;
+                let correlation_key = match op {
+                    b'D' | b'K' | b'R' => CorrelationKey::Token(id),
+                    b'P' => CorrelationKey::Place(id),
+                    b'X' => CorrelationKey::Extend(id),
+                    _ => CorrelationKey::Owner(id),
+                };
+                let has_op = |kind: Kind| kind.op() == op;
+                self.complete(correlation_key, key.as_str(), "F", has_op, |_, _| Outcome::Rejected(code))
+            }
+            Response::Declared { token, key } => {
+                let declares = |kind| matches!(kind, Kind::Declare { .. });
+                self.complete(CorrelationKey::Token(token), key.as_str(), "D", declares, |_, _| {
+                    Outcome::Declared
+                })
+            }
+            Response::Observed { id, token, holders, waiters, key, value } => {
+                let value = value.map(|value| value.as_str().to_owned()).unwrap_or_default();
+                let status =
+                    KeyStatus { leader: (token != 0).then_some(Leader { value, token }), holders, waiters };
+                let observes = |kind| matches!(kind, Kind::Observe { .. });
+                self.complete(CorrelationKey::Owner(id), key.as_str(), "O", observes, |_, _| {
+                    Outcome::Observed(status)
+                })
+            }
+            Response::Revoked { token } => {
+                self.revoked.push(token);
+                Ok(())
+            }
+            _ => Err(ConnectionError::Unsolicited("a frame of an unknown extension")),
         }
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ticketing_protocol::handshake::ACK_KEY;
-use ticketing_protocol::{ClientFrame, Key};
+use ticketing_protocol::{Key, frame};
 use ticketing_timers::Timers;
 
 use super::keepalive::Keepalive;
@@ -60,13 +60,13 @@ pub(super) fn encode<R>(requests: &PendingRequests<R>, entry: Entry, now: u64, o
         Entry::KeepAlive => return out.push(b'\n'),
         Entry::Probe => {
             if let Ok(key) = Key::new(PROBE_KEY) {
-                ClientFrame::Place { owner: 0, key }.encode(out);
+                frame::Request::Place { owner: 0, key }.encode(out);
             }
             return;
         }
         Entry::Ack => {
             if let Ok(key) = Key::new(ACK_KEY) {
-                ClientFrame::Cancel { owner: 0, key }.encode(out);
+                frame::Request::Cancel { owner: 0, key }.encode(out);
             }
             return;
         }
@@ -76,7 +76,7 @@ pub(super) fn encode<R>(requests: &PendingRequests<R>, entry: Entry, now: u64, o
     let Ok(key) = Key::new(&slot.request.key) else { return };
     match (entry, slot.request.correlation_key()) {
         (Entry::Cancel { .. }, CorrelationKey::Owner(owner)) => {
-            ClientFrame::Cancel { owner, key }.encode(out);
+            frame::Request::Cancel { owner, key }.encode(out);
         }
         (Entry::Cancel { .. } | Entry::KeepAlive | Entry::Ack | Entry::Probe, _) => {}
         (Entry::Request { .. }, _) => {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ticketing::embed::check_lease;
 use ticketing::{ErrorKind, TicketBroker};
-use ticketing_protocol::ServerFrame;
+use ticketing_protocol::frame::Response;
 
 use crate::common::lock_server::{Behaviour, LockServer};
 use crate::common::scripted::{Intro, Request, Scripted};
@@ -153,7 +153,7 @@ async fn close_during_an_election_waits_for_the_new_leader() {
     drop((one, old));
     let elect = async {
         tokio::time::sleep(secs(3)).await;
-        new.send(ServerFrame::Leader { address: "node-2:1" }).await;
+        new.send(Response::Leader { address: "node-2:1" }).await;
         assert_eq!(new.next_release().await, 7);
         new.released(7, "k").await;
         new.expect_closed().await;

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use ticketing::{CampaignOptions, Leadership, LossReason, TicketBroker, TicketError};
-use ticketing_protocol::{Key, RejectCode, ResponseFrame, ServerFrame, ServerMessage, Value};
+use ticketing_protocol::frame::Response;
+use ticketing_protocol::{Key, RejectCode, Value};
 use tokio::task::JoinHandle;
 
 use crate::common::scripted::{Intro, Peer, Request, Scripted};
@@ -45,7 +46,7 @@ async fn next_poll(peer: &mut Peer, expected: (u8, u64)) -> u64 {
 
 async fn observed(peer: &mut Peer, id: u64, token: u64) {
     let value = Value::new(key(), "host a").ok().filter(|_| token != 0);
-    peer.send(ResponseFrame::Observed { id, token, holders: 1, waiters: 0, key: key(), value }).await;
+    peer.send(Response::Observed { id, token, holders: 1, waiters: 0, key: key(), value }).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -57,7 +58,7 @@ async fn a_campaign_returns_after_its_value_is_committed_and_reports_loss_before
     let mut peer = server.accept(&Intro::complete(&server.address)).await;
     assert_eq!(peer.next().await, Request::Declare { token: 7, value: "host a".into() });
     assert!(!campaign.is_finished());
-    peer.send(ResponseFrame::Declared { token: 7, key: key() }).await;
+    peer.send(Response::Declared { token: 7, key: key() }).await;
     let leadership = campaign.await.unwrap().unwrap();
     for _ in 0..5 {
         assert_eq!(peer.next_alive().await, Request::Renew { lease: 10, token: 7, key: NAME.into() });
@@ -79,18 +80,18 @@ async fn a_candidate_that_loses_its_position_or_its_grant_queues_again_under_a_n
     for _ in 0..2 {
         assert_eq!(peer.next_attach().await, owner);
         peer.next().await;
-        peer.send(ResponseFrame::WaitExtended { owner, position: 0, waiters: 0, key: key() }).await;
-        peer.send(ServerMessage::Unknown { owner, key: key() }).await;
+        peer.send(Response::WaitExtended { owner, position: 0, waiters: 0, key: key() }).await;
+        peer.send(Response::Unknown { owner, key: key() }).await;
     }
     assert_eq!(peer.next().await, Request::Verify { owner, key: NAME.into() });
     peer.busy(owner, NAME).await;
 
     assert_ne!(grant(&mut peer, 7).await, owner);
-    peer.send(ServerFrame::NotHeld { token: 7, key: key() }).await;
+    peer.send(Response::NotHeld { token: 7, key: key() }).await;
     assert_eq!(peer.next_release().await, 7);
-    peer.send(ServerFrame::NotHeld { token: 7, key: key() }).await;
+    peer.send(Response::NotHeld { token: 7, key: key() }).await;
     grant(&mut peer, 8).await;
-    peer.send(ResponseFrame::Declared { token: 8, key: key() }).await;
+    peer.send(Response::Declared { token: 8, key: key() }).await;
     assert_eq!(soon("the leadership", campaign).await.unwrap().unwrap().token(), 8);
 }
 
@@ -110,11 +111,11 @@ async fn an_unlimited_campaign_outlasts_the_longest_wait_and_a_longer_outage() {
     assert_eq!(peer.next_attach().await, owner);
     for _ in 0..10 {
         assert_eq!(peer.next_alive().await, Request::Extend { wait: 255, owner, limit: 0 });
-        peer.send(ResponseFrame::WaitExtended { owner, position: 1, waiters: 1, key: key() }).await;
+        peer.send(Response::WaitExtended { owner, position: 1, waiters: 1, key: key() }).await;
     }
     peer.grant(owner, 7, 10_000, NAME).await;
     assert_eq!(peer.next().await, Request::Declare { token: 7, value: "host a".into() });
-    peer.send(ResponseFrame::Declared { token: 7, key: key() }).await;
+    peer.send(Response::Declared { token: 7, key: key() }).await;
     assert_eq!(soon("the leadership", campaign).await.unwrap().unwrap().token(), 7);
 }
 
@@ -142,7 +143,7 @@ async fn a_watch_survives_a_drain_an_outage_and_a_cancellation() {
         observed(&mut peer, id, 7).await;
         let id = next_poll(&mut peer, (60, 7)).await;
         // A draining leader sends no redirect.
-        peer.send(ResponseFrame::Rejected { op: b'O', code: RejectCode::NOT_LEADER, id, key: key() }).await;
+        peer.send(Response::Rejected { op: b'O', code: RejectCode::NOT_LEADER, id, key: key() }).await;
         next_poll(&mut peer, (60, 7)).await;
         let address = server.address.clone();
         drop((server, peer));
@@ -181,7 +182,7 @@ async fn a_grant_that_follows_its_revocation_is_not_returned() {
     for (token, is_revoked) in [(8, true), (7, false)] {
         let acquire = tokio::spawn(broker.acquire(NAME, secs(30), secs(60)));
         let owner = peer.next_acquire().await;
-        peer.send(ResponseFrame::Revoked { token: 8 }).await;
+        peer.send(Response::Revoked { token: 8 }).await;
         peer.quiet_for(secs(1)).await;
         peer.grant(owner, token, 60_000, NAME).await;
         assert_eq!(acquire.await.unwrap().is_err_and(|error| error.is_insufficient_lease()), is_revoked);
@@ -203,10 +204,10 @@ async fn a_revocation_from_another_cluster_is_ignored() {
     tokio::time::sleep(secs(1)).await;
     let campaign = campaign(&broker);
     grant(&mut peers[0], 7).await;
-    peers[0].send(ResponseFrame::Declared { token: 7, key: key() }).await;
+    peers[0].send(Response::Declared { token: 7, key: key() }).await;
     let leadership = campaign.await.unwrap().unwrap();
     for (peer, expected) in [(2, None), (0, Some(LossReason::Revoked))] {
-        peers[peer].send(ResponseFrame::Revoked { token: 7 }).await;
+        peers[peer].send(Response::Revoked { token: 7 }).await;
         tokio::time::sleep(secs(1)).await;
         assert_eq!(leadership.monitor().loss_reason(), expected);
     }
@@ -214,12 +215,12 @@ async fn a_revocation_from_another_cluster_is_ignored() {
 
 async fn elect(peer: &mut Peer, token: u64) {
     grant(peer, token).await;
-    peer.send(ResponseFrame::Declared { token, key: key() }).await;
+    peer.send(Response::Declared { token, key: key() }).await;
 }
 
 async fn accept_resignation(peer: &mut Peer, token: u64) {
     assert_eq!(peer.next_release().await, token);
-    peer.send(ServerFrame::Released { token, key: key() }).await;
+    peer.send(Response::Released { token, key: key() }).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,7 +1,7 @@
 //! Request routing based on leader notices and redirects.
 
 use ticketing::{Domain, TicketBroker};
-use ticketing_protocol::ServerFrame;
+use ticketing_protocol::frame::Response;
 
 use crate::common::scripted::{Intro, Peer, Scripted};
 use crate::common::simulated::{UNREACHABLE, assert_took, connect, timed};
@@ -52,7 +52,7 @@ async fn busy_is_returned_to_the_caller_and_the_redirect_hint_is_cached() {
     let acquires = [(); 2].map(|()| tokio::spawn(broker.acquire("k", secs(5), secs(5))));
     let owner = first.next_acquire().await;
     first.busy(owner, "k").await;
-    first.send(ServerFrame::Moved { address: &two.address }).await;
+    first.send(Response::Moved { address: &two.address }).await;
     let owner = second.next_acquire().await;
     second.busy(owner, "k").await;
     for acquire in acquires {
@@ -83,8 +83,8 @@ async fn an_unconfigured_leader_is_discovered_and_later_removed() {
     let statuses = broker.connections();
     assert_eq!((statuses.len(), &*statuses[2].address, statuses[2].leads), (3, there, Some(true)));
     // Leadership moves, so no server refers to the discovered address any more.
-    known.send(ServerFrame::Leader { address: here }).await;
-    found.send(ServerFrame::Leader { address: here }).await;
+    known.send(Response::Leader { address: here }).await;
+    found.send(Response::Leader { address: here }).await;
     found.expect_closed().await;
     wait_until("the discovered address is removed", || broker.connections().len() == 2).await;
 }
@@ -118,8 +118,8 @@ async fn a_redirected_release_is_sent_to_the_leader() {
         tokio::spawn(async move { broker.release("k", 7).await })
     };
     assert_eq!(old.next_release().await, 7);
-    new.send(ServerFrame::Leader { address: "node-2:1" }).await;
-    old.send(ServerFrame::Moved { address: "node-2:1" }).await;
+    new.send(Response::Leader { address: "node-2:1" }).await;
+    old.send(Response::Moved { address: "node-2:1" }).await;
     assert_eq!(new.next_release().await, 7);
     new.released(7, "k").await;
     soon("the release", release).await.unwrap().unwrap();

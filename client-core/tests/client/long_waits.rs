@@ -1,7 +1,8 @@
 //! Long and shared acquires across failovers, in virtual time.
 
 use ticketing::{TicketBroker, Verdict};
-use ticketing_protocol::{Key, ResponseFrame, ServerMessage};
+use ticketing_protocol::Key;
+use ticketing_protocol::frame::Response;
 
 use crate::common::scripted::{Intro, Peer, Request, Scripted};
 use crate::common::simulated::{UNREACHABLE, connect};
@@ -24,12 +25,12 @@ async fn connected() -> (Scripted, TicketBroker, Peer) {
 /// Acknowledges the next wait extension, and returns its limit.
 async fn acknowledge(peer: &mut Peer, position: u32) -> u16 {
     let Request::Extend { owner, limit, .. } = peer.next_alive().await else { panic!("not an extension") };
-    peer.send(ResponseFrame::WaitExtended { owner, position, waiters: 9, key: key() }).await;
+    peer.send(Response::WaitExtended { owner, position, waiters: 9, key: key() }).await;
     limit
 }
 
-fn share(owner: u64, ends_ms: u32) -> ResponseFrame<'static> {
-    ResponseFrame::ShareGranted { token: 9, owner, ends_ms, generation: 5, slot: 3, limit: 4, key: key() }
+fn share(owner: u64, ends_ms: u32) -> Response<'static> {
+    Response::ShareGranted { token: 9, owner, ends_ms, generation: 5, slot: 3, limit: 4, key: key() }
 }
 
 #[tokio::test(start_paused = true)]
@@ -67,7 +68,7 @@ async fn a_verified_grant_is_renewed_instead_of_counted_from_an_extension() {
         for _ in 0..2 {
             peer.next_attach().await;
             acknowledge(&mut peer, 0).await;
-            peer.send(ServerMessage::Unknown { owner, key: key() }).await;
+            peer.send(Response::Unknown { owner, key: key() }).await;
         }
         let error = acquire.await.unwrap().unwrap_err();
         let respond = async {

@@ -1,7 +1,8 @@
 //! Acquire and release outcomes, mostly against the minimal lock server and without injected faults.
 
 use ticketing::{ErrorKind, Place, TicketBroker, TlsOptions};
-use ticketing_protocol::{Key, ServerFrame};
+use ticketing_protocol::Key;
+use ticketing_protocol::frame::Response;
 
 use crate::common::lock_server::{Behaviour, LockServer};
 use crate::common::scripted::Scripted;
@@ -34,7 +35,7 @@ async fn a_retried_release_may_have_released_the_lock() {
         server.accept_leading().await.next_release().await;
         let mut peer = server.accept_leading().await;
         let token = peer.next_release().await;
-        peer.send(ServerFrame::NotHeld { token, key: Key::new("k").unwrap() }).await;
+        peer.send(Response::NotHeld { token, key: Key::new("k").unwrap() }).await;
         peer
     };
     let (outcome, _peer) = tokio::join!(broker.release("k", 7), serve);

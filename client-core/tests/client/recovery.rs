@@ -1,7 +1,8 @@
 //! Holders and waiters during outages, silent connections and server restarts.
 
 use ticketing::{Domain, LossReason, TicketBroker};
-use ticketing_protocol::{Extensions, Key, ServerFrame};
+use ticketing_protocol::frame::Response;
+use ticketing_protocol::{Extensions, Key};
 use tokio::time::{sleep, timeout};
 
 use crate::common::lock_server::{Behaviour, LockServer};
@@ -99,7 +100,7 @@ async fn close_follows_the_leader_to_an_unconfigured_address() {
     let _ticket = acquire.await.unwrap().unwrap();
     tokio::spawn(async move { broker.close().await });
     peer.next_release().await;
-    peer.send(ServerFrame::Moved { address: &new.address }).await;
+    peer.send(Response::Moved { address: &new.address }).await;
     let mut peer = new.accept(&Intro::member(&new.address, &new.address, domain)).await;
     assert_eq!(peer.next_release().await, 7);
 }
@@ -135,7 +136,7 @@ async fn a_slow_commit_causes_no_reconnect() {
     peer.next_release().await;
     let respond_to_probes = async {
         while let Request::Place { owner, key } = peer.next().await {
-            peer.send(ServerFrame::Place { owner, place: 0, waiters: 0, key: Key::new(&key).unwrap() }).await;
+            peer.send(Response::Place { owner, place: 0, waiters: 0, key: Key::new(&key).unwrap() }).await;
         }
     };
     tokio::select! {
@@ -174,7 +175,7 @@ async fn a_watch_finds_the_next_leader_behind_a_silent_idle_connection() {
         tokio::spawn(async move { watch.next().await });
         leader.next().await;
         if is_announced {
-            leader.send(ServerFrame::Leader { address: &new.address }).await;
+            leader.send(Response::Leader { address: &new.address }).await;
         } else {
             drop((old, leader));
         }

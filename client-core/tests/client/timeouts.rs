@@ -3,7 +3,7 @@
 //! The conformance scenarios run in real time, so they only check that a timeout is never early.
 
 use ticketing::{ErrorKind, TicketBroker};
-use ticketing_protocol::ServerFrame;
+use ticketing_protocol::frame::Response;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::{Instant, sleep};
 
@@ -167,6 +167,6 @@ async fn a_leader_notice_ends_the_backoff_for_the_new_leader() {
     // The attempt at 3.1 s has failed, and the next one is due at 6.3 s.
     tokio::time::sleep_until(start + secs(4)).await;
     let new = Scripted::listen_on(new);
-    peer.send(ServerFrame::Leader { address: &new.address }).await;
+    peer.send(Response::Leader { address: &new.address }).await;
     assert_took(timed(new.accept_raw()).await.1, secs(0));
 }

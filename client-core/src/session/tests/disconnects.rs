@@ -6,16 +6,16 @@ use super::*;
 fn requests() -> (Vec<u8>, Vec<(u64, usize)>) {
     let mut bytes = Vec::new();
     let mut starts = Vec::new();
-    let mut push = |id: u64, frame: ClientFrame<'_>| {
+    let mut push = |id: u64, frame: frame::Request<'_>| {
         starts.push((id, bytes.len()));
         frame.encode(&mut bytes);
     };
-    push(1, ClientFrame::Acquire { wait: 30, lease: 10, owner: 1, key: key() });
-    push(2, ClientFrame::Release { token: 22, key: key() });
+    push(1, frame::Request::Acquire { wait: 30, lease: 10, owner: 1, key: key() });
+    push(2, frame::Request::Release { token: 22, key: key() });
     // An owner whose bytes are line feeds.
-    push(0x0a0a_0a0a, ClientFrame::Acquire { wait: 10, lease: 10, owner: 0x0a0a_0a0a, key: key() });
-    push(4, ClientFrame::Verify { owner: 44, key: key() });
-    push(5, ClientFrame::Acquire { wait: 0, lease: 10, owner: 5, key: key() });
+    push(0x0a0a_0a0a, frame::Request::Acquire { wait: 10, lease: 10, owner: 0x0a0a_0a0a, key: key() });
+    push(4, frame::Request::Verify { owner: 44, key: key() });
+    push(5, frame::Request::Acquire { wait: 0, lease: 10, owner: 5, key: key() });
     (bytes, starts)
 }
 

@@ -50,7 +50,7 @@ fn tombstones_count_as_pending() {
 
 #[test]
 fn redirected_release_is_not_outstanding() {
-    let moved = ServerFrame::Moved { address: "b:1" };
+    let moved = Response::Moved { address: "b:1" };
     for overdue in [false, true] {
         let mut rig = Rig::new(true);
         rig.session.read(rig.now, b"\n").unwrap();
@@ -241,7 +241,7 @@ fn quiet_session_is_probed_before_an_acquire() {
         rig.acquire(3, 30);
         assert_eq!(rig.write_all(), [""; 0], "all acquires wait for one probe");
         rig.advance(SEC).unwrap();
-        let response = ServerFrame::Place { owner: 0, place: 0, waiters: 0, key: key() };
+        let response = Response::Place { owner: 0, place: 0, waiters: 0, key: key() };
         rig.receive(if extension { response } else { not_held(0) }).unwrap();
         let sent = rig.write_all();
         assert_eq!(sent, ["A 1 wait 29 lease 10", "A 2 wait 29 lease 10", "A 3 wait 29 lease 10"]);

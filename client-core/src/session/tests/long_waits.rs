@@ -1,6 +1,7 @@
 //! Shared acquires, and waits that outlast one frame.
 
 use ticketing_protocol::RejectCode;
+use ticketing_protocol::frame::Response;
 
 use super::*;
 
@@ -61,7 +62,7 @@ fn extension_that_crosses_the_grant_does_not_move_the_origin() {
     for is_grant_first in [false, true] {
         let mut rig = waiting(HOUR);
         assert_eq!(rig.idle(60).len(), 1);
-        let mut responses = [extended(1, 0), granted_until(1, 9, 70_000).into()];
+        let mut responses = [extended(1, 0), granted_until(1, 9, 70_000)];
         responses.rotate_left(is_grant_first.into());
         responses.into_iter().for_each(|response| rig.receive(response).unwrap());
         assert_eq!(rig.outcomes(), ["1 granted 9 ends 69650"]);
@@ -109,7 +110,7 @@ fn repeated_attach_repeats_the_limit_while_an_extension_is_pending() {
     for _ in 0..2 {
         rig.attach_with_limit(1, HOUR, 50);
         assert_eq!(rig.write_all(), ["W 1 lease 10", "X 1 wait 255 limit 50"]);
-        rig.receive(ServerMessage::Unknown { owner: 1, key: key() }).unwrap();
+        rig.receive(Response::Unknown { owner: 1, key: key() }).unwrap();
     }
 }
 
@@ -123,7 +124,7 @@ fn responses_to_limit_changes_are_matched_in_order() {
     rig.receive(extended(1, 3)).unwrap();
     assert_eq!(rig.outcomes(), [""; 0]);
     rig.receive(extended(1, 2)).unwrap();
-    let share = ResponseFrame::ShareGranted {
+    let share = Response::ShareGranted {
         token: 9,
         owner: 1,
         ends_ms: 10_000,
@@ -138,8 +139,7 @@ fn responses_to_limit_changes_are_matched_in_order() {
 
 #[test]
 fn rejection_is_bound_by_op_and_number() {
-    let rejected =
-        |op, id| ResponseFrame::Rejected { op, code: RejectCode::UPGRADE_UNFINISHED, id, key: key() };
+    let rejected = |op, id| Response::Rejected { op, code: RejectCode::UPGRADE_UNFINISHED, id, key: key() };
     for (op, id) in [(b'S', 2), (b'A', 1), (b'D', 1)] {
         assert!(matches!(waiting(HOUR).receive(rejected(op, id)), Err(ConnectionError::Unsolicited("F"))));
     }

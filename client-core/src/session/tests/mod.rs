@@ -14,10 +14,8 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ticketing_protocol::{
-    ClientFrame, ClientMessage, Decoder, Extensions, Key, RequestFrame, Requests, ResponseFrame, ServerFrame,
-    ServerMessage,
-};
+use ticketing_protocol::frame::{self, RequestDecoder, Response};
+use ticketing_protocol::{Extensions, Key};
 
 use super::*;
 use crate::system::clock::{MILLISECOND, SECOND};
@@ -47,7 +45,7 @@ struct Rig {
     outcomes: Outcomes,
     now: u64,
     /// Decodes the written bytes as a server would.
-    server: Decoder<Requests>,
+    server: RequestDecoder,
 }
 
 impl Rig {
@@ -57,7 +55,7 @@ impl Rig {
 
     fn with_extensions(extensions: Extensions) -> Self {
         let session = Session::new(START, extensions);
-        Self { session, outcomes: Outcomes::default(), now: START, server: Decoder::with(extensions) }
+        Self { session, outcomes: Outcomes::default(), now: START, server: RequestDecoder::with(extensions) }
     }
 
     fn recorder(&self, id: u64) -> Recorder {
@@ -124,9 +122,9 @@ impl Rig {
         self.write(usize::MAX)
     }
 
-    fn receive<'a>(&mut self, message: impl Into<ResponseFrame<'a>>) -> Result<(), ConnectionError> {
+    fn receive(&mut self, message: Response<'_>) -> Result<(), ConnectionError> {
         let mut bytes = Vec::new();
-        message.into().encode(&mut bytes);
+        message.encode(&mut bytes);
         self.session.read(self.now, &bytes)
     }
 
@@ -194,57 +192,51 @@ fn key() -> Key<'static> {
     Key::new(KEY).unwrap()
 }
 
-fn show(frame: RequestFrame<'_>) -> String {
-    let message = match frame {
-        RequestFrame::Message(message) => message,
-        RequestFrame::Acquire { wait, owner, limit, .. } => {
-            return format!("S {owner} wait {wait} limit {limit}");
-        }
-        RequestFrame::ExtendWait { wait, owner, limit, .. } => {
-            return format!("X {owner} wait {wait} limit {limit}");
-        }
-        RequestFrame::Declare { token, value, .. } => return format!("D {token} {value}"),
-        RequestFrame::Observe { wait, id, seen, .. } => return format!("O {id} wait {wait} seen {seen}"),
-        _ => unreachable!(),
-    };
-    let frame = match message {
-        ClientMessage::Frame(frame) => frame,
-        ClientMessage::Attach { lease, owner, .. } => return format!("W {owner} lease {lease}"),
-        ClientMessage::Renew { lease, token, .. } => return format!("K {token} lease {lease}"),
-    };
+fn show(frame: frame::Request<'_>) -> String {
     match frame {
-        ClientFrame::Acquire { wait, lease, owner, .. } => format!("A {owner} wait {wait} lease {lease}"),
-        ClientFrame::Release { token, .. } => format!("R {token}"),
-        ClientFrame::Cancel { owner, .. } => format!("C {owner}"),
-        ClientFrame::Place { owner, .. } => format!("P {owner}"),
-        ClientFrame::Verify { owner, .. } => format!("V {owner}"),
+        frame::Request::Acquire { wait, lease, owner, .. } => format!("A {owner} wait {wait} lease {lease}"),
+        frame::Request::Release { token, .. } => format!("R {token}"),
+        frame::Request::Cancel { owner, .. } => format!("C {owner}"),
+        frame::Request::Place { owner, .. } => format!("P {owner}"),
+        frame::Request::Verify { owner, .. } => format!("V {owner}"),
+        frame::Request::Attach { lease, owner, .. } => format!("W {owner} lease {lease}"),
+        frame::Request::Renew { lease, token, .. } => format!("K {token} lease {lease}"),
+        frame::Request::AcquireWithLimit { wait, owner, limit, .. } => {
+            format!("S {owner} wait {wait} limit {limit}")
+        }
+        frame::Request::ExtendWait { wait, owner, limit, .. } => {
+            format!("X {owner} wait {wait} limit {limit}")
+        }
+        frame::Request::Declare { token, value, .. } => format!("D {token} {value}"),
+        frame::Request::Observe { wait, id, seen, .. } => format!("O {id} wait {wait} seen {seen}"),
+        _ => unreachable!(),
     }
 }
 
-fn granted(owner: u64, token: u64) -> ServerFrame<'static> {
-    ServerFrame::Granted { token, owner, key: key() }
+fn granted(owner: u64, token: u64) -> Response<'static> {
+    Response::Granted { token, owner, key: key() }
 }
 
-fn granted_until(owner: u64, token: u64, ends_ms: u32) -> ServerFrame<'static> {
-    ServerFrame::GrantedUntil { token, owner, ends_ms, key: key() }
+fn granted_until(owner: u64, token: u64, ends_ms: u32) -> Response<'static> {
+    Response::GrantedUntil { token, owner, ends_ms, key: key() }
 }
 
-fn extended(owner: u64, position: u32) -> ResponseFrame<'static> {
-    ResponseFrame::WaitExtended { owner, position, waiters: 9, key: key() }
+fn extended(owner: u64, position: u32) -> Response<'static> {
+    Response::WaitExtended { owner, position, waiters: 9, key: key() }
 }
 
-fn busy(owner: u64) -> ServerFrame<'static> {
-    ServerFrame::Busy { owner, key: key() }
+fn busy(owner: u64) -> Response<'static> {
+    Response::Busy { owner, key: key() }
 }
 
-fn timed_out(owner: u64) -> ServerFrame<'static> {
-    ServerFrame::TimedOut { owner, key: key() }
+fn timed_out(owner: u64) -> Response<'static> {
+    Response::TimedOut { owner, key: key() }
 }
 
-fn released(token: u64) -> ServerFrame<'static> {
-    ServerFrame::Released { token, key: key() }
+fn released(token: u64) -> Response<'static> {
+    Response::Released { token, key: key() }
 }
 
-fn not_held(token: u64) -> ServerFrame<'static> {
-    ServerFrame::NotHeld { token, key: key() }
+fn not_held(token: u64) -> Response<'static> {
+    Response::NotHeld { token, key: key() }
 }

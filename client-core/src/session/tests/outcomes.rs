@@ -50,7 +50,7 @@ fn each_response_completes_its_request_once() {
     );
     // Responses may arrive in any order.
     rig.receive(not_held(55)).unwrap();
-    rig.receive(ServerFrame::Place { owner: 1, place: 2, waiters: 9, key: key() }).unwrap();
+    rig.receive(Response::Place { owner: 1, place: 2, waiters: 9, key: key() }).unwrap();
     rig.receive(busy(3)).unwrap();
     rig.receive(timed_out(2)).unwrap();
     rig.receive(released(44)).unwrap();

@@ -112,54 +112,52 @@ proptest! {
                         rig.session.write_idle();
                     }
                     rig.server.feed(&bytes[..taken], |message| match message {
-                        RequestFrame::Message(ClientMessage::Attach { owner, .. }) => {
+                        frame::Request::Attach { owner, .. } => {
                             *read.entry(owner).or_default() += 1;
                             open.push(Open::Attach(owner));
                         }
-                        RequestFrame::Message(ClientMessage::Frame(ClientFrame::Acquire { owner, .. }))
-                        | RequestFrame::Acquire { owner, .. } => {
+                        frame::Request::Acquire { owner, .. }
+                        | frame::Request::AcquireWithLimit { owner, .. } => {
                             *read.entry(owner).or_default() += 1;
                             open.push(Open::Acquire(owner));
                         }
-                        RequestFrame::Message(ClientMessage::Frame(ClientFrame::Place { owner: 0, .. })) => open.push(Open::Probe),
-                        RequestFrame::Message(ClientMessage::Frame(ClientFrame::Release { token: 0, .. })) => open.push(Open::Release(0)),
-                        RequestFrame::Message(ClientMessage::Frame(ClientFrame::Release { token, .. })) => {
+                        frame::Request::Place { owner: 0, .. } => open.push(Open::Probe),
+                        frame::Request::Release { token: 0, .. } => open.push(Open::Release(0)),
+                        frame::Request::Release { token, .. } => {
                             *read.entry(token).or_default() += 1;
                             open.push(Open::Release(token));
                         }
-                        RequestFrame::Message(ClientMessage::Frame(ClientFrame::Cancel { owner, .. })) => {
+                        frame::Request::Cancel { owner, .. } => {
                             assert!(read.contains_key(&owner));
                         }
-                        RequestFrame::Message(ClientMessage::Renew { token, .. }) => {
+                        frame::Request::Renew { token, .. } => {
                             *read.entry(token).or_default() += 1;
                             open.push(Open::Renewal(token));
                         }
-                        RequestFrame::ExtendWait { owner, .. } => open.push(Open::Extension(owner)),
-                        RequestFrame::Message(_) | RequestFrame::Declare { .. } | RequestFrame::Observe { .. } | _ => {
+                        frame::Request::ExtendWait { owner, .. } => open.push(Open::Extension(owner)),
+                        frame::Request::Place { .. } | frame::Request::Verify { .. }
+                        | frame::Request::Declare { .. } | frame::Request::Observe { .. } | _ => {
                             unreachable!("{message:?}")
                         }
                     }).unwrap();
                 }
                 Step::Response(which, how) if !open.is_empty() => {
                     let message = match open.swap_remove(which.index(open.len())) {
-                        Open::Extension(owner) => {
-                            prop_assert!(rig.receive(extended(owner, u32::from(how % 2))).is_ok());
-                            continue;
-                        }
-                        Open::Attach(owner) if how % 5 == 3 => ServerMessage::Elsewhere { owner, key: key() },
-                        Open::Attach(owner) if how % 5 == 4 => ServerMessage::Unknown { owner, key: key() },
-                        Open::Attach(owner) | Open::Acquire(owner) => ServerMessage::Frame(match how % 3 {
+                        Open::Extension(owner) => extended(owner, u32::from(how % 2)),
+                        Open::Attach(owner) if how % 5 == 3 => Response::Elsewhere { owner, key: key() },
+                        Open::Attach(owner) if how % 5 == 4 => Response::Unknown { owner, key: key() },
+                        Open::Attach(owner) | Open::Acquire(owner) => match how % 3 {
                             0 if extension => granted_until(owner, owner + 1000, 500),
                             0 => granted(owner, owner + 1000),
                             1 => busy(owner),
                             _ => timed_out(owner),
-                        }),
-                        Open::Probe => ServerFrame::Place { owner: 0, place: 0, waiters: 0, key: key() }.into(),
+                        },
+                        Open::Probe => Response::Place { owner: 0, place: 0, waiters: 0, key: key() },
                         Open::Renewal(token) if how % 3 > 0 => {
-                            ServerMessage::Renewed { token, ends_ms: 500 * u32::from(how % 3 - 1), key: key() }
+                            Response::Renewed { token, ends_ms: 500 * u32::from(how % 3 - 1), key: key() }
                         }
-                        Open::Release(token) if token > 0 && how % 2 == 0 => released(token).into(),
-                        Open::Renewal(token) | Open::Release(token) => not_held(token).into(),
+                        Open::Release(token) if token > 0 && how % 2 == 0 => released(token),
+                        Open::Renewal(token) | Open::Release(token) => not_held(token),
                     };
                     prop_assert!(rig.receive(message).is_ok(), "{message:?}");
                 }

@@ -2,12 +2,12 @@
 
 use super::*;
 
-fn elsewhere(owner: u64) -> ServerMessage<'static> {
-    ServerMessage::Elsewhere { owner, key: key() }
+fn elsewhere(owner: u64) -> Response<'static> {
+    Response::Elsewhere { owner, key: key() }
 }
 
-fn unknown(owner: u64) -> ServerMessage<'static> {
-    ServerMessage::Unknown { owner, key: key() }
+fn unknown(owner: u64) -> Response<'static> {
+    Response::Unknown { owner, key: key() }
 }
 
 #[test]

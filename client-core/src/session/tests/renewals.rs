@@ -6,8 +6,8 @@ fn renewing() -> Rig {
     Rig::with_extensions(Extensions::RENEWALS)
 }
 
-fn renewed(token: u64, ends_ms: u32) -> ServerMessage<'static> {
-    ServerMessage::Renewed { token, ends_ms, key: key() }
+fn renewed(token: u64, ends_ms: u32) -> Response<'static> {
+    Response::Renewed { token, ends_ms, key: key() }
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn redirected_renewal_is_not_outstanding() {
     let mut rig = renewing();
     rig.renew(1, 7);
     rig.write_all();
-    rig.receive(ServerFrame::Moved { address: "there:1" }).unwrap();
+    rig.receive(Response::Moved { address: "there:1" }).unwrap();
     assert_eq!(rig.outcomes(), ["1 moved sent 0"]);
     assert!(rig.session.is_idle());
 

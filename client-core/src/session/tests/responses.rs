@@ -5,17 +5,17 @@ use super::*;
 #[test]
 fn unmatched_response_is_fatal() {
     let other = Key::new("seat:13").unwrap();
-    let wrong: [ServerFrame<'_>; 10] = [
+    let wrong: [Response<'_>; 10] = [
         granted_until(2, 7, 1),
         granted(2, 7),
-        ServerFrame::Granted { token: 7, owner: 1, key: other },
-        ServerFrame::TimedOut { owner: 1, key: other },
+        Response::Granted { token: 7, owner: 1, key: other },
+        Response::TimedOut { owner: 1, key: other },
         busy(44),
         timed_out(2),
         released(1),
         not_held(45),
-        ServerFrame::Released { token: 44, key: other },
-        ServerFrame::Place { owner: 1, place: 1, waiters: 1, key: key() },
+        Response::Released { token: 44, key: other },
+        Response::Place { owner: 1, place: 1, waiters: 1, key: key() },
     ];
     for frame in wrong {
         let mut rig = Rig::new(true);
@@ -67,15 +67,15 @@ fn frames_after_a_fatal_frame_are_ignored() {
 #[test]
 fn error_frame_reason_is_preserved() {
     let mut rig = Rig::new(true);
-    let outcome = rig.receive(ServerFrame::Error { reason: "shutting_down" });
+    let outcome = rig.receive(Response::Error { reason: "shutting_down" });
     assert!(matches!(outcome, Err(ConnectionError::Refused(reason)) if &*reason == "shutting_down"));
-    let outcome = Rig::new(true).receive(ServerFrame::Error { reason: "auth_failed" });
+    let outcome = Rig::new(true).receive(Response::Error { reason: "auth_failed" });
     assert!(matches!(outcome, Err(ConnectionError::AuthFailed(_))));
 }
 
 #[test]
 fn extension_frames_are_malformed_without_the_extension() {
-    for frame in [granted_until(1, 7, 1), ServerFrame::Place { owner: 1, place: 1, waiters: 1, key: key() }] {
+    for frame in [granted_until(1, 7, 1), Response::Place { owner: 1, place: 1, waiters: 1, key: key() }] {
         let mut rig = Rig::new(false);
         rig.acquire(1, 30);
         rig.write_all();
@@ -105,7 +105,7 @@ fn one_token_with_two_keys_is_two_requests() {
     let request = Request::new("other".into(), Kind::Release { token: 9 }, START + 5 * SEC);
     rig.session.submit(rig.now, request, rig.recorder(2));
     rig.write_all();
-    rig.receive(ServerFrame::NotHeld { token: 9, key: Key::new("other").unwrap() }).unwrap();
+    rig.receive(Response::NotHeld { token: 9, key: Key::new("other").unwrap() }).unwrap();
     rig.receive(released(9)).unwrap();
     assert_eq!(rig.outcomes(), ["2 not held", "1 released"]);
 }
@@ -119,10 +119,10 @@ fn non_leader_redirects_releases() {
     rig.write_all();
     // An M that follows a B applies only to that acquire.
     rig.receive(busy(3)).unwrap();
-    rig.receive(ServerFrame::Moved { address: "b:1" }).unwrap();
+    rig.receive(Response::Moved { address: "b:1" }).unwrap();
     assert_eq!(rig.outcomes(), ["3 busy"]);
     assert_eq!(rig.session.take_notice(), Some(LeaderNotice::Moved("b:1".into())));
-    rig.receive(ServerFrame::Moved { address: "c:1" }).unwrap();
+    rig.receive(Response::Moved { address: "c:1" }).unwrap();
     assert_eq!(rig.outcomes(), ["1 moved sent 0", "2 moved sent 0"]);
     assert_eq!(rig.session.take_notice(), Some(LeaderNotice::Moved("c:1".into())));
     assert_eq!(rig.session.take_notice(), None);
@@ -147,7 +147,7 @@ fn release_is_redirected_after_a_waiters_busy() {
         rig.write_all();
         let (mut bytes, mut moved) = (Vec::new(), Vec::new());
         busy(1).encode(&mut bytes);
-        ServerFrame::Moved { address: "b:1" }.encode(&mut moved);
+        Response::Moved { address: "b:1" }.encode(&mut moved);
         if in_one_read {
             bytes.append(&mut moved);
         }
@@ -167,7 +167,7 @@ fn release_is_redirected_after_a_waiters_busy() {
 
 #[test]
 fn release_that_arrived_in_time_gets_its_own_response() {
-    let moved = ServerFrame::Moved { address: "b:1" };
+    let moved = Response::Moved { address: "b:1" };
     let mut rig = Rig::new(true);
     for id in 1..=3 {
         rig.release(id, id * 11);
@@ -187,7 +187,7 @@ fn leader_notice_does_not_affect_requests() {
     rig.release(1, 9);
     rig.acquire(2, 30);
     rig.write_all();
-    rig.receive(ServerFrame::Leader { address: "b:1" }).unwrap();
+    rig.receive(Response::Leader { address: "b:1" }).unwrap();
     assert_eq!(rig.outcomes(), [""; 0]);
     assert_eq!(rig.session.take_notice(), Some(LeaderNotice::Leader("b:1".into())));
 }

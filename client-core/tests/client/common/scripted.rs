@@ -2,11 +2,9 @@
 
 use std::collections::VecDeque;
 
-use ticketing_protocol::handshake::{Domain, Greeting, Response};
-use ticketing_protocol::{
-    ClientFrame, ClientMessage, Decoder, Extensions, Key, RequestFrame, Requests, ResponseFrame, ServerFrame,
-    ServerMessage,
-};
+use ticketing_protocol::frame::{self, RequestDecoder, Response};
+use ticketing_protocol::handshake::{self, Domain, Greeting};
+use ticketing_protocol::{Extensions, Key};
 use ticketing_test_support::free_addr;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, DuplexStream};
 use tokio::net::TcpListener;
@@ -159,7 +157,7 @@ impl Scripted {
 /// The server's end of one connection.
 pub(crate) struct Peer {
     stream: Box<dyn Stream>,
-    decoder: Decoder<Requests>,
+    decoder: RequestDecoder,
     requests: VecDeque<Request>,
 }
 
@@ -173,19 +171,19 @@ impl Peer {
             response.push(soon("a response", stream.read_u8()).await.unwrap());
         }
         response.pop();
-        let extensions = Response::parse(&response).unwrap().extensions;
+        let extensions = handshake::Response::parse(&response).unwrap().extensions;
         assert_eq!(extensions, intro.extensions, "the client must accept the offered extensions");
-        let decoder = Decoder::with(extensions);
+        let decoder = RequestDecoder::with(extensions);
         let mut peer = Self { stream, decoder, requests: VecDeque::new() };
         if let Some(leader) = &intro.leader {
-            peer.send(ServerFrame::Leader { address: leader }).await;
+            peer.send(Response::Leader { address: leader }).await;
         }
         peer
     }
 
-    pub(crate) async fn send<'a>(&mut self, message: impl Into<ResponseFrame<'a>>) {
+    pub(crate) async fn send(&mut self, message: Response<'_>) {
         let mut bytes = Vec::new();
-        message.into().encode(&mut bytes);
+        message.encode(&mut bytes);
         self.send_raw(&bytes).await;
     }
 
@@ -197,19 +195,19 @@ impl Peer {
 
     pub(crate) async fn grant(&mut self, owner: u64, token: u64, ends_ms: u32, key: &str) {
         let key = Key::new(key).unwrap();
-        self.send(ServerFrame::GrantedUntil { token, owner, ends_ms, key }).await;
+        self.send(Response::GrantedUntil { token, owner, ends_ms, key }).await;
     }
 
     pub(crate) async fn busy(&mut self, owner: u64, key: &str) {
-        self.send(ServerFrame::Busy { owner, key: Key::new(key).unwrap() }).await;
+        self.send(Response::Busy { owner, key: Key::new(key).unwrap() }).await;
     }
 
     pub(crate) async fn released(&mut self, token: u64, key: &str) {
-        self.send(ServerFrame::Released { token, key: Key::new(key).unwrap() }).await;
+        self.send(Response::Released { token, key: Key::new(key).unwrap() }).await;
     }
 
     pub(crate) async fn renewed(&mut self, token: u64, ends_ms: u32, key: &str) {
-        self.send(ServerMessage::Renewed { token, ends_ms, key: Key::new(key).unwrap() }).await;
+        self.send(Response::Renewed { token, ends_ms, key: Key::new(key).unwrap() }).await;
     }
 
     /// Returns the next request, or `None` if the client closed the connection.
@@ -288,34 +286,24 @@ impl Peer {
     }
 }
 
-fn to_request(frame: RequestFrame<'_>) -> Request {
-    let message = match frame {
-        RequestFrame::Message(message) => message,
-        RequestFrame::Acquire { wait, owner, limit, .. } => {
-            return Request::AcquireWithLimit { wait, owner, limit };
-        }
-        RequestFrame::ExtendWait { wait, owner, limit, .. } => return Request::Extend { wait, owner, limit },
-        RequestFrame::Declare { token, value, .. } => {
-            return Request::Declare { token, value: value.to_string() };
-        }
-        RequestFrame::Observe { wait, id, seen, .. } => return Request::Observe { wait, id, seen },
-        other => panic!("unknown request {other:?}"),
-    };
+fn to_request(frame: frame::Request<'_>) -> Request {
     let text = |key: Key<'_>| key.as_str().to_owned();
-    let frame = match message {
-        ClientMessage::Frame(frame) => frame,
-        ClientMessage::Attach { lease, owner, key } => {
-            return Request::Attach { lease, owner, key: text(key) };
-        }
-        ClientMessage::Renew { lease, token, key } => return Request::Renew { lease, token, key: text(key) },
-    };
     match frame {
-        ClientFrame::Acquire { wait, lease, owner, key } => {
+        frame::Request::Acquire { wait, lease, owner, key } => {
             Request::Acquire { wait, lease, owner, key: text(key) }
         }
-        ClientFrame::Release { token, key } => Request::Release { token, key: text(key) },
-        ClientFrame::Cancel { owner, key } => Request::Cancel { owner, key: text(key) },
-        ClientFrame::Place { owner, key } => Request::Place { owner, key: text(key) },
-        ClientFrame::Verify { owner, key } => Request::Verify { owner, key: text(key) },
+        frame::Request::Release { token, key } => Request::Release { token, key: text(key) },
+        frame::Request::Cancel { owner, key } => Request::Cancel { owner, key: text(key) },
+        frame::Request::Place { owner, key } => Request::Place { owner, key: text(key) },
+        frame::Request::Verify { owner, key } => Request::Verify { owner, key: text(key) },
+        frame::Request::Attach { lease, owner, key } => Request::Attach { lease, owner, key: text(key) },
+        frame::Request::Renew { lease, token, key } => Request::Renew { lease, token, key: text(key) },
+        frame::Request::AcquireWithLimit { wait, owner, limit, .. } => {
+            Request::AcquireWithLimit { wait, owner, limit }
+        }
+        frame::Request::ExtendWait { wait, owner, limit, .. } => Request::Extend { wait, owner, limit },
+        frame::Request::Declare { token, value, .. } => Request::Declare { token, value: value.to_string() },
+        frame::Request::Observe { wait, id, seen, .. } => Request::Observe { wait, id, seen },
+        other => panic!("unknown request {other:?}"),
     }
 }
