@@ -37,6 +37,14 @@ pub struct Environment {
 
 impl Environment {
     /// The production environment.
-    pub(crate) const SYSTEM: Self =
-        Self { now: clock::now, random: rand::random, connect: None, task: |task| task };
+    pub(crate) const SYSTEM: Self = Self { now: clock::now, random, connect: None, task: |task| task };
+}
+
+/// Prefers the TLS provider's source, which calls the kernel directly. With a statically linked glibc, `rand`
+/// reads `/dev/urandom`, and panics if that is missing.
+fn random() -> u64 {
+    #[allow(deprecated)] // Cargo.toml explains the choice of `ring`.
+    let source = rustls::crypto::ring::default_provider().secure_random;
+    let mut bytes = [0; 8];
+    source.fill(&mut bytes).map_or_else(|_| rand::random(), |()| u64::from_ne_bytes(bytes))
 }
