@@ -29,7 +29,11 @@ type Broker struct {
 // It returns immediately and connects in the background; see [Broker.WaitReady]. Call [Broker.Close] when done.
 //
 // It fails with [ErrInvalidInput], with [ErrTLS] for unusable certificates, or with [ErrClientCapacity].
+// [ErrUnsupported] means that the program was linked with a native library of another version.
 func Connect(addresses string, options ...Option) (*Broker, error) {
+	if err := native.CheckVersion(); err != nil {
+		return nil, &Error{Kind: ErrUnsupported, message: err.Error()}
+	}
 	config, err := newConfig(addresses, options)
 	if err != nil {
 		return nil, err

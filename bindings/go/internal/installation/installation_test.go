@@ -23,6 +23,10 @@ func must[T any](value T, err error) T {
 	return value
 }
 
+func goEnv(name string) string {
+	return strings.TrimSpace(string(must(exec.Command("go", "env", name).Output())))
+}
+
 // blocks returns the code blocks of the page that are in this language.
 func blocks(language string) []string {
 	page := string(must(os.ReadFile(repository + "/docs/go.md")))
@@ -48,8 +52,8 @@ func TestSnippetsComeFromTheExamples(t *testing.T) {
 // project is a new module with the quick start program, an empty home directory and an unbuilt clone.
 type project struct {
 	*testing.T
-	directory, clone string
-	environment      []string
+	directory, clone, address string
+	environment               []string
 }
 
 func newProject(t *testing.T) *project {
@@ -57,12 +61,12 @@ func newProject(t *testing.T) *project {
 	if os.Getenv("TICKETING_SERVER_BIN") == "" {
 		t.Fatal("set TICKETING_SERVER_BIN to the ticketing-server in Cargo's output directory")
 	}
-	p := &project{T: t, directory: t.TempDir(), clone: t.TempDir()}
+	p := &project{T: t, directory: t.TempDir(), clone: t.TempDir(), address: ticketingtest.Start(t).Address}
 	p.environment = []string{
 		"PATH=" + os.Getenv("PATH"),
 		"HOME=" + t.TempDir(),
 		// Compiling the standard library or the Rust client again would take minutes.
-		"GOCACHE=" + strings.TrimSpace(string(must(exec.Command("go", "env", "GOCACHE").Output()))),
+		"GOCACHE=" + goEnv("GOCACHE"),
 		"CGO_CFLAGS=" + os.Getenv("CGO_CFLAGS"),
 		"MAKEFLAGS=LIBS=" + filepath.Dir(os.Getenv("TICKETING_SERVER_BIN")),
 		"GOFLAGS=-modcacherw",
@@ -85,7 +89,7 @@ func newProject(t *testing.T) *project {
 		git init --quiet
 		git add .
 		git -c user.name=test -c user.email=test@example.com commit --quiet --message test`)
-	program := strings.ReplaceAll(blocks("go")[0], "127.0.0.1:5225", ticketingtest.Start(t).Address)
+	program := strings.ReplaceAll(blocks("go")[0], "127.0.0.1:5225", p.address)
 	if err := os.WriteFile(filepath.Join(p.directory, "main.go"), []byte(program), 0o666); err != nil {
 		t.Fatal(err)
 	}
@@ -126,37 +130,47 @@ func (p *project) expectError(script, message string) {
 	}
 }
 
-func TestInstallation(t *testing.T) {
-	commands := blocks("sh")
-	if len(commands) != 4 {
-		t.Fatalf("the page has %d shell blocks, and this test runs 4", len(commands))
+// scripts are the shell blocks of the page.
+type scripts struct{ release, clone, tarball, git, static string }
+
+func commands(t *testing.T) scripts {
+	found := blocks("sh")
+	if len(found) != 5 {
+		t.Fatalf("the page has %d shell blocks, and these tests run 5", len(found))
 	}
-	fromClone, fromTarball, fromGit, static := commands[0], commands[1], commands[2], commands[3]
+	return scripts{found[0], found[1], found[2], found[3], found[4]}
+}
+
+func TestInstallation(t *testing.T) {
+	t.Parallel()
+	page := commands(t)
 
 	t.Run("clone and vendor", func(t *testing.T) {
 		p := newProject(t)
-		p.run(fromClone)
+		p.run(page.clone)
 		// A vendored ignore file could keep the library out of the user's repository.
 		libraries := p.expectLock(`go mod vendor; rm -r CLONE/bindings; test -z "$(find vendor -name .gitignore)"; go build`)
-		if slices.ContainsFunc(libraries, func(name string) bool { return strings.Contains(name, "ticketing") }) {
+		libc := regexp.MustCompile(`^(ld-linux.*|lib(c|dl|m|pthread|resolv|rt|util))\.so`)
+		if slices.ContainsFunc(libraries, func(name string) bool { return !libc.MatchString(name) }) {
 			t.Errorf("the program loads %v", libraries)
 		}
-		if libraries := p.expectLock(static); len(libraries) > 0 {
+		if libraries := p.expectLock(page.static); len(libraries) > 0 {
 			t.Errorf("the static program loads %v", libraries)
 		}
+		t.Run("empty root", p.expectLockInEmptyRoot)
 		p.expectError("CGO_ENABLED=0 go build", "requires cgo: install a C compiler and set CGO_ENABLED=1")
 	})
 	t.Run("tarball", func(t *testing.T) {
-		newProject(t).expectLock(fromTarball + "rm -r CLONE/bindings; test -f ticketing-go/LICENSE; go build")
+		newProject(t).expectLock(page.tarball + "rm -r CLONE/bindings; test -f ticketing-go/LICENSE; go build")
 	})
 	t.Run("git", func(t *testing.T) {
-		newProject(t).expectLock(fromGit + "go build")
+		newProject(t).expectLock(page.git + "go build")
 	})
 	t.Run("missing library", func(t *testing.T) {
 		if _, err := os.Stat("/usr/local/include/ticketing.h"); err == nil {
 			t.Skip("the C library is installed")
 		}
-		_, withoutMake, _ := strings.Cut(fromClone, "\n")
+		_, withoutMake, _ := strings.Cut(page.clone, "\n")
 		newProject(t).expectError(withoutMake+"go build", "the Ticketing library is missing: run")
 	})
 }

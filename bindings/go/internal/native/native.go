@@ -4,7 +4,10 @@
 package native
 
 /*
-#cgo LDFLAGS: -L${SRCDIR} -l:libticketing.a -lutil -lrt -lpthread -lm -ldl
+// The dependencies of the library in link.go. Minimal images have no libgcc_s.so for Rust's unwinder.
+#cgo linux LDFLAGS: -static-libgcc
+#cgo !darwin LDFLAGS: -lutil -lrt -lpthread -lm -ldl
+#cgo darwin LDFLAGS: -framework Security -framework CoreFoundation -liconv
 #cgo CFLAGS: -include require_library.h
 
 // These let a request and its event stay on the stack.

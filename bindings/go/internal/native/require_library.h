@@ -1,4 +1,22 @@
-/* Included before every file of this package, so that a missing library is the first error. */
-#if !__has_include(<ticketing.h>)
-#error "the Ticketing library is missing: run `make -C bindings/go` or `make -C bindings/c install` in a clone; see docs/go.md"
+/* Included before every file of this package, so that an unusable library is the first error. */
+
+#include <limits.h> /* defines __GLIBC__ */
+
+#define TICKETING_GO_VERSION "0.2.0"
+
+#if !defined(__unix__) && !defined(__APPLE__)
+#error "the Ticketing client does not support this operating system: build for Linux or macOS"
+#elif defined(TICKETING_GO_RELEASE) && defined(__linux__) && !defined(__GLIBC__) && !defined(TICKETING_GO_MUSL)
+#error "the C compiler does not use glibc: add `-tags musl` to select the Ticketing library for musl"
+#elif defined(TICKETING_GO_MUSL) && defined(__GLIBC__)
+#error "`-tags musl` selects the Ticketing library for musl, but the C compiler uses glibc: remove the tag or set CC=musl-gcc"
+#elif defined(TICKETING_GO_RELEASE) && !defined(TICKETING_GO_PREBUILT)
+#error "this Ticketing release has no library for this GOOS, GOARCH and libc: build one from a clone; see docs/go.md"
+#elif !__has_include(<ticketing.h>)
+#error "the Ticketing library is missing: run `go get` with a released version, or `make -C bindings/go` in a clone; see docs/go.md"
+#else
+#include <ticketing.h>
+_Static_assert(__builtin_strcmp(TICKETING_VERSION, TICKETING_GO_VERSION) == 0,
+               "the Ticketing library has version " TICKETING_VERSION ", but the Go module needs " TICKETING_GO_VERSION
+               ": run `make -C bindings/go` again, or install that version of the C library");
 #endif
