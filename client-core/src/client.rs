@@ -145,8 +145,8 @@ impl TicketBroker {
     }
 
     /// Takes over a [detached](Ticket::into_grant) lock, whichever client acquired it. The server confirms the
-    /// grant by renewing it for `lease` from now (1 s to 250 s). The token does not change. `grant` is a
-    /// [`PortableGrant`], whose share the ticket takes over.
+    /// grant by renewing it for `lease` from now (1 s to 250 s). The token does not change. The ticket
+    /// takes over the share, if the grant has one.
     ///
     /// A lease is never shortened: if more than `lease` remains, it is extended to at most twice that. A grant
     /// carries no exclusive claim, so hand it to only one process.
