@@ -106,8 +106,8 @@ impl HeldLocks {
     /// Leaves the locks held until their leases expire.
     pub(crate) fn detach(self) {
         match self {
-            Self::One(ticket) => drop(ticket.detach_extended()),
-            Self::Several(tickets) => drop(tickets.detach_extended()),
+            Self::One(ticket) => drop(ticket.into_grant()),
+            Self::Several(tickets) => drop(tickets.into_grants()),
         }
     }
 }

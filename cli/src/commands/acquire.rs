@@ -48,6 +48,6 @@ async fn print_grant(ticket: Ticket, token_only: bool, format: Format) -> Result
         return Err(Failure::system("cannot print the token (lock released)", error)
             .with_lock(&grant.grant.key, token));
     }
-    let _ = ticket.detach_extended();
+    let _ = ticket.into_grant();
     Ok(0)
 }

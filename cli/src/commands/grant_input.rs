@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal as _, Read as _};
 use std::time::Duration;
 
-use ticketing::{ExtendedGrant, Grant};
+use ticketing::{Grant, PortableGrant};
 
 use crate::output::exit::Exit;
 use crate::output::failure::Failure;
@@ -19,7 +19,7 @@ pub(crate) fn read(
     lock: Option<&str>,
     token: Option<u64>,
     advice: &str,
-) -> Result<(Vec<ExtendedGrant>, bool), Failure> {
+) -> Result<(Vec<PortableGrant>, bool), Failure> {
     let json = match (lock, token) {
         (Some(key), Some(token)) => {
             let grant =
@@ -35,5 +35,5 @@ pub(crate) fn read(
     if !json.starts_with(['{', '[']) {
         return Err(Failure::new(Exit::Usage, format!("no grant given: {advice}")));
     }
-    Ok((ExtendedGrant::list_from_json(json)?, json.starts_with('[')))
+    Ok((PortableGrant::list_from_json(json)?, json.starts_with('[')))
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use ticketing::{ExtendedGrant, TicketBroker};
+use ticketing::{PortableGrant, TicketBroker};
 
 use crate::args::{Connection, Renew};
 use crate::commands::grant_input;
@@ -34,11 +34,11 @@ pub(crate) fn run(args: &Renew, connection: &Connection, format: Format) -> Resu
 
 async fn renew(
     broker: &TicketBroker,
-    grants: &[ExtendedGrant],
+    grants: &[PortableGrant],
     lease: Duration,
-) -> Result<Vec<ExtendedGrant>, Failure> {
+) -> Result<Vec<PortableGrant>, Failure> {
     let started = Instant::now();
-    let renewed = broker.adopt_all(grants, lease).await?.detach_extended();
+    let renewed = broker.adopt_all(grants, lease).await?.into_grants();
     // An adoption also succeeds with less than the requested lease, but a script relies on all of it. The
     // client subtracts the round trip and a drift margin of 0.5%.
     let expected = (lease - lease / 100).saturating_sub(started.elapsed());

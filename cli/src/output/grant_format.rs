@@ -3,18 +3,18 @@
 use std::borrow::Cow;
 
 use comfy_table::{Table, presets};
-use ticketing::{ExtendedGrant, Grant};
+use ticketing::{Grant, PortableGrant};
 
 use crate::output::Format;
 
-pub(crate) fn render(grant: &ExtendedGrant, format: Format) -> String {
+pub(crate) fn render(grant: &PortableGrant, format: Format) -> String {
     match format {
         Format::Human => render_text(grant),
         Format::Json => render_json(grant),
     }
 }
 
-fn render_text(grant: &ExtendedGrant) -> String {
+fn render_text(grant: &PortableGrant) -> String {
     let Grant { key, token, owner, domain, remaining } = &grant.grant;
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
@@ -32,7 +32,7 @@ fn render_text(grant: &ExtendedGrant) -> String {
 }
 
 /// The JSON form of the SDKs, plus `remaining_ms` for shells, which have no fractions.
-fn render_json(grant: &ExtendedGrant) -> String {
+fn render_json(grant: &PortableGrant) -> String {
     let json = grant.to_json();
     let fields = json.strip_suffix('}').unwrap_or(&json);
     format!(r#"{fields},"remaining_ms":{}}}"#, grant.grant.remaining.as_millis())
