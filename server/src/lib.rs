@@ -18,9 +18,8 @@
 //! mode.rs         in-memory, standalone durable, or cluster node
 //! config/         the settings
 //! credentials/    reloadable secrets and certificates
+//! program/        the binary: logging, signals and subcommands
 //! ```
-//!
-//! The binary's entry point is `main.rs`, and its subcommands are in `operate/`.
 //!
 //! [`InProcess`] is an in-memory server on a thread of another program. It is the only mode that is available without the `full` feature.
 //!
@@ -58,6 +57,9 @@ mod in_process;
 #[cfg(feature = "full")]
 mod mode;
 mod phase;
+#[cfg(feature = "full")]
+#[doc(hidden)]
+pub mod program;
 #[doc(hidden)]
 pub mod sans_io;
 #[cfg(feature = "full")]

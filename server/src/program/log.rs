@@ -10,12 +10,13 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use ticketing_server::config::{LogFormat, LogLevel};
 use tracing::{Level, error, warn};
 use tracing_subscriber::Layer as _;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
+
+use crate::config::{LogFormat, LogLevel};
 
 /// The capacity of the buffer.
 const MAX_BUFFERED_BYTES: usize = 1024 * 1024;

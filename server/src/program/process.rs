@@ -29,7 +29,7 @@ pub(crate) fn tune_allocator() -> io::Result<()> {
     use std::env;
     use std::os::unix::process::CommandExt as _;
 
-    use ticketing_server::config::Resources;
+    use crate::config::Resources;
 
     const TIGHT_BYTES: u64 = 512 << 20;
     const SETTINGS: [(&str, &str); 2] = [

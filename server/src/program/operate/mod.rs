@@ -8,7 +8,8 @@ use std::io::Write as _;
 use ticketing_admin_client::{AdminSecret, reach, request};
 use ticketing_cluster::{Init, InitError};
 use ticketing_peer::ClusterId;
-use ticketing_server::config::{AdminAddress, InitSettings, Operation};
+
+use crate::config::{AdminAddress, InitSettings, Operation};
 
 /// Explains the restart grace period of a new cluster, and how to shorten it.
 fn grace_notice(secs: u8) -> String {

@@ -15,7 +15,7 @@ use tokio::process::{Child, Command};
 use tokio::signal::ctrl_c;
 use tokio::time::{sleep, timeout};
 
-use crate::process::Signals;
+use crate::program::process::Signals;
 
 /// How long the nodes may take to start.
 const START_TIMEOUT: Duration = Duration::from_secs(20);

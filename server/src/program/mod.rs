@@ -1,0 +1,134 @@
+//! The `ticketing-server` process.
+//!
+//! This module is not part of the stable API and may change in any release.
+
+mod log;
+mod operate;
+mod process;
+
+use std::io::Write as _;
+use std::process::ExitCode;
+
+use ticketing_inputs::{Reader, unknown_variables};
+use tokio::runtime::Builder;
+use tracing::{info, warn};
+
+use crate::config::{Config, Invocation, Operation, Resources, invocation_with_sources};
+use crate::server::{Server, StopReason};
+use process::{Signal, Signals};
+
+/// The exit code for an invalid setting, which matches clap's code for a usage error.
+const INVALID_SETTING: u8 = 2;
+
+/// Runs the server or the subcommand that the command line selects.
+#[must_use]
+pub fn main() -> ExitCode {
+    // First, because it may restart the program, and a config file can be a pipe.
+    let allocator = process::tune_allocator();
+    process::keep_files_private();
+    let (mut config, sources) = match invocation_with_sources() {
+        Ok((Invocation::Serve(config), sources)) => (config, sources),
+        Ok((Invocation::Operate(operation), sources)) => return operate(operation, sources.forces_init()),
+        Ok((Invocation::Print(page), _)) => return print(&page),
+        Err(error) => return fail(&error.to_string(), INVALID_SETTING),
+    };
+    if config.end_with_stdin {
+        process::end_with_stdin();
+    }
+    let log = match log::init(config.log_format, config.log_level) {
+        Ok(log) => log,
+        Err(error) => return fail(&format!("cannot start the logging thread: {error}"), 1),
+    };
+    for unknown in unknown_variables(Reader::Server, std::env::vars_os()) {
+        warn!("{unknown}");
+    }
+    if let Err(error) = allocator {
+        warn!(%error, "cannot configure the allocator for the memory limit: the server may exceed it");
+    }
+    sources.log_paths();
+    process::raise_open_files(u64::from(config.limits.connections) + config.reserved_descriptors());
+    sources.fit_limits(&mut config, Resources::detect());
+    let outcome = run(*config);
+    if let Err(problem) = &outcome {
+        log.line(&format!("error: {problem}"));
+    }
+    log.flush();
+    if outcome.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn run(config: Config) -> Result<(), String> {
+    // This runtime only waits for signals: the server has its own threads.
+    let runtime = Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| format!("cannot start the async runtime: {error}"))?;
+    let outcome = runtime.block_on(serve(config));
+    // A write to a hung disk must not block the exit.
+    runtime.shutdown_background();
+    outcome
+}
+
+async fn serve(config: Config) -> Result<(), String> {
+    // Installed before the server announces that it is listening.
+    let mut signals = Signals::catch().map_err(|error| format!("cannot install signal handlers: {error}"))?;
+    let mut starting = std::pin::pin!(Server::start(config));
+    let mut reload = false;
+    let mut server = loop {
+        tokio::select! {
+            server = &mut starting => break server.map_err(|error| error.to_string())?,
+            signal = signals.next() => match signal {
+                Signal::Reload => reload = true,
+                Signal::Stop => return Ok(()),
+            },
+        }
+    };
+    if reload {
+        server.reload();
+    }
+    loop {
+        let signal = tokio::select! {
+            signal = signals.next() => signal,
+            reason = server.failed() => return match reason {
+                StopReason::Failed => Err("the server failed; see the log".to_owned()),
+                // Exit with 0, so that a supervisor does not restart a replaced node.
+                StopReason::Replaced => Ok(()),
+            },
+        };
+        match signal {
+            Signal::Reload => server.reload(),
+            Signal::Stop => break,
+        }
+    }
+    info!("stopping: rejecting new acquires and draining releases (a second signal skips the drain)");
+    server.shutdown(async move { while signals.next().await != Signal::Stop {} }).await;
+    Ok(())
+}
+
+fn operate(operation: Operation, forces_init: bool) -> ExitCode {
+    for unknown in unknown_variables(Reader::Server, std::env::vars_os()) {
+        // A failure to write to standard error cannot be reported.
+        let _ = writeln!(std::io::stderr(), "warning: {unknown}");
+    }
+    let runtime = match Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => runtime,
+        Err(error) => return fail(&error.to_string(), 1),
+    };
+    let outcome = runtime.block_on(operate::run(operation, forces_init));
+    // A hung file system must not block the exit.
+    runtime.shutdown_background();
+    match outcome {
+        Ok(text) => print(&text),
+        Err(problem) => fail(&problem, 1),
+    }
+}
+
+fn print(page: &str) -> ExitCode {
+    match std::io::stdout().write_all(page.as_bytes()) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(_) => ExitCode::FAILURE,
+    }
+}
+
+fn fail(problem: &str, code: u8) -> ExitCode {
+    // A failure to write to standard error cannot be reported.
+    let _ = writeln!(std::io::stderr(), "error: {problem}");
+    ExitCode::from(code)
+}
