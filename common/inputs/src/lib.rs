@@ -12,17 +12,15 @@
 //! assert_eq!(ticketing_inputs::secrets(file).unwrap(), [b"k3Jt9xQ2mZ7wP4vL"]);
 //! ```
 
+mod aliases;
 #[cfg(feature = "arguments")]
 mod arguments;
 mod invisible;
 mod legacy_names;
-mod paraphrases;
 mod pem;
 mod secrets;
-mod synonyms;
 mod text;
 mod trusted;
-mod values;
 mod variables;
 
 #[cfg(feature = "arguments")]
@@ -31,6 +29,5 @@ pub use invisible::{Invisible, invisible, is_invisible};
 pub use legacy_names::variable;
 pub use pem::{BadPem, Item, certificates, private_key};
 pub use secrets::{BadSecrets, MIN_SECRET_BYTES, secrets};
-pub use synonyms::Reader;
 pub use text::{NotText, text};
-pub use variables::{CLIENT_VARIABLES, SERVER_VARIABLES, Unknown, unknown_variables};
+pub use variables::{CLIENT_VARIABLES, Reader, SERVER_VARIABLES, Unknown, unknown_variables};

@@ -4,9 +4,11 @@
 use std::ffi::{OsStr, OsString};
 use std::fmt;
 
+use crate::aliases::alias;
 use crate::legacy_names::current_name;
-use crate::paraphrases::{PREFIX, paraphrased};
-use crate::synonyms::{Reader, synonym};
+
+/// The prefix of all Ticketing environment variables.
+const PREFIX: &str = "TICKETING_";
 
 /// The maximum edit distance at which a name counts as a typo. The distance is also limited to a
 /// quarter of the name's length, because short names resemble each other too easily.
@@ -83,6 +85,15 @@ pub const SERVER_VARIABLES: &[&str] = &[
     "TICKETING_TOKEN_FLOOR",
 ];
 
+/// The program that reads the environment. It determines which suggestions are useful.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reader {
+    /// The `ticketing` CLI.
+    Client,
+    /// `ticketing-server` and its subcommands.
+    Server,
+}
+
 impl Reader {
     const fn variables(self) -> &'static [&'static str] {
         match self {
@@ -125,7 +136,7 @@ impl fmt::Display for Unknown {
     }
 }
 
-/// Returns the variables that look like typos or synonyms of the reader's settings. Other variables
+/// Returns the variables that look like typos or aliases of the reader's settings. Other variables
 /// with the `TICKETING_` prefix are not reported, because they may belong to other software.
 ///
 /// ```
@@ -156,13 +167,10 @@ pub fn unknown_variables(
         }
         let written = own.to_uppercase();
         let value = value.to_string_lossy();
-        let paraphrase = || {
-            let meant = paraphrased(&written, &value, read(reader));
-            // If the real setting is also present, this variable is probably unrelated.
-            meant.or_else(|| synonym(reader, &written, &value)).filter(|meant| !is_set(meant))
-        };
+        // If the real setting is also present, this variable is probably unrelated.
+        let alias = alias(&written, value.trim(), reader.variables()).filter(|meant| !is_set(meant));
         let typo = || if is_exported { None } else { typo(&written, known) };
-        if let Some(meant) = paraphrase().or_else(typo) {
+        if let Some(meant) = alias.or_else(typo) {
             unknown.push(Unknown { name: format!("{PREFIX}{own}"), meant: current_name(meant), reader });
         }
     }
@@ -304,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn ignores_synonym_if_the_setting_is_present() {
+    fn ignores_alias_if_the_setting_is_present() {
         let variable = |name: &str, value: &str| (name.into(), value.into());
         let other = variable("TICKETING_SECRET", "k3Jt9xQ2mZ7wP4vL");
         assert_eq!(unknown_variables(Reader::Client, [other.clone()]).len(), 1);
