@@ -104,7 +104,7 @@ async fn metrics_page(State(admin): State<Admin>) -> impl IntoResponse {
     // Rendered off the threads that serve clients.
     let page = spawn_blocking(move || metrics::render(&admin));
     match page.await {
-        Ok(page) => ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], page).into_response(),
-        Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+        Ok(Ok(page)) => ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], page).into_response(),
+        Ok(Err(_)) | Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }
 }

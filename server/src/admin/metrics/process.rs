@@ -1,30 +1,30 @@
 //! The standard Prometheus process metrics, read from `/proc` on Linux.
 
-use std::fmt::{self, Write as _};
 use std::fs;
 
+use prometheus::proto::MetricType::{COUNTER, GAUGE};
 use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
+
+use super::page::Page;
 
 /// `USER_HZ`, which does not depend on the kernel's internal tick rate.
 const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Appends the process metrics. Unavailable values are omitted.
-pub(super) fn write(page: &mut String) -> fmt::Result {
-    // Written directly, because the recorder's counters are integers.
+pub(super) fn collect(page: &mut Page) {
     let usage = [
-        ("process_start_time_seconds", "gauge", "Process start time, as a Unix timestamp.", start()),
-        ("process_cpu_seconds_total", "counter", "Total CPU time.", Some(cpu_seconds())),
-        ("process_resident_memory_bytes", "gauge", "Resident memory size.", resident_bytes()),
-        ("process_open_fds", "gauge", "Open file descriptors.", open_files()),
-        ("process_max_fds", "gauge", "Limit of open file descriptors.", max_files()),
+        ("process_start_time_seconds", GAUGE, "Process start time, as a Unix timestamp.", start()),
+        ("process_cpu_seconds_total", COUNTER, "Total CPU time.", Some(cpu_seconds())),
+        ("process_resident_memory_bytes", GAUGE, "Resident memory size.", resident_bytes()),
+        ("process_open_fds", GAUGE, "Open file descriptors.", open_files()),
+        ("process_max_fds", GAUGE, "Limit of open file descriptors.", max_files()),
     ];
     for (name, kind, help, value) in usage {
         if let Some(value) = value {
-            writeln!(page, "# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}\n")?;
+            page.single(kind, name, help, value);
         }
     }
-    Ok(())
 }
 
 fn start() -> Option<f64> {
