@@ -1,6 +1,6 @@
 //! Parsers for operator input, shared by the server, the client and the CLI: text files, secrets,
-//! PEM certificates and keys, and environment variable names. They accept the encodings and line
-//! endings that common editors produce.
+//! PEM certificates and keys, admin URLs, and environment variable names. They accept the encodings
+//! and line endings that common editors produce.
 //!
 //! This crate is internal to Ticketing. Its API has no semver guarantee and may change in any release.
 //!
@@ -12,6 +12,7 @@
 //! assert_eq!(ticketing_inputs::secrets(file).unwrap(), [b"k3Jt9xQ2mZ7wP4vL"]);
 //! ```
 
+mod admin_url;
 mod aliases;
 #[cfg(feature = "arguments")]
 mod arguments;
@@ -23,6 +24,7 @@ mod text;
 mod trusted;
 mod variables;
 
+pub use admin_url::AdminUrl;
 #[cfg(feature = "arguments")]
 pub use arguments::arguments;
 pub use invisible::{Invisible, invisible, is_invisible};

@@ -1,0 +1,113 @@
+//! The `--admin` value of commands that query a server.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::str::FromStr;
+
+use rustls::pki_types::DnsName;
+
+const EXPECTED: &str =
+    "expected HOST:PORT or a URL, such as 127.0.0.1:9225, [::1]:9225 or https://locks.example.com";
+
+/// The location of an admin API: `HOST:PORT` of a server, or `http[s]://HOST[:PORT][/PATH]` of a proxy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AdminUrl {
+    /// `http` or `https`; `None` for a plain `HOST:PORT`.
+    pub scheme: Option<&'static str>,
+    /// The host, and the port if one was given.
+    pub authority: String,
+    /// The host name or IP address, without brackets.
+    pub host: String,
+    /// `HOST:PORT` to connect to.
+    pub target: String,
+    /// The prefix of every request path, without a trailing slash.
+    pub path: String,
+}
+
+impl FromStr for AdminUrl {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        if let Ok(address) = text.parse::<SocketAddr>() {
+            return Ok(address.into());
+        }
+        let (scheme, default_port, rest) = match text.split_once("://") {
+            None => (None, None, text),
+            Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http") => (Some("http"), Some(80), rest),
+            Some((scheme, rest)) if scheme.eq_ignore_ascii_case("https") => (Some("https"), Some(443), rest),
+            Some(_) => return Err("the URL scheme must be http or https"),
+        };
+        if rest.contains('@') {
+            return Err("the URL must not contain credentials: use --admin-secret-file");
+        }
+        let (authority, path) = rest.split_at(scheme.and(rest.find('/')).unwrap_or(rest.len()));
+        if !path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-._~%:".contains(&byte)) {
+            return Err("the URL must have no query or fragment, and its path must be percent-encoded");
+        }
+        let (host, port) = match authority.rsplit_once(':').filter(|_| !authority.ends_with(']')) {
+            Some((host, port)) => (host, port.parse::<u16>().ok()),
+            None => (authority, default_port),
+        };
+        let target = format!("{host}:{}", port.ok_or(EXPECTED)?);
+        let host = match target.parse::<SocketAddr>() {
+            Ok(address) => address.ip().to_string(),
+            Err(_) if DnsName::try_from(host).is_ok() => host.to_owned(),
+            Err(_) => return Err(EXPECTED),
+        };
+        let path = path.trim_end_matches('/').to_owned();
+        Ok(Self { scheme, authority: authority.to_owned(), host, target, path })
+    }
+}
+
+impl From<SocketAddr> for AdminUrl {
+    fn from(address: SocketAddr) -> Self {
+        let (host, target) = (address.ip().to_string(), address.to_string());
+        Self { scheme: None, authority: target.clone(), host, target, path: String::new() }
+    }
+}
+
+impl fmt::Display for AdminUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.scheme {
+            Some(scheme) => write!(f, "{scheme}://{}{}", self.authority, self.path),
+            None => f.write_str(&self.authority),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn accepts_addresses_host_names_and_urls() {
+        for (text, expected) in [
+            ("127.0.0.1:9225", ["127.0.0.1", "127.0.0.1:9225", ""]),
+            ("[fe80::1%2]:1", ["fe80::1", "[fe80::1%2]:1", ""]),
+            ("node_1.example:9225", ["node_1.example", "node_1.example:9225", ""]),
+            ("http://locks/", ["locks", "locks:80", ""]),
+            ("https://[::1]", ["::1", "[::1]:443", ""]),
+            ("https://locks:8443/a/b/", ["locks", "locks:8443", "/a/b"]),
+        ] {
+            let url = text.parse::<AdminUrl>().unwrap();
+            assert_eq!([&url.host, &url.target, &url.path], expected);
+            assert_eq!(url.to_string(), text.trim_end_matches('/'));
+        }
+    }
+
+    #[test]
+    fn rejects_everything_else_with_a_reason() {
+        for (texts, reason) in [
+            (&["", "locks", "9225", ":1", "::1:9225", "h:65536", "h:1/a", "a b:1", "https://"][..], EXPECTED),
+            (&["1.2.3:1", "[h]:1", "https://h:", "https://hôte"], EXPECTED),
+            (&["tcp://h:1"], "http or https"),
+            (&["https://user:word@h"], "--admin-secret-file"),
+            (&["https://h/?a", "https://h/#a", "https://h/a b"], "no query"),
+        ] {
+            for text in texts {
+                assert!(text.parse::<AdminUrl>().unwrap_err().contains(reason), "{text}");
+            }
+        }
+    }
+}

@@ -1,0 +1,211 @@
+//! Requests to one admin address.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http_body_util::{BodyExt as _, Limited};
+use hyper::client::conn::http1;
+use hyper::{Request, Response, StatusCode, header};
+use hyper_util::rt::TokioIo;
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use ticketing_inputs::AdminUrl;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpStream, lookup_host};
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+
+use crate::secret::AdminSecret;
+use crate::text::escape;
+use crate::tls;
+
+/// The header that mutations require. A cross-site page cannot make a browser send it. Its value
+/// names the operator.
+pub const OPERATOR_HEADER: &str = "ticketing-operator";
+
+/// The timeout for a request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The timeout for a reachability probe.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The size limit of a response.
+const MAX_RESPONSE_BYTES: usize = 16 << 20;
+
+/// A failed admin request.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AdminError {
+    /// The address did not respond, or is not a Ticketing server.
+    #[error("{0}")]
+    Unreachable(String),
+    /// The server returned an error status.
+    #[error("{said}")]
+    Refused {
+        /// The HTTP status.
+        status: u16,
+        /// The error message.
+        said: String,
+    },
+}
+
+/// The cause of [`AdminError::Unreachable`].
+type Cause = Box<dyn std::error::Error + Send + Sync>;
+
+/// A client for one admin address, which `Display` shows.
+#[derive(Clone, Debug)]
+pub struct AdminClient {
+    url: AdminUrl,
+    secret: Option<AdminSecret>,
+    tls: Option<Arc<ClientConfig>>,
+}
+
+impl AdminClient {
+    /// Creates a client that connects directly to a server.
+    #[must_use]
+    pub fn new(address: SocketAddr, secret: Option<AdminSecret>) -> Self {
+        Self { url: address.into(), secret, tls: None }
+    }
+
+    /// Creates one client per address, from `--admin`, `--admin-secret-file` and `--admin-tls-ca`.
+    ///
+    /// # Errors
+    /// A message that names the flag, if a file is unusable or a CA is set for an address without TLS.
+    pub fn from_flags(
+        urls: &[AdminUrl],
+        secret_file: Option<&Path>,
+        ca_file: Option<&Path>,
+    ) -> Result<Vec<Self>, String> {
+        let is_https = |url: &AdminUrl| url.scheme == Some("https");
+        // The operator expects encryption, so the secret must not be sent in the clear.
+        if let Some(plain) = ca_file.and(urls.iter().find(|url| !is_https(url))) {
+            return Err(format!("--admin-tls-ca is set, but --admin {plain} is not an https:// URL"));
+        }
+        let secret = secret_file.map(AdminSecret::read).transpose()?;
+        let tls = urls.iter().any(is_https).then(|| tls::config(ca_file)).transpose()?;
+        let client = |url: &AdminUrl| Self {
+            url: url.clone(),
+            secret: secret.clone(),
+            tls: tls.clone().filter(|_| is_https(url)),
+        };
+        Ok(urls.iter().map(client).collect())
+    }
+
+    /// Checks within three seconds whether the server responds, so that the caller can fall back to another.
+    ///
+    /// # Errors
+    /// [`AdminError::Unreachable`], with a message for the user.
+    pub async fn reach(&self) -> Result<(), AdminError> {
+        let anonymous = Self { secret: None, ..self.clone() };
+        match anonymous.send("GET", "/healthz", PROBE_TIMEOUT).await?.status() {
+            // A server never returns this for `/healthz`, but a proxy without a backend does.
+            status @ StatusCode::SERVICE_UNAVAILABLE => Err(self.not_forwarded(status)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Sends a request with an empty body and returns the response body. It times out after ten seconds,
+    /// and follows no redirects.
+    ///
+    /// # Errors
+    /// [`AdminError`], with a message for the user.
+    pub async fn request(&self, method: &str, path: &str) -> Result<String, AdminError> {
+        let (head, body) = self.send(method, path, REQUEST_TIMEOUT).await?.into_parts();
+        let content_type = head.headers.get(header::CONTENT_TYPE);
+        let is_html = content_type.is_some_and(|value| value.as_bytes().starts_with(b"text/html"));
+        let message = match head.status {
+            StatusCode::OK => return Ok(body),
+            StatusCode::UNAUTHORIZED if self.secret.is_some() => {
+                format!("{self} rejected the secret in --admin-secret-file")
+            }
+            StatusCode::UNAUTHORIZED => format!("{self} requires authentication: set --admin-secret-file"),
+            // The API's errors are plain text. A proxy's 404 page must not be reported as "not held".
+            status if is_html => return Err(self.not_forwarded(status)),
+            status if body.trim().is_empty() => format!("{self}: HTTP {status}"),
+            _ => body.trim().to_owned(),
+        };
+        Err(AdminError::Refused { status: head.status.as_u16(), said: message })
+    }
+
+    fn not_forwarded(&self, status: StatusCode) -> AdminError {
+        AdminError::Unreachable(format!("{self}: HTTP {status} (does this URL lead to a running server?)"))
+    }
+
+    async fn send(&self, method: &str, path: &str, limit: Duration) -> Result<Response<String>, AdminError> {
+        let response = timeout(limit, self.connect_and_send(method, path))
+            .await
+            .map_err(|_| AdminError::Unreachable(format!("{self} did not respond within {limit:?}")))?
+            .map_err(|cause| AdminError::Unreachable(format!("{self}: {cause}")))?;
+        match response.status().as_u16() {
+            // Only a proxy returns redirects and gateway errors.
+            300..400 | 502 | 504 => Err(self.not_forwarded(response.status())),
+            _ => Ok(response),
+        }
+    }
+
+    async fn connect_and_send(&self, method: &str, path: &str) -> Result<Response<String>, Cause> {
+        let url = &self.url;
+        let addresses = lookup_host(&url.target).await;
+        let addresses: Vec<_> =
+            addresses.map_err(|error| format!("cannot resolve the host: {error}"))?.collect();
+        let stream = TcpStream::connect(&*addresses).await.map_err(no_server)?;
+        // A proxy routes by name. A server without an admin secret rejects names, against DNS rebinding.
+        let host = match (url.scheme, addresses.first()) {
+            (None, Some(address)) => address.to_string(),
+            _ => url.authority.clone(),
+        };
+        let mut request = Request::builder()
+            .method(method)
+            .uri(format!("{}{path}", url.path))
+            .header(header::HOST, host)
+            .header(header::CONNECTION, "close")
+            .header(header::CONTENT_LENGTH, 0)
+            .header(OPERATOR_HEADER, user());
+        if let Some(secret) = &self.secret {
+            request = request.header(header::AUTHORIZATION, &secret.credentials);
+        }
+        let request = request.body(String::new())?;
+        let Some(config) = &self.tls else { return exchange(stream, request).await };
+        let name = ServerName::try_from(url.host.clone())?;
+        let stream = TlsConnector::from(Arc::clone(config)).connect(name, stream).await;
+        exchange(stream.map_err(|error| tls::describe(&error))?, request).await
+    }
+}
+
+impl fmt::Display for AdminClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.url.fmt(f)
+    }
+}
+
+async fn exchange(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    request: Request<String>,
+) -> Result<Response<String>, Cause> {
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+    let response = async move {
+        let response = sender.send_request(request).await;
+        let (head, body) =
+            response.map_err(|error| no_server(format!("no HTTP response: {error}")))?.into_parts();
+        let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await?.to_bytes();
+        Ok(Response::from_parts(head, String::from_utf8_lossy(&body).into_owned()))
+    };
+    // Not spawned, so that a timeout closes the connection. Its errors also fail the response.
+    tokio::join!(response, connection).0
+}
+
+fn no_server(error: impl fmt::Display) -> Cause {
+    format!("{error} (is it the --admin address of a running server?)").into()
+}
+
+/// The user name, for the server's audit log.
+fn user() -> String {
+    let named = |variable| std::env::var(variable).ok().filter(|name| !name.is_empty());
+    let name = ["SUDO_USER", "USER", "USERNAME"].into_iter().find_map(named);
+    escape(name.as_deref().unwrap_or("unknown"))
+}
+
+#[cfg(test)]
+mod tests;
