@@ -4,12 +4,12 @@ use ticketing_cluster::wall_clock_token;
 use ticketing_engine::{Decider, Engine, Epoch};
 use ticketing_protocol::handshake::Domain;
 
-use crate::config::Config;
+use crate::config::ValidSettings;
 use crate::start_error::StartError;
 use crate::status::{Leader, Status};
 
 /// The configuration for every engine that this server creates.
-pub(crate) fn engine(config: &Config) -> Result<ticketing_engine::Config, StartError> {
+pub(crate) fn engine(config: &ValidSettings) -> Result<ticketing_engine::Config, StartError> {
     // With a log, the feature level enables these once every node can read their records.
     let is_in_memory = config.cluster.is_none() && config.data_dir.is_none();
     Ok(ticketing_engine::Config {

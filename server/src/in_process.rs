@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::client::listener::{self, bind};
 use crate::clock::Clock;
-use crate::config::{Config, Options, Secrets};
+use crate::config::ValidSettings;
 use crate::credentials::Credentials;
 use crate::driver::commit::Commit;
 use crate::driver::{Driver, Published, QueueWriter};
@@ -108,7 +108,7 @@ impl Drop for InProcess {
 fn serve(
     clients: TcpListener,
 ) -> Result<impl Future<Output = ()> + Send, Box<dyn std::error::Error + Send + Sync>> {
-    let config = Config::new(Options::default(), Secrets::default())?;
+    let config = ValidSettings::default();
     let engine = engine(&config)?;
     let (decider, status) = in_memory(engine);
     let run = Some(u32::from_ne_bytes(random()?));

@@ -19,19 +19,21 @@
 //! config/         the settings
 //! credentials/    reloadable secrets and certificates
 //! program/        the binary: logging, signals and subcommands
+//! compat/         released types, and their conversions
 //! ```
 //!
 //! [`InProcess`] is an in-memory server on a thread of another program. It is the only mode that is available without the `full` feature.
 //!
-//! [`Server`] runs a server with a given [`Config`].
+//! [`Server`] runs a server with the given [`Settings`].
 //!
 //! ```no_run
 //! use ticketing_server::config::Secrets;
-//! use ticketing_server::{Config, Options, Server};
+//! use ticketing_server::{Server, Settings};
 //!
 //! # async fn serve() -> Result<(), Box<dyn std::error::Error>> {
-//! let options = Options { listen: Some("127.0.0.1:0".parse()?), ..Options::default() };
-//! let server = Server::start(Config::new(options, Secrets::default())?).await?;
+//! let mut settings = Settings::default();
+//! settings.listen = Some("127.0.0.1:0".parse()?);
+//! let server = Server::spawn(settings.validate(Secrets::default())?).await?;
 //! println!("serving on {}", server.client_addr());
 //! server.shutdown(std::future::pending()).await;
 //! # Ok(())
@@ -44,6 +46,7 @@
 mod admin;
 mod client;
 mod clock;
+mod compat;
 pub mod config;
 mod counters;
 mod credentials;
@@ -73,22 +76,11 @@ mod status;
 #[cfg(test)]
 mod testing;
 
-pub use config::{Config, ConfigError, Options};
+pub use compat::in_root::*;
+pub use config::{ConfigError, Settings, ValidSettings};
 pub use credentials::CredentialsError;
 pub use files::ReadFailure;
 pub use in_process::InProcess;
 #[cfg(feature = "full")]
 pub use server::{Server, StopReason};
 pub use start_error::StartError;
-
-// Previous names, kept for compatibility.
-#[doc(hidden)]
-pub use config::{BadSecret as BadToken, ClientSecrets as ClientTokens, PeerConfigError};
-#[doc(hidden)]
-pub use files::ReadFailure as Unread;
-#[cfg(feature = "full")]
-#[doc(hidden)]
-pub use server::StopReason as Why;
-#[cfg(feature = "full")]
-#[doc(hidden)]
-pub use ticketing_admin_client::OPERATOR_HEADER;

@@ -8,7 +8,7 @@ use tracing::info;
 
 use crate::client::listener::bind;
 use crate::clock::Clock;
-use crate::config::{Config, Membership};
+use crate::config::{Membership, ValidSettings};
 use crate::driver::commit::{Commit, Proposals};
 use crate::engine::in_memory;
 use crate::start_error::StartError;
@@ -31,7 +31,7 @@ impl Mode {
     /// A standalone server that persists every change before acknowledging it.
     pub(crate) async fn durable(
         directory: &Path,
-        config: &Config,
+        config: &ValidSettings,
         engine: ticketing_engine::Config,
     ) -> Result<Self, StartError> {
         let standalone = StandaloneConfig {
@@ -50,7 +50,7 @@ impl Mode {
     pub(crate) async fn member(
         membership: &Membership,
         peer: ticketing_peer::Config,
-        config: &Config,
+        config: &ValidSettings,
         engine: ticketing_engine::Config,
     ) -> Result<Self, StartError> {
         let (listener, bound) = bind("peer-listen", membership.listen)?;

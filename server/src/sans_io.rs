@@ -14,7 +14,7 @@ use crate::client::admission::AdmissionQueue;
 use crate::client::connection::{Accepted, serve_stream};
 use crate::client::mailbox::Message;
 use crate::clock::Clock;
-use crate::config::{Config, Options, Secrets};
+use crate::config::ValidSettings;
 use crate::credentials::Credentials;
 use crate::driver::commit::{Commit, Proposals};
 use crate::driver::{Driver, Published, QueueWriter};
@@ -41,7 +41,7 @@ impl Core {
         log: impl Log,
         interceptor: impl Interceptor,
     ) -> Result<(Self, impl Future<Output = ()> + Send), Box<dyn Error + Send + Sync>> {
-        let config = Config::new(Options::default(), Secrets::default())?;
+        let config = ValidSettings::default();
         let credentials = Credentials::load_blocking(&config)?;
         let status = Status { domain: None, node: None, leader: Leader::Unknown };
         let (shared, inbox) = Shared::new(&config, credentials, Clock::of(clock), status, None);

@@ -21,7 +21,7 @@ use crate::admin::{disk_space, pages};
 use crate::client::listener::{self, bind};
 use crate::client::mailbox::Message;
 use crate::clock::Clock;
-use crate::config::{Config, Membership, SecretSource};
+use crate::config::{Membership, SecretSource, ValidSettings};
 use crate::credentials::{Credentials, expiry};
 use crate::driver::interceptor::Interceptor;
 use crate::driver::{Driver, Published, QueueWriter};
@@ -85,16 +85,16 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts a server on [`Config::threads`] new threads.
+    /// Starts a server on as many new threads as the `threads` setting specifies.
     ///
     /// # Errors
     /// [`StartError`] names the cause. A failed or cancelled start leaves nothing running or locked.
-    pub async fn start(config: Config) -> Result<Self, StartError> {
-        Self::start_with(config, ()).await
+    pub async fn spawn(settings: ValidSettings) -> Result<Self, StartError> {
+        Self::start_with(settings, ()).await
     }
 
     pub(crate) async fn start_with(
-        config: Config,
+        config: ValidSettings,
         interceptor: impl Interceptor,
     ) -> Result<Self, StartError> {
         let mut runtime = ServerRuntime::start(config.threads).await.map_err(|error| no_thread(&error))?;
@@ -176,7 +176,7 @@ struct Instance {
 }
 
 impl Instance {
-    async fn start(config: Config, interceptor: impl Interceptor) -> Result<Self, StartError> {
+    async fn start(config: ValidSettings, interceptor: impl Interceptor) -> Result<Self, StartError> {
         let credentials = Credentials::load(&config).await?;
         let member = config.cluster.as_ref().zip(credentials.peer().cloned());
         let engine = engine(&config)?;
@@ -403,7 +403,7 @@ async fn reload_on_request(shared: Arc<Shared>, requested: Arc<Notify>) {
     }
 }
 
-fn log_start(config: &Config, domain: Option<Domain>) {
+fn log_start(config: &ValidSettings, domain: Option<Domain>) {
     let version = env!("CARGO_PKG_VERSION");
     match domain {
         Some(domain) => info!(version, %domain, "starting"),

@@ -12,7 +12,7 @@ use crate::client::mailbox::Message;
 use crate::client::rejection_log::{RejectionKind, RejectionLog};
 use crate::client::revocations::Revocations;
 use crate::clock::Clock;
-use crate::config::{Config, Limits};
+use crate::config::{Limits, ValidSettings};
 use crate::counters::Counters;
 use crate::credentials::Credentials;
 use crate::handover::{Handover, Senders};
@@ -46,7 +46,7 @@ pub(crate) struct Shared {
 }
 
 /// The protocol extensions that the settings allow.
-const fn offered(config: &Config) -> Extensions {
+const fn offered(config: &ValidSettings) -> Extensions {
     let places = if config.place_grace_secs > 0 { Extensions::PLACES } else { Extensions::NONE };
     // Elections require renewals, and include them.
     let elections = if config.max_hold_secs > 0 { Extensions::ELECTIONS } else { Extensions::NONE };
@@ -56,7 +56,7 @@ const fn offered(config: &Config) -> Extensions {
 impl Shared {
     /// Returns the initial state and the driver's inbox.
     pub(crate) fn new(
-        config: &Config,
+        config: &ValidSettings,
         credentials: Credentials,
         clock: Clock,
         status: Status,

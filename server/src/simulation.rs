@@ -6,7 +6,7 @@ use ticketing_cluster::Cluster;
 use ticketing_engine::Nanos;
 
 use crate::clock::Clock;
-use crate::config::Config;
+use crate::config::ValidSettings;
 use crate::server::Server;
 use crate::start_error::StartError;
 
@@ -15,9 +15,9 @@ pub use crate::driver::interceptor::Interceptor;
 /// Starts a server, and also returns its replicated log, if it has one.
 ///
 /// # Errors
-/// As for [`Server::start`].
+/// As for [`Server::spawn`].
 pub async fn start(
-    config: Config,
+    config: ValidSettings,
     interceptor: impl Interceptor,
 ) -> Result<(Server, Option<Cluster>), StartError> {
     let server = Server::start_with(config, interceptor).await?;

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::client::mailbox::Message;
 use crate::client::output::Transport;
 use crate::clock::Clock;
-use crate::config::{Config, Limits, Options, Secrets};
+use crate::config::{Limits, ValidSettings};
 use crate::credentials::Credentials;
 use crate::shared::Shared;
 use crate::status::{Leader, Status};
@@ -34,11 +34,11 @@ pub(crate) fn paused_clock() -> Clock {
     })
 }
 
-pub(crate) fn config() -> Config {
-    Config::new(Options::default(), Secrets::default()).unwrap()
+pub(crate) fn config() -> ValidSettings {
+    ValidSettings::default()
 }
 
-pub(crate) fn shared_with(config: &Config, limits: Limits) -> (Arc<Shared>, mpsc::Receiver<Message>) {
+pub(crate) fn shared_with(config: &ValidSettings, limits: Limits) -> (Arc<Shared>, mpsc::Receiver<Message>) {
     let credentials = Credentials::load_blocking(config).unwrap();
     let status = Status { domain: Some(Domain([7; 16])), node: None, leader: Leader::Local };
     let (shared, inbox) = Shared::new(config, credentials, paused_clock(), status, None);

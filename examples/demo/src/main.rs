@@ -10,9 +10,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow, bail};
 use clap::Parser;
 use ticketing::TicketBroker;
-use ticketing_admin_client::{escape, request};
+use ticketing_admin_client::{AdminClient, escape};
 use ticketing_server::config::Secrets;
-use ticketing_server::{Config, Options, Server, StartError};
+use ticketing_server::{Server, Settings, StartError};
 use tokio::signal::ctrl_c;
 use tokio::time::{sleep, timeout};
 
@@ -63,8 +63,9 @@ async fn start(args: &Args) -> Result<Server> {
     if let Some(address) = [args.listen, args.admin].iter().find(|address| !address.ip().is_loopback()) {
         bail!("{address} is not a loopback address. To serve other hosts, run ticketing-server instead");
     }
-    let options = Options { listen: Some(args.listen), admin: Some(args.admin), ..Options::default() };
-    Server::start(Config::new(options, Secrets::default())?).await.map_err(|error| {
+    let mut settings = Settings::default();
+    (settings.listen, settings.admin) = (Some(args.listen), Some(args.admin));
+    Server::spawn(settings.validate(Secrets::default())?).await.map_err(|error| {
         if let StartError::Listen { address, source, .. } = &error
             && source.kind() == ErrorKind::AddrInUse
         {
@@ -113,7 +114,8 @@ async fn take_turn(name: &str, server: SocketAddr) -> Result<()> {
 /// Polls the admin API until `length` clients are waiting for the key.
 async fn queue_reaches(length: u64, admin: SocketAddr) -> Result<()> {
     loop {
-        let response = request(admin, None, "GET", &format!("/locks/{}", escape(KEY))).await?;
+        let response =
+            AdminClient::new(admin, None).request("GET", &format!("/locks/{}", escape(KEY))).await?;
         let lock: serde_json::Value = serde_json::from_str(&response)?;
         if lock["waiters"].as_u64() >= Some(length) {
             return Ok(());

@@ -2,6 +2,8 @@
 
 /// Capacity limits. An acquire that would exceed one gets [`Busy`](crate::Answer::Busy); existing
 /// locks and waiters are unaffected.
+///
+/// This type is frozen, because the public API of `ticketing-server` exposes it. Add new limits to [`Config`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// The maximum number of waiters for one key.

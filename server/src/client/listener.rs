@@ -15,7 +15,7 @@ use tracing::{info, warn};
 use crate::client::admission::AdmissionQueue;
 use crate::client::connection::{Accepted, serve};
 use crate::client::rejection_log::RejectionKind;
-use crate::config::Options;
+use crate::config::Settings;
 use crate::shared::Shared;
 use crate::start_error::StartError;
 
@@ -49,7 +49,7 @@ pub(crate) fn bind(
 fn cap_receive_buffers(listener: &TcpListener, unread_output: usize) {
     const MIN_BYTES: usize = 16 * 1024;
 
-    if Options::defaults().max_unread_output.is_some_and(|default| unread_output < default as usize)
+    if Settings::defaults().max_unread_output.is_some_and(|default| unread_output < default as usize)
         && let Err(error) = SockRef::from(listener).set_recv_buffer_size((unread_output / 4).max(MIN_BYTES))
     {
         warn!(%error, "cannot limit the receive buffers of client sockets");

@@ -2,11 +2,12 @@
 
 use std::path::PathBuf;
 
-use clap::{CommandFactory as _, Parser};
+use clap::builder::Resettable;
+use clap::{ArgMatches, CommandFactory as _, Error, FromArgMatches as _, Parser};
+use ticketing_inputs::arguments;
 
 use super::command::Command;
-use super::extended::ExtendedOptions;
-use super::options::{Options, default_texts};
+use super::settings::{Settings, texts};
 
 /// The command line.
 #[derive(Debug, Parser)]
@@ -21,16 +22,37 @@ use super::options::{Options, default_texts};
         Flags override environment variables, which override the file.",
     after_long_help = EXAMPLES
 )]
-pub(super) struct CommandLine {
+pub(crate) struct CommandLine {
     /// Read settings from this TOML file; its keys are the flag names without the leading dashes
     #[arg(long, env = "TICKETING_CONFIG", value_name = "FILE")]
-    pub(super) config: Option<PathBuf>,
+    pub(crate) config: Option<PathBuf>,
     #[command(flatten)]
-    pub(super) options: Options,
-    #[command(flatten)]
-    pub(super) extended: ExtendedOptions,
+    pub(crate) settings: Settings,
     #[command(subcommand)]
-    pub(super) command: Option<Command>,
+    pub(crate) command: Option<Command>,
+}
+
+impl CommandLine {
+    /// Parses the arguments and the environment. Exits the process on `--help`, `--version` or a usage error.
+    pub(crate) fn read() -> Self {
+        matches().and_then(|matches| Self::from_arg_matches(&matches)).unwrap_or_else(|error| error.exit())
+    }
+}
+
+/// Subcommands ignore the server's environment variables, so they do not fail on a variable that
+/// they do not use, or that they interpret differently.
+fn matches() -> Result<ArgMatches, Error> {
+    let without_variables =
+        command().mut_args(|arg| if arg.get_id() == "config" { arg } else { arg.env(Resettable::Reset) });
+    let found = arguments(without_variables, std::env::args_os());
+    if found.as_ref().is_ok_and(|found| found.subcommand().is_some()) {
+        return found;
+    }
+    arguments(command(), std::env::args_os()).map_err(|error| match found {
+        // Help must list the variables too.
+        Err(first) if first.use_stderr() => first,
+        _ => error,
+    })
 }
 
 const EXAMPLES: &str = "\
@@ -65,7 +87,7 @@ Signals:
 /// The command-line definition with defaults added to the help text, for man pages and shell completions.
 #[must_use]
 pub fn command() -> clap::Command {
-    let defaults = default_texts();
+    let defaults = texts(&Settings::defaults());
     CommandLine::command().mut_args(|arg| match (defaults.get(arg.get_id().as_str()), arg.get_help()) {
         (Some(default), Some(help)) => {
             let help = format!("{help} [default: {default}]");

@@ -5,11 +5,7 @@ use ticketing_inputs::variable;
 /// The variable for the client secret. There is no flag, because process lists show flags.
 pub const CLIENT_SECRET_VARIABLE: &str = "TICKETING_CLIENT_SECRET";
 
-/// The previous name of [`CLIENT_SECRET_VARIABLE`], which still works.
-#[doc(hidden)]
-pub const CLIENT_TOKEN_VARIABLE: &str = "TICKETING_CLIENT_TOKEN";
-
-/// Whichever of the two names is set in this process.
+/// [`CLIENT_SECRET_VARIABLE`], or its previous name if only that is set.
 pub(super) fn client_secret_variable() -> &'static str {
     variable(CLIENT_SECRET_VARIABLE).0
 }

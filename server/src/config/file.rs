@@ -5,13 +5,11 @@ use std::io::Read as _;
 use std::path::Path;
 use std::time::Duration;
 
-use serde::Deserialize as _;
-use toml::Spanned;
-use toml::de::{DeTable, Deserializer};
+use serde::de::DeserializeOwned;
 
 use super::error::ConfigError;
-use super::extended::ExtendedOptions;
-use super::options::{NO_IP_ADDRESS, Options};
+use super::paths::{Resolved, resolve};
+use super::settings::{NO_IP_ADDRESS, Settings};
 
 /// The timeout for reading the config file.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
@@ -19,41 +17,28 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// The size limit of the config file.
 const MAX_FILE_BYTES: u64 = 1024 * 1024;
 
-impl Options {
+impl Settings {
     /// Reads a config file, which may be a pipe. Times out after five seconds.
-    ///
-    /// `max-leader-hold` and `max-observers` have no field, so they are rejected as unknown keys. Set them in
-    /// [`Limits::engine`](super::Limits::engine), or use [`invocation`](super::invocation()).
+    /// Relative paths in it are returned unchanged.
     ///
     /// # Errors
     /// [`ConfigError::File`] with the path and, for a parse error, the line.
     pub fn read(path: &Path) -> Result<Self, ConfigError> {
-        let text = read_text(path)?;
-        toml::from_str(&text).map_err(|error| invalid(path, describe_error(&error, &text)))
+        read(path)
+    }
+
+    /// Fills the unset settings from the config file, if there is one, and resolves all paths.
+    pub(crate) fn or_file(mut self, path: Option<&Path>) -> Result<(Self, Vec<Resolved>), ConfigError> {
+        let mut file = path.map(Self::read).transpose()?.unwrap_or_default();
+        let mut paths = resolve(&mut self, None, &Self::default())?;
+        paths.extend(resolve(&mut file, path, &self)?);
+        Ok((self.or(file), paths))
     }
 }
 
-/// Reads all settings of a config file.
-pub(super) fn read(path: &Path) -> Result<(Options, ExtendedOptions), ConfigError> {
+pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> Result<T, ConfigError> {
     let text = read_text(path)?;
-    parse(&text).map_err(|mut error| {
-        error.set_input(Some(&text));
-        // The list of valid keys comes from `Options` alone.
-        let all = format!("expected one of `{}`, `listen`", ExtendedOptions::KEYS.join("`, `"));
-        invalid(path, describe_error(&error, &text).replacen("expected one of `listen`", &all, 1))
-    })
-}
-
-/// Splits the keys between the two types. `#[serde(flatten)]` would lose the position of an error.
-pub(super) fn parse(text: &str) -> Result<(Options, ExtendedOptions), toml::de::Error> {
-    let mut table = DeTable::parse(text)?;
-    let extended =
-        ExtendedOptions::KEYS.iter().filter_map(|&key| table.get_mut().remove_entry(key)).collect();
-    let extended = Spanned::new(table.span(), extended);
-    Ok((
-        Options::deserialize(Deserializer::from(table))?,
-        ExtendedOptions::deserialize(Deserializer::from(extended))?,
-    ))
+    toml::from_str(&text).map_err(|error| invalid(path, describe_error(&error, &text)))
 }
 
 /// Reads a file, which may be a pipe, in any supported encoding.
@@ -102,8 +87,7 @@ fn describe_error(error: &toml::de::Error, file: &str) -> String {
     let unknown = text.split_once("unknown field `").and_then(|(_, rest)| rest.split_once('`'));
     let Some((unknown, _)) = unknown else { return text };
     let meant = unknown.trim_start_matches('-').to_lowercase().replace('_', "-");
-    if meant != unknown && (text.contains(&format!("`{meant}`")) || ExtendedOptions::KEYS.contains(&&*meant))
-    {
+    if meant != unknown && text.contains(&format!("`{meant}`")) {
         text = text.replacen(", expected", &format!(" (did you mean `{meant}`?), expected"), 1);
     }
     text
@@ -134,7 +118,7 @@ fn describe_syntax_error(file: &str, at: usize) -> Option<String> {
         return None;
     }
     // Do not suggest quotes for a numeric setting.
-    let error = parse(&quoted).err();
+    let error = toml::from_str::<Settings>(&quoted).err();
     let is_text = error.is_none_or(|error| !error.message().contains("invalid type"));
     is_text.then(|| format!("a string needs quotes: {quoted}"))
 }

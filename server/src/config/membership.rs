@@ -10,7 +10,7 @@ use ticketing_peer::{
 
 use super::environment::PEER_SECRET_VARIABLE;
 use super::error::ConfigError;
-use super::options::Options;
+use super::settings::Settings;
 use crate::files::{ReadFailure, read_with_timeout};
 
 /// This node's position in the cluster, and its peer settings.
@@ -76,43 +76,43 @@ pub enum PeerConfigError {
 }
 
 impl Membership {
-    /// Returns `None` for a standalone server. Defaults `options.listen` to this member's client address.
-    pub(super) fn new(options: &mut Options, secret: Option<Vec<u8>>) -> Result<Option<Self>, ConfigError> {
-        let Some(slots) = &options.cluster else {
+    /// Returns `None` for a standalone server. Defaults `settings.listen` to this member's client address.
+    pub(super) fn new(settings: &mut Settings, secret: Option<Vec<u8>>) -> Result<Option<Self>, ConfigError> {
+        let Some(slots) = &settings.cluster else {
             // A node whose `--cluster` was dropped by accident must not start as a standalone server.
-            return match cluster_only_setting(options, secret.is_some()) {
+            return match cluster_only_setting(settings, secret.is_some()) {
                 Some(setting) => Err(ConfigError::Needs(setting, "--cluster")),
                 None => Ok(None),
             };
         };
         let slots = slots.parse::<Slots>()?;
-        let name = options.slot.as_deref().ok_or(ConfigError::Needs("--cluster", "--slot"))?;
+        let name = settings.slot.as_deref().ok_or(ConfigError::Needs("--cluster", "--slot"))?;
         let slot = slots.index_of(name).ok_or_else(|| ConfigError::Slot(name.to_owned()))?;
         let member = slots.get(slot).ok_or_else(|| ConfigError::Slot(name.to_owned()))?;
-        if options.advertise.is_some() {
+        if settings.advertise.is_some() {
             let instead = "the node advertises its client address from --cluster";
             return Err(ConfigError::NotInCluster("--advertise", instead));
         }
-        let restart_grace_secs = restart_grace(options)?;
-        let listen = match options.peer_listen {
+        let restart_grace_secs = restart_grace(settings)?;
+        let listen = match settings.peer_listen {
             Some(listen) => listen,
             None => member.peer.parse().map_err(|_| ConfigError::PeerListen(member.peer.clone()))?,
         };
-        if options.listen.is_none() {
+        if settings.listen.is_none() {
             let wrong = |_| ConfigError::ClientListen(member.client.clone());
-            options.listen = Some(member.client.parse().map_err(wrong)?);
+            settings.listen = Some(member.client.parse().map_err(wrong)?);
         }
-        let timing = options.peer_round_trip.map(Timing::of_round_trip).transpose()?.unwrap_or_default();
-        let peer = PeerFiles::new(options, secret)?;
+        let timing = settings.peer_round_trip.map(Timing::of_round_trip).transpose()?.unwrap_or_default();
+        let peer = PeerFiles::select(settings, secret)?;
         Ok(Some(Self {
             listen,
             peer,
             slot,
             timing,
-            state_dir: options.state_dir.take(),
-            log_memory: options.log_memory.unwrap_or(ticketing_cluster::LOG_MEMORY),
-            init: options.init == Some(true),
-            token_floor: options.token_floor.unwrap_or(0),
+            state_dir: settings.state_dir.take(),
+            log_memory: settings.log_memory.unwrap_or(ticketing_cluster::LOG_MEMORY),
+            init: settings.init == Some(true),
+            token_floor: settings.token_floor.unwrap_or(0),
             restart_grace_secs,
             slots,
         }))
@@ -126,9 +126,9 @@ impl Membership {
 
 /// How long a cluster that this node initializes waits for old leases to expire. A node that
 /// rejoins an existing cluster needs no grace period.
-pub(super) fn restart_grace(options: &mut Options) -> Result<u8, ConfigError> {
-    let initializes = options.init == Some(true);
-    match options.restart_grace.take() {
+pub(super) fn restart_grace(settings: &mut Settings) -> Result<u8, ConfigError> {
+    let initializes = settings.init == Some(true);
+    match settings.restart_grace.take() {
         Some(1..) if !initializes => {
             let instead = "the other nodes retain the lock state; pass it to `ticketing-server init`, or \
                            together with --init";
@@ -143,30 +143,27 @@ pub(super) fn restart_grace(options: &mut Options) -> Result<u8, ConfigError> {
 }
 
 /// The first configured setting that applies only to a cluster node.
-fn cluster_only_setting(options: &Options, has_secret: bool) -> Option<&'static str> {
+fn cluster_only_setting(settings: &Settings, has_secret: bool) -> Option<&'static str> {
     let settings = [
-        ("--slot", options.slot.is_some()),
-        ("--peer-listen", options.peer_listen.is_some()),
-        ("--peer-secret-file", options.peer_secret_file.is_some()),
+        ("--slot", settings.slot.is_some()),
+        ("--peer-listen", settings.peer_listen.is_some()),
+        ("--peer-secret-file", settings.peer_secret_file.is_some()),
         (PEER_SECRET_VARIABLE, has_secret),
-        ("--peer-tls-cert", options.peer_tls_cert.is_some()),
-        ("--peer-tls-key", options.peer_tls_key.is_some()),
-        ("--peer-tls-ca", options.peer_tls_ca.is_some()),
-        ("--peer-round-trip", options.peer_round_trip.is_some()),
-        ("--state-dir", options.state_dir.is_some()),
-        ("--init", options.init == Some(true)),
-        ("--token-floor", options.token_floor.is_some_and(|floor| floor > 0)),
+        ("--peer-tls-cert", settings.peer_tls_cert.is_some()),
+        ("--peer-tls-key", settings.peer_tls_key.is_some()),
+        ("--peer-tls-ca", settings.peer_tls_ca.is_some()),
+        ("--peer-round-trip", settings.peer_round_trip.is_some()),
+        ("--state-dir", settings.state_dir.is_some()),
+        ("--init", settings.init == Some(true)),
+        ("--token-floor", settings.token_floor.is_some_and(|floor| floor > 0)),
     ];
     settings.into_iter().find_map(|(setting, is_set)| is_set.then_some(setting))
 }
 
 impl PeerFiles {
     /// Selects the sources from the settings and the environment.
-    ///
-    /// # Errors
-    /// [`ConfigError`] if there is no secret, or more than one.
-    pub fn new(options: &Options, secret: Option<Vec<u8>>) -> Result<Self, ConfigError> {
-        let secret = match (&options.peer_secret_file, secret) {
+    pub(crate) fn select(settings: &Settings, secret: Option<Vec<u8>>) -> Result<Self, ConfigError> {
+        let secret = match (&settings.peer_secret_file, secret) {
             (Some(_), Some(_)) => {
                 return Err(ConfigError::Both("--peer-secret-file", PEER_SECRET_VARIABLE));
             }
@@ -178,7 +175,7 @@ impl PeerFiles {
                 return Err(ConfigError::Needs("--cluster", "--peer-secret-file (or TICKETING_PEER_SECRET)"));
             }
         };
-        let tls = match (&options.peer_tls_cert, &options.peer_tls_key, &options.peer_tls_ca) {
+        let tls = match (&settings.peer_tls_cert, &settings.peer_tls_key, &settings.peer_tls_ca) {
             (Some(cert), Some(key), ca) => {
                 Some(PeerTlsFiles { cert: cert.clone(), key: key.clone(), ca: ca.clone() })
             }

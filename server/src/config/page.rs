@@ -4,12 +4,12 @@ use std::fmt::Write as _;
 
 use super::command_line::command;
 use super::environment::{CLIENT_SECRET_VARIABLE, PEER_SECRET_VARIABLE};
-use super::options::default_texts;
+use super::settings::{Settings, texts};
 
 /// The text of `docs/settings.md`.
 #[must_use]
 pub fn settings_page() -> String {
-    let defaults = default_texts();
+    let defaults = texts(&Settings::defaults());
     let mut page = String::from(HEAD);
     let mut heading = None;
     let command = command();

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use tracing::{info, warn};
 
 use super::error::ConfigError;
-use super::options::Options;
+use super::settings::Settings;
 
 /// The kind of object that a path setting refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ impl Kind {
 
 /// The outcome for one setting, kept until logging has started.
 #[derive(Debug)]
-pub(super) struct Resolved {
+pub(crate) struct Resolved {
     setting: &'static str,
     path: PathBuf,
     warning: Option<&'static str>,
@@ -41,7 +41,7 @@ pub(super) struct Resolved {
 }
 
 impl Resolved {
-    pub(super) fn log(&self) {
+    pub(crate) fn log(&self) {
         let (setting, path) = (self.setting, self.path.display());
         let ignored = self.ignored.as_ref().map(|path| tracing::field::display(path.display()));
         match self.warning {
@@ -51,33 +51,32 @@ impl Resolved {
     }
 }
 
-fn settings(options: &mut Options) -> [(&'static str, Kind, &mut Option<PathBuf>); 10] {
+fn paths(settings: &mut Settings) -> [(&'static str, Kind, &mut Option<PathBuf>); 10] {
     [
-        ("data-dir", Kind::DataDir, &mut options.data_dir),
-        ("state-dir", Kind::StateDir, &mut options.state_dir),
-        ("client-secret-file", Kind::File, &mut options.client_token_file),
-        ("tls-cert", Kind::File, &mut options.tls_cert),
-        ("tls-key", Kind::File, &mut options.tls_key),
-        ("peer-secret-file", Kind::File, &mut options.peer_secret_file),
-        ("peer-tls-cert", Kind::File, &mut options.peer_tls_cert),
-        ("peer-tls-key", Kind::File, &mut options.peer_tls_key),
-        ("peer-tls-ca", Kind::File, &mut options.peer_tls_ca),
-        ("admin-secret-file", Kind::File, &mut options.admin_secret_file),
+        ("data-dir", Kind::DataDir, &mut settings.data_dir),
+        ("state-dir", Kind::StateDir, &mut settings.state_dir),
+        ("client-secret-file", Kind::File, &mut settings.client_token_file),
+        ("tls-cert", Kind::File, &mut settings.tls_cert),
+        ("tls-key", Kind::File, &mut settings.tls_key),
+        ("peer-secret-file", Kind::File, &mut settings.peer_secret_file),
+        ("peer-tls-cert", Kind::File, &mut settings.peer_tls_cert),
+        ("peer-tls-key", Kind::File, &mut settings.peer_tls_key),
+        ("peer-tls-ca", Kind::File, &mut settings.peer_tls_ca),
+        ("admin-secret-file", Kind::File, &mut settings.admin_secret_file),
     ]
 }
 
-/// Makes the paths of `options` absolute. They come from the config file `file`, or else from flags and
+/// Makes the paths of `settings` absolute. They come from the config file `file`, or else from flags and
 /// the environment. Paths that `overriding` sets are skipped.
 pub(super) fn resolve(
-    options: &mut Options,
+    settings: &mut Settings,
     file: Option<&Path>,
-    overriding: &Options,
+    overriding: &Settings,
 ) -> Result<Vec<Resolved>, ConfigError> {
     let base = file.and_then(directory_of).unwrap_or(Path::new(""));
     let mut overriding = overriding.clone();
     let mut all = Vec::new();
-    for ((setting, kind, value), (.., overridden)) in
-        settings(options).into_iter().zip(settings(&mut overriding))
+    for ((setting, kind, value), (.., overridden)) in paths(settings).into_iter().zip(paths(&mut overriding))
     {
         let Some(value) = value.as_mut().filter(|_| overridden.is_none()) else { continue };
         let resolved = resolve_one(setting, kind, value, base).map_err(|problem| match file {
@@ -148,7 +147,7 @@ mod tests {
         let mut flags: Vec<_> =
             command.get_arguments().filter(is_path).filter_map(clap::Arg::get_long).collect();
         flags.retain(|flag| *flag != "config");
-        let mut resolved = settings(&mut Options::default()).map(|(setting, ..)| setting);
+        let mut resolved = paths(&mut Settings::default()).map(|(setting, ..)| setting);
         flags.sort_unstable();
         resolved.sort_unstable();
         assert_eq!(flags, resolved);

@@ -6,10 +6,9 @@
 use ticketing_cluster::LOG_MEMORY;
 use tracing::{info, warn};
 
-use super::extended::ExtendedOptions;
-use super::options::Options;
 use super::resources::Resources;
-use super::server::{ADMIN_CONNECTIONS, Config};
+use super::settings::Settings;
+use super::valid::{ADMIN_CONNECTIONS, ValidSettings};
 
 const KIB: u64 = 1 << 10;
 const MIB: u64 = 1 << 20;
@@ -46,7 +45,7 @@ struct Excess {
 }
 
 /// Lowers the limits that `explicit` does not set, and logs the result.
-pub(super) fn fit(config: &mut Config, explicit: &Options, extended: ExtendedOptions, resources: Resources) {
+pub(crate) fn fit(config: &mut ValidSettings, explicit: &Settings, resources: Resources) {
     let Resources { open_files, memory, .. } = resources;
     let memory_mib = memory.map(|bytes| bytes / MIB);
     if let Some(memory) = memory {
@@ -54,7 +53,7 @@ pub(super) fn fit(config: &mut Config, explicit: &Options, extended: ExtendedOpt
             let needed_mib = reserved_memory(config) / MIB;
             warn!(memory_mib, needed_mib, "too little memory to run safely: raise the memory limit");
         }
-        for Excess { setting, value, supported } in fit_memory(config, explicit, extended, memory) {
+        for Excess { setting, value, supported } in fit_memory(config, explicit, memory) {
             warn!(
                 setting,
                 value,
@@ -95,10 +94,9 @@ pub(super) fn fit(config: &mut Config, explicit: &Options, extended: ExtendedOpt
     );
 }
 
-impl Config {
+impl ValidSettings {
     /// File descriptors that client connections must leave to the rest of the server.
-    #[must_use]
-    pub fn reserved_descriptors(&self) -> u64 {
+    pub(crate) fn reserved_descriptors(&self) -> u64 {
         // Standard streams, listeners, the runtime, a rejected connection, and a reload of credentials.
         let process = 24;
         // Lock files, database, WAL, snapshot and directory syncs.
@@ -118,7 +116,7 @@ impl Config {
 
 /// Lowers even an explicit limit: the additional connections could not be opened anyway, and trying
 /// would take the descriptors that storage needs.
-fn fit_descriptors(config: &mut Config, explicit: &Options, open_files: u64) -> Option<Excess> {
+fn fit_descriptors(config: &mut ValidSettings, explicit: &Settings, open_files: u64) -> Option<Excess> {
     let supported = open_files.saturating_sub(config.reserved_descriptors()).max(MIN_CONNECTIONS);
     let value = u64::from(config.limits.connections);
     config.limits.connections = u32::try_from(value.min(supported)).unwrap_or(u32::MAX);
@@ -127,7 +125,7 @@ fn fit_descriptors(config: &mut Config, explicit: &Options, open_files: u64) -> 
 }
 
 /// Memory that does not depend on the limits.
-fn reserved_memory(config: &Config) -> u64 {
+fn reserved_memory(config: &ValidSettings) -> u64 {
     // Blocking threads, admin connections, buffered log lines, and the addresses of closed connections.
     let process = 18 * MIB + u64::from(config.threads.get()) * 2 * MIB;
     // openraft's statistics tables take 28 MiB. The rest is for entries on their way to disk and peers.
@@ -136,12 +134,7 @@ fn reserved_memory(config: &Config) -> u64 {
 }
 
 /// Leaves explicit limits unchanged, because real keys and workloads are usually far below the worst case.
-fn fit_memory(
-    config: &mut Config,
-    explicit: &Options,
-    extended: ExtendedOptions,
-    memory: u64,
-) -> Vec<Excess> {
+fn fit_memory(config: &mut ValidSettings, explicit: &Settings, memory: u64) -> Vec<Excess> {
     let budget = memory.saturating_sub(reserved_memory(config));
     // With a log, a key is in the engine, the state machine, two snapshots and their serialized forms.
     let (key, place) = if config.has_log() { (2 * KIB, 512) } else { (512, 0) };
@@ -150,8 +143,8 @@ fn fit_memory(
     // Mostly socket buffers. TLS buffers as much again.
     let connection = if config.tls.is_some() { 224 * KIB } else { 128 * KIB };
 
-    let (defaults, limits) = (Options::defaults(), &mut config.limits);
-    let scaled = |setting, value, option: fn(&Options) -> Option<u32>, bytes| Scaled {
+    let (defaults, limits) = (Settings::defaults(), &mut config.limits);
+    let scaled = |setting, value, option: fn(&Settings) -> Option<u32>, bytes| Scaled {
         setting,
         value,
         default: option(&defaults),
@@ -163,13 +156,7 @@ fn fit_memory(
         scaled("max-held", &mut limits.engine.held, |it| it.max_held, key),
         scaled("max-tombstones", &mut limits.engine.tombstones, |it| it.max_tombstones, key),
         scaled("max-waiters", &mut limits.engine.waiters, |it| it.max_waiters, 768),
-        Scaled {
-            setting: "max-observers",
-            value: &mut limits.engine.observers,
-            default: ExtendedOptions::defaults().max_observers,
-            is_explicit: extended.max_observers.is_some(),
-            bytes: 768,
-        },
+        scaled("max-observers", &mut limits.engine.observers, |it| it.max_observers, 768),
         scaled("max-waiters-per-key", &mut limits.engine.waiters_per_key, |it| it.max_waiters_per_key, 0),
         scaled("max-places", &mut limits.engine.places, |it| it.max_places, place),
     ];
@@ -213,39 +200,34 @@ mod tests {
     use super::*;
     use crate::config::environment::Secrets;
 
-    fn node() -> Options {
-        Options {
+    fn node() -> Settings {
+        Settings {
             cluster: Some("a=[::1]:1@[::1]:2,b=h:3@h:4,c=h:5@h:6".to_owned()),
             slot: Some("a".to_owned()),
             peer_secret_file: Some("secret".into()),
             data_dir: Some("data".into()),
             admin: "127.0.0.1:9225".parse().ok(),
-            ..Options::default()
+            ..Settings::default()
         }
     }
 
-    fn config(options: &Options) -> Config {
-        Config::new(options.clone(), Secrets::default()).unwrap()
+    fn config(settings: &Settings) -> ValidSettings {
+        settings.clone().validate(Secrets::default()).unwrap()
     }
 
-    fn fitted(options: &Options, open_files: Option<u64>, memory: Option<u64>) -> Config {
-        let mut config = config(options);
-        fit(
-            &mut config,
-            options,
-            ExtendedOptions::default(),
-            Resources { open_files, memory, ..Resources::default() },
-        );
+    fn fitted(settings: &Settings, open_files: Option<u64>, memory: Option<u64>) -> ValidSettings {
+        let mut config = config(settings);
+        fit(&mut config, settings, Resources { open_files, memory, ..Resources::default() });
         config
     }
 
     #[test]
     fn ample_or_unknown_resources_leave_the_defaults() {
-        for options in [Options::default(), node()] {
+        for settings in [Settings::default(), node()] {
             for (open_files, memory) in [(None, None), (Some(20_000), Some(5 << 30)), (None, Some(u64::MAX))]
             {
-                let fitted = fitted(&options, open_files, memory);
-                assert_eq!(format!("{fitted:?}"), format!("{:?}", config(&options)));
+                let fitted = fitted(&settings, open_files, memory);
+                assert_eq!(format!("{fitted:?}"), format!("{:?}", config(&settings)));
             }
         }
     }
@@ -254,7 +236,7 @@ mod tests {
     fn limits_grow_with_memory_and_never_reach_zero() {
         let mut previous = [1; 7];
         for mib in [0, 64, 128, 256, 1024, 4096, 8192] {
-            let Config { limits, cluster, .. } = fitted(&node(), None, Some(mib * MIB));
+            let ValidSettings { limits, cluster, .. } = fitted(&node(), None, Some(mib * MIB));
             let ticketing_engine::Limits { held, waiters, waiters_per_key, places, tombstones, .. } =
                 limits.engine;
             let log = u32::try_from(cluster.unwrap().log_memory).unwrap();
@@ -271,10 +253,7 @@ mod tests {
     #[test]
     fn only_the_default_of_max_observers_is_lowered() {
         let observers = |max_observers| {
-            let extended = ExtendedOptions { max_observers, ..ExtendedOptions::default() };
-            let mut config = Config::with_extended(node(), extended, Secrets::default()).unwrap();
-            fit_memory(&mut config, &node(), extended, 128 * MIB);
-            config.limits.engine.observers
+            fitted(&Settings { max_observers, ..node() }, None, Some(128 * MIB)).limits.engine.observers
         };
         assert!(observers(None) < 2_000);
         assert_eq!(observers(Some(50_000)), 50_000);
@@ -282,10 +261,10 @@ mod tests {
 
     #[test]
     fn connections_leave_the_reserved_descriptors() {
-        assert_eq!(fitted(&Options::default(), Some(256), None).limits.connections, 232);
+        assert_eq!(fitted(&Settings::default(), Some(256), None).limits.connections, 232);
         assert_eq!(fitted(&node(), Some(256), None).limits.connections, 114);
         assert_eq!(fitted(&node(), Some(20), None).limits.connections, 8);
-        let explicit = Options { max_connections: Some(5_000), ..node() };
+        let explicit = Settings { max_connections: Some(5_000), ..node() };
         let mut config = config(&explicit);
         let excess = Excess { setting: "max-connections", value: 5_000, supported: 114 };
         assert_eq!(fit_descriptors(&mut config, &explicit, 256), Some(excess));
@@ -294,17 +273,17 @@ mod tests {
 
     #[test]
     fn explicit_limits_are_kept_and_reported_if_they_do_not_fit() {
-        let excess = |options: Options, mib| {
-            let mut config = config(&options);
-            let excess = fit_memory(&mut config, &options, ExtendedOptions::default(), mib * MIB);
-            assert_eq!(Some(config.limits.engine.held), options.max_held);
+        let excess = |settings: Settings, mib| {
+            let mut config = config(&settings);
+            let excess = fit_memory(&mut config, &settings, mib * MIB);
+            assert_eq!(Some(config.limits.engine.held), settings.max_held);
             excess.iter().map(|excess| excess.setting).collect::<Vec<_>>()
         };
-        let held = |max_held| Options { max_held: Some(max_held), ..node() };
+        let held = |max_held| Settings { max_held: Some(max_held), ..node() };
         assert_eq!(excess(held(1_000_000), 128), ["max-held"]);
         assert_eq!(excess(held(u32::MAX), 8192), ["max-held"]);
         assert_eq!(
-            excess(Options { max_unread_output: Some(1 << 20), ..held(5) }, 128),
+            excess(Settings { max_unread_output: Some(1 << 20), ..held(5) }, 128),
             ["max-unread-output"]
         );
         assert!(excess(held(1_000), 128).is_empty());

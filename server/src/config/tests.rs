@@ -6,27 +6,26 @@ use ticketing_cluster::{RESTART_GRACE_SECS, Timing};
 
 use super::command::Command;
 use super::command_line::CommandLine;
-use super::extended::ExtendedOptions;
-use super::options::texts;
+use super::settings::texts;
 use super::*;
 
 const SECRET: &[u8] = b"sixteen bytes or more";
 
-fn rejection(options: Options, secret: Option<&[u8]>) -> String {
-    Config::new(options, secrets(secret)).unwrap_err().to_string()
+fn rejection(settings: Settings, secret: Option<&[u8]>) -> String {
+    settings.validate(secrets(secret)).unwrap_err().to_string()
 }
 
 fn secrets(secret: Option<&[u8]>) -> Secrets {
     Secrets { client_token: secret.map(<[u8]>::to_vec), peer_secret: None }
 }
 
-fn listening(address: &str) -> Options {
-    Options { listen: address.parse().ok(), ..Options::default() }
+fn listening(address: &str) -> Settings {
+    Settings { listen: address.parse().ok(), ..Settings::default() }
 }
 
 #[test]
 fn defaults_serve_loopback_only() {
-    let config = Config::new(Options::default(), secrets(None)).unwrap();
+    let config = Settings::default().validate(secrets(None)).unwrap();
     assert_eq!(config.listen, SocketAddr::from(([127, 0, 0, 1], 5225)));
     assert!(matches!(config.client_token, SecretSource::None) && config.tls.is_none());
     assert_eq!((config.limits.connections, config.limits.unauthenticated), (10_000, 1_024));
@@ -36,9 +35,9 @@ fn defaults_serve_loopback_only() {
 
 #[test]
 fn flags_override_file_and_defaults() {
-    let flags = Options { threads: Some(2), ..Options::default() };
-    let file: Options = toml::from_str("threads = 3\nmax-held = 5\nlisten = \"127.0.0.1:1\"").unwrap();
-    let config = Config::new(flags.or(file), secrets(None)).unwrap();
+    let flags = Settings { threads: Some(2), ..Settings::default() };
+    let file: Settings = toml::from_str("threads = 3\nmax-held = 5\nlisten = \"127.0.0.1:1\"").unwrap();
+    let config = flags.or(file).validate(secrets(None)).unwrap();
     assert_eq!((config.threads.get(), config.limits.engine.held, config.listen.port()), (2, 5, 1));
     assert_eq!(config.limits.engine.waiters, 1_000_000);
 }
@@ -55,10 +54,10 @@ fn config_file_is_read_in_every_encoding() {
     let with_mark = format!("\u{feff}{text}").into_bytes();
     for bytes in [text.into(), with_mark, utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
         std::fs::write(&path, &bytes).unwrap();
-        assert_eq!(Options::read(&path).unwrap().max_held, Some(5), "{bytes:x?}");
+        assert_eq!(Settings::read(&path).unwrap().max_held, Some(5), "{bytes:x?}");
     }
     std::fs::write(&path, b"max-held = 5 # f\xfcr").unwrap();
-    assert!(Options::read(&path).unwrap_err().to_string().contains("line 1"));
+    assert!(Settings::read(&path).unwrap_err().to_string().contains("line 1"));
 }
 
 /// Clients use the same list to warn about misspelled variables.
@@ -73,7 +72,7 @@ fn every_variable_is_in_the_shared_list() {
     assert_eq!(read, ticketing_inputs::SERVER_VARIABLES.iter().copied().collect());
 }
 
-/// A setting that [`Options::or`] omits would be dropped silently.
+/// A setting that [`Settings::or`] omits would be dropped silently.
 #[test]
 fn every_setting_is_passed_on_from_the_file() {
     let all = r#"
@@ -116,12 +115,12 @@ fn every_setting_is_passed_on_from_the_file() {
         max-tombstones = 11
         max-unread-output = 12
     "#;
-    let (file, extended) = file::parse(all).unwrap();
-    let mut passed = texts(&Options::default().or(file.clone()));
-    passed.extend(texts(&ExtendedOptions::default().or(extended)));
-    assert_eq!(passed, texts(&file).into_iter().chain(texts(&extended)).collect());
-    let flags = command().get_arguments().filter(|arg| arg.get_env().is_some()).count();
-    assert_eq!(passed.len() + 1, flags, "every flag but --config has a config file key");
+    let file = toml::from_str::<Settings>(all).unwrap();
+    assert_eq!(texts(&Settings::default().or(file)).len(), all.trim().lines().count());
+    let keys = toml::from_str::<Settings>("unknown = 1").unwrap_err().to_string();
+    for arg in command().get_arguments().filter(|arg| arg.get_env().is_some() && arg.get_id() != "config") {
+        assert!(keys.contains(&format!("`{}`", arg.get_long().unwrap())), "{} has no key", arg.get_id());
+    }
 }
 
 #[test]
@@ -147,11 +146,11 @@ fn invalid_key_or_value_is_rejected_with_its_line() {
         ("client-token = \"not in a file of settings\"\n", ["line 1", "client-token"]),
     ] {
         std::fs::write(&path, text).unwrap();
-        let error = file::read(&path).unwrap_err().to_string();
+        let error = Settings::read(&path).unwrap_err().to_string();
         assert!(error.contains(path.to_str().unwrap()), "{error}");
         assert!(expected.iter().all(|part| error.contains(part)), "{error}");
     }
-    let missing = Options::read(&directory.path().join("missing.toml")).unwrap_err().to_string();
+    let missing = Settings::read(&directory.path().join("missing.toml")).unwrap_err().to_string();
     assert!(missing.contains("missing.toml"), "{missing}");
 }
 
@@ -171,7 +170,7 @@ fn toml_syntax_errors_are_explained() {
         ("max-observers = many", "line 2"),
     ] {
         std::fs::write(&path, format!("# of the shop\n{line}\nthreads = 5\n")).unwrap();
-        let error = file::read(&path).unwrap_err().to_string();
+        let error = Settings::read(&path).unwrap_err().to_string();
         assert!(error.contains(expected_text) && error.contains("line 2"), "{error}");
         assert_eq!(error.contains("needs quotes"), expected_text.contains("needs quotes"), "{error}");
     }
@@ -181,36 +180,35 @@ fn toml_syntax_errors_are_explained() {
 fn non_loopback_listener_requires_a_secret() {
     for open in ["0.0.0.0:1", "[::]:1", "192.0.2.1:1"] {
         assert!(rejection(listening(open), None).contains("--client-secret-file"));
-        assert!(Config::new(listening(open), secrets(Some(SECRET))).is_ok());
-        let insecure = Options { insecure_no_auth: Some(true), ..listening(open) };
-        assert!(Config::new(insecure, secrets(None)).is_ok());
+        assert!(listening(open).validate(secrets(Some(SECRET))).is_ok());
+        let insecure = Settings { insecure_no_auth: Some(true), ..listening(open) };
+        assert!(insecure.validate(secrets(None)).is_ok());
     }
     for own in ["127.0.0.1:1", "127.9.9.9:1", "[::1]:1"] {
-        assert!(Config::new(listening(own), secrets(None)).is_ok());
+        assert!(listening(own).validate(secrets(None)).is_ok());
     }
 }
 
 #[test]
 fn conflicting_settings_are_rejected() {
-    let file = || Options { client_token_file: Some("t".into()), ..Options::default() };
+    let file = || Settings { client_token_file: Some("t".into()), ..Settings::default() };
     assert!(rejection(file(), Some(SECRET)).contains("mutually exclusive"));
-    let no_auth = Options { insecure_no_auth: Some(true), ..file() };
+    let no_auth = Settings { insecure_no_auth: Some(true), ..file() };
     assert!(rejection(no_auth, None).contains("mutually exclusive"));
-    let no_auth = Options { insecure_no_auth: Some(true), ..Options::default() };
+    let no_auth = Settings { insecure_no_auth: Some(true), ..Settings::default() };
     assert!(rejection(no_auth, Some(SECRET)).contains("mutually exclusive"));
-    let half = Options { tls_cert: Some("c".into()), ..Options::default() };
+    let half = Settings { tls_cert: Some("c".into()), ..Settings::default() };
     assert!(rejection(half, None).contains("--tls-key"));
-    let half = Options { tls_key: Some("k".into()), ..Options::default() };
+    let half = Settings { tls_key: Some("k".into()), ..Settings::default() };
     assert!(rejection(half, None).contains("--tls-cert"));
-    assert!(rejection(Options::default(), Some(b"fifteen bytes..")).contains("at least 16"));
-    assert!(rejection(Options::default(), Some(b"")).contains("at least 16"));
+    assert!(rejection(Settings::default(), Some(b"fifteen bytes..")).contains("at least 16"));
+    assert!(rejection(Settings::default(), Some(b"")).contains("at least 16"));
 }
 
 #[test]
 fn max_leader_hold_defaults_to_an_explicit_max_hold_or_to_no_limit() {
     let config = |max_hold, max_leader_hold| {
-        let extended = ExtendedOptions { max_leader_hold, ..ExtendedOptions::default() };
-        Config::with_extended(Options { max_hold, ..Options::default() }, extended, secrets(None))
+        Settings { max_hold, max_leader_hold, ..Settings::default() }.validate(secrets(None))
     };
     for (max_hold, max_leader_hold, expected) in
         [(None, None, u32::MAX), (Some(60), None, 60), (Some(60), Some(90), 90)]
@@ -222,22 +220,22 @@ fn max_leader_hold_defaults_to_an_explicit_max_hold_or_to_no_limit() {
 
 #[test]
 fn remote_admin_address_requires_opt_in() {
-    let admin = |address: &str, remote| Options {
+    let admin = |address: &str, remote| Settings {
         admin: address.parse().ok(),
         admin_allow_remote: remote,
-        ..Options::default()
+        ..Settings::default()
     };
     assert!(rejection(admin("0.0.0.0:1", None), None).contains("--admin-allow-remote"));
     assert!(rejection(admin("0.0.0.0:1", Some(false)), None).contains("--admin-allow-remote"));
-    assert!(Config::new(admin("0.0.0.0:1", Some(true)), secrets(None)).is_ok());
-    assert!(Config::new(admin("127.0.0.1:1", None), secrets(None)).is_ok());
+    assert!(admin("0.0.0.0:1", Some(true)).validate(secrets(None)).is_ok());
+    assert!(admin("127.0.0.1:1", None).validate(secrets(None)).is_ok());
 }
 
 #[test]
 fn advertised_address_is_validated() {
-    let advertise = |text: &str| Options { advertise: Some(text.to_owned()), ..Options::default() };
+    let advertise = |text: &str| Settings { advertise: Some(text.to_owned()), ..Settings::default() };
     for good in ["locks.example.com:5225", "[::1]:5225", "10.0.0.1:1"] {
-        assert!(Config::new(advertise(good), secrets(None)).is_ok(), "{good}");
+        assert!(advertise(good).validate(secrets(None)).is_ok(), "{good}");
     }
     let long = format!("{}:1", "h".repeat(127));
     for bad in [
@@ -263,15 +261,15 @@ fn advertised_address_is_validated() {
 
 #[test]
 fn out_of_range_limits_are_rejected() {
-    let none = Options { max_waiters: Some(0), ..Options::default() };
+    let none = Settings { max_waiters: Some(0), ..Settings::default() };
     assert_eq!(rejection(none, None), "--max-waiters must be at least 1");
-    let none = Options { threads: Some(0), ..Options::default() };
+    let none = Settings { threads: Some(0), ..Settings::default() };
     assert_eq!(rejection(none, None), "--threads must be at least 1");
     for many in [1025, u16::MAX] {
-        let many = Options { threads: Some(many), ..Options::default() };
+        let many = Settings { threads: Some(many), ..Settings::default() };
         assert!(rejection(many, None).contains("at most 1024"));
     }
-    assert!(Config::new(Options { threads: Some(1024), ..Options::default() }, secrets(None)).is_ok());
+    assert!(Settings { threads: Some(1024), ..Settings::default() }.validate(secrets(None)).is_ok());
 }
 
 #[test]
@@ -280,44 +278,44 @@ fn settings_page_is_current() {
     assert!(page == settings_page(), "regenerate it: ticketing-server docs settings > docs/settings.md");
 }
 
-/// The options of one member of a three-node cluster.
-fn node(slot: &str) -> Options {
-    Options {
+/// The settings of one member of a three-node cluster.
+fn node(slot: &str) -> Settings {
+    Settings {
         cluster: Some(
             "a=127.0.0.1:1@127.0.0.1:2,b=127.0.0.1:3@127.0.0.1:4,c=c.example:5@c.example:6".to_owned(),
         ),
         slot: Some(slot.to_owned()),
         peer_secret_file: Some("s".into()),
-        ..Options::default()
+        ..Settings::default()
     }
 }
 
 #[test]
 fn node_addresses_default_to_the_member_list() {
-    let config = Config::new(node("b"), secrets(None)).unwrap();
+    let config = node("b").validate(secrets(None)).unwrap();
     let membership = config.cluster.unwrap();
     assert_eq!((membership.slot, membership.listen.port(), config.listen.port()), (1, 3, 4));
     assert_eq!(config.advertise.as_deref(), Some("127.0.0.1:4"));
-    let elsewhere = Options {
+    let elsewhere = Settings {
         listen: "0.0.0.0:9".parse().ok(),
         peer_listen: "0.0.0.0:8".parse().ok(),
         client_token_file: Some("t".into()),
         ..node("c")
     };
-    let config = Config::new(elsewhere, secrets(None)).unwrap();
+    let config = elsewhere.validate(secrets(None)).unwrap();
     assert_eq!((config.listen.port(), config.cluster.unwrap().listen.port()), (9, 8));
     assert_eq!(config.advertise.as_deref(), Some("c.example:6"));
 }
 
-/// The options of a node that initializes the cluster.
-fn initializer() -> Options {
-    Options { init: Some(true), ..node("a") }
+/// The settings of a node that initializes the cluster.
+fn initializer() -> Settings {
+    Settings { init: Some(true), ..node("a") }
 }
 
 #[test]
 fn init_waits_for_old_leases_by_default() {
     for (given, expected) in [(None, 250), (Some(0), 0), (Some(30), 30), (Some(250), 250)] {
-        let config = Config::new(Options { restart_grace: given, ..initializer() }, secrets(None)).unwrap();
+        let config = Settings { restart_grace: given, ..initializer() }.validate(secrets(None)).unwrap();
         assert_eq!(config.cluster.unwrap().restart_grace_secs, expected);
         assert!(config.restart_grace.is_zero(), "this field is for standalone servers");
     }
@@ -326,68 +324,67 @@ fn init_waits_for_old_leases_by_default() {
 
 #[test]
 fn init_reads_a_node_config_file() {
-    let init = |flags: &[&str], file: Options| {
+    let init = |flags: &[&str], file: Settings| {
         let line = CommandLine::parse_from(["ticketing-server", "init"].iter().chain(flags));
         let Some(Command::Init(args)) = line.command else { panic!("another command: {line:?}") };
-        match Operation::init(args, file, secrets(None)) {
-            Ok(Operation::Init(settings)) => Ok((settings.token_floor, settings.restart_grace_secs)),
-            Ok(other) => panic!("another operation: {other:?}"),
+        match args.validate(file, secrets(None)) {
+            Ok(settings) => Ok((settings.token_floor, settings.restart_grace_secs)),
             Err(error) => Err(error.to_string()),
         }
     };
-    let file = Options { token_floor: Some(7), restart_grace: Some(30), ..node("a") };
+    let file = Settings { token_floor: Some(7), restart_grace: Some(30), ..node("a") };
     assert_eq!(init(&[], file.clone()), Ok((7, 30)));
     assert_eq!(init(&["--token-floor", "8", "--restart-grace", "0"], file), Ok((8, 0)));
     assert_eq!(init(&[], node("a")), Ok((0, 250)));
     assert!(init(&["--cluster", "a=h:1@h:2"], node("a")).unwrap_err().contains("3 or 5"));
-    assert_eq!(init(&[], Options::default()), Err("init needs --cluster, or --config".to_owned()));
+    assert_eq!(init(&[], Settings::default()), Err("init needs --cluster, or --config".to_owned()));
 }
 
 #[test]
 fn peer_round_trip_is_validated_and_sets_the_timing() {
     for (given, expected) in [(None, 150), (Some(150), 150), (Some(300), 300), (Some(500), 500)] {
-        let config = Config::new(Options { peer_round_trip: given, ..node("a") }, secrets(None)).unwrap();
+        let config = Settings { peer_round_trip: given, ..node("a") }.validate(secrets(None)).unwrap();
         assert_eq!(config.cluster.unwrap().timing, Timing::of_round_trip(expected).unwrap());
     }
     for (given, expected_text) in [(0, "at least 150"), (149, "at least 150"), (501, "at most 500")] {
-        let text = rejection(Options { peer_round_trip: Some(given), ..node("a") }, None);
+        let text = rejection(Settings { peer_round_trip: Some(given), ..node("a") }, None);
         assert!(text.starts_with(&format!("--peer-round-trip {given}: must be {expected_text}")), "{text}");
     }
-    let standalone = Options { peer_round_trip: Some(300), ..Options::default() };
+    let standalone = Settings { peer_round_trip: Some(300), ..Settings::default() };
     assert_eq!(rejection(standalone, None), "--peer-round-trip needs --cluster");
-    assert_eq!(Options::defaults().peer_round_trip, Some(150));
+    assert_eq!(Settings::defaults().peer_round_trip, Some(150));
 }
 
 #[test]
 fn invalid_cluster_settings_report_their_cause() {
     assert!(rejection(node("d"), None).contains("not a member name"));
-    assert!(rejection(Options { slot: None, ..node("a") }, None).contains("--slot"));
-    assert_eq!(rejection(Options { cluster: None, ..node("a") }, None), "--slot needs --cluster");
-    assert!(rejection(Options { cluster: Some("a=h:1@h:2".into()), ..node("a") }, None).contains("3 or 5"));
-    assert!(rejection(Options { peer_secret_file: None, ..node("a") }, None).contains("--peer-secret-file"));
+    assert!(rejection(Settings { slot: None, ..node("a") }, None).contains("--slot"));
+    assert_eq!(rejection(Settings { cluster: None, ..node("a") }, None), "--slot needs --cluster");
+    assert!(rejection(Settings { cluster: Some("a=h:1@h:2".into()), ..node("a") }, None).contains("3 or 5"));
+    assert!(rejection(Settings { peer_secret_file: None, ..node("a") }, None).contains("--peer-secret-file"));
     assert!(
-        rejection(Options { peer_listen: "127.0.0.1:9".parse().ok(), ..node("c") }, None)
+        rejection(Settings { peer_listen: "127.0.0.1:9".parse().ok(), ..node("c") }, None)
             .contains("--listen")
     );
     assert!(
-        rejection(Options { listen: "127.0.0.1:9".parse().ok(), ..node("c") }, None)
+        rejection(Settings { listen: "127.0.0.1:9".parse().ok(), ..node("c") }, None)
             .contains("--peer-listen")
     );
-    assert!(rejection(Options { advertise: Some("h:1".into()), ..node("a") }, None).contains("--advertise"));
-    assert!(rejection(Options { restart_grace: Some(3), ..node("a") }, None).contains("--restart-grace"));
+    assert!(rejection(Settings { advertise: Some("h:1".into()), ..node("a") }, None).contains("--advertise"));
+    assert!(rejection(Settings { restart_grace: Some(3), ..node("a") }, None).contains("--restart-grace"));
     assert!(
-        rejection(Options { restart_grace: Some(251), ..initializer() }, None)
+        rejection(Settings { restart_grace: Some(251), ..initializer() }, None)
             .contains("exceeds the maximum lease")
     );
     let both = Secrets { client_token: None, peer_secret: Some(SECRET.to_vec()) };
-    assert!(Config::new(node("a"), both).unwrap_err().to_string().contains("mutually exclusive"));
+    assert!(node("a").validate(both).unwrap_err().to_string().contains("mutually exclusive"));
     let short = Secrets { client_token: None, peer_secret: Some(b"short".to_vec()) };
-    let environment = Options { peer_secret_file: None, ..node("a") };
-    assert!(Config::new(environment, short).unwrap_err().to_string().contains("TICKETING_PEER_SECRET"));
+    let environment = Settings { peer_secret_file: None, ..node("a") };
+    assert!(environment.validate(short).unwrap_err().to_string().contains("TICKETING_PEER_SECRET"));
     for (half, other) in [
-        (Options { peer_tls_cert: Some("c".into()), ..node("a") }, "--peer-tls-key"),
-        (Options { peer_tls_key: Some("k".into()), ..node("a") }, "--peer-tls-cert"),
-        (Options { peer_tls_ca: Some("a".into()), ..node("a") }, "--peer-tls-cert"),
+        (Settings { peer_tls_cert: Some("c".into()), ..node("a") }, "--peer-tls-key"),
+        (Settings { peer_tls_key: Some("k".into()), ..node("a") }, "--peer-tls-cert"),
+        (Settings { peer_tls_ca: Some("a".into()), ..node("a") }, "--peer-tls-cert"),
     ] {
         assert!(rejection(half, None).contains(other));
     }
@@ -404,7 +401,7 @@ fn config_errors_do_not_mention_rust_types() {
         ("listen = \"localhost:5225\"", "names are not resolved"),
     ] {
         std::fs::write(&path, line).unwrap();
-        let text = Options::read(&path).unwrap_err().to_string();
+        let text = Settings::read(&path).unwrap_err().to_string();
         assert!(
             text.contains(expected_text) && text.contains("server.toml") && text.contains("line 1"),
             "{text}"
@@ -412,5 +409,5 @@ fn config_errors_do_not_mention_rust_types() {
         assert!(!text.contains("u32") && !text.contains("u16"), "{text}");
     }
     std::fs::write(&path, "no-such-thing = 1").unwrap();
-    assert!(!Options::read(&path).unwrap_err().to_string().contains("did you mean"));
+    assert!(!Settings::read(&path).unwrap_err().to_string().contains("did you mean"));
 }

@@ -12,7 +12,9 @@ use ticketing_peer::{PairError, PeerTls};
 use tokio::sync::Mutex;
 use tracing::warn;
 
-use crate::config::{BadSecret, ClientSecrets, Config, PeerConfigError, PeerFiles, SecretSource, TlsFiles};
+use crate::config::{
+    BadSecret, ClientSecrets, PeerConfigError, PeerFiles, SecretSource, TlsFiles, ValidSettings,
+};
 use crate::credentials::expiry::Expiry;
 use crate::credentials::usage::{SecretUsage, SessionsBySecret};
 use crate::files::{ReadFailure, read_with_timeout};
@@ -100,7 +102,7 @@ pub enum CredentialsError {
 
 impl Credentials {
     /// Loads the credentials at startup.
-    pub(crate) async fn load(config: &Config) -> Result<Self, CredentialsError> {
+    pub(crate) async fn load(config: &ValidSettings) -> Result<Self, CredentialsError> {
         let files = Files::of(config);
         let reading = Arc::default();
         let (current, peer) = files.read(&reading).await?;
@@ -108,7 +110,7 @@ impl Credentials {
     }
 
     /// Loads the credentials on the calling thread.
-    pub(crate) fn load_blocking(config: &Config) -> Result<Self, CredentialsError> {
+    pub(crate) fn load_blocking(config: &ValidSettings) -> Result<Self, CredentialsError> {
         let files = Files::of(config);
         let (current, peer) = files.read_blocking()?;
         Ok(Self {
@@ -166,7 +168,7 @@ impl Credentials {
 }
 
 impl Files {
-    fn of(config: &Config) -> Self {
+    fn of(config: &ValidSettings) -> Self {
         let peer = config.cluster.as_ref().map(|membership| membership.peer.clone());
         Self {
             client: config.client_token.clone(),

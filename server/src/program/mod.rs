@@ -6,14 +6,19 @@ mod log;
 mod operate;
 mod process;
 
-use std::io::Write as _;
+use std::io::{self, Write as _};
+use std::path::Path;
 use std::process::ExitCode;
 
 use ticketing_inputs::{Reader, unknown_variables};
 use tokio::runtime::Builder;
 use tracing::{info, warn};
 
-use crate::config::{Config, Invocation, Operation, Resources, invocation_with_sources};
+use crate::config::command::{Command, Page};
+use crate::config::command_line::CommandLine;
+use crate::config::paths::Resolved;
+use crate::config::sizing::fit;
+use crate::config::{ConfigError, Resources, Secrets, Settings, ValidSettings, settings_page};
 use crate::server::{Server, StopReason};
 use process::{Signal, Signals};
 
@@ -26,18 +31,42 @@ pub fn main() -> ExitCode {
     // First, because it may restart the program, and a config file can be a pipe.
     let allocator = process::tune_allocator();
     process::keep_files_private();
-    let (mut config, sources) = match invocation_with_sources() {
-        Ok((Invocation::Serve(config), sources)) => (config, sources),
-        Ok((Invocation::Operate(operation), sources)) => return operate(operation, sources.forces_init()),
-        Ok((Invocation::Print(page), _)) => return print(&page),
-        Err(error) => return fail(&error.to_string(), INVALID_SETTING),
+    let CommandLine { config: file, settings, command } = CommandLine::read();
+    let outcome = match command {
+        Some(command) => run_command(command, file.as_deref()),
+        None => run_server(settings, file.as_deref(), allocator),
     };
+    outcome.unwrap_or_else(|error| fail(&error.to_string(), INVALID_SETTING))
+}
+
+fn run_command(command: Command, file: Option<&Path>) -> Result<ExitCode, ConfigError> {
+    Ok(match command {
+        Command::Init(args) => {
+            let force = args.force;
+            operate(operate::init(args.read(file)?, force))
+        }
+        Command::Status { admin, json } => operate(operate::status(&admin, json)),
+        Command::Replace { slot, admin } => operate(operate::replace(&admin, &slot)),
+        Command::Transfer { to, admin, json } => operate(operate::transfer(&admin, to, json)),
+        Command::FinishUpgrade { admin } => operate(operate::finish_upgrade(&admin)),
+        Command::Dev { nodes, dir, json } => operate(operate::dev::run(nodes, dir, json)),
+        Command::Docs { page: Page::Settings } => print(&settings_page()),
+    })
+}
+
+fn run_server(
+    flags: Settings,
+    file: Option<&Path>,
+    allocator: io::Result<()>,
+) -> Result<ExitCode, ConfigError> {
+    let (explicit, paths) = flags.or_file(file)?;
+    let mut config = explicit.clone().validate(Secrets::read())?;
     if config.end_with_stdin {
         process::end_with_stdin();
     }
     let log = match log::init(config.log_format, config.log_level) {
         Ok(log) => log,
-        Err(error) => return fail(&format!("cannot start the logging thread: {error}"), 1),
+        Err(error) => return Ok(fail(&format!("cannot start the logging thread: {error}"), 1)),
     };
     for unknown in unknown_variables(Reader::Server, std::env::vars_os()) {
         warn!("{unknown}");
@@ -45,18 +74,18 @@ pub fn main() -> ExitCode {
     if let Err(error) = allocator {
         warn!(%error, "cannot configure the allocator for the memory limit: the server may exceed it");
     }
-    sources.log_paths();
+    paths.iter().for_each(Resolved::log);
     process::raise_open_files(u64::from(config.limits.connections) + config.reserved_descriptors());
-    sources.fit_limits(&mut config, Resources::detect());
-    let outcome = run(*config);
+    fit(&mut config, &explicit, Resources::detect());
+    let outcome = run(config);
     if let Err(problem) = &outcome {
         log.line(&format!("error: {problem}"));
     }
     log.flush();
-    if outcome.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    Ok(if outcome.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn run(config: Config) -> Result<(), String> {
+fn run(config: ValidSettings) -> Result<(), String> {
     // This runtime only waits for signals: the server has its own threads.
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start the async runtime: {error}"))?;
@@ -66,10 +95,10 @@ fn run(config: Config) -> Result<(), String> {
     outcome
 }
 
-async fn serve(config: Config) -> Result<(), String> {
+async fn serve(config: ValidSettings) -> Result<(), String> {
     // Installed before the server announces that it is listening.
     let mut signals = Signals::catch().map_err(|error| format!("cannot install signal handlers: {error}"))?;
-    let mut starting = std::pin::pin!(Server::start(config));
+    let mut starting = std::pin::pin!(Server::spawn(config));
     let mut reload = false;
     let mut server = loop {
         tokio::select! {
@@ -102,16 +131,16 @@ async fn serve(config: Config) -> Result<(), String> {
     Ok(())
 }
 
-fn operate(operation: Operation, forces_init: bool) -> ExitCode {
+fn operate(operation: impl Future<Output = Result<String, String>>) -> ExitCode {
     for unknown in unknown_variables(Reader::Server, std::env::vars_os()) {
         // A failure to write to standard error cannot be reported.
-        let _ = writeln!(std::io::stderr(), "warning: {unknown}");
+        let _ = writeln!(io::stderr(), "warning: {unknown}");
     }
     let runtime = match Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return fail(&error.to_string(), 1),
     };
-    let outcome = runtime.block_on(operate::run(operation, forces_init));
+    let outcome = runtime.block_on(operation);
     // A hung file system must not block the exit.
     runtime.shutdown_background();
     match outcome {
@@ -121,7 +150,7 @@ fn operate(operation: Operation, forces_init: bool) -> ExitCode {
 }
 
 fn print(page: &str) -> ExitCode {
-    match std::io::stdout().write_all(page.as_bytes()) {
+    match io::stdout().write_all(page.as_bytes()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(_) => ExitCode::FAILURE,
     }
@@ -129,6 +158,6 @@ fn print(page: &str) -> ExitCode {
 
 fn fail(problem: &str, code: u8) -> ExitCode {
     // A failure to write to standard error cannot be reported.
-    let _ = writeln!(std::io::stderr(), "error: {problem}");
+    let _ = writeln!(io::stderr(), "error: {problem}");
     ExitCode::from(code)
 }

@@ -4,14 +4,14 @@ use ticketing_test_support::free_addr;
 use tokio::time::timeout;
 
 use super::*;
-use crate::config::{Options, Secrets};
+use crate::config::{Secrets, Settings};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 async fn server() -> Server {
     let any_port = Some(SocketAddr::from(([127, 0, 0, 1], 0)));
-    let options = Options { listen: any_port, admin: any_port, ..Options::default() };
-    Server::start(Config::new(options, Secrets::default()).unwrap()).await.unwrap()
+    let settings = Settings { listen: any_port, admin: any_port, ..Settings::default() };
+    Server::spawn(settings.validate(Secrets::default()).unwrap()).await.unwrap()
 }
 
 /// Whether `/readyz` succeeds.
@@ -42,13 +42,14 @@ async fn exit_of_an_essential_task_is_detected() {
     timeout(TIMEOUT, server.failed()).await.unwrap();
 }
 
-/// The options of a server in memory, a standalone one on disk, and a cluster member with each kind of
+/// The settings of a server in memory, a standalone one on disk, and a cluster member with each kind of
 /// directory. All addresses are fixed, so that a second start needs the same resources.
-fn every_mode(directory: &Path) -> [Options; 4] {
+fn every_mode(directory: &Path) -> [Settings; 4] {
     let secret = directory.join("peer-secret");
     std::fs::write(&secret, "0123456789abcdef0123456789abcdef").unwrap();
-    let standalone = || Options { listen: Some(free_addr()), admin: Some(free_addr()), ..Options::default() };
-    let member = || Options {
+    let standalone =
+        || Settings { listen: Some(free_addr()), admin: Some(free_addr()), ..Settings::default() };
+    let member = || Settings {
         cluster: Some(
             ["a", "b", "c"].map(|name| format!("{name}={}@{}", free_addr(), free_addr())).join(","),
         ),
@@ -59,14 +60,14 @@ fn every_mode(directory: &Path) -> [Options; 4] {
     };
     [
         standalone(),
-        Options { data_dir: Some(directory.join("standalone")), threads: Some(2), ..standalone() },
-        Options { data_dir: Some(directory.join("member")), ..member() },
-        Options { state_dir: Some(directory.join("state")), ..member() },
+        Settings { data_dir: Some(directory.join("standalone")), threads: Some(2), ..standalone() },
+        Settings { data_dir: Some(directory.join("member")), ..member() },
+        Settings { state_dir: Some(directory.join("state")), ..member() },
     ]
 }
 
-async fn start(options: &Options) -> Result<Server, StartError> {
-    Server::start(Config::new(options.clone(), Secrets::default()).unwrap()).await
+async fn start(settings: &Settings) -> Result<Server, StartError> {
+    Server::spawn(settings.clone().validate(Secrets::default()).unwrap()).await
 }
 
 fn alive_tasks() -> usize {
@@ -76,9 +77,9 @@ fn alive_tasks() -> usize {
 #[tokio::test]
 async fn a_stopped_or_dropped_server_releases_everything() {
     let directory = tempfile::tempdir().unwrap();
-    for options in every_mode(directory.path()) {
+    for settings in every_mode(directory.path()) {
         for is_graceful in [true, false, true] {
-            let server = start(&options).await.unwrap();
+            let server = start(&settings).await.unwrap();
             let addresses = [server.client_addr(), server.admin_addr().unwrap()];
             let _idle = addresses.map(|address| std::net::TcpStream::connect(address).unwrap());
             ready(&server).await;
@@ -88,7 +89,7 @@ async fn a_stopped_or_dropped_server_releases_everything() {
             } else {
                 drop(server);
             }
-            assert_eq!((alive_tasks(), shared.strong_count()), (0, 0), "{options:?}");
+            assert_eq!((alive_tasks(), shared.strong_count()), (0, 0), "{settings:?}");
         }
     }
 }
@@ -96,12 +97,12 @@ async fn a_stopped_or_dropped_server_releases_everything() {
 #[tokio::test]
 async fn a_failed_start_releases_everything() {
     let directory = tempfile::tempdir().unwrap();
-    for options in every_mode(directory.path()) {
-        let occupied = std::net::TcpListener::bind(options.admin.unwrap()).unwrap();
-        assert!(matches!(start(&options).await, Err(StartError::Listen { setting: "admin", .. })));
+    for settings in every_mode(directory.path()) {
+        let occupied = std::net::TcpListener::bind(settings.admin.unwrap()).unwrap();
+        assert!(matches!(start(&settings).await, Err(StartError::Listen { setting: "admin", .. })));
         assert_eq!(alive_tasks(), 0);
         drop(occupied);
-        drop(start(&options).await.unwrap());
+        drop(start(&settings).await.unwrap());
     }
 }
 

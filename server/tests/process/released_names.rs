@@ -37,6 +37,29 @@ async fn settings_and_errors_of_an_embedded_server_keep_their_names() {
 }
 
 #[test]
+fn options_are_read_from_flags_and_files() {
+    #[derive(clap::Parser)]
+    struct Program {
+        #[command(flatten)]
+        options: Option<Options>,
+        /// A program may have taken the name of a later setting.
+        #[arg(long)]
+        max_observers: bool,
+    }
+    let line = "program --max-held 5 --client-token-file secret --end-with-stdin --max-observers";
+    let flags = <Program as clap::Parser>::try_parse_from(line.split(' ')).unwrap().options.unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "max-held = 6\nthreads = 2\nclient-secret-file = 'other'").unwrap();
+    let config =
+        ServerConfig::new(flags.or(Options::read(file.path()).unwrap()), Secrets::default()).unwrap();
+    assert_eq!((config.limits.engine.held, config.threads.get(), config.end_with_stdin), (5, 2, true));
+    assert!(matches!(config.client_token, TokenSource::File(path) if path.ends_with("secret")));
+
+    std::fs::write(&file, "max-observers = 6").unwrap();
+    assert!(Options::read(file.path()).is_err(), "a setting without a field must not be ignored");
+}
+
+#[test]
 fn an_epoch_can_be_called_an_office() {
     let office = Office { term: 1, run: 1 };
     let mut decider = Decider::new(Config::default());
@@ -52,6 +75,13 @@ fn an_epoch_can_be_called_an_office() {
 
 // These only need to compile.
 const _: Option<ticketing_server::PeerConfigError> = None;
+#[rustfmt::skip]
+const _: fn(ServerConfig) = |config| {
+    let ticketing_engine::Limits {
+        waiters_per_key: _, waiters: _, held: _, in_flight_per_connection: _, places: _, places_at_a_time: _,
+        tombstones: _, timers_per_tick: _, observers: _, wakeups_per_input: _, leader_hold_secs: _,
+    } = config.limits.engine;
+};
 const _: fn(Operation) = |operation| match operation {
     Operation::Init(_)
     | Operation::Status { .. }

@@ -58,7 +58,9 @@ fn the_page_of_settings_can_be_printed() {
 #[test]
 fn empty_variable_is_named_in_the_error() {
     for name in ticketing_inputs::SERVER_VARIABLES {
-        let text = start_error(2, &[], &[(name, "")]);
+        // Only subcommands read this one.
+        let args = if *name == "TICKETING_ADMIN_TLS_CA" { &["status"][..] } else { &[] };
+        let text = start_error(2, args, &[(name, "")]);
         assert!(text.contains(name), "{name}: {text}");
     }
     // A flag overrides the variable, so the variable is not validated.

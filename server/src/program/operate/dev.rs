@@ -38,7 +38,7 @@ struct Plan {
     _reserved: Vec<TcpSocket>,
 }
 
-pub(crate) async fn run(nodes: u8, dir: Option<PathBuf>) -> Result<String, String> {
+pub(crate) async fn run(nodes: u8, dir: Option<PathBuf>, _json: bool) -> Result<String, String> {
     let mut signals = Signals::catch().map_err(|error| format!("cannot install signal handlers: {error}"))?;
     let (dir, temporary) = match dir {
         Some(dir) => (dir, false),

@@ -2,8 +2,9 @@
 
 use std::future::pending;
 
+use ticketing_admin_client::AdminClient;
 use ticketing_server::config::Secrets;
-use ticketing_server::{Config, Options, StopReason, simulation};
+use ticketing_server::{Settings, StopReason, ValidSettings, simulation};
 use tokio::sync::oneshot;
 
 use super::tap::Tap;
@@ -36,30 +37,28 @@ impl Node {
         }));
     }
 
-    fn config(&self, plan: &Plan, members: &[u8]) -> Config {
+    fn config(&self, plan: &Plan, members: &[u8]) -> ValidSettings {
         let disk = self.machine.host.disk();
-        let mut options = Options {
-            listen: Some(address(self.slot, CLIENT_PORT)),
-            admin: Some(address(self.slot, ADMIN_PORT)),
-            data_dir: plan.durable.then(|| disk.join("data")),
-            ..Options::default()
-        };
+        let mut settings = Settings::default();
+        settings.listen = Some(address(self.slot, CLIENT_PORT));
+        settings.admin = Some(address(self.slot, ADMIN_PORT));
+        settings.data_dir = plan.durable.then(|| disk.join("data"));
         let mut secrets = Secrets::default();
         if members.len() > 1 {
             let entries = (0..).zip(members).map(|(member, &slot)| {
                 let slot = if member == self.member { self.slot } else { slot };
                 format!("n{member}={}@{}", address(slot, PEER_PORT), address(slot, CLIENT_PORT))
             });
-            options.cluster = Some(entries.collect::<Vec<_>>().join(","));
-            options.slot = Some(format!("n{}", self.member));
-            options.log_memory = plan.log_memory;
-            options.state_dir = plan.has_state_dir.then(|| disk.join("state"));
+            settings.cluster = Some(entries.collect::<Vec<_>>().join(","));
+            settings.slot = Some(format!("n{}", self.member));
+            settings.log_memory = plan.log_memory;
+            settings.state_dir = plan.has_state_dir.then(|| disk.join("state"));
             secrets.peer_secret = Some(b"the simulated peer secret".to_vec());
             if self.slot == 0 && self.machine.pid.is_none() {
-                (options.init, options.restart_grace) = (Some(true), Some(0));
+                (settings.init, settings.restart_grace) = (Some(true), Some(0));
             }
         }
-        Config::new(options, secrets).expect("valid settings")
+        settings.validate(secrets).expect("valid settings")
     }
 
     /// Posts a request to the admin API, in the background.
@@ -68,14 +67,14 @@ impl Node {
         if self.machine.is_up() {
             self.machine.spawn(format!("operator {}", self.slot), async move {
                 trace::note(&path);
-                let response = ticketing_admin_client::request(admin, None, "POST", &path).await;
+                let response = AdminClient::new(admin, None).request("POST", &path).await;
                 trace::note(format_args!("{path}: {response:?}"));
             });
         }
     }
 }
 
-async fn serve(slot: u8, config: Config, stopped: oneshot::Receiver<()>) -> Result<(), String> {
+async fn serve(slot: u8, config: ValidSettings, stopped: oneshot::Receiver<()>) -> Result<(), String> {
     let (mut server, cluster) =
         simulation::start(config, Tap(slot)).await.map_err(|error| error.to_string())?;
     with(slot, |_, node| node.server.cluster = cluster);

@@ -1,4 +1,4 @@
-//! The settings of the public API, as flags, environment variables and config file keys.
+//! Every setting, with its flag, environment variable, config file key and default.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -8,8 +8,6 @@ use clap::builder::BoolishValueParser;
 use clap::{Args, ValueEnum};
 use serde::de::IntoDeserializer as _;
 use serde::{Deserialize, Deserializer, Serialize};
-
-use super::extended::ExtendedOptions;
 
 pub(super) const NO_IP_ADDRESS: &str =
     "expected an IP address and a port, such as 127.0.0.1:5225 or [::1]:5225; host names are not resolved";
@@ -25,15 +23,19 @@ const CLUSTER: &str = "Cluster";
 const ADMIN: &str = "Admin API";
 const LOGGING: &str = "Logging";
 const LIMITS: &str = "Resource limits";
+const ELECTIONS: &str = "Leader election";
 
-pub(super) fn ip_address(text: &str) -> Result<SocketAddr, &'static str> {
+fn ip_address(text: &str) -> Result<SocketAddr, &'static str> {
     text.parse().map_err(|_| if text.contains(',') { NO_LIST } else { NO_IP_ADDRESS })
 }
 
 /// The settings as the user wrote them. `None` means not set.
+///
+/// Start from [`Settings::default`], assign fields, and call [`Settings::validate`].
 #[derive(Clone, Debug, Default, Args, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
-pub struct Options {
+#[non_exhaustive]
+pub struct Settings {
     /// Listen address for clients, `IP:PORT`. Port 0 selects a free port, which the `listening` log
     /// line reports
     #[arg(long, env = "TICKETING_LISTEN", help_heading = CLIENTS, value_name = "ADDR", value_parser = ip_address)]
@@ -200,6 +202,15 @@ pub struct Options {
     /// default also shrinks the socket's receive buffer
     #[arg(long, env = "TICKETING_MAX_UNREAD_OUTPUT", help_heading = LIMITS, value_name = "BYTES")]
     pub max_unread_output: Option<u32>,
+
+    /// Replaces --max-hold for an elected leader, that is, a holder that has declared a value.
+    /// Defaults to --max-hold if that is set, and otherwise to no limit
+    #[arg(long, env = "TICKETING_MAX_LEADER_HOLD", help_heading = ELECTIONS, value_name = "SECS")]
+    pub max_leader_hold: Option<u32>,
+    /// Maximum requests that wait for the leader of an election to change. Further ones are rejected
+    /// as busy
+    #[arg(long, env = "TICKETING_MAX_OBSERVERS", help_heading = ELECTIONS, value_name = "N")]
+    pub max_observers: Option<u32>,
 }
 
 /// The log format.
@@ -229,12 +240,14 @@ pub enum LogLevel {
 }
 
 /// Reads the lowercase name of an enum variant in any case.
-fn ignoring_case<'de, D: Deserializer<'de>, T: Deserialize<'de>>(input: D) -> Result<Option<T>, D::Error> {
+pub(crate) fn ignoring_case<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    input: D,
+) -> Result<Option<T>, D::Error> {
     let name = Option::<String>::deserialize(input)?;
     name.map(|name| T::deserialize(name.to_lowercase().into_deserializer())).transpose()
 }
 
-impl Options {
+impl Settings {
     /// The default values.
     #[must_use]
     pub fn defaults() -> Self {
@@ -261,6 +274,7 @@ impl Options {
             max_held: Some(engine.held),
             max_tombstones: Some(engine.tombstones),
             max_unread_output: Some(1024 * 1024),
+            max_observers: Some(engine.observers),
             ..Self::default()
         }
     }
@@ -283,18 +297,14 @@ impl Options {
             peer_tls_ca peer_round_trip state_dir init token_floor log_memory admin
             admin_allow_remote admin_secret_file log_format log_level threads max_connections max_unauthenticated
             max_in_flight max_waiters_per_key max_waiters max_places max_held max_tombstones max_unread_output
+            max_leader_hold max_observers
         }
     }
 }
 
 /// The settings that are set, by field name, formatted as a user would write them.
-pub(super) fn texts(options: &impl Serialize) -> BTreeMap<String, String> {
-    let table = toml::Table::try_from(options).unwrap_or_default();
+pub(crate) fn texts(settings: &impl Serialize) -> BTreeMap<String, String> {
+    let table = toml::Table::try_from(settings).unwrap_or_default();
     let text = |value: toml::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     table.into_iter().map(|(name, value)| (name.replace('-', "_"), text(value))).collect()
-}
-
-/// The [`texts`] of all default values.
-pub(super) fn default_texts() -> BTreeMap<String, String> {
-    texts(&Options::defaults()).into_iter().chain(texts(&ExtendedOptions::defaults())).collect()
 }

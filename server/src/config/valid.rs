@@ -1,4 +1,4 @@
-//! The validated server configuration.
+//! Validates the settings.
 
 use std::net::SocketAddr;
 use std::num::NonZeroU16;
@@ -10,9 +10,8 @@ use ticketing_cluster::{LOG_MEMORY, is_address};
 use super::client_secrets::ClientSecrets;
 use super::environment::{Secrets, client_secret_variable};
 use super::error::{ConfigError, MAX_PLACE_GRACE_SECS, MAX_THREADS};
-use super::extended::ExtendedOptions;
 use super::membership::Membership;
-use super::options::{LogFormat, LogLevel, Options};
+use super::settings::{LogFormat, LogLevel, Settings};
 
 /// Concurrent connections to the admin address.
 pub(crate) const ADMIN_CONNECTIONS: usize = 64;
@@ -20,41 +19,41 @@ pub(crate) const ADMIN_CONNECTIONS: usize = 64;
 /// A shorter log would cause constant snapshots.
 const MIN_LOG_MEMORY: usize = 1 << 20;
 
-/// The validated configuration of a server.
+/// The result of [`Settings::validate`], from which a server starts.
 #[derive(Clone, Debug)]
-pub struct Config {
+pub struct ValidSettings {
     /// The listen address for clients.
-    pub listen: SocketAddr,
+    pub(crate) listen: SocketAddr,
     /// The address to advertise to clients; `None` uses the local address of each connection.
-    pub advertise: Option<String>,
+    pub(crate) advertise: Option<String>,
     /// The source of the client secret.
-    pub client_token: SecretSource,
+    pub(crate) client_token: SecretSource,
     /// The certificate for client connections; `None` means plain TCP.
-    pub tls: Option<TlsFiles>,
+    pub(crate) tls: Option<TlsFiles>,
     /// The data directory; `None` keeps all state in memory.
-    pub data_dir: Option<PathBuf>,
+    pub(crate) data_dir: Option<PathBuf>,
     /// The cluster settings; `None` for a standalone server.
-    pub cluster: Option<Membership>,
+    pub(crate) cluster: Option<Membership>,
     /// The delay between startup and the first grant.
-    pub restart_grace: Duration,
+    pub(crate) restart_grace: Duration,
     /// Seconds that a queue position survives its connection.
-    pub place_grace_secs: u8,
+    pub(crate) place_grace_secs: u8,
     /// The maximum hold time in seconds, across all renewals; 0 disables renewal.
-    pub max_hold_secs: u32,
+    pub(crate) max_hold_secs: u32,
     /// The listen address of the admin API; `None` disables it.
-    pub admin: Option<SocketAddr>,
+    pub(crate) admin: Option<SocketAddr>,
     /// The file with the admin secret; `None` disables admin authentication.
-    pub admin_secret_file: Option<PathBuf>,
+    pub(crate) admin_secret_file: Option<PathBuf>,
     /// The log format.
-    pub log_format: LogFormat,
+    pub(crate) log_format: LogFormat,
     /// The minimum log level.
-    pub log_level: LogLevel,
+    pub(crate) log_level: LogLevel,
     /// Threads that serve connections.
-    pub threads: NonZeroU16,
+    pub(crate) threads: NonZeroU16,
     /// Whether the process exits when its standard input closes.
-    pub end_with_stdin: bool,
+    pub(crate) end_with_stdin: bool,
     /// The resource limits.
-    pub limits: Limits,
+    pub(crate) limits: Limits,
 }
 
 /// The source of the client secret.
@@ -78,6 +77,7 @@ pub struct TlsFiles {
 }
 
 /// The resource limits of a server.
+// Frozen, like `Membership`: a new setting becomes a field of `ValidSettings`.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// Maximum open connections.
@@ -101,34 +101,32 @@ impl Limits {
     }
 }
 
-impl Config {
+impl Default for ValidSettings {
+    #[expect(clippy::expect_used, reason = "the defaults are constants, and a test validates them")]
+    fn default() -> Self {
+        Settings::default().validate(Secrets::default()).expect("valid defaults")
+    }
+}
+
+impl Settings {
     /// Applies the defaults and validates the settings.
     ///
     /// # Errors
     /// [`ConfigError`] names the invalid setting and the fix.
-    pub fn new(options: Options, secrets: Secrets) -> Result<Self, ConfigError> {
-        Self::with_extended(options, ExtendedOptions::default(), secrets)
-    }
-
-    pub(super) fn with_extended(
-        mut options: Options,
-        extended: ExtendedOptions,
-        secrets: Secrets,
-    ) -> Result<Self, ConfigError> {
-        let membership = Membership::new(&mut options, secrets.peer_secret)?;
-        let explicit_max_hold = options.max_hold;
+    pub fn validate(mut self, secrets: Secrets) -> Result<ValidSettings, ConfigError> {
+        let membership = Membership::new(&mut self, secrets.peer_secret)?;
+        let explicit_max_hold = self.max_hold;
         // Exhaustive, so that a forgotten setting does not compile.
-        let ExtendedOptions { max_leader_hold, max_observers } = extended.or(ExtendedOptions::defaults());
         #[rustfmt::skip]
-        let Options {
+        let Self {
             listen, advertise, client_token_file, insecure_no_auth, tls_cert, tls_key, data_dir, restart_grace,
             place_grace, max_hold, admin, admin_allow_remote, admin_secret_file, log_format, log_level, threads, end_with_stdin,
             max_connections, max_unauthenticated, max_in_flight, max_waiters_per_key, max_waiters, max_places,
-            max_held, max_tombstones, max_unread_output,
+            max_held, max_tombstones, max_unread_output, max_leader_hold, max_observers,
             // Handled by `Membership`.
             cluster: _, slot: _, peer_listen: _, peer_secret_file: _, peer_tls_cert: _, peer_tls_key: _,
             peer_tls_ca: _, peer_round_trip: _, state_dir: _, init: _, token_floor: _, log_memory: _,
-        } = options.or(Options::defaults());
+        } = self.or(Self::defaults());
 
         let at_least_one =
             |name, value: Option<u32>| value.filter(|&value| value > 0).ok_or(ConfigError::Zero(name));
@@ -166,7 +164,7 @@ impl Config {
             return Err(ConfigError::Needs("--admin-secret-file", "--admin"));
         }
 
-        Ok(Self {
+        Ok(ValidSettings {
             listen,
             // All nodes must identify a member by its address in the member list.
             advertise: match membership.as_ref().and_then(Membership::client_address) {

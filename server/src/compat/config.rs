@@ -1,0 +1,103 @@
+//! The predecessor of [`ValidSettings`].
+
+use std::net::SocketAddr;
+use std::num::NonZeroU16;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::options::Options;
+use crate::config::environment::Secrets;
+use crate::config::error::ConfigError;
+use crate::config::membership::Membership;
+use crate::config::settings::{LogFormat, LogLevel, Settings};
+use crate::config::valid::{Limits, SecretSource, TlsFiles, ValidSettings};
+#[cfg(feature = "full")]
+use crate::{server::Server, start_error::StartError};
+
+/// A frozen subset of [`ValidSettings`], which new programs should use.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// The listen address for clients.
+    pub listen: SocketAddr,
+    /// The address to advertise to clients; `None` uses the local address of each connection.
+    pub advertise: Option<String>,
+    /// The source of the client secret.
+    pub client_token: SecretSource,
+    /// The certificate for client connections; `None` means plain TCP.
+    pub tls: Option<TlsFiles>,
+    /// The data directory; `None` keeps all state in memory.
+    pub data_dir: Option<PathBuf>,
+    /// The cluster settings; `None` for a standalone server.
+    pub cluster: Option<Membership>,
+    /// The delay between startup and the first grant.
+    pub restart_grace: Duration,
+    /// Seconds that a queue position survives its connection.
+    pub place_grace_secs: u8,
+    /// The maximum hold time in seconds, across all renewals; 0 disables renewal.
+    pub max_hold_secs: u32,
+    /// The listen address of the admin API; `None` disables it.
+    pub admin: Option<SocketAddr>,
+    /// The file with the admin secret; `None` disables admin authentication.
+    pub admin_secret_file: Option<PathBuf>,
+    /// The log format.
+    pub log_format: LogFormat,
+    /// The minimum log level.
+    pub log_level: LogLevel,
+    /// Threads that serve connections.
+    pub threads: NonZeroU16,
+    /// Whether the process exits when its standard input closes.
+    pub end_with_stdin: bool,
+    /// The resource limits.
+    pub limits: Limits,
+}
+
+macro_rules! conversions {
+    ($($name:ident)*) => {
+        impl Config {
+            pub(super) fn subset(settings: ValidSettings) -> Self {
+                Self { $($name: settings.$name,)* }
+            }
+        }
+
+        /// Settings that `Config` lacks get their defaults.
+        impl From<Config> for ValidSettings {
+            fn from(config: Config) -> Self {
+                let mut settings = Self::default();
+                $(settings.$name = config.$name;)*
+                settings
+            }
+        }
+    };
+}
+
+conversions! {
+    listen advertise client_token tls data_dir cluster restart_grace place_grace_secs max_hold_secs
+    admin admin_secret_file log_format log_level threads end_with_stdin limits
+}
+
+impl Config {
+    /// Applies the defaults and validates the settings.
+    ///
+    /// # Errors
+    /// [`ConfigError`] names the invalid setting and the fix.
+    pub fn new(options: Options, secrets: Secrets) -> Result<Self, ConfigError> {
+        Settings::from(options).validate(secrets).map(Self::subset)
+    }
+
+    /// File descriptors that client connections must leave to the rest of the server.
+    #[must_use]
+    pub fn reserved_descriptors(&self) -> u64 {
+        ValidSettings::from(self.clone()).reserved_descriptors()
+    }
+}
+
+#[cfg(feature = "full")]
+impl Server {
+    /// Like [`Server::spawn`], for a [`Config`].
+    ///
+    /// # Errors
+    /// As for [`Server::spawn`].
+    pub async fn start(config: Config) -> Result<Self, StartError> {
+        Self::spawn(config.into()).await
+    }
+}
