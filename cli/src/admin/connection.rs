@@ -1,9 +1,8 @@
 //! Requests to the servers' admin API.
 
-use std::net::SocketAddr;
-
+use futures_util::future::join_all;
 use serde::Deserialize;
-use ticketing_admin_client::{AdminError, AdminSecret, reach, request};
+use ticketing_admin_client::{AdminClient, AdminError};
 use tokio::task::JoinSet;
 
 use crate::args::AdminAddresses;
@@ -15,12 +14,12 @@ use crate::runtime::runtime;
 const NOT_LEADER: u16 = 421;
 
 /// An admin address and its response or error.
-pub(crate) type Response<T> = (SocketAddr, Result<T, Failure>);
+pub(crate) type Response<T> = (AdminClient, Result<T, Failure>);
 
 impl AdminAddresses {
     /// Sends a request to the leader and returns the response body.
     pub(crate) fn request(&self, method: &str, path: &str) -> Result<String, Failure> {
-        let response = runtime()?.block_on(self.request_leader(method, path))?;
+        let response = block_on(self.request_leader(method, path))?;
         Ok(response.1)
     }
 
@@ -30,41 +29,23 @@ impl AdminAddresses {
         &self,
         path: &'static str,
     ) -> Result<Vec<Response<T>>, Failure> {
-        let secret = self.secret()?;
-        runtime()?.block_on(async {
-            let probes = self.addresses.iter().map(|&address| (address, tokio::spawn(reach(address))));
-            let mut probed = Vec::new();
-            for (address, reachable) in probes.collect::<Vec<_>>() {
-                probed.push((
-                    address,
-                    reachable.await.map_err(|error| Failure::system("admin request task failed", error))?,
-                ));
-            }
-            let requests = probed.into_iter().map(|(address, reachable)| {
-                let secret = secret.clone();
-                let response = async move {
-                    reachable?;
-                    request(address, secret.as_ref(), "GET", path).await
+        let servers = self.clients()?;
+        block_on(async {
+            let probes = join_all(servers.iter().map(AdminClient::reach)).await;
+            let get = async |(server, reachable): (AdminClient, Result<(), AdminError>)| {
+                let response = match reachable {
+                    Ok(()) => server.request("GET", path).await,
+                    Err(error) => Err(error),
                 };
-                (address, tokio::spawn(response))
-            });
-            let mut responses = Vec::new();
-            for (address, response) in requests.collect::<Vec<_>>() {
-                let response =
-                    response.await.map_err(|error| Failure::system("admin request task failed", error))?;
-                responses.push((
-                    address,
-                    response.map_err(|error| failure(&error)).and_then(|response| read(&response)),
-                ));
-            }
-            Ok(responses)
+                (server, response.map_err(|error| failure(&error)).and_then(|response| read(&response)))
+            };
+            Ok(join_all(servers.into_iter().zip(probes).map(get)).await)
         })
     }
 
-    /// Reads the admin secret, if one is configured.
-    pub(crate) fn secret(&self) -> Result<Option<AdminSecret>, Failure> {
-        let secret = self.secret_file.as_deref().map(AdminSecret::read).transpose();
-        secret.map_err(|problem| Failure::new(Exit::Usage, problem))
+    fn clients(&self) -> Result<Vec<AdminClient>, Failure> {
+        AdminClient::from_flags(&self.addresses, self.secret_file.as_deref(), self.admin_tls_ca.as_deref())
+            .map_err(|problem| Failure::new(Exit::Usage, problem))
     }
 
     /// Sends a request to the leader. Returns the leader's admin address and the response body.
@@ -72,23 +53,23 @@ impl AdminAddresses {
         &self,
         method: &str,
         path: &str,
-    ) -> Result<(SocketAddr, String), Failure> {
-        let secret = self.secret()?;
+    ) -> Result<(AdminClient, String), Failure> {
         let mut problem = None;
         // Try addresses in the order in which their probes complete, so a hung server delays nothing.
         let is_single = self.addresses.len() == 1;
-        let probe =
-            |&address| async move { (address, if is_single { Ok(()) } else { reach(address).await }) };
-        let mut probes = self.addresses.iter().map(probe).collect::<JoinSet<_>>();
+        let probe = |server: AdminClient| async move {
+            (if is_single { Ok(()) } else { server.reach().await }, server)
+        };
+        let mut probes = self.clients()?.into_iter().map(probe).collect::<JoinSet<_>>();
         while let Some(probed) = probes.join_next().await {
-            let (address, reachable) =
+            let (reachable, server) =
                 probed.map_err(|error| Failure::system("admin request task failed", error))?;
             if let Err(error) = reachable {
                 problem = problem.or(Some(error));
                 continue;
             }
-            match request(address, secret.as_ref(), method, path).await {
-                Ok(response) => return Ok((address, response)),
+            match server.request(method, path).await {
+                Ok(response) => return Ok((server, response)),
                 Err(error @ AdminError::Refused { status, .. }) if status != NOT_LEADER => {
                     return Err(failure(&error));
                 }
@@ -99,6 +80,14 @@ impl AdminAddresses {
         }
         Err(problem.as_ref().map_or_else(|| Failure::new(Exit::Usage, "no admin address given"), failure))
     }
+}
+
+/// Runs admin requests. A DNS lookup that has timed out does not delay the return.
+pub(crate) fn block_on<T>(requests: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    let runtime = runtime()?;
+    let outcome = runtime.block_on(requests);
+    runtime.shutdown_background();
+    outcome
 }
 
 /// Parses a JSON response.

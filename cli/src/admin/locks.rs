@@ -8,13 +8,12 @@ use serde_json::{Value, json};
 use ticketing_admin_client::escape;
 use ticketing_inputs::is_invisible;
 
-use crate::admin::connection::read;
+use crate::admin::connection::{block_on, read};
 use crate::args::{Ls, Release, Show, Sort};
 use crate::output::exit::Exit;
 use crate::output::failure::{Failure, print_result};
 use crate::output::time_format::{duration, since};
 use crate::output::{self, Format};
-use crate::runtime::runtime;
 
 /// `show` lists this many holders, and this many waiters.
 const MAX_SHOWN: usize = 10;
@@ -162,7 +161,7 @@ pub(crate) fn release(args: &Release, format: Format) -> Result<u8, Failure> {
     };
     let reason = escape(args.reason.as_deref().unwrap_or_default());
     let path = format!("{}?token={token}&reason={reason}", path_of(key));
-    let (server, _) = runtime()?.block_on(args.admin.request_leader("DELETE", &path))?;
+    let (server, _) = block_on(args.admin.request_leader("DELETE", &path))?;
     // The release has succeeded even if the lookup of the next holder fails.
     let next = match args.admin.request("GET", &path_of(key)).and_then(|response| read::<Lock>(&response)) {
         Ok(next) => Ok(Some(next)),

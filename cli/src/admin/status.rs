@@ -271,6 +271,8 @@ fn members(cluster: &Cluster, health: &[Health]) -> Table {
 
 #[cfg(test)]
 mod tests {
+    use ticketing_admin_client::AdminClient;
+
     use super::*;
 
     #[test]
@@ -287,7 +289,8 @@ mod tests {
                 "connections": { "open": 0 }, "locks": { "held": 0 }, "waiters": { "waiting": 0 },
                 "cluster": { "slot": "a", "role": "leader", "voters": voters, "upgrade_unfinished": is_unfinished },
             });
-            let page = render_text(&[("127.0.0.1:9225".parse().unwrap(), Ok(status))]);
+            let page =
+                render_text(&[(AdminClient::new("127.0.0.1:9225".parse().unwrap(), None), Ok(status))]);
             match expected {
                 Some(step) => assert!(page.contains(&format!("upgrade unfinished: {step}")), "{page}"),
                 None => assert!(!page.contains("warnings"), "{page}"),

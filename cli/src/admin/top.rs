@@ -1,19 +1,16 @@
 //! `ticketing top`: periodically shows grant rates and the most contended locks.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use ticketing_admin_client::request;
 use tokio::time::{Instant, sleep};
 
-use crate::admin::connection::read;
+use crate::admin::connection::{block_on, read};
 use crate::admin::locks::{Page, table};
 use crate::args::Top;
 use crate::output::exit::Exit;
 use crate::output::failure::{Failure, print_result};
 use crate::output::{self, Format};
-use crate::runtime::runtime;
 
 /// ANSI sequence: move the cursor home and clear the screen.
 const CLEAR: &str = "\u{1b}[H\u{1b}[J";
@@ -26,10 +23,10 @@ const COUNTERS: [(&str, &str); 3] = [
 ];
 
 /// A sample of one server's counters.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 struct Counters {
     at: Instant,
-    server: SocketAddr,
+    server: String,
     totals: [f64; COUNTERS.len()],
 }
 
@@ -42,7 +39,7 @@ struct Snapshot {
 
 /// Refreshes until interrupted or until `--count` is reached. Returns the exit code.
 pub(crate) fn run(args: &Top, format: Format) -> Result<u8, Failure> {
-    runtime()?.block_on(async {
+    block_on(async {
         let path = format!("/locks?sort=queue&limit={}", args.limit);
         let mut before: Option<Counters> = None;
         let mut left = args.count;
@@ -50,8 +47,9 @@ pub(crate) fn run(args: &Top, format: Format) -> Result<u8, Failure> {
             match take_snapshot(args, &path).await {
                 // Counters are per node, so no rate is computed across a leader change.
                 Ok(now) => {
-                    let earlier =
-                        before.replace(now.counters).filter(|before| before.server == now.counters.server);
+                    let earlier = before
+                        .replace(now.counters.clone())
+                        .filter(|before| before.server == now.counters.server);
                     if let Some(before) = earlier {
                         now.print(now.counters.rates(&before), format)?;
                         left = left.map(|left| left - 1);
@@ -74,18 +72,17 @@ pub(crate) fn run(args: &Top, format: Format) -> Result<u8, Failure> {
 
 async fn take_snapshot(args: &Top, path: &str) -> Result<Snapshot, Failure> {
     let (server, locks) = args.admin.request_leader("GET", path).await?;
-    let secret = args.admin.secret()?;
     let get = async |path| {
-        let response = request(server, secret.as_ref(), "GET", path).await;
+        let response = server.request("GET", path).await;
         response.map_err(|error| Failure::new(Exit::NotConnected, error.to_string()))
     };
-    let counters = Counters::at(server, &get("/metrics").await?);
+    let counters = Counters::at(server.to_string(), &get("/metrics").await?);
     Ok(Snapshot { counters, status: read(&get("/status").await?)?, locks })
 }
 
 impl Snapshot {
     fn print(&self, rates: [f64; COUNTERS.len()], format: Format) -> Result<(), Failure> {
-        let server = self.counters.server;
+        let server = &self.counters.server;
         match format {
             Format::Human => print_result(&format!(
                 "{CLEAR}{}",
@@ -99,7 +96,7 @@ impl Snapshot {
 }
 
 impl Counters {
-    fn at(server: SocketAddr, metrics: &str) -> Self {
+    fn at(server: String, metrics: &str) -> Self {
         let total = |(metric, _): (&str, &str)| {
             let value =
                 metrics.lines().find_map(|line| line.strip_prefix(metric)?.strip_prefix(' ')?.parse().ok());
@@ -115,7 +112,7 @@ impl Counters {
     }
 }
 
-fn render_text(server: SocketAddr, status: &Value, rates: [f64; COUNTERS.len()], page: &Page) -> String {
+fn render_text(server: &str, status: &Value, rates: [f64; COUNTERS.len()], page: &Page) -> String {
     let rates = COUNTERS.iter().zip(rates).map(|((_, name), rate)| format!("{name} {rate:.0}/s"));
     format!(
         "{server}   held {}   waiting {}   clients {}   {}\n\n{}",
@@ -127,10 +124,10 @@ fn render_text(server: SocketAddr, status: &Value, rates: [f64; COUNTERS.len()],
     )
 }
 
-fn render_json(server: SocketAddr, status: &Value, rates: [f64; COUNTERS.len()], locks: &Value) -> Value {
+fn render_json(server: &str, status: &Value, rates: [f64; COUNTERS.len()], locks: &Value) -> Value {
     let [granted, released, expired] = rates.map(|rate| (rate * 10.0).round() / 10.0);
     json!({
-        "admin": server.to_string(),
+        "admin": server,
         "held": status["locks"]["held"],
         "waiting": status["waiters"]["waiting"],
         "clients": status["connections"]["open"],

@@ -1,18 +1,18 @@
 //! Operator commands, which use the servers' admin API.
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use ticketing_inputs::AdminUrl;
 
 use crate::args::duration;
 
 /// Admin API addresses and credentials.
 #[derive(Args, Debug)]
 pub(crate) struct AdminAddresses {
-    /// Admin address (IP:PORT) of a local server. For a cluster, the leader's address or a
-    /// comma-separated list of all members.
+    /// Admin address of a server: `HOST:PORT`, or the `https://` URL of a proxy. For a cluster, the
+    /// leader's address or a comma-separated list of all members.
     #[arg(
         long = "admin",
         value_name = "ADDR",
@@ -20,7 +20,7 @@ pub(crate) struct AdminAddresses {
         default_value = "127.0.0.1:9225",
         value_delimiter = ','
     )]
-    pub(crate) addresses: Vec<SocketAddr>,
+    pub(crate) addresses: Vec<AdminUrl>,
 
     /// File whose first line is the admin secret.
     // An explicit ID, because the field name would collide with the global --secret-file.
@@ -31,6 +31,10 @@ pub(crate) struct AdminAddresses {
         env = "TICKETING_ADMIN_SECRET_FILE"
     )]
     pub(crate) secret_file: Option<PathBuf>,
+
+    /// CA certificates (PEM) for verifying an `https://` admin address, instead of the system's.
+    #[arg(long, value_name = "FILE", env = "TICKETING_ADMIN_TLS_CA")]
+    pub(crate) admin_tls_ca: Option<PathBuf>,
 }
 
 /// List held locks with their holder, age and number of waiters.

@@ -243,6 +243,26 @@ fn server_binary_accepts_an_admin_address_list() {
     assert!(String::from_utf8_lossy(&rejected.stderr).contains("TICKETING_ADMIN"), "{rejected:?}");
 }
 
+#[test]
+fn both_binaries_accept_host_names_and_urls() {
+    let server = Server::builder().admin().start();
+    let host = format!("localhost:{}", server.admin_addr().port());
+    for (flags, error) in [
+        (format!("--admin {host}"), None),
+        (format!("--admin http://{host}/"), None),
+        (format!("--admin https://{host} --admin-tls-ca missing.pem"), Some("--admin-tls-ca missing.pem")),
+        ("--admin localhost".to_owned(), Some("expected HOST:PORT or a URL")),
+    ] {
+        let listed = bare().arg("ls").run_with(flags.split(' ')).expect(error.map_or(0, |_| 64));
+        let mut status = Command::new(binary("ticketing-server", "ticketing-server"));
+        let status = status.arg("status").args(flags.split(' ')).output().unwrap();
+        assert_eq!(status.status.success(), error.is_none(), "{status:?}");
+        for message in [&*listed.stderr, &String::from_utf8_lossy(&status.stderr)] {
+            assert!(message.contains(error.unwrap_or_default()), "{message}");
+        }
+    }
+}
+
 /// Starts an admin endpoint that accepts connections and never responds. Returns its address and
 /// the request lines that it receives.
 fn hung_admin() -> (SocketAddr, Receiver<String>) {
