@@ -12,8 +12,28 @@ use crate::{cargo, nextest, paths};
 /// The chaos tests that need the servers of [`RELEASES`], as a nextest filterset.
 pub(crate) const UPGRADE_TESTS: &str = "binary(=chaos) & test(upgrade::)";
 
-/// The crates with a stable Rust API.
-const PUBLIC_CRATES: [&str; 3] = ["ticketing", "ticketing-protocol", "ticketing-server"];
+/// The crates with a stable Rust API, and the optional features that are part of it.
+const PUBLIC_CRATES: [(&str, &[&str]); 3] = [
+    ("ticketing", &["fencing-mysql", "fencing-postgres", "fencing-sqlite"]),
+    ("ticketing-protocol", &[]),
+    ("ticketing-server", &[]),
+];
+
+/// The types of internal crates that the API of `ticketing-server` exposes, directly or through each other.
+/// cargo-semver-checks does not follow a type into another crate.
+const EXPOSED_TYPES: [(&str, &str); 4] = [
+    (
+        "ticketing-cluster",
+        "BadRoundTrip BadSlots DataDirError NodeId Slot Slots StartError StateDirError Timing",
+    ),
+    ("ticketing-engine", "Limits"),
+    ("ticketing-inputs", "Invisible"),
+    (
+        "ticketing-peer",
+        "ClusterId Config FileError Limits PairError PeerCertificates PeerTls PeerTlsError PeerTlsFiles \
+         Secret SecretTooShort",
+    ),
+];
 
 struct Release {
     commit: &'static str,
@@ -65,11 +85,39 @@ pub(crate) fn upgrade() -> Result<()> {
 pub(crate) fn semver() -> Result<()> {
     cargo::install_plugin("semver-checks")?;
     let [.., latest] = &RELEASES;
-    // By default, 0.1 to 0.2 counts as a major release, which would allow every change.
-    let mut check = cargo::plugin("semver-checks", &["--release-type", "minor", "--default-features"])?;
-    check.args(PUBLIC_CRATES.iter().flat_map(|name| ["--package", name]));
-    cargo::reuse_allocator(&mut check)?;
-    cargo::run(check.arg("--baseline-root").arg(latest.export()?))
+    let baseline = latest.export()?;
+    let check = |name: &str| -> Result<Command> {
+        // By default, 0.1 to 0.2 counts as a major release, which would allow every change.
+        let mut check = cargo::plugin("semver-checks", &["--release-type", "minor", "--default-features"])?;
+        check.args(["--package", name]).arg("--baseline-root").arg(&baseline);
+        cargo::reuse_allocator(&mut check)?;
+        Ok(check)
+    };
+    for (name, features) in PUBLIC_CRATES {
+        cargo::run(check(name)?.args(features.iter().flat_map(|feature| ["--features", feature])))?;
+    }
+    for (name, types) in EXPOSED_TYPES {
+        let output = check(name)?.args(["--color", "never"]).stderr(Stdio::inherit()).output()?;
+        let report = String::from_utf8_lossy(&output.stdout);
+        ensure!(
+            output.status.success() || changes(&report).next().is_some(),
+            "cannot check {name}:\n{report}"
+        );
+        let breaking = changes(&report).filter(|change| mentions(change, types)).collect::<Vec<_>>();
+        ensure!(breaking.is_empty(), "{name} changed a type that is exposed: {breaking:#?}\n{report}");
+    }
+    Ok(())
+}
+
+/// The lines of a cargo-semver-checks report that each describe one breaking change.
+fn changes(report: &str) -> impl Iterator<Item = &str> {
+    report.split("Failed in:\n").skip(1).flat_map(|list| list.lines().take_while(|line| !line.is_empty()))
+}
+
+fn mentions(change: &str, types: &str) -> bool {
+    change
+        .split(|letter: char| !letter.is_alphanumeric())
+        .any(|word| types.split(' ').any(|name| name == word))
 }
 
 impl Release {
