@@ -9,8 +9,10 @@ use crate::{cargo, paths, tools};
 
 const SDK: &str = "bindings/go";
 
-/// Modules that only `test --all` tests.
-const INTEGRATIONS: [&str; 3] = ["bindings/go/gocron", "bindings/go/goose", "bindings/go/linearizability"];
+/// The modules that are released with the SDK. Only `test --all` runs their tests.
+const ADAPTERS: [&str; 2] = ["bindings/go/gocron", "bindings/go/goose"];
+
+const LINEARIZABILITY: &str = "bindings/go/linearizability";
 
 /// Modules that other suites run.
 const OTHER_MODULES: [&str; 4] = [
@@ -74,15 +76,14 @@ pub(crate) fn test() -> Result<()> {
 
 /// Runs the linters, and the tests that build programs outside the clone.
 pub(crate) fn check() -> Result<()> {
-    lint(SDK)?;
-    lint("tests/application/go")?;
+    [SDK, "tests/application/go"].into_iter().chain(ADAPTERS).try_for_each(lint)?;
     cargo::run(&mut command(SDK, &["test", "-count=1", "./internal/installation"])?)
 }
 
-/// Lints the modules that depend on the SDK, and tests the integrations.
+/// Lints the remaining modules, and tests the integrations.
 pub(crate) fn test_integrations() -> Result<()> {
-    INTEGRATIONS.into_iter().chain(OTHER_MODULES).try_for_each(lint)?;
-    INTEGRATIONS.into_iter().try_for_each(|module| {
+    OTHER_MODULES.into_iter().chain([LINEARIZABILITY]).try_for_each(lint)?;
+    ADAPTERS.into_iter().chain([LINEARIZABILITY]).try_for_each(|module| {
         cargo::run(command(module, &["test", "-count=1", "./..."])?.env("GOMAXPROCS", PROCESSORS))
     })
 }

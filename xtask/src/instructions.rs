@@ -24,12 +24,10 @@ const PARTS: [(&str, u64); 4] = [("codec", 20_000), ("engine", 20_000), ("sessio
 
 /// Compares the counts with the baseline.
 pub(crate) fn compare() -> Result<()> {
+    require()?;
     let (expected, found) = (fs::read_to_string(expected())?, count()?);
     print!("{found}");
-    if expected.lines().next() != found.lines().next() {
-        println!("{EXPECTED} was recorded with another compiler and is not comparable");
-        return Ok(());
-    }
+    ensure!(expected.lines().count() == found.lines().count(), "{EXPECTED} must have one line per part");
     let mut changes = String::new();
     for (before, now) in expected.lines().zip(found.lines()).skip(1) {
         let ((part, before), (_, now)) = (figure(before)?, figure(now)?);
@@ -52,10 +50,20 @@ pub(crate) fn write() -> Result<()> {
     Ok(fs::write(expected(), found)?)
 }
 
-/// Fails on unsupported platforms and without valgrind.
+/// Fails on unsupported platforms, without valgrind, and with another compiler than the baseline's.
 pub(crate) fn require() -> Result<()> {
     ensure!(cfg!(all(target_os = "linux", target_arch = "x86_64")), "requires Linux on x86-64");
+    let baseline = fs::read_to_string(expected())?;
+    ensure!(
+        baseline.starts_with(&compiler()?),
+        "requires {}, or a new baseline (cargo xtask instructions --write)",
+        baseline.lines().next().unwrap_or(EXPECTED)
+    );
     tools::require(&["valgrind"])
+}
+
+fn compiler() -> Result<String> {
+    Ok(String::from_utf8(cargo::output(Command::new("rustc").arg("--version"))?)?)
 }
 
 fn expected() -> PathBuf {
@@ -68,7 +76,7 @@ fn count() -> Result<String> {
     // The variable overrides the profile, and an incremental build inlines less.
     cargo::run(build.env("CARGO_INCREMENTAL", "0"))?;
     let program = paths::target("instructions")?.join(PACKAGE);
-    let mut text = String::from_utf8(cargo::output(Command::new("rustc").arg("--version"))?)?;
+    let mut text = compiler()?;
     for (part, times) in PARTS {
         let once = instructions(&program, part, times)?;
         let thrice = instructions(&program, part, 3 * times)?;

@@ -1,10 +1,12 @@
 //! Maven, and the SDKs for the JVM.
 
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::{env, fs};
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::{cargo, paths};
+use crate::{cargo, conda, paths};
 
 const PROJECT: &str = "bindings/java";
 const MIN_VERSION: u32 = 17;
@@ -12,6 +14,10 @@ const MIN_VERSION: u32 = 17;
 /// Selects the Spring Boot starter and the modules that it needs.
 const SPRING: [&str; 5] =
     ["--activate-profiles", "spring", "--projects", "spring-boot-starter", "--also-make"];
+
+/// A JDK with virtual threads.
+const NEW_JDK: conda::Program =
+    conda::Program { name: "javac", package: "openjdk>=21", probe: &["--release", "21", "--version"] };
 
 /// Fails unless a supported JDK and Maven are installed.
 pub(crate) fn require() -> Result<()> {
@@ -28,10 +34,10 @@ fn major(version: &str) -> Option<u32> {
     version.split(|it: char| !it.is_ascii_digit()).find(|digits| !digits.is_empty())?.parse().ok()
 }
 
-/// Compiles the modules, their tests and the services of the application test.
+/// Compiles the modules, the Spring Boot starter, their tests and the services of the application test.
 /// Any warning of `javac -Xlint:all` is an error.
 pub(crate) fn prepare() -> Result<()> {
-    cargo::run(maven()?.args(["--quiet", "package", "-DskipTests", "-Papplication"]))
+    cargo::run(maven()?.args(["--quiet", "package", "-DskipTests", "-Papplication,spring"]))
 }
 
 /// Checks the formatting of every module.
@@ -43,6 +49,30 @@ pub(crate) fn check() -> Result<()> {
 /// real-time tests run, so this names the goals, for every module except the parent.
 pub(crate) fn test() -> Result<()> {
     cargo::run(maven()?.args(["--projects", "!.", "jar:jar", "surefire:test"]))
+}
+
+/// Fails unless [`test_on_new_jdk`] can run.
+pub(crate) fn require_new_jdk() -> Result<()> {
+    require()?;
+    installed_new_javac().map_or_else(|| NEW_JDK.require(), |_| Ok(()))
+}
+
+/// Runs the tests that an older JDK skips.
+pub(crate) fn test_on_new_jdk() -> Result<()> {
+    let javac = installed_new_javac().map_or_else(|| NEW_JDK.install(), Ok)?;
+    cargo::build_all(&[])?;
+    let mut tests = maven()?;
+    tests.args(["package", "--projects", "tests", "--also-make", "-Dtest=ProcessTest#*VirtualThreads"]);
+    tests.arg("-Dsurefire.failIfNoSpecifiedTests=false");
+    cargo::run(tests.arg(format!("-Djvm={}", javac.with_file_name("java").display())))
+}
+
+fn installed_new_javac() -> Option<PathBuf> {
+    let path = env::var_os("PATH").unwrap_or_default();
+    let system =
+        fs::read_dir("/usr/lib/jvm").into_iter().flatten().flatten().map(|jdk| jdk.path().join("bin"));
+    let mut compilers = env::split_paths(&path).chain(system).map(|directory| directory.join("javac"));
+    compilers.find(|javac| NEW_JDK.works(javac))
 }
 
 /// [`prepare`] for the Spring Boot starter.

@@ -1,19 +1,25 @@
 //! Formatters and linters.
 
+use std::ffi::OsStr;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
 
 use crate::report::Report;
-use crate::{cargo, fencing, paths, python, simulation, tools};
+use crate::{cargo, conda, fencing, node, paths, python, simulation, tools, version};
 
 /// Packages outside the workspace that depend on the client.
-const EXTERNAL_MANIFESTS: [&str; 3] =
+pub(crate) const EXTERNAL_MANIFESTS: [&str; 3] =
     ["examples/seat-sale/shops/rust/Cargo.toml", "protocol/fuzz/Cargo.toml", fencing::RUST];
+
+const OXLINT: &str = "oxlint@1.99.0";
+
+const FENCING_FEATURES: &str = "ticketing/fencing-mysql,ticketing/fencing-postgres,ticketing/fencing-sqlite";
 
 /// The checks that compile nothing.
 pub(crate) fn quick(report: &mut Report) {
     report.step("lock-files", lock_files);
+    report.step_if("version", version::require(), version::check);
     report.step_if("rustfmt", cargo::require_component("fmt", "rustfmt"), || {
         cargo::run(&mut cargo::command(["fmt", "--all", "--check"]))
     });
@@ -21,18 +27,35 @@ pub(crate) fn quick(report: &mut Report) {
     report.step_if("ruff", python::require(), || {
         cargo::run(python::tool("ruff")?.args(["check", "--no-cache"]))
     });
+    report.step_if("oxlint", node::require(), || run("npx", &["--yes", OXLINT, "--deny-warnings"]));
+    report.step_if("rubocop", tools::require(&["rubocop"]), || {
+        run("rubocop", &["--lint", "--cache=false", "bindings/uniffi/ruby", "tests/application/ruby"])
+    });
     report.step_if("links", python::require(), || {
         let flags = ["--offline", "--include-fragments", "--no-progress", "--extensions", "md"];
         cargo::run(python::tool("lychee")?.args(flags).args([".", ".github"]))
     });
     report.step_if("shellcheck", tools::require(&["shellcheck"]), || {
         let script = "shellcheck .ci/run tests/manual/*.sh tests/application/cli/*.sh \
-                      deploy/*/*.sh deploy/debian/post* deploy/debian/prerm";
-        cargo::run(Command::new("sh").args(["-c", script]).current_dir(paths::root()))
+                      bindings/go/scripts/*.sh deploy/*/*.sh deploy/debian/post* deploy/debian/prerm";
+        run("sh", &["-c", script])
     });
 }
 
-/// Lints all Rust code, including tests and the code behind the `seeded-faults` features.
+/// Validates the GitHub workflows and the Compose file.
+pub(crate) fn configuration(report: &mut Report) {
+    let compose = ["--file", "deploy/docker/compose.yaml", "--profile", "init", "config", "--quiet"];
+    for (name, args) in [("actionlint", &[][..]), ("docker-compose", &compose)] {
+        let program = conda::Program { name, package: name, probe: &["--version"] };
+        report.step_if(name, program.require(), || run(program.install()?, args));
+    }
+}
+
+fn run(program: impl AsRef<OsStr>, args: &[&str]) -> Result<()> {
+    cargo::run(Command::new(program).args(args).current_dir(paths::root()))
+}
+
+/// Lints all Rust code, including tests and the code behind the `seeded-faults` and `fencing-*` features.
 pub(crate) fn clippy(report: &mut Report) {
     report.step_if("clippy", cargo::require_component("clippy", "clippy"), || {
         // `--all-targets` omits the targets with `test = false`.
@@ -41,13 +64,15 @@ pub(crate) fn clippy(report: &mut Report) {
                 cargo::command(["clippy", "--workspace", "--features", simulation::SEEDED_FAULTS]);
             cargo::run(clippy.args(targets).args(["--", "-D", "warnings"]))?;
         }
-        Ok(())
+        let mut clippy = cargo::command(["clippy", "--package", "ticketing", "--features", FENCING_FEATURES]);
+        cargo::run(clippy.args(["--", "-D", "warnings"]))
     });
 }
 
 /// Builds the API documentation, which checks its links.
 pub(crate) fn rustdoc() -> Result<()> {
-    cargo::run(cargo::command(["doc", "--workspace", "--no-deps"]).env("RUSTDOCFLAGS", "-D warnings"))
+    let mut doc = cargo::command(["doc", "--workspace", "--no-deps", "--features", FENCING_FEATURES]);
+    cargo::run(doc.env("RUSTDOCFLAGS", "-D warnings"))
 }
 
 /// A new dependency of the client must also appear in the lock files of these packages.

@@ -7,6 +7,7 @@ mod application;
 mod cargo;
 mod compare;
 mod compatibility;
+mod conda;
 mod conformance;
 mod demo;
 mod deploy;
@@ -32,6 +33,7 @@ mod suite;
 mod test;
 mod tools;
 mod uniffi;
+mod version;
 mod waiting_room;
 
 use std::process::ExitCode;
@@ -130,6 +132,12 @@ enum Task {
         /// The scripts to run [default: all].
         parts: Vec<manual::Part>,
     },
+    /// Set the release version in every manifest, lock file and installation command.
+    Version {
+        /// The new version.
+        #[arg(value_name = "X.Y.Z")]
+        version: String,
+    },
     /// Run the fuzz targets of the wire protocol (requires cargo-fuzz).
     Fuzz {
         /// Seconds per target.
@@ -164,6 +172,7 @@ fn main() -> Result<ExitCode> {
             node::write_types()?;
         }
         Task::Bindings => uniffi::generate()?,
+        Task::Version { version } => version::set(&version)?,
         Task::Fuzz { secs } => fuzz::run(secs)?,
     }
     Ok(ExitCode::SUCCESS)

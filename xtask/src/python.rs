@@ -2,12 +2,12 @@
 
 use std::env::consts::EXE_SUFFIX;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, bail};
 
-use crate::{cargo, paths};
+use crate::{cargo, conda, paths};
 
 const PACKAGE: &str = "bindings/python";
 
@@ -19,6 +19,14 @@ pub(crate) const TEST_VENV: &str = "python";
 
 /// The tests that run type checkers and build tools.
 const STATIC_TESTS: [&str; 2] = ["tests/test_types.py", "tests/test_package.py"];
+
+/// A Python whose `sqlite3` has the `autocommit` attribute.
+pub(crate) const NEW: conda::Program = conda::Program {
+    name: "python3",
+    // The pinned drivers may have no wheels for a later version.
+    package: "python>=3.12,<3.16",
+    probe: &["-c", "import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 12))"],
+};
 
 /// Fails unless a suitable Python is installed.
 pub(crate) fn require() -> Result<()> {
@@ -49,6 +57,30 @@ pub(crate) fn test() -> Result<()> {
     tests.args(STATIC_TESTS.iter().flat_map(|file| ["--ignore", file]));
     // Most of them wait for leases and timeouts, not for the CPU.
     cargo::run(tests.args(["--numprocesses", "4"]))
+}
+
+/// Runs the fencing tests that an older Python skips, with the same wheel.
+pub(crate) fn test_on_new_python() -> Result<()> {
+    cargo::build_all(&[])?;
+    prepare()?;
+    let venv = Venv::new("new-python")?;
+    venv.create(NEW.install()?)?;
+    let imports =
+        ["pytest", "uvloop", "sqlalchemy", "psycopg[binary]", "psycopg2-binary", "pymysql", "trustme"];
+    let pins = fs::read_to_string(paths::root().join(TEST_REQUIREMENTS))?;
+    let is_imported = |pin: &&str| pin.split_once("==").is_some_and(|(name, _)| imports.contains(&name));
+    cargo::run(venv.pip_install().args(pins.lines().filter(is_imported)))?;
+    venv.install_wheel(&Venv::new(TEST_VENV)?.wheel()?)?;
+    let mut tests = venv.command("python");
+    tests.args([
+        "-m",
+        "pytest",
+        "--quiet",
+        "tests/test_fencing.py",
+        "-k",
+        "sqlite or an_autocommit_connection",
+    ]);
+    cargo::run(tests.current_dir(paths::root().join(PACKAGE)).env("TICKETING_BIN_DIR", paths::debug()?))
 }
 
 /// pytest in the environment of [`prepare`], started in the SDK's directory.
@@ -97,11 +129,16 @@ impl Venv {
 
     /// Creates the environment if needed, and installs a requirements file of the workspace.
     pub(crate) fn install(&self, requirements: &str) -> Result<()> {
+        self.create(interpreter()?)?;
+        cargo::run(self.pip_install().args(["--requirement", requirements]))
+    }
+
+    fn create(&self, python: impl AsRef<Path>) -> Result<()> {
         if !self.program("python").exists() {
-            let mut create = Command::new(interpreter()?);
+            let mut create = Command::new(python.as_ref());
             cargo::run(create.args(["-m", "venv"]).arg(self.root.join("venv")).stdin(Stdio::null()))?;
         }
-        cargo::run(self.pip_install().args(["--requirement", requirements]))
+        Ok(())
     }
 
     /// Also builds the SDK's wheel in a Cargo profile and installs it. `requirements` must include maturin.
@@ -113,9 +150,11 @@ impl Venv {
         build.args(["build", "--quiet", "--locked", "--profile", profile, "--out"]).arg(&wheels);
         cargo::clear_package_variables(build.current_dir(paths::root().join(PACKAGE)));
         cargo::run(build.env("CARGO_TARGET_DIR", paths::target("")?))?;
-        cargo::run(
-            self.pip_install().args(["--no-index", "--no-deps", "--force-reinstall"]).arg(self.wheel()?),
-        )
+        self.install_wheel(&self.wheel()?)
+    }
+
+    fn install_wheel(&self, wheel: &Path) -> Result<()> {
+        cargo::run(self.pip_install().args(["--no-index", "--no-deps", "--force-reinstall"]).arg(wheel))
     }
 
     fn pip_install(&self) -> Command {

@@ -4,13 +4,13 @@
 
 use std::process::ExitCode;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use crate::report::Report;
 use crate::suite::{self, Suite};
 use crate::{
-    application, cargo, compatibility, conformance, deploy, docs, instructions, lint, manual, nextest, paths,
-    simulation, tools,
+    application, cargo, compatibility, conformance, deploy, docs, instructions, java, lint, manual, nextest,
+    paths, python, simulation, tools,
 };
 
 /// How much is tested. Each tier includes the previous one.
@@ -51,7 +51,9 @@ fn ci(report: &mut Report) {
     let sdks = available(report, &Suite::SDKS);
     let checks = available(report, &Suite::STATIC);
     report.step("build-sdks", || prepare(&sdks));
-    report.step("check-sdks", || run_suites(&checks, has_c.then_some(C_COMPILER_TESTS)));
+    report.step_if("check-sdks", require_any(checks.len() + usize::from(has_c)), || {
+        run_suites(&checks, has_c.then_some(C_COMPILER_TESTS))
+    });
     let c_tests = if has_c { format!("(binary(=c) - {C_COMPILER_TESTS})") } else { "none()".to_owned() };
     report.step("sdks", || {
         conformance::clear_results()?;
@@ -75,10 +77,13 @@ fn remaining(report: &mut Report) {
     application(report, "application-long", Some(application::LONG_FORM_EVENTS));
     let suites = available(report, &Suite::OTHERS);
     report.step("build-integrations", || prepare(&suites));
-    report.step("integrations", || run_suites(&suites, None));
+    report.step_if("integrations", require_any(suites.len()), || run_suites(&suites, None));
+    report.step_if("new-jdk", java::require_new_jdk(), java::test_on_new_jdk);
+    report.step_if("new-python", python::require().and(python::NEW.require()), python::test_on_new_python);
     report.step_if("upgrade", compatibility::require(), compatibility::upgrade);
     report.step_if("semver", compatibility::require(), compatibility::semver);
     report.step("rustdoc", lint::rustdoc);
+    lint::configuration(report);
     report.step_if("deploy", deploy::require(), deploy::check);
     manual::steps(report);
     report.step_if("instructions", instructions::require(), instructions::compare);
@@ -145,6 +150,11 @@ fn available(report: &mut Report, suites: &[Suite]) -> Vec<Suite> {
     suites.iter().copied().filter(|suite| report.require(suite.name(), suite.require())).collect()
 }
 
+fn require_any(suites: usize) -> Result<()> {
+    ensure!(suites > 0, "all of its suites were skipped");
+    Ok(())
+}
+
 fn prepare(suites: &[Suite]) -> Result<()> {
     cargo::build_all(&[])?;
     suites.iter().try_for_each(|suite| suite.prepare())
@@ -154,9 +164,6 @@ fn prepare(suites: &[Suite]) -> Result<()> {
 fn run_suites(suites: &[Suite], extra: Option<&str>) -> Result<()> {
     let filters = suites.iter().map(|suite| format!("test(=suites::{})", suite.name()));
     let filterset = filters.chain(extra.map(str::to_owned)).collect::<Vec<_>>().join(" | ");
-    if filterset.is_empty() {
-        return Ok(());
-    }
     let targets = ["--test", "repository", "--test", "c", "--test", "conformance"];
     let mut tests = nextest::command(&targets, "all", &filterset)?;
     cargo::run(tests.env(suite::PREPARED, "1").env("TICKETING_C_LIBS", paths::debug()?))

@@ -30,6 +30,7 @@ pub(crate) const FOR_CI: Tools = &[
     ("mvn", "maven"),
     (DATABASES[0], "postgresql"),
     ("shellcheck", "shellcheck"),
+    ("rubocop", "rubocop"),
 ];
 
 /// For the remaining faults, databases, examples, the status page and packaging.

@@ -1,0 +1,9 @@
+# `cargo xtask check` runs only the Lint department.
+AllCops:
+  TargetRubyVersion: 3.1
+  NewCops: disable
+  SuggestExtensions: false
+
+# Minitest's assertions take no parentheses.
+Lint/AmbiguousBlockAssociation:
+  Exclude: ['**/test/*']
