@@ -7,12 +7,13 @@ on:
   schedule:
     - cron: "17 3 * * *"
   workflow_dispatch:
+  workflow_call:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
+  group: ci-${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
@@ -25,7 +26,7 @@ jobs:
       - uses: Swatinem/rust-cache@v2
       - run: cargo test --locked
 
-  # `.ci/run` for every change. Nightly and on request, every suite.
+  # `.ci/run` for every change. Nightly, on request and for a release, every suite.
   ci:
     runs-on: ubuntu-latest
     container:
@@ -52,7 +53,47 @@ jobs:
       - uses: taiki-e/install-action@v2
         with:
           tool: cargo-nextest,cargo-semver-checks
-      - run: .ci/run ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '--all' || '' }}
+      # Installs what Debian lacks, such as a newer JDK and Python.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - run: .ci/run ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag') && '--all' || '' }}
+
+  # The tests that Debian's JDK and Python skip.
+  new-runtimes:
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+      - uses: Swatinem/rust-cache@v2
+      - uses: actions/setup-java@v4
+        with:
+          distribution: temurin
+          java-version: 21
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.14"
+      - run: cargo xtask test --all --strict --only new-jdk,new-python
+
+  # The client's unit tests, the binaries, and linking the library into Go. The other suites need Linux.
+  macos:
+    runs-on: macos-latest
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+      - uses: Swatinem/rust-cache@v2
+      - uses: actions/setup-go@v5
+        with:
+          go-version: "1.26"
+          cache: false
+      - run: cargo test --locked --lib --package ticketing --package ticketing-protocol
+      - run: cargo build --locked --package ticketing-server --package ticketing-cli --package ticketing-c
+      - run: deploy/release/try.sh target/debug
+      - run: make -C bindings/go LIBS="$PWD/target/debug"
+      - run: go test -C bindings/go ./ticketingtest
+        env:
+          TICKETING_SERVER_BIN: ${{ github.workspace }}/target/debug/ticketing-server
 
   # A smoke test of the binaries. The test suites need Unix signals and network namespaces.
   windows:

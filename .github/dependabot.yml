@@ -1,0 +1,38 @@
+# One pull request per ecosystem and month for compatible updates.
+version: 2
+updates:
+  - package-ecosystem: cargo
+    directories: [/, /protocol/fuzz, /tests/fencing/rust, /examples/seat-sale/shops/rust]
+    schedule: { interval: monthly }
+    groups:
+      cargo: { update-types: [minor, patch] }
+  - package-ecosystem: gomod
+    directories: ["/bindings/go/**", "/tests/application/*", /bench/compare/go, /examples/seat-sale/shops/go]
+    schedule: { interval: monthly }
+    groups:
+      gomod: { update-types: [minor, patch] }
+  - package-ecosystem: maven
+    directories: [/bindings/java]
+    schedule: { interval: monthly }
+    groups:
+      maven: { update-types: [minor, patch] }
+  - package-ecosystem: npm
+    directories: [/bindings/node, /tests/fencing/node, /tests/status-page, /examples/seat-sale/shops/node]
+    schedule: { interval: monthly }
+    groups:
+      npm: { update-types: [minor, patch] }
+  - package-ecosystem: pip
+    directories: [/bindings/python, /xtask, /tests/admin-api, /bench/compare, "/examples/*"]
+    schedule: { interval: monthly }
+    groups:
+      pip: { update-types: [minor, patch] }
+  - package-ecosystem: docker
+    directories: [/deploy/docker]
+    schedule: { interval: monthly }
+    groups:
+      docker: { update-types: [minor, patch] }
+  - package-ecosystem: github-actions
+    directories: [/]
+    schedule: { interval: monthly }
+    groups:
+      github-actions: { update-types: [minor, patch] }
