@@ -94,56 +94,28 @@ macro_rules! fault {
     };
 }
 
-mod admission;
-mod bytes;
-mod check;
-mod claim;
+mod collections;
 mod config;
-mod connections;
-mod decide;
-mod decider;
-mod election;
 mod engine;
-mod epoch;
-mod extend;
 #[cfg(feature = "seeded-faults")]
 pub mod fault;
-mod grant;
-mod hash;
-mod inspect;
 mod invariant;
-mod key_arena;
-mod late_grants;
-mod lease;
-mod locks;
-mod observers;
-mod occupancy;
-mod pipeline;
-mod queue;
-pub mod record;
-mod renew;
-mod replica;
-mod reservation;
-mod restore;
-mod small_map;
-mod store;
-mod table;
-mod tombstones;
-mod transitions;
+mod replication;
+mod requests;
+mod state;
 mod types;
-mod unreplicated;
-mod waiters;
 
 pub use config::{Config, Limits};
-pub use decider::Decider;
+pub use engine::decider::Decider;
+pub use engine::inspect::{HeldKey, Holding, Waiting};
 pub use engine::{Engine, Stats};
-pub use epoch::{BatchOutcome, Epoch};
-pub use inspect::{HeldKey, Holding, Waiting};
-pub use pipeline::Batch;
-pub use replica::{ApplyError, Progress, Replica};
-pub use table::{BadSnapshot, LockRef, QueueEntryRef, Table, TombstoneRef, Violation};
+pub use replication::epoch::{BatchOutcome, Epoch};
+pub use replication::pipeline::Batch;
+pub use replication::record;
+pub use replication::replica::{ApplyError, Progress, Replica};
+pub use replication::table::{BadSnapshot, LockRef, QueueEntryRef, Table, TombstoneRef, Violation};
 pub use types::{Answer, ConnId, Effect, ExpiredLease, Input, Nanos, Rejection, Request, SECOND, Seq, Share};
 
 // Former names, retained for compatibility.
 #[doc(hidden)]
-pub use {epoch::Epoch as Office, replica::Progress as Place};
+pub use replication::{epoch::Epoch as Office, replica::Progress as Place};

@@ -13,7 +13,7 @@
 //!    ([`liveness`]). A client that has never sent a keep-alive stays queued until its wait times
 //!    out.
 //! 2. The session reports the half-close or close to the driver, which passes it to the engine. The
-//!    engine removes the waiter from its queue (`server/engine/src/transitions.rs`), and replicates
+//!    engine removes the waiter from its queue (`server/engine/src/engine/transitions.rs`), and replicates
 //!    the removal if the queue entry was replicated.
 //! 3. If the lock was granted in the meantime, the outcome depends on whether any byte of the
 //!    response was written. If none was, the next waiter gets the lock immediately. Otherwise the

@@ -1,0 +1,101 @@
+//! Claims. A claim is an attach by the owner that already holds the key. It gets a new token and a new lease.
+//!
+//! A claim continues the hold that it replaces. Otherwise a client could evade the maximum hold
+//! time by repeating its attach. A declared value ends with the old token.
+
+use crate::engine::Engine;
+use crate::replication::pipeline::CommitDependency;
+use crate::requests::admission::Admitted;
+use crate::state::grant::{Claims, GrantId, Holder};
+use crate::state::lease::ends_ms;
+use crate::state::waiters::ReattachingWaiter;
+use crate::types::{Answer, Effect, Nanos, SECOND};
+
+/// The grant that a claim results in.
+#[derive(Clone, Copy, Debug)]
+struct Terms {
+    lease_secs: u8,
+    /// The hold time that carries over, rounded up.
+    held_secs: u32,
+    claims: Claims,
+    /// A client may be relying on the grant that is replaced.
+    is_in_use: bool,
+}
+
+impl Engine {
+    /// Issues grant `id` to its owner again. The response is `Unknown` if the hold time or the tokens are
+    /// exhausted; the current grant then stays.
+    pub(crate) fn claim(&mut self, now: Nanos, reattaching: ReattachingWaiter, id: GrantId, key: &[u8]) {
+        let ReattachingWaiter { connection, owner, received, lease_secs } = reattaching;
+        let terms = self.terms(now, id, lease_secs);
+        let Some((terms, token)) = terms.and_then(|terms| Some((terms, self.take_token()?))) else {
+            return self.answer(connection, Answer::Unknown { owner, key }, CommitDependency::Commit);
+        };
+        let Terms { lease_secs: secs, held_secs, claims, is_in_use } = terms;
+        let Some(grant) = self.locks.grant(id) else { return };
+        let (old_token, held_since) = (grant.token, grant.held_since);
+        let (holder, share) = (Holder { connection, owner, token }, self.locks.share(id));
+        let connections = self.connections.entry(connection);
+        connections.in_flight += 1;
+        connections.has_attached = true;
+        if fault!(AttachAddsShare)
+            && let Some((lock, share)) = self.locks.lock_of(id).zip(share)
+        {
+            let admitted =
+                Admitted { holder, lease_secs, limit: share.limit, received, was_replicated: false };
+            return self.grant(now, lock, admitted);
+        }
+        self.stats.given_back += 1;
+        self.stats.released += 1;
+        self.end_reservation(id);
+        self.replace_grant(now, id, false, (holder, secs));
+        if let Some(grant) = self.locks.grant_mut(id) {
+            grant.verified = is_in_use && !fault!(RevokesClaimsInUse);
+            grant.claims = claims;
+            if held_secs > 0 {
+                grant.held_since = held_since;
+            }
+        }
+        if held_secs > 0 && self.renews {
+            // A hand-off or share record has no hold time, and the next leader needs it.
+            self.pipeline.stage(Effect::Renew { key, token, lease_secs: secs, held_secs });
+        }
+        let token = if fault!(ClaimsReturnOldToken) { old_token } else { token };
+        let ends_ms = ends_ms(received, now, lease_secs.min(secs));
+        let dependency = CommitDependency::Lease { grant: id, secs, since: now, was_replicated: false };
+        self.answer(connection, Answer::Claimed { token, owner, ends_ms, share, key }, dependency);
+    }
+
+    /// `None`: the claim would extend the hold beyond the limit.
+    fn terms(&self, now: Nanos, id: GrantId, lease_secs: u8) -> Option<Terms> {
+        let grant = self.locks.grant(id)?;
+        let is_in_use = grant.verified || !grant.is_unclaimed;
+        if !is_in_use && grant.claims == Claims::None {
+            // No client has received this grant, so the hold starts now.
+            return Some(Terms { lease_secs, held_secs: 0, claims: Claims::WithinLimit, is_in_use });
+        }
+        // The lease of an uncommitted grant has not started.
+        let timer = grant.lease.and_then(|timer| self.leases.get(timer));
+        let left_secs = timer.map_or(grant.lease_secs, |(deadline, _)| {
+            u8::try_from(deadline.saturating_sub(now).div_ceil(SECOND)).unwrap_or(u8::MAX)
+        });
+        // The attach may be a delayed one whose client already uses a grant from another connection.
+        // That lease must not be shortened.
+        let wanted_secs =
+            if is_in_use && !fault!(ClaimsShortenLeases) { lease_secs.max(left_secs) } else { lease_secs };
+        let (held_secs, room_secs) = grant.hold_budget(now, self.max_hold_secs);
+        if wanted_secs <= room_secs {
+            return Some(Terms {
+                lease_secs: wanted_secs,
+                held_secs,
+                claims: Claims::WithinLimit,
+                is_in_use,
+            });
+        }
+        // Each claim rounds the rest of the lease up and restarts it at the commit, so an unlimited
+        // number of them would never let it expire.
+        let lease_secs = wanted_secs.min(room_secs.max(left_secs));
+        let terms = Terms { lease_secs, held_secs, claims: Claims::AtLimit, is_in_use };
+        (grant.claims != Claims::AtLimit && lease_secs > 0).then_some(terms)
+    }
+}

@@ -1,0 +1,286 @@
+//! Request handling. Requests are evaluated against the speculative state, in which everything
+//! proposed so far has been applied.
+
+use crate::config::Limits;
+use crate::engine::{Engine, Mode};
+use crate::replication::pipeline::CommitDependency;
+use crate::requests::admission::Admitted;
+use crate::requests::election::Observation;
+use crate::requests::extend::Extension;
+use crate::requests::renew::Renewal;
+use crate::state::connections::ConnState;
+use crate::state::grant::Holder;
+use crate::state::locks::Lock;
+use crate::state::waiters::{NewWaiter, ReattachingWaiter};
+use crate::types::{Answer, ConnId, Effect, Nanos, Rejection, Request, SECOND};
+
+impl Engine {
+    pub(crate) fn request(&mut self, now: Nanos, connection: ConnId, request: Request<'_>) {
+        match request {
+            Request::Acquire { wait_secs, lease_secs, owner, key, received, keeps_place } => {
+                let new_waiter =
+                    NewWaiter { connection, owner, received, wait_secs, lease_secs, limit: 0, keeps_place };
+                self.acquire(now, new_waiter, key);
+            }
+            Request::AcquireWithLimit { wait_secs, lease_secs, limit, owner, key, received, keeps_place } => {
+                let new_waiter =
+                    NewWaiter { connection, owner, received, wait_secs, lease_secs, limit, keeps_place };
+                self.acquire_with_limit(now, new_waiter, key);
+            }
+            Request::Release { .. }
+            | Request::Verify { .. }
+            | Request::Renew { .. }
+            | Request::Declare { .. }
+                if self.mode == Mode::Retired =>
+            {
+                self.answer(connection, Answer::NotLeader, CommitDependency::Independent);
+            }
+            Request::Release { token, key } => self.release(now, connection, token, key),
+            Request::Renew { lease_secs, token, key, received } => {
+                self.renew(now, connection, Renewal { token, lease_secs, received }, key);
+            }
+            Request::Cancel { owner, key } => self.cancel(connection, owner, key),
+            Request::Place { owner, key } => self.queue_position(connection, owner, key),
+            Request::Verify { owner, key } => self.verify(connection, owner, key),
+            Request::Attach { lease_secs, owner, key, received } => {
+                let reattaching = ReattachingWaiter { connection, owner, received, lease_secs };
+                self.attach(now, reattaching, key);
+            }
+            Request::Extend { wait_secs, limit, owner, key, received } => {
+                self.extend(connection, Extension { owner, wait_secs, limit, received }, key);
+            }
+            Request::Declare { token, key, value } => self.declare(connection, token, key, value),
+            Request::Observe { wait_secs, id, seen, key, received } => {
+                self.observe(now, connection, Observation { id, seen, wait_secs, received }, key);
+            }
+        }
+    }
+
+    fn acquire_with_limit(&mut self, now: Nanos, new_waiter: NewWaiter, key: &[u8]) {
+        let NewWaiter { connection, owner, limit, .. } = new_waiter;
+        // Only the leader knows whether the request is supported.
+        if self.mode != Mode::Retired && (!self.extended_records || limit == 0) {
+            let reason = if self.extended_records { Rejection::Conflict } else { Rejection::Unsupported };
+            let rejected = Answer::AcquireRejected { owner, reason, key };
+            return self.pipeline.answer_immediately(&mut self.connections, connection, rejected);
+        }
+        // Verify and attach identify a share by its owner, so an owner must not get two.
+        let is_present = |lock| {
+            self.locks.grant_of_owner(lock, owner).is_some()
+                || self.waiters.of_owner(owner, lock).next().is_some()
+        };
+        if limit > 1 && self.locks.find(key).is_some_and(is_present) {
+            return self.busy(connection, owner, key);
+        }
+        self.acquire(now, new_waiter, key);
+    }
+
+    fn acquire(&mut self, now: Nanos, new_waiter: NewWaiter, key: &[u8]) {
+        let NewWaiter { connection, owner, received, wait_secs, lease_secs, limit, .. } = new_waiter;
+        if self.mode == Mode::Retired || self.tombstones.contains(owner, key) {
+            return self.busy(connection, owner, key);
+        }
+        let held = self.locks.find(key);
+        let fits = |lock: &Lock| lock.admits(limit) && (lock.waiters() == 0 || fault!(ReadersBarge));
+        let blocking = held.filter(|&lock| limit <= 1 || !self.locks.get(lock).is_some_and(fits));
+        if blocking.is_some() && wait_secs == 0 {
+            return self.timed_out(connection, owner, key);
+        }
+        let in_flight = self.connections.get(connection).map_or(0, |connection| connection.in_flight);
+        // An exclusive waiter replaces a grant. A shared one may add a grant, and cannot be rejected then.
+        let adds_grant = blocking.is_none() || limit > 1;
+        if self.mode == Mode::Draining
+            || in_flight >= self.limits.in_flight_per_connection
+            || adds_grant && self.locks.grant_count() >= self.limits.held as usize
+        {
+            return self.busy(connection, owner, key);
+        }
+        if let Some(lock) = blocking {
+            if self.is_queue_full(lock, owner) {
+                self.busy(connection, owner, key);
+            } else if received.saturating_add(u64::from(wait_secs) * SECOND) <= now {
+                self.timed_out(connection, owner, key);
+            } else {
+                self.join(lock, new_waiter);
+            }
+            return;
+        }
+        let Some(token) = self.take_token() else { return self.busy(connection, owner, key) };
+        let lock = held.unwrap_or_else(|| self.locks.insert(key));
+        self.connections.entry(connection).in_flight += 1;
+        let holder = Holder { connection, owner, token };
+        self.grant(now, lock, Admitted { holder, lease_secs, limit, received, was_replicated: false });
+    }
+
+    fn is_queue_full(&self, lock: u32, owner: u64) -> bool {
+        let of_key = self.locks.get(lock).map_or(0, Lock::waiters);
+        self.is_out_of_tokens()
+            || of_key >= self.limits.waiters_per_key
+            || self.waiters.len() >= self.limits.waiters as usize
+            || self.waiters.of_owner(owner, lock).nth(Limits::SAME_OWNER as usize - 1).is_some()
+    }
+
+    /// Appends a waiter to a key's queue and returns its ID.
+    pub(crate) fn join(&mut self, lock: u32, new_waiter: NewWaiter) -> Option<u32> {
+        let queue = self.locks.get_mut(lock)?.queue.get_or_insert_default();
+        Some(self.waiters.insert(new_waiter, lock, &mut self.connections, |id| queue.push(id)))
+    }
+
+    fn release(&mut self, now: Nanos, connection: ConnId, token: u64, key: &[u8]) {
+        let found = if fault!(ReleasesUnderAnyToken) {
+            self.locks.find(key).and_then(|lock| self.locks.grants_of(lock).next())
+        } else {
+            self.locks.find_grant(key, token)
+        };
+        match found {
+            Some(id) => {
+                self.stats.released += 1;
+                self.answer(connection, Answer::Released { token, key }, CommitDependency::Commit);
+                self.end_grant(now, id, false);
+            }
+            None if fault!(ConfirmsEveryRelease) => {
+                self.answer(connection, Answer::Released { token, key }, CommitDependency::Commit);
+            }
+            None => {
+                // 0 is never a token. Clients release it as a liveness probe, so it is not counted.
+                self.stats.not_held += u64::from(token != 0);
+                self.answer(connection, Answer::NotHeld { token, key }, CommitDependency::Commit);
+            }
+        }
+    }
+
+    fn cancel(&mut self, connection: ConnId, owner: u64, key: &[u8]) {
+        if let Some(lock) = self.locks.find(key) {
+            self.reject_owner(lock, owner, key, Some(connection));
+        }
+        if self.observers.key_of((connection, owner)) == Some(key) {
+            self.reject_observer((connection, owner), |owner, key| Answer::Busy { owner, key });
+        }
+    }
+
+    fn queue_position(&mut self, connection: ConnId, owner: u64, key: &[u8]) {
+        let lock = self.locks.find(key);
+        let position =
+            lock.and_then(|lock| self.waiters.of_owner(owner, lock).map(|(_, it)| it.position).min());
+        let (place, waiters) = self.rank(lock, position);
+        let answer = Answer::Place { owner, place, waiters, key };
+        self.pipeline.answer_immediately(&mut self.connections, connection, answer);
+    }
+
+    /// Returns the 1-based rank of a position in a lock's queue, or 0 for none, and the queue's length.
+    pub(crate) fn rank(&self, lock: Option<u32>, position: Option<u64>) -> (u32, u32) {
+        let Some(queue) = lock.and_then(|lock| self.locks.get(lock)?.queue.as_deref()) else { return (0, 0) };
+        (position.map_or(0, |position| queue.ahead_of(position) + 1), queue.len())
+    }
+
+    fn verify(&mut self, connection: ConnId, owner: u64, key: &[u8]) {
+        let held = self.locks.find(key);
+        if let Some(id) = held.and_then(|lock| self.locks.grant_of_owner(lock, owner))
+            && let Some(grant) = self.locks.grant_mut(id)
+        {
+            grant.verified = !fault!(RevokesVerifiedGrants);
+            grant.connection = connection;
+            let answer = Answer::Verified { token: grant.token, owner, share: self.locks.share(id), key };
+            if !fault!(VerifyKeepsReservation) {
+                self.end_reservation(id);
+            }
+            return self.answer(connection, answer, CommitDependency::Commit);
+        }
+        if let Some(lock) = held
+            && !fault!(VerifyLeavesTheWaiter)
+        {
+            self.reject_owner(lock, owner, key, None);
+        }
+        let rejection = Answer::VerifiedBusy { owner, key };
+        if self.tombstones.contains(owner, key) || fault!(VerifyLeavesNoTombstone) {
+            self.answer(connection, rejection, CommitDependency::Commit);
+        } else if !self.tombstones.has_room(self.limits.tombstones, connection) {
+            self.answer(connection, Answer::CloseOverloaded, CommitDependency::Independent);
+        } else {
+            self.tombstones.insert_charged(owner, key, connection);
+            self.pipeline.stage(Effect::AddTombstone { key, owner });
+            self.answer(connection, rejection, CommitDependency::Tombstone);
+        }
+    }
+
+    /// Moves an existing waiter to this connection. If the owner was granted the key meanwhile, it
+    /// gets a new grant, because the client cannot know how much of the old lease remains.
+    fn attach(&mut self, now: Nanos, reattaching: ReattachingWaiter, key: &[u8]) {
+        let ReattachingWaiter { connection, owner, received, lease_secs } = reattaching;
+        if self.mode == Mode::Retired {
+            let elsewhere = Answer::Elsewhere { owner, key };
+            return self.pipeline.answer_immediately(&mut self.connections, connection, elsewhere);
+        }
+        if self.tombstones.contains(owner, key) {
+            return self.busy(connection, owner, key);
+        }
+        // `Unknown` waits for a commit. A deposed leader can never commit, so it cannot deny a
+        // queue entry that its successor may have.
+        let unknown = Answer::Unknown { owner, key };
+        let Some(lock) = self.locks.find(key) else {
+            return self.answer(connection, unknown, CommitDependency::Commit);
+        };
+
+        if let Some(id) = self.locks.grant_of_owner(lock, owner) {
+            return self.claim(now, reattaching, id, key);
+        }
+
+        let waiting = self.waiters.of_owner(owner, lock).min_by_key(|(_, waiter)| waiter.position);
+        let Some((id, before)) = waiting.map(|(id, waiter)| (id, *waiter)) else {
+            if fault!(AttachCreatesQueueEntry) {
+                self.connections.entry(connection).in_flight += 1;
+                let (wait_secs, keeps_place) = (255, true);
+                let new_waiter =
+                    NewWaiter { connection, owner, received, wait_secs, lease_secs, limit: 0, keeps_place };
+                self.join(lock, new_waiter);
+                return;
+            }
+            return self.answer(connection, unknown, CommitDependency::Commit);
+        };
+        if self.connections.settle_acquire(before.connection) == ConnState::Connected {
+            // The acquire ends on the previous connection. If this attach was delayed in transit,
+            // the client may be waiting on that connection by now; `Elsewhere` makes it attach
+            // again.
+            if before.keeps_place {
+                let elsewhere = Answer::Elsewhere { owner, key };
+                self.pipeline.answer_immediately(&mut self.connections, before.connection, elsewhere);
+            } else {
+                self.busy(before.connection, owner, key);
+            }
+        }
+        self.waiters.move_to(id, reattaching, &mut self.connections);
+    }
+
+    /// Removes and rejects an owner's waiters for a key, on connection `only` or on all connections.
+    fn reject_owner(&mut self, lock: u32, owner: u64, key: &[u8], only: Option<ConnId>) {
+        let wanted = |connection| only.is_none_or(|only| only == connection);
+        let mut found = self
+            .waiters
+            .of_owner(owner, lock)
+            .filter(|(_, waiter)| wanted(waiter.connection))
+            .map(|(id, waiter)| (waiter.position, id))
+            .collect::<Vec<_>>();
+        found.sort_unstable();
+        for (_, id) in found {
+            if let Some(waiter) = self.leave(id) {
+                self.connections.settle_acquire(waiter.connection);
+                self.busy(waiter.connection, owner, key);
+            }
+        }
+    }
+
+    fn busy(&mut self, connection: ConnId, owner: u64, key: &[u8]) {
+        self.stats.busy += 1;
+        self.pipeline.answer_immediately(&mut self.connections, connection, Answer::Busy { owner, key });
+    }
+
+    fn timed_out(&mut self, connection: ConnId, owner: u64, key: &[u8]) {
+        self.stats.timed_out += 1;
+        self.pipeline.answer_immediately(&mut self.connections, connection, Answer::TimedOut { owner, key });
+    }
+
+    #[inline(always)]
+    pub(crate) fn answer(&mut self, connection: ConnId, answer: Answer<'_>, dependency: CommitDependency) {
+        self.pipeline.answer(&mut self.connections, connection, answer, dependency);
+    }
+}

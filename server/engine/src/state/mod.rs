@@ -1,0 +1,12 @@
+//! The leader's speculative state: locks, grants, queues and connections.
+
+pub(crate) mod connections;
+pub(crate) mod grant;
+pub(crate) mod lease;
+pub(crate) mod locks;
+pub(crate) mod observers;
+pub(crate) mod occupancy;
+pub(crate) mod queue;
+pub(crate) mod tombstones;
+mod unreplicated;
+pub(crate) mod waiters;
