@@ -58,10 +58,13 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    fn link(&self, target: NodeId, peer: Peer) -> Link {
+    fn link(&self, target: NodeId, member: &Member, purpose: Use) -> Link {
         Link {
             target,
-            peer,
+            member: member.clone(),
+            peer: self.peers.connection(member, target, purpose),
+            peers: self.peers.clone(),
+            round_trip: self.timing.round_trip(),
             clock: self.clock,
             rpc_timeout: self.timing.rpc_timeout(),
             append_timeout: AdaptiveTimeout::new(self.timing.rpc_timeout()),
@@ -77,16 +80,16 @@ impl RaftNetworkFactory<Types> for Network {
     type Network = Link;
 
     async fn new_client(&mut self, target: NodeId, member: &Member) -> Link {
-        self.link(target, self.peers.to(member, target))
+        self.link(target, member, Use::Messages)
     }
 
     async fn new_heartbeat_client(&mut self, target: NodeId, member: &Member) -> Link {
-        let link = self.link(target, self.peers.connection(member, target, Use::Heartbeats));
+        let link = self.link(target, member, Use::Heartbeats);
         Link { heartbeats: Some(VecDeque::new()), ..link }
     }
 
     async fn new_snapshot_client(&mut self, target: NodeId, member: &Member) -> Link {
-        self.link(target, self.peers.connection(member, target, Use::Snapshots))
+        self.link(target, member, Use::Snapshots)
     }
 }
 
@@ -97,7 +100,10 @@ type Appended = RpcResult<StreamAppendResult<Types>>;
 /// The client for one target node.
 pub(crate) struct Link {
     target: NodeId,
+    member: Member,
     peer: Peer,
+    peers: Peers,
+    round_trip: Duration,
     clock: fn() -> Nanos,
     rpc_timeout: Duration,
     append_timeout: AdaptiveTimeout,
@@ -160,15 +166,33 @@ fn unusable(problem: &str) -> RPCError<Types> {
 }
 
 impl Link {
+    /// A follower's connections are idle, so they may have died unnoticed, which would cost two election
+    /// timeouts. A request that is overdue is therefore repeated on a new connection. Votes are idempotent.
     async fn request_vote(&self, kind: u8, request: &VoteRequest<Types>) -> RpcResult<VoteResponse<Types>> {
         if request.last_log_id < self.vote_floor {
             return Err(unusable("this node lacks committed entries and cannot become the leader"));
         }
-        self.call(kind, request).await
+        let hedge = async {
+            tokio::time::sleep(self.round_trip).await;
+            let peer = self.peers.unpooled(&self.member, self.target);
+            let response = self.call(&peer, kind, request).await.ok()?;
+            self.peers.replace(&self.member, self.target, peer);
+            Some(response)
+        };
+        tokio::select! {
+            biased;
+            response = self.call(&self.peer, kind, request) => response,
+            Some(response) = hedge => Ok(response),
+        }
     }
 
-    async fn call<A: DeserializeOwned>(&self, kind: u8, message: &impl Serialize) -> RpcResult<A> {
-        let response = self.peer.call(kind, encode(message), Instant::now() + self.rpc_timeout);
+    async fn call<A: DeserializeOwned>(
+        &self,
+        peer: &Peer,
+        kind: u8,
+        message: &impl Serialize,
+    ) -> RpcResult<A> {
+        let response = peer.call(kind, encode(message), Instant::now() + self.rpc_timeout);
         let response = response.await.map_err(|error| failed(&error, &self.superseded))?;
         decode(&response).map_err(|problem| invalid_response(&problem))
     }
@@ -343,6 +367,6 @@ impl RaftNetworkV2<Types> for Link {
         request: TransferLeaderRequest<Types>,
         _option: RPCOption,
     ) -> RpcResult<TransferLeaderResponse<Types>> {
-        self.call(kind::TRANSFER, &request).await
+        self.call(&self.peer, kind::TRANSFER, &request).await
     }
 }

@@ -43,6 +43,19 @@ impl Peers {
         self.open(&member.peer, PeerIdentity { cluster: self.me.cluster, node }, purpose)
     }
 
+    /// A new connection to `node`, outside the pool.
+    pub(crate) fn unpooled(&self, member: &Member, node: NodeId) -> Peer {
+        let meant = PeerIdentity { cluster: self.me.cluster, node };
+        Peer::new(member.peer.as_str(), self.me, meant, self.config.clone())
+    }
+
+    /// Drops the pool's connections to `node`, which seem dead, and sends later messages on `peer`.
+    pub(crate) fn replace(&self, member: &Member, node: NodeId, peer: Peer) {
+        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        open.retain(|(_, other, _), _| *other != node);
+        open.insert((member.peer.clone(), node, Use::Messages), peer);
+    }
+
     /// The connection to any process at `address`.
     pub(crate) fn at_address(&self, address: &str) -> Peer {
         self.open(address, PeerIdentity::ANONYMOUS, Use::Messages)
