@@ -43,8 +43,7 @@ pub(crate) struct LateCommits {
     renewal: Option<Renewal>,
     /// Committed batches that wait for the renewal. The engine holds each of them anyway.
     deferred: Vec<Seq>,
-    is_served: bool,
-    /// The last token that had committed when this node saw service stop.
+    /// The last token that had committed when this node saw service stop, or when it restarted.
     last_token: Option<u64>,
 }
 
@@ -101,9 +100,7 @@ impl LateCommits {
 
     /// Records whether this node has an epoch or follows a leader.
     pub(crate) fn observe(&mut self, is_served: bool, last_token: impl FnOnce() -> Option<u64>) {
-        if std::mem::replace(&mut self.is_served, is_served) != is_served {
-            self.last_token = if is_served { None } else { last_token() };
-        }
+        self.last_token = if is_served { None } else { self.last_token.or_else(last_token) };
     }
 
     /// Prolongs the grants that have committed since service stopped, in an engine restored from `table`.
