@@ -36,6 +36,7 @@ macro_rules! fault {
     };
 }
 
+mod compat;
 #[cfg(feature = "seeded-faults")]
 pub mod fault;
 #[cfg(feature = "raft")]
@@ -52,6 +53,8 @@ mod tasks;
 mod transport;
 mod types;
 
+#[doc(hidden)]
+pub use compat::*;
 #[doc(hidden)]
 #[cfg(feature = "raft")]
 pub use state::observer;
@@ -74,10 +77,3 @@ pub use {
     storage::marker::StateDirError,
     tasks::status::{AppliedLocks, MemberProgress, MemberStatus, ROLES, Status},
 };
-
-// Former names, kept for compatibility.
-#[doc(hidden)]
-#[cfg(feature = "raft")]
-pub use lifecycle::standalone::StandaloneConfig as Alone;
-#[doc(hidden)]
-pub use types::cluster_state::ClusterState as Standing;

@@ -129,12 +129,6 @@ impl Cluster {
         self.0.state.subscribe()
     }
 
-    /// The older name of [`Self::state`].
-    #[doc(hidden)]
-    pub fn standing(&self) -> watch::Receiver<ClusterState> {
-        self.state()
-    }
-
     /// The applied state. The engine of a new epoch is restored from it, before that engine
     /// proposes anything.
     #[must_use]

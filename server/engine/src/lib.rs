@@ -43,15 +43,14 @@
 //! # Source layout
 //!
 //! ```text
-//! engine.rs                     the public API
-//! decide.rs, transitions.rs     request handling; commits, expiry and disconnects
-//! admission.rs                  who is granted a key, and when
-//! extend.rs, election.rs        long waits; declared values and observers
-//! pipeline.rs                   batches and responses that await a commit
-//! locks.rs, queue.rs, ...       keys, grants, waiters, observers, connections and tombstones
-//! record.rs, replica.rs, table/ the log encoding and the replicated state machine
-//! decider.rs, restore.rs        a node's engines, one per leadership epoch; what survives a failover
+//! requests/      one handler per request; the admission rule
+//! engine/        the public API; commits, expiry, disconnects and failover
+//! replication/   batches that await a commit, log records, the replicated table and its snapshots
+//! state/         the leader's locks, grants, queues and connections
+//! collections/   containers and hashers
 //! ```
+//!
+//! A directory imports only from those below it.
 //!
 //! # Invariants
 //!
@@ -95,6 +94,7 @@ macro_rules! fault {
 }
 
 mod collections;
+mod compat;
 mod config;
 mod engine;
 #[cfg(feature = "seeded-faults")]
@@ -105,6 +105,8 @@ mod requests;
 mod state;
 mod types;
 
+#[doc(hidden)]
+pub use compat::{Office, Place};
 pub use config::{Config, Limits};
 pub use engine::decider::Decider;
 pub use engine::inspect::{HeldKey, Holding, Waiting};
@@ -115,7 +117,3 @@ pub use replication::record;
 pub use replication::replica::{ApplyError, Progress, Replica};
 pub use replication::table::{BadSnapshot, LockRef, QueueEntryRef, Table, TombstoneRef, Violation};
 pub use types::{Answer, ConnId, Effect, ExpiredLease, Input, Nanos, Rejection, Request, SECOND, Seq, Share};
-
-// Former names, retained for compatibility.
-#[doc(hidden)]
-pub use replication::{epoch::Epoch as Office, replica::Progress as Place};

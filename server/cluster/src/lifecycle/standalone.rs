@@ -67,12 +67,6 @@ impl Cluster {
         tokio::spawn(lifecycle);
         Ok(cluster)
     }
-
-    /// The former name of [`Self::standalone`].
-    #[doc(hidden)]
-    pub async fn alone(config: StandaloneConfig) -> Result<Self, StartError> {
-        Self::standalone(config).await
-    }
 }
 
 /// A peer configuration with a random secret, so that no peer can authenticate.

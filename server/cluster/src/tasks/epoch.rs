@@ -162,10 +162,4 @@ impl Cluster {
             running.abandoned.send_replace(Some(epoch));
         }
     }
-
-    /// The older name of [`Self::abandon_epoch`].
-    #[doc(hidden)]
-    pub fn renounce(&self, epoch: Epoch) {
-        self.abandon_epoch(epoch);
-    }
 }

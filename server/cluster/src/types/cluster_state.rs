@@ -29,13 +29,6 @@ pub enum Stage {
     Broken,
 }
 
-// A former name, kept for compatibility.
-#[doc(hidden)]
-#[allow(non_upper_case_globals, reason = "an alias of a variant")]
-impl Stage {
-    pub const Over: Self = Self::QuorumLost;
-}
-
 /// The leader, as known to this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leader {

@@ -233,22 +233,6 @@ fn any_pending(engines: &[(Option<Epoch>, Engine)], connection: ConnId, key: &[u
     engines.iter().any(|(_, engine)| engine.has_pending(connection, key))
 }
 
-// Former names, retained for compatibility.
-#[doc(hidden)]
-impl Decider {
-    pub const fn office(&self) -> Option<Epoch> {
-        self.epoch()
-    }
-
-    pub fn take_office(&mut self, now: Nanos, epoch: Epoch, engine: Engine) {
-        self.begin_epoch(now, epoch, engine);
-    }
-
-    pub fn leave_office(&mut self, now: Nanos) {
-        self.end_epoch(now);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

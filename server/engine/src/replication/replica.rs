@@ -81,12 +81,6 @@ impl Replica {
         self.progress
     }
 
-    /// The former name of [`Self::progress`].
-    #[doc(hidden)]
-    pub const fn place(&self) -> Progress {
-        self.progress()
-    }
-
     /// Checks all invariants by scanning the whole state. Used only by tests.
     ///
     /// # Errors
