@@ -93,7 +93,10 @@ pub(super) fn is_awaiting_election(connection: &Connection) -> bool {
 
 /// The leadership status of one session, given all notices.
 pub(super) fn leadership(connections: &[Connection], connection: &Connection) -> Leadership {
-    if leads(connections, connection) == Some(false) {
+    // A deposed leader with a stalled disk never learns of its successor, and may still owe responses.
+    let is_superseded =
+        is_awaiting_election(connection) && leader(connections).is_some_and(|it| it != name(connection));
+    if is_superseded || leads(connections, connection) == Some(false) {
         return Leadership::Elsewhere;
     }
     if votes(connections).any(|(_, named, _)| named != name(connection)) {
@@ -315,6 +318,18 @@ mod tests {
         assert_eq!(chosen(&directory), [2]);
         directory.set_suspect(&a.0.0, false);
         assert_eq!(chosen(&directory), [0]);
+    }
+
+    #[test]
+    fn a_server_that_knows_no_leader_is_deposed_once_another_claims_leadership() {
+        let directory = directory();
+        let info = ServerInfo { own_address: Some("x:1".into()), wants_acks: true, ..ServerInfo::default() };
+        let mut a = (SessionHandle::new(0, "a:1".into(), info), Leadership::Undisputed);
+        assert_eq!(directory.opened(&a.0.0, leader("")), Some(Leadership::Undisputed));
+        let _b = open(&directory, 1, Some("y:1"), leader("z:1"));
+        assert_eq!(last_status(&mut a), Some(Leadership::Disputed));
+        let _c = open(&directory, 2, Some("z:1"), leader("z:1"));
+        assert_eq!(last_status(&mut a), Some(Leadership::Elsewhere));
     }
 
     #[test]
