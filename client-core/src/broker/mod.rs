@@ -22,8 +22,8 @@
 //!
 //! # Silent connections
 //! A proxy or firewall can drop a connection's data without closing it. All sessions are probed when one stalls,
-//! when a lease is about to be lost, and while there is no leader ([`watchdog`]). A session that does not respond
-//! is replaced, but only after its server has responded on a new connection ([`dial`]).
+//! while a renewal or release is overdue, and while there is no leader ([`watchdog`]). A session that does not
+//! respond is replaced, but only after its server has responded on a new connection ([`dial`]).
 
 mod affinity;
 mod backlog;
@@ -49,3 +49,4 @@ pub use connection::ConnectionStatus;
 pub(crate) use directory::{Directory, Phase, Route};
 pub(crate) use shared::{BrokerRef, NoSession, Recovery, Shared};
 pub(crate) use shutdown::run_tasks;
+pub(crate) use watchdog::Probing;

@@ -1,8 +1,8 @@
 //! State shared between the client's tasks and its callers.
 
 use std::future::Future;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -26,6 +26,8 @@ pub(crate) struct Shared {
     pub(crate) affinity: Affinity,
     pub(crate) backlog: Backlog,
     pub(crate) recovery: Recovery,
+    /// Has a strong reference for each request that keeps the sessions probed.
+    pub(super) overdue_requests: Mutex<Weak<()>>,
     /// Provides timers regardless of which executor polls a caller's future.
     runtime: Handle,
     pub(crate) quotas: Arc<Quotas>,
@@ -58,6 +60,7 @@ impl Shared {
             affinity: Affinity::new(),
             backlog: Backlog::default(),
             recovery: Recovery::default(),
+            overdue_requests: Mutex::default(),
             directory,
             config,
             runtime,

@@ -1,8 +1,8 @@
-//! Probes the sessions while none is known to be with the current leader.
+//! Probes the sessions while a response is overdue, or none is known to be with the current leader.
 //!
 //! An idle session expects no data, so if it is dead, it would miss its server's election without any timeout.
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use tokio::time::timeout;
@@ -14,6 +14,33 @@ use crate::session::Urgency;
 
 /// A leadership transfer completes in less time, and so causes no probe.
 const FIRST_PROBE_DELAY: Duration = Duration::from_millis(300);
+
+/// The time between probes while a response is overdue.
+const PROBE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Keeps the sessions probed until it is dropped. One task serves all overdue requests.
+pub(crate) struct Probing {
+    _request: Arc<()>,
+}
+
+impl Probing {
+    pub(crate) fn start(shared: &Arc<Shared>) -> Self {
+        let mut current = shared.overdue_requests.lock().unwrap_or_else(PoisonError::into_inner);
+        let request = current.upgrade().unwrap_or_else(|| {
+            let request = Arc::new(());
+            *current = Arc::downgrade(&request);
+            let (client, requests) = (Arc::clone(shared), current.clone());
+            shared.spawn(async move {
+                while requests.strong_count() > 0 && client.directory.route().phase <= Phase::Draining {
+                    client.directory.probe(Urgency::Urgent);
+                    client.pause(PROBE_INTERVAL).await;
+                }
+            });
+            request
+        });
+        Self { _request: request }
+    }
+}
 
 /// Runs until the client stops.
 pub(super) async fn probe_while_leaderless(shared: Arc<Shared>) {

@@ -4,11 +4,11 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::broker::{Phase, Shared};
+use crate::broker::{Probing, Shared};
 use crate::connection::Response;
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::retry::{NoResponse, Retry};
-use crate::session::{USABLE_LEASE_PER_MILLE, Urgency};
+use crate::session::USABLE_LEASE_PER_MILLE;
 use crate::state::held_locks::Lock;
 use crate::state::lease_state::LeaseState;
 use crate::state::quota::{Permit, QuotaClass, RELEASE_TIMEOUT};
@@ -24,11 +24,14 @@ const MAX_LOSS_NOTICE: Duration = Duration::from_secs(2);
 /// How often to recheck the clock. Timers stop during suspend, but the lease keeps running.
 pub(crate) const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The connections are probed while a renewal is pending this close to the loss of its lease.
-const PROBE_BEFORE_LOSS: Duration = Duration::from_millis(1500);
+/// A renewal is overdue after this long. A silent connection is replaced 300 ms later, which outlasts a
+/// TCP retransmission and still completes the renewal within a second.
+const OVERDUE: Duration = Duration::from_millis(400);
 
-/// The time before and between those probes.
-const PROBE_INTERVAL: Duration = Duration::from_millis(100);
+/// The same within [`LOSS_IS_NEAR`] of the loss, as for every renewal of a short lease.
+const OVERDUE_NEAR_LOSS: Duration = Duration::from_millis(100);
+
+const LOSS_IS_NEAR: Duration = Duration::from_millis(1500);
 
 /// How long before its expiry a lease of this length is reported as lost.
 pub(crate) fn loss_notice(lease_secs: u8) -> Duration {
@@ -98,16 +101,13 @@ impl Lease {
         renewed.map_err(|cause| cause.for_token(&self.key, self.token))
     }
 
-    /// Probes the connections as the loss approaches, because a short lease cannot wait for a missed keep-alive.
-    async fn probe_before_loss(&self, lease_secs: u8) -> Infallible {
-        loop {
-            let early = self.left().saturating_sub(loss_notice(lease_secs) + PROBE_BEFORE_LOSS);
-            self.shared.pause(early.max(PROBE_INTERVAL)).await;
-            if self.left().is_zero() || self.shared.directory.route().phase > Phase::Draining {
-                return std::future::pending().await;
-            }
-            self.shared.directory.probe(Urgency::Urgent);
-        }
+    /// Probes the connections once a renewal is overdue. Waiting for a missed keep-alive could waste the only
+    /// period in which the leader is reachable.
+    async fn probe_when_overdue(&self, lease_secs: u8) -> Infallible {
+        let is_loss_near = self.left() < loss_notice(lease_secs) + LOSS_IS_NEAR;
+        self.shared.pause(if is_loss_near { OVERDUE_NEAR_LOSS } else { OVERDUE }).await;
+        let _probing = Probing::start(&self.shared);
+        std::future::pending().await
     }
 
     async fn request(&self, permit: Permit, lease_secs: u8) -> Result<(), Cause> {
@@ -117,7 +117,7 @@ impl Lease {
         let response = tokio::select! {
             biased;
             response = Retry::renewal(&self.shared, lock, lease_secs, permit, until) => response,
-            never = self.probe_before_loss(lease_secs) => match never {},
+            never = self.probe_when_overdue(lease_secs) => match never {},
         };
         match response {
             Ok(Response::Renewed { ends_at }) => {

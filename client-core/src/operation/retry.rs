@@ -12,7 +12,7 @@ use std::time::Duration;
 use ticketing_protocol::Extensions;
 use tokio::sync::oneshot;
 
-use crate::broker::{NoSession, Phase, Route, Shared};
+use crate::broker::{NoSession, Phase, Probing, Route, Shared};
 use crate::connection::{Caller, Command, Response, SessionHandle, Unanswered};
 use crate::session::{Kind, Request, UnansweredReason};
 use crate::state::held_locks::Lock;
@@ -35,6 +35,7 @@ pub(crate) struct Retry {
     lost: Option<UnansweredReason>,
     /// Earlier attempts whose responses are slow, at most one per session.
     stalled: Vec<Attempt>,
+    probing: Option<Probing>,
     /// Whether one of several concurrent attempts found the lock not held.
     saw_not_held: bool,
 }
@@ -111,6 +112,7 @@ impl Retry {
             step: Step::Choose,
             lost: None,
             stalled: Vec::new(),
+            probing: None,
             saw_not_held: false,
         }
     }
@@ -267,6 +269,7 @@ impl Retry {
                 Step::Sent(Attempt { session, response }) => match ready!(Pin::new(response).poll(cx)) {
                     Ok(Response::Stalled(response)) => {
                         self.stalled.push(Attempt { session: Arc::clone(session), response });
+                        self.probing = Some(Probing::start(&self.shared));
                         self.step = Step::Choose;
                         // The new receiver has not been polled yet.
                         cx.waker().wake_by_ref();

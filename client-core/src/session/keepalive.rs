@@ -48,7 +48,7 @@ const IDLE_SILENT_AFTER: u64 = 500 * MILLISECOND;
 pub(crate) enum Urgency {
     /// A session with pending requests must also miss a keep-alive, because replacing it loses their responses.
     Routine,
-    /// A lock is about to be lost, so an unanswered probe suffices.
+    /// A lock is at risk, so an unanswered probe suffices.
     Urgent,
 }
 
