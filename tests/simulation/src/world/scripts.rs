@@ -32,6 +32,12 @@ pub enum Script {
     DeadWaiter,
     /// A lease expires during a quorum outage, with waiters behind it.
     QuorumOutage,
+    /// The leader logs a grant during a quorum outage, restarts, and is elected again.
+    RestartedLeader,
+    /// Leadership moves to a node whose idle peer connections are dead.
+    SilentPeers,
+    /// The holders' connections die, and the leader is reachable only early in their leases.
+    BriefAvailability,
     /// The target of a leadership transfer crashes.
     TransferTargetCrash,
     /// A leadership transfer starts while a follower's disk is stalled.
@@ -80,7 +86,10 @@ impl Script {
 
     /// Changes the parameters that the script depends on.
     pub(crate) fn adjust(self, plan: &mut Plan) {
-        if matches!(self, Self::StalledFollower | Self::ServerOutage | Self::SlowStart) {
+        if matches!(
+            self,
+            Self::StalledFollower | Self::ServerOutage | Self::SlowStart | Self::RestartedLeader
+        ) {
             (plan.durable, plan.loses_quorum, plan.has_state_dir) = (true, false, false);
         }
         if Self::LONG.contains(&self) {
@@ -110,6 +119,9 @@ impl World {
             Script::QuorumOutage => self.quorum_outage(leader),
             Script::TransferTargetCrash => self.without_loss(|world| world.transfer_target_crash(leader)),
             Script::StalledFollower => self.without_loss(|world| world.stalled_follower(leader)),
+            Script::RestartedLeader => self.restarted_leader(leader),
+            Script::SilentPeers => self.without_loss(|world| world.silent_peers(leader)),
+            Script::BriefAvailability => self.brief_availability(),
             Script::ServerOutage => self.server_outage(),
             Script::SilentSuccessor => self.silent_successor(leader),
             Script::IsolatedLeader => self.isolated_leader(leader),

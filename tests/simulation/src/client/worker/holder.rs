@@ -13,9 +13,6 @@ use crate::time::{MILLISECOND, SECOND, Time};
 /// A renewal is guaranteed after one second of availability. The rest covers its round trips and commit.
 const RENEWAL_TIME: Time = 1_400 * MILLISECOND;
 
-/// The time in which a client notices a missing keep-alive.
-const SILENCE_TIME: Time = 3 * SECOND;
-
 const UP_TO: Duration = Duration::from_secs(24 * 3600);
 
 impl Worker {
@@ -41,11 +38,7 @@ impl Worker {
         self.with(|ctx, client| {
             // A renewal is due after a third of the lease, and the loss before its last fifth.
             let due = ctx.now.saturating_sub(lease * 2 / 3 - (lease / 5).min(2 * SECOND));
-            // Until the loss is near, the client is slow to replace a connection that seems silent.
-            let near = ctx.now.saturating_sub(RENEWAL_TIME + 100 * MILLISECOND);
-            let availability = ctx.availability(client.number);
-            let replaced = (availability.disturbed_at + SILENCE_TIME).min(near);
-            let available = availability.longest_since(due.max(started).max(replaced));
+            let available = ctx.availability(client.number).longest_since(due.max(started));
             ctx.ledger.count.lost += 1;
             if available >= RENEWAL_TIME && !ctx.ledger.is_superseded(ticket.token()) {
                 let (token, millis) = (ticket.token(), available / MILLISECOND);

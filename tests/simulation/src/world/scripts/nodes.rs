@@ -1,12 +1,12 @@
-//! Scripts in which nodes fail or undergo maintenance, while the clients stay healthy.
+//! Scripts in which nodes fail or undergo maintenance, while the client processes stay healthy.
 
-use ticketing_kernel as kernel;
+use ticketing_kernel::{self as kernel, ConnId};
 
 use super::{READER, WRITER};
 use crate::client::{self, ScriptedAcquire};
 use crate::time::{MILLISECOND, MINUTE, SECOND, Time};
 use crate::world::faults::Crash;
-use crate::world::{Endpoint, Step, World, is_voter};
+use crate::world::{Endpoint, Step, World, between, is_voter};
 use crate::{context, server};
 
 impl World {
@@ -27,6 +27,44 @@ impl World {
             }
         }
         self.pass(lasts + 6 * SECOND)
+    }
+
+    pub(super) fn restarted_leader(&mut self, leader: u8) -> Step {
+        self.acquire(0, ScriptedAcquire { hold: SECOND, ..WRITER })?;
+        let granted_by = Some(kernel::now() + 15 * SECOND);
+        self.acquire(1, ScriptedAcquire { lease_secs: 3, granted_by, ..WRITER })?;
+        // Only a bare quorum restarts at first, so that the longest log wins.
+        for offset in 1..self.plan.nodes {
+            let lasts = if usize::from(offset) < self.quorum() { 6 * SECOND } else { 11 * SECOND };
+            self.crash(Endpoint::Node((leader + offset) % self.plan.nodes), Crash::Process, lasts);
+        }
+        self.pass(SECOND / 2)?;
+        self.crash(Endpoint::Node(leader), Crash::Process, 0);
+        self.pass(15 * SECOND)
+    }
+
+    pub(super) fn silent_peers(&mut self, leader: u8) -> Step {
+        self.transfer(None);
+        self.pass(2 * SECOND)?;
+        let host = Endpoint::Node(leader).machine().host;
+        self.break_connections(|_, it| it.client == host, ("silence", ConnId::silence));
+        self.transfer(Some(leader));
+        self.expect_service(500 * MILLISECOND)
+    }
+
+    pub(super) fn brief_availability(&mut self) -> Step {
+        let clients: Vec<_> = (0..self.plan.clients).map(Endpoint::Client).collect();
+        // One of these windows starts shortly before a renewal is due.
+        for delay in 0..4 {
+            self.pass(delay * 800 * MILLISECOND)?;
+            for number in 0..self.plan.clients {
+                self.break_connections_of(number, ("silence", ConnId::silence));
+            }
+            self.pass(2_400 * MILLISECOND)?;
+            self.cut(between(&clients, &self.nodes()), 5 * SECOND);
+            self.pass(10 * SECOND)?;
+        }
+        Ok(())
     }
 
     pub(super) fn transfer_target_crash(&mut self, leader: u8) -> Step {
