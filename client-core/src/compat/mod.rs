@@ -1,6 +1,7 @@
 //! Items that exist only so that programs written for earlier releases keep compiling.
 
 pub mod embed;
+mod fencing;
 mod grant;
 
 use crate::blocking;

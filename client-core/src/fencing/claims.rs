@@ -65,20 +65,11 @@ struct OwnedClaim {
 }
 
 impl From<Claim<'_>> for OwnedClaim {
-    fn from(Claim { key, token, domain }: Claim<'_>) -> Self {
-        let (lock_key, share) = split_legacy_key(key).unzip();
+    fn from(claim @ Claim { key, token, domain }: Claim<'_>) -> Self {
+        let (lock_key, share) = claim.split_legacy_key().unzip();
         let share = share.or_else(|| claimed_shares::find(key, token, domain));
         Self { key: lock_key.unwrap_or(key).to_owned(), token, domain, share }
     }
-}
-
-/// Parses `KEY share GENERATION SLOT LIMIT`, the key of a claim that an earlier release has passed on. No lock
-/// key contains a space.
-fn split_legacy_key(text: &str) -> Option<(&str, Share)> {
-    let (key, numbers) = text.split_once(" share ")?;
-    let (generation, numbers) = numbers.split_once(' ')?;
-    let (slot, limit) = numbers.split_once(' ')?;
-    Some((key, Share::new(generation.parse().ok()?, slot.parse().ok()?, limit.parse().ok()?)))
 }
 
 impl From<PortableGrant> for OwnedClaim {
