@@ -12,7 +12,6 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 import psycopg
-import pymysql
 import pytest
 from fences import DOMAIN, Database, FakeTicket
 from support import TIMEOUT, block, join, on_threads
@@ -85,11 +84,8 @@ def guard_and_commit(database: Database, holder: Holder) -> None:
 @levels(*ALL, ("postgresql", "mixed"))
 def test_paused_holders_cause_no_stale_commit_missed_write_or_deadlock(database: Database, level: str) -> None:
     service = LockService()
-    for token, key in enumerate(KEYS):
+    for key in KEYS:
         database.run(f"CREATE TABLE log_{key} (rows_seen integer, token integer)")
-        if database.name == "mysql":
-            # InnoDB can deadlock if a key's first guard rolls back. The other databases start with an empty table.
-            guard_and_commit(database, service.granted[token])
     lock_table = block("docs/fencing.md", "sql", "LOCK TABLE")
     rejected: list[Holder] = []
 
@@ -196,27 +192,51 @@ def test_busy_shares_starve_neither_each_other_nor_a_writer(database: Database) 
 
 
 @pytest.mark.parametrize("is_new_key", [True, False])
-@pytest.mark.parametrize("bare", ["postgresql", "mysql"], indirect=True)
-def test_waiters_pass_after_a_rollback(database: Database, is_new_key: bool) -> None:
-    """Only InnoDB may need a retry, and only until a guard of the key has committed."""
-    holders = [Holder("a", 10 + slot, 10, slot, PERMIT) for slot in range(PERMIT)]
+@pytest.mark.parametrize("waiters", [("b", "b", "b"), ("b", "d"), ("ab", "cd")], ids="-".join)
+@levels(("postgresql", "READ COMMITTED"), ("mysql", "READ COMMITTED"), ("mysql", "REPEATABLE READ"))
+def test_waiters_pass_after_a_rollback(
+    database: Database, level: str, waiters: tuple[str, ...], is_new_key: bool
+) -> None:
+    """In InnoDB, the waiters for rolled-back rows inherit locks on one gap, even if their keys differ."""
+
+    def guard(keys: str, slot: int) -> Any:
+        connection = database.connect()
+        begin(database, connection, level)
+        fencing.guard(connection, [Holder(key, 10 + slot, 10, slot, PERMIT).claim() for key in keys])
+        return connection
+
     if not is_new_key:
-        guard_and_commit(database, holders[-1])
-    first = database.connect()
-    fencing.guard(first, holders[-1].claim())
-
-    def work(slot: int) -> None:
-        try:
-            guard_and_commit(database, holders[slot])
-        except pymysql.OperationalError as error:
-            if not (is_new_key and error.args[0] == 1213):
-                raise
-            guard_and_commit(database, holders[slot])
-
-    waiting = on_threads(2, work)
-    wait_for_blocked(database, 2)
+        guard("bd", 0).commit()
+    first = guard("bd", 0)
+    waiting = on_threads(len(waiters), lambda slot: guard(waiters[slot], slot).commit())
+    wait_for_blocked(database, len(waiters))
     first.rollback()
     join(waiting)
+    for key in "".join(waiters):
+        assert database.query(f"SELECT token FROM ticketing_fence WHERE lock_key = '{key}'") == (10,)
+
+
+@pytest.mark.parametrize(
+    "statement",
+    ["DO 0", "SET sql_mode = ORACLE", "INSERT INTO without_savepoints VALUES (1)"],
+    ids=["plain", "oracle", "aria"],
+)
+@pytest.mark.parametrize("bare", ["mysql"], indirect=True)
+def test_waiter_keeps_its_earlier_work_after_a_rollback(database: Database, statement: str) -> None:
+    database.run("CREATE TABLE without_savepoints (id integer) ENGINE = Aria")
+    first, second = database.connect(), database.connect()
+    fencing.guard(first, FakeTicket(7, "z"))
+    run(second, "SET innodb_lock_wait_timeout = 77")
+    fencing.guard(second, FakeTicket(9))
+    run(second, "UPDATE seats SET buyer = 'between the guards'")
+    run(second, statement)
+    waiting = on_threads(1, lambda _: fencing.guard(second, FakeTicket(8, "z")))
+    wait_for_blocked(database, 1)
+    first.rollback()
+    join(waiting)
+    second.commit()
+    assert (database.buyer(), database.mark()) == ("between the guards", 9)
+    assert run(second, "SELECT @@innodb_lock_wait_timeout").fetchone() == (77,)
 
 
 @levels(("postgresql", "REPEATABLE READ"), ("postgresql", "SERIALIZABLE"))

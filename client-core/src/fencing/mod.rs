@@ -33,6 +33,8 @@ pub(crate) mod rejection;
 pub(crate) mod rule;
 pub(crate) mod statement;
 
+mod mariadb;
+
 #[cfg(any(feature = "fencing-mysql", feature = "fencing-postgres", feature = "fencing-sqlite"))]
 mod driver;
 #[cfg(any(feature = "fencing-mysql", feature = "fencing-postgres", feature = "fencing-sqlite"))]

@@ -2,6 +2,7 @@
 
 use super::claims::{Claims, Lock};
 use super::dialect::{Dialect, READ_ONLY, Table};
+use super::mariadb;
 use super::rejection::{InvalidInput, Reason, Rejection};
 use super::statement::{Parameter, Placeholder, Statement};
 
@@ -52,6 +53,10 @@ pub struct Fence {
 #[derive(Debug)]
 enum State {
     InspectFirst,
+    DetectMariaDb,
+    LockRows {
+        timeout_secs: u32,
+    },
     Upsert(usize),
     Select(usize),
     /// The verdict of the rows, which stands only if the table is usable.
@@ -79,6 +84,8 @@ impl Fence {
             Self { dialect, placeholder, table, locks, transaction: None, state: State::InspectFirst };
         if in_transaction == Some(false) {
             fence.state = State::Finished(fence.reject(0, Reason::NoTransaction));
+        } else if dialect == Dialect::MySql {
+            fence.state = State::DetectMariaDb;
         } else if !dialect.sql().inspect_first {
             fence.state = State::Upsert(0);
         }
@@ -94,6 +101,10 @@ impl Fence {
                 (Some(_), _) => self.execute(&sql.inspect.replace(sql.qualify.0, sql.qualify.1), 0, true),
                 (None, _) => self.execute(sql.inspect, 0, true),
             },
+            State::DetectMariaDb => self.execute(mariadb::DETECT, 0, true),
+            State::LockRows { timeout_secs } => {
+                Step::Execute(mariadb::lock_rows(&self.table, &self.locks, *timeout_secs, self.placeholder))
+            }
             State::Upsert(index) => self.execute(sql.upsert, *index, sql.select.is_none()),
             State::Select(index) => self.execute(sql.select.unwrap_or_default(), *index, true),
             State::Finished(verdict) => verdict.clone(),
@@ -120,7 +131,12 @@ impl Fence {
         self.state = match (&self.state, row) {
             (State::Finished(_), _) => return,
             (State::InspectFirst | State::InspectLast(_), None) => State::Finished(Step::Fail),
-            (State::Upsert(_) | State::Select(_), None) => self.conclude(Step::Fail),
+            (_, None) => self.conclude(Step::Fail),
+            (State::DetectMariaDb, Some(row)) => match column(&row, 0).map(str::parse) {
+                Some(Ok(timeout_secs)) => State::LockRows { timeout_secs },
+                _ => State::Upsert(0),
+            },
+            (State::LockRows { .. }, Some(_)) => State::Upsert(0),
             (State::InspectFirst, Some(row)) => {
                 self.transaction = column(&row, 2).map(str::to_owned);
                 self.check_table(&row).map_or_else(State::Finished, |()| State::Upsert(0))
@@ -234,7 +250,14 @@ mod tests {
 
     fn start(dialect: Dialect, locks: &[(&str, u64)]) -> Result<Fence, InvalidInput> {
         let claims = locks.iter().map(|&(key, token)| Claim { key, token, domain: Some(DOMAIN) });
-        Fence::new(dialect, Placeholder::Numbered, TABLE, claims.collect(), None)
+        Fence::new(dialect, Placeholder::Numbered, TABLE, claims.collect(), None).map(without_mariadb)
+    }
+
+    fn without_mariadb(mut fence: Fence) -> Fence {
+        if fence.dialect == Dialect::MySql {
+            fence.record(row("", "", None));
+        }
+        fence
     }
 
     fn row(first: &str, second: &str, transaction: Option<&str>) -> Response {
@@ -306,7 +329,8 @@ mod tests {
     fn present(dialect: Dialect, table: &mut HashMap<String, u64>, fields: &str) -> (Step, usize) {
         let json = format!(r#"{{"key":"{}","domain":"{DOMAIN}",{fields}}}"#, "k".repeat(128));
         let claims = Claims::parse([], [json]).unwrap();
-        let mut fence = Fence::new(dialect, Placeholder::Numbered, TABLE, claims, None).unwrap();
+        let mut fence =
+            without_mariadb(Fence::new(dialect, Placeholder::Numbered, TABLE, claims, None).unwrap());
         let mut upserts = 0;
         while let Step::Execute(Statement { sql, parameters, returns_row }) = fence.step() {
             let key = &parameters[0].value;
