@@ -34,6 +34,7 @@
 
 const { Check, schema } = require('./lib/fencing/check.js');
 const errors = require('./lib/fencing/errors.js');
+const { hasOrmTransaction, inSqliteTransactionFunction } = require('./lib/fencing/owners.js');
 
 const { FencingError } = errors;
 
@@ -54,7 +55,7 @@ const ABORT = "DO $$ BEGIN RAISE 'ticketing: transaction rejected by the fence';
  * `NoTransaction` if no transaction is open. Driver errors, such as a deadlock, propagate unchanged.
  *
  * Set `managed` if a query builder or an ORM owns the transaction. A rejection then aborts it instead: every later
- * statement fails until the owner rolls back, fully or to a savepoint.
+ * statement fails until the owner rolls back, fully or to a savepoint. It is the default with Knex and Sequelize.
  *
  * @param {PgClient} client
  * @param {Claims} ticket
@@ -63,7 +64,8 @@ const ABORT = "DO $$ BEGIN RAISE 'ticketing: transaction rejected by the fence';
 async function guardPg(client, ticket, options = {}) {
   /** @param {FenceStatement} statement */
   const execute = async ({ sql, values }) => (await client.query({ text: sql, values, rowMode: 'array' })).rows[0];
-  const reject = () => (options.managed ? client.query(ABORT).catch(() => {}) : client.query('ROLLBACK'));
+  const managed = options.managed ?? hasOrmTransaction(client);
+  const reject = () => (managed ? client.query(ABORT).catch(() => {}) : client.query('ROLLBACK'));
   await run(new Check('postgresql', '$1', ticket, options), execute, reject);
 }
 
@@ -88,9 +90,10 @@ async function guardMysql(connection, ticket, options = {}) {
     const [result] = await promised.query({ sql, values, rowsAsArray: true });
     return returnsRow ? result[0] : (result.serverStatus & IN_TRANSACTION) !== 0;
   };
+  const managed = options.managed ?? hasOrmTransaction(connection);
   const reject = async () => {
     // Without an open transaction, there is no owner to end the read-only one.
-    const hasOwner = options.managed && ((await promised.query('DO 0'))[0].serverStatus & IN_TRANSACTION) !== 0;
+    const hasOwner = managed && ((await promised.query('DO 0'))[0].serverStatus & IN_TRANSACTION) !== 0;
     await promised.query('ROLLBACK');
     if (hasOwner) await promised.query('START TRANSACTION READ ONLY');
   };
@@ -100,9 +103,12 @@ async function guardMysql(connection, ticket, options = {}) {
 /**
  * Like `guardPg`, inside `database.transaction(…).immediate(…)` of `better-sqlite3`.
  *
+ * With `managed`, which is the default in such a function, a rejection makes the commit fail. That requires the pragma
+ * `foreign_keys`, which the driver enables. Without it, the transaction is rolled back.
+ *
  * @param {SqliteDatabase} database
  * @param {Claims} ticket
- * @param {FenceOptions} [options]
+ * @param {FenceOptions & { managed?: boolean | undefined }} [options]
  */
 function guardSqlite(database, ticket, options = {}) {
   const check = new Check('sqlite', '?', ticket, options, database.inTransaction);
@@ -116,8 +122,29 @@ function guardSqlite(database, ticket, options = {}) {
       }
     }
   } catch (error) {
-    if (error instanceof FencingError && database.inTransaction) database.exec('ROLLBACK');
+    if (error instanceof FencingError && database.inTransaction) {
+      const managed = options.managed ?? inSqliteTransactionFunction();
+      if (!(managed && preventCommit(database)) && database.inTransaction) database.exec('ROLLBACK');
+    }
     throw error;
+  }
+}
+
+/**
+ * SQLite has no aborted state, so this violates a deferred constraint. The owner's rollback removes the table.
+ *
+ * @param {SqliteDatabase} database
+ * @returns {boolean} Whether the commit will fail.
+ */
+function preventCommit(database) {
+  try {
+    database.exec(`
+      CREATE TEMP TABLE IF NOT EXISTS ticketing_rejected (id PRIMARY KEY, parent REFERENCES ticketing_rejected DEFERRABLE INITIALLY DEFERRED);
+      INSERT INTO temp.ticketing_rejected (parent) VALUES (0)`);
+    return String(database.prepare('PRAGMA foreign_keys').raw().get()) === '1';
+  } catch {
+    // For example, the connection is read-only. The caller reports the rejection instead.
+    return false;
   }
 }
 

@@ -14,7 +14,7 @@
  * `NoTransaction` if no transaction is open. Driver errors, such as a deadlock, propagate unchanged.
  *
  * Set `managed` if a query builder or an ORM owns the transaction. A rejection then aborts it instead: every later
- * statement fails until the owner rolls back, fully or to a savepoint.
+ * statement fails until the owner rolls back, fully or to a savepoint. It is the default with Knex and Sequelize.
  */
 export function guardPg(client: PgClient, ticket: Claims, options?: FenceOptions & {
     managed?: boolean | undefined;
@@ -101,8 +101,13 @@ export type MysqlConnection = {
 
 /**
  * Like `guardPg`, inside `database.transaction(…).immediate(…)` of `better-sqlite3`.
+ *
+ * With `managed`, which is the default in such a function, a rejection makes the commit fail. That requires the pragma
+ * `foreign_keys`, which the driver enables. Without it, the transaction is rolled back.
  */
-export function guardSqlite(database: SqliteDatabase, ticket: Claims, options?: FenceOptions): void;
+export function guardSqlite(database: SqliteDatabase, ticket: Claims, options?: FenceOptions & {
+    managed?: boolean | undefined;
+}): void;
 
 /**
  * The required subset of a `better-sqlite3` database.

@@ -11,7 +11,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from types import SimpleNamespace
 from typing import Any
 
@@ -451,6 +451,45 @@ def test_psycopg2(new_database: Callable[[str], Database]) -> None:
     with pytest.raises(fencing.NoTransaction):
         fencing.guard(connection, FakeTicket(MAX_TOKEN))
     connection.close()
+
+
+@pytest.mark.parametrize("bare", ["postgresql"], indirect=True)
+def test_rejection_aborts_a_psycopg2_block_until_the_next_guard(database: Database) -> None:
+    sell(database, FakeTicket(9), "b")
+    connection = psycopg2.connect(database.url)
+    database.connections.append(connection)
+    for guards_again in (False, True):
+        with connection:
+            with pytest.raises(fencing.StaleToken):
+                fencing.guard(connection, FakeTicket(8))
+            with pytest.raises(psycopg2.InternalError):
+                write(connection, "swallowed the error")
+            if guards_again:
+                fencing.guard(connection, FakeTicket(10))
+                write(connection, "c")
+        assert database.buyer() == ("c" if guards_again else "b")
+    with pytest.raises(fencing.StaleToken):
+        fencing.guard(connection, FakeTicket(8))
+    write(connection, "reusable outside a block")
+
+
+@pytest.mark.filterwarnings("ignore:transaction already deassociated")
+@pytest.mark.parametrize("scope", ["engine", "bound session", "savepoint", "connection of a session"])
+def test_sqlalchemy_block_commits_nothing_after_a_caught_rejection(database: Database, scope: str) -> None:
+    sell(database, FakeTicket(9), "b")
+    engine = sqlalchemy.create_engine(database.sqlalchemy)
+    factory: Any = engine if scope in ("engine", "bound session") else sqlalchemy.orm.sessionmaker(engine)
+    with pytest.raises(sqlalchemy.exc.InvalidRequestError), factory.begin() as owner:
+        guarded = owner
+        if scope == "bound session":
+            guarded = sqlalchemy.orm.Session(owner)
+        elif scope == "connection of a session":
+            guarded = owner.connection()
+        with pytest.raises(fencing.StaleToken), owner.begin_nested() if scope == "savepoint" else nullcontext():
+            ticketing.fencing.sqlalchemy.guard(guarded, FakeTicket(8))
+        owner.execute(sqlalchemy.text("UPDATE seats SET buyer = 'swallowed the error'"))
+    assert database.buyer() == "b"
+    engine.dispose()
 
 
 def test_transaction_id_is_checked_if_the_driver_cannot_report_it() -> None:

@@ -304,6 +304,41 @@ test('better-sqlite3 transactions roll back on a rejected token', async (t) => {
   assert.deepEqual(await db.run('SELECT buyer FROM seats'), [['c']]);
 });
 
+test('a better-sqlite3 transaction function cannot commit after a caught rejection', async (t) => {
+  const { guardSqlite } = require('ticketing/fencing');
+  const db = await database(t, 'sqlite');
+  await db.run(schema('sqlite'));
+  const connection = await db.connect();
+  const { raw } = connection;
+  const guardAtDepth = (depth) => (depth === 0 ? guardSqlite(raw, claim(8n)) : guardAtDepth(depth - 1));
+  const swallow = raw.transaction(() => {
+    for (const depth of [2 * Error.stackTraceLimit, 0]) assert.throws(() => guardAtDepth(depth), FencingError);
+    raw.exec("UPDATE seats SET buyer = 'swallowed the error'");
+  });
+  for (const transaction of [swallow, swallow.immediate, raw.transaction(() => swallow())]) {
+    await sell(connection, claim(9n), 'current');
+    assert.throws(transaction, { name: 'SqliteError' });
+    assert.deepEqual(await db.run('SELECT buyer FROM seats'), [['current']]);
+  }
+});
+
+for (const kind of ['postgresql', 'mariadb']) {
+  test(`${kind}: a transaction of Knex or Sequelize is managed by default`, async (t) => {
+    const db = await database(t, kind);
+    await db.run(schema(kind));
+    for (const mark of ['__knexTxId', '__knexUid', 'uuid']) {
+      const connection = await db.connect();
+      await sell(connection, claim(9n), 'current');
+      // Both use the callback API of mysql2.
+      (kind === 'mariadb' ? connection.raw.connection : connection.raw)[mark] = 'an ID';
+      await assert.rejects(sell(connection, claim(8n), 'too late'), StaleToken);
+      await assert.rejects(connection.run("UPDATE seats SET buyer = 'swallowed the error'"));
+      await connection.run('COMMIT');
+      assert.deepEqual(await db.run('SELECT buyer FROM seats'), [['current']]);
+    }
+  });
+}
+
 /** The TypeScript example in the docs. */
 async function example() {
   const page = await readFile(new URL('../../../docs/fencing.md', import.meta.url), 'utf8');

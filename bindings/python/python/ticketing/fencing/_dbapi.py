@@ -35,6 +35,9 @@ _DRIVERS = {
 #: Always fails, which makes PostgreSQL reject every later statement in the transaction.
 _ABORT = "DO $$ BEGIN RAISE 'ticketing: transaction rejected by the fence'; END $$"
 
+#: Marks a psycopg2 transaction that is empty, and aborted only to reject unfenced writes.
+_REJECTED = "SAVEPOINT ticketing_rejected"
+
 
 def guard(connection: Connection, ticket: Claims, *, table: str = TABLE) -> None:
     """Checks a ticket against its lock's fence, in the transaction that will write.
@@ -72,6 +75,8 @@ def guard(connection: Connection, ticket: Claims, *, table: str = TABLE) -> None
     try:
         with closing(connection.cursor()) as cursor:
             _use_tuple_rows(cursor, driver)
+            if driver == "psycopg2":
+                _resume_psycopg2_block(connection)
             for statement in check:
                 try:
                     cursor.execute(statement.sql, statement.values)
@@ -148,6 +153,21 @@ def in_sqlite_transaction(connection: Any) -> bool:
     return connection.isolation_level is not None if autocommit == -1 else not autocommit
 
 
+def _in_psycopg2_block(connection: Any) -> bool:
+    """Returns whether an idle connection is inside `with connection`, which cannot be entered twice."""
+    with suppress(connection.ProgrammingError), connection:
+        return False
+    return True
+
+
+def _resume_psycopg2_block(connection: Any) -> None:
+    """Lets a block that has caught a rejection guard again, for example with the next ticket of a loop."""
+    in_error = 3  # A libpq transaction status.
+    if connection.info.transaction_status == in_error:
+        with suppress(connection.Error), connection.cursor() as cursor:
+            cursor.execute(f"ROLLBACK TO {_REJECTED}; RELEASE {_REJECTED}")
+
+
 def _roll_back(connection: Any, driver: str) -> None:
     """Rolls back the transaction, or aborts it if the driver forbids a rollback."""
     if driver != "psycopg":
@@ -157,6 +177,9 @@ def _roll_back(connection: Any, driver: str) -> None:
         if driver == "psycopg2" and connection.info.transaction_status != 0:
             with suppress(connection.Error), connection.cursor() as cursor:
                 cursor.execute(_ABORT)
+        elif driver == "psycopg2" and _in_psycopg2_block(connection):
+            with suppress(connection.Error), connection.cursor() as cursor:
+                cursor.execute(f"{_REJECTED}; {_ABORT}")
         elif driver == "sqlite3" and getattr(connection, "autocommit", None) is True and connection.in_transaction:
             connection.execute("ROLLBACK")
             connection.execute("BEGIN")
