@@ -89,7 +89,7 @@ fn lock_guarantees_hold_on_standalone_server() {
 fn multi_lock_acquire_works() {
     let server = Server::start(&[]);
     for check in Check::BUILT_IN {
-        Program::new("several.c").check(check).run(&[&server.addr().to_string()]);
+        Program::new("multi_lock.c").check(check).run(&[&server.addr().to_string()]);
     }
 }
 
@@ -135,7 +135,7 @@ fn elector_and_stop_signal_work() {
 #[test]
 fn programs_compiled_against_the_released_header_work() {
     let server = Server::start(&[]);
-    for source in ["layout.c", "live.c", "several.c"] {
+    for source in ["layout.c", "live.c", "multi_lock.c"] {
         Program::new(source).with_released_header().run(&[&server.addr().to_string()]);
     }
 }
@@ -184,7 +184,7 @@ fn renewals_pass_under_valgrind() {
 #[test]
 #[ignore = "requires valgrind"]
 fn misuse_and_locking_pass_under_valgrind() {
-    for source in ["misuse.c", "live.c", "several.c", "queue.c", "blocks.c", "primitives.c"] {
+    for source in ["misuse.c", "live.c", "multi_lock.c", "queue.c", "blocks.c", "primitives.c"] {
         let server = Server::start(&[]);
         Program::new(source).check(Check::Valgrind).run(&[&server.addr().to_string()]);
     }

@@ -1,4 +1,4 @@
-/* Multi-lock acquire. Usage: several ADDRESS... */
+/* Multi-lock acquire. Usage: multi_lock ADDRESS... */
 #include "check.h"
 
 enum { MAX_KEYS = 32 };
