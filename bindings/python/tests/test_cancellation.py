@@ -88,6 +88,26 @@ async def test_block_without_a_worker_releases_and_signals(broker: ticketing.Tic
     assert is_free(broker, "k") and ticket.loss_reason == "closed" and not ticket.loss_only.is_lost()
 
 
+@pytest.mark.parametrize("form", FORMS)
+async def test_raw_thread_and_shielded_task_are_signalled_first(broker: ticketing.TicketBroker, form: str) -> None:
+    in_thread: concurrent.futures.Future[bool] = concurrent.futures.Future()
+    watchers: list[Awaitable[bool]] = []
+
+    async def hold() -> None:
+        async with block_of(broker, form) as ticket:
+            threading.Thread(target=lambda: in_thread.set_result(ticket.lost_sync(TIMEOUT))).start()
+            watchers.extend([asyncio.create_task(ticket.lost()), asyncio.wrap_future(in_thread)])
+            await asyncio.shield(watchers[0])
+
+    task = asyncio.create_task(hold())
+    await eventually_async(lambda: bool(watchers))
+    task.cancel()
+    await asyncio.wait([task])
+    # A release that came first would make them return `False`.
+    assert await asyncio.gather(*watchers) == [True, True]
+    assert is_free(broker, "k")
+
+
 @pytest.mark.parametrize("how", ["gather", "shield", "own executor", "inner lock"])
 async def test_indirect_worker_is_tracked(broker: ticketing.TicketBroker, worker: Worker, how: str) -> None:
     async def body() -> None:
