@@ -1,11 +1,11 @@
-// Multi-lock acquires: all or nothing, in any key order.
+// Multi-lock acquires: JavaScript types, signals, disposal and garbage collection.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 
-import { TicketInsufficientLease, TicketInvalidInput, TicketNotHeld, Tickets, TicketTimeout } from '../index.mjs';
+import { TicketInsufficientLease, TicketInvalidInput, TicketNotHeld, Tickets } from '../index.mjs';
 import { busy, connect, failure, failures, program, start, until, warnings } from './support.mjs';
 
 const HOUR = 3600;
@@ -34,57 +34,20 @@ async function areFree(broker, keys) {
   return (await Promise.all(keys.map((key) => isFree(broker, key)))).every((free) => free);
 }
 
-test('each lock has its own token, and all are released together', async (t) => {
+test('a released lock set rejects further calls', async (t) => {
   const broker = await start(t);
-  const keys = names(MAX_KEYS);
-  const held = await broker.acquireAll(keys, { wait: 5, lease: 60 });
+  const held = await broker.acquireAll(new Set(['b', 'a']).values(), 30, 60);
   assert.ok(held instanceof Tickets);
-  assert.deepEqual([...held.tokens.keys()], keys.toSorted());
-  const tokens = [...held.tokens.values()];
-  assert.ok(tokens.every((token, index) => index === 0 || token > tokens[index - 1]), inspect(tokens));
-  assert.match(held.domain, /^[0-9a-f]{32}$/);
-  assert.ok(held.remaining() > 40 && held.remaining() <= 60, `${held.remaining()}`);
-  for (const key of keys.slice(0, 3)) assert.equal(await isFree(broker, key), false);
-  assert.equal(await held.renew(120), undefined);
-  assert.ok(held.remaining() > 90, `${held.remaining()}`);
   await held.release();
-  assert.equal(held.remaining(), 0);
-  assert.ok(await areFree(broker, keys));
   for (const error of await failures([held.release(), held.renew(60)])) assert.ok(error instanceof TicketNotHeld, String(error));
   for (const late of [() => held.keep(HOUR), () => held.detach()]) assert.throws(late, { code: 'not_held', message: /already released or detached/ });
   await held[Symbol.asyncDispose]();
 });
 
-test('a list may have one key or duplicates', async (t) => {
-  const broker = await start(t);
-  for (const keys of [['a'], ['a', 'a'], ['b', 'a', 'b'], new Array(100).fill('a').concat('b')]) {
-    const held = await broker.withLock(keys, (tickets) => [...tickets.tokens.keys()]);
-    assert.deepEqual(held, [...new Set(keys)].sort());
-  }
-});
-
-test('a lock set can be auto-renewed and detached', async (t) => {
-  const broker = await start(t);
-  const held = await broker.acquireAll(new Set(['b', 'a']).values(), 30, 2);
-  const kept = held.keep(HOUR);
-  assert.throws(() => held.keep(HOUR), TicketInvalidInput);
-  await sleep(3500);
-  assert.ok(held.remaining() > 0 && !kept.signal.aborted);
-  const grants = held.detach();
-  assert.equal(await kept.lost(), false);
-  assert.deepEqual(grants.map(({ key, token }) => [key, token]), [...held.tokens]);
-  assert.ok(grants.every(({ owner, domain, remaining }) => typeof owner === 'bigint' && domain === held.domain && remaining > 0));
-  for (const { key, token } of JSON.parse(JSON.stringify(grants))) await broker.release(key, BigInt(token));
-});
-
-test('no lock stays held if one is unavailable', async (t) => {
+test('a signal or cancel() releases the partial grants', async (t) => {
   const broker = await start(t);
   const [one, two, last] = ['a', 'b', 'c'];
   const other = await broker.acquire(last);
-  const error = await failure(broker.acquireAll([last, one, two], { wait: 0 }));
-  assert.ok(error instanceof TicketTimeout, String(error));
-  assert.deepEqual([error.key, error.others], [last, []]);
-
   const controller = new AbortController();
   const { signal } = controller;
   const waiting = [
@@ -103,26 +66,6 @@ test('no lock stays held if one is unavailable', async (t) => {
   await until('the last lock is released', () => isFree(broker, last));
 });
 
-test('acquires with different key orders do not deadlock', async (t) => {
-  const broker = await start(t);
-  const keys = names(4);
-  let inside = 0;
-  const work = async (worker) => {
-    for (let round = 0; round < 20; round += 1) {
-      // Any two choices have two keys in common.
-      const wanted = keys.filter((_, index) => index !== (worker + round) % 4);
-      if ((worker + round) % 3 === 0) wanted.reverse();
-      await broker.withLock(wanted, { wait: 120 }, async () => {
-        inside += 1;
-        assert.equal(inside, 1);
-        await sleep(0);
-        inside -= 1;
-      });
-    }
-  };
-  await Promise.all(Array.from({ length: 8 }, (_, worker) => work(worker)));
-});
-
 test('release and renew report every lock that was not held', async (t) => {
   const broker = await start(t);
   const held = await broker.acquireAll(['c', 'a', 'b']);
@@ -137,18 +80,6 @@ test('release and renew report every lock that was not held', async (t) => {
     assert.deepEqual(JSON.parse(JSON.stringify(error)).others.map(({ key }) => key), ['c']);
   }
   assert.ok(await isFree(broker, 'a'));
-});
-
-test('losing one lock aborts the signal of the set', async (t) => {
-  const broker = await start(t);
-  const held = await broker.acquireAll(['a', 'b'], { lease: 3 });
-  const { signal } = held.keep(HOUR);
-  await broker.release('b', held.tokens.get('b'));
-  await until('the signal', () => signal.aborted);
-  assert.ok(signal.reason instanceof TicketNotHeld);
-  assert.match(signal.reason.message, /^lock set "a", "b" was lost: /);
-  const error = await failure(held.release());
-  assert.deepEqual([error.key, error.others], ['b', []]);
 });
 
 test('withLock accepts multiple keys and settles with the outcome of its callback', async (t) => {

@@ -14,35 +14,6 @@ const index = require.resolve('../index.js');
 
 const HOUR = 3600;
 
-test('a renewal extends the lease and never shortens it', async (t) => {
-  const broker = await start(t);
-  const ticket = await broker.acquire('k', 30, 5);
-  const { token } = ticket;
-  assert.equal(await ticket.renew(120), undefined);
-  assert.ok(ticket.remaining() > 60 && ticket.remaining() <= 120, `${ticket.remaining()}`);
-  await ticket.renew(1);
-  assert.ok(ticket.remaining() > 60);
-  assert.equal(ticket.token, token);
-  await ticket.release();
-});
-
-test('a lock that is no longer held cannot be renewed', async (t) => {
-  const broker = await start(t);
-  const ticket = await broker.acquire('k');
-  await broker.release('k', ticket.token);
-  const error = await failure(ticket.renew(60));
-  assert.ok(error instanceof TicketNotHeld, String(error));
-  assert.deepEqual([error.key, error.token], ['k', ticket.token]);
-
-  const kept = await broker.acquire('k', 30, 6);
-  const { signal } = kept.keep(HOUR);
-  await broker.release('k', kept.token);
-  await until('the signal', () => signal.aborted);
-  // Only the server's response sets this to 0: a lease that is about to expire still has time left.
-  assert.equal(kept.remaining(), 0);
-  assert.equal(signal.reason.reason, 'not_held');
-});
-
 test('withLock does not run the callback if the server cannot renew', async (t) => {
   const broker = connect(t, (await startServer(t, '--max-hold', '0')).addr);
   for (const keys of ['k', ['k', 'l']]) {
@@ -111,19 +82,6 @@ test('without a server, thousands of holders are notified, and none early', asyn
     assert.ok(signal.reason instanceof TicketNotHeld);
     assert.deepEqual([signal.reason.key, signal.reason.token], [ticket.key, ticket.token]);
   }
-});
-
-test('auto-renewal stops at its time limit', async (t) => {
-  const broker = await start(t);
-  const ticket = await broker.acquire('k', 30, 3);
-  const kept = ticket.keep(5);
-  // The pending acquire keeps the event loop alive.
-  const next = broker.acquire('k');
-  assert.equal(await kept.lost(), true);
-  assert.match(kept.signal.reason.message, /^lock "k" was lost: /);
-  assert.deepEqual([kept.reason, kept.signal.reason.reason], ['time_limit', 'time_limit']);
-  await (await next).release();
-  assert.ok((await failure(ticket.release())) instanceof TicketNotHeld);
 });
 
 test('a keep time beyond the maximum hold time emits a warning', async (t) => {

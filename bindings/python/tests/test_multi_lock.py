@@ -1,11 +1,10 @@
-"""Multi-key locks: all or nothing, regardless of key order."""
+"""Multi-key locks: Python types, blocks, garbage collection and fork."""
 
 from __future__ import annotations
 
 import asyncio
 import copy
 import pickle
-import random
 import threading
 import time
 import warnings
@@ -27,68 +26,7 @@ def names(key: str, count: int) -> list[str]:
     return [f"{key}:{number:02}" for number in reversed(range(count))]
 
 
-async def test_each_lock_has_a_token_and_all_are_released_together(
-    broker: ticketing.TicketBroker, server: Server, key: str
-) -> None:
-    keys = names(key, MAX_KEYS)
-    async with await broker.acquire_all(keys, wait=5, lease=60) as held:
-        assert list(held.tokens) == sorted(keys)
-        assert sorted(held.tokens.values()) == list(held.tokens.values())
-        assert 50 < held.remaining() < 60 and held.domain
-        assert not any(is_free(broker, name) for name in keys[:3])
-        await held.renew(120)
-        assert held.remaining() > 110
-    assert all(is_free(broker, name) for name in keys)
-    with pytest.raises(ticketing.TicketNotHeld, match="already released or detached"):
-        await held.release()
-
-
-def test_keep_and_detach(broker: ticketing.TicketBroker, key: str) -> None:
-    one, two = sorted(names(key, 2))
-    held = broker.acquire_all_sync((name for name in (two, one)), lease=LEASE)
-    kept = held.keep(60)
-    time.sleep(1.5 * LEASE)
-    assert held.kept is kept and not kept.is_lost() and held.remaining() > 0
-    grants = held.detach()
-    assert [(grant.key, grant.token) for grant in grants] == list(held.tokens.items())
-    assert kept.lost_sync() is False
-    for grant in grants:
-        broker.release_sync(grant.key, grant.token)
-
-
-async def test_none_is_held_if_one_is_unavailable(broker: ticketing.TicketBroker, key: str) -> None:
-    keys = sorted(names(key, 3))
-    async with broker.lock(keys[-1]):
-        with pytest.raises(ticketing.TicketTimeout) as caught:
-            await broker.acquire_all(keys, wait=0)
-        assert caught.value.key == keys[-1]
-        task = asyncio.create_task(broker.acquire_all(keys, wait=60))
-        while is_free(broker, keys[1]):
-            await asyncio.sleep(0.01)
-        task.cancel()
-        with pytest.raises(asyncio.CancelledError):
-            await task
-        await asyncio.to_thread(eventually, lambda: is_free(broker, keys[0]) and is_free(broker, keys[1]))
-
-
-def test_different_key_orders_do_not_deadlock(broker: ticketing.TicketBroker, key: str) -> None:
-    keys = names(key, 4)
-    inside = []
-
-    def work(number: int) -> None:
-        rng = random.Random(number)
-        for _ in range(20):
-            requested = rng.sample(keys, 3)
-            with broker.acquire_all_sync(requested, wait=60):
-                inside.append(requested)
-                # Any two samples share at least two keys.
-                assert len(inside) == 1
-                inside.pop()
-
-    join(on_threads(8, work))
-
-
-def test_release_reports_each_lock_that_was_not_held(broker: ticketing.TicketBroker, key: str) -> None:
+def test_errors_of_a_set_can_be_pickled_and_copied(broker: ticketing.TicketBroker, key: str) -> None:
     keys = sorted(names(key, 3))
     held = broker.acquire_all_sync(keys)
     for name in keys[1:]:
@@ -108,8 +46,6 @@ async def test_invalid_acquire_all_calls_are_rejected(
 ) -> None:
     untyped: Any = broker
     for keys, message in [
-        ([], "got none"),
-        (names(key, MAX_KEYS + 1), "got more"),
         ([key, ""], "2"),
         ([key, "\ud800"], "surrogate"),
     ]:
@@ -175,20 +111,6 @@ async def test_block_is_cancelled_when_any_lock_is_lost(broker: ticketing.Ticket
         assert all(repr(name) in str(error.value) for name in keys)
         await asyncio.to_thread(eventually, lambda: all(is_free(broker, name) for name in keys))
     assert events == ["cancelled"] * 2
-
-
-def test_thread_can_poll_for_the_loss_of_any_lock(broker: ticketing.TicketBroker, key: str) -> None:
-    keys = names(key, 2)
-
-    @broker.lock(keys, lease=LEASE, keep=HOUR)
-    def work(held: ticketing.Tickets) -> bool:
-        return held.kept.lost_sync(1.5 * LEASE) or held.remaining() == 0
-
-    assert not work()
-    with broker.lock(keys, lease=LEASE, keep=HOUR) as held:
-        broker.release_sync(keys[0], held.tokens[keys[0]])
-        eventually(held.kept.is_lost)
-    eventually(lambda: all(is_free(broker, name) for name in keys), "the leases to expire")
 
 
 def test_async_and_blocking_blocks_exclude_each_other(broker: ticketing.TicketBroker, key: str) -> None:

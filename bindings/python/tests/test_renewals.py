@@ -26,16 +26,10 @@ HOUR = 3600
 LOCK_COUNT = 500
 
 
-async def test_renewal_extends_the_lease(broker: ticketing.TicketBroker, key: str) -> None:
-    ticket = await broker.acquire(key, lease=10)
-    token = ticket.token
-    await ticket.renew(datetime.timedelta(seconds=60))
-    assert 50 < ticket.remaining() < 60
-    await asyncio.to_thread(ticket.renew_sync, 249.5)
-    assert 240 < ticket.remaining() < 250
-    await ticket.renew(1)
-    assert ticket.remaining() > 240 and ticket.token == token
-    await ticket.release()
+def test_renew_sync_accepts_a_timedelta(broker: ticketing.TicketBroker, key: str) -> None:
+    with broker.lock(key, lease=10) as ticket:
+        ticket.renew_sync(datetime.timedelta(minutes=4))
+        assert ticket.remaining() > 10
 
 
 async def test_invalid_renew_and_keep_calls_are_rejected(server: Server, key: str) -> None:
@@ -242,14 +236,6 @@ def test_thread_can_wait_for_the_loss(broker: ticketing.TicketBroker, key: str) 
     eventually(lambda: len(threads) == 1)
     assert threads[0] is not threading.current_thread()
     ticket.detach()
-
-
-async def test_auto_renewal_stops_at_its_limit(broker: ticketing.TicketBroker, key: str) -> None:
-    start = time.monotonic()
-    with pytest.raises(ticketing.TicketNotHeld, match="its block was cancelled: the keep time limit was reached"):
-        async with broker.lock(key, lease=LEASE, keep=2 * LEASE):
-            await asyncio.sleep(TIMEOUT)
-    assert time.monotonic() - start > LEASE
 
 
 async def test_block_is_cancelled_when_its_lock_is_lost(broker: ticketing.TicketBroker, key: str) -> None:

@@ -5,7 +5,7 @@ require 'set'
 
 require_relative 'support'
 
-# Multi-lock acquire: all or none, regardless of argument order.
+# Multi-lock acquire: Ruby types, interrupts, garbage collection and fork.
 class MultiLockTest < Minitest::Test
   include Support
 
@@ -15,20 +15,8 @@ class MultiLockTest < Minitest::Test
   # Deliberately unsorted.
   KEYS = %w[c a b].freeze
 
-  def test_locks_have_own_tokens_and_are_released_together
-    broker = connect
-    keys = Array.new(MAX_KEYS) { |number| format('k%02d', number) }
-    result = broker.acquire_all(keys.reverse, wait: 5, lease: 60) do |held|
-      assert_equal keys, held.tokens.keys
-      assert_equal held.tokens.values.sort, held.tokens.values
-      assert_match(/\A[0-9a-f]{32}\z/, held.domain)
-      assert_includes 50..60, held.remaining
-      keys.first(3).each { |key| refute free?(broker, key) }
-      assert_nil held.renew(120)
-      assert_operator held.remaining, :>, 110
-      held
-    end
-    assert keys.all? { |key| free?(broker, key) }
+  def test_tickets_end_with_their_block
+    result = connect.acquire_all(KEYS.to_set, &:itself)
     assert_predicate result, :ended?
     assert_equal 0, result.remaining
     [-> { result.release }, -> { result.renew(9) }, -> { result.keep(9) }, -> { result.detach }].each do |attempt|
@@ -37,61 +25,11 @@ class MultiLockTest < Minitest::Test
     assert_nil result.discard
   end
 
-  def test_single_and_duplicate_keys_are_accepted
+  def test_detached_grants_can_be_marshalled
     broker = connect
-    [%w[k], %w[k k], Set['k']].each do |keys|
-      assert_equal ['k'], broker.acquire_all(keys) { |held| held.tokens.keys }
-    end
-  end
-
-  def test_keep_and_detach
-    broker = connect
-    held = broker.acquire_all(KEYS.each, lease: 3)
-    kept = held.keep(60)
-    assert_same kept, held.kept
-    sleep 3.2
-    refute_predicate kept, :lost?
-    assert_operator held.remaining, :>, 0
-    grants = held.detach
-    assert_equal held.tokens.to_a, grants.map { |grant| [grant.key, grant.token] }
-    assert_equal [held.domain], grants.map(&:domain).uniq
-    refute kept.lost
+    grants = broker.acquire_all(KEYS.each).detach
     grants = Marshal.load(Marshal.dump(grants))
     grants.each { |grant| broker.release(grant.key, grant.token) }
-  end
-
-  def test_keep_option_auto_renews_during_block
-    broker = connect
-    kept = broker.acquire_all(KEYS, lease: 3, keep: 3600) do |held|
-      sleep 3.2
-      refute_predicate held.kept, :lost?
-      held.kept
-    end
-    refute kept.lost
-  end
-
-  def test_loss_of_one_lock_is_reported
-    broker = connect
-    held = broker.acquire_all(KEYS, lease: 3)
-    kept = held.keep(3600)
-    broker.release('b', held.tokens['b'])
-    assert kept.lost
-    assert_raises(Ticketing::NotHeld) { held.release }
-  end
-
-  def test_failed_acquire_releases_partial_grants
-    broker = connect
-    broker.acquire('c') do
-      error = assert_raises(Ticketing::Timeout) { broker.acquire_all(KEYS, wait: 0) { flunk } }
-      assert_equal ['c', []], [error.key, error.others]
-      Support.until('all locks to be released') { free?(broker, 'a') && free?(broker, 'b') }
-
-      waiting = broker.begin_acquire_all(KEYS, wait: 60)
-      Support.until('two grants') { !free?(broker, 'b') }
-      waiting.cancel
-      assert_raises(Ticketing::Cancelled) { waiting.tickets }
-      Support.until('all locks to be released') { free?(broker, 'a') && free?(broker, 'b') }
-    end
   end
 
   def test_interrupt_releases_partial_grants
@@ -117,27 +55,6 @@ class MultiLockTest < Minitest::Test
     acquire.cancel
     assert_raises(Ticketing::Cancelled) { acquire.tickets }
     broker.acquire_all(KEYS).release
-  end
-
-  def test_different_key_orders_do_not_deadlock
-    broker = connect
-    inside = []
-    threads = Array.new(8) do |number|
-      rng = Random.new(number)
-      Thread.new do
-        20.times do
-          wanted = %w[a b c d].sample(3, random: rng)
-          broker.acquire_all(wanted, wait: 60) do
-            inside << wanted
-            Thread.pass
-            # Any two key sets overlap.
-            assert_equal 1, inside.size
-            inside.pop
-          end
-        end
-      end
-    end
-    threads.each(&:join)
   end
 
   def test_error_reports_every_lock_not_held

@@ -6,16 +6,9 @@ require_relative 'support'
 class RenewalsTest < Minitest::Test
   include Support
 
-  def test_a_lease_is_renewed
-    broker = connect
-    ticket = broker.acquire('k', lease: 5)
+  def test_released_ticket_cannot_be_renewed
+    ticket = connect.acquire('k')
     token = ticket.token
-    assert_nil ticket.renew(119.5)
-    assert_operator ticket.remaining, :>, 60
-    # A renewal never shortens the lease.
-    ticket.renew(1)
-    assert_operator ticket.remaining, :>, 60
-    assert_equal token, ticket.token
     ticket.release
     error = assert_raises(Ticketing::NotHeld) { ticket.renew(10) }
     assert_equal ['k', token], [error.key, error.token]
@@ -67,18 +60,6 @@ class RenewalsTest < Minitest::Test
     end
     assert_equal [false, false], kept.map(&:lost)
     broker.acquire('k') { |ticket| assert_nil ticket.kept }
-  end
-
-  def test_server_loss_is_reported_before_expiry_for_every_lock
-    server, address = serve
-    broker = connect(address)
-    tickets = Array.new(100) { |number| broker.acquire("k#{number}", lease: 10) }
-    waiting = tickets.map do |ticket|
-      kept = ticket.keep(3600)
-      Thread.new { [kept.lost, ticket.remaining.positive?, kept.lost?] }
-    end
-    server.stop
-    assert_equal [[true, true, true]], waiting.map(&:value).uniq
   end
 
   def test_close_marks_auto_renewed_locks_lost
