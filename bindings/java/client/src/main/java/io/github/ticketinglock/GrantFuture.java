@@ -1,22 +1,28 @@
 package io.github.ticketinglock;
 
+import static java.util.Objects.requireNonNull;
+
 import io.github.ticketinglock.TicketException.Kind;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Executor;
+import java.util.concurrent.ForkJoinPool;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.function.Consumer;
+import java.util.function.Function;
 import org.jspecify.annotations.Nullable;
 
 /**
  * The future of an acquire or a campaign. Auto-renewal does not outlast the first lease unless code receives the lock:
  * by reading the result, through a dependent stage that has not timed out or been cancelled, or by using the ticket.
- * Otherwise the lock is released, and the result becomes an {@code INSUFFICIENT_LEASE} error.
+ * Otherwise the lock is released, and the result becomes an {@code INSUFFICIENT_LEASE} error. An asynchronous
+ * stage receives the lock only when its executor starts it.
  */
-public class GrantFuture<T> extends CompletableFuture<T> {
+public class GrantFuture<T> extends AsyncStages<T> {
     // A dead stage cannot simply cancel the acquire, because a caller may poll with timeouts and read the result later.
     // Nor can the completion wait for a reader, because `allOf` attaches without calling any method of this class.
 
@@ -99,6 +105,14 @@ public class GrantFuture<T> extends CompletableFuture<T> {
         return super.minimalCompletionStage();
     }
 
+    @Override
+    <U> CompletableFuture<U> attachAsync(Executor executor, Function<Executor, CompletableFuture<U>> attach) {
+        Receipt tracked = receipt;
+        // The JDK replaces a common pool that has a single thread, but cannot see it through a wrapper.
+        Executor target = executor == ForkJoinPool.commonPool() ? defaultExecutor() : requireNonNull(executor);
+        return tracked == null ? attach.apply(target) : tracked.attachAsync(target, attach);
+    }
+
     /** Must be called before the future is published. */
     void trackReceipt() {
         receipt = new Receipt();
@@ -124,7 +138,7 @@ public class GrantFuture<T> extends CompletableFuture<T> {
     private void receive() {
         Receipt tracked = receipt;
         if (tracked != null) {
-            tracked.receive();
+            tracked.receive(true);
         }
     }
 
@@ -132,44 +146,75 @@ public class GrantFuture<T> extends CompletableFuture<T> {
     private final class Receipt {
         final CompletableFuture<@Nullable Void> done = handle((result, error) -> null);
         private final CompletableFuture<Boolean> isReceived = new CompletableFuture<>();
+        private final CompletableFuture<@Nullable Void> pinned = new CompletableFuture<>();
+        /** The parent of the synchronous stages. */
         private final Stage<?> root = new Stage<>();
+        /** The parent of the asynchronous stage that this thread is attaching. */
+        private final ThreadLocal<@Nullable Stage<?>> asyncParent = new ThreadLocal<>();
+
         private int knownDependents = getNumberOfDependents();
         private boolean hasUnknownStage;
         private @Nullable String offeredKey;
 
+        <U> CompletableFuture<U> attachAsync(Executor executor, Function<Executor, CompletableFuture<U>> attach) {
+            Stage<?> parent = new Stage<>();
+            asyncParent.set(parent);
+            try {
+                return attach.apply(task -> executor.execute(() -> {
+                    if (!parent.pending().isEmpty()) {
+                        receive(parent.isAwaited());
+                    }
+                    // The task reads the result again, so a late one gets the error and not a released ticket.
+                    task.run();
+                }));
+            } finally {
+                asyncParent.remove();
+            }
+        }
+
         synchronized <U> CompletableFuture<U> newStage() {
-            receive();
             knownDependents++;
+            Stage<?> parent = asyncParent.get();
+            asyncParent.remove();
+            if (parent != null) {
+                return parent.newIncompleteFuture();
+            }
+            receive(true);
             return offeredKey == null ? root.newIncompleteFuture() : new CompletableFuture<>();
         }
 
         synchronized void addUnknownStage() {
-            receive();
+            receive(true);
             hasUnknownStage = true;
         }
 
         synchronized void offer(LockHandle handle) {
             offeredKey = handle.grants().get(0).key();
             if (root.pending().stream().anyMatch(Stage::isAwaited)) {
-                isReceived.complete(true);
+                receive(true);
             } else if (root.pending().isEmpty() && !hasUnknownStage && getNumberOfDependents() <= knownDependents) {
                 isReceived.completeOnTimeout(false, handle.remaining().toNanos(), TimeUnit.NANOSECONDS);
             }
             // In the remaining case, a stage may use the ticket or drop it. It stays collectable until its first use.
-            handle.onFirstUse(() -> isReceived.complete(true));
+            handle.onFirstUse(() -> receive(true));
+            pinned.thenRun(handle::pin);
             isReceived.thenAccept(received -> {
-                if (received) {
-                    handle.pin();
-                } else {
+                if (!received) {
                     fail();
                     handle.abandon();
                 }
             });
         }
 
-        synchronized void receive() {
-            if (offeredKey != null && !isReceived.complete(true) && !isReceived.join()) {
+        /** Without {@code pins}, the ticket stays collectable until its first use. */
+        synchronized void receive(boolean pins) {
+            if (offeredKey == null) {
+                return;
+            }
+            if (!isReceived.complete(true) && !isReceived.join()) {
                 fail();
+            } else if (pins) {
+                pinned.complete(null);
             }
         }
 

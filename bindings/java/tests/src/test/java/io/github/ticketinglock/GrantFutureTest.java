@@ -12,9 +12,18 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import io.github.ticketinglock.TicketException.Kind;
 import io.github.ticketinglock.junit.TicketingExtension;
+import java.lang.reflect.Method;
+import java.lang.reflect.Proxy;
 import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.List;
+import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
+import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.Executor;
+import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import org.junit.jupiter.api.Test;
@@ -30,7 +39,8 @@ class GrantFutureTest {
     /** One test, so that all cases share the wait for a lease. */
     @Test
     void onlyReceivedLocksStayHeld(TicketBroker broker) throws Exception {
-        List<String> orphans = List.of("stage", "set", "campaign", "get", "limit", "fallback", "chain", "foreign");
+        List<String> orphans =
+                List.of("stage", "set", "campaign", "get", "limit", "fallback", "chain", "async-chain", "foreign");
         List<String> received = List.of("polled", "callback", "sibling", "used", "all");
         Tickets first = broker.acquireAll(received, LONG);
         Tickets second = broker.acquireAll(orphans, LONG);
@@ -46,6 +56,7 @@ class GrantFutureTest {
                 broker.acquireAsync("fallback", KEPT).completeOnTimeout(null, 1, TimeUnit.HOURS),
                 broker.tryAcquireAsync("unread", KEPT));
         timeOutStage(broker.acquireAsync("chain", KEPT).thenApply(ticket -> ticket));
+        timeOutStage(broker.acquireAsync("async-chain", KEPT).thenApplyAsync(ticket -> ticket));
         timeOutStage(CompletableFuture.completedFuture("foreign").thenCompose(key -> broker.acquireAsync(key, KEPT)));
 
         CompletableFuture<?> polled = timeOutGet(broker.acquireAsync("polled", KEPT));
@@ -77,6 +88,54 @@ class GrantFutureTest {
     }
 
     @Test
+    void asyncStageReceivesTheLockOnlyWhenItStarts(TicketBroker broker) throws Exception {
+        Queue<Runnable> backlog = new ConcurrentLinkedQueue<>();
+        Executor rejecting = task -> {
+            throw new RejectedExecutionException();
+        };
+        List<String> orphans = new ArrayList<>(List.of("campaign", "cancelled"));
+        List<String> received = new ArrayList<>(List.of("running"));
+        List<CompletableFuture<?>> late = new ArrayList<>();
+
+        // This stage outlasts its first lease, and never touches its ticket.
+        CompletableFuture<?> finish = new CompletableFuture<>();
+        broker.acquireAsync("running", KEPT).thenRunAsync(finish::join);
+        CompletableFuture<?> cancelled = broker.acquireAsync("cancelled", KEPT).thenRunAsync(() -> {}, backlog::add);
+        until("the queued task", () -> !backlog.isEmpty());
+        cancelled.cancel(false);
+        backlog.remove().run();
+
+        for (Method method : CompletionStage.class.getMethods()) {
+            if (!method.getName().endsWith("Async") || method.getName().startsWith("exceptionally")) {
+                continue;
+            }
+            for (boolean isGranted : new boolean[] {false, true}) {
+                String key = method.getName() + method.getParameterCount() + isGranted;
+                attach(broker, key, isGranted, method, Runnable::run).get();
+                received.add(key);
+                if (List.of(method.getParameterTypes()).contains(Executor.class)) {
+                    late.add(attach(broker, key + "-hung", isGranted, method, backlog::add));
+                    attach(broker, key + "-rejected", isGranted, method, rejecting);
+                    orphans.addAll(List.of(key + "-hung", key + "-rejected"));
+                }
+            }
+        }
+        late.add(
+                broker.campaignAsync("campaign", "a", CampaignOptions.defaults().withLease(LEASE))
+                        .thenAcceptAsync(ticket -> {}, backlog::add));
+        until("the queued tasks", () -> backlog.size() == late.size());
+
+        for (String key : orphans) {
+            until("the end of " + key, () -> isFree(broker, key));
+        }
+        received.forEach(key -> assertFalse(isFree(broker, key), key));
+        finish.complete(null);
+        backlog.forEach(Runnable::run);
+        late.forEach(it -> assertEquals(
+                Kind.INSUFFICIENT_LEASE, failure(TicketException.class, it).kind()));
+    }
+
+    @Test
     void timeoutOfTheFutureLeavesTheQueue(TicketBroker broker) throws Exception {
         try (Ticket held = broker.acquire("k", LONG)) {
             AcquireFuture failing = broker.acquireAsync("k", KEPT);
@@ -85,6 +144,35 @@ class GrantFutureTest {
             failure(TimeoutException.class, failing.orTimeout(1, TimeUnit.MILLISECONDS));
             assertNull(empty.completeOnTimeout(null, 1, TimeUnit.MILLISECONDS).get());
             untilWaiters(broker, held.key(), 0);
+        }
+    }
+
+    /** Attaches a stage before or after the grant. Its function only rethrows an error that it is given. */
+    private static CompletableFuture<?> attach(
+            TicketBroker broker, String key, boolean isGranted, Method method, Executor executor) throws Exception {
+        CompletableFuture<?> done = CompletableFuture.completedFuture(null);
+        Object[] arguments = Arrays.stream(method.getParameterTypes())
+                .map(type -> {
+                    if (type == Executor.class) {
+                        return executor;
+                    } else if (type == CompletionStage.class) {
+                        return method.getName().contains("Either") ? new CompletableFuture<>() : done;
+                    }
+                    return Proxy.newProxyInstance(null, new Class<?>[] {type}, (proxy, function, values) -> {
+                        if (values != null && values[values.length - 1] instanceof Throwable error) {
+                            throw error;
+                        }
+                        return done;
+                    });
+                })
+                .toArray();
+        try (Ticket blocker = broker.acquire(key, LONG)) {
+            AcquireFuture future = broker.acquireAsync(key, KEPT);
+            if (isGranted) {
+                blocker.release();
+                future.whenDone().get();
+            }
+            return (CompletableFuture<?>) method.invoke(future, arguments);
         }
     }
 
