@@ -34,6 +34,7 @@
 
 const { Call } = require('./call.js');
 const input = require('./input.js');
+const native = require('./native.js');
 const { Ticket } = require('./ticket.js');
 
 /** The winner of an election. */
@@ -82,12 +83,12 @@ async function elect(bridge, name, value, options = {}) {
 }
 
 /**
- * Reads the state of a key. With `seen`, first waits until the token of its leader differs from that.
+ * Reads the state of a key. With the `state` of a watch, first waits until the leader changes.
  *
- * @type {(call: Call, key: string, seen?: bigint, signal?: AbortSignal) => Promise<KeyStatus>}
+ * @type {(call: Call, key: string, state?: object, signal?: AbortSignal) => Promise<KeyStatus>}
  */
-async function observe(call, key, seen, signal) {
-  const [holders, waiters, token, value] = await call.run(signal, (core, number) => core.status(number, key, seen));
+async function observe(call, key, state, signal) {
+  const [holders, waiters, token, value] = await call.run(signal, (core, number) => core.status(number, key, state));
   return { leader: value === null ? null : new Leader(value, token), holders, waiters };
 }
 
@@ -103,12 +104,10 @@ function watch(bridge, name, options = {}) {
   let call;
   const leaders = (async function* () {
     const [key, signal] = [input.text('name', name), input.signal(input.options('options', options, ['signal']).signal)];
-    /** @type {bigint | undefined} */
-    let seen;
+    const state = native.newWatch();
     try {
       while (!isClosed) {
-        const { leader } = await observe((call = new Call(bridge)), key, seen, signal);
-        seen = leader?.token ?? 0n;
+        const { leader } = await observe((call = new Call(bridge)), key, state, signal);
         yield leader;
       }
     } catch (error) {

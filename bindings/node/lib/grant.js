@@ -14,10 +14,11 @@
  * @property {number} [limit]
  */
 
+const native = require('./native.js');
+
 /** @type {(lock: Omit<Grant, 'remaining' | 'toJSON'>, remaining: number) => LockJson} */
-function json({ key, token, owner, domain, generation, slot, limit }, remaining) {
-  const fields = { key, token: token.toString(), owner: owner.toString(), domain, remaining };
-  return limit === 1 ? fields : { ...fields, generation: generation.toString(), slot, limit };
+function json(lock, remaining) {
+  return JSON.parse(native.formatGrant(lock, remaining));
 }
 
 /** A held lock as plain data. Pass it, or its JSON form, to `TicketBroker.adopt` in any process or language. */

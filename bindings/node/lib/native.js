@@ -9,6 +9,8 @@
  * @typedef {object} Native
  * @property {() => { version: string, wait: number, lease: number, maxKeyList: number, kinds: string[], transientKinds: string[] }} constants
  * @property {(name: Uint8Array) => string} keyFor
+ * @property {(lock: object, remaining: number) => string} formatGrant
+ * @property {() => object} newWatch
  * @property {(settings: object, deliver: () => void) => any} start A `Core`, or a `Failure`.
  * @property {() => string | null} takeWarning
  * @property {new () => Core} Core
@@ -22,7 +24,7 @@
  * @property {(number: number, name: string, value: string, wait?: number, lease?: number, deadline?: number) => void} campaign
  * @property {(name: string, value: string, lease?: number) => Candidate | Failure} elector
  * @property {(number: number, candidate: Candidate) => void} nextTerm
- * @property {(number: number, key: string, seen?: bigint) => void} status
+ * @property {(number: number, key: string, watch?: object) => void} status
  * @property {(number: number, json: string, lease: number) => void} adopt
  * @property {(number: number, key: string, acquire: number | undefined, limit?: number) => void} position
  * @property {(number: number, key: string, token: bigint) => void} releaseToken

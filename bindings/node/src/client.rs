@@ -6,7 +6,9 @@ use napi::bindgen_prelude::{
     BigInt, Either, Either5, Env, External, Float64ArraySlice, Function, Int32ArraySlice,
 };
 use napi_derive::napi;
-use ticketing::bridge::{CampaignArgs, Client, ErrorInfo, Event, Handle, LockInfo, Output, Queue, Request};
+use ticketing::bridge::{
+    CampaignArgs, Client, ErrorInfo, Event, Handle, LockInfo, Output, Queue, Request, Watch,
+};
 use ticketing::{ConnectionStatus, Domain, Place, Share};
 
 use crate::elector::Candidate;
@@ -44,6 +46,13 @@ pub fn start(settings: Settings, deliver: Function<'_, (), ()>) -> napi::Result<
     let remote = Arc::clone(&waker);
     let queue = Queue::with_callback(move || remote.wake());
     Ok(Either::A(Core { slots: Slots::default(), client, queue, waker }))
+}
+
+/// Creates a watch for [`Core::status`].
+#[napi(catch_unwind)]
+#[must_use]
+pub fn new_watch() -> External<Watch> {
+    External::new(Watch::default())
 }
 
 #[napi]
@@ -143,10 +152,13 @@ impl Core {
         self.submit(number, |_, _| Ok(candidate.elector.next()));
     }
 
-    /// Reads the [`Status`] of a key. With `seen`, first waits until the leader's token differs from it.
+    /// Reads the [`Status`] of a key. With `watch`, first waits until the leader differs from its last result.
     #[napi(catch_unwind)]
-    pub fn status(&mut self, number: u32, key: String, seen: Option<BigInt>) {
-        self.submit(number, |client, _| Ok(client.watch(key, seen.map(|seen| seen.get_u64().1))));
+    pub fn status(&mut self, number: u32, key: String, watch: Option<&External<Watch>>) {
+        self.submit(number, |client, _| match watch {
+            Some(watch) => Ok(client.next_leader(key, watch)),
+            None => Ok(client.status(key)),
+        });
     }
 
     /// Adopts the grant, or the list of grants, in `json`.

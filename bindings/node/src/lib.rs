@@ -18,6 +18,7 @@ mod failure;
 #[cfg(feature = "seeded-faults")]
 mod faults;
 mod fencing;
+mod grant;
 mod local_server;
 mod settings;
 mod slots;

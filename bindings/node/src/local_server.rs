@@ -1,7 +1,7 @@
 //! An in-process server for unit tests.
 
 use napi_derive::napi;
-use ticketing::embed::without_signals;
+use ticketing::bridge::without_signals;
 use ticketing_server::InProcess;
 
 /// An in-process server that runs until it is stopped or garbage-collected.

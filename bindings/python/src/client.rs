@@ -16,6 +16,18 @@ use crate::request::Request;
 /// The fields of `ConnectionStatus`.
 type Status = (String, bool, Option<String>, Option<u64>, Option<bool>, bool, Option<String>);
 
+/// The core of a `Watch`.
+#[pyclass(frozen, module = "ticketing._ticketing")]
+pub(crate) struct WatchState(bridge::Watch);
+
+#[pymethods]
+impl WatchState {
+    #[new]
+    fn new() -> Self {
+        Self(bridge::Watch::default())
+    }
+}
+
 /// The fields of `TlsOptions`.
 type Tls = (Option<PathBuf>, Option<PyBackedBytes>, Option<String>, bool);
 
@@ -99,9 +111,9 @@ impl Client {
         Ok(self.0.status(text("key", key)?).into())
     }
 
-    /// Like `status`, but first waits until the leader's token differs from `seen`.
-    fn watch(&self, name: &Bound<'_, PyString>, seen: Option<u64>) -> PyResult<Request> {
-        Ok(self.0.watch(text("name", name)?, seen).into())
+    /// Like `status`, but first waits until the leader differs from the last result of `watch`.
+    fn next_leader(&self, name: &Bound<'_, PyString>, watch: &WatchState) -> PyResult<Request> {
+        Ok(self.0.next_leader(text("name", name)?, &watch.0).into())
     }
 
     fn wait_ready(&self, timeout: Seconds<'_, '_>) -> PyResult<Request> {

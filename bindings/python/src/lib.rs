@@ -32,7 +32,7 @@ mod module {
     use super::{
         args::{default_campaign_lease, defaults, key_for, to_secs},
         call::{Call, Queue},
-        client::Client,
+        client::{Client, WatchState},
         elector::Candidate,
         error::{Unresolved, kinds, register_error},
         fencing::Fence,

@@ -5,7 +5,7 @@ use std::sync::Mutex;
 
 use pyo3::prelude::*;
 use ticketing::bridge::ForkGuard;
-use ticketing::embed::without_signals;
+use ticketing::bridge::without_signals;
 use ticketing_server::InProcess;
 
 /// An in-process server that runs until it is stopped.

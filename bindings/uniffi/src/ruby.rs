@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ticketing::ErrorKind;
-use ticketing::bridge::{MAX_KEY_LIST, Output};
+use ticketing::bridge::{self, MAX_KEY_LIST, Output};
 
 use crate::acquire::Place;
 use crate::broker::TicketBroker;
@@ -90,9 +90,8 @@ impl TicketBroker {
         Pending::submit(self.0.release(key, token))
     }
 
-    /// With `seen`, waits until the leader's token differs from it.
-    fn begin_status(&self, key: String, seen: Option<u64>) -> Pending {
-        Pending::submit(self.0.watch(key, seen))
+    fn begin_status(&self, key: String) -> Pending {
+        Pending::submit(self.0.status(key))
     }
 
     fn begin_wait_ready(&self, timeout: f64) -> Pending {
@@ -101,6 +100,22 @@ impl TicketBroker {
 
     fn begin_shutdown(&self) -> Pending {
         Pending::submit(self.0.close())
+    }
+}
+
+/// See [`bridge::Watch`].
+#[derive(Debug, uniffi::Object)]
+pub struct Watch(bridge::Watch);
+
+#[uniffi::export]
+impl Watch {
+    #[uniffi::constructor]
+    fn new() -> Self {
+        Self(bridge::Watch::default())
+    }
+
+    fn begin_next(&self, broker: &TicketBroker, name: String) -> Pending {
+        Pending::submit(broker.0.next_leader(name, &self.0))
     }
 }
 

@@ -5,7 +5,7 @@
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
-use ticketing::embed::block_on;
+use ticketing::bridge::block_on;
 use ticketing_test_support::Server;
 
 use crate::acquire::Acquire;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::error::{Core, ErrorInfo};
 use super::handle::Handle;
+use super::watch::Step;
 use crate::runtime::Begun;
 use crate::system::fork::ForkGuard;
 use crate::{KeyStatus, Place, Placement};
@@ -27,14 +28,22 @@ pub enum Output {
     Status(KeyStatus),
     /// The locks of a monitor are lost. See [`Monitor::loss`](super::Monitor::loss).
     Lost(ErrorInfo),
+    /// Never returned: the claim converts it to `Status`.
+    #[doc(hidden)]
+    Watched(Box<(Step, KeyStatus)>),
 }
 
 pub(super) type Outcome = Result<Output, ErrorInfo>;
 
-/// Rechecks the lease, because the host language may have been busy since the grant arrived.
+/// Advances a watch, or rechecks a lease, because the host language may have been busy since the grant arrived.
 pub(super) fn claim(outcome: Outcome) -> Outcome {
     if let Ok(Output::Acquired(handle)) = &outcome {
         handle.deliver()?;
+    }
+    if let Ok(Output::Watched(result)) = outcome {
+        let (step, status) = *result;
+        step.commit(&status);
+        return Ok(Output::Status(status));
     }
     outcome
 }

@@ -12,6 +12,8 @@ use super::elector::Elector;
 use super::error::{Core, ErrorInfo};
 use super::handle::{Handle, Origin};
 use super::request::{Operation, Request, acquired, done, elected, position};
+use super::unbounded;
+use super::watch::Watch;
 use crate::election::candidate::Candidate;
 use crate::election::leadership::campaign;
 use crate::election::observe::observe;
@@ -56,6 +58,20 @@ impl Client {
             let (options, min_hold) = args.check()?;
             let (limit, policy) = (args.check_limit()?, args.check_policy()?);
             Ok(Operation::Acquire { key, options, limit, policy, min_hold })
+        })
+    }
+
+    /// Like [`acquire`](Self::acquire), but ignores `args.wait`: only `args.deadline` limits the wait. Below
+    /// feature level 4, it queues again every 255 s. The call has no [position](super::Call::position).
+    pub fn acquire_unbounded(&self, key: String, args: AcquireArgs) -> Request {
+        self.request(|| {
+            let (options, min_hold) = AcquireArgs { wait: 0.0, ..args }.check()?;
+            let (limit, policy) = (args.check_limit()?, args.check_policy()?);
+            Ok(Operation::other(move |core, broker| {
+                let core = Arc::clone(core);
+                let acquire = unbounded::acquire(broker.clone(), key, options, limit, policy);
+                acquire.map(move |result| acquired(result, core, min_hold))
+            }))
         })
     }
 
@@ -157,10 +173,21 @@ impl Client {
         self.watch(key, None)
     }
 
-    /// One step of a [watch](crate::Watch::next). The result is [`Output::Status`]. `seen` is the
+    /// One step of a [watch](crate::Watch::next) of the election `name`. The result is [`Output::Status`].
+    pub fn next_leader(&self, name: String, watch: &Watch) -> Request {
+        let step = watch.step();
+        let start = move |_: &Core, broker: &TicketBroker| {
+            let broker = broker.clone();
+            async move {
+                let status = observe(&broker.0.0, &name, step.seen).await?;
+                Ok(Output::Watched(Box::new((step, status))))
+            }
+        };
+        self.request(|| Ok(Operation::other(start)))
+    }
+
+    /// Like [`next_leader`](Self::next_leader), for an API whose caller holds the state. `seen` is the
     /// [`leader_token`](crate::KeyStatus::leader_token) of the previous step, or `None` for the first.
-    ///
-    /// The caller holds this cursor, so that cancelling a completed step cannot lose a change.
     pub fn watch(&self, name: String, seen: Option<u64>) -> Request {
         let start = move |_: &Core, broker: &TicketBroker| {
             let broker = broker.clone();

@@ -221,6 +221,32 @@ impl Handle {
         }
     }
 
+    /// Ends a block with a minimum hold of any length: the locks stay held and auto-renewed for `delay` more
+    /// seconds, and are then released in the background. After a stop request or a loss, they expire instead.
+    /// Does nothing else while another block is running.
+    ///
+    /// # Errors
+    /// `InvalidInput`. `NotHeld` or `Forked` unless the locks are [owned](Self::is_owned).
+    pub fn exit_after(&self, delay: f64) -> Result<(), ErrorInfo> {
+        let delay = seconds("delay", delay)?;
+        let shared = &self.0.core.get().ok_or_else(ErrorInfo::forked)?.broker().0.0;
+        let Some(locks) = self.end_block()? else { return Ok(()) };
+        // A close never releases a running section. This fails only if the monitor fires anyway.
+        let _ = locks.tickets().iter().try_for_each(Ticket::start_section);
+        let (clock, monitor, core) = (Arc::clone(shared), locks.monitor(), Arc::clone(&self.0.core));
+        shared.spawn(async move {
+            if clock.within(Some(delay), monitor.lost()).await.is_some() {
+                drop(locks.into_grants());
+            } else {
+                locks.end_monitors(None);
+                drop(locks);
+            }
+            // Until here, the hold keeps the client alive like a handle.
+            drop(core);
+        });
+        Ok(())
+    }
+
     /// Stops auto-renewal and lets the leases expire. For a block that has ended while work that it started
     /// may still be running. The monitors report a loss.
     pub fn let_expire(&self) {

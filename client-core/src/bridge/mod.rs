@@ -41,6 +41,8 @@ mod error;
 
 mod args;
 mod handle;
+mod unbounded;
+mod watch;
 
 mod call;
 mod queue;
@@ -66,6 +68,7 @@ pub use self::handle::{Handle, LockInfo, Monitor};
 pub use self::queue::{Event, Queue};
 pub use self::request::{Batch, Request};
 pub use self::table::Table;
+pub use self::watch::Watch;
 pub use crate::operation::input::{MAX_KEY_LIST, MULTI_LOCK_KEYS};
 pub use crate::system::fork::{ForkGuard, fork_generation, without_fork};
 pub use crate::system::threads::{block_on, without_signals};

@@ -4,6 +4,7 @@
 //! Behaviour that is visible on the wire belongs in `tests/conformance`, which every SDK runs.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::wildcard_enum_match_arm)]
 
+mod adapters;
 mod blocking;
 mod bridge;
 mod call_order;

@@ -1,6 +1,6 @@
 //! The objects that Java refers to by ID.
 
-use ticketing::bridge::{Call, Client, Elector, ErrorCode, ErrorInfo, Handle, Table};
+use ticketing::bridge::{Call, Client, Elector, ErrorCode, ErrorInfo, Handle, Table, Watch};
 use ticketing::{ErrorKind, LossReason};
 
 use crate::codec::{Args, Decode, Reply, Result, malformed};
@@ -10,6 +10,7 @@ pub(crate) static CLIENTS: Table<Client> = Table::new();
 pub(crate) static CALLS: Table<Call> = Table::new();
 pub(crate) static ELECTORS: Table<Elector> = Table::new();
 pub(crate) static HANDLES: Table<Handle> = Table::new();
+pub(crate) static WATCHES: Table<Watch> = Table::new();
 /// Indeterminate acquires, which can be verified.
 pub(crate) static UNRESOLVED: Table<ErrorInfo> = Table::new();
 
@@ -25,6 +26,12 @@ const OPTION_NAMES: [(&str, &str); 5] = [
 impl Decode for Elector {
     fn decode(args: &mut Args<'_>, name: &str) -> Result<Self> {
         ELECTORS.get(args.get(name)?).ok_or_else(|| malformed(name))
+    }
+}
+
+impl Decode for Watch {
+    fn decode(args: &mut Args<'_>, name: &str) -> Result<Self> {
+        WATCHES.get(args.get(name)?).ok_or_else(|| malformed(name))
     }
 }
 

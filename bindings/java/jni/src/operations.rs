@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use ticketing::bridge::{
     Call, Client, Config, Elector, ErrorCode, ErrorInfo, Event, Handle, Level, Output, Queue, Table,
-    TlsConfig,
+    TlsConfig, Watch,
 };
 use ticketing::{LossReason, PortableGrant, key_for};
 
 use crate::codec::{Args, Reply, Result, malformed};
-use crate::objects::{CALLS, CLIENTS, ELECTORS, HANDLES, UNRESOLVED, handle, put_error};
+use crate::objects::{CALLS, CLIENTS, ELECTORS, HANDLES, UNRESOLVED, WATCHES, handle, put_error};
 use crate::{fencing, requests};
 
 static COMPLETIONS: LazyLock<Queue> = LazyLock::new(Queue::new);
@@ -49,7 +49,7 @@ pub(crate) fn run(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
         "connections" => reply.put(args.get::<Client>("client")?.connections()?),
         "free" => {
             let id = args.get("object")?;
-            drop((CLIENTS.remove(id), ELECTORS.remove(id), UNRESOLVED.remove(id)));
+            drop((CLIENTS.remove(id), ELECTORS.remove(id), UNRESOLVED.remove(id), WATCHES.remove(id)));
             reply
         }
         "enter" => {
@@ -73,6 +73,7 @@ pub(crate) fn run(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
         }
         "keep" => handle(args, Table::get)?.keep(args.get("up_to")?).map(|_| reply)?,
         "replace_keep" => handle(args, Table::get)?.replace_keep(args.get("up_to")?).map(|_| reply)?,
+        "exit_after" => handle(args, Table::remove)?.exit_after(args.get("delay")?).map(|()| reply)?,
         "detach" => reply.put(handle(args, Table::remove)?.detach()?),
         "abandon" => {
             HANDLES.remove(args.get("handle")?).inspect(Handle::abandon);
@@ -96,6 +97,8 @@ pub(crate) fn run(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
         }
         "elector_is_stopped" => reply.put(args.get::<Elector>("elector")?.is_stopped()),
         "elector_token" => reply.put(args.get::<Elector>("elector")?.token()),
+        "watch" => reply.put(WATCHES.insert(Watch::default())),
+        "watch_rewind" => args.get("watch").inspect(Watch::rewind).map(|_| reply)?,
         "key_for" => reply.put(key_for(args.get::<String>("name")?).as_str()),
         "format_grant" => reply.put(args.get::<PortableGrant>("grant")?.to_json().as_str()),
         "parse_grant" => reply.put(PortableGrant::from_json(&args.get::<String>("JSON")?)?),

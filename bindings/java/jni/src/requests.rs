@@ -11,12 +11,13 @@ pub(crate) fn read(args: &mut Args<'_>) -> Result<Request> {
     let client = |args: &mut Args<'_>| args.get::<Client>("client");
     Ok(match args.get::<String>("request")?.as_str() {
         "acquire" => client(args)?.acquire(args.get("key")?, args.get("options")?),
+        "acquire_unbounded" => client(args)?.acquire_unbounded(args.get("key")?, args.get("options")?),
         "acquire_all" => client(args)?.acquire_all(args.get("key")?, args.get("options")?),
         "adopt" => client(args)?.adopt(args.get::<PortableGrant>("grant")?, args.get("lease")?),
         "adopt_all" => client(args)?.adopt_all(args.get::<Vec<PortableGrant>>("grant")?, args.get("lease")?),
         "campaign" => client(args)?.campaign(args.get("name")?, args.get("value")?, args.get("options")?),
         "status" => client(args)?.status(args.get("key")?),
-        "watch" => client(args)?.watch(args.get("name")?, args.get("seen")?),
+        "next_leader" => client(args)?.next_leader(args.get("name")?, &args.get("watch")?),
         "release_token" => client(args)?.release(args.get("key")?, args.get("token")?),
         "wait_ready" => client(args)?.wait_ready(args.get("timeout")?),
         "close" => client(args)?.close(),

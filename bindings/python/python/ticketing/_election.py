@@ -10,7 +10,7 @@ from ._lock import LockBase
 from ._loss import Kept
 from ._misuse import warn_in_loop
 from ._ticket import Ticket
-from ._ticketing import Client, Handle, Request, to_secs
+from ._ticketing import Client, Handle, Request, WatchState, to_secs
 from ._types import KeyStatus, Leader, Seconds
 
 
@@ -88,35 +88,30 @@ class Watch:
     ...         print("no leader" if leader is None else leader.value)
     """
 
-    __slots__ = ("_client", "_name", "_seen")
+    __slots__ = ("_client", "_name", "_state")
 
     def __init__(self, client: Client, name: str) -> None:
         self._client = client
         self._name = name
-        #: The leader token of the previous result.
-        self._seen: int | None = None
+        self._state = WatchState()
 
     def __aiter__(self) -> Watch:
         return self
 
     async def __anext__(self) -> Leader | None:
-        return self._advance(*await run(self._client.watch, self._name, self._seen))
+        return key_status(*await run(self._client.next_leader, self._name, self._state)).leader
 
     def __iter__(self) -> Watch:
         warn_in_loop("`for`", "use `async for`", until="the leader changes")
         return self
 
     def __next__(self) -> Leader | None:
-        return self._advance(*run_sync(self._client.watch, self._name, self._seen))
-
-    def _advance(self, value: str | None, token: int, holders: int, waiters: int) -> Leader | None:
-        self._seen = token
-        return key_status(value, token, holders, waiters).leader
+        return key_status(*run_sync(self._client.next_leader, self._name, self._state)).leader
 
     def __repr__(self) -> str:
         return f"<Watch name={self._name!r}>"
 
 
 def key_status(value: str | None, token: int, holders: int, waiters: int) -> KeyStatus:
-    """Converts the result of `Client.status` or `Client.watch`."""
+    """Converts the result of `Client.status` or `Client.next_leader`."""
     return KeyStatus(None if value is None else Leader(value, token), holders, waiters)

@@ -7,7 +7,7 @@ from datetime import timedelta
 from os import PathLike
 from typing import Any, Final, SupportsFloat, SupportsIndex, final
 
-__all__ = ["VERSION", "Call", "Candidate", "Client", "Fence", "Handle", "LocalServer", "LogQueue", "Monitor", "Queue", "Request", "Unresolved", "default_campaign_lease", "defaults", "fork_generation", "format_grant", "install_fork_gate", "key_for", "kinds", "parse_grant", "register_error", "set_python_forking", "to_secs"]
+__all__ = ["VERSION", "Call", "Candidate", "Client", "Fence", "Handle", "LocalServer", "LogQueue", "Monitor", "Queue", "Request", "Unresolved", "WatchState", "default_campaign_lease", "defaults", "fork_generation", "format_grant", "install_fork_gate", "key_for", "kinds", "parse_grant", "register_error", "set_python_forking", "to_secs"]
 
 VERSION: Final[str]
 
@@ -67,16 +67,16 @@ class Client:
         """
         Waits for the thread of a closed client to exit.
         """
+    def next_leader(self, /, name: str, watch: WatchState) -> Request:
+        """
+        Like `status`, but first waits until the leader differs from the last result of `watch`.
+        """
     def release(self, /, key: str, token: int) -> Request: ...
     def status(self, /, key: str) -> Request:
         """
         The result is the leader's value and token (`None` and 0 if there is none), the holders and the waiters.
         """
     def wait_ready(self, /, timeout: int | float | timedelta) -> Request: ...
-    def watch(self, /, name: str, seen: SupportsIndex | None) -> Request:
-        """
-        Like `status`, but first waits until the leader's token differs from `seen`.
-        """
 
 @final
 class Fence:
@@ -241,6 +241,13 @@ class Unresolved:
     An acquire whose outcome is unknown.
     """
     def verify(self, /, timeout: int | float | timedelta) -> Request: ...
+
+@final
+class WatchState:
+    """
+    The core of a `Watch`.
+    """
+    def __new__(cls, /) -> WatchState: ...
 
 def default_campaign_lease() -> int:
     """

@@ -163,12 +163,8 @@ module Ticketing
       name = Native.text('name', name)
       return enum_for(:watch, name) unless block_given?
 
-      seen = nil
-      loop do
-        leader = observe(name, seen).leader
-        seen = leader&.token || 0
-        yield leader
-      end
+      watch = Native.call { TicketingUniffi::Watch.new }
+      loop { yield KeyStatus.from_native(Native.request { watch.begin_next(@native, name) }.status).leader }
     end
 
     # Takes over a detached lock from any process or language, and returns a Ticket with the same token. +grant+
@@ -246,9 +242,8 @@ module Ticketing
       durations.to_h { |name, secs| [name, Native.seconds(name, secs)] }
     end
 
-    # With +seen+, first waits until the token of the leader differs from it.
-    def observe(key, seen = nil)
-      KeyStatus.from_native(Native.request { @native.begin_status(key, seen) }.status)
+    def observe(key)
+      KeyStatus.from_native(Native.request { @native.begin_status(key) }.status)
     end
   end
 end

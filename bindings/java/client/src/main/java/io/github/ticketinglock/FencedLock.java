@@ -13,8 +13,7 @@ import org.jspecify.annotations.Nullable;
 
 /**
  * A reentrant {@link Lock} that a thread owns. All views of one key from one client are the same lock. Threads wait in
- * the server's FIFO queue, through failovers and outages. They queue again every 24 hours, or every 255 s below
- * feature level 4.
+ * the server's FIFO queue, through failovers and outages. Below feature level 4, they queue again every 255 s.
  *
  * <p>Unlike a local lock, this one can be lost. Re-entry then throws the {@linkplain LockHandle#checkHeld loss}, and
  * the thread must still unlock its earlier holds. Acquire errors other than a timeout are also thrown.
@@ -25,9 +24,6 @@ import org.jspecify.annotations.Nullable;
  */
 public final class FencedLock implements Lock {
     static final Duration DEFAULT_KEEP = Duration.ofDays(1);
-
-    private static final Duration MAX_WAIT = Duration.ofHours(24);
-    private static final Duration MAX_WAIT_BELOW_LEVEL_4 = Duration.ofSeconds(255);
 
     /** A shorter timeout could elapse during the round trip, so that a free lock would never be acquired. */
     private static final Duration MIN_EXACT_TIMEOUT = Duration.ofMillis(100);
@@ -46,11 +42,6 @@ public final class FencedLock implements Lock {
     /** Only the owning thread accesses the counts, which are positive. */
     private record Hold(Ticket ticket, Map<Mode, Long> counts) {}
 
-    /** Runs a call, with or without regard to interrupts. */
-    private interface Waiter<E extends Exception> {
-        Optional<Ticket> await(Call<Optional<Ticket>> call) throws E;
-    }
-
     FencedLock(TicketBroker broker, String key, AcquireOptions options) {
         this.broker = broker;
         this.key = key;
@@ -59,9 +50,8 @@ public final class FencedLock implements Lock {
 
     @Override
     public void lock() {
-        boolean isLocked = reenter();
-        while (!isLocked) {
-            isLocked = acquire(MAX_WAIT, null, Call::join);
+        if (!reenter()) {
+            enter(queue(null).join());
         }
     }
 
@@ -73,7 +63,7 @@ public final class FencedLock implements Lock {
 
     @Override
     public boolean tryLock() {
-        return reenter() || acquire(Duration.ZERO, null, Call::join);
+        return reenter() || enter(attempt(null).join());
     }
 
     /**
@@ -91,13 +81,11 @@ public final class FencedLock implements Lock {
         }
         boolean isLocked = reenter();
         if (!isLocked && timeout < MIN_EXACT_TIMEOUT.toNanos()) {
-            isLocked = acquire(Duration.ZERO, ATTEMPT_TIMEOUT, Call::await);
+            isLocked = enter(attempt(ATTEMPT_TIMEOUT).await());
         }
         long left = timeout - (System.nanoTime() - start);
-        while (!isLocked && left > 0) {
-            Duration wait = Duration.ofNanos(Math.min(left, MAX_WAIT.toNanos()));
-            isLocked = acquire(wait, wait, Call::await);
-            left = timeout - (System.nanoTime() - start);
+        if (!isLocked && left > 0) {
+            isLocked = enter(queue(Duration.ofNanos(left)).await());
         }
         if (!isLocked) {
             // The timeout can elapse before the core reports an outage, which must not look like contention.
@@ -149,22 +137,20 @@ public final class FencedLock implements Lock {
         return hold == null ? 0 : hold.counts.getOrDefault(options.mode(), 0L);
     }
 
-    private <E extends Exception> boolean acquire(Duration wait, @Nullable Duration deadline, Waiter<E> waiter)
-            throws E {
-        Optional<Ticket> granted;
-        try {
-            granted = waiter.await(broker.attemptCall(key, options.forLock(deadline), wait));
-        } catch (TicketException error) {
-            if (error.kind() != TicketException.Kind.UNSUPPORTED || wait.compareTo(MAX_WAIT_BELOW_LEVEL_4) <= 0) {
-                throw error;
-            }
-            return acquire(MAX_WAIT_BELOW_LEVEL_4, deadline, waiter);
-        }
-        granted.ifPresent(this::enter);
+    private Call<Optional<Ticket>> attempt(@Nullable Duration deadline) {
+        return broker.attemptCall(key, options.forLock(deadline));
+    }
+
+    private Call<Optional<Ticket>> queue(@Nullable Duration deadline) {
+        return broker.optionalCall("acquire_unbounded", key, options.forLock(deadline));
+    }
+
+    private boolean enter(Optional<Ticket> granted) {
+        granted.ifPresent(this::addHold);
         return granted.isPresent();
     }
 
-    private void enter(Ticket ticket) {
+    private void addHold(Ticket ticket) {
         if (options.keep == null) {
             ticket.keepByDefault(DEFAULT_KEEP);
         }

@@ -20,17 +20,17 @@ import org.jspecify.annotations.Nullable;
  */
 public final class LeaderWatch implements Iterable<Optional<Leader>>, AutoCloseable {
     private final NativeRef client;
+    private final NativeRef watch;
     private final Executor executor;
     private final String name;
 
     // Guarded by this object's monitor.
     private @Nullable CompletableFuture<Optional<Leader>> latest;
-    /** The leader token of the last result before {@code latest}: 0 for no leader, and null if there is no result. */
-    private @Nullable Long seen;
-
     private boolean isClosed;
 
     LeaderWatch(NativeRef client, Executor executor, String name) {
+        long id = Native.call("watch").number();
+        this.watch = new NativeRef(id, () -> Native.call("free", id));
         this.client = client;
         this.executor = executor;
         this.name = name;
@@ -104,11 +104,11 @@ public final class LeaderWatch implements Iterable<Optional<Leader>>, AutoClosea
         }
         // Only the future knows whether its result or a cancellation came first.
         // A caller can also complete it with null, for example in `completeOnTimeout`.
-        if (latest != null && !latest.isCompletedExceptionally() && latest.join() != null) {
-            seen = latest.join().map(Leader::token).orElse(0L);
+        if (latest != null && (latest.isCompletedExceptionally() || latest.join() == null)) {
+            Native.call("watch_rewind", watch);
         }
         latest = new Call.Context(completer, Duration.ZERO)
-                .call((reply, unused) -> new KeyStatus(reply).leader(), "watch", client, name, seen)
+                .call((reply, unused) -> new KeyStatus(reply).leader(), "next_leader", client, name, watch)
                 .submit();
         return latest;
     }

@@ -226,6 +226,20 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
     }
 
     /**
+     * Returns immediately, and {@linkplain #close closes} this handle after a delay of any length. Auto-renewal
+     * continues until then. After a stop request, such as closing the client, the leases are left to expire instead.
+     *
+     * @param delay if zero or negative, this is {@link #close}
+     */
+    public void closeAfter(Duration delay) {
+        if (delay.isNegative() || delay.isZero()) {
+            close();
+        } else if (!hasScope.get() && handle.disown()) {
+            Native.call("exit_after", identity(), delay);
+        }
+    }
+
+    /**
      * Undoes the acquire in the background, for work that never starts. A minimum hold does not apply, and adopted
      * locks stay detached. Has no effect after a release or detach, or in a {@linkplain #enterScope scope}.
      */

@@ -77,12 +77,12 @@ public final class TicketBroker implements AutoCloseable {
 
     /** Acquires a lock without queueing, or returns empty if it would have to wait. Ignores the options' wait. */
     public Optional<Ticket> tryAcquire(String key, AcquireOptions options) {
-        return attemptCall(key, options, Duration.ZERO).join();
+        return attemptCall(key, options).join();
     }
 
     /** The asynchronous form of {@link #tryAcquire}. */
     public CompletableFuture<Optional<Ticket>> tryAcquireAsync(String key, AcquireOptions options) {
-        return attemptCall(key, options, Duration.ZERO).submitGrant(new GrantFuture<>(), false);
+        return attemptCall(key, options).submitGrant(new GrantFuture<>(), false);
     }
 
     /** Acquires 1 to 32 locks, all or nothing and without deadlock. Duplicate keys are dropped. */
@@ -249,8 +249,14 @@ public final class TicketBroker implements AutoCloseable {
     }
 
     /** An acquire whose result is empty if the wait elapses. */
-    Call<Optional<Ticket>> attemptCall(String key, AcquireOptions options, Duration wait) {
-        return acquireCall(key, requireNonNull(options, "options").withWait(wait))
+    Call<Optional<Ticket>> attemptCall(String key, AcquireOptions options) {
+        return optionalCall("acquire", key, requireNonNull(options, "options").withWait(Duration.ZERO));
+    }
+
+    /** Creates an acquire whose result is empty after a timeout. */
+    Call<Optional<Ticket>> optionalCall(String request, String key, AcquireOptions options) {
+        return contextFor(options)
+                .call(Ticket::new, request, client, requireNonNull(key, "key"), options.fields())
                 .map(Optional::of)
                 .recover(Kind.TIMEOUT, Optional.empty());
     }

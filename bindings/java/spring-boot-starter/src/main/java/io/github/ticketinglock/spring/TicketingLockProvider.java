@@ -11,7 +11,6 @@ import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.TimeUnit;
 import net.javacrumbs.shedlock.core.AbstractSimpleLock;
 import net.javacrumbs.shedlock.core.ClockProvider;
 import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
@@ -87,31 +86,20 @@ public final class TicketingLockProvider implements ExtensibleLockProvider {
 
     private final class JobLock extends AbstractSimpleLock {
         private final Ticket ticket;
-        private final CompletableFuture<TicketException> loss;
         private final CompletableFuture<?> warning;
 
         JobLock(Ticket ticket, LockConfiguration job) {
             super(job);
             this.ticket = ticket;
-            loss = ticket.onLoss();
             // ShedLock cannot stop a job.
             warning = ticket.lossOnly()
                     .thenAccept(error -> LOGGER.log(Level.WARNING, "job is still running: " + error.getMessage()));
         }
 
-        /** Does not use the core's minimum hold, which is limited to 250 s and cannot change in an extension. */
         @Override
         protected void doUnlock() {
             warning.cancel(false);
-            Duration delay = Duration.between(ClockProvider.now(), lockConfiguration.getLockAtLeastUntil());
-            if (delay.isNegative() || delay.isZero()) {
-                ticket.close();
-                return;
-            }
-            // Closing the client is a stop request. Detaching lets it finish at once, and leaves the lease to expire.
-            loss.<Runnable>thenApply(error -> ticket::detach)
-                    .completeOnTimeout(ticket::closeAsync, TimeUnit.NANOSECONDS.convert(delay), TimeUnit.NANOSECONDS)
-                    .thenAccept(Runnable::run);
+            ticket.closeAfter(Duration.between(ClockProvider.now(), lockConfiguration.getLockAtLeastUntil()));
         }
 
         /** The renewal limit of a ticket is final, so this moves the lock to a new ticket. */
