@@ -97,7 +97,7 @@ pub(super) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
     Ok((server_info, bytes))
 }
 
-/// Waits for the start of a frame. An error frame is read in full and returned as an error.
+/// Waits for the start of a frame, or a whole leader notice. An error frame is read in full and returned as an error.
 async fn first_frame<S: AsyncRead + Unpin>(
     socket: &mut S,
     bytes: &mut Vec<u8>,
@@ -111,6 +111,10 @@ async fn first_frame<S: AsyncRead + Unpin>(
                 let end = read_line(socket, bytes, MAX_FRAME_BYTES, Stage::FirstFrame).await?;
                 // A malformed error frame is left for the session to reject.
                 return bytes.get(..end).and_then(parse_error_frame).map_or(Ok(()), Err);
+            }
+            // Without the whole notice, acquires could go to a follower, which would reject them.
+            Some(b'L') if bytes.len() <= MAX_FRAME_BYTES && !bytes.contains(&b'\n') => {
+                read_more(socket, bytes, Stage::FirstFrame).await?;
             }
             Some(_) => return Ok(()),
         }
@@ -154,4 +158,20 @@ fn parse_error_frame(line: &[u8]) -> Option<ConnectionError> {
     let reason = line.strip_prefix(b"E")?;
     let is_valid = !reason.is_empty() && reason.iter().all(|byte| matches!(byte, b'a'..=b'z' | b'_'));
     std::str::from_utf8(reason).ok().filter(|_| is_valid).map(ConnectionError::refused)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_first_leader_notice_is_read_in_full_wherever_it_is_split() {
+        let notice = b"Lleader:5225\n";
+        for split in 0..=notice.len() {
+            let (head, tail) = notice.split_at(split);
+            let mut bytes = Vec::new();
+            first_frame(&mut head.chain(tail), &mut bytes).await.unwrap();
+            assert_eq!(bytes, notice, "split at {split}");
+        }
+    }
 }
