@@ -1,5 +1,6 @@
 //! An embedded server for the unit tests of other programs.
 
+use std::convert::Infallible;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -109,16 +110,28 @@ fn serve(
     clients: TcpListener,
 ) -> Result<impl Future<Output = ()> + Send, Box<dyn std::error::Error + Send + Sync>> {
     let config = ValidSettings::default();
-    let engine = engine(&config)?;
+    let (shared, driver) = assemble(&config, Clock::SYSTEM, ())?;
+    Ok(async move {
+        tokio::spawn(driver.run());
+        listener::run(clients, Arc::new(shared)).await;
+    })
+}
+
+/// Creates the shared state and the driver of an in-memory server.
+pub(crate) fn assemble<I>(
+    config: &ValidSettings,
+    clock: Clock,
+    interceptor: I,
+) -> Result<(Shared, Driver<Infallible, I>), Box<dyn std::error::Error + Send + Sync>> {
+    let engine = engine(config)?;
     let (decider, status) = in_memory(engine);
     let run = Some(u32::from_ne_bytes(random()?));
-    let (shared, inbox) =
-        Shared::new(&config, Credentials::load_blocking(&config)?, Clock::SYSTEM, status, run);
+    let (shared, inbox) = Shared::new(config, Credentials::load_blocking(config)?, clock, status, run);
     let driver = Driver {
         decider,
         engine,
-        commit: Commit::<std::convert::Infallible>::Memory,
-        clock: shared.clock,
+        commit: Commit::Memory,
+        clock,
         inbox,
         published: Published::default(),
         status: shared.status.clone(),
@@ -127,12 +140,9 @@ fn serve(
         handover: shared.handover(),
         // Expired leases are not logged.
         expired: mpsc::channel(1).0,
-        interceptor: (),
+        interceptor,
     };
-    Ok(async move {
-        tokio::spawn(driver.run());
-        listener::run(clients, Arc::new(shared)).await;
-    })
+    Ok((shared, driver))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The server core without sockets, disks or the system clock, for simulations.
+//! The server core without sockets, disks or the system clock, for tests and simulations.
 //!
 //! This module is not part of the stable API and may change in any release.
 
@@ -6,7 +6,9 @@ use std::error::Error;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use ticketing_engine::{Decider, Nanos};
+use ticketing_engine::{Decider, Engine, Epoch, Nanos};
+use ticketing_protocol::Extensions;
+use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -14,10 +16,11 @@ use crate::client::admission::AdmissionQueue;
 use crate::client::connection::{Accepted, serve_stream};
 use crate::client::mailbox::Message;
 use crate::clock::Clock;
-use crate::config::ValidSettings;
+use crate::config::{ClientSecrets, SecretSource, ValidSettings};
 use crate::credentials::Credentials;
 use crate::driver::commit::{Commit, Proposals};
 use crate::driver::{Driver, Published, QueueWriter};
+use crate::in_process::assemble;
 use crate::phase::Phase;
 use crate::shared::Shared;
 use crate::status::{Leader, Status};
@@ -25,6 +28,10 @@ use crate::status::{Leader, Status};
 pub use crate::client::output::Transport;
 pub use crate::driver::commit::Log;
 pub use crate::driver::interceptor::Interceptor;
+
+impl Transport for DuplexStream {
+    const FAILED_WRITE_MAY_SEND: bool = false;
+}
 
 /// The state that a server's connections share. The driver runs as a separate future.
 #[derive(Clone, Debug)]
@@ -60,6 +67,28 @@ impl Core {
             interceptor,
         };
         Ok((Self(Arc::new(shared)), driver.run()))
+    }
+
+    /// Like [`new`](Self::new), for a standalone server without a log. It offers only the extensions in
+    /// `offered`, and requires `secret` from its clients, if there is one. Its tokens start at 1.
+    ///
+    /// # Errors
+    /// If the secret is invalid, or the system cannot provide random bytes.
+    pub fn in_memory(
+        clock: fn() -> Nanos,
+        offered: Extensions,
+        secret: Option<Vec<u8>>,
+        interceptor: impl Interceptor,
+    ) -> Result<(Self, impl Future<Output = ()> + Send), Box<dyn Error + Send + Sync>> {
+        let mut config = ValidSettings::default();
+        if let Some(secret) = secret {
+            config.client_token = SecretSource::Environment(ClientSecrets::single(secret)?);
+        }
+        let (shared, mut driver) = assemble(&config, Clock::of(clock), interceptor)?;
+        // Replaces the decider whose tokens come from the system clock.
+        driver.decider = Decider::new(driver.engine);
+        driver.decider.begin_epoch(0, Epoch { term: 0, run: 0 }, Engine::new(driver.engine));
+        Ok((Self(Arc::new(Shared { offered, ..shared })), driver.run()))
     }
 
     /// Serves one client from handshake to close. `own_address` is the address that the client connected to.

@@ -6,21 +6,15 @@ use ticketing_engine::{Nanos, SECOND};
 use ticketing_protocol::Key;
 use ticketing_protocol::frame::{Request, Response};
 use ticketing_protocol::handshake::Domain;
-use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use crate::client::mailbox::Message;
-use crate::client::output::Transport;
 use crate::clock::Clock;
 use crate::config::{Limits, ValidSettings};
 use crate::credentials::Credentials;
 use crate::shared::Shared;
 use crate::status::{Leader, Status};
-
-impl Transport for DuplexStream {
-    const FAILED_WRITE_MAY_SEND: bool = false;
-}
 
 /// The runtime's clock, which a test can pause. It starts at one hour.
 pub(crate) fn paused_clock() -> Clock {

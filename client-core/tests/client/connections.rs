@@ -26,7 +26,10 @@ async fn one_string_may_list_all_servers() {
 #[tokio::test(start_paused = true)]
 async fn a_working_address_masks_a_misconfigured_one() {
     let right = LockServer::simulated(Behaviour::default());
-    let wrong = LockServer::simulated(Behaviour { secret: "another", ..Behaviour::default() });
+    let wrong = LockServer::simulated(Behaviour {
+        secret: Some("another-secret-that-is-long-enough"),
+        ..Behaviour::default()
+    });
     let broker = connect([&wrong.address, &right.address]);
     broker.acquire("k", secs(60), secs(5)).await.unwrap().release().await.unwrap();
 }

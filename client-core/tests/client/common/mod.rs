@@ -1,4 +1,4 @@
-//! Test servers and helpers: a server that is scripted frame by frame, a minimal lock server, and a
+//! Test servers and helpers: a server that is scripted frame by frame, the real lock server, and a
 //! simulated network.
 
 pub(crate) mod lock_server;

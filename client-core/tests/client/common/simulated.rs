@@ -45,7 +45,7 @@ pub(super) fn dial(address: &str) -> Connecting {
     Box::pin(async move { if accepted { Ok(client) } else { Err(ErrorKind::ConnectionRefused.into()) } })
 }
 
-fn now() -> u64 {
+pub(super) fn now() -> u64 {
     static EPOCH: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
     // The offset covers runtimes that were paused before `EPOCH` was initialized.
     let since_epoch = (Instant::now().into_std() + secs(86_400)).duration_since(*EPOCH);
