@@ -6,7 +6,6 @@ import asyncio
 import ctypes
 import json
 import os
-import re
 import signal
 import urllib.request
 from asyncio.subprocess import PIPE, Process
@@ -88,22 +87,19 @@ class Node(NamedTuple):
 class Cluster:
     """A three-node cluster of lock servers."""
 
-    def __init__(self, banner: str) -> None:
-        found = re.findall(r"node (\w)  clients (\S+)  admin (\S+)  process (\d+)", banner)
-        self._nodes: dict[str, Node] = {name: Node(client, admin, int(pid)) for name, client, admin, pid in found}
+    def __init__(self, nodes: list[dict[str, Any]]) -> None:
+        self._nodes: dict[str, Node] = {node["name"]: Node(node["client"], node["admin"], node["pid"]) for node in nodes}
         self.clients = [node.client for node in self._nodes.values()]
 
     @staticmethod
     @asynccontextmanager
     async def start(**settings: str) -> AsyncIterator[Cluster]:
         """Starts the cluster. `settings` are environment variables from docs/settings.md."""
-        async with process(os.environ["DEMO_SERVER"], "dev", environment=settings, end=signal.SIGTERM) as dev:
+        async with process(os.environ["DEMO_SERVER"], "dev", "--json", environment=settings, end=signal.SIGTERM) as dev:
             assert dev.stdout is not None
-            try:
-                banner = await dev.stdout.readuntil(b"Ctrl-C")
-            except asyncio.IncompleteReadError:
-                raise Failed("the lock servers did not start") from None
-            yield Cluster(banner.decode())
+            if not (line := await dev.stdout.readline()):
+                raise Failed("the lock servers did not start")
+            yield Cluster(json.loads(line)["nodes"])
 
     def leader(self, but: str = "") -> str | None:
         """The name of the serving leader, ignoring the node `but`."""

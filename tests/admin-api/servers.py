@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shutil
@@ -48,7 +49,7 @@ def eventually(condition: Callable[[], bool], what: str) -> None:
 
 
 @contextmanager
-def running(directory: Path, *command: str | Path, **env: str) -> Iterator[Callable[[str], list[tuple[str, str]]]]:
+def running(directory: Path, *command: str | Path, **env: str) -> Iterator[Callable[[str], tuple[str, ...]]]:
     """Runs a program, with its output redirected to a file in the directory.
 
     Yields a function that waits until a pattern is in the output, and returns what its groups match.
@@ -59,13 +60,13 @@ def running(directory: Path, *command: str | Path, **env: str) -> Iterator[Calla
             [*EXIT_WITH_PARENT, *command], stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT, env=ENVIRONMENT | env
         )
 
-    def find(pattern: str) -> list[tuple[str, str]]:
+    def find(pattern: str) -> tuple[str, ...]:
         def has_match() -> bool:
             assert process.poll() is None, f"the process exited: {log.read_text()}"
             return re.search(pattern, log.read_text()) is not None
 
         eventually(has_match, pattern)
-        return re.findall(pattern, log.read_text())
+        return next(re.finditer(pattern, log.read_text())).groups()
 
     try:
         yield find
@@ -106,7 +107,7 @@ def standalone(directory: Path) -> Iterator[str]:
     addresses = ["--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0"]
     identity: list[str | Path] = ["--tls-cert", certificate, "--tls-key", key]
     with running(directory, BIN / "ticketing-server", *addresses, *identity) as find:
-        [(client, admin)] = find(r"listening .*client=(\S+) .*admin=(\S+)")
+        client, admin = find(r"listening .*client=(\S+) .*admin=(\S+)")
         with busy_lock(directory, client, [f"http://{admin}"], "--tls-ca", directory / "authority"):
             yield f"http://{admin}"
 
@@ -116,7 +117,7 @@ def in_grace(directory: Path) -> Iterator[str]:
     """A server in its restart grace period. Yields its admin URL."""
     addresses = ["--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0"]
     with running(directory, BIN / "ticketing-server", *addresses, "--restart-grace", "250") as find:
-        [(_, admin)] = find(r"listening .*client=(\S+) .*admin=(\S+)")
+        _, admin = find(r"listening .*client=(\S+) .*admin=(\S+)")
         yield f"http://{admin}"
 
 
@@ -124,9 +125,9 @@ def in_grace(directory: Path) -> Iterator[str]:
 def cluster(directory: Path) -> Iterator[list[str]]:
     """Three nodes. Yields their admin addresses as URLs."""
     # Long election timeouts keep the leader stable on a loaded machine.
-    with running(directory, BIN / "ticketing-server", "dev", "--nodes", "3", TICKETING_PEER_ROUND_TRIP="500") as find:
-        find("Ctrl-C")
-        nodes = find(r"clients (\S+) +admin (\S+)")
-        admins = [f"http://{admin}" for _, admin in nodes]
-        with busy_lock(directory, ",".join(client for client, _ in nodes), admins):
+    with running(directory, BIN / "ticketing-server", "dev", "--json", TICKETING_PEER_ROUND_TRIP="500") as find:
+        [line] = find(r"(\{.*)\n")
+        nodes = json.loads(line)["nodes"]
+        admins = [f"http://{node['admin']}" for node in nodes]
+        with busy_lock(directory, ",".join(node["client"] for node in nodes), admins):
             yield admins

@@ -31,7 +31,7 @@ export async function until(what, condition) {
 export async function startCluster(t) {
   // Long election timeouts keep the leader stable while the browser loads the machine.
   const env = { ...process.env, TICKETING_PEER_ROUND_TRIP: '500' };
-  const child = spawn(path.join(built, 'ticketing-server'), ['dev', '--nodes', '3'], { env, stdio: ['ignore', 'pipe', 'inherit'] });
+  const child = spawn(path.join(built, 'ticketing-server'), ['dev', '--json'], { env, stdio: ['ignore', 'pipe', 'inherit'] });
   const ended = new Promise((resolve, reject) => child.on('error', reject).on('close', resolve));
   t.after(() => {
     // The supervisor must be running to stop its nodes.
@@ -39,13 +39,9 @@ export async function startCluster(t) {
     child.kill('SIGTERM');
     return ended;
   });
-  const nodes = [];
-  for await (const line of createInterface({ input: child.stdout })) {
-    const node = line.match(/node (\w+) +clients (\S+) +admin (\S+) +process (\d+)/);
-    if (node) nodes.push({ slot: node[1], client: node[2], admin: `http://${node[3]}`, pid: Number(node[4]) });
-    if (line.includes('Take a lock')) break;
-  }
-  assert.equal(nodes.length, 3);
+  const { value: line } = await createInterface({ input: child.stdout })[Symbol.asyncIterator]().next();
+  assert.ok(line, 'the cluster did not start');
+  const nodes = JSON.parse(line).nodes.map(({ name, client, admin, pid }) => ({ slot: name, client, admin: `http://${admin}`, pid }));
   return { nodes, supervisor: child, clients: nodes.map((node) => node.client).join(',') };
 }
 

@@ -1,9 +1,7 @@
 package linearizability
 
 import (
-	"bufio"
 	"encoding/json"
-	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -17,8 +15,6 @@ import (
 
 // timeout bounds every wait. It is generous, because the machine may be busy.
 const timeout = 2 * time.Minute
-
-const nodeCount = 3
 
 // A cluster is a running `ticketing-server dev`, which restarts any node that exits.
 type cluster struct {
@@ -36,7 +32,7 @@ func startCluster(t *testing.T) *cluster {
 	if program == "" {
 		program = "ticketing-server"
 	}
-	dev := exec.Command(program, "dev", "--dir", t.TempDir())
+	dev := exec.Command(program, "dev", "--json", "--dir", t.TempDir())
 	dev.Stderr = os.Stderr
 	dev.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	output, err := dev.StdoutPipe()
@@ -52,26 +48,26 @@ func startCluster(t *testing.T) *cluster {
 	})
 
 	c := &cluster{t: t, admins: map[string]string{}}
-	lines := bufio.NewScanner(output)
+	var state struct {
+		Nodes []struct {
+			Name, Client, Admin string
+			PID                 int
+		}
+	}
+	states := json.NewDecoder(output)
+	if err := states.Decode(&state); err != nil {
+		t.Fatalf("the cluster did not start: %v", err)
+	}
 	var clients []string
-	for len(clients) < nodeCount {
-		if !lines.Scan() {
-			t.Fatal("the cluster exited during startup")
-		}
-		var name, client, admin string
-		var pid int
-		if _, err := fmt.Sscanf(lines.Text(), " node %s clients %s admin %s process %d", &name, &client, &admin, &pid); err == nil {
-			clients, c.admins[name] = append(clients, client), admin
-			c.pids.Store(name, pid)
-		}
+	for _, node := range state.Nodes {
+		clients, c.admins[node.Name] = append(clients, node.Client), node.Admin
+		c.pids.Store(node.Name, node.PID)
 	}
 	c.addresses = strings.Join(clients, ",")
 	go func() {
-		for lines.Scan() {
-			var name string
-			var pid int
-			if _, err := fmt.Sscanf(lines.Text(), "node %s is process %d", &name, &pid); err == nil {
-				c.pids.Store(name, pid)
+		for states.Decode(&state) == nil {
+			for _, node := range state.Nodes {
+				c.pids.Store(node.Name, node.PID)
 			}
 		}
 	}()

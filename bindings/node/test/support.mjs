@@ -74,13 +74,9 @@ export async function startServer(t, ...args) {
 
 /** Starts a three-node cluster. Returns the addresses and process IDs of its nodes. */
 export async function startCluster(t) {
-  const cluster = new Process(t, binary('ticketing-server'), ['dev', '--nodes', '3']);
-  await cluster.line(/Take a lock/);
-  const nodes = cluster.lines.flatMap((line) => {
-    const match = line.match(/node \w+ +clients (\S+) .*process (\d+)/);
-    return match ? [{ addr: match[1], pid: Number(match[2]) }] : [];
-  });
-  assert.equal(nodes.length, 3);
+  const cluster = new Process(t, binary('ticketing-server'), ['dev', '--json']);
+  const [line] = await cluster.line(/^\{.*/);
+  const nodes = JSON.parse(line).nodes.map(({ client, pid }) => ({ addr: client, pid }));
   // The `dev` command stops its nodes on SIGTERM, but not on SIGKILL.
   t.after(() => cluster.stop('SIGTERM'));
   return { nodes, addrs: nodes.map((node) => node.addr) };

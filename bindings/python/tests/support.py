@@ -170,11 +170,10 @@ class Cluster(Process):
     """A local three-node cluster."""
 
     def __init__(self) -> None:
-        super().__init__(BIN / "ticketing-server", "dev", "--nodes", "3")
-        self.find(r"Ctrl-C")
-        nodes = re.findall(r"clients (\S+) +admin (\S+) +process (\d+)", self.output())
-        self.addresses = [address for address, _, _ in nodes]
-        self.pids = {address: int(pid) for address, _, pid in nodes}
+        super().__init__(BIN / "ticketing-server", "dev", "--json")
+        nodes = json.loads(self.find(r"\{.*\n")[0])["nodes"]
+        self.pids: dict[str, int] = {node["client"]: node["pid"] for node in nodes}
+        self.addresses = list(self.pids)
 
 
 class Proxy:

@@ -10,6 +10,7 @@ at_exit do
   exit!($!.status)
 end
 
+require 'json'
 require 'minitest/autorun'
 require 'timeout'
 
@@ -96,12 +97,10 @@ module Support
 
   # Starts a three-node cluster and returns an [address, PID] pair per node.
   def start_cluster
-    cluster = Child.new(Support.binary('ticketing-server'), 'dev', '--nodes', '3')
+    cluster = Child.new(Support.binary('ticketing-server'), 'dev', '--json')
     # It stops its nodes on SIGTERM, but not on SIGKILL.
     on_teardown { cluster.stop('TERM') }
-    cluster.line(/Take a lock/)
-    cluster.lines.filter_map { |line| line.match(/node \w+ +clients (\S+) .*process (\d+)/) }
-           .map { |found| [found[1], Integer(found[2])] }
+    JSON.parse(cluster.line(/^\{.*/)[0])['nodes'].map { |node| node.values_at('client', 'pid') }
   end
 
   def child(*command, **options)

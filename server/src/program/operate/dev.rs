@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use serde_json::json;
 use ticketing_cluster::{Init, Slot, Slots};
 use ticketing_peer::{Config, Limits, Secret};
 use tokio::net::TcpSocket;
@@ -38,7 +39,7 @@ struct Plan {
     _reserved: Vec<TcpSocket>,
 }
 
-pub(crate) async fn run(nodes: u8, dir: Option<PathBuf>, _json: bool) -> Result<String, String> {
+pub(crate) async fn run(nodes: u8, dir: Option<PathBuf>, json: bool) -> Result<String, String> {
     let mut signals = Signals::catch().map_err(|error| format!("cannot install signal handlers: {error}"))?;
     let (dir, temporary) = match dir {
         Some(dir) => (dir, false),
@@ -63,21 +64,26 @@ pub(crate) async fn run(nodes: u8, dir: Option<PathBuf>, _json: bool) -> Result<
         wait: START_TIMEOUT,
     };
     let identity = tokio::select! {
-        identity = init.run() => identity.map_err(|error| error.to_string())?,
+        identity = init.run() => identity.map_err(|error| error.to_string())?.to_string(),
         _ = ctrl_c() => return Err("interrupted".to_owned()),
     };
-    announce(&plan.banner(&identity.to_string(), &children));
+    let report = |text: String, children: &[Child]| {
+        announce(&if json { plan.to_json(&identity, children) } else { text })
+    };
+    report(plan.banner(&identity, &children), &children);
     loop {
         tokio::select! {
             // SIGHUP also stops it: the terminal is gone, and there are no certificates to reload.
             _ = signals.next() => break,
             (index, status) = next_exit(&mut children) => {
                 let name = plan.name(index);
-                announce(&format!("node {name} exited ({status}); restarting it, and it rejoins under a new node ID\n"));
+                if !json {
+                    announce(&format!("node {name} exited ({status}); restarting it, and it rejoins under a new node ID\n"));
+                }
                 sleep(Duration::from_millis(200)).await;
                 if let Some(child) = children.get_mut(usize::from(index)) {
                     *child = plan.start(index)?;
-                    announce(&format!("node {name} is process {}\n", child.id().unwrap_or(0)));
+                    report(format!("node {name} is process {}\n", child.id().unwrap_or(0)), &children);
                 }
             }
         }
@@ -96,7 +102,7 @@ pub(crate) async fn run(nodes: u8, dir: Option<PathBuf>, _json: bool) -> Result<
         // A failure leaves only a few small files in the temporary directory.
         let _ = std::fs::remove_dir_all(&dir);
     }
-    Ok("stopped\n".to_owned())
+    Ok(if json { "" } else { "stopped\n" }.to_owned())
 }
 
 /// Prints to standard output, and ignores errors.
@@ -185,6 +191,15 @@ impl Plan {
         #[cfg(windows)]
         command.creation_flags(CREATE_NEW_PROCESS_GROUP);
         command.spawn().map_err(|error| format!("cannot start node {name}: {error}"))
+    }
+
+    fn to_json(&self, identity: &str, children: &[Child]) -> String {
+        let nodes = self.slots.iter().zip(children).map(|((index, slot), child)| {
+            let admin = format!("127.0.0.1:{}", self.admin(index));
+            json!({ "name": slot.name, "client": slot.client, "admin": admin, "pid": child.id() })
+        });
+        let (dir, nodes) = (self.dir.to_string_lossy(), Vec::from_iter(nodes));
+        format!("{}\n", json!({ "cluster_id": identity, "dir": dir, "nodes": nodes }))
     }
 
     fn banner(&self, identity: &str, children: &[Child]) -> String {
