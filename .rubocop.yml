@@ -3,6 +3,8 @@ AllCops:
   TargetRubyVersion: 3.1
   NewCops: disable
   SuggestExtensions: false
+  # Generated.
+  Exclude: ['**/ticketing_uniffi.rb']
 
 # Minitest's assertions take no parentheses.
 Lint/AmbiguousBlockAssociation:
