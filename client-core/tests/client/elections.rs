@@ -187,6 +187,7 @@ async fn a_grant_that_follows_its_revocation_is_not_returned() {
         peer.grant(owner, token, 60_000, NAME).await;
         assert_eq!(acquire.await.unwrap().is_err_and(|error| error.is_insufficient_lease()), is_revoked);
         assert_eq!(peer.next_release().await, token);
+        peer.send(Response::Released { token, key: key() }).await;
     }
 }
 
