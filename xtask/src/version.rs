@@ -19,6 +19,8 @@ const LOCATIONS: &[(&str, &str)] = &[
     ("*package-lock.json", "\"name\": \"ticketing\",…\"version\": \""),
     ("*pom.xml", "<artifactId>ticketing-parent<…<version>"),
     ("*/NativeLibrary.java", " VERSION = \""),
+    ("bindings/python/python/ticketing/_load.py", "VERSION = \""),
+    ("bindings/uniffi/ruby/lib/ticketing/library.rb", "VERSION = '"),
     ("bindings/c/include/ticketing.h", "#define TICKETING_VERSION \""),
     ("bindings/go/internal/native/require_library.h", "#define TICKETING_GO_VERSION \""),
     // The adapters, and their users. Other modules in this repository require the placeholder v0.0.0.

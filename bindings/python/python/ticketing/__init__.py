@@ -21,6 +21,7 @@ No lock can stop a paused holder from resuming after its lease has expired. Writ
 Connection events are logged to the `ticketing` logger.
 """
 
+from . import _load as _load
 from . import fencing as fencing
 from ._acquire import Acquire, AcquireAll
 from ._broker import TicketBroker, connect

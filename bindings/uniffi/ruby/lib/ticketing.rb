@@ -4,23 +4,7 @@ require 'ffi'
 require 'io/wait'
 require 'json'
 
-# Client for Ticketing, a distributed lock service with FIFO queues, leases and fencing tokens. Fencing tokens
-# let a resource reject writes from a holder whose lease has expired.
-#
-#   broker = Ticketing::Broker.new('127.0.0.1:5225')
-#   broker.acquire('seat:12', wait: 30, lease: 10) do |ticket|
-#     puts "acquired, token #{ticket.token}"
-#   end
-#   broker.close
-#
-# A Broker is thread-safe. Blocking calls behave like any other IO: other threads run, and timeouts, signals
-# and fiber schedulers work.
-module Ticketing
-  # Path of the native library.
-  LIBRARY = File.expand_path("ticketing/libticketing_uniffi.#{FFI::Platform::LIBSUFFIX}", __dir__)
-end
-
-require_relative 'ticketing/ticketing_uniffi'
+require_relative 'ticketing/library'
 require_relative 'ticketing/errors'
 require_relative 'ticketing/waiter'
 require_relative 'ticketing/native'
@@ -39,10 +23,18 @@ require_relative 'ticketing/scope'
 require_relative 'ticketing/elector'
 require_relative 'ticketing/broker'
 
+# Client for Ticketing, a distributed lock service with FIFO queues, leases and fencing tokens. Fencing tokens
+# let a resource reject writes from a holder whose lease has expired.
+#
+#   broker = Ticketing::Broker.new('127.0.0.1:5225')
+#   broker.acquire('seat:12', wait: 30, lease: 10) do |ticket|
+#     puts "acquired, token #{ticket.token}"
+#   end
+#   broker.close
+#
+# A Broker is thread-safe. Blocking calls behave like any other IO: other threads run, and timeouts, signals
+# and fiber schedulers work.
 module Ticketing
-  # The version of this client.
-  VERSION = TicketingUniffi.version.freeze
-
   # Maps any String to a valid key. The result is the same in every language.
   #
   # A valid key is returned unchanged: 1 to 128 bytes of UTF-8 without a space, CR or LF. Any other name becomes

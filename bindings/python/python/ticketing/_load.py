@@ -1,0 +1,14 @@
+"""Loads the extension module before any other module needs it, and explains a failure."""
+
+VERSION = "0.2.0"
+
+try:
+    from ._ticketing import VERSION as NATIVE_VERSION
+except ImportError as error:
+    raise ImportError(
+        f"cannot load the Ticketing native library ({error}); reinstall the package on the platform that runs the program",
+        name=error.name,
+    ) from error
+
+if NATIVE_VERSION != VERSION:
+    raise ImportError(f"version mismatch: ticketing {VERSION}, native library {NATIVE_VERSION}; reinstall the package")
