@@ -8,21 +8,29 @@ on:
 permissions:
   contents: read
 
+env:
+  # The client's name on PyPI and npm, if it is not `ticketing`.
+  TICKETING_PACKAGE_NAME: ${{ vars.TICKETING_PACKAGE_NAME }}
+
 jobs:
+  # For a tag, this runs every suite.
+  tests:
+    uses: ./.github/workflows/ci.yml
+
   build:
+    needs: tests
     strategy:
       matrix:
         include:
-          # Use the older Ubuntu runners: a binary linked against their glibc runs on all later versions.
-          - { target: x86_64-unknown-linux-gnu, runner: ubuntu-22.04 }
-          - { target: aarch64-unknown-linux-gnu, runner: ubuntu-22.04-arm }
-          - { target: x86_64-unknown-linux-musl, runner: ubuntu-22.04 }
-          - { target: aarch64-unknown-linux-musl, runner: ubuntu-22.04-arm }
+          - { target: x86_64-unknown-linux-gnu, runner: ubuntu-24.04 }
+          - { target: aarch64-unknown-linux-gnu, runner: ubuntu-24.04-arm }
+          - { target: x86_64-unknown-linux-musl, runner: ubuntu-24.04 }
+          - { target: aarch64-unknown-linux-musl, runner: ubuntu-24.04-arm }
           - { target: aarch64-apple-darwin, runner: macos-15 }
           - { target: x86_64-apple-darwin, runner: macos-15-intel }
           - { target: x86_64-pc-windows-msvc, runner: windows-2025 }
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 60
+    timeout-minutes: 120
     env:
       TARGET: ${{ matrix.target }}
     defaults:
@@ -32,9 +40,6 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
-        with:
-          node-version: 20
       - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
         with:
           python-version: "3.12"
@@ -44,27 +49,101 @@ jobs:
         run: |
           rustup toolchain install 1.95 --profile minimal --target "$TARGET"
           rustup default 1.95
-          pip install 'maturin[zig]==1.16.0' wheel
           if [ "$RUNNER_OS" = macOS ]; then
               brew install help2man gnu-tar
           elif [ "$RUNNER_OS" = Linux ]; then
               sudo apt-get update
-              sudo apt-get install --yes --no-install-recommends help2man musl-tools
+              sudo apt-get install --yes --no-install-recommends help2man
               cargo install --locked cargo-deb@3.8.0
           fi
-      - run: deploy/release/build.sh "$TARGET"
+      - if: runner.os != 'Windows'
+        run: cargo xtask dist build --target "$TARGET"
+      # Windows has only the server and the CLI.
+      - if: runner.os == 'Windows'
+        run: deploy/release/build.sh "$TARGET"
       - run: deploy/release/try.sh "target/$TARGET/release"
       - name: Test the documented installation
         if: endsWith(matrix.target, '-linux-gnu')
         run: |
           sudo apt-get install --yes --no-install-recommends debian-archive-keyring mmdebstrap systemd-container
           sudo deploy/debian/test.sh dist
-      - run: deploy/release/packages.sh "$TARGET"
+      # An artifact would not preserve file modes.
+      - run: COPYFILE_DISABLE=1 tar -cf "$TARGET.tar" dist
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: ${{ matrix.target }}
-          path: dist/*
-          if-no-files-found: error
+          path: ${{ matrix.target }}.tar
+
+  package:
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v5
+        with:
+          go-version: "1.26"
+          cache: false
+      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          path: ${{ runner.temp }}/targets
+          merge-multiple: true
+      - run: for archive in "$RUNNER_TEMP"/targets/*.tar; do tar -xf "$archive"; done
+      - name: Generate SBOMs
+        run: |
+          cargo install --locked cargo-cyclonedx@0.5.10
+          cargo cyclonedx --quiet --format json --describe binaries --target all
+          mv server/ticketing-server_bin.cdx.json dist/ticketing-server.cdx.json
+          mv cli/ticketing_bin.cdx.json dist/ticketing.cdx.json
+          mv bindings/python/_ticketing_cdylib.cdx.json dist/ticketing-python.cdx.json
+          mv bindings/node/ticketing_node_cdylib.cdx.json dist/ticketing-node.cdx.json
+          # Otherwise the remaining files would enter the crates.
+          git clean --force --quiet '*.cdx.json'
+      - run: cargo xtask dist package
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        with:
+          name: dist
+          path: |
+            dist
+            !dist/native
+
+  install:
+    needs: package
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15, macos-15-intel]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v5
+        with:
+          go-version: "1.26"
+          cache: false
+      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          name: dist
+          path: dist
+      - if: runner.os == 'Linux'
+        run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends maven ruby ruby-ffi
+      - if: runner.os == 'macOS'
+        run: gem install --user-install ffi
+      - run: cargo xtask dist check
+      - name: Install the musl packages on Alpine
+        if: runner.os == 'Linux'
+        run: |
+          docker run --rm --volume "$PWD:/clone" --workdir /clone --env CARGO_TARGET_DIR=/target \
+              --env TICKETING_PACKAGE_NAME rust:1.95-alpine sh -ec '
+              apk add bash build-base cmake git go maven npm openjdk21-jdk pkgconf python3 ruby ruby-ffi tar
+              git config --global --add safe.directory /clone
+              cargo xtask dist check server c wheel npm go maven gem'
 
   # Documentation tests that are too slow to run on every change.
   manual:
@@ -94,7 +173,7 @@ jobs:
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo xtask manual "$PART"
 
   draft:
-    needs: [build, manual]
+    needs: [install, manual]
     runs-on: ubuntu-latest
     permissions:
       contents: write
@@ -108,18 +187,9 @@ jobs:
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           path: dist
-          merge-multiple: true
-      - name: Generate SBOMs
-        run: |
-          cargo install --locked cargo-cyclonedx@0.5.10
-          cargo cyclonedx --quiet --format json --describe binaries --target all
-          mv server/ticketing-server_bin.cdx.json dist/ticketing-server.cdx.json
-          mv cli/ticketing_bin.cdx.json dist/ticketing.cdx.json
-          mv bindings/python/_ticketing_cdylib.cdx.json dist/ticketing-python.cdx.json
-          mv bindings/node/ticketing_node_cdylib.cdx.json dist/ticketing-node.cdx.json
-      - name: Generate checksums
-        working-directory: dist
-        run: sha256sum -- * > SHA256SUMS
+          name: dist
+      # The release has archives of these two directories.
+      - run: rm -r dist/go dist/maven
       - uses: actions/attest-build-provenance@a2bbfa25375fe432b6a289bc6b6cd05ecd0c4c32 # v4.1.0
         with:
           subject-path: dist/*

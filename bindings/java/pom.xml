@@ -8,6 +8,7 @@
     <artifactId>ticketing-parent</artifactId>
     <version>0.2.0</version>
     <packaging>pom</packaging>
+    <name>${project.artifactId}</name>
     <description>The Ticketing client for the JVM, and its integrations</description>
     <url>https://github.com/ticketing-lock/ticketing</url>
     <licenses>
@@ -15,6 +16,15 @@
             <name>MIT</name>
         </license>
     </licenses>
+    <developers>
+        <developer>
+            <name>The Ticketing authors</name>
+        </developer>
+    </developers>
+    <scm>
+        <url>https://github.com/ticketing-lock/ticketing</url>
+        <connection>scm:git:https://github.com/ticketing-lock/ticketing.git</connection>
+    </scm>
 
     <modules>
         <module>client</module>
@@ -83,6 +93,10 @@
                 <plugin>
                     <artifactId>maven-jar-plugin</artifactId>
                     <version>3.4.2</version>
+                </plugin>
+                <plugin>
+                    <artifactId>maven-deploy-plugin</artifactId>
+                    <version>3.1.4</version>
                 </plugin>
                 <plugin>
                     <artifactId>maven-install-plugin</artifactId>

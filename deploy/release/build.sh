@@ -2,7 +2,9 @@
 # Builds the server and the CLI for a target that runs on this machine. Writes to dist/ an archive that can
 # be extracted into any prefix, an archive of debug files, and for glibc targets the Debian package.
 #
-#   deploy/release/build.sh x86_64-unknown-linux-gnu
+#   deploy/release/build.sh x86_64-unknown-linux-gnu [BIN_DIR]
+#
+# With BIN_DIR, packages those unstripped binaries instead. `cargo xtask dist` passes its portable ones.
 #
 # Requires a C compiler, make, help2man and GNU tar. glibc targets also require cargo-deb and dpkg-dev, and
 # musl targets a musl C compiler (Debian: musl-tools).
@@ -21,38 +23,44 @@ aarch64-*-linux-*) export JEMALLOC_SYS_WITH_LG_PAGE=16 ;;
 # Link the C runtime statically, so that users do not need the Visual C++ redistributable.
 *-windows-msvc) export RUSTFLAGS="-C target-feature=+crt-static" ;;
 esac
-enable_debug_info "$target"
-cargo build --release --locked --target "$target" --package ticketing-server --package ticketing-cli
-bin_dir=target/$target/release
+bin_dir=${2:-target/$target/release}
+if [ $# = 1 ]; then
+    enable_debug_info "$target"
+    cargo build --release --locked --target "$target" --package ticketing-server --package ticketing-cli
+fi
 
 name=ticketing-$(workspace_version)-$target
-debug=dist/$name-debug
-rm -rf "dist/$name" "$debug"
+debug=$dist/$name-debug
+rm -rf "${dist:?}/$name" "$debug"
 if [[ $target == *-windows-* ]]; then
-    mkdir -p "dist/$name" "$debug"
-    cp "$bin_dir"/ticketing{,-server}.exe CHANGELOG.md LICENSE "dist/$name"
+    mkdir -p "$dist/$name" "$debug"
+    cp "$bin_dir"/ticketing{,-server}.exe CHANGELOG.md LICENSE "$dist/$name"
     if [[ $target == *-msvc ]]; then
         cp "$bin_dir"/ticketing{,_server}.pdb "$debug"
     else
         objcopy=${target%%-*}-w64-mingw32-objcopy
         for file in ticketing{,-server}.exe; do
             "$objcopy" --only-keep-debug "$bin_dir/$file" "$debug/$file.debug"
-            "$objcopy" --strip-all --add-gnu-debuglink="$debug/$file.debug" "dist/$name/$file"
+            "$objcopy" --strip-all --add-gnu-debuglink="$debug/$file.debug" "$dist/$name/$file"
         done
     fi
-    cd dist
+    cd "$dist"
     for directory in "$name" "$name-debug"; do
         python3 -m zipfile --create "$directory.zip" "$directory"
         rm -r "$directory"
     done
     exit
 fi
-deploy/release/stage.sh "$bin_dir" "dist/$name"
-archive "$name" dist "$name"
+deploy/release/stage.sh "$bin_dir" "$dist/$name"
+archive "$name" "$dist" "$name"
 save_debug_info "$target" "$debug" "$bin_dir"/ticketing{,-server}
 archive "$name-debug" "$debug" .
-rm -r "dist/$name" "$debug"
+rm -r "${dist:?}/$name" "$debug"
 
-case $target in
-*-linux-gnu) deploy/debian/build.sh "$bin_dir" dist ;;
-esac
+if [[ $target == *-linux-gnu ]]; then
+    if command -v cargo-deb >/dev/null; then
+        deploy/debian/build.sh "$bin_dir" "$dist"
+    else
+        echo "skipped the Debian package: requires cargo-deb (cargo install --locked cargo-deb)" >&2
+    fi
+fi

@@ -2,8 +2,7 @@
 # Quick checks of the deployment files: deploy/release/check.sh BIN_DIR
 #
 # Builds the Debian package from prebuilt, unstripped binaries. deploy/debian/test.sh is the longer test,
-# which runs the package under systemd. Requires the tools listed below. actionlint and docker-compose,
-# which Debian does not package, are used if they are installed.
+# which runs the package under systemd. Requires the tools listed below.
 set -euo pipefail
 for tool in cargo-deb dpkg-deb help2man lintian shellcheck systemd-analyze; do
     if ! command -v "$tool" >/dev/null; then
@@ -17,10 +16,6 @@ work=$(mktemp -d)
 trap 'rm -r "$work"' EXIT
 
 shellcheck tests/manual/*.sh deploy/*/*.sh deploy/debian/{postinst,prerm,postrm}
-if command -v actionlint >/dev/null; then actionlint; fi
-if command -v docker-compose >/dev/null; then
-    docker-compose --file deploy/docker/compose.yaml --profile init config --quiet
-fi
 
 # Both services must have the same sandbox settings.
 common() { sed '1,/^# The rest of this file/d' "deploy/debian/$1"; }

@@ -1,6 +1,9 @@
 # shellcheck shell=bash
 # Functions shared by the release scripts, which source this file in the repository root.
 
+# The output directory.
+dist=${TICKETING_DIST:-dist}
+
 workspace_version() { cargo pkgid --package ticketing-server | sed 's/.*[#@]//'; }
 
 # enable_debug_info TARGET: makes subsequent release builds emit symbols and line tables.
@@ -40,5 +43,5 @@ save_debug_info() {
 # to root.
 archive() {
     "$(command -v gtar || command -v tar)" --directory "$2" --sort=name --mtime="@$(git log -1 --format=%ct)" \
-        --owner=0 --group=0 --numeric-owner --create "$3" | gzip -9n >"dist/$1.tar.gz"
+        --owner=0 --group=0 --numeric-owner --create "$3" | gzip -9n >"$dist/$1.tar.gz"
 }

@@ -2,11 +2,12 @@
 
 const { spawn } = require('node:child_process');
 
-const { optionalDependencies, version } = require('./package.json');
+const { optionalDependencies = {}, version } = require('./package.json');
 
 /** Returns the path of `ticketing-server` or `ticketing`. npm installs only the current platform's package. */
 function find(program) {
-  const platforms = Object.keys(optionalDependencies);
+  // Older package managers ignore `libc` and install both Linux packages. The static musl build runs everywhere.
+  const platforms = Object.keys(optionalDependencies).sort((a, b) => b.endsWith('-musl') - a.endsWith('-musl'));
   for (const platform of platforms) {
     try {
       return require.resolve(`${platform}/bin/${program}`);

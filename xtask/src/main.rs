@@ -11,6 +11,7 @@ mod conda;
 mod conformance;
 mod demo;
 mod deploy;
+mod dist;
 mod docs;
 mod examples;
 mod fencing;
@@ -138,6 +139,10 @@ enum Task {
         #[arg(value_name = "X.Y.Z")]
         version: String,
     },
+    /// Build the release packages of the server and every SDK into dist/ (see RELEASING.md).
+    ///
+    /// Without a stage, runs `build` and `package`.
+    Dist(dist::Options),
     /// Run the fuzz targets of the wire protocol (requires cargo-fuzz).
     Fuzz {
         /// Seconds per target.
@@ -153,6 +158,7 @@ fn main() -> Result<ExitCode> {
             return Ok(test::run(if all { Tier::All } else { Tier::Ci }, strict, only));
         }
         Task::Manual { parts } => return Ok(manual::run(&parts)),
+        Task::Dist(options) => return dist::run(&options),
         Task::Suite(suite) => suite.prepare_and_run()?,
         Task::Application(options) => application::prepare_and_run(&options)?,
         Task::Upgrade => compatibility::upgrade()?,

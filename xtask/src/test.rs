@@ -9,8 +9,8 @@ use anyhow::{Result, ensure};
 use crate::report::Report;
 use crate::suite::{self, Suite};
 use crate::{
-    application, cargo, compatibility, conformance, deploy, docs, instructions, java, lint, manual, nextest,
-    paths, python, simulation, tools,
+    application, cargo, compatibility, conformance, deploy, dist, docs, instructions, java, lint, manual,
+    nextest, paths, python, simulation, tools,
 };
 
 /// How much is tested. Each tier includes the previous one.
@@ -86,6 +86,7 @@ fn remaining(report: &mut Report) {
     lint::configuration(report);
     report.step_if("deploy", deploy::require(), deploy::check);
     manual::steps(report);
+    dist::steps(report);
     report.step_if("instructions", instructions::require(), instructions::compare);
     report.step("simulation", || simulation::test("simulation"));
     report.step("mutants", || simulation::test("seeded"));

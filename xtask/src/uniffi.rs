@@ -26,7 +26,7 @@ pub(crate) fn generate() -> Result<()> {
 ///
 /// `--workspace` lets it reuse the dependencies that are already compiled. Selecting only its binary keeps its
 /// features from causing a rebuild of the server.
-fn build_generator() -> Result<PathBuf> {
+pub(crate) fn build_generator() -> Result<PathBuf> {
     let mut build = cargo::command(["build", "--workspace", "--bin", "ticketing-uniffi-generator"]);
     cargo::run(build.args(["--features", "ticketing-uniffi-generator/generate"]))?;
     paths::program("ticketing-uniffi-generator")

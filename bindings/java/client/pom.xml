@@ -10,6 +10,7 @@
         <version>0.2.0</version>
     </parent>
     <artifactId>ticketing</artifactId>
+    <name>${project.artifactId}</name>
     <description>The Ticketing client for Java, with its native library</description>
 
     <properties>

@@ -10,6 +10,7 @@
         <version>0.2.0</version>
     </parent>
     <artifactId>ticketing-junit</artifactId>
+    <name>${project.artifactId}</name>
     <description>A JUnit extension that starts a real Ticketing server</description>
 
     <dependencies>

@@ -10,6 +10,7 @@
         <version>0.2.0</version>
     </parent>
     <artifactId>ticketing-kotlin</artifactId>
+    <name>${project.artifactId}</name>
     <description>Coroutine support for the Ticketing client</description>
 
     <dependencies>

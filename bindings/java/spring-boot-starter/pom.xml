@@ -10,6 +10,7 @@
         <version>0.2.0</version>
     </parent>
     <artifactId>ticketing-spring-boot-starter</artifactId>
+    <name>${project.artifactId}</name>
     <description>A ShedLock provider and a Spring Integration lock registry, with their auto-configuration</description>
 
     <properties>

@@ -75,7 +75,7 @@
  * @property {object} [unresolved]
  */
 
-const { version } = require('../package.json');
+const { name, version } = require('../package.json');
 const { filename, fs, path, requireExternal } = require('./host.js');
 const { PREBUILT, platform } = require('./platforms.js');
 
@@ -88,10 +88,10 @@ function load() {
   if (built !== undefined) return requireExternal(built);
   if (PREBUILT.includes(suffix)) {
     try {
-      return requireExternal(`ticketing-${suffix}`);
+      return requireExternal(`${name}-${suffix}`);
     } catch (error) {
       const message =
-        `cannot load the native addon package ticketing-${suffix}. ` +
+        `cannot load the native addon package ${name}-${suffix}. ` +
         'It is an optional dependency: install without --omit=optional, on the platform that runs the program. ' +
         `If you use a bundler, copy ${file} next to the bundle`;
       throw new Error(message, { cause: error });

@@ -2,8 +2,8 @@
 
 const { readFileSync } = require('./host.js').fs;
 
-// The platforms on which the addon is built, tested and published. Other platforms must build from source.
-const PREBUILT = ['linux-x64-gnu'];
+// The platforms of a release. Other platforms must build from source.
+const PREBUILT = ['linux-x64-gnu', 'linux-arm64-gnu', 'linux-x64-musl', 'linux-arm64-musl', 'darwin-x64', 'darwin-arm64'];
 
 /** Returns the platform suffix of the addon package for this machine. */
 function platform() {

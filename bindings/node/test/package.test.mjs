@@ -135,22 +135,31 @@ test('a bundle runs with the package bundled or external', { skip }, async (t) =
   assert.equal(run(process.execPath, ['external/app.mjs', addr]), 'true true\n');
 });
 
-test('every package has the workspace version, and every prebuilt platform has a package', () => {
+test('every package has the workspace version', () => {
   const [, version] = readFileSync(path.join(repository, 'Cargo.toml'), 'utf8').match(/^\[workspace\.package\]\nversion = "(.*)"$/m);
   for (const directory of ['.', '../../packages/node']) {
-    for (const part of ['.', ...PREBUILT.map((name) => `npm/${name}`)]) {
-      assert.equal(require(path.join(packageRoot, directory, part, 'package.json')).version, version, `${directory} ${part}`);
-    }
+    assert.equal(require(path.join(packageRoot, directory, 'package.json')).version, version, directory);
   }
-  const lock = require('../package-lock.json');
-  assert.equal(lock.packages[''].version, version);
-  for (const name of PREBUILT) {
-    const { name: published, main, files, os, cpu } = require(`../npm/${name}/package.json`);
-    assert.deepEqual([published, main, files], [`ticketing-${name}`, `ticketing.${name}.node`, [main]]);
-    assert.ok(name.startsWith(`${os[0]}-${cpu[0]}`));
-  }
-  assert.ok(existsSync(path.join(repository, 'docs', 'node.md')));
+  assert.equal(require('../package-lock.json').packages[''].version, version);
+});
 
-  const { optionalDependencies } = require('../../../packages/node/package.json');
-  assert.deepEqual(optionalDependencies, Object.fromEntries(PREBUILT.map((name) => [`ticketing-server-${name}`, version])));
+test('every packed platform is an optional dependency that npm can select', async (t) => {
+  const directory = await temporary(t);
+  const run = (...args) => execFileSync(args[0], args.slice(1), { cwd: directory, env: { ...process.env, TICKETING_PACKAGE_NAME: 'renamed' } });
+  const manifest = (name) => JSON.parse(run('tar', '-xzOf', `${name}-${version}.tgz`, 'package/package.json'));
+  await writeFile(path.join(directory, 'addon'), '');
+  run(process.execPath, path.join(packageRoot, 'scripts', 'pack.mjs'), '.', 'linux-arm64-musl', 'addon', 'darwin-x64', 'addon');
+
+  const { optionalDependencies } = manifest('renamed');
+  assert.deepEqual(optionalDependencies, { 'renamed-linux-arm64-musl': version, 'renamed-darwin-x64': version });
+  assert.deepEqual(Object.keys(optionalDependencies).map(manifest).map(({ main, os, cpu, libc }) => [main, os, cpu, libc]), [
+    ['ticketing.linux-arm64-musl.node', ['linux'], ['arm64'], ['musl']],
+    ['ticketing.darwin-x64.node', ['darwin'], ['x64'], undefined],
+  ]);
+});
+
+test('the error on an unsupported platform names it and the remedy', () => {
+  const program = "Object.defineProperty(process, 'arch', { value: 'vax' }); require('./')";
+  assert.throws(() => execFileSync(process.execPath, ['-e', program], { cwd: packageRoot, stdio: 'pipe' }), /addon for \w+-vax.*from source.*docs\/node\.md/);
+  assert.ok(existsSync(path.join(repository, 'docs', 'node.md')));
 });

@@ -1,8 +1,10 @@
 package io.github.ticketinglock;
 
+import java.io.FileInputStream;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.OutputStream;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.InvalidPathException;
 import java.nio.file.Path;
@@ -49,9 +51,22 @@ final class NativeLibrary {
         isLoaded = true;
     }
 
+    /** Inspects this process, because a system can have both C libraries. */
+    private static boolean usesMusl() {
+        // Unlike a channel, this stream also works on an interrupted thread.
+        try (InputStream maps = new FileInputStream("/proc/self/maps")) {
+            return new String(maps.readAllBytes(), StandardCharsets.ISO_8859_1).contains("/ld-musl-");
+        } catch (IOException unreadable) {
+            return false;
+        }
+    }
+
     private static void loadFromJar() throws IOException {
         String file = System.mapLibraryName("ticketing_jni");
-        String resource = System.getProperty("os.name") + "-" + System.getProperty("os.arch") + "/" + file;
+        String platform = System.getProperty("os.name") + "-" + System.getProperty("os.arch");
+        // A jar that was built from source has one library, without a suffix.
+        String musl = platform + "-musl/" + file;
+        String resource = NativeLibrary.class.getResource(musl) != null && usesMusl() ? musl : platform + "/" + file;
         Path directory = Path.of(System.getProperty(DIRECTORY_PROPERTY, System.getProperty("java.io.tmpdir")));
         try (InputStream in = NativeLibrary.class.getResourceAsStream(resource)) {
             if (in == null) {

@@ -1,0 +1,80 @@
+//! The C library: an archive that works in any prefix, with pkg-config and CMake files.
+
+use std::os::unix::fs::symlink;
+use std::path::Path;
+
+use anyhow::Result;
+
+use super::consumer::Consumer;
+use super::files;
+use super::target::{Native, System, Target, VERSION};
+use crate::{cargo, paths};
+
+/// `TICKETING_ABI_VERSION`. With another value, the programs of [`check`] do not find the library.
+const ABI: u32 = 1;
+
+/// The file name that a linked program loads.
+pub(super) fn soname(target: Target) -> String {
+    match target.system {
+        System::Glibc | System::Musl => format!("libticketing.so.{ABI}"),
+        System::MacOs => format!("libticketing.{ABI}.dylib"),
+    }
+}
+
+fn name(target: Target) -> String {
+    format!("libticketing-{VERSION}-{}", target.triple)
+}
+
+pub(super) fn package(native: &Native, dist: &Path) -> Result<()> {
+    let (target, root) = (native.target, paths::root());
+    let prefix = files::stage(&name(target))?;
+    let lib = prefix.join("lib");
+    files::copy(&root.join("LICENSE"), &prefix.join("share/doc/libticketing/LICENSE"))?;
+    files::copy(&root.join("bindings/c/include/ticketing.h"), &prefix.join("include/ticketing.h"))?;
+    files::copy(&native.directory.join("libticketing_c.a"), &lib.join("libticketing.a"))?;
+    files::copy(&native.library("ticketing_c"), &lib.join(soname(target)))?;
+    symlink(soname(target), lib.join(target.library("ticketing")))?;
+
+    for template in files::names(&root.join("bindings/c/package"))? {
+        let Some(file) = template.strip_suffix(".in") else { continue };
+        let (directory, libdir) = if file.ends_with(".pc") {
+            ("pkgconfig", "${pcfiledir}/..")
+        } else {
+            ("cmake/ticketing", "${CMAKE_CURRENT_LIST_DIR}/../..")
+        };
+        let mut text = files::read(&format!("bindings/c/package/{template}"))?
+            .replace("libticketing.so.@ABI@", &soname(target))
+            .replace("@VERSION@", VERSION)
+            .replace("@LIBDIR@", libdir)
+            .replace("@INCLUDEDIR@", &format!("{libdir}/../include"));
+        if target.system == System::MacOs {
+            text = text
+                .replace("-lutil -lrt", "-framework Security -framework CoreFoundation")
+                .replace("util;rt", "-framework Security;-framework CoreFoundation")
+                .replace("SONAME \"", "SONAME \"@rpath/");
+        }
+        files::write(&lib.join(directory).join(file), &text)?;
+    }
+    files::archive(&prefix, dist, &name(target))
+}
+
+pub(super) fn check(consumer: &Consumer, dist: &Path) -> Result<()> {
+    let name = name(Target::host()?);
+    consumer.extract(&dist.join(format!("{name}.tar.gz")))?;
+    let prefix = consumer.directory.join(name);
+    consumer.write("main.c", &consumer.quick_start("c")?)?;
+
+    consumer.write("CMakeLists.txt", &files::read("tests/packages/CMakeLists.txt")?)?;
+    cargo::run(consumer.command("cmake").args(["-B", "build"]).env("CMAKE_PREFIX_PATH", &prefix))?;
+    cargo::run(consumer.command("cmake").args(["--build", "build"]))?;
+    consumer.acquires(&mut consumer.command("build/shared"))?;
+    consumer.acquires(&mut consumer.command("build/static"))?;
+
+    for package in ["ticketing", "ticketing-static"] {
+        let script = r#"cc main.c $(pkg-config --cflags --libs "$0") -Wl,-rpath,"$1/lib" && ./a.out"#;
+        let mut shell = consumer.command("sh");
+        shell.args(["-c", script, package]).arg(&prefix);
+        consumer.acquires(shell.env("PKG_CONFIG_PATH", prefix.join("lib/pkgconfig")))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,210 @@
+//! Builds the packages of a release, and tests them as a user would install them. Uploads nothing.
+//!
+//! The release workflow runs the stages on separate machines, and passes `dist/` from one to the next.
+
+mod c;
+mod consumer;
+mod crates;
+mod elf;
+mod files;
+mod gem;
+mod go;
+mod maven;
+mod native;
+mod npm;
+mod swift;
+mod target;
+mod wheel;
+
+use std::path::Path;
+use std::process::ExitCode;
+use std::{env, fs};
+
+use anyhow::{Result, ensure};
+use clap::{Args, Subcommand, ValueEnum};
+
+use crate::report::Report;
+use crate::{cargo, paths, tools};
+use consumer::Consumer;
+use target::{Native, Target, VERSION};
+
+#[derive(Args)]
+#[command(args_conflicts_with_subcommands = true)]
+pub(crate) struct Options {
+    #[command(subcommand)]
+    stage: Option<Stage>,
+    #[command(flatten)]
+    build: Build,
+}
+
+#[derive(Subcommand)]
+enum Stage {
+    /// Compile one target into dist/native, and write its server and debug archives.
+    Build(Build),
+    /// Package all targets in dist/native, and write SHA256SUMS.
+    Package(Selection),
+    /// Install each package outside the checkout, without Rust, and acquire a lock.
+    Check(Selection),
+}
+
+#[derive(Args)]
+struct Build {
+    /// A target whose binaries run on this machine [default: the host].
+    #[arg(long, value_parser = Target::parse)]
+    target: Option<Target>,
+    /// The Cargo profile.
+    #[arg(long, default_value = "release", value_parser = ["release", "unoptimized"])]
+    profile: String,
+}
+
+impl Build {
+    fn run(&self, dist: &Path) -> Result<()> {
+        native::build(self.target.map_or_else(Target::host, Ok)?, &self.profile, dist)
+    }
+}
+
+#[derive(Args)]
+struct Selection {
+    /// Only these packages [default: all].
+    packages: Vec<Package>,
+}
+
+impl Selection {
+    fn packages(&self) -> &[Package] {
+        if self.packages.is_empty() { Package::value_variants() } else { &self.packages }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Package {
+    Server,
+    C,
+    Wheel,
+    Npm,
+    Go,
+    Maven,
+    Gem,
+    Swift,
+    Crates,
+}
+
+impl Package {
+    const fn step(self) -> &'static str {
+        match self {
+            Self::Server => "dist/server",
+            Self::C => "dist/c",
+            Self::Wheel => "dist/wheel",
+            Self::Npm => "dist/npm",
+            Self::Go => "dist/go",
+            Self::Maven => "dist/maven",
+            Self::Gem => "dist/gem",
+            Self::Swift => "dist/swift",
+            Self::Crates => "dist/crates",
+        }
+    }
+
+    fn write(self, natives: &[Native], dist: &Path) -> Result<()> {
+        // A repository is also archived, because a release can only have files attached.
+        let repository = |name, write: fn(&[Native], &Path) -> Result<()>| {
+            let directory = files::empty(dist.join(name))?;
+            write(natives, &directory)?;
+            files::archive(&directory, dist, &format!("ticketing-{name}-{VERSION}"))
+        };
+        match self {
+            // The build stage writes it, because the binaries generate their own man pages.
+            Self::Server => Ok(()),
+            Self::C => natives.iter().try_for_each(|native| c::package(native, dist)),
+            Self::Wheel => wheel::package(natives, dist, &client_name()),
+            Self::Npm => npm::package(natives, dist, &client_name()),
+            Self::Go => repository("go", go::package),
+            Self::Maven => repository("maven", maven::package),
+            Self::Gem => natives.iter().try_for_each(|native| gem::package(native, dist)),
+            Self::Swift => swift::package(natives, dist),
+            Self::Crates => crates::package(dist),
+        }
+    }
+
+    fn check(self, dist: &Path) -> Result<()> {
+        let consumer = &Consumer::start(dist)?;
+        match self {
+            Self::Server => {
+                let script = paths::root().join("deploy/release/try.sh");
+                cargo::run(consumer.command("bash").arg(script).arg(consumer.prefix.path().join("bin")))
+            }
+            Self::C => c::check(consumer, dist),
+            Self::Wheel => wheel::check(consumer, dist, &client_name()),
+            Self::Npm => npm::check(consumer, dist, &client_name()),
+            Self::Go => go::check(consumer, &dist.join("go")),
+            Self::Maven => maven::check(consumer, &dist.join("maven")),
+            Self::Gem => gem::check(consumer, dist),
+            Self::Swift => swift::check(consumer, dist),
+            Self::Crates => crates::check(consumer, dist),
+        }
+    }
+}
+
+/// The client's name on PyPI and npm, where `ticketing` belongs to other projects.
+fn client_name() -> String {
+    let name = env::var("TICKETING_PACKAGE_NAME").ok().filter(|name| !name.is_empty());
+    name.unwrap_or_else(|| "ticketing".to_owned())
+}
+
+/// Runs `cargo xtask dist`.
+pub(crate) fn run(options: &Options) -> Result<ExitCode> {
+    let dist = paths::root().canonicalize()?.join("dist");
+    match &options.stage {
+        None => {
+            require()?;
+            options.build.run(&dist)?;
+            package(Package::value_variants(), &dist)?;
+        }
+        Some(Stage::Build(build)) => build.run(&dist)?,
+        Some(Stage::Package(selection)) => package(selection.packages(), &dist)?,
+        Some(Stage::Check(selection)) => {
+            let mut report = Report::default();
+            for &package in selection.packages() {
+                let compiler = if package == Package::Swift { swift::require() } else { Ok(()) };
+                report.step_if(package.step(), compiler, || package.check(&dist));
+            }
+            return Ok(report.finish(!selection.packages.is_empty()));
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// The steps of `cargo xtask test --all`. They leave `dist/` alone, which may hold a real release.
+pub(crate) fn steps(report: &mut Report) {
+    let dist = || paths::target("dist").map(|directory| directory.join("test"));
+    let is_built = report.require("dist", require().and(tools::require(&["cmake", "pkg-config"])))
+        && report.step("dist", || {
+            let dist = files::empty(dist()?)?;
+            native::build(Target::host()?, "unoptimized", &dist)?;
+            package(Package::value_variants(), &dist)
+        });
+    // Debian 12 has no Swift compiler. The release workflow checks that package.
+    for package in Package::value_variants().iter().filter(|&&it| is_built && it != Package::Swift) {
+        report.step(package.step(), || package.check(&dist()?));
+    }
+}
+
+/// Fails with the name of a missing tool, before the long build starts.
+fn require() -> Result<()> {
+    native::require()?;
+    crate::python::require()?;
+    crate::node::require()?;
+    crate::go::require()?;
+    crate::java::require()?;
+    crate::uniffi::require_ruby()
+}
+
+fn package(packages: &[Package], dist: &Path) -> Result<()> {
+    let natives = native::find(dist)?;
+    ensure!(!natives.is_empty(), "no target in dist/native: run `cargo xtask dist build`");
+    for package in packages {
+        println!("==> {}", package.step());
+        package.write(&natives, dist)?;
+    }
+    let names = files::names(dist)?.into_iter().filter(|name| name != "SHA256SUMS");
+    let sums = cargo::output(files::command("shasum", dist).args(["--algorithm", "256"]).args(names))?;
+    Ok(fs::write(dist.join("SHA256SUMS"), sums)?)
+}

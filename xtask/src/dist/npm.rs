@@ -1,0 +1,47 @@
+//! The npm packages of the Node.js SDK and of the binaries. Each has one optional dependency per platform.
+
+use std::path::Path;
+
+use anyhow::Result;
+
+use super::consumer::Consumer;
+use super::files;
+use super::target::{Native, Target, VERSION};
+use crate::{cargo, paths};
+
+pub(super) fn package(natives: &[Native], dist: &Path, name: &str) -> Result<()> {
+    let [mut client, mut server] =
+        ["bindings/node/scripts/pack.mjs", "packages/node/pack.mjs"].map(|script| {
+            let mut node = files::command("node", &paths::root());
+            node.arg(script).arg(dist);
+            node
+        });
+    for native in natives {
+        client.arg(native.target.npm()).arg(native.library("ticketing_node"));
+        server.arg(native.target.npm()).arg(&native.directory);
+    }
+    cargo::run(client.env("TICKETING_PACKAGE_NAME", name))?;
+    cargo::run(&mut server)
+}
+
+pub(super) fn check(consumer: &Consumer, dist: &Path, name: &str) -> Result<()> {
+    let platform = Target::host()?.npm();
+    consumer.write("package.json", "{}")?;
+    let mut install = consumer.command("npm");
+    install.args(["install", "--offline", "--no-audit", "--no-fund"]);
+    for package in [name, "ticketing-server"] {
+        install.arg(dist.join(format!("{package}-{VERSION}.tgz")));
+        install.arg(dist.join(format!("{package}-{platform}-{VERSION}.tgz")));
+    }
+    cargo::run(&mut install)?;
+    consumer.has_programs("node_modules/.bin")?;
+
+    consumer
+        .write("main.mjs", &consumer.quick_start("node")?.replace("'ticketing'", &format!("'{name}'")))?;
+    let mut program = consumer.command("node");
+    consumer.acquires(program.arg("main.mjs"))?;
+
+    let modules = Path::new("node_modules");
+    let addon = modules.join(format!("{name}-{platform}/ticketing.{platform}.node"));
+    consumer.rejects_library(&mut program, &modules.join(name).join("package.json"), &addon)
+}
