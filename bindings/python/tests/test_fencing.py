@@ -453,10 +453,12 @@ def test_psycopg2(new_database: Callable[[str], Database]) -> None:
     connection.close()
 
 
+@pytest.mark.parametrize("level", ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"])
 @pytest.mark.parametrize("bare", ["postgresql"], indirect=True)
-def test_rejection_aborts_a_psycopg2_block_until_the_next_guard(database: Database) -> None:
+def test_rejection_aborts_a_psycopg2_block_until_the_next_guard(database: Database, level: str) -> None:
     sell(database, FakeTicket(9), "b")
     connection = psycopg2.connect(database.url)
+    connection.set_session(isolation_level=level)
     database.connections.append(connection)
     for guards_again in (False, True):
         with connection:
@@ -465,6 +467,7 @@ def test_rejection_aborts_a_psycopg2_block_until_the_next_guard(database: Databa
             with pytest.raises(psycopg2.InternalError):
                 write(connection, "swallowed the error")
             if guards_again:
+                sell(database, FakeTicket(9), "committed after the rejection")
                 fencing.guard(connection, FakeTicket(10))
                 write(connection, "c")
         assert database.buyer() == ("c" if guards_again else "b")

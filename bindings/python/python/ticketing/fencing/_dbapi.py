@@ -165,7 +165,9 @@ def _resume_psycopg2_block(connection: Any) -> None:
     in_error = 3  # A libpq transaction status.
     if connection.info.transaction_status == in_error:
         with suppress(connection.Error), connection.cursor() as cursor:
-            cursor.execute(f"ROLLBACK TO {_REJECTED}; RELEASE {_REJECTED}")
+            cursor.execute(f"ROLLBACK TO {_REJECTED}")
+            # The savepoint proves that the transaction is empty. Its snapshot predates the new ticket.
+            connection.rollback()
 
 
 def _roll_back(connection: Any, driver: str) -> None:
