@@ -323,18 +323,22 @@ test('a better-sqlite3 transaction function cannot commit after a caught rejecti
 });
 
 for (const kind of ['postgresql', 'mariadb']) {
-  test(`${kind}: a transaction of Knex or Sequelize is managed by default`, async (t) => {
+  test(`${kind}: a transaction is managed by default only if an ORM owns it`, async (t) => {
     const db = await database(t, kind);
     await db.run(schema(kind));
-    for (const mark of ['__knexTxId', '__knexUid', 'uuid']) {
+    const writeAfterRejection = async (marks) => {
       const connection = await db.connect();
       await sell(connection, claim(9n), 'current');
-      // Both use the callback API of mysql2.
-      (kind === 'mariadb' ? connection.raw.connection : connection.raw)[mark] = 'an ID';
+      // Sequelize and Knex use the callback API of mysql2.
+      Object.assign(kind === 'mariadb' ? connection.raw.connection : connection.raw, marks);
       await assert.rejects(sell(connection, claim(8n), 'too late'), StaleToken);
-      await assert.rejects(connection.run("UPDATE seats SET buyer = 'swallowed the error'"));
-      await connection.run('COMMIT');
-      assert.deepEqual(await db.run('SELECT buyer FROM seats'), [['current']]);
+      await connection.run("UPDATE seats SET buyer = 'after the rejection'").finally(() => connection.run('COMMIT'));
+    };
+    await assert.rejects(writeAfterRejection({ uuid: 'an ID' }), /aborted|READ ONLY/);
+    assert.deepEqual(await db.run('SELECT buyer FROM seats'), [['current']]);
+    // These remain on pooled connections, which must stay usable after a manual BEGIN is rejected.
+    for (const marks of [{ uuid: undefined }, { __knexUid: 'an ID' }, { __knexUid: 'an ID', __knexTxId: 'an ID' }]) {
+      await writeAfterRejection(marks);
     }
   });
 }

@@ -3,14 +3,16 @@
 // Recognizes transactions that a library will commit. After a plain ROLLBACK, their later writes would autocommit.
 
 /**
- * Knex and Sequelize store the ID of their open transaction on the driver's connection. Knex deletes it when a nested
- * transaction ends, so every connection from its pool counts.
+ * Sequelize stores the ID of its open transaction on the driver's connection.
+ *
+ * Knex's `__knexTxId` proves nothing: version 3.1 never clears it, and 3.3 clears it when a nested transaction ends.
+ * Mistaking a manual BEGIN for a managed one would return an aborted transaction to the pool.
  *
  * @param {any} connection
  */
 function hasOrmTransaction(connection) {
   // The promise API of mysql2 wraps that connection.
-  return [connection, connection.connection].some((it) => typeof (it?.__knexTxId ?? it?.__knexUid ?? it?.uuid) === 'string');
+  return [connection, connection.connection].some((it) => typeof it?.uuid === 'string');
 }
 
 /** better-sqlite3 does not record that a transaction function is running, but the function is synchronous. */
