@@ -7,13 +7,53 @@ import java.util.function.BiConsumer;
 import java.util.function.BiFunction;
 import java.util.function.Consumer;
 import java.util.function.Function;
+import java.util.function.Supplier;
 import org.jspecify.annotations.NullUnmarked;
 
-/** Routes every stage that gets the result on an executor through one method. The JDK has no such hook. */
+/** Intercepts the stages that get the result on an executor, or only pass it on. The JDK has no such hook. */
 @NullUnmarked
 abstract class AsyncStages<T> extends CompletableFuture<T> {
     /** Calls {@code attach} with the executor or a wrapper of it, and returns the new stage. */
     abstract <U> CompletableFuture<U> attachAsync(Executor executor, Function<Executor, CompletableFuture<U>> attach);
+
+    /** Calls {@code attach}, whose stage passes the result on without giving it to any code. */
+    abstract CompletableFuture<T> attachRelay(Supplier<CompletableFuture<T>> attach);
+
+    @Override
+    public CompletableFuture<T> copy() {
+        return attachRelay(super::copy);
+    }
+
+    @Override
+    public CompletableFuture<T> exceptionally(Function<Throwable, ? extends T> fn) {
+        return attachRelay(() -> super.exceptionally(fn));
+    }
+
+    @Override
+    public CompletableFuture<T> exceptionallyAsync(Function<Throwable, ? extends T> fn) {
+        return attachRelay(() -> super.exceptionallyAsync(fn));
+    }
+
+    @Override
+    public CompletableFuture<T> exceptionallyAsync(Function<Throwable, ? extends T> fn, Executor executor) {
+        return attachRelay(() -> super.exceptionallyAsync(fn, executor));
+    }
+
+    @Override
+    public CompletableFuture<T> exceptionallyCompose(Function<Throwable, ? extends CompletionStage<T>> fn) {
+        return attachRelay(() -> super.exceptionallyCompose(fn));
+    }
+
+    @Override
+    public CompletableFuture<T> exceptionallyComposeAsync(Function<Throwable, ? extends CompletionStage<T>> fn) {
+        return attachRelay(() -> super.exceptionallyComposeAsync(fn));
+    }
+
+    @Override
+    public CompletableFuture<T> exceptionallyComposeAsync(
+            Function<Throwable, ? extends CompletionStage<T>> fn, Executor executor) {
+        return attachRelay(() -> super.exceptionallyComposeAsync(fn, executor));
+    }
 
     @Override
     public <U> CompletableFuture<U> thenApplyAsync(Function<? super T, ? extends U> fn) {

@@ -12,15 +12,18 @@ import java.util.concurrent.Executor;
 import java.util.concurrent.ForkJoinPool;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
 import java.util.function.Function;
+import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 
 /**
  * The future of an acquire or a campaign. Auto-renewal does not outlast the first lease unless code receives the lock:
  * by reading the result, through a dependent stage that has not timed out or been cancelled, or by using the ticket.
  * Otherwise the lock is released, and the result becomes an {@code INSUFFICIENT_LEASE} error. An asynchronous
- * stage receives the lock only when its executor starts it.
+ * stage receives the lock only when its executor starts it. The results of {@code copy} and {@code exceptionally}
+ * follow the same rules.
  */
 public class GrantFuture<T> extends AsyncStages<T> {
     // A dead stage cannot simply cancel the acquire, because a caller may poll with timeouts and read the result later.
@@ -113,9 +116,15 @@ public class GrantFuture<T> extends AsyncStages<T> {
         return tracked == null ? attach.apply(target) : tracked.attachAsync(target, attach);
     }
 
+    @Override
+    CompletableFuture<T> attachRelay(Supplier<CompletableFuture<T>> attach) {
+        Receipt tracked = receipt;
+        return tracked == null || isCompletedExceptionally() ? attach.get() : tracked.attachRelay(attach);
+    }
+
     /** Must be called before the future is published. */
     void trackReceipt() {
-        receipt = new Receipt();
+        receipt = new Receipt(new ReceiptTimeout(), new CompletableFuture<>());
     }
 
     /** Must be called just before the future completes with this lock. */
@@ -145,28 +154,70 @@ public class GrantFuture<T> extends AsyncStages<T> {
     /** Decides once whether code has received the lock. */
     private final class Receipt {
         final CompletableFuture<@Nullable Void> done = handle((result, error) -> null);
-        private final CompletableFuture<Boolean> isReceived = new CompletableFuture<>();
-        private final CompletableFuture<@Nullable Void> pinned = new CompletableFuture<>();
+        private final ReceiptTimeout timeout;
+        private final CompletableFuture<@Nullable Void> pinned;
+        /** The receipts of the futures that pass this result on. They share the two fields above. */
+        private final List<Receipt> relays = new ArrayList<>();
         /** The parent of the synchronous stages. */
         private final Stage<?> root = new Stage<>();
-        /** The parent of the asynchronous stage that this thread is attaching. */
+        /** The parent of the asynchronous stage or relay that this thread is attaching. */
         private final ThreadLocal<@Nullable Stage<?>> asyncParent = new ThreadLocal<>();
 
         private int knownDependents = getNumberOfDependents();
         private boolean hasUnknownStage;
         private @Nullable String offeredKey;
 
+        Receipt(ReceiptTimeout timeout, CompletableFuture<@Nullable Void> pinned) {
+            this.timeout = timeout;
+            this.pinned = pinned;
+        }
+
         <U> CompletableFuture<U> attachAsync(Executor executor, Function<Executor, CompletableFuture<U>> attach) {
             Stage<?> parent = new Stage<>();
-            asyncParent.set(parent);
-            try {
-                return attach.apply(task -> executor.execute(() -> {
+            BooleanSupplier isAwaited = parent::isAwaited;
+            Executor wrapper = task -> {
+                timeout.resume(isAwaited);
+                executor.execute(() -> {
                     if (!parent.pending().isEmpty()) {
                         receive(parent.isAwaited());
                     }
                     // The task reads the result again, so a late one gets the error and not a released ticket.
                     task.run();
-                }));
+                });
+            };
+            timeout.pauseWhile(isAwaited);
+            try {
+                return attachTo(parent, () -> attach.apply(wrapper));
+            } catch (RuntimeException error) {
+                timeout.resume(isAwaited);
+                throw error;
+            }
+        }
+
+        CompletableFuture<T> attachRelay(Supplier<CompletableFuture<T>> attach) {
+            CompletableFuture<T> stage = attachTo(new Stage<>(), attach);
+            GrantFuture<T> relay = new GrantFuture<>();
+            Receipt tracked = relay.new Receipt(timeout, pinned);
+            relay.receipt = tracked;
+            tracked.done.thenRun(() -> stage.cancel(false));
+            addRelay(tracked);
+            stage.handle(
+                    (result, error) -> error == null ? relay.complete(result) : relay.completeExceptionally(error));
+            return relay;
+        }
+
+        private synchronized void addRelay(Receipt relay) {
+            relays.removeIf(it -> it.done.isDone());
+            relays.add(relay);
+            if (offeredKey != null) {
+                relay.offerToStages(offeredKey);
+            }
+        }
+
+        private <U> CompletableFuture<U> attachTo(Stage<?> parent, Supplier<CompletableFuture<U>> attach) {
+            asyncParent.set(parent);
+            try {
+                return attach.get();
             } finally {
                 asyncParent.remove();
             }
@@ -189,16 +240,13 @@ public class GrantFuture<T> extends AsyncStages<T> {
         }
 
         synchronized void offer(LockHandle handle) {
-            offeredKey = handle.grants().get(0).key();
-            if (root.pending().stream().anyMatch(Stage::isAwaited)) {
-                receive(true);
-            } else if (root.pending().isEmpty() && !hasUnknownStage && getNumberOfDependents() <= knownDependents) {
-                isReceived.completeOnTimeout(false, handle.remaining().toNanos(), TimeUnit.NANOSECONDS);
+            if (!offerToStages(handle.grants().get(0).key())) {
+                timeout.start(handle.remaining());
             }
-            // In the remaining case, a stage may use the ticket or drop it. It stays collectable until its first use.
+            // A stage that is not awaited may use the ticket or drop it. It stays collectable until its first use.
             handle.onFirstUse(() -> receive(true));
             pinned.thenRun(handle::pin);
-            isReceived.thenAccept(received -> {
+            timeout.isReceived.thenAccept(received -> {
                 if (!received) {
                     fail();
                     handle.abandon();
@@ -206,12 +254,26 @@ public class GrantFuture<T> extends AsyncStages<T> {
             });
         }
 
+        /** Returns whether a synchronous stage of this future or of a relay may get the ticket. */
+        private synchronized boolean offerToStages(String key) {
+            offeredKey = key;
+            if (root.pending().stream().anyMatch(Stage::isAwaited)) {
+                receive(true);
+            }
+            boolean hasStage = !root.pending().isEmpty() || hasUnknownStage;
+            relays.removeIf(it -> it.done.isDone());
+            for (Receipt relay : relays) {
+                hasStage |= relay.offerToStages(key);
+            }
+            return hasStage || getNumberOfDependents() > knownDependents;
+        }
+
         /** Without {@code pins}, the ticket stays collectable until its first use. */
         synchronized void receive(boolean pins) {
             if (offeredKey == null) {
                 return;
             }
-            if (!isReceived.complete(true) && !isReceived.join()) {
+            if (!timeout.isReceived.complete(true) && !timeout.isReceived.join()) {
                 fail();
             } else if (pins) {
                 pinned.complete(null);

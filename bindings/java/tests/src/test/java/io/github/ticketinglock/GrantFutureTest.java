@@ -105,6 +105,30 @@ class GrantFutureTest {
         cancelled.cancel(false);
         backlog.remove().run();
 
+        // These stages wait for their other input, not for an executor.
+        List<CompletableFuture<?>> combined = List.of(
+                broker.acquireAsync("combine", KEPT).thenCombineAsync(finish, (ticket, other) -> ticket),
+                broker.acquireAsync("accept", KEPT).thenAcceptBothAsync(finish, (ticket, other) -> {}),
+                broker.acquireAsync("both", KEPT).copy().runAfterBothAsync(finish, () -> {}));
+        received.addAll(List.of("combine", "accept", "both"));
+        timeOutStage(broker.acquireAsync("uncombined", KEPT).runAfterBothAsync(finish, () -> {}));
+        orphans.add("uncombined");
+
+        for (Method method : CompletableFuture.class.getMethods()) {
+            if (method.isBridge() || !method.getName().matches("copy|exceptionally.*")) {
+                continue;
+            }
+            for (boolean isGranted : new boolean[] {false, true}) {
+                String key = method.getName() + method.getParameterCount() + isGranted;
+                attach(broker, key, isGranted, method, Runnable::run).thenRun(() -> {});
+                attach(broker, key + "-read", isGranted, method, Runnable::run).get();
+                received.addAll(List.of(key, key + "-read"));
+                CompletableFuture<?> relay = attach(broker, key + "-hung", isGranted, method, Runnable::run);
+                late.add(relay.copy().orTimeout(1, TimeUnit.HOURS).thenRunAsync(() -> {}, backlog::add));
+                orphans.add(key + "-hung");
+            }
+        }
+
         for (Method method : CompletionStage.class.getMethods()) {
             if (!method.getName().endsWith("Async") || method.getName().startsWith("exceptionally")) {
                 continue;
@@ -130,6 +154,7 @@ class GrantFutureTest {
         }
         received.forEach(key -> assertFalse(isFree(broker, key), key));
         finish.complete(null);
+        combined.forEach(CompletableFuture::join);
         backlog.forEach(Runnable::run);
         late.forEach(it -> assertEquals(
                 Kind.INSUFFICIENT_LEASE, failure(TicketException.class, it).kind()));
