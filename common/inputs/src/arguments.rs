@@ -19,7 +19,7 @@ pub fn arguments(command: Command, line: impl IntoIterator<Item = OsString>) -> 
     command.build();
     let found = match command.clone().try_get_matches_from(line) {
         Ok(found) => found,
-        Err(error) => return Err(with_variable_name(&mut command, error)),
+        Err(error) => return Err(without_credentials(with_variable_name(&mut command, error))),
     };
     let empty = empty_variable(&command, &found);
     empty.map_or(Ok(found), |name| Err(empty_variable_error(&mut command, &name)))
@@ -57,6 +57,17 @@ fn with_variable_name(command: &mut Command, mut error: Error) -> Error {
     error
 }
 
+/// Clap prints an invalid value, which may be a URL with a password.
+fn without_credentials(mut error: Error) -> Error {
+    if let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue)
+        && let Some((credentials, host)) = value.rsplit_once('@')
+        && credentials.contains(':')
+    {
+        error.insert(ContextKind::InvalidValue, ContextValue::String(format!("***@{host}")));
+    }
+    error
+}
+
 fn variable(argument: &Arg) -> Option<String> {
     argument.get_env()?.to_str().map(str::to_owned)
 }
@@ -73,4 +84,19 @@ fn empty_variable(command: &Command, found: &ArgMatches) -> Option<String> {
         let (name, found) = found.subcommand()?;
         empty_variable(command.find_subcommand(name)?, found)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admin_url::AdminUrl;
+
+    #[test]
+    fn errors_omit_the_password_in_a_url() {
+        let command = Command::new("test").arg(Arg::new("admin").value_parser(str::parse::<AdminUrl>));
+        for url in ["https://user:hunter2@host", "tcp://:@hunter2@host", "user:hunter2@host:1"] {
+            let error = arguments(command.clone(), ["test".into(), url.into()]).unwrap_err().to_string();
+            assert!(error.contains("'***@host") && !error.contains("hunter2"), "{error}");
+        }
+    }
 }
