@@ -1,9 +1,10 @@
 //! The C library: an archive that works in any prefix, with pkg-config and CMake files.
 
+use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use super::consumer::Consumer;
 use super::files;
@@ -62,6 +63,9 @@ pub(super) fn check(consumer: &Consumer, dist: &Path) -> Result<()> {
     let name = name(Target::host()?);
     consumer.extract(&dist.join(format!("{name}.tar.gz")))?;
     let prefix = consumer.directory.join(name);
+    let library = fs::read(prefix.join("lib").join(soname(Target::host()?)))?;
+    let has_paths = String::from_utf8_lossy(&library).contains("cargo/registry/");
+    ensure!(!has_paths, "the library contains paths of the build machine: check --remap-path-prefix");
     consumer.write("main.c", &consumer.quick_start("c")?)?;
 
     consumer.write("CMakeLists.txt", &files::read("tests/packages/CMakeLists.txt")?)?;

@@ -1,10 +1,10 @@
 //! Compiles the binaries and libraries of one target.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 
 use super::target::{Arch, GLIBC_MINOR, MACOS_MAJOR, Native, System, Target, VERSION};
 use super::{c, elf, files};
@@ -80,10 +80,8 @@ fn revision() -> Result<Vec<u8>> {
 fn compile(target: Target, profile: &str, crates: &[&str]) -> Result<()> {
     let setting = |name| format!("CARGO_PROFILE_{}_{name}", profile.to_uppercase());
     let mut build = match target.system {
-        System::Glibc => zigbuild(&format!("{}.2.{GLIBC_MINOR}", target.triple), "")?,
-        // The programs are static, but a shared library must use the C library of its host process.
-        System::Musl if crates == PROGRAM_CRATES => zigbuild(target.triple, "")?,
-        System::Musl => zigbuild(target.triple, " -C target-feature=-crt-static")?,
+        System::Glibc => zigbuild(&format!("{}.2.{GLIBC_MINOR}", target.triple))?,
+        System::Musl => zigbuild(target.triple)?,
         System::MacOs => {
             let mut build = cargo::command(["build", "--target", target.triple]);
             build.env("MACOSX_DEPLOYMENT_TARGET", format!("{MACOS_MAJOR}.0"));
@@ -91,6 +89,17 @@ fn compile(target: Target, profile: &str, crates: &[&str]) -> Result<()> {
             build
         }
     };
+    // Panic messages contain the source paths of dependencies.
+    let mut flags = vec![format!("--remap-path-prefix={}=deps", cargo_home()?.display())];
+    if target.system != System::MacOs {
+        // Debuggers find the separate symbols by the build ID, which Zig adds only on request.
+        flags.extend(["-C", "link-arg=-Wl,--build-id=sha1"].map(str::to_owned));
+    }
+    if target.system == System::Musl && crates != PROGRAM_CRATES {
+        // The programs are static, but a shared library must use the C library of its host process.
+        flags.extend(["-C", "target-feature=-crt-static"].map(str::to_owned));
+    }
+    build.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
     // Without debug information, macOS produces no dSYM bundle.
     if profile == "release" || target.system == System::MacOs {
         build.env(setting("DEBUG"), "line-tables-only");
@@ -103,15 +112,18 @@ fn compile(target: Target, profile: &str, crates: &[&str]) -> Result<()> {
     cargo::run(build.args(crates.iter().flat_map(|name| ["--package", name])))
 }
 
+fn cargo_home() -> Result<PathBuf> {
+    let configured = env::var_os("CARGO_HOME").map(PathBuf::from);
+    configured.or_else(|| Some(env::home_dir()?.join(".cargo"))).context("no home directory: set CARGO_HOME")
+}
+
 /// `cargo build` with Zig as the C compiler and linker. Zig can target musl and any version of glibc.
-fn zigbuild(target: &str, rustflags: &str) -> Result<Command> {
+fn zigbuild(target: &str) -> Result<Command> {
     let venv = Venv::new("dist")?;
     venv.install("deploy/release/requirements.txt")?;
     let path = env::var_os("PATH").unwrap_or_default();
     let mut build = venv.command("cargo-zigbuild");
     build.env("PATH", env::join_paths([venv.program("")].into_iter().chain(env::split_paths(&path)))?);
-    // Debuggers find the separate symbols by the build ID, which Zig adds only on request.
-    build.env("RUSTFLAGS", format!("-C link-arg=-Wl,--build-id=sha1{rustflags}"));
     cargo::clear_package_variables(build.args(["zigbuild", "--target", target]));
     Ok(build)
 }
