@@ -85,7 +85,14 @@ function load() {
   const file = `ticketing.${suffix}.node`;
   const directory = path.dirname(filename);
   const built = [path.join(directory, '..', file), path.join(directory, file)].find(fs.existsSync);
-  if (built !== undefined) return requireExternal(built);
+  if (built !== undefined) {
+    try {
+      return requireExternal(built);
+    } catch (error) {
+      const message = `cannot load the native addon (${error}); replace it with one built or installed on the platform that runs the program`;
+      throw new Error(message, { cause: error });
+    }
+  }
   if (PREBUILT.includes(suffix)) {
     try {
       return requireExternal(`${name}-${suffix}`);

@@ -1,5 +1,6 @@
 //! The npm packages of the Node.js SDK and of the binaries. Each has one optional dependency per platform.
 
+use std::fs;
 use std::path::Path;
 
 use anyhow::Result;
@@ -42,6 +43,10 @@ pub(super) fn check(consumer: &Consumer, dist: &Path, name: &str) -> Result<()> 
     consumer.acquires(program.arg("main.mjs"))?;
 
     let modules = Path::new("node_modules");
-    let addon = modules.join(format!("{name}-{platform}/ticketing.{platform}.node"));
-    consumer.rejects_library(&mut program, &modules.join(name).join("package.json"), &addon)
+    // An addon in the package itself, as in a bundle or a build from source, takes precedence.
+    [name, &format!("{name}-{platform}")].into_iter().try_for_each(|package| {
+        let addon = modules.join(package).join(format!("ticketing.{platform}.node"));
+        consumer.rejects_library(&mut program, &modules.join(name).join("package.json"), &addon)?;
+        Ok(fs::remove_file(consumer.directory.join(addon))?)
+    })
 }
