@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
 use super::consumer::Consumer;
@@ -42,6 +42,8 @@ pub(super) fn check(consumer: &Consumer, dist: &Path) -> Result<()> {
     );
     for name in names()? {
         consumer.extract(&dist.join(format!("{name}-{VERSION}.crate")))?;
+        let license = consumer.directory.join(format!("{name}-{VERSION}/LICENSE"));
+        ensure!(license.is_file(), "{name} has no LICENSE: add a symbolic link to the repository's");
         if name != "ticketing-cli" {
             manifest += &format!("{name}.path = \"{name}-{VERSION}\"\n");
         }
