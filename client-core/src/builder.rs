@@ -251,7 +251,7 @@ impl Builder {
         let quotas = Quotas::new(self.max_pending, compensations, environment.now);
         let shared = Arc::new(Shared::new(runtime.clone(), config, directory, quotas));
         let releases = compensate(Arc::clone(&shared), jobs);
-        runtime.spawn(run_tasks(Arc::clone(&shared), addresses, releases));
+        runtime.spawn((environment.task)(Box::pin(run_tasks(Arc::clone(&shared), addresses, releases))));
         Ok(TicketBroker(Arc::new(BrokerRef(shared))))
     }
 }

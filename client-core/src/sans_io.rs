@@ -2,4 +2,4 @@
 //!
 //! Not part of the stable API: any release may change it.
 
-pub use crate::system::environment::{ByteStream, Connecting, Environment};
+pub use crate::system::environment::{ByteStream, Connecting, Environment, Task};

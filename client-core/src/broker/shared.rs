@@ -172,7 +172,7 @@ impl Shared {
 
     /// Spawns a background task on the client's runtime.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
-        self.runtime.spawn(task).abort_handle()
+        self.runtime.spawn((self.config.environment.task)(Box::pin(task))).abort_handle()
     }
 
     /// Waits until the client has reached `phase`.

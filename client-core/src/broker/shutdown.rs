@@ -46,12 +46,13 @@ pub(crate) async fn run_tasks(
 ) {
     let done = Done(Arc::clone(&shared));
     let mut tasks = JoinSet::new();
+    let task = shared.config.environment.task;
     for (connection, address) in addresses.into_iter().enumerate() {
         let supervised = supervise(Arc::clone(&shared), connection, address, shared.config.expected_domain);
-        tasks.spawn(supervised);
+        tasks.spawn(task(Box::pin(supervised)));
     }
-    tasks.spawn(releases);
-    tasks.spawn(probe_while_leaderless(Arc::clone(&shared)));
+    tasks.spawn(task(Box::pin(releases)));
+    tasks.spawn(task(Box::pin(probe_while_leaderless(Arc::clone(&shared)))));
 
     // The leader can move to a hinted address during the drain.
     let mut drained = std::pin::pin!(async {
@@ -64,7 +65,7 @@ pub(crate) async fn run_tasks(
             biased;
             () = &mut drained => break,
             Hint { connection, address, domain } = shared.directory.hint() => {
-                tasks.spawn(supervise(Arc::clone(&shared), connection, address, Some(domain)));
+                tasks.spawn(task(Box::pin(supervise(Arc::clone(&shared), connection, address, Some(domain)))));
             }
             // Only tasks of forgotten hints exit before the client does.
             Some(_) = tasks.join_next() => {}

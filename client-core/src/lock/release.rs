@@ -122,11 +122,13 @@ pub(crate) async fn compensate(shared: Arc<Shared>, mut queue: mpsc::UnboundedRe
             () = &mut stopped => return,
             Some(()) = in_flight.next() => {}
             Some(compensation) = queue.recv(), if in_flight.len() < MAX_BACKGROUND_RELEASES => {
-                in_flight.push(match compensation {
+                let job: Background = match compensation {
                     Compensation::New(release) => Box::pin(in_background(ReleaseJob::new(&shared, release))),
                     Compensation::InFlight(_, job) => job,
                     Compensation::Orphan(orphan) => Box::pin(resolve(Arc::clone(&shared), orphan)),
-                });
+                };
+                // Jobs wait on one channel, which wakes them in random order. The wrapper can order them.
+                in_flight.push((shared.config.environment.task)(job));
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The client's injectable dependencies: clock, randomness and transport.
+//! The client's injectable dependencies: clock, randomness, transport and task wrapper.
 //!
 //! Production code uses the system's. A simulation supplies its own and runs the client on a tokio runtime
 //! with virtual time, which drives all delays and timeouts.
@@ -10,6 +10,9 @@ use std::pin::Pin;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::system::clock;
+
+/// A background task of the client.
+pub type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// A byte stream to a server.
 pub trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
@@ -28,11 +31,13 @@ pub struct Environment {
     pub random: fn() -> u64,
     /// Connects to `host:port`. `None` uses TCP, with TLS if configured.
     pub connect: Option<fn(&str) -> Connecting>,
+    /// Wraps each task before it is spawned.
+    pub task: fn(Task) -> Task,
 }
 
 impl Environment {
     /// The production environment.
-    pub(crate) const SYSTEM: Self = Self { now: clock::now, random, connect: None };
+    pub(crate) const SYSTEM: Self = Self { now: clock::now, random, connect: None, task: |task| task };
 }
 
 /// Prefers the TLS provider's source, which calls the kernel directly. With a statically linked glibc, `rand`

@@ -55,7 +55,7 @@ pub(super) fn now() -> u64 {
 /// A builder for a client on the simulated network.
 pub(crate) fn builder() -> Builder {
     // The constant makes the backoff jitter zero.
-    let environment = Environment { now, random: || 1 << 40, connect: Some(dial) };
+    let environment = Environment { now, random: || 1 << 40, connect: Some(dial), task: |task| task };
     TicketBroker::builder().environment(environment)
 }
 
