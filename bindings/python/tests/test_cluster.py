@@ -73,7 +73,8 @@ async def test_mutual_exclusion_across_leader_failover(cluster: Cluster, key: st
         has_recovered = True
         await asyncio.gather(*tasks)
         assert counter == entered > 0
-        cluster.find(r"node \S+ is process \d+")
+        # A restart prints the nodes again.
+        cluster.find(r"(?s)cluster_id.*cluster_id")
 
 
 def test_threads_and_lease_expiry(cluster: Cluster, key: str) -> None:

@@ -68,7 +68,7 @@ pub(crate) async fn run(nodes: u8, dir: Option<PathBuf>, json: bool) -> Result<S
         _ = ctrl_c() => return Err("interrupted".to_owned()),
     };
     let report = |text: String, children: &[Child]| {
-        announce(&if json { plan.to_json(&identity, children) } else { text })
+        announce(&if json { plan.to_json(&identity, children) } else { text });
     };
     report(plan.banner(&identity, &children), &children);
     loop {
