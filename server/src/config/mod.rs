@@ -3,8 +3,9 @@
 //! [`Settings`] holds them as the user wrote them, and [`ValidSettings`] the validated result.
 //!
 //! # Adding a setting
-//! 1. `settings.rs`: add a field to [`Settings`], and its default. That defines the flag, the environment
-//!    variable, the config file key and the row that `cargo xtask docs` writes to `docs/settings.md`.
+//! 1. `settings.rs`: add a field to [`Settings`], its default, and its name in the `merge!` list. That defines
+//!    the flag, the environment variable, the config file key and the row that `cargo xtask docs` writes to
+//!    `docs/settings.md`.
 //! 2. `valid.rs`: check the value in [`Settings::validate`], and store it in a field of [`ValidSettings`].
 //!
 //! A test reports if the variable is missing from `ticketing_inputs::SERVER_VARIABLES`, or a path from

@@ -105,10 +105,10 @@ impl Package {
 
     fn write(self, natives: &[Native], dist: &Path) -> Result<()> {
         // A repository is also archived, because a release can only have files attached.
-        let repository = |name, write: fn(&[Native], &Path) -> Result<()>| {
+        let repository = |name, archive, write: fn(&[Native], &Path) -> Result<()>| {
             let directory = files::empty(dist.join(name))?;
             write(natives, &directory)?;
-            files::archive(&directory, dist, &format!("ticketing-{name}-{VERSION}"))
+            files::archive(&directory, dist, &format!("ticketing-{archive}-{VERSION}"))
         };
         match self {
             // The build stage writes it, because the binaries generate their own man pages.
@@ -116,8 +116,9 @@ impl Package {
             Self::C => natives.iter().try_for_each(|native| c::package(native, dist)),
             Self::Wheel => wheel::package(natives, dist, &client_name()),
             Self::Npm => npm::package(natives, dist, &client_name()),
-            Self::Go => repository("go", go::package),
-            Self::Maven => repository("maven", maven::package),
+            // `make dist` in bindings/go writes a different `ticketing-go` archive.
+            Self::Go => repository("go", "goproxy", go::package),
+            Self::Maven => repository("maven", "maven", maven::package),
             Self::Gem => natives.iter().try_for_each(|native| gem::package(native, dist)),
             Self::Swift => swift::package(natives, dist),
             Self::Crates => crates::package(dist),
