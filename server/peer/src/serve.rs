@@ -185,6 +185,11 @@ impl PendingConnection {
                 Ok(binding) => return self.handshake(Box::new(stream), binding, deadline).await,
                 Err(error) => error.to_string(),
             },
+            // The peer crashed, or no longer needs the connection.
+            Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                self.log_failure(&AcceptError::Gone(error));
+                return None;
+            }
             Ok(Err(error)) => error.to_string(),
             Err(_) => "timed out".to_owned(),
         };

@@ -237,6 +237,19 @@ async fn a_stalled_tls_handshake_times_out_and_blocks_no_other_peer() {
     assert!(lines.len() == 1 && lines[0].contains("timed out"), "{lines:?}");
 }
 
+#[tokio::test]
+async fn an_abandoned_tls_handshake_is_not_reported_as_a_misconfiguration() {
+    let logs = Logs::collect();
+    let node = Node::start(over(Authority::new().tls("127.0.0.1"))).await;
+    for sent in [&b""[..], b"\x16\x03\x01\x02\x00\x01"] {
+        let mut stream = TcpStream::connect(node.at).await.unwrap();
+        tokio::io::copy_bidirectional(&mut tokio::io::join(sent, tokio::io::sink()), &mut stream)
+            .await
+            .unwrap();
+    }
+    assert_eq!(logs.with("peer TLS handshake failed"), [""; 0]);
+}
+
 /// The dialler also times out, so that it can make another attempt.
 #[tokio::test]
 async fn the_dialler_times_out_on_a_stalled_tls_listener() {
