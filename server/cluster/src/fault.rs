@@ -24,6 +24,12 @@ ticketing_engine::faults! {
     TransfersWithoutProbe,
     /// A node reads the system uptime before recovery, so the next start counts that recovery as downtime.
     ReadsUptimeBeforeRecovery,
+    /// A resize can be aborted after its joint entry.
+    AbortsAfterJointEntry,
+    /// The end of a plan keeps the admissions of the members that have left.
+    KeepsDepartedAdmissions,
+    /// An admission does not consume the permission to replace a live node.
+    ReusesReplacementPlan,
 }
 
 /// Whether [`Fault::SendsLateGrants`] is active. The server's driver implements it.

@@ -58,8 +58,8 @@ pub use compat::*;
 #[doc(hidden)]
 #[cfg(feature = "raft")]
 pub use state::observer;
-pub use types::cluster_state::{ClusterState, Leader, NodeId, Stage};
-pub use types::config::{Config, LOG_MEMORY};
+pub use types::cluster_state::{ClusterState, Leader, NodeId, Stage, Voters};
+pub use types::config::{Config, LOG_MEMORY, StartMode};
 pub use types::degradation::Degradation;
 pub use types::feature_levels::FeatureLevels;
 pub use types::histogram::{Histogram, HistogramSnapshot};
@@ -75,5 +75,7 @@ pub use {
     node::Cluster,
     storage::error::DataDirError,
     storage::marker::StateDirError,
+    tasks::membership::progress::PlanStatus,
     tasks::status::{AppliedLocks, MemberProgress, MemberStatus, ROLES, Status},
+    types::plan::PlanError,
 };

@@ -26,11 +26,14 @@ use crate::transport::hello::hello;
 use crate::transport::peers::Peers;
 use crate::types::calls::{Form, Hello};
 use crate::types::cancelled_lease::CancelledLease;
-use crate::types::cluster_state::{ClusterState, Stage};
-use crate::types::config::Config;
+use crate::types::cluster_state::{ClusterState, Stage, Voters};
+use crate::types::config::{Config, StartMode};
+use crate::types::coordination::Coordination;
 use crate::types::degradation::Degradation;
 use crate::types::handover::Handover;
 use crate::types::raft::{LogId, Member, NodeId};
+use crate::types::relocations::Relocations;
+use crate::types::roster::Roster;
 use crate::types::slots::Slot;
 
 /// The error for a member index that is outside the member list.
@@ -45,12 +48,14 @@ pub(crate) type FoundingRequest = (Form, oneshot::Sender<Result<(), String>>);
 
 pub(crate) struct Inner {
     pub(crate) config: Config,
+    pub(crate) mode: StartMode,
     /// A random process identifier. A durable node keeps it across restarts.
     pub(crate) incarnation: Mutex<u128>,
     /// The node that this process was until its log regressed, as long as it has no new node ID.
     pub(crate) quarantined: Mutex<Option<Quarantined>>,
     pub(crate) marker: Option<Arc<Marker>>,
     pub(crate) state: watch::Sender<ClusterState>,
+    pub(crate) voters: watch::Sender<Option<Voters>>,
     /// Connections that specify neither a source nor a target node ID.
     pub(crate) anonymous_peers: Peers,
     pub(crate) running: Mutex<Option<Arc<Running>>>,
@@ -89,10 +94,10 @@ pub(crate) struct Running {
     /// The epoch that was abandoned because one of its batches was rejected.
     pub(crate) abandoned: watch::Sender<Option<Epoch>>,
     pub(crate) handover: Handover,
-    /// The member that may be replaced while its node is alive, and when that permission expires.
-    pub(crate) takeover: Mutex<Option<(u8, Instant)>>,
-    /// Notified when a replacement has been admitted.
-    pub(crate) replacement_admitted: Notify,
+    pub(crate) coordination: Coordination,
+    /// The members when this node joined, which apply until the log has a plan.
+    pub(crate) initial_roster: Roster,
+    pub(crate) relocations: Relocations,
     /// Notified when a peer reports that this node has been replaced.
     pub(crate) superseded: Arc<Notify>,
     /// Notified when a connection from the leader closes.
@@ -165,7 +170,13 @@ impl Inner {
         self.running.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
+    /// Like [`Self::running`], with a message for the operator.
+    pub(crate) fn require_running(&self) -> Result<Arc<Running>, String> {
+        self.running().ok_or_else(|| "this process is not in a cluster".to_owned())
+    }
+
     pub(crate) fn set_running(&self, running: Option<Arc<Running>>) {
+        self.voters.send_replace(None);
         *self.running.lock().unwrap_or_else(PoisonError::into_inner) = running;
     }
 
@@ -210,24 +221,25 @@ impl Inner {
         &self,
         cluster: u128,
         node: NodeId,
+        slots: Roster,
         form: Option<Form>,
     ) -> Result<Identity, String> {
-        let member = self.member().ok_or(NO_SLOT)?;
-        let (incarnation, slots) = (*lock(&self.incarnation), self.config.slots.names());
+        let own = self.slot().ok_or(NO_SLOT)?;
+        let (incarnation, member) = (*lock(&self.incarnation), Member::new(slots.index_of(&own.name)?, own));
         Ok(Identity { cluster, node, incarnation, member, slots, form })
     }
 
-    /// The Raft membership record of this process.
+    /// The addresses of this process, and its index in `--cluster`.
     pub(crate) fn member(&self) -> Option<Member> {
         self.config.member(self.config.slot)
     }
 
-    /// The other members, with their indices.
+    /// The other entries of `--cluster`, with their indices.
     pub(crate) fn others(&self) -> impl Iterator<Item = (u8, &Slot)> {
         self.config.slots.iter().filter(|(index, _)| *index != self.config.slot)
     }
 
-    /// Queries the other members and returns the responses of those that are reachable.
+    /// Queries [those entries](Self::others) and returns the responses of those that are reachable.
     pub(crate) async fn hellos(&self) -> Vec<(u8, Hello)> {
         let asked = self.others().map(|(index, slot)| {
             let peer = self.anonymous_peers.at_address(&slot.peer);
@@ -259,7 +271,30 @@ impl Running {
     pub(crate) fn member(&self, node: NodeId) -> Option<Member> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
-        metrics.membership_config.membership().get_node(&node).cloned()
+        Some(self.relocations.locate(node, metrics.membership_config.membership().get_node(&node)?))
+    }
+
+    /// All voters and learners.
+    pub(crate) fn members(&self) -> Vec<(NodeId, Member)> {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let nodes = metrics.membership_config.nodes();
+        nodes.map(|(&node, logged)| (node, self.relocations.locate(node, logged))).collect()
+    }
+
+    /// The voters and learners except this node.
+    pub(crate) fn others(&self) -> impl Iterator<Item = (NodeId, Member)> {
+        self.members().into_iter().filter(|(node, _)| *node != self.node)
+    }
+
+    /// The member names, including those of members that are joining or leaving.
+    pub(crate) fn roster(&self) -> Roster {
+        self.state_machine.registry(|registry| registry.roster().unwrap_or(&self.initial_roster).clone())
+    }
+
+    /// Whether this is a standalone server, or was one and has no other voter yet.
+    pub(crate) fn is_sole_voter(&self) -> bool {
+        self.voters().iter().flatten().eq([&self.node])
     }
 
     /// The time since the last contact with a quorum: directly on the leader, otherwise through the leader.

@@ -15,7 +15,8 @@ use tracing::{error, warn};
 use crate::lifecycle::{quarantine, regression};
 use crate::node::{FoundingRequest, Inner, Running};
 use crate::storage::store::Write;
-use crate::tasks::{compaction, dead_leader, epoch, grace, quorum, records, replacement, round_trip};
+use crate::tasks::membership::{reconciler, voters};
+use crate::tasks::{compaction, dead_leader, epoch, grace, quorum, records, round_trip};
 use crate::types::cluster_state::Stage;
 
 /// A founder aborts if its cluster has not started within this time.
@@ -27,7 +28,7 @@ enum Exit {
     Successor(FoundingRequest),
     /// The process is shutting down.
     Stopped,
-    /// Another process has replaced it.
+    /// It has been replaced or removed.
     Superseded,
     /// It has lost entries that it had acknowledged.
     Regressed,
@@ -80,7 +81,9 @@ pub(crate) async fn run_node(
             }
         }
         Exit::Stopped => return Next::Exit,
-        Exit::Superseded => "this node has been replaced by another process".to_owned(),
+        Exit::Superseded => {
+            "this node has been replaced by another process, or removed from the cluster".to_owned()
+        }
         Exit::NotFormed => {
             discard_node_files(inner).await;
             "cluster initialization did not complete: restart the server, then run `init` again".to_owned()
@@ -99,14 +102,15 @@ pub(crate) async fn run_node(
 fn spawn_tasks(inner: &Arc<Inner>, running: &Arc<Running>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(epoch::run(Arc::clone(inner), Arc::clone(running)));
-    tasks.spawn(replacement::run(Arc::clone(inner), Arc::clone(running)));
     tasks.spawn(compaction::run(Arc::clone(inner), Arc::clone(running)));
     tasks.spawn(quorum::watch(Arc::clone(inner), Arc::clone(running)));
     tasks.spawn(records::run(Arc::clone(inner), Arc::clone(running)));
-    if inner.config.slots.len() > 1 {
+    if !inner.config.is_standalone() {
+        tasks.spawn(reconciler::run(Arc::clone(inner), Arc::clone(running)));
+        tasks.spawn(voters::run(Arc::clone(inner), Arc::clone(running)));
         tasks.spawn(dead_leader::watch(Arc::clone(inner), Arc::clone(running)));
         tasks.spawn(regression::report(Arc::clone(inner), Arc::clone(running)));
-        tasks.spawn(round_trip::watch(Arc::clone(inner)));
+        tasks.spawn(round_trip::watch(Arc::clone(inner), Arc::clone(running)));
         tasks.spawn(grace::watch(Arc::clone(inner), Arc::clone(running)));
     }
     tasks

@@ -4,6 +4,7 @@ pub(crate) mod init;
 mod member;
 mod quarantine;
 mod regression;
+mod relocation;
 mod run;
 mod shutdown;
 pub(crate) mod standalone;

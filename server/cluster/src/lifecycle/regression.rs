@@ -19,8 +19,8 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info};
 
 use crate::node::{Inner, Running};
-use crate::storage::data_dir::OpenedNode;
 use crate::storage::log::Log;
+use crate::storage::opened_node::OpenedNode;
 use crate::storage::state_machine::StateMachine;
 use crate::transport::peers::Peers;
 use crate::types::calls::{Acknowledged, LogPosition, decode, kind};
@@ -48,7 +48,11 @@ pub(crate) enum Verdict {
 pub(crate) async fn check_at_startup(inner: &Inner, found: &OpenedNode) -> Verdict {
     let me = PeerIdentity { cluster: found.identity.cluster_id(), node: found.identity.node };
     let peers = Peers::new(me, inner.config.peer.clone());
-    let peers = inner.others().map(|(_, slot)| peers.at_address(&slot.peer)).collect::<Vec<_>>();
+    // `--cluster` may predate a resize, and so may a log that has regressed.
+    let logged = found.membership.nodes().map(|(_, member)| member);
+    let unlisted = logged.filter(|member| inner.config.slots.named(found.roster.name(member.slot)).is_none());
+    let addresses = inner.others().map(|(_, slot)| &slot.peer).chain(unlisted.map(|member| &member.peer));
+    let peers = addresses.map(|address| peers.at_address(address)).collect::<Vec<_>>();
     check(&peers, &found.log, &found.state_machine).await
 }
 
@@ -57,12 +61,7 @@ pub(crate) async fn check_at_startup(inner: &Inner, found: &OpenedNode) -> Verdi
 pub(crate) async fn detected(running: &Running) {
     loop {
         running.append_rejected.notified().await;
-        let addresses = {
-            let metrics = running.raft.server_metrics();
-            let metrics = metrics.borrow_watched();
-            let others = metrics.membership_config.nodes().filter(|(node, _)| **node != running.node);
-            others.map(|(_, member)| member.peer.clone()).collect::<BTreeSet<_>>()
-        };
+        let addresses = running.others().map(|(_, member)| member.peer).collect::<BTreeSet<_>>();
         let peers = addresses.iter().map(|address| running.peers.at_address(address)).collect::<Vec<_>>();
         match check(&peers, &running.log, &running.state_machine).await {
             Verdict::Regressed => return,
@@ -119,9 +118,9 @@ pub(crate) async fn report(inner: Arc<Inner>, running: Arc<Running>) {
     let mut reported = Vec::new();
     loop {
         for node in acknowledgements.regressed().into_iter().filter(|node| !reported.contains(node)) {
-            let slot = running.member(node).and_then(|member| inner.config.slots.get(member.slot));
+            let roster = running.roster();
             error!(
-                name = slot.map(|slot| slot.name.as_str()),
+                name = running.member(node).map(|member| roster.name(member.slot)),
                 node,
                 "log regression: a follower has lost entries that it had acknowledged. It rejoins under a new \
                  node ID; if it runs an earlier release, restart it with an empty data directory"

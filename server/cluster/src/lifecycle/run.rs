@@ -5,7 +5,7 @@
 //! one of three ways:
 //!
 //! - It is a founder when the cluster is initialized.
-//! - The leader admits it as an existing member, under a new node ID.
+//! - The leader admits it as an existing or a planned member, under a new node ID.
 //! - It recovers the node in its data directory.
 //!
 //! Starting a process never initializes a cluster.
@@ -19,12 +19,12 @@ use tokio::time::sleep;
 use tracing::{error, info};
 
 use crate::lifecycle::member::{Next, run_node};
-use crate::lifecycle::quarantine;
 use crate::lifecycle::regression::{Verdict, check_at_startup};
 use crate::lifecycle::start_node::{become_node, start_node};
 use crate::lifecycle::uninitialized::discover_cluster;
+use crate::lifecycle::{quarantine, relocation};
 use crate::node::{FoundingRequest, Inner, Running, lock};
-use crate::storage::data_dir::OpenedNode;
+use crate::storage::opened_node::OpenedNode;
 use crate::types::calls::Form;
 use crate::types::cluster_state::Stage;
 use crate::types::raft::NodeId;
@@ -62,11 +62,14 @@ pub(crate) async fn run(
 }
 
 /// Resumes the node that was found on disk. `None`: its log has regressed, and this process is empty now.
-async fn resume(inner: &Arc<Inner>, found: OpenedNode) -> Result<Option<Arc<Running>>, String> {
-    if !quarantine::is_marked(inner).await?
-        && let Verdict::Intact { committed } = check_at_startup(inner, &found).await
-    {
-        return start_node(inner, found.identity.clone(), Some(found), committed).await.map(Some);
+async fn resume(inner: &Arc<Inner>, mut found: OpenedNode) -> Result<Option<Arc<Running>>, String> {
+    if !quarantine::is_marked(inner).await? {
+        let relocations = relocation::prepare(inner, &mut found).await?;
+        if let Verdict::Intact { committed } = check_at_startup(inner, &found).await {
+            return start_node(inner, found.identity.clone(), Some(found), committed, relocations)
+                .await
+                .map(Some);
+        }
     }
     found.log.close().await;
     let node = PeerIdentity { cluster: found.identity.cluster_id(), node: found.identity.node };
@@ -87,22 +90,20 @@ async fn wait_for_cluster(
     }
     loop {
         tokio::select! {
-            biased;
-            Some((form, done)) = founding_requests.recv() => return become_founder(inner, form, done).await,
-            found = discover_cluster(inner) => {
-                match found {
-                    Ok((cluster, node)) => {
-                        return become_node(inner, inner.identity(cluster, node, None)?).await.map(Some);
-                    }
-                    Err(why) if inner.state.borrow().why_blank == why => {}
-                    Err(why) => {
-                        info!(why, "not in a cluster");
-                        inner.update_state(|state| state.why_blank = why);
+                    biased;
+                    Some((form, done)) = founding_requests.recv() => return become_founder(inner, form, done).await,
+                    found = discover_cluster(inner) => {
+                        match found {
+                            Ok(identity) => return become_node(inner, identity).await.map(Some),
+        Err(why) if inner.state.borrow().why_blank == why => {}
+                            Err(why) => {
+                                info!(why, "not in a cluster");
+                                inner.update_state(|state| state.why_blank = why);
+                            }
+                        }
+                        sleep(DISCOVERY_INTERVAL).await;
                     }
                 }
-                sleep(DISCOVERY_INTERVAL).await;
-            }
-        }
     }
 }
 
@@ -127,7 +128,8 @@ async fn become_founder(
         return Ok(None);
     }
     let node = NodeId::from(inner.config.slot) + 1;
-    let running = become_node(inner, inner.identity(form.cluster, node, Some(form))?).await?;
+    let identity = inner.identity(form.cluster, node, inner.config.slots.names().into(), Some(form))?;
+    let running = become_node(inner, identity).await?;
     // The caller may have timed out.
     let _ = done.send(Ok(()));
     Ok(Some(running))

@@ -7,9 +7,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
 use crate::node::{Cluster, Inner, Running};
+use crate::transport::hello::hello;
 use crate::types::raft::NodeId;
 
 /// Interval between polls of the other nodes.
@@ -19,7 +21,7 @@ impl Cluster {
     /// Transfers leadership if this node is the leader. Returns when another node is the leader, or
     /// after `time`.
     pub async fn hand_over(&self, time: Duration) {
-        if let Some(running) = self.0.running() {
+        if let Some(running) = self.0.running().filter(|running| !running.is_sole_voter()) {
             running.hand_over(time, || running.transfer_targets()).await;
         }
     }
@@ -43,8 +45,10 @@ impl Running {
     /// Whether the other reachable voters fall short of a quorum. A rejoining process is not a
     /// voter yet, and one that has just started may not be reachable.
     async fn is_needed(&self, inner: &Inner) -> bool {
-        let others = inner.hellos().await;
-        let is_reachable = |id: &NodeId| others.iter().any(|(_, other)| other.node == *id);
+        let peers = self.others().map(|(_, member)| inner.anonymous_peers.at_address(&member.peer));
+        let peers = peers.collect::<Vec<_>>();
+        let others = join_all(peers.iter().map(hello)).await;
+        let is_reachable = |id: &NodeId| others.iter().flatten().any(|other| other.node == *id);
         let is_majority = |voters: &BTreeSet<NodeId>| {
             voters.iter().filter(|id| **id != self.node && is_reachable(id)).count() > voters.len() / 2
         };

@@ -9,11 +9,12 @@ use tracing::info;
 
 use crate::lifecycle::start::{StartError, open_disk_state};
 use crate::node::Cluster;
-use crate::storage::data_dir::{DataDir, OpenedNode};
+use crate::storage::data_dir::DataDir;
 use crate::storage::error::DataDirError;
 use crate::storage::identity::{Identity, random};
+use crate::storage::opened_node::OpenedNode;
 use crate::types::calls::{Form, Founder};
-use crate::types::config::Config;
+use crate::types::config::{Config, StartMode};
 use crate::types::raft::Member;
 use crate::types::slots::Slots;
 use crate::types::timing::Timing;
@@ -63,7 +64,7 @@ impl Cluster {
             log_memory,
         };
         let (config, disk) = open_disk_state(config, open_or_create).await?;
-        let (cluster, lifecycle) = Self::with(config, disk)?;
+        let (cluster, lifecycle) = Self::with(config, StartMode::Normal, disk)?;
         tokio::spawn(lifecycle);
         Ok(cluster)
     }
@@ -93,7 +94,7 @@ fn open_or_create(data_dir: &DataDir, config: &Config) -> Result<Option<OpenedNo
         node: 1,
         incarnation,
         member,
-        slots: config.slots.names(),
+        slots: config.slots.names().into(),
         form: Some(form),
     };
     info!(

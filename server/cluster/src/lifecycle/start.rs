@@ -8,16 +8,18 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 
+use crate::lifecycle::relocation::check_mode;
 use crate::lifecycle::run::run;
 use crate::node::{Cluster, Inner};
-use crate::storage::data_dir::{DataDir, OpenedNode};
+use crate::storage::data_dir::DataDir;
 use crate::storage::error::DataDirError;
 use crate::storage::identity::random;
 use crate::storage::marker::{Marker, StateDirError};
+use crate::storage::opened_node::OpenedNode;
 use crate::tasks::peer_service::PeerService;
 use crate::transport::peers::Peers;
 use crate::types::cluster_state::{ClusterState, Stage};
-use crate::types::config::Config;
+use crate::types::config::{Config, StartMode};
 
 /// The reason why a process cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -31,7 +33,7 @@ pub enum StartError {
     /// The state directory is unusable.
     #[error(transparent)]
     StateDir(#[from] StateDirError),
-    /// An unexpected internal failure.
+    /// Any other failure.
     #[error("startup failed: {0}")]
     Failed(String),
 }
@@ -44,11 +46,24 @@ impl Cluster {
     /// # Errors
     /// [`StartError`] if the on-disk state is unusable. That state is left unchanged.
     pub async fn start(config: Config, listener: TcpListener) -> Result<Self, StartError> {
+        Self::start_with(config, listener, StartMode::Normal).await
+    }
+
+    /// Like [`Cluster::start`], for a data directory that may differ from `config` as `mode` describes.
+    ///
+    /// # Errors
+    /// As for [`Cluster::start`], and if `mode` does not suit the data directory.
+    pub async fn start_with(
+        config: Config,
+        listener: TcpListener,
+        mode: StartMode,
+    ) -> Result<Self, StartError> {
         let config = Config { peer: config.timing.peer(config.peer), ..config };
-        let (config, disk) = open_disk_state(config, DataDir::find).await?;
+        let (config, disk) = open_disk_state(config, move |dir, config| dir.find_with(config, mode)).await?;
+        check_mode(mode, disk.opened.as_ref()).map_err(StartError::Failed)?;
         // The identity must be known before the listener starts: peers treat a process that reports
         // no identity as one that has lost its state.
-        let (cluster, lifecycle) = Self::with(config, disk)?;
+        let (cluster, lifecycle) = Self::with(config, mode, disk)?;
         let service = Arc::new(PeerService(Arc::clone(&cluster.0)));
         let peer = cluster.0.config.peer.clone();
         tokio::spawn(ticketing_peer::serve(listener, service, peer, std::future::pending()));
@@ -59,6 +74,7 @@ impl Cluster {
     /// Builds the process state from `disk`. The caller must spawn the returned lifecycle future.
     pub(crate) fn with(
         config: Config,
+        mode: StartMode,
         disk: Disk,
     ) -> Result<(Self, impl Future<Output = ()> + Send + 'static), StartError> {
         let Disk { data_dir, marker, opened } = disk;
@@ -85,6 +101,8 @@ impl Cluster {
             runs: AtomicU64::new(0),
             admin: OnceLock::new(),
             config,
+            mode,
+            voters: watch::Sender::new(None),
         });
         let lifecycle = run(Arc::clone(&inner), requests, opened);
         Ok((Self(inner), lifecycle))

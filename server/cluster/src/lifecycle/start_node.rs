@@ -11,16 +11,18 @@ use tracing::info;
 
 use crate::lifecycle::quarantine;
 use crate::node::{Inner, Running};
-use crate::storage::data_dir::OpenedNode;
 use crate::storage::identity::Identity;
 use crate::storage::log::Log;
+use crate::storage::opened_node::OpenedNode;
 use crate::storage::state_machine::{Raft, StateMachine};
 use crate::transport::acknowledgements::Acknowledgements;
 use crate::transport::network::Network;
 use crate::transport::peers::Peers;
 use crate::types::cluster_state::Stage;
+use crate::types::coordination::Coordination;
 use crate::types::handover::Handover;
 use crate::types::raft::LogId;
+use crate::types::relocations::Relocations;
 
 /// Starts a new node. Its identity is persisted before it participates in Raft.
 pub(crate) async fn become_node(inner: &Arc<Inner>, identity: Identity) -> Result<Arc<Running>, String> {
@@ -41,7 +43,7 @@ pub(crate) async fn become_node(inner: &Arc<Inner>, identity: Identity) -> Resul
         }
         None => None,
     };
-    start_node(inner, identity, opened, None).await
+    start_node(inner, identity, opened, None, Relocations::default()).await
 }
 
 /// Starts Raft for a new or recovered node.
@@ -50,7 +52,9 @@ pub(crate) async fn start_node(
     identity: Identity,
     opened: Option<OpenedNode>,
     vote_floor: Option<LogId>,
+    relocations: Relocations,
 ) -> Result<Arc<Running>, String> {
+    let is_sole_voter = opened.as_ref().is_some_and(OpenedNode::is_sole_voter);
     let (log, state_machine, is_upgraded) = match opened {
         Some(OpenedNode { log, state_machine, is_upgraded, .. }) => (log, state_machine, is_upgraded),
         None => {
@@ -63,7 +67,7 @@ pub(crate) async fn start_node(
         let first_token = identity.form.as_ref().map_or(0, |form| form.first_token);
         marker.enter(identity.cluster, first_token).map_err(|error| error.to_string())?;
     }
-    let (identity, node, form) = (identity.cluster_id(), identity.node, identity.form);
+    let (identity, Identity { node, form, slots: initial_roster, .. }) = (identity.cluster_id(), identity);
     let peers = Peers::new(PeerIdentity { cluster: identity, node }, inner.config.peer.clone());
     let superseded = Arc::new(Notify::new());
     let config = inner.config.timing.config().map_err(|error| error.to_string())?;
@@ -75,6 +79,7 @@ pub(crate) async fn start_node(
         superseded: Arc::clone(&superseded),
         acknowledgements: Arc::clone(&acknowledgements),
         vote_floor,
+        relocations: relocations.clone(),
     };
     let raft = Raft::new(node, config, network, log.clone(), state_machine.clone());
     let raft = raft.await.map_err(|error| error.to_string())?;
@@ -88,8 +93,9 @@ pub(crate) async fn start_node(
         form,
         abandoned: watch::Sender::new(None),
         handover: Handover::default(),
-        takeover: Mutex::new(None),
-        replacement_admitted: Notify::new(),
+        coordination: Coordination::default(),
+        initial_roster,
+        relocations,
         superseded,
         leader_disconnected: Notify::new(),
         cancelled_lease: Mutex::default(),
@@ -105,7 +111,7 @@ pub(crate) async fn start_node(
     inner.reset_state(|state| {
         (state.stage, state.identity, state.node) = (Stage::Forming, Some(identity), Some(node));
     });
-    if inner.config.slots.len() == 1 {
+    if is_sole_voter {
         info!("recovering locks from disk");
         inner.elect_standalone(&running).await?;
     } else {

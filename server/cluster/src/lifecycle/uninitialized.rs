@@ -8,26 +8,27 @@ use ticketing_peer::ClusterId;
 use tokio::time::Instant;
 
 use crate::node::{Inner, NO_SLOT, lock};
-use crate::types::calls::{Hello, JoinRequest, JoinResponse, decode, encode, kind};
-use crate::types::raft::{Member, NodeId};
+use crate::storage::identity::Identity;
+use crate::types::calls::{
+    Hello, JoinByName, JoinRequest, JoinResponse, UNKNOWN_KIND_SUFFIX, decode, encode, kind,
+};
+use crate::types::raft::Member;
+use crate::types::roster::Roster;
+use crate::types::slots::Slot;
 
 /// Queries all peers and, if they have a cluster, requests admission from its leader. Returns the
-/// cluster ID and the new node ID, or the reason why this process stays uninitialized.
-pub(crate) async fn discover_cluster(inner: &Arc<Inner>) -> Result<(u128, NodeId), String> {
+/// identity of the new node, or the reason why this process stays uninitialized.
+pub(crate) async fn discover_cluster(inner: &Arc<Inner>) -> Result<Identity, String> {
     let hellos = inner.hellos().await;
     let begun = hellos.iter().map(|(_, hello)| hello).filter(|hello| hello.begun).collect::<Vec<_>>();
     let Some(first) = begun.first() else { return Err(explain_no_cluster(inner, &hellos)) };
     if begun.iter().any(|hello| hello.cluster != first.cluster) {
         return Err("the peers belong to different clusters: check the addresses".to_owned());
     }
-    let mine = inner.config.slots.iter().map(|(_, slot)| slot.name.as_str());
-    if !mine.eq(first.slots.iter().map(String::as_str)) {
-        return Err(format!("the peers have a different member list: {}", first.slots.join(", ")));
-    }
     // A partitioned node can wrongly conclude that its cluster is lost, so try the leader first.
     let leader = begun.iter().filter(|hello| !hello.quorum_lost).find_map(|hello| hello.leader.clone());
     let joined = match leader {
-        Some(leader) => join(inner, &leader).await,
+        Some(leader) => join(inner, leader).await,
         None => Err("the cluster has no leader".to_owned()),
     };
     let is_lost = begun.iter().any(|hello| hello.quorum_lost);
@@ -36,6 +37,9 @@ pub(crate) async fn discover_cluster(inner: &Arc<Inner>) -> Result<(u128, NodeId
 
 /// Explains why no reachable peer belongs to a cluster.
 fn explain_no_cluster(inner: &Inner, hellos: &[(u8, Hello)]) -> String {
+    if hellos.iter().any(|(_, hello)| hello.cluster != 0) {
+        return "the peers are still starting".to_owned();
+    }
     let unreachable = inner.others().filter(|(index, _)| !hellos.iter().any(|(other, _)| other == index));
     let unreachable = unreachable.map(|(_, slot)| slot.name.as_str()).collect::<Vec<_>>();
     if unreachable.len() > inner.config.slots.len() / 2 {
@@ -51,6 +55,12 @@ fn explain_no_cluster(inner: &Inner, hellos: &[(u8, Hello)]) -> String {
         .chain(hellos.iter().map(|(_, hello)| hello.previous_cluster))
         .find(|previous_cluster| *previous_cluster != 0);
     match previous_cluster {
+        // It may be a former standalone server, which is a quorum on its own.
+        None if !unreachable.is_empty() => format!(
+            "no reachable node belongs to a cluster: start {}, and run `ticketing-server init` only if the \
+             cluster is new",
+            unreachable.join(", ")
+        ),
         Some(previous_cluster) => cluster_lost_message(previous_cluster),
         None => "no node belongs to a cluster: run `ticketing-server init` to create one (if these nodes \
                  formed a cluster before, it is permanently lost)"
@@ -67,21 +77,37 @@ fn cluster_lost_message(cluster: u128) -> String {
 }
 
 /// Requests admission from `leader`, following redirects.
-async fn join(inner: &Arc<Inner>, leader: &Member) -> Result<(u128, NodeId), String> {
-    let member = inner.member().ok_or(NO_SLOT)?;
-    let request = encode(&JoinRequest { incarnation: *lock(&inner.incarnation), member });
-    let mut leader = leader.clone();
+async fn join(inner: &Inner, mut leader: Member) -> Result<Identity, String> {
     for _ in 0..3 {
-        let peer = inner.anonymous_peers.at_address(&leader.peer);
-        let deadline = Instant::now() + Duration::from_secs(5);
-        let response = peer.call(kind::JOIN, request.clone(), deadline).await;
-        let response = response.map_err(|error| format!("the leader at {}: {error}", leader.peer))?;
-        match decode(&response)? {
-            JoinResponse::Admitted { cluster, node } => return Ok((cluster, node)),
+        let (response, roster) = request_admission(inner, &leader.peer).await?;
+        match response {
+            JoinResponse::Admitted { cluster, node } => return inner.identity(cluster, node, roster, None),
             JoinResponse::NotLeader(Some(other)) => leader = other,
             JoinResponse::NotLeader(None) => return Err("the cluster has no leader".to_owned()),
             JoinResponse::NotNow(why) => return Err(why),
         }
     }
     Err("a leader election is in progress".to_owned())
+}
+
+async fn request_admission(inner: &Inner, leader: &str) -> Result<(JoinResponse, Roster), String> {
+    let call = async |kind, request: Vec<u8>| {
+        let deadline = Instant::now() + Duration::from_secs(5);
+        let response = inner.anonymous_peers.at_address(leader).call(kind, request, deadline).await;
+        response.map_err(|error| format!("the leader at {leader}: {error}"))
+    };
+    let Slot { name, peer, client } = inner.slot().ok_or(NO_SLOT)?.clone();
+    let (incarnation, is_durable) = (*lock(&inner.incarnation), inner.data_dir.is_some());
+    match call(kind::JOIN_BY_NAME, encode(&JoinByName { incarnation, name, peer, client, is_durable })).await
+    {
+        Err(error) if error.ends_with(UNKNOWN_KIND_SUFFIX) => {}
+        response => return decode(&response?),
+    }
+    // A leader of an earlier release identifies a member by its index in `--cluster`.
+    let names = decode::<Hello>(&call(kind::HELLO, Vec::new()).await?)?.slots;
+    if names != inner.config.slots.names() {
+        return Err(format!("the peers have a different member list: {}", names.join(", ")));
+    }
+    let request = JoinRequest { incarnation, member: inner.member().ok_or(NO_SLOT)? };
+    Ok((decode(&call(kind::JOIN, encode(&request)).await?)?, names.into()))
 }

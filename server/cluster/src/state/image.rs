@@ -5,7 +5,7 @@ use openraft::type_config::alias::SnapshotOf;
 use serde::{Deserialize, Serialize};
 use ticketing_engine::{ApplyError, BadSnapshot, Effect, Epoch, Nanos, Progress, Replica, Table};
 
-use crate::state::registry::{Registry, UnsupportedLevel};
+use crate::state::registry::{Plans, Registry, UnsupportedLevel};
 use crate::types::calls::{decode, encode};
 use crate::types::raft::{Applied, Command, Types};
 
@@ -25,7 +25,10 @@ pub(crate) type FullSnapshot = SnapshotOf<Types, Image>;
 const WITHOUT_LEVEL: u8 = 1;
 
 /// The first byte of a snapshot whose second byte is the feature level.
-const VERSION: u8 = 2;
+const WITHOUT_PLANS: u8 = 2;
+
+/// As [`WITHOUT_PLANS`], with the plans after the header.
+const VERSION: u8 = 3;
 
 /// The header that precedes the lock table.
 #[derive(Debug, Serialize, Deserialize)]
@@ -65,10 +68,14 @@ impl Image {
     pub(crate) fn write(&self, now: Nanos) -> Vec<u8> {
         let Progress { epoch, batches, first_token } = self.replica.progress();
         let epoch = epoch.map(|epoch| (epoch.term, epoch.run));
-        let head = encode(&Header { registry: self.registry.clone(), epoch, batches, first_token });
+        let mut head = encode(&Header { registry: self.registry.clone(), epoch, batches, first_token });
         let mut bytes = match self.registry.level() {
             0 => vec![WITHOUT_LEVEL],
-            level => vec![VERSION, level],
+            level if !self.registry.allows_plans() => vec![WITHOUT_PLANS, level],
+            level => {
+                head.extend(encode(&self.registry.plans));
+                vec![VERSION, level]
+            }
         };
         // The header is small: at most one replacement per member.
         bytes.extend(u32::try_from(head.len()).unwrap_or(u32::MAX).to_le_bytes());
@@ -86,16 +93,19 @@ impl Image {
 
     /// Deserializes a snapshot that was received at `now`.
     pub(crate) fn read(now: Nanos, hash_seed: [u64; 2], bytes: &[u8]) -> Result<Self, BadImage> {
+        let has_plans = bytes.first() == Some(&VERSION);
         let (level, bytes) = match bytes {
             [WITHOUT_LEVEL, rest @ ..] => (0, rest),
-            [VERSION, level, rest @ ..] => (*level, rest),
-            [] | [VERSION] => return Err(BadImage::Short),
+            [WITHOUT_PLANS | VERSION, level, rest @ ..] => (*level, rest),
+            [] | [WITHOUT_PLANS | VERSION] => return Err(BadImage::Short),
             [version, ..] => return Err(BadImage::Version(*version)),
         };
         let (head_len, bytes) = bytes.split_first_chunk().ok_or(BadImage::Short)?;
         let head_len = u32::from_le_bytes(*head_len) as usize;
         let (head, table) = bytes.split_at_checked(head_len).ok_or(BadImage::Short)?;
-        let Header { mut registry, epoch, batches, first_token } = decode(head).map_err(BadImage::Header)?;
+        let head = if has_plans { decode(head) } else { decode(head).map(|head| (head, Plans::default())) };
+        let (Header { mut registry, epoch, batches, first_token }, plans) = head.map_err(BadImage::Header)?;
+        registry.plans = plans;
         registry.raise_level(level)?;
         let epoch = epoch.map(|(term, run)| Epoch { term, run });
         let table = Table::read(now, hash_seed, table)?;
@@ -122,8 +132,11 @@ impl Image {
                 self.replica.apply(proposed_at.since(now), entry_term, Epoch { term, run }, seq, &record)?
             }
             Command::Admit { incarnation, member } => {
-                return Ok(Applied::Admitted(self.registry.admit(incarnation, member)));
+                self.registry.admit(incarnation, member);
+                true
             }
+            Command::Plan(plan) => self.registry.start_plan(*plan),
+            Command::EndPlan { id, is_complete } => self.registry.end_plan(id, is_complete),
             Command::Level { level } => {
                 self.registry.raise_level(level)?;
                 true
@@ -138,6 +151,7 @@ mod tests {
     use ticketing_engine::{SECOND, record};
 
     use super::*;
+    use crate::types::plan::{Goal, Plan};
     use crate::types::raft::Member;
 
     fn image() -> Image {
@@ -177,11 +191,27 @@ mod tests {
     }
 
     #[test]
+    fn plans_survive_a_snapshot_and_leave_earlier_levels_unchanged() {
+        let mut image = image();
+        image.apply(0, 4, Command::Level { level: 4 }).unwrap();
+        assert_eq!(image.write(0)[..2], [2, 4]);
+        let plan = Plan { id: 1, roster: vec!["a".to_owned()].into(), goal: Goal::Replace { slot: 0 } };
+        let plan = Command::Plan(Box::new(plan));
+        for command in
+            [Command::Level { level: 5 }, plan.clone(), Command::EndPlan { id: 1, is_complete: false }]
+        {
+            assert_eq!(image.apply(0, 4, command).unwrap(), Applied::Done);
+            assert_eq!(Image::read(0, [0; 2], &image.write(0)).unwrap().registry, image.registry);
+        }
+        assert_eq!(image.apply(0, 4, plan).unwrap(), Applied::Skipped);
+    }
+
+    #[test]
     fn a_level_of_a_newer_release_is_rejected() {
         let mut image = image();
         let error = image.apply(0, 4, Command::Level { level: 200 }).unwrap_err();
         assert!(error.to_string().contains("upgrade this node"), "{error}");
-        let snapshot = [&[VERSION, 200], &image.write(0)[1..]].concat();
+        let snapshot = [&[WITHOUT_PLANS, 200], &image.write(0)[1..]].concat();
         assert_eq!(Image::read(0, [0; 2], &snapshot).unwrap_err(), UnsupportedLevel(200).into());
     }
 

@@ -1,5 +1,6 @@
 //! Reports the applied log to a simulation's checkers. A server sets no observer.
 
+use std::collections::BTreeSet;
 use std::sync::OnceLock;
 
 use bytes::Bytes;
@@ -32,7 +33,7 @@ pub struct Entry {
     pub command: Command,
 }
 
-/// The payload of an entry, as far as it concerns locks.
+/// The payload of an entry, as far as it concerns locks and membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the fields are the arguments of `Replica::begin` and `Replica::apply`")]
 pub enum Command {
@@ -42,6 +43,12 @@ pub enum Command {
     Batch { epoch: Epoch, seq: Seq, record: Bytes },
     /// Admits a node under a new ID.
     Admit,
+    /// Starts a plan.
+    Plan,
+    /// Completes or aborts a plan.
+    EndPlan,
+    /// Sets the voters (two sets during joint consensus) and the number of learners.
+    Membership { voters: Vec<BTreeSet<u64>>, learners: usize },
     /// Any other entry.
     Other,
 }
@@ -56,7 +63,13 @@ impl Entry {
                 Command::Batch { epoch: Epoch { term, run }, seq, record: record.clone() }
             }
             EntryPayload::Normal(raft::Command::Admit { .. }) => Command::Admit,
-            EntryPayload::Normal(_) | EntryPayload::Blank | EntryPayload::Membership(_) => Command::Other,
+            EntryPayload::Normal(raft::Command::Plan(_)) => Command::Plan,
+            EntryPayload::Normal(raft::Command::EndPlan { .. }) => Command::EndPlan,
+            EntryPayload::Membership(ref membership) => Command::Membership {
+                voters: membership.get_joint_config().clone(),
+                learners: membership.learner_ids().count(),
+            },
+            EntryPayload::Normal(_) | EntryPayload::Blank => Command::Other,
         };
         Self { term: *entry.log_id.leader_id, command }
     }

@@ -1,19 +1,21 @@
 //! The replicated facts about the cluster itself: the latest node of each member, the node IDs issued so
-//! far, and the feature level.
+//! far, the feature level, and the plan in progress.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use crate::types::feature_levels::FeatureLevels;
+use crate::types::plan::{Goal, Plan};
 use crate::types::raft::{FIRST_REPLACEMENT_ID, Member, NodeId};
+use crate::types::roster::Roster;
 
 /// A feature level that only a newer release supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the cluster is at feature level {0}, but this release supports at most {max}: upgrade this node", max = FeatureLevels::MAX)]
 pub(crate) struct UnsupportedLevel(pub(crate) u8);
 
-/// The replacements, the next node ID and the feature level.
+/// The replacements, the next node ID, the feature level and the plans.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Registry {
     next_id: NodeId,
@@ -21,6 +23,18 @@ pub(crate) struct Registry {
     /// 0 until the log has set one. A snapshot stores it separately, so that its version 1 stays unchanged.
     #[serde(skip)]
     level: u8,
+    /// Stored separately too.
+    #[serde(skip)]
+    pub(super) plans: Plans,
+}
+
+/// The result of the plans in the log.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Plans {
+    last_id: u64,
+    active: Option<Plan>,
+    /// The members after the last plan that ended.
+    roster: Option<Roster>,
 }
 
 /// The node that was most recently admitted as a member.
@@ -33,7 +47,12 @@ pub(crate) struct Replacement {
 
 impl Default for Registry {
     fn default() -> Self {
-        Self { next_id: FIRST_REPLACEMENT_ID, replacements: BTreeMap::new(), level: 0 }
+        Self {
+            next_id: FIRST_REPLACEMENT_ID,
+            replacements: BTreeMap::new(),
+            level: 0,
+            plans: Plans::default(),
+        }
     }
 }
 
@@ -59,6 +78,9 @@ impl Registry {
         {
             return replacement.node;
         }
+        if self.replaceable() == Some(member.slot) && !fault!(ReusesReplacementPlan) {
+            self.end_plan(self.plans.last_id, true);
+        }
         let node = self.next_id;
         self.next_id += 1;
         self.replacements.insert(member.slot, Replacement { node, incarnation, member });
@@ -68,6 +90,59 @@ impl Registry {
     /// The nodes that were admitted through the log, which excludes founders.
     pub(crate) fn replacements(&self) -> impl Iterator<Item = &Replacement> {
         self.replacements.values()
+    }
+
+    /// The node that was most recently admitted as this member.
+    pub(crate) fn replacement(&self, slot: u8) -> Option<&Replacement> {
+        self.replacements.get(&slot)
+    }
+
+    pub(crate) const fn allows_plans(&self) -> bool {
+        self.level >= FeatureLevels::PLANS
+    }
+
+    pub(crate) const fn plan(&self) -> Option<&Plan> {
+        self.plans.active.as_ref()
+    }
+
+    /// The ID of the latest plan, which may have ended; 0: none.
+    pub(crate) const fn last_plan(&self) -> u64 {
+        self.plans.last_id
+    }
+
+    /// The member whose live node may be replaced.
+    pub(crate) fn replaceable(&self) -> Option<u8> {
+        match self.plan()?.goal {
+            Goal::Replace { slot } => Some(slot),
+            Goal::Resize(_) => None,
+        }
+    }
+
+    /// The members, including those that are joining or leaving. `None` until the first plan.
+    pub(crate) fn roster(&self) -> Option<&Roster> {
+        self.plan().map(Plan::participants).or(self.plans.roster.as_ref())
+    }
+
+    /// Returns whether the plan has started: it is the next one, and no resize is in progress.
+    pub(crate) fn start_plan(&mut self, plan: Plan) -> bool {
+        let is_next = plan.id == self.plans.last_id + 1 && self.plan().and_then(Plan::resize).is_none();
+        if is_next {
+            (self.plans.last_id, self.plans.active) = (plan.id, Some(plan));
+        }
+        is_next
+    }
+
+    /// Returns whether the plan `id` was in progress.
+    pub(crate) fn end_plan(&mut self, id: u64, is_complete: bool) -> bool {
+        let Some(plan) = self.plans.active.take_if(|plan| plan.id == id) else { return false };
+        let roster = match plan.goal {
+            Goal::Resize(resize) if is_complete => resize.target,
+            Goal::Resize(_) | Goal::Replace { .. } => plan.roster,
+        };
+        // The nodes of the other members are retired, and must not return as learners.
+        self.replacements.retain(|slot, _| roster.get(*slot).is_some() || fault!(KeepsDepartedAdmissions));
+        self.plans.roster = Some(roster);
+        true
     }
 
     /// Whether this node ID has been issued.

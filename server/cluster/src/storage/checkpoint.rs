@@ -162,12 +162,19 @@ impl Checkpoint {
         Ok(contents)
     }
 
-    /// Stores the format, and proposal times for batches that had none.
-    pub(super) fn set_format(&self, format: Format, times: &[ProposalTime]) -> Result<(), DataDirError> {
+    /// Stores the format, the identity, and proposal times for batches that had none.
+    pub(super) fn set_metadata(
+        &self,
+        format: Format,
+        identity: &Identity,
+        times: &[ProposalTime],
+    ) -> Result<(), DataDirError> {
         self.write(|transaction| {
             let mut ages = transaction.open_table(AGES)?;
             times.iter().try_for_each(|time| put_age(&mut ages, time))?;
-            put(&mut transaction.open_table(META)?, name::FORMAT, &format.number())
+            let mut meta = transaction.open_table(META)?;
+            put(&mut meta, name::IDENTITY, identity)?;
+            put(&mut meta, name::FORMAT, &format.number())
         })
     }
 

@@ -14,6 +14,7 @@ use crate::storage::error::DataDirError;
 use crate::storage::identity::Identity;
 use crate::storage::lifetime::Uptime;
 use crate::storage::log::Log;
+use crate::storage::opened_node::{OpenedNode, newest_members};
 use crate::storage::presence::PresenceCheck;
 use crate::storage::snapshots::Snapshots;
 use crate::storage::state_machine::StateMachine;
@@ -21,7 +22,7 @@ use crate::storage::store::{StorageFiles, Store};
 use crate::storage::token_floor::TokenFloor;
 use crate::storage::watermark::{self, Watermark};
 use crate::storage::writer::Writer;
-use crate::types::config::Config;
+use crate::types::config::{Config, StartMode};
 
 /// The name of a node that is being deleted.
 const DROPPED: &str = "node.dropped";
@@ -38,16 +39,6 @@ pub(crate) struct DataDir {
     /// The OS releases the lock when the file is closed, even if the process is killed.
     lock: File,
     pub(crate) token_floor: TokenFloor,
-}
-
-/// A node that was recovered from, or created in, a data directory.
-#[derive(Debug)]
-pub(crate) struct OpenedNode {
-    pub(crate) identity: Identity,
-    pub(crate) log: Log,
-    pub(crate) state_machine: StateMachine,
-    /// Rollback to an earlier release is ruled out.
-    pub(crate) is_upgraded: bool,
 }
 
 impl Drop for DataDir {
@@ -74,6 +65,15 @@ impl DataDir {
 
     /// Recovers the node in this directory, if there is one.
     pub(crate) fn find(&self, config: &Config) -> Result<Option<OpenedNode>, DataDirError> {
+        self.find_with(config, StartMode::Normal)
+    }
+
+    /// Like [`Self::find`], but accepts the differences from `config` that `mode` allows.
+    pub(crate) fn find_with(
+        &self,
+        config: &Config,
+        mode: StartMode,
+    ) -> Result<Option<OpenedNode>, DataDirError> {
         // A crash can leave a partially created or partially deleted node.
         for leftover in [self.new_node(), self.dropped_node()] {
             remove(&leftover)?;
@@ -89,7 +89,7 @@ impl DataDir {
             return Ok(None);
         }
         let opened = self.open(config)?;
-        opened.identity.check_config(config, &self.directory)?;
+        opened.check_config(config, mode, &self.directory)?;
         Ok(Some(opened))
     }
 
@@ -167,8 +167,9 @@ impl DataDir {
         }
         self.write_lock_file(HOLDS_NODE)?;
         let is_upgraded = recovered.is_upgraded;
+        let (membership, roster) = newest_members(&identity, &state_machine, &recovered.entries);
         let log = Log::durable(recovered, writer);
-        Ok(OpenedNode { identity, log, state_machine, is_upgraded })
+        Ok(OpenedNode { identity, log, state_machine, is_upgraded, membership, roster })
     }
 
     fn write_lock_file(&self, content: &[u8]) -> Result<(), DataDirError> {

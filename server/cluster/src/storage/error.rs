@@ -68,7 +68,7 @@ pub enum DataDirError {
         /// The configured member name.
         ours: String,
     },
-    /// The directory belongs to a cluster with a different member list.
+    /// The directory belongs to a standalone server and the process to a cluster, or the reverse.
     #[error(
         "{}: this data directory belongs to {theirs}, but this process is configured for {ours}: check --data-dir and --cluster",
         path.display()
@@ -83,8 +83,8 @@ pub enum DataDirError {
     },
     /// The member's addresses have changed.
     #[error(
-        "{}: the cluster knows node {node} as {theirs}, but this process is configured as {ours}. A node cannot change its \
-         addresses: restore them, or move the data directory away so that a new node joins at the new addresses",
+        "{}: the cluster knows node {node} as {theirs}, but this process is configured as {ours}. Restore the \
+         addresses, or restart every member with the new --cluster and --readdress CLUSTER_ID",
         path.display()
     )]
     OtherAddress {
@@ -99,7 +99,7 @@ pub enum DataDirError {
     },
     /// The node in the directory has been replaced.
     #[error(
-        "{}: node {node} of cluster {cluster} has been replaced by another process and cannot rejoin. This data \
+        "{}: node {node} of cluster {cluster} has been replaced or removed, and cannot rejoin. This data \
          directory can be deleted; a server that starts with an empty one joins under a new node ID",
         path.display()
     )]

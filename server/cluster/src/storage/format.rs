@@ -1,12 +1,11 @@
 //! The format number of a data directory. Every release checks it before it reads the log or a snapshot, and
 //! exits if the number is higher than it supports.
 //!
-//! | Number | WAL | Extended records | Oldest release that opens it |
-//! |---|---|---|---|
-//! | 1 | no | no | `a623301` |
-//! | 2 | yes | no | `b8d98ca` |
-//! | 3 | no | yes | 0.2.0 |
-//! | 4 | yes | yes | 0.2.0 |
+//! | Features | Without a WAL | With a WAL |
+//! |---|---|---|
+//! | baseline | 1 | 2 |
+//! | shares | 3 | 4 |
+//! | plans | 5 | 6 |
 
 use openraft::EntryPayload;
 use ticketing_engine::record;
@@ -19,33 +18,59 @@ use crate::types::raft::{Command, Entry};
 pub(super) struct Format {
     /// A WAL follows the checkpoint.
     pub(super) has_wal: bool,
-    /// The log or the snapshot may need [`FeatureLevels::SHARES`]. This is durable before they do, and is never
-    /// cleared. An earlier release would otherwise start, and write to the directory before it failed.
-    pub(super) is_extended: bool,
+    /// It is durable before the data that needs it, and never falls. An earlier release would otherwise start,
+    /// and write to the directory before it failed.
+    pub(super) features: Features,
 }
 
 impl Format {
     /// The highest number that this release supports.
-    pub(super) const MAX: u32 = 4;
+    pub(super) const MAX: u32 = 6;
 
     /// Returns `None` for the format of a newer release.
     pub(super) fn from_number(number: u32) -> Option<Self> {
-        (number <= Self::MAX).then_some(Self { has_wal: matches!(number, 2 | 4), is_extended: number >= 3 })
+        let features = match number {
+            ..=2 => Features::Baseline,
+            3 | 4 => Features::Shares,
+            5 | 6 => Features::Plans,
+            _ => return None,
+        };
+        Some(Self { has_wal: matches!(number, 2 | 4 | 6), features })
     }
 
     pub(super) fn number(self) -> u32 {
-        1 + u32::from(self.has_wal) + 2 * u32::from(self.is_extended)
+        1 + u32::from(self.has_wal) + 2 * self.features as u32
     }
 }
 
-/// Whether this entry needs [`Format::is_extended`]. A cluster logs its level before any such batch, but a
-/// standalone server logs none.
-pub(super) fn is_extended(entry: &Entry) -> bool {
-    match &entry.payload {
-        EntryPayload::Normal(Command::Level { level }) => *level >= FeatureLevels::SHARES,
-        EntryPayload::Normal(Command::Batch { record, .. }) => record::is_extended(record),
-        EntryPayload::Normal(Command::Epoch { .. } | Command::Admit { .. })
-        | EntryPayload::Blank
-        | EntryPayload::Membership(_) => false,
+/// The newest kind of data in the log or the snapshot.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Features {
+    #[default]
+    Baseline,
+    /// [`FeatureLevels::SHARES`].
+    Shares,
+    /// [`FeatureLevels::PLANS`].
+    Plans,
+}
+
+impl Features {
+    pub(super) const fn of_level(level: u8) -> Self {
+        match level {
+            FeatureLevels::PLANS.. => Self::Plans,
+            FeatureLevels::SHARES => Self::Shares,
+            _ => Self::Baseline,
+        }
+    }
+
+    /// A cluster logs its level before any entry that needs it, but a standalone server logs none.
+    pub(super) fn of_entry(entry: &Entry) -> Self {
+        match &entry.payload {
+            EntryPayload::Normal(Command::Level { level }) => Self::of_level(*level),
+            EntryPayload::Normal(Command::Batch { record, .. }) if record::is_extended(record) => {
+                Self::Shares
+            }
+            EntryPayload::Normal(_) | EntryPayload::Blank | EntryPayload::Membership(_) => Self::Baseline,
+        }
     }
 }

@@ -39,6 +39,7 @@ pub(crate) mod identity;
 mod lifetime;
 pub(crate) mod log;
 pub(crate) mod marker;
+pub(crate) mod opened_node;
 mod presence;
 mod record;
 mod snapshots;

@@ -14,6 +14,7 @@ use ticketing_engine::Nanos;
 
 use crate::storage::directory::sync;
 use crate::storage::error::DataDirError;
+use crate::storage::format::Features;
 use crate::storage::store::{SnapshotStamp, Write};
 use crate::storage::writer::Writer;
 use crate::types::calls::{decode, encode};
@@ -92,9 +93,9 @@ impl Snapshots {
         }
     }
 
-    /// Returns when the directory's format allows a snapshot with shares.
-    pub(crate) async fn extend_format(&self) -> Result<(), io::Error> {
-        self.writer.write_and_wait(Write::ExtendedSnapshot).await
+    /// Returns when the directory's format allows a snapshot with these features.
+    pub(crate) async fn extend_format(&self, features: Features) -> Result<(), io::Error> {
+        self.writer.write_and_wait(Write::Features(features)).await
     }
 
     /// Returns when the log records the last snapshot that was saved, so that recovery detects its loss.

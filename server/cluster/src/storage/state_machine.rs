@@ -15,9 +15,9 @@ use crate::state::image::{BadImage, FullSnapshot, Image};
 use crate::state::observer::{self, Change, OBSERVER};
 use crate::state::registry::Registry;
 use crate::storage::error::DataDirError;
+use crate::storage::format::Features;
 use crate::storage::snapshots::{Loaded, Snapshots};
 use crate::storage::store::SnapshotStamp;
-use crate::types::feature_levels::FeatureLevels;
 use crate::types::raft::{Applied, Entry, LogId, SnapshotMeta, StoredMembership, Types};
 
 pub(crate) type Raft = openraft::Raft<Types, StateMachine>;
@@ -102,6 +102,12 @@ impl StateMachine {
         read(&self.lock().image.registry)
     }
 
+    /// Reads the applied membership and the registry, as of the same log entry.
+    pub(crate) fn membership<T>(&self, read: impl FnOnce(&StoredMembership, &Registry) -> T) -> T {
+        let state = self.lock();
+        read(&state.membership, &state.image.registry)
+    }
+
     /// The size of the latest snapshot on disk, in bytes.
     pub(crate) fn snapshot_bytes(&self) -> usize {
         self.disk.as_ref().map_or(0, |disk| disk.bytes())
@@ -112,8 +118,9 @@ impl StateMachine {
         let Some(disk) = self.disk.clone() else { return Ok(()) };
         // The local log may lack the entry that set the level. A standalone server has no level, but applies
         // only entries that it has written.
-        if image.registry.level() >= FeatureLevels::SHARES {
-            disk.extend_format().await?;
+        let features = Features::of_level(image.registry.level());
+        if features > Features::Baseline {
+            disk.extend_format(features).await?;
         }
         let (meta, image, clock) = (meta.clone(), image.clone(), self.clock);
         let saved = spawn_blocking(move || {

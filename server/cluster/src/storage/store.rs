@@ -11,14 +11,14 @@ use crate::storage::checkpoint::{Checkpoint, ProposalTime};
 use crate::storage::contents::{Contents, HardState, Timestamped};
 use crate::storage::directory::Directory;
 use crate::storage::error::DataDirError;
-use crate::storage::format::{self, Format};
+use crate::storage::format::{Features, Format};
 use crate::storage::identity::Identity;
 use crate::storage::lifetime::{Lifetime, Uptime};
 use crate::storage::presence::PresenceCheck;
 use crate::storage::wal::{Record, Wal};
 use crate::storage::watermark::{self, Watermark};
 use crate::types::lease_age::ProposedAt;
-use crate::types::raft::{Entry, LogId, Vote, proposed_at, proposed_at_mut, term};
+use crate::types::raft::{Entry, LogId, Member, Vote, proposed_at, proposed_at_mut, term};
 
 /// A change to persist.
 #[derive(Debug)]
@@ -34,14 +34,28 @@ pub(crate) enum Write {
     Superseded,
     /// Rollback to an earlier release is ruled out.
     Upgraded,
-    /// A snapshot that needs [`Format::is_extended`] is about to be saved.
-    ExtendedSnapshot,
+    /// A snapshot that needs these features is about to be saved.
+    Features(Features),
+    /// A standalone server has become a cluster node.
+    Converted(Box<Identity>),
+    /// The node's addresses have changed.
+    Addresses(Member),
 }
 
 impl Write {
-    fn is_extended(&self) -> bool {
-        matches!(self, Self::ExtendedSnapshot)
-            || matches!(self, Self::Append(entries) if entries.iter().any(format::is_extended))
+    fn features(&self) -> Option<Features> {
+        match self {
+            Self::Append(entries) => entries.iter().map(Features::of_entry).max(),
+            Self::Features(features) => Some(*features),
+            Self::Converted(_) => Some(Features::Plans),
+            Self::TruncateFrom(_)
+            | Self::PurgeUpTo(_)
+            | Self::Vote(_)
+            | Self::Snapshot(_)
+            | Self::Superseded
+            | Self::Upgraded
+            | Self::Addresses(_) => None,
+        }
     }
 }
 
@@ -82,6 +96,7 @@ pub(super) struct Store {
     wal: Wal,
     watermark: Watermark,
     lifetime: Lifetime,
+    identity: Identity,
     hard_state: HardState,
     /// The index of the next entry.
     end: u64,
@@ -154,6 +169,7 @@ impl Store {
             wal,
             watermark,
             lifetime,
+            identity: identity.clone(),
             hard_state,
             end,
             commits,
@@ -194,13 +210,15 @@ impl Store {
     }
 
     fn write(&mut self, writes: &[Write], committed: Option<LogId>) -> Result<Duration, DataDirError> {
-        let is_extended = self.format.is_extended || writes.iter().any(Write::is_extended);
-        let format = Format { has_wal: true, is_extended };
-        if format != self.format || !self.unstamped.is_empty() {
-            self.checkpoint.set_format(format, &self.unstamped)?;
+        let features = writes.iter().filter_map(Write::features).fold(self.format.features, Features::max);
+        let format = Format { has_wal: true, features };
+        let entries = self.take(writes);
+        let has_new_identity =
+            writes.iter().any(|write| matches!(write, Write::Converted(_) | Write::Addresses(_)));
+        if format != self.format || has_new_identity || !self.unstamped.is_empty() {
+            self.checkpoint.set_metadata(format, &self.identity, &self.unstamped)?;
             (self.format, self.unstamped) = (format, Vec::new());
         }
-        let entries = self.take(writes);
         self.hard_state.committed = committed.or(self.hard_state.committed);
         self.hard_state.node_time = Some(self.lifetime.reading());
         self.commits += 1;
@@ -208,11 +226,11 @@ impl Store {
         self.wal.append(self.commits, &Record { before, hard_state, end, entries })
     }
 
-    /// Applies `writes` to the hard state and returns the entries to append.
+    /// Applies `writes` to the identity and the hard state, and returns the entries to append.
     fn take<'w>(&mut self, writes: &'w [Write]) -> Vec<Timestamped<&'w Entry>> {
         let now = self.lifetime.now();
         let mut entries = Vec::new();
-        let Self { hard_state, lifetime, end, .. } = self;
+        let Self { identity, hard_state, lifetime, end, .. } = self;
         for write in writes {
             match write {
                 Write::Append(new) => {
@@ -234,7 +252,9 @@ impl Store {
                 }
                 Write::Superseded => hard_state.is_superseded = true,
                 Write::Upgraded => hard_state.is_upgraded = true,
-                Write::ExtendedSnapshot => {}
+                Write::Converted(new) => identity.clone_from(new),
+                Write::Addresses(member) => identity.member.clone_from(member),
+                Write::Features(_) => {}
             }
         }
         entries

@@ -48,7 +48,7 @@ impl Inner {
 
     /// Initializes Raft, once all founders have accepted.
     pub(crate) async fn initialize_raft(&self) -> Result<(), String> {
-        let running = self.running().ok_or("this process is not in a cluster")?;
+        let running = self.require_running()?;
         let form = running.form.as_ref().ok_or("this node did not take part in init")?;
         if self.stage() != Stage::Forming {
             return Ok(());
@@ -57,7 +57,7 @@ impl Inner {
         let members = members.map(|(id, founder): (NodeId, _)| (id, founder.member.clone()));
         let members = members.collect::<BTreeMap<_, _>>();
         running.raft.initialize(members).await.map_err(|error| error.to_string())?;
-        if self.config.slots.len() == 1 {
+        if self.config.is_standalone() {
             info!(domain = %running.identity, "created a new fencing domain for the new data directory");
         } else {
             info!(identity = %running.identity, "cluster initialized");

@@ -47,7 +47,8 @@ pub(crate) async fn watch(inner: Arc<Inner>, running: Arc<Running>) {
         if !is_refused_soon(&member.peer).await {
             continue;
         }
-        let node = inner.config.slots.get(member.slot).map(|slot| slot.name.as_str());
+        let roster = running.roster();
+        let node = roster.name(member.slot);
         let address = member.peer.as_str();
         if let Some(evidence) = evidence_of_network_outage(&inner, &member).await {
             info!(

@@ -40,8 +40,9 @@ impl Running {
 
         let is_leader = metrics.state == ServerState::Leader && metrics.vote.is_committed();
         let leader = metrics.current_leader.and_then(|node| {
-            let member = membership.get_node(&node)?;
-            Some(Leader { node, client: member.client.clone() })
+            let member = self.relocations.locate(node, membership.get_node(&node)?);
+            // A new node replays the log of a former standalone server from its start.
+            (node == self.node || !member.is_standalone()).then_some(Leader { node, client: member.client })
         });
         let has_begun = membership.voter_ids().next().is_some();
         let votes = membership.get_joint_config().iter().all(|voters| voters.contains(&self.node));
@@ -114,7 +115,7 @@ pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
 
 /// Tries to start an epoch in `term`, so that locks can be granted.
 async fn start_epoch(inner: &Inner, running: &Running, term: u64) {
-    if inner.config.slots.len() > 1 {
+    if !inner.config.is_standalone() {
         running.set_initial_level(inner).await;
     }
     // Epochs are unique within a process, even across clusters, so the outcome of a batch is never
@@ -125,7 +126,7 @@ async fn start_epoch(inner: &Inner, running: &Running, term: u64) {
         return sleep(RETRY).await;
     }
 
-    if inner.config.slots.len() == 1 {
+    if inner.config.is_standalone() {
         info!("recovery complete; serving requests");
     } else if running.advance_grace((inner.config.clock)(), epoch).await {
         info!(term, run, "became leader; serving requests");
@@ -147,7 +148,7 @@ async fn propose(inner: &Inner, running: &Running, epoch: Epoch) -> bool {
     // A standalone server cannot detect that its directory was restored from a copy, so it skips every token
     // that it could have issued since. A cluster must not: a forced recovery assumes that the survivor's last
     // token is close to the true one.
-    if inner.config.slots.len() == 1 {
+    if inner.config.is_standalone() {
         first_token = first_token.max(wall_clock_token().min(MAX_TOKEN_FLOOR));
     }
     let Epoch { term, run } = epoch;

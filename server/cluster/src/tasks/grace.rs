@@ -113,6 +113,10 @@ impl Running {
 
     /// The grace period in seconds, less the time for which this node has already been in the cluster.
     fn initial_grace_secs(&self, now: Nanos) -> u8 {
+        if self.is_sole_voter() {
+            // A former standalone server continues its own log.
+            return 0;
+        }
         let has_logged = self.form.as_ref().and_then(|form| form.restart_grace_secs);
         let passed = now.saturating_sub(self.since) / SECOND;
         has_logged.unwrap_or(RESTART_GRACE_SECS).saturating_sub(u8::try_from(passed).unwrap_or(u8::MAX))
@@ -153,7 +157,7 @@ impl Cluster {
     #[must_use]
     pub fn restart_grace_left(&self) -> Option<Duration> {
         let inner = &self.0;
-        if inner.config.slots.len() == 1 {
+        if inner.config.is_standalone() {
             return None;
         }
         inner.running()?.grace_left((inner.config.clock)())

@@ -5,7 +5,6 @@ use std::sync::{Arc, PoisonError};
 use bytes::BytesMut;
 use futures_util::FutureExt as _;
 use openraft::Snapshot;
-use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::{AppendEntriesResponse, TransferLeaderRequest, VoteRequest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -19,10 +18,11 @@ use crate::node::{Inner, Running, lock};
 use crate::tasks::records::RELEASE;
 use crate::transport::append::Append;
 use crate::types::calls::{
-    Acknowledged, ChunkResponse, Form, Hello, JoinRequest, JoinResponse, SnapshotChunk, UNKNOWN_KIND_SUFFIX,
-    decode, encode, kind,
+    Acknowledged, ChunkResponse, Form, Hello, SnapshotChunk, UNKNOWN_KIND_SUFFIX, decode, encode, kind,
 };
 use crate::types::cluster_state::Stage;
+use crate::types::config::StartMode;
+use crate::types::description::Description;
 use crate::types::feature_levels::FeatureLevels;
 use crate::types::raft::{SnapshotMeta, Types, Vote};
 
@@ -66,15 +66,13 @@ impl Running {
     /// Whether `node` has been removed from the cluster. Stale local state is safe here, because
     /// node IDs are never reused.
     fn is_removed(&self, node: u64) -> bool {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        let membership = metrics.committed_membership_config.membership();
-        let has_begun = membership.voter_ids().next().is_some();
-        has_begun
-            && membership.get_node(&node).is_none()
-            && self
-                .state_machine
-                .registry(|registry| registry.is_issued(node) && !registry.is_replacement(node))
+        self.state_machine.membership(|applied, registry| {
+            let has_begun = applied.voter_ids().next().is_some();
+            has_begun
+                && applied.membership().get_node(&node).is_none()
+                && registry.is_issued(node)
+                && !registry.is_replacement(node)
+        })
     }
 }
 
@@ -101,6 +99,9 @@ impl Handler for PeerConnection {
             kind::HELLO => {
                 call.reply.send(encode(&self.hello()));
             }
+            kind::DESCRIBE => {
+                call.reply.send(encode(&self.inner.describe()));
+            }
             kind::RELEASE => {
                 call.reply.send(encode(&RELEASE));
             }
@@ -120,6 +121,8 @@ impl Handler for PeerConnection {
             | kind::FORCE_FORM
             | kind::BEGIN
             | kind::JOIN
+            | kind::JOIN_BY_NAME
+            | kind::PLAN
             | kind::REPLACE
             | kind::RECORDS
             | kind::RAISE_LEVEL
@@ -315,7 +318,9 @@ async fn response(inner: &Inner, call: &Call) -> Result<Vec<u8>, String> {
             inner.form(Form { restart_grace_secs: Some(secs), is_forced: true, ..form }).await?;
         }
         kind::BEGIN => inner.start_and_wait_for_leader().await?,
-        kind::REPLACE => inner.allow_takeover(decode(&call.body)?)?,
+        kind::REPLACE => inner.allow_replacement(decode(&call.body)?).await?,
+        kind::PLAN => return Ok(encode(&inner.handle(decode(&call.body)?).await)),
+        kind::JOIN => return Ok(encode(&inner.admit_by_index(decode(&call.body)?).await)),
         kind::HAND_OVER => inner.hand_over_to(decode(&call.body)?).await?,
         kind::RAISE_LEVEL => inner.raise_level().await?,
         kind::RECORDS => {
@@ -363,9 +368,22 @@ impl Inner {
         recorded.max(replaced).max(last).max(lock(&self.quarantined).map_or(0, |old| old.last_token))
     }
 
-    /// Handles a join request.
-    async fn admit(&self, join: JoinRequest) -> JoinResponse {
-        let Some(running) = self.running() else { return JoinResponse::NotLeader(None) };
-        running.admit(self, join).await
+    /// The response to [`kind::DESCRIBE`].
+    pub(crate) fn describe(&self) -> Description {
+        let Hello { cluster, node, .. } = self.hello();
+        let slots = &self.config.slots;
+        let has_all_addresses = self.running().is_some_and(|running| {
+            slots.iter().all(|(_, slot)| running.members().iter().any(|(_, member)| member.is_at(slot)))
+        });
+        Description {
+            cluster,
+            node,
+            name: self.slot().map(|slot| slot.name.clone()).unwrap_or_default(),
+            slots: slots.to_string(),
+            is_durable: self.data_dir.is_some(),
+            uses_other_addresses: node != 0
+                && !has_all_addresses
+                && !matches!(self.mode, StartMode::Readdress(_)),
+        }
     }
 }

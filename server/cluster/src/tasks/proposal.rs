@@ -113,7 +113,7 @@ impl Proposal {
 pub(crate) fn outcome_of(result: Option<ClientWriteResult<Types>>) -> BatchOutcome {
     match result {
         Some(Ok(done)) => match done.response() {
-            Applied::Done | Applied::Admitted(_) => BatchOutcome::Applied,
+            Applied::Done => BatchOutcome::Applied,
             Applied::Skipped => BatchOutcome::Refused,
         },
         // openraft documents that the entry was never appended.

@@ -134,11 +134,13 @@ impl Majority {
 /// about a majority.
 async fn probe_majority(inner: &Inner, running: &Running) -> Majority {
     let configs = running.voters();
-    if configs.iter().all(BTreeSet::is_empty) {
-        // A founder that has not received the log yet knows only the configured addresses.
+    if running.member(running.node).is_none() {
+        // This node was removed, or its log is too short to have the current addresses.
         for (_, slot) in inner.others() {
             stop_if_replaced(running, &hello(&running.peers.at_address(&slot.peer)).await);
         }
+    }
+    if configs.iter().all(|voters| voters.len() <= 1) {
         return Majority::Unknown;
     }
     let voters = configs.iter().flatten().copied().collect::<BTreeSet<_>>();
@@ -154,7 +156,7 @@ async fn probe_voter(inner: &Inner, running: &Running, node: NodeId) -> Voter {
         return Voter::HasState;
     }
     let Some(member) = running.member(node) else { return Voter::Unreachable };
-    if inner.member().as_ref() == Some(&member) {
+    if inner.slot().is_some_and(|own| member.is_at(own)) {
         // This process is the voter's replacement and has not been promoted yet.
         return Voter::LostState;
     }
@@ -170,7 +172,7 @@ async fn probe_voter(inner: &Inner, running: &Running, node: NodeId) -> Voter {
 impl Running {
     /// Classifies a voter by the response from its address.
     fn classify(&self, node: NodeId, member: &Member, hello: &Hello) -> Voter {
-        if hello.member.as_ref().is_none_or(|other| other.slot != member.slot) {
+        if hello.name() != Some(self.roster().name(member.slot)) {
             return Voter::Unreachable;
         }
         let is_same_cluster = hello.cluster == u128::from_be_bytes(self.identity.0);

@@ -82,9 +82,11 @@ impl Reports {
         // Founders set it without that proof, but all of them are up and can be polled.
         let is_proven = running.is_upgraded() && !running.is_founding();
         let assumed = if is_proven { FeatureLevels::RENEWALS } else { FeatureLevels::FIRST };
+        // A former standalone server keeps its features while it logs the level.
+        let floor = if running.is_sole_voter() { FeatureLevels::MAX } else { 0 };
         inner.update_state(|state| {
             // Read under the lock of the state, so that a stale level never overwrites a newer one.
-            let level = running.replicated_level();
+            let level = running.replicated_level().max(floor);
             let level =
                 if fault!(LevelFalls) { level.min(self.levels.readable(nodes(members))) } else { level };
             state.readable = self.levels.readable_assuming(nodes(members), assumed.max(level));
@@ -101,7 +103,7 @@ pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
     let mut reports = Reports::default();
     reports.levels.record(running.node, FeatureLevels::MAX);
     reports.releases.insert(running.node, RELEASE.to_owned());
-    if inner.config.slots.len() == 1 {
+    if inner.config.is_standalone() {
         // A standalone server never logs a level, so that the previous release can still open its data.
         return inner.update_state(|state| {
             (state.readable, state.records) = (FeatureLevels::MAX, FeatureLevels::MAX);
@@ -111,9 +113,9 @@ pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
     let (started, mut has_suggested) = (Instant::now(), false);
     let mut raft_changes = running.raft.server_metrics();
     // The first poll may have to wait for a member that is down.
-    reports.publish(&inner, &running, &members(&running));
+    reports.publish(&inner, &running, &running.members());
     loop {
-        let members = members(&running);
+        let members = running.members();
         reports.refresh(&inner, &running, &members).await;
         if running.is_new_cluster() && reports.levels.readable(nodes(&members)) >= FeatureLevels::MAX {
             // Only the leader succeeds, and it tries again after the next poll.
@@ -171,8 +173,8 @@ impl Cluster {
     /// # Errors
     /// A message for the operator: a member runs an earlier release or is unreachable, or there is no quorum.
     pub async fn finish_upgrade(&self) -> Result<(), String> {
-        let running = self.0.running().ok_or("this process is not in a cluster")?;
-        if self.0.config.slots.len() == 1 || running.replicated_level() >= FeatureLevels::MAX {
+        let running = self.0.require_running()?;
+        if self.0.config.is_standalone() || running.replicated_level() >= FeatureLevels::MAX {
             return Ok(());
         }
         // The leader checks this too, but one of an earlier release could not name the member.
@@ -184,7 +186,7 @@ impl Cluster {
 impl Inner {
     /// The leader's part of [`Cluster::finish_upgrade`].
     pub(crate) async fn raise_level(&self) -> Result<(), String> {
-        let running = self.running().ok_or("this process is not in a cluster")?;
+        let running = self.require_running()?;
         running.check_members(self).await?;
         if !running.log_level().await {
             return Err("a quorum has not confirmed the new feature level: run the command again".to_owned());
@@ -226,9 +228,10 @@ impl Running {
         self.form.as_ref().is_some_and(|form| form.restart_grace_secs.is_some())
     }
 
-    /// Whether this release created the cluster on every member, so that there is nothing to roll back to.
+    /// Whether this release created the cluster on every member, or converted a standalone server, so that
+    /// there is nothing to roll back to.
     fn is_new_cluster(&self) -> bool {
-        self.is_founding() && !self.has_seen_older.load(Ordering::Relaxed)
+        self.is_sole_voter() || self.is_founding() && !self.has_seen_older.load(Ordering::Relaxed)
     }
 
     /// Commits the highest level in a new cluster, so that its first clients are not rejected. If a member is
@@ -252,10 +255,10 @@ impl Running {
     /// Checks that every voter and learner supports the highest level now. An earlier report is not enough:
     /// the member may be down for a rollback.
     async fn check_members(&self, inner: &Inner) -> Result<(), String> {
-        let members = members(self);
+        let (members, roster) = (self.members(), &self.roster());
         let others = members.iter().filter(|(node, _)| *node != self.node);
         let checks = others.map(|(_, member)| async move {
-            let name = inner.config.slots.get(member.slot).map_or("?", |slot| slot.name.as_str());
+            let name = roster.name(member.slot);
             match self.level_of(&inner.anonymous_peers.at_address(&member.peer)).await {
                 Some(level) if level >= FeatureLevels::MAX => Ok(()),
                 Some(_) => Err(format!("not every node runs this release: upgrade {name} first")),
@@ -295,14 +298,6 @@ impl Running {
             warn!(%error, "cannot store that the upgrade is finished");
         }
     }
-}
-
-/// Voters and learners.
-fn members(running: &Running) -> Vec<(NodeId, Member)> {
-    let metrics = running.raft.server_metrics();
-    let metrics = metrics.borrow_watched();
-    let nodes = metrics.membership_config.membership().nodes();
-    nodes.map(|(node, member)| (*node, member.clone())).collect()
 }
 
 fn nodes(members: &[(NodeId, Member)]) -> impl Iterator<Item = NodeId> {

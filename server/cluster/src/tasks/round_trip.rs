@@ -1,7 +1,7 @@
 //! Measures the round-trip time to each peer, and warns if it exceeds `--peer-round-trip` or if the
 //! peer's setting differs. Either can prevent elections or cause needless ones.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use ticketing_peer::{CallError, Peer};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
-use crate::node::Inner;
+use crate::node::{Inner, Running};
 use crate::types::calls::{decode, kind};
 use crate::types::timing::Timing;
 
@@ -41,21 +41,25 @@ enum Mismatch {
 }
 
 /// Runs until it is dropped.
-pub(crate) async fn watch(inner: Arc<Inner>) {
+pub(crate) async fn watch(inner: Arc<Inner>, running: Arc<Running>) {
     let timing = inner.config.timing;
-    let mut reported = HashMap::new();
+    let mut reported = BTreeMap::new();
     loop {
-        for (index, slot) in inner.others() {
+        // A cluster whose nodes are too far apart may never replicate its membership.
+        let roster = running.roster();
+        let configured = inner.others().map(|(_, slot)| (slot.name.as_str(), slot.peer.clone()));
+        let logged = running.others().map(|(_, member)| (roster.name(member.slot), member.peer));
+        let peers = configured.chain(logged).collect::<BTreeMap<_, _>>();
+        for (name, address) in peers {
             // Other tasks report unreachable peers.
-            let Some(measurement) = measure(&inner.anonymous_peers.at_address(&slot.peer), timing).await
-            else {
+            let Some(measurement) = measure(&inner.anonymous_peers.at_address(&address), timing).await else {
                 continue;
             };
             let mismatch = measurement.mismatch(timing);
-            if reported.insert(index, mismatch) != Some(mismatch)
+            if reported.insert(name.to_owned(), mismatch) != Some(mismatch)
                 && let Some(mismatch) = mismatch
             {
-                mismatch.log(&slot.name, timing);
+                mismatch.log(name, timing);
             }
         }
         sleep(INTERVAL).await;

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::node::Cluster;
 use crate::tasks::grace::held_by_clients;
+use crate::tasks::membership::progress::PlanStatus;
 use crate::types::cluster_state::Stage;
 use crate::types::degradation::Degradation;
 use crate::types::histogram::HistogramSnapshot;
@@ -59,6 +60,12 @@ pub struct Status {
     /// Whether every node runs this release but `finish-upgrade` has not been run.
     #[serde(default)]
     pub upgrade_unfinished: bool,
+    /// The membership change in progress.
+    #[serde(default)]
+    pub plan: Option<PlanStatus>,
+    /// The ID of the latest plan that this node has applied, which may have ended; 0 if there is none.
+    #[serde(default)]
+    pub last_plan: u64,
     /// The log's fsync latencies since this process started the node. `None` for an in-memory log.
     #[serde(skip)]
     pub sync_times: Option<HistogramSnapshot>,
@@ -166,6 +173,8 @@ impl Cluster {
         status.held = held_by_clients(&view.replica);
         status.log_bytes = running.log.weight() as u64;
         status.out_of_touch_ms = millis(running.out_of_touch());
+        (status.last_plan, status.plan) = running.plan_status();
+        let roster = running.roster();
         status.sync_times = running.log.sync_times();
         let metrics = running.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -182,7 +191,7 @@ impl Cluster {
                 metrics.replication.as_ref().and_then(|matched| (*matched.get(&node)?)?.index.into());
             Some(MemberStatus {
                 node,
-                slot: inner.config.slots.get(member.slot).map(|slot| slot.name.clone()).unwrap_or_default(),
+                slot: roster.name(member.slot).to_owned(),
                 peer: member.peer.clone(),
                 client: member.client.clone(),
                 heard_ms_ago: last_ack.map(|at| millis(at.elapsed())),

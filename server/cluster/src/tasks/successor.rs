@@ -9,12 +9,6 @@ use crate::node::Running;
 use crate::types::raft::NodeId;
 
 impl Running {
-    /// The [eligible target](Self::transfer_targets) that has been a member longest. Clients may
-    /// not have discovered a node that joined recently.
-    pub(crate) fn best_transfer_target(&self) -> Option<NodeId> {
-        self.transfer_targets().into_iter().min()
-    }
-
     /// The voters that are responsive and have the whole log, except for entries in flight.
     pub(crate) fn transfer_targets(&self) -> Vec<NodeId> {
         self.known_transfer_targets().unwrap_or_default()

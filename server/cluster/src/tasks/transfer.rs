@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
+use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout};
 use tracing::info;
 
 use crate::node::{Cluster, Inner};
-use crate::types::calls::{UNKNOWN_KIND_SUFFIX, encode, kind};
+use crate::types::calls::{UNKNOWN_KIND_SUFFIX, decode, encode, kind};
 use crate::types::cluster_state::ClusterState;
 
 /// How long the target may take to become the leader.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Timeout of a request that is forwarded to the leader.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,11 +23,8 @@ impl Cluster {
     /// # Errors
     /// A message for the operator: the member does not exist or lags behind, or there is no leader.
     pub async fn transfer_leadership(&self, to: Option<&str>) -> Result<String, String> {
-        let slots = &self.0.config.slots;
-        let find = |name: &str| {
-            slots.index_of(name).ok_or_else(|| format!("no member of this cluster is named {name:?}"))
-        };
-        let to = to.map(find).transpose()?;
+        let roster = self.0.require_running()?.roster();
+        let to = to.map(|name| roster.index_of(name)).transpose()?;
         let mut state = self.state();
         let before = state.borrow().leader.as_ref().map(|leader| leader.node);
         self.0.ask_leader(kind::HAND_OVER, encode(&to), async || self.0.hand_over_to(to).await).await?;
@@ -34,7 +32,7 @@ impl Cluster {
             let leader = state.leader.as_ref()?.node;
             let slot = self.0.running()?.member(leader)?.slot;
             let is_there = to.map_or(before != Some(leader), |to| to == slot);
-            is_there.then(|| slots.get(slot).map(|slot| slot.name.clone()))?
+            is_there.then(|| roster.name(slot).to_owned())
         };
         let led = timeout(TRANSFER_TIMEOUT, state.wait_for(|state| name(state).is_some())).await;
         led.ok()
@@ -45,13 +43,13 @@ impl Cluster {
 
 impl Inner {
     /// Runs an operation on the leader: `here` if this node is the leader, otherwise an RPC.
-    pub(crate) async fn ask_leader(
+    pub(crate) async fn ask_leader<T: DeserializeOwned>(
         &self,
         kind: u8,
         body: Vec<u8>,
-        here: impl AsyncFnOnce() -> Result<(), String>,
-    ) -> Result<(), String> {
-        let running = self.running().ok_or("this process is not in a cluster")?;
+        here: impl AsyncFnOnce() -> Result<T, String>,
+    ) -> Result<T, String> {
+        let running = self.require_running()?;
         let leader = self.state.borrow().leader.clone().ok_or("no leader is known")?;
         if leader.node == running.node {
             return here().await;
@@ -59,17 +57,18 @@ impl Inner {
         let member = running.member(leader.node).ok_or("no leader is known")?;
         let response =
             running.peers.to(&member, leader.node).call(kind, body, Instant::now() + TIMEOUT).await;
-        response.map(drop).map_err(|error| match error.to_string() {
+        let response = response.map_err(|error| match error.to_string() {
             message if message.ends_with(UNKNOWN_KIND_SUFFIX) => {
                 "the leader runs an earlier release, which does not support this operation".to_owned()
             }
             message => format!("the leader: {message}"),
-        })
+        });
+        decode(&response?)
     }
 
     /// Transfers leadership from this node to the member `slot`, or to the best candidate.
     pub(crate) async fn hand_over_to(&self, slot: Option<u8>) -> Result<(), String> {
-        let running = self.running().ok_or("this process is not in a cluster")?;
+        let running = self.require_running()?;
         if !running.is_leader() {
             return Err("this node is not the leader".to_owned());
         }

@@ -31,6 +31,7 @@ use crate::transport::peers::{Peers, Use};
 use crate::transport::piggyback::Piggyback;
 use crate::types::calls::{ChunkResponse, LogPosition, SnapshotChunk, decode, encode, kind};
 use crate::types::raft::{LogId, Member, NodeId, Types, Vote};
+use crate::types::relocations::Relocations;
 use crate::types::timing::Timing;
 
 /// Timeout of one snapshot chunk. A chunk can be slow to transfer, and the response to the last one
@@ -55,10 +56,12 @@ pub(crate) struct Network {
     pub(crate) acknowledgements: Arc<Acknowledgements>,
     /// This node requests no votes while its log lacks this committed entry.
     pub(crate) vote_floor: Option<LogId>,
+    pub(crate) relocations: Relocations,
 }
 
 impl Network {
     fn link(&self, target: NodeId, member: &Member, purpose: Use) -> Link {
+        let member = &self.relocations.locate(target, member);
         Link {
             target,
             member: member.clone(),

@@ -12,7 +12,7 @@ pub(crate) mod kind {
     pub(crate) const FORM: u8 = 2;
     /// Starts the cluster once all founders have accepted. To the first founder.
     pub(crate) const BEGIN: u8 = 3;
-    /// Requests admission as an existing member. To the leader.
+    /// Requests admission by member index. To a leader that does not know [`JOIN_BY_NAME`].
     pub(crate) const JOIN: u8 = 4;
     /// Allows a member to be replaced while its node is alive. To the leader.
     pub(crate) const REPLACE: u8 = 5;
@@ -32,6 +32,12 @@ pub(crate) mod kind {
     pub(crate) const ADMIN: u8 = 11;
     /// Raises the feature level to the highest that this release supports. To the leader.
     pub(crate) const RAISE_LEVEL: u8 = 32;
+    /// Requests admission by member name. The response includes the roster. To the leader.
+    pub(crate) const JOIN_BY_NAME: u8 = 33;
+    /// Starts or aborts a [plan](super::PlanRequest). To the leader.
+    pub(crate) const PLAN: u8 = 34;
+    /// Queries the configuration. To any process.
+    pub(crate) const DESCRIBE: u8 = 35;
     /// Raft `AppendEntries`.
     pub(crate) const APPEND: u8 = 16;
     /// Raft `RequestVote`.
@@ -63,7 +69,7 @@ pub(crate) struct Hello {
     pub(crate) cluster: u128,
     /// Its node ID, or zero.
     pub(crate) node: NodeId,
-    /// Its member index and configured addresses.
+    /// Its index in `slots`, and its configured addresses.
     pub(crate) member: Option<Member>,
     /// A random identifier that is unique to the process.
     pub(crate) incarnation: u128,
@@ -82,6 +88,13 @@ pub(crate) struct Hello {
     pub(crate) previous_cluster: u128,
     /// An upper bound of all tokens that it knows to have been issued.
     pub(crate) token_floor: u64,
+}
+
+impl Hello {
+    /// The member name of the process.
+    pub(crate) fn name(&self) -> Option<&str> {
+        self.slots.get(usize::from(self.member.as_ref()?.slot)).map(String::as_str)
+    }
 }
 
 /// The initial configuration of a new cluster.
@@ -113,11 +126,29 @@ pub(crate) struct Founder {
     pub(crate) member: Member,
 }
 
-/// A join request.
+/// The request of [`kind::JOIN`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct JoinRequest {
     pub(crate) incarnation: u128,
     pub(crate) member: Member,
+}
+
+/// The request of [`kind::JOIN_BY_NAME`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct JoinByName {
+    pub(crate) incarnation: u128,
+    pub(crate) name: String,
+    pub(crate) peer: String,
+    pub(crate) client: String,
+    pub(crate) is_durable: bool,
+}
+
+/// The request of [`kind::PLAN`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum PlanRequest {
+    /// The target, in the syntax of `--cluster`.
+    Resize(String),
+    Abort,
 }
 
 /// The response to a join request.

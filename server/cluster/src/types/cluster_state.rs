@@ -38,12 +38,21 @@ pub struct Leader {
     pub client: String,
 }
 
+/// The voters of the latest committed membership; during joint consensus, the new ones.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Voters {
+    /// The log index of that membership. It increases with every change.
+    pub index: u64,
+    /// Their client addresses, `host:port`.
+    pub addresses: Vec<String>,
+}
+
 /// The cluster state of this process.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterState {
     /// The lifecycle stage.
     pub stage: Stage,
-    /// The reason why this process has not joined a cluster. Empty before the first discovery attempt.
+    /// The reason why this process has not joined or resumed its cluster. Empty before the first attempt.
     pub why_blank: String,
     /// The cluster ID.
     pub identity: Option<ClusterId>,

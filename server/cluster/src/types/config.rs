@@ -3,21 +3,34 @@
 use std::path::PathBuf;
 
 use ticketing_engine::Nanos;
+use ticketing_peer::ClusterId;
 
+#[cfg(feature = "raft")]
+use crate::types::raft::Member;
 use crate::types::slots::Slots;
 use crate::types::timing::Timing;
-#[cfg(feature = "raft")]
-use crate::types::{raft::Member, slots::Slot};
 
 /// The default number of log bytes that are retained after a snapshot.
 pub const LOG_MEMORY: usize = 32 << 20;
 
+/// The difference between the data directory and the configuration that an operator has allowed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum StartMode {
+    /// None.
+    #[default]
+    Normal,
+    /// The directory of a standalone server becomes the first node of the cluster, in the same fencing domain.
+    FromStandalone,
+    /// The nodes of this cluster have moved to the configured addresses, with the only copies of their directories.
+    Readdress(ClusterId),
+}
+
 /// The configuration of a cluster process.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// All members.
+    /// All members. After `init` the log defines them, and this list only helps to find the cluster.
     pub slots: Slots,
-    /// The index of this member.
+    /// The index of this member in `slots`.
     pub slot: u8,
     /// The peer transport configuration.
     pub peer: ticketing_peer::Config,
@@ -42,7 +55,10 @@ pub struct Config {
 impl Config {
     /// The Raft membership record of the member at index `slot`.
     pub(crate) fn member(&self, slot: u8) -> Option<Member> {
-        let Slot { peer, client, .. } = self.slots.get(slot)?.clone();
-        Some(Member { slot, peer, client })
+        Some(Member::new(slot, self.slots.get(slot)?))
+    }
+
+    pub(crate) fn is_standalone(&self) -> bool {
+        self.slots.len() == 1
     }
 }

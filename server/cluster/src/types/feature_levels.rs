@@ -12,12 +12,15 @@ use crate::types::cluster_state::{ClusterState, NodeId};
 /// | 2 | renewals and replicated queues | a flag that the members gossip and store |
 /// | 3 | the level itself is replicated | a log entry |
 /// | 4 | shares, long waits and declared values | a log entry |
+/// | 5 | membership plans | a log entry |
 #[derive(Clone, Debug, Default)]
 pub struct FeatureLevels(BTreeMap<NodeId, u8>);
 
 impl FeatureLevels {
     /// The highest level that this build supports.
-    pub const MAX: u8 = 4;
+    pub const MAX: u8 = 5;
+    /// The level of membership plans.
+    pub const PLANS: u8 = 5;
     /// The level of shares, long waits and declared values.
     pub const SHARES: u8 = 4;
     /// The level of renewals and replicated queues.

@@ -12,22 +12,15 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use crate::types::cluster_state::NodeId;
 use crate::types::lease_age::ProposedAt;
+pub(crate) use crate::types::member::Member;
+use crate::types::plan::Plan;
 use crate::types::report::Report;
 
 /// The first node ID issued to a replacement. Founders have the IDs 1 to 5.
 pub(crate) const FIRST_REPLACEMENT_ID: NodeId = 1 << 32;
 
-/// The Raft membership record of a node.
-#[cfg_attr(test, derive(Default))]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Member {
-    /// Its index in the member list.
-    pub(crate) slot: u8,
-    /// Its peer address, `host:port`.
-    pub(crate) peer: String,
-    /// Its client address, `host:port`.
-    pub(crate) client: String,
-}
+/// Approximate memory use of a few members with their addresses, in bytes.
+const MEMBERS_WEIGHT: usize = 1024;
 
 /// The payload of a log entry.
 #[derive(Clone, Serialize, Deserialize)]
@@ -49,6 +42,10 @@ pub(crate) enum Command {
     Admit { incarnation: u128, member: Member },
     /// The feature level is at least this from now on. Releases below level 3 cannot decode it.
     Level { level: u8 },
+    /// Starts a plan, which supersedes a pending replacement. Needs feature level 5.
+    Plan(Box<Plan>),
+    /// Completes or aborts the plan `id`. Needs feature level 5.
+    EndPlan { id: u64, is_complete: bool },
 }
 
 /// The result of applying a command.
@@ -58,8 +55,6 @@ pub(crate) enum Applied {
     Done,
     /// The command had no effect: its epoch has ended, or it is out of sequence.
     Skipped,
-    /// This node ID was issued.
-    Admitted(NodeId),
 }
 
 impl Command {
@@ -68,7 +63,8 @@ impl Command {
         size_of::<Self>()
             + match self {
                 Self::Batch { record, .. } => record.len(),
-                Self::Epoch { .. } | Self::Level { .. } => 0,
+                Self::Epoch { .. } | Self::Level { .. } | Self::EndPlan { .. } => 0,
+                Self::Plan(_) => MEMBERS_WEIGHT,
                 Self::Admit { member, .. } => member.peer.len() + member.client.len(),
             }
     }
@@ -83,6 +79,8 @@ impl fmt::Display for Command {
             Self::Epoch { term, run, .. } => write!(f, "start of epoch {term}.{run}"),
             Self::Admit { member, .. } => write!(f, "admission of member {}", member.slot),
             Self::Level { level } => write!(f, "feature level {level}"),
+            Self::Plan(plan) => write!(f, "start of plan {}", plan.id),
+            Self::EndPlan { id, .. } => write!(f, "end of plan {id}"),
         }
     }
 }
@@ -123,6 +121,7 @@ impl RaftTypeConfig for Types {
 
 pub(crate) type Entry = alias::EntryOf<Types>;
 pub(crate) type LogId = alias::LogIdOf<Types>;
+pub(crate) type Membership = openraft::Membership<NodeId, Member>;
 pub(crate) type Vote = alias::VoteOf<Types>;
 pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<Types>;
 pub(crate) type StoredMembership = alias::StoredMembershipOf<Types>;
@@ -132,8 +131,7 @@ pub(crate) fn weight(entry: &Entry) -> usize {
     match &entry.payload {
         EntryPayload::Blank => size_of::<Entry>(),
         EntryPayload::Normal(command) => size_of::<Entry>() + command.weight(),
-        // A few members with their addresses.
-        EntryPayload::Membership(_) => size_of::<Entry>() + 1024,
+        EntryPayload::Membership(_) => size_of::<Entry>() + MEMBERS_WEIGHT,
     }
 }
 
@@ -146,9 +144,7 @@ pub(crate) fn term(entry: &Entry) -> u64 {
 pub(crate) const fn proposed_at(entry: &Entry) -> Option<ProposedAt> {
     match &entry.payload {
         EntryPayload::Normal(Command::Batch { proposed_at, .. }) => Some(*proposed_at),
-        EntryPayload::Normal(Command::Epoch { .. } | Command::Admit { .. } | Command::Level { .. })
-        | EntryPayload::Membership(_)
-        | EntryPayload::Blank => None,
+        EntryPayload::Normal(_) | EntryPayload::Membership(_) | EntryPayload::Blank => None,
     }
 }
 
@@ -156,8 +152,6 @@ pub(crate) const fn proposed_at(entry: &Entry) -> Option<ProposedAt> {
 pub(crate) const fn proposed_at_mut(entry: &mut Entry) -> Option<&mut ProposedAt> {
     match &mut entry.payload {
         EntryPayload::Normal(Command::Batch { proposed_at, .. }) => Some(proposed_at),
-        EntryPayload::Normal(Command::Epoch { .. } | Command::Admit { .. } | Command::Level { .. })
-        | EntryPayload::Membership(_)
-        | EntryPayload::Blank => None,
+        EntryPayload::Normal(_) | EntryPayload::Membership(_) | EntryPayload::Blank => None,
     }
 }

@@ -130,6 +130,22 @@ impl Slots {
         (0..).zip(&self.0)
     }
 
+    pub(crate) fn named(&self, name: &str) -> Option<&Slot> {
+        self.0.iter().find(|slot| slot.name == name)
+    }
+
+    /// All members, sorted by name.
+    pub(crate) fn by_name(&self) -> Vec<&Slot> {
+        let mut slots = self.0.iter().collect::<Vec<_>>();
+        slots.sort_by_key(|slot| &slot.name);
+        slots
+    }
+
+    /// Whether the lists differ at most in their order.
+    pub(crate) fn has_same_members(&self, other: &Self) -> bool {
+        self.by_name() == other.by_name()
+    }
+
     /// The quorum size.
     #[must_use]
     pub fn majority(&self) -> usize {

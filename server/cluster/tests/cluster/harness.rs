@@ -11,7 +11,7 @@ use bytes::Bytes;
 use tempfile::TempDir;
 use ticketing_cluster::{
     Cluster, Config, DataDirError, Init, InitError, LOG_MEMORY, Slots, Stage, StandaloneConfig, StartError,
-    Status, Timing,
+    StartMode, Status, Timing,
 };
 use ticketing_engine::{BatchOutcome, Effect, Epoch, record};
 use ticketing_peer::Secret;
@@ -104,14 +104,26 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    fn start(config: Config, listener: TcpListener) -> Result<Self, StartError> {
+    fn start(config: Config, listener: TcpListener, mode: StartMode) -> Result<Self, StartError> {
         let runtime = runtime();
         let cluster = runtime.block_on(async {
             listener.set_nonblocking(true).unwrap();
             let listener = tokio::net::TcpListener::from_std(listener).unwrap();
-            Cluster::start(config, listener).await
+            Cluster::start_with(config, listener, mode).await
         })?;
         Ok(Self { cluster, runtime: Some(runtime) })
+    }
+
+    /// Starts a node, once a killed one has released the directory.
+    pub(crate) fn reopen(
+        config: &Config,
+        listener: &TcpListener,
+        mode: StartMode,
+    ) -> Result<Self, StartError> {
+        eventually("the data directory is unlocked", || {
+            Self::start(config.clone(), listener.try_clone().unwrap(), mode)
+                .map_or_else(unless_in_use, |node| Some(Ok(node)))
+        })
     }
 
     /// Starts a standalone server.
@@ -304,7 +316,7 @@ impl Harness {
             clock: CLOCK_SETS[self.clock as usize][slot],
             ..config(&self.slots, u8::try_from(slot).unwrap())
         };
-        Node::start(config, listener)
+        Node::start(config, listener, StartMode::Normal)
     }
 
     /// The data or state directory of a node.

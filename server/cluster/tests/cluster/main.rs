@@ -11,6 +11,7 @@ mod in_memory;
 mod killed;
 mod leases;
 mod marker;
+mod membership;
 mod regression;
 mod round_trip;
 mod standalone;

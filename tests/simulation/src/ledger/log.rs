@@ -56,7 +56,11 @@ impl Ledger {
                 self.epoch = Some(*epoch);
             }
             Command::Admit => self.count.replaced += 1,
-            Command::Epoch { .. } | Command::Other => {}
+            Command::Epoch { .. }
+            | Command::Plan
+            | Command::EndPlan
+            | Command::Membership { .. }
+            | Command::Other => {}
         }
     }
 
@@ -376,7 +380,9 @@ impl Ledger {
 pub(crate) fn describe(command: &Command, counts: bool) -> String {
     let what = match command {
         Command::Epoch { epoch, .. } => epoch.to_string(),
-        Command::Admit | Command::Other => format!("{command:?}"),
+        Command::Admit | Command::Plan | Command::EndPlan | Command::Membership { .. } | Command::Other => {
+            format!("{command:?}")
+        }
         Command::Batch { epoch, seq, record } => {
             let effects = record::decode(record).into_iter().flatten().map(|effect| match effect {
                 Effect::Grant { owner, token, lease_secs, .. } => {

@@ -10,8 +10,9 @@ use ticketing_engine::{Effect, Nanos, SECOND, record};
 
 use super::{all, append, config, entry, identity, log_id, runtime};
 use crate::storage::checkpoint::builder;
-use crate::storage::data_dir::{DataDir, OpenedNode};
+use crate::storage::data_dir::DataDir;
 use crate::storage::lifetime::Uptime;
+use crate::storage::opened_node::OpenedNode;
 use crate::types::config::Config;
 use crate::types::lease_age::ProposedAt;
 use crate::types::raft::{Command, Entry, proposed_at};

@@ -11,8 +11,9 @@ use redb::TableDefinition;
 use super::backend::{Disk, Files, find, initialize, same_state};
 use super::{append, assert_says, clock, config, entry, identity, log_id, open, runtime, vote};
 use crate::storage::checkpoint::builder;
-use crate::storage::data_dir::{DataDir, OpenedNode};
+use crate::storage::data_dir::DataDir;
 use crate::storage::error::DataDirError;
+use crate::storage::opened_node::OpenedNode;
 use crate::storage::snapshots::Snapshots;
 use crate::storage::state_machine::StateMachine;
 use crate::storage::store::Write;
@@ -208,7 +209,7 @@ fn the_directory_of_another_node_is_rejected() {
         (
             "a=h1:1@h1:2,b=h2:1@h2:2,d=h3:1@h3:2",
             2,
-            "belongs to a cluster of a, b, c, but this process is configured for a cluster of a, b, d",
+            "belongs to node b, but this process is configured as node d",
         ),
         (
             "a=h1:1@h1:2,b=h9:1@h2:2,c=h3:1@h3:2",
@@ -223,6 +224,9 @@ fn the_directory_of_another_node_is_rejected() {
     let standalone = Config { slots: Slots::standalone("h:1".to_owned()), ..config() };
     assert_says(&dir.find(&standalone).unwrap_err(), &["a standalone server"]);
     assert!(dir.find(&config()).unwrap().is_some(), "nothing was changed");
+    let resized =
+        Config { slots: "b=h2:1@h2:2,d=h4:1@h4:2,e=h5:1@h5:2".parse().unwrap(), slot: 0, ..config() };
+    assert!(dir.find(&resized).unwrap().is_some(), "the log defines the other members");
 }
 
 #[test]

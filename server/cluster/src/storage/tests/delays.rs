@@ -11,11 +11,13 @@ use ticketing_engine::{Nanos, SECOND};
 use super::ages::{compact, granted};
 use super::torn::Rng;
 use super::{all, append, config, copy_directory, entry, identity, runtime};
-use crate::storage::data_dir::{DataDir, OpenedNode};
+use crate::storage::data_dir::DataDir;
 use crate::storage::identity::Identity;
 use crate::storage::lifetime::Uptime;
+use crate::storage::opened_node::OpenedNode;
 use crate::types::config::Config;
 use crate::types::lease_age::ProposedAt;
+use crate::types::raft::Member;
 use crate::types::raft::{proposed_at, proposed_at_mut};
 use crate::types::slots::Slots;
 
@@ -122,7 +124,7 @@ fn no_delay_shortens_a_lease() {
     let member = Config { clock, ..config() };
     let standalone = Config { slots: Slots::standalone("h:1".to_owned()), slot: 0, ..member.clone() };
     let standalone_identity =
-        Identity { member: standalone.member(0).unwrap(), slots: standalone.slots.names(), ..identity() };
+        Identity { member: Member::default(), slots: standalone.slots.names().into(), ..identity() };
     for seed in 1..=12 {
         scenario(seed, &member, &identity());
         scenario(100 + seed, &standalone, &standalone_identity);

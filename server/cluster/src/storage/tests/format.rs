@@ -43,6 +43,7 @@ fn an_extended_entry_raises_the_format_permanently() {
         (batch(&[grant, Effect::Declare { key, token, value: b"v" }]), [4, 3, 3]),
         (batch(&[grant, Effect::WaitWithLimit { key, owner, place: 1, lease_secs, limit }]), [4, 3, 3]),
         (Command::Level { level: 4 }, [4, 3, 3]),
+        (Command::Level { level: 5 }, [6, 5, 5]),
     ] {
         let second = Entry { log_id: log_id(1, 1), payload: EntryPayload::Normal(command) };
         let formats = formats_after(async |node| {
@@ -54,8 +55,8 @@ fn an_extended_entry_raises_the_format_permanently() {
 }
 
 #[test]
-fn a_snapshot_at_level_4_raises_the_format_without_a_log_entry() {
-    for (level, expected) in [(0, [2, 1, 1]), (4, [4, 3, 3])] {
+fn the_level_of_a_snapshot_raises_the_format_without_a_log_entry() {
+    for (level, expected) in [(0, [2, 1, 1]), (4, [4, 3, 3]), (5, [6, 5, 5])] {
         let mut image = Image { replica: Replica::new([1, 2]), registry: Registry::default() };
         image.registry.raise_level(level).unwrap();
         let meta = SnapshotMeta { last_log_id: Some(log_id(1, 7)), ..SnapshotMeta::default() };

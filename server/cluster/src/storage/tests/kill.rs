@@ -13,7 +13,7 @@ use openraft::type_config::TypeConfigExt as _;
 
 use super::torn::Rng;
 use super::{all, entry, log_id, open, runtime, vote};
-use crate::storage::data_dir::OpenedNode;
+use crate::storage::opened_node::OpenedNode;
 use crate::types::raft::Types;
 
 const DIRECTORY: &str = "TICKETING_TEST_DIRECTORY";

@@ -14,7 +14,8 @@ use super::backend::{self, Disk};
 use super::{
     all, append, assert_says, config, copy_directory, entry, files, identity, log_id, open, runtime, vote,
 };
-use crate::storage::data_dir::{DataDir, OpenedNode};
+use crate::storage::data_dir::DataDir;
+use crate::storage::opened_node::OpenedNode;
 use crate::storage::store::Write;
 use crate::storage::watermark::Watermark;
 use crate::types::raft::{LogId, Vote};

@@ -18,9 +18,10 @@ use openraft::storage::{RaftLogReader as _, RaftLogStorage as _, RaftLogStorageE
 
 use crate::node::Cluster;
 use crate::storage::checkpoint;
-use crate::storage::data_dir::{DataDir, OpenedNode};
+use crate::storage::data_dir::DataDir;
 use crate::storage::identity::Identity;
 use crate::storage::log::Log;
+use crate::storage::opened_node::OpenedNode;
 use crate::types::config::Config;
 use crate::types::lease_age::ProposedAt;
 use crate::types::raft::{Command, Entry, LogId, Vote};
@@ -49,7 +50,14 @@ pub(crate) fn config() -> Config {
 
 fn identity() -> Identity {
     let member = config().member(1).unwrap();
-    Identity { cluster: 0xabc, node: 2, incarnation: 77, member, slots: config().slots.names(), form: None }
+    Identity {
+        cluster: 0xabc,
+        node: 2,
+        incarnation: 77,
+        member,
+        slots: config().slots.names().into(),
+        form: None,
+    }
 }
 
 fn log_id(term: u64, index: u64) -> LogId {

@@ -5,8 +5,9 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
 
 use super::{clock, open};
-use crate::storage::data_dir::{DataDir, OpenedNode};
+use crate::storage::data_dir::DataDir;
 use crate::storage::log::Log;
+use crate::storage::opened_node::OpenedNode;
 use crate::storage::state_machine::StateMachine;
 use crate::types::raft::Types;
 

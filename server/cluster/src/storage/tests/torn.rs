@@ -27,7 +27,12 @@ impl Model {
                 self.purged = Some(*upto);
             }
             Write::Vote(vote) => self.vote = Some(*vote),
-            Write::Snapshot(_) | Write::Superseded | Write::Upgraded | Write::ExtendedSnapshot => {}
+            Write::Snapshot(_)
+            | Write::Superseded
+            | Write::Upgraded
+            | Write::Features(_)
+            | Write::Converted(_)
+            | Write::Addresses(_) => {}
         }
     }
 

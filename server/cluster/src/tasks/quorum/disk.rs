@@ -65,7 +65,7 @@ fn end_stale_epoch(inner: &Inner, running: &Running) {
 async fn transfer_leadership(inner: &Inner, running: &Running) {
     let mut state = inner.state.subscribe();
     let mut is_logged = false;
-    while inner.config.slots.len() > 1 {
+    while !inner.config.is_standalone() {
         if state.wait_for(|state| state.degraded.contains(&Degradation::DiskStalled)).await.is_err() {
             return;
         }

@@ -1,0 +1,134 @@
+//! Restarts a node at addresses that its log does not have: after `--readdress`, or as a former standalone server.
+//!
+//! Every RPC names its cluster and node, so a wrong address cannot reach another node. A cloned disk has the
+//! same IDs as its original, however, and two sets of disks would be two clusters in one fencing domain. So
+//! readdressing is never automatic, and no node votes while it has evidence that the old cluster is running.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use ticketing_peer::ClusterId;
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+use crate::node::Inner;
+use crate::storage::opened_node::OpenedNode;
+use crate::storage::store::Write;
+use crate::transport::hello::{describe, hello};
+use crate::types::config::{Config, StartMode};
+use crate::types::raft::{Member, NodeId};
+use crate::types::relocations::Relocations;
+use crate::types::roster::Roster;
+use crate::types::slots::Slot;
+
+/// Interval between checks of the other members.
+const INTERVAL: Duration = Duration::from_millis(150);
+
+/// Checks that `mode` suits the contents of the data directory.
+pub(crate) fn check_mode(mode: StartMode, found: Option<&OpenedNode>) -> Result<(), String> {
+    match (mode, found.map(|found| found.identity.cluster_id())) {
+        (StartMode::FromStandalone, None) => Err("--from-standalone: the data directory is empty. Use the \
+             standalone server's --data-dir; the other members start without this flag"
+            .to_owned()),
+        (StartMode::Readdress(given), Some(stored)) if given != stored => {
+            Err(format!("--readdress {given}: the data directory belongs to cluster {stored}"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Prepares a recovered node to start Raft, and returns the addresses that override its log.
+pub(crate) async fn prepare(inner: &Inner, found: &mut OpenedNode) -> Result<Relocations, String> {
+    let Some(own) = inner.slot().filter(|_| !inner.config.is_standalone()) else {
+        return Ok(Relocations::default());
+    };
+    if found.identity.member.is_standalone() {
+        found.identity.member = Member::new(0, own);
+        found.identity.slots = Roster::from(vec![own.name.clone()]);
+        let write = Write::Converted(Box::new(found.identity.clone()));
+        found.log.write(write).await.map_err(|error| error.to_string())?;
+        warn!(
+            "converted the standalone data directory. Delete all earlier copies of it: each could grant locks in \
+             the same fencing domain"
+        );
+    }
+    match inner.mode {
+        _ if found.is_sole_voter() => Ok(Relocations([(found.identity.node, own.clone())].into())),
+        StartMode::Readdress(cluster) => Ok(readdress(inner, found, cluster).await),
+        StartMode::Normal | StartMode::FromStandalone => Ok(Relocations::default()),
+    }
+}
+
+/// Waits until all members agree on the new addresses.
+async fn readdress(inner: &Inner, found: &OpenedNode, cluster: ClusterId) -> Relocations {
+    let (mut relocations, mut moved) = (Relocations::default(), Vec::new());
+    for (node, logged) in found.membership.nodes() {
+        let slot = inner.config.slots.named(found.roster.name(logged.slot));
+        // A member that is being replaced has two nodes, and only the process can tell which one has moved.
+        let is_unique = found.membership.nodes().filter(|(_, other)| other.slot == logged.slot).count() == 1;
+        relocations.0.extend(slot.filter(|_| is_unique).map(|slot| (*node, slot.clone())));
+        if slot.is_none_or(|slot| !logged.is_at(slot)) {
+            moved.push(logged);
+        }
+    }
+    // Otherwise a leader has already logged these addresses, which it did after these checks.
+    while !moved.is_empty() {
+        let (new, old) =
+            tokio::join!(check_new_addresses(inner, cluster), check_old_addresses(inner, cluster, &moved));
+        match old.and(new) {
+            Ok(nodes) => {
+                info!("all members agree on the new addresses");
+                // This node's log can be too old to have the current node of a member.
+                relocations.0.extend(nodes);
+                break;
+            }
+            Err(why) if inner.state.borrow().why_blank == why => {}
+            Err(why) => {
+                warn!(why, "--readdress is waiting; remove the flag if the addresses were changed earlier");
+                inner.update_state(|state| state.why_blank = why);
+            }
+        }
+        sleep(INTERVAL).await;
+    }
+    relocations
+}
+
+/// Returns the node at each address. A minority of the members may be empty, and rejoins later.
+async fn check_new_addresses(inner: &Inner, cluster: ClusterId) -> Result<Vec<(NodeId, Slot)>, String> {
+    let Config { slots, peer, .. } = &inner.config;
+    let node_at = async |slot: &Slot| {
+        let found =
+            if inner.slot() == Some(slot) { inner.describe() } else { describe(&slot.peer, peer).await? };
+        found.check_identity(cluster, slot)?;
+        found.check_member_list(slots)?;
+        if found.uses_other_addresses {
+            return Err("it uses the old addresses: restart it with --readdress".to_owned());
+        }
+        Ok((found.node, slot.clone()))
+    };
+    let mut nodes = Vec::new();
+    for (_, slot) in slots.iter() {
+        let found = node_at(slot).await;
+        nodes.push(found.map_err(|problem| format!("member {} at {}: {problem}", slot.name, slot.peer))?);
+    }
+    nodes.retain(|(node, _)| *node != 0);
+    if nodes.len() < slots.majority() {
+        return Err("a majority of the members has no data: check their --data-dir".to_owned());
+    }
+    Ok(nodes)
+}
+
+async fn check_old_addresses(inner: &Inner, cluster: ClusterId, moved: &[&Member]) -> Result<(), String> {
+    let checks = moved.iter().map(async |Member { peer, .. }| {
+        let Ok(hello) = hello(&inner.anonymous_peers.at_address(peer)).await else { return Ok(()) };
+        // An old address can lead to a readdressed process, as after a change from IP addresses to host names.
+        let is_readdressed = describe(peer, &inner.config.peer)
+            .await
+            .is_ok_and(|found| found.check_member_list(&inner.config.slots).is_ok());
+        if hello.cluster.to_be_bytes() == cluster.0 && !is_readdressed {
+            return Err(format!("node {} still runs at the old address {peer}: stop it", hello.node));
+        }
+        Ok(())
+    });
+    join_all(checks).await.into_iter().collect()
+}

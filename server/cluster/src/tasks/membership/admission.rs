@@ -1,0 +1,119 @@
+//! Decides whether an empty process may join, and allocates its node ID through the log.
+
+use tokio::time::Instant;
+
+use crate::node::{Inner, Running, lock};
+use crate::state::registry::Registry;
+use crate::tasks::membership::view::View;
+use crate::transport::hello::hello;
+use crate::types::calls::{JoinByName, JoinRequest, JoinResponse};
+use crate::types::cluster_state::Stage;
+use crate::types::raft::{Command, Member, NodeId};
+use crate::types::roster::Roster;
+
+impl Inner {
+    /// Handles a join request. The roster gives an admitted process its member index.
+    pub(crate) async fn admit(&self, join: JoinByName) -> (JoinResponse, Roster) {
+        let Some(running) = self.running() else { return (JoinResponse::NotLeader(None), Roster::default()) };
+        let view = running.view();
+        let response = if view.leader_term.is_none() {
+            let leader = self.state.borrow().leader.as_ref().map(|leader| leader.node);
+            JoinResponse::NotLeader(leader.and_then(|leader| running.member(leader)))
+        } else {
+            match running.admit(self, &view, join).await {
+                Ok(node) => JoinResponse::Admitted { cluster: u128::from_be_bytes(running.identity.0), node },
+                Err(why) => JoinResponse::NotNow(why),
+            }
+        };
+        (response, view.roster)
+    }
+
+    /// Handles the join request of an earlier release. Its member index is reliable only while no resize is possible.
+    pub(crate) async fn admit_by_index(&self, join: JoinRequest) -> JoinResponse {
+        let Some(running) = self.running() else { return JoinResponse::NotLeader(None) };
+        if running.state_machine.registry(Registry::allows_plans) {
+            let why = running.rejection_reason(self, &join.member).await;
+            return JoinResponse::NotNow(
+                why.unwrap_or_else(|| "this node is outdated: upgrade it".to_owned()),
+            );
+        }
+        let JoinRequest { incarnation, member: Member { slot, peer, client } } = join;
+        let name = running.roster().name(slot).to_owned();
+        self.admit(JoinByName { incarnation, name, peer, client, is_durable: false }).await.0
+    }
+}
+
+impl Running {
+    async fn admit(&self, inner: &Inner, view: &View, join: JoinByName) -> Result<NodeId, String> {
+        if inner.stage() != Stage::Member {
+            return Err("the cluster is not initialized yet".to_owned());
+        }
+        let JoinByName { incarnation, name, peer, client, is_durable } = join;
+        let slot = view.roster.index_of(&name).map_err(|unknown| {
+            let members = view.roster.names().join(", ");
+            format!("{unknown} (it has {members}): add it with `ticketing-server resize`, or check --slot")
+        })?;
+        let member = Member { slot, peer, client };
+        let admitted = |registry: &Registry| {
+            Some(registry.replacement(slot).filter(|admitted| admitted.incarnation == incarnation)?.node)
+        };
+        if admitted(&view.registry).is_none() {
+            self.check_new_member(view, &member, is_durable)?;
+            self.check_vacancy(inner, view, &member).await?;
+        }
+        if let Some(why) = self.rejection_reason(inner, &member).await {
+            return Err(why);
+        }
+        let write = async { self.confirm(view).await?.write(Command::Admit { incarnation, member }).await };
+        write.await.map_err(|error| error.to_string())?;
+        lock(&self.coordination.takeover).take_if(|(allowed, _)| *allowed == slot);
+        self.state_machine.registry(admitted).ok_or_else(|| "the admission was withdrawn".to_owned())
+    }
+
+    /// Checks a process that joins as one of the members that a resize adds.
+    fn check_new_member(&self, view: &View, member: &Member, is_durable: bool) -> Result<(), String> {
+        let Some(resize) = view.resize().filter(|_| !view.is_switching()) else { return Ok(()) };
+        let Some(planned) = resize.joining.iter().find(|planned| planned.slot == member.slot) else {
+            return Ok(());
+        };
+        if planned != member {
+            let Member { peer, client, .. } = planned;
+            return Err(format!("the cluster expects this member at {peer}@{client}: check --cluster"));
+        }
+        if self.log.is_durable() && !is_durable {
+            return Err("the cluster is durable: restart this node with --data-dir".to_owned());
+        }
+        // One snapshot transfer at a time bounds the leader's extra memory and bandwidth.
+        let mut earlier = resize.joining.iter().take_while(|other| *other != planned);
+        match earlier.find(|other| !view.is_ready(other.slot)) {
+            Some(other) => Err(format!("waiting for {} to join and catch up", view.roster.name(other.slot))),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that admitting `member` evicts no live node, unless an operator has allowed that.
+    async fn check_vacancy(&self, inner: &Inner, view: &View, member: &Member) -> Result<(), String> {
+        let takeover = lock(&self.coordination.takeover).filter(|(_, expiry)| Instant::now() < *expiry);
+        if view.registry.replaceable().or(takeover.map(|(slot, _)| slot)) == Some(member.slot) {
+            return Ok(());
+        }
+        let admitted = view.registry.replacement(member.slot);
+        let Some(node) = admitted.map(|admitted| admitted.node).or_else(|| view.node_of(member.slot)) else {
+            return Ok(());
+        };
+        // A new leader has heard from only a quorum, and a node that was just admitted is still starting.
+        let responds = async {
+            let occupant = view.nodes.get(&node).or(admitted.map(|admitted| &admitted.member));
+            let occupant = occupant.filter(|occupant| occupant.peer != member.peer)?;
+            let hello = hello(&inner.anonymous_peers.at_address(&occupant.peer)).await.ok()?;
+            let is_starting = admitted.is_some_and(|admitted| admitted.incarnation == hello.incarnation);
+            Some(is_starting || (hello.cluster.to_be_bytes(), hello.node) == (self.identity.0, node))
+        };
+        if view.alive.contains(&node) || responds.await == Some(true) {
+            return Err(format!(
+                "this member is already running as node {node}, which responded within the last second"
+            ));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,126 @@
+//! Requests that must be rejected before anything changes. The simulation covers the plans that proceed.
+
+use std::net::TcpListener;
+use std::path::Path;
+
+use ticketing_cluster::{Config, PlanError, Slot, Slots, Stage, StartMode};
+use ticketing_peer::ClusterId;
+
+use crate::harness::{ExpectedLocks, Harness, Memory, Node, config, eventually, free_slots, wait};
+
+fn members(slots: &Slots) -> Vec<Slot> {
+    slots.iter().map(|(_, slot)| slot.clone()).collect()
+}
+
+/// The members of `harness`, followed by the last two of `five`.
+fn grown(harness: &Harness, five: &Slots) -> Slots {
+    Slots::new([&members(&harness.slots)[..], &members(five)[3..]].concat()).unwrap()
+}
+
+fn start(
+    slots: &Slots,
+    slot: u8,
+    listeners: &[TcpListener],
+    data_dir: Option<&Path>,
+    mode: StartMode,
+) -> Node {
+    let config = Config { data_dir: data_dir.map(Path::to_owned), ..config(slots, slot) };
+    Node::reopen(&config, &listeners[usize::from(slot)], mode).unwrap()
+}
+
+/// Sends the request through a follower. On a busy machine, any member can seem unreachable at first.
+fn assert_rejected(harness: &Harness, target: &Slots, reason: &str) {
+    wait(reason, || {
+        let node = harness.node((harness.leader().0 + 1) % 3);
+        let error = node.runtime.as_ref().unwrap().block_on(node.cluster.resize(target)).unwrap_err();
+        matches!(error, PlanError::Rejected(why) if why.contains(reason))
+    });
+}
+
+fn wait_for_reason(node: &Node, reason: &str) {
+    wait(reason, || node.cluster.state().borrow().why_blank.contains(reason));
+}
+
+#[test]
+fn an_unsuitable_target_or_a_second_plan_is_rejected() {
+    let harness = Harness::with(3, Memory::Log);
+    harness.init(false).unwrap();
+    let (five, listeners) = free_slots(5);
+    let target = grown(&harness, &five);
+    assert_rejected(&harness, &target, "it is unreachable");
+    for (slots, reason) in [(&five, "different member list"), (&target, "with --data-dir")] {
+        let _node = start(slots, 3, &listeners, None, StartMode::Normal);
+        assert_rejected(&harness, &target, reason);
+    }
+    let misnamed = Node::reopen(&config(&target, 4), &listeners[3], StartMode::Normal).unwrap();
+    assert_rejected(&harness, &target, "it runs as member n4");
+    wait_for_reason(&misnamed, "add it with `ticketing-server resize`");
+    let other = Harness::initialized(5);
+    assert_rejected(&harness, &grown(&harness, &other.slots), "a node of another cluster");
+    assert_eq!(harness.wait_for_agreement().last_plan, 0);
+
+    let node = harness.node(0);
+    let runtime = node.runtime.as_ref().unwrap();
+    let replace = |name| runtime.block_on(node.cluster.allow_replacement(name));
+    eventually("the replacement is planned", || replace("n1").ok());
+    let conflict = "the replacement of n1 is in progress";
+    assert_rejected(&harness, &target, conflict);
+    wait(conflict, || replace("n2").unwrap_err().contains(conflict));
+    eventually("the plan is aborted", || runtime.block_on(node.cluster.abort_plan()).ok());
+    assert_eq!(harness.wait_for_agreement().plan, None);
+}
+
+#[test]
+fn readdressed_nodes_do_not_vote_while_an_old_address_serves() {
+    let (mut harness, mut held) = (Harness::with(3, Memory::Log), ExpectedLocks::default());
+    harness.init(false).unwrap();
+    harness.fill(&mut held, 5);
+    harness.wait_for_agreement();
+    let mode = StartMode::Readdress(harness.node(0).cluster.state().borrow().identity.unwrap());
+    let (slots, listeners) = free_slots(3);
+    let mut nodes = Vec::new();
+    for slot in 0..2 {
+        harness.kill(slot.into());
+        nodes.push(start(&slots, slot, &listeners, Some(&harness.directory(slot.into())), mode));
+    }
+    for node in &nodes {
+        wait_for_reason(node, "node 3 still runs at the old address");
+    }
+    harness.kill(2);
+    for node in &nodes {
+        wait_for_reason(node, "it is unreachable");
+        assert_eq!((node.stage(), node.status().term), (Stage::Forming, 0));
+    }
+
+    // The third disk is lost.
+    let empty = tempfile::tempdir().unwrap();
+    let third = start(&slots, 2, &listeners, Some(empty.path()), mode);
+    wait("the third member votes", || third.cluster.state().borrow().votes);
+    wait("it has the locks", || third.status().state_hash == nodes[0].status().state_hash);
+    held.assert_is_held_by(&third);
+}
+
+#[test]
+fn a_start_mode_must_suit_the_data_directory() {
+    let (slots, listeners) = free_slots(3);
+    let error = |directory: &Path, mode| {
+        let config = Config { data_dir: Some(directory.to_owned()), ..config(&slots, 0) };
+        Node::reopen(&config, &listeners[0], mode).err().unwrap().to_string()
+    };
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    assert!(error(directory, StartMode::FromStandalone).contains("the data directory is empty"));
+    Node::reopen_standalone(directory).unwrap().wait_for_epoch();
+    assert!(error(directory, StartMode::Normal).contains("--from-standalone converts it"));
+
+    // The conversion follows --cluster, and needs the flag only once.
+    let (mistaken, _reserved) = free_slots(5);
+    for (slots, mode) in [(&mistaken, StartMode::FromStandalone), (&slots, StartMode::Normal)] {
+        let node = start(slots, 0, &listeners, Some(directory), mode);
+        node.wait_for_epoch();
+        wait("the plan matches", || node.status().plan.is_some_and(|plan| plan.members.len() == slots.len()));
+    }
+    let reverted = Node::reopen_standalone(directory).err().unwrap().to_string();
+    assert!(reverted.contains("belongs to a cluster of n0, n1, n2,"), "{reverted}");
+    assert!(error(directory, StartMode::Readdress(ClusterId([7; 16]))).contains("belongs to cluster"));
+}
