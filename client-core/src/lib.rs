@@ -83,14 +83,14 @@ pub use builder::Builder;
 pub use client::TicketBroker;
 #[doc(hidden)]
 pub use compat::Token;
-pub use compat::{ExtendedGrant, embed};
+pub use compat::{ExtendedGrant, Grant, embed};
 pub use config::options::{AcquireOptions, CampaignOptions, Secret, TlsOptions};
 pub use election::elector::{Elector, Term};
 pub use election::leadership::Leadership;
 pub use election::observe::Watch;
 pub use lease::monitor::Kept;
 pub use lock::acquire::Acquire;
-pub use lock::grant::{Grant, PortableGrant};
+pub use lock::grant::PortableGrant;
 pub use lock::multi_lock::{AcquireAll, Tickets};
 pub use lock::placement::{Place, Placement};
 pub use lock::ticket::Ticket;

@@ -48,11 +48,11 @@ unsafe impl Extensible for Grant {
 }
 
 impl Grant {
-    fn of(PortableGrant { grant, share, .. }: &PortableGrant) -> Self {
+    fn of(grant: &PortableGrant) -> Self {
         let (key, key_len) = (char_array::<{ MAX_KEY_BYTES + 1 }>(&grant.key), grant.key.len());
         let (token, owner, remaining) = (grant.token, grant.owner, grant.remaining.as_secs_f64());
         let (has_domain, domain) = domain_fields(grant.domain);
-        let (generation, slot, share_limit) = share_fields(token, *share);
+        let (generation, slot, share_limit) = share_fields(token, grant.share);
         Self {
             size: 0,
             token,
@@ -75,14 +75,15 @@ impl Grant {
         let domain = (self.has_domain != 0).then_some(Domain(self.domain));
         let remaining = seconds("remaining", self.remaining)?;
         let &Self { token, owner, generation, slot, share_limit, .. } = self;
-        let mut grant = PortableGrant::from(ticketing::Grant { key, token, owner, domain, remaining });
+        let mut grant = PortableGrant::new(key, token);
+        (grant.owner, grant.domain, grant.remaining) = (owner, domain, remaining);
         grant.share = (share_limit != 0).then_some(Share::new(generation, slot, share_limit));
         Ok(grant.to_json())
     }
 }
 
 unsafe fn write_one(ticket: TicketHandle, grant: *mut Grant) -> Result<(), Failure> {
-    match &TICKETS.get(ticket.id)?.handle.grants()[..] {
+    match &TICKETS.get(ticket.id)?.handle.to_grants()[..] {
         [only] => Structs::new(grant, "grant").map(|out| out.write(0, &Grant::of(only))),
         all => Err(Failure::invalid(format!(
             "this ticket holds {} locks; use ticketing_ticket_info_all or ticketing_ticket_detach_all",
@@ -97,7 +98,7 @@ unsafe fn write_all(
     room: usize,
     count: *mut usize,
 ) -> Result<(), Failure> {
-    let (count, grants) = (Out::new(count, "count")?, TICKETS.get(ticket.id)?.handle.grants());
+    let (count, grants) = (Out::new(count, "count")?, TICKETS.get(ticket.id)?.handle.to_grants());
     count.set(grants.len());
     if room < grants.len() {
         let message = format!("grants is too small: capacity {room}, need {}", grants.len());
@@ -110,7 +111,7 @@ unsafe fn write_all(
 
 /// Call this after writing the grants, or a failure would lose the tokens.
 fn detach(ticket: TicketHandle) -> Result<(), Failure> {
-    Ok(TICKETS.take(ticket.id)?.handle.detach().map(drop)?)
+    Ok(TICKETS.take(ticket.id)?.handle.take_grants().map(drop)?)
 }
 
 /// Fills *grant with the details of a held lock, including its token and remaining lease. Returns

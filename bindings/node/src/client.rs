@@ -296,9 +296,9 @@ impl Core {
     /// Detaches a ticket, and returns the remaining lease of each lock.
     #[napi(catch_unwind)]
     pub fn detach(&mut self, ticket: u32) -> Vec<f64> {
-        let grants = self.slots.handle(ticket).and_then(Handle::detach).unwrap_or_default();
+        let grants = self.slots.handle(ticket).and_then(Handle::take_grants).unwrap_or_default();
         self.slots.replace(ticket, Slot::Empty);
-        grants.iter().map(|it| it.grant.remaining.as_secs_f64()).collect()
+        grants.iter().map(|it| it.remaining.as_secs_f64()).collect()
     }
 
     /// Releases a ticket in the background.

@@ -2,7 +2,7 @@
 
 use pyo3::prelude::*;
 use pyo3::types::PyString;
-use ticketing::{Grant, PortableGrant};
+use ticketing::PortableGrant;
 
 use crate::args::text;
 use crate::error::exception;
@@ -10,8 +10,8 @@ use crate::error::exception;
 /// The fields of Python's `Grant` and, for a share, its generation, slot and limit.
 pub(crate) type Fields = ((String, u64, u64, Option<String>, f64), Option<(u64, u16, u16)>);
 
-pub(crate) fn fields(PortableGrant { grant, share, .. }: PortableGrant) -> Fields {
-    let Grant { key, token, owner, domain, remaining } = grant;
+pub(crate) fn fields(grant: PortableGrant) -> Fields {
+    let PortableGrant { key, token, owner, domain, remaining, share, .. } = grant;
     let share = share.map(|share| (share.generation, share.slot, share.limit));
     ((key, token, owner, domain.as_ref().map(ToString::to_string), remaining.as_secs_f64()), share)
 }

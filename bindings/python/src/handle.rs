@@ -45,7 +45,7 @@ impl Handle {
 
     /// The JSON of each grant.
     fn grants(&self) -> Vec<String> {
-        self.0.grants().iter().map(ticketing::PortableGrant::to_json).collect()
+        self.0.to_grants().iter().map(ticketing::PortableGrant::to_json).collect()
     }
 
     fn domain(&self) -> Option<String> {
@@ -93,7 +93,7 @@ impl Handle {
     }
 
     fn detach(&self) -> PyResult<Vec<Fields>> {
-        Ok(self.0.detach().map_err(exception)?.into_iter().map(fields).collect())
+        Ok(self.0.take_grants().map_err(exception)?.into_iter().map(fields).collect())
     }
 
     fn request_stop(&self) {

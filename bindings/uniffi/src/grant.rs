@@ -73,16 +73,15 @@ impl Grant {
         let invalid = || ErrorInfo::invalid("invalid grant: `domain` must be 32 hexadecimal digits");
         let domain = self.domain.as_deref().map(|it| Domain::parse(it).ok_or_else(invalid)).transpose()?;
         let remaining = seconds("remaining", self.remaining)?;
-        let (key, token, owner) = (self.key.clone(), self.token, self.owner);
-        let mut grant = PortableGrant::from(ticketing::Grant { key, token, owner, domain, remaining });
+        let mut grant = PortableGrant::new(&self.key, self.token);
+        (grant.owner, grant.domain, grant.remaining) = (self.owner, domain, remaining);
         grant.share = self.share.map(|it| ticketing::Share::new(it.generation, it.slot, it.limit));
         Ok(grant)
     }
 }
 
 impl From<PortableGrant> for Grant {
-    fn from(PortableGrant { grant, share, .. }: PortableGrant) -> Self {
-        let ticketing::Grant { key, token, owner, domain, remaining } = grant;
+    fn from(PortableGrant { key, token, owner, domain, remaining, share, .. }: PortableGrant) -> Self {
         let domain = domain.map(|domain| domain.to_string());
         let share = share.map(|it| Share { generation: it.generation, slot: it.slot, limit: it.limit });
         Self { key, token, owner, domain, remaining: remaining.as_secs_f64(), share }

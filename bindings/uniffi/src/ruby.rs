@@ -33,7 +33,7 @@ impl Pending {
     fn response(&self) -> Response {
         match self.take() {
             Ok(Output::Acquired(handle)) => Response::Acquired {
-                grants: handle.grants().into_iter().map(Grant::from).collect(),
+                grants: handle.to_grants().into_iter().map(Grant::from).collect(),
                 is_set: handle.is_set(),
                 tickets: Arc::new(Tickets::new(handle)),
             },

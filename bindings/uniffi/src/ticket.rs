@@ -125,7 +125,7 @@ impl Ticket {
     /// Converts the ticket to plain data. The lock is then no longer released automatically, except by
     /// lease expiry. Any client can `adopt` the grant.
     pub fn detach(&self) -> Result<Grant, TicketError> {
-        Ok(self.0.detach()?.pop().ok_or_else(unexpected_output)?.into())
+        Ok(self.0.take_grants()?.pop().ok_or_else(unexpected_output)?.into())
     }
 
     /// Releases the lock in the background without waiting, best effort for up to 5 s. If that fails, the

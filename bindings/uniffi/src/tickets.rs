@@ -115,7 +115,7 @@ impl Tickets {
     /// Converts the tickets to plain data, in the order of `tokens`. The locks are then no longer
     /// released automatically, except by lease expiry.
     pub fn detach(&self) -> Result<Vec<Grant>, TicketError> {
-        Ok(self.handle.detach()?.into_iter().map(Grant::from).collect())
+        Ok(self.handle.take_grants()?.into_iter().map(Grant::from).collect())
     }
 
     /// Releases all locks in the background without waiting, best effort for up to 5 s. A lock whose

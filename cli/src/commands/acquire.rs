@@ -40,13 +40,14 @@ pub(crate) fn acquire(args: &Acquire, connection: &Connection, format: Format) -
 /// Prints the grant. Releases the lock if printing fails, because the caller would have no token to
 /// release it with.
 async fn print_grant(ticket: Ticket, token_only: bool, format: Format) -> Result<u8, Failure> {
-    let (grant, token) = (ticket.to_grant(), ticket.token());
+    let (grant, token) = (ticket.grant(), ticket.token());
     let text = if token_only { token.to_string() } else { grant_format::render(&grant, format) };
     if let Err(error) = output::try_line(&text) {
         // Report the write error even if the release fails too.
         let _ = ticket.release().await;
-        return Err(Failure::system("cannot print the token (lock released)", error)
-            .with_lock(&grant.grant.key, token));
+        return Err(
+            Failure::system("cannot print the token (lock released)", error).with_lock(&grant.key, token)
+        );
     }
     let _ = ticket.into_grant();
     Ok(0)

@@ -1,9 +1,8 @@
 //! Reads the grants that `renew` and `release` act on.
 
 use std::io::{self, IsTerminal as _, Read as _};
-use std::time::Duration;
 
-use ticketing::{Grant, PortableGrant};
+use ticketing::PortableGrant;
 
 use crate::output::exit::Exit;
 use crate::output::failure::Failure;
@@ -21,11 +20,7 @@ pub(crate) fn read(
     advice: &str,
 ) -> Result<(Vec<PortableGrant>, bool), Failure> {
     let json = match (lock, token) {
-        (Some(key), Some(token)) => {
-            let grant =
-                Grant { key: key.to_owned(), token, owner: 0, domain: None, remaining: Duration::ZERO };
-            return Ok((vec![grant.into()], false));
-        }
+        (Some(key), Some(token)) => return Ok((vec![PortableGrant::new(key, token)], false)),
         (None, _) if io::stdin().is_terminal() => String::new(),
         (None | Some("-"), _) => io::read_to_string(io::stdin().take(MAX_INPUT_BYTES))
             .map_err(|error| Failure::new(Exit::Usage, format!("cannot read a grant from stdin: {error}")))?,

@@ -1,7 +1,7 @@
 //! `ticketing release`: releases locks that any client acquired.
 
 use serde_json::json;
-use ticketing::{Grant, TicketBroker};
+use ticketing::{PortableGrant, TicketBroker};
 use tokio::task::JoinSet;
 
 use crate::args::{Connection, Release};
@@ -16,8 +16,7 @@ const NO_GRANT: &str = "specify a key with --token or --force, or the JSON that 
 /// Releases every grant, even if one fails. Returns the exit code.
 pub(crate) fn run(args: &Release, connection: &Connection, format: Format) -> Result<u8, Failure> {
     args.validate()?;
-    let (grants, _) = grant_input::read(args.lock.as_deref(), args.token, NO_GRANT)?;
-    let mut grants = grants.into_iter().map(|extended| extended.grant).collect::<Vec<_>>();
+    let (mut grants, _) = grant_input::read(args.lock.as_deref(), args.token, NO_GRANT)?;
     grants.sort_by(|a, b| (&a.key, a.token).cmp(&(&b.key, b.token)));
     grants.dedup_by(|a, b| (&a.key, a.token) == (&b.key, b.token));
     if grants.is_empty() {
@@ -38,7 +37,7 @@ pub(crate) fn run(args: &Release, connection: &Connection, format: Format) -> Re
 
 async fn release(
     broker: TicketBroker,
-    Grant { key, token, .. }: Grant,
+    PortableGrant { key, token, .. }: PortableGrant,
     format: Format,
 ) -> Result<(), Failure> {
     broker.release(&key, token).await?;

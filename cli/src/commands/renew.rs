@@ -42,7 +42,7 @@ async fn renew(
     // An adoption also succeeds with less than the requested lease, but a script relies on all of it. The
     // client subtracts the round trip and a drift margin of 0.5%.
     let expected = (lease - lease / 100).saturating_sub(started.elapsed());
-    let Some(short) = renewed.iter().map(|it| &it.grant).find(|grant| grant.remaining < expected) else {
+    let Some(short) = renewed.iter().find(|grant| grant.remaining < expected) else {
         return Ok(renewed);
     };
     let message = format!(

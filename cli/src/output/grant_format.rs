@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use comfy_table::{Table, presets};
-use ticketing::{Grant, PortableGrant};
+use ticketing::PortableGrant;
 
 use crate::output::Format;
 
@@ -15,7 +15,7 @@ pub(crate) fn render(grant: &PortableGrant, format: Format) -> String {
 }
 
 fn render_text(grant: &PortableGrant) -> String {
-    let Grant { key, token, owner, domain, remaining } = &grant.grant;
+    let PortableGrant { key, token, owner, domain, remaining, .. } = grant;
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
     table.add_row(["key", key]);
@@ -35,7 +35,7 @@ fn render_text(grant: &PortableGrant) -> String {
 fn render_json(grant: &PortableGrant) -> String {
     let json = grant.to_json();
     let fields = json.strip_suffix('}').unwrap_or(&json);
-    format!(r#"{fields},"remaining_ms":{}}}"#, grant.grant.remaining.as_millis())
+    format!(r#"{fields},"remaining_ms":{}}}"#, grant.remaining.as_millis())
 }
 
 /// Quotes a word for a POSIX shell.

@@ -21,8 +21,8 @@ impl Leadership {
 
     /// Returns the underlying lock as plain data, for fencing.
     #[must_use]
-    pub fn to_grant(&self) -> PortableGrant {
-        self.0.ticket().to_grant()
+    pub fn grant(&self) -> PortableGrant {
+        self.0.ticket().grant()
     }
 
     /// Returns a handle with which any thread can check or wait for the loss.

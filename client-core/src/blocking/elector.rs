@@ -64,8 +64,8 @@ impl Term {
 
     /// Returns the underlying lock as plain data, for fencing.
     #[must_use]
-    pub fn to_grant(&self) -> PortableGrant {
-        self.0.ticket().to_grant()
+    pub fn grant(&self) -> PortableGrant {
+        self.0.ticket().grant()
     }
 
     /// Returns a handle with which any thread can wait for a stop request or a loss.

@@ -141,8 +141,8 @@ impl Ticket {
 
     /// Returns the lock as plain data, without detaching it.
     #[must_use]
-    pub fn to_grant(&self) -> PortableGrant {
-        self.0.to_grant()
+    pub fn grant(&self) -> PortableGrant {
+        self.0.grant()
     }
 }
 

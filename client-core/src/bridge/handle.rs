@@ -8,7 +8,7 @@ use super::args::seconds;
 use super::error::{Core, ErrorInfo};
 use crate::lock::locks::Locks;
 use crate::system::fork::ForkGuard;
-use crate::{Domain, ErrorKind, Grant, Kept, LossReason, PortableGrant, Share, Ticket, TicketError};
+use crate::{Domain, ErrorKind, Kept, LossReason, PortableGrant, Share, Ticket, TicketError};
 
 /// One held lock, or several that were acquired together.
 ///
@@ -129,13 +129,12 @@ impl Handle {
 
     /// Returns the locks as plain data, without detaching them.
     #[must_use]
-    pub fn grants(&self) -> Vec<PortableGrant> {
+    pub fn to_grants(&self) -> Vec<PortableGrant> {
         let remaining = self.with(|locks| locks.tickets().iter().map(Ticket::remaining).collect::<Vec<_>>());
         let remaining = remaining.unwrap_or_default().into_iter().chain(std::iter::repeat(Duration::ZERO));
         let grant = |(lock, remaining): (&LockInfo, _)| {
             let LockInfo { token, owner, share, .. } = *lock;
-            let grant = Grant { key: lock.key.to_string(), token, owner, domain: self.domain(), remaining };
-            PortableGrant { grant, share }
+            PortableGrant { key: lock.key.to_string(), token, owner, domain: self.domain(), remaining, share }
         };
         self.locks().iter().zip(remaining).map(grant).collect()
     }
@@ -206,11 +205,11 @@ impl Handle {
         Ok(self.monitor_of(kept))
     }
 
-    /// Converts the locks to plain data; see [`Ticket::into_grant`].
+    /// Detaches the locks as plain data; see [`Ticket::into_grant`].
     ///
     /// # Errors
     /// `NotHeld` or `Forked` unless the locks are [owned](Self::is_owned).
-    pub fn detach(&self) -> Result<Vec<PortableGrant>, ErrorInfo> {
+    pub fn take_grants(&self) -> Result<Vec<PortableGrant>, ErrorInfo> {
         self.take().map(|locks| locks.into_grants())
     }
 

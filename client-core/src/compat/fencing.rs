@@ -1,7 +1,8 @@
-//! The encoding of a share in the key of a fencing claim, which earlier releases produce.
+//! Fencing with the released grant types, and with a share that is encoded in the key of a claim.
 
-use crate::Share;
-use crate::fencing::Claim;
+use super::grant::{ExtendedGrant, Grant};
+use crate::fencing::{Claim, Claims};
+use crate::{PortableGrant, Share};
 
 impl Claim<'_> {
     /// Parses a key of the form `KEY share GENERATION SLOT LIMIT`. No lock key contains a space.
@@ -10,5 +11,41 @@ impl Claim<'_> {
         let (generation, numbers) = numbers.split_once(' ')?;
         let (slot, limit) = numbers.split_once(' ')?;
         Some((key, Share::new(generation.parse().ok()?, slot.parse().ok()?, limit.parse().ok()?)))
+    }
+}
+
+impl<'a> From<&'a Grant> for Claim<'a> {
+    fn from(grant: &'a Grant) -> Self {
+        Self { key: &grant.key, token: grant.token, domain: grant.domain }
+    }
+}
+
+impl From<&[Grant]> for Claims {
+    fn from(grants: &[Grant]) -> Self {
+        grants.iter().collect()
+    }
+}
+
+impl From<&Vec<Grant>> for Claims {
+    fn from(grants: &Vec<Grant>) -> Self {
+        grants.iter().collect()
+    }
+}
+
+impl From<&ExtendedGrant> for Claims {
+    fn from(grant: &ExtendedGrant) -> Self {
+        std::slice::from_ref(grant).into()
+    }
+}
+
+impl From<&[ExtendedGrant]> for Claims {
+    fn from(grants: &[ExtendedGrant]) -> Self {
+        Self::from(&grants.iter().cloned().map(PortableGrant::from).collect::<Vec<_>>())
+    }
+}
+
+impl From<&Vec<ExtendedGrant>> for Claims {
+    fn from(grants: &Vec<ExtendedGrant>) -> Self {
+        grants.as_slice().into()
     }
 }

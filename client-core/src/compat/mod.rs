@@ -4,13 +4,13 @@ pub mod embed;
 mod fencing;
 mod grant;
 
+pub use grant::{ExtendedGrant, Grant};
+
 use crate::blocking;
 use crate::builder::Builder;
 /// Former name of [`Secret`](crate::Secret).
 #[doc(hidden)]
 pub use crate::config::options::Secret as Token;
-/// Former name of [`PortableGrant`](crate::PortableGrant).
-pub use crate::lock::grant::PortableGrant as ExtendedGrant;
 
 impl Builder {
     /// Former name of [`secret`](Self::secret). Set only one of the two.

@@ -8,12 +8,12 @@ use ticketing_protocol::limits::{MAX_KEY_BYTES, UNLIMITED_HOLDERS};
 use super::dialect::Dialect;
 use super::rejection::InvalidInput;
 use crate::lock::claimed_shares;
-use crate::{Grant, Leadership, PortableGrant, Share, Term, Ticket, Tickets, key_for};
+use crate::{Leadership, PortableGrant, Share, Term, Ticket, Tickets, key_for};
 
 /// The values that a fence checks, taken from a ticket or a grant, or passed on by their holder.
 ///
 /// The claim of a shared [`Ticket`] is fenced by generation and slot while that ticket exists in this process,
-/// and otherwise by its token. To pass a share on, use [`Ticket::to_grant`].
+/// and otherwise by its token. To pass a share on, use [`Ticket::grant`].
 #[derive(Clone, Copy, Debug)]
 pub struct Claim<'a> {
     /// The lock key.
@@ -43,16 +43,10 @@ impl<'a> From<&'a Term> for Claim<'a> {
     }
 }
 
-impl<'a> From<&'a Grant> for Claim<'a> {
-    fn from(grant: &'a Grant) -> Self {
-        Self { key: &grant.key, token: grant.token, domain: grant.domain }
-    }
-}
-
 /// The locks that protect one write.
 ///
 /// Converts from anything that converts to a [`Claim`], from [`Tickets`], from a [`PortableGrant`], and from a
-/// list of either kind of grant. For any other combination of claims, `collect` an iterator.
+/// list of grants. For any other combination of claims, `collect` an iterator.
 #[derive(Clone, Debug, Default)]
 pub struct Claims(Vec<OwnedClaim>);
 
@@ -73,7 +67,7 @@ impl From<Claim<'_>> for OwnedClaim {
 }
 
 impl From<PortableGrant> for OwnedClaim {
-    fn from(PortableGrant { grant: Grant { key, token, domain, .. }, share }: PortableGrant) -> Self {
+    fn from(PortableGrant { key, token, domain, share, .. }: PortableGrant) -> Self {
         Self { key, token, domain, share }
     }
 }
@@ -196,17 +190,5 @@ impl From<&[PortableGrant]> for Claims {
 impl From<&Vec<PortableGrant>> for Claims {
     fn from(grants: &Vec<PortableGrant>) -> Self {
         grants.as_slice().into()
-    }
-}
-
-impl From<&[Grant]> for Claims {
-    fn from(grants: &[Grant]) -> Self {
-        grants.iter().collect()
-    }
-}
-
-impl From<&Vec<Grant>> for Claims {
-    fn from(grants: &Vec<Grant>) -> Self {
-        grants.iter().collect()
     }
 }

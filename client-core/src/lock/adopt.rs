@@ -24,19 +24,19 @@ pub(crate) async fn adopt(
     lease: Duration,
 ) -> Result<(Vec<Ticket>, u8), TicketError> {
     let lease_secs = check_lease(lease)?;
-    grants.sort_by(|a, b| (&a.grant.key, a.grant.token).cmp(&(&b.grant.key, b.grant.token)));
-    grants.dedup_by(|a, b| (&a.grant.key, a.grant.token) == (&b.grant.key, b.grant.token));
+    grants.sort_by(|a, b| (&a.key, a.token).cmp(&(&b.key, b.token)));
+    grants.dedup_by(|a, b| (&a.key, a.token) == (&b.key, b.token));
     if !MULTI_LOCK_KEYS.contains(&grants.len()) {
         return Err(Invalid::KeyCount("grants", grants.len()).into());
     }
-    grants.iter().try_for_each(|it| check_key(&it.grant.key))?;
+    grants.iter().try_for_each(|it| check_key(&it.key))?;
 
     let shared = &broker_ref.0;
     let until = shared.now().saturating_add(RELEASE_TIMEOUT);
     let session = Arc::clone(shared).session(until, Phase::Open, |route| route.pick(0).cloned()).await;
     let domain = session.map_err(Cause::from)?.server_info.domain;
     let mut leases = Vec::with_capacity(grants.len());
-    for PortableGrant { grant, .. } in &grants {
+    for grant in &grants {
         let key = grant.key.as_str().into();
         // The same token may belong to another holder in this domain.
         if let Some(expected) = grant.domain.filter(|_| grant.domain != domain) {
@@ -48,8 +48,8 @@ pub(crate) async fn adopt(
     TicketError::merge(join_all(leases.iter().map(|lease| confirm(lease, lease_secs))).await)?;
 
     let params = AcquireParams { lease_secs, ..AcquireParams::NONE };
-    let own = |(Lease { key, token, state, .. }, PortableGrant { grant, share }): (Lease, PortableGrant)| {
-        let lease = (Lock { key, token }, share, state, shared.now());
+    let own = |(Lease { key, token, state, .. }, grant): (Lease, PortableGrant)| {
+        let lease = (Lock { key, token }, grant.share, state, shared.now());
         Ticket::register(lease, Arc::clone(broker_ref), grant.owner, domain, params).ok_or(Cause::Closed)
     };
     Ok((leases.into_iter().zip(grants).map(own).collect::<Result<_, _>>()?, lease_secs))

@@ -11,39 +11,6 @@ use crate::types::share::Share;
 
 const NUMBER: &str = "an unsigned 64-bit integer as a decimal string";
 
-/// The fields that every [`PortableGrant`] has. Converts into an exclusive one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Grant {
-    /// The lock key.
-    pub key: String,
-    /// The fencing token.
-    pub token: u64,
-    /// The owner ID of the acquire.
-    pub owner: u64,
-    /// The fencing domain, if the server reported one.
-    pub domain: Option<Domain>,
-    /// A lower bound on the remaining lease time when the ticket was detached.
-    pub remaining: Duration,
-}
-
-impl Grant {
-    pub(crate) fn common_fields(value: &Value) -> Result<Self, Invalid> {
-        if !value.is_object() {
-            return Err(Invalid::Grant("expected a JSON object with `key` and `token`".into()));
-        }
-        let key = field(value, "key", "a string", Value::as_str)?.ok_or_else(|| missing("key"))?;
-        check_key(key).map_err(|invalid| Invalid::Grant(invalid.to_string()))?;
-        let seconds = |value: &Value| Duration::try_from_secs_f64(value.as_f64()?).ok();
-        Ok(Self {
-            key: key.to_owned(),
-            token: field(value, "token", NUMBER, number)?.ok_or_else(|| missing("token"))?,
-            owner: field(value, "owner", NUMBER, number)?.unwrap_or_default(),
-            domain: field(value, "domain", "32 hexadecimal digits", |it| Domain::parse(it.as_str()?))?,
-            remaining: field(value, "remaining", "a number of seconds", seconds)?.unwrap_or_default(),
-        })
-    }
-}
-
 /// A held lock, exclusive or shared, as plain data. Dropping it does not release the lock.
 ///
 /// Use it to hand a lock to another process, in any language. That process fences its writes with the grant,
@@ -54,29 +21,37 @@ impl Grant {
 ///
 /// let json = r#"{"key":"builds","token":"9","generation":"7","slot":2,"limit":4}"#;
 /// let permit = PortableGrant::from_json(json)?;
-/// assert_eq!((permit.grant.token, permit.generation(), permit.slot()), (9, 7, 2));
+/// assert_eq!((permit.token, permit.generation(), permit.slot()), (9, 7, 2));
 /// # Ok::<(), ticketing::TicketError>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PortableGrant {
-    /// The fields that every grant has.
-    pub grant: Grant,
+    /// The lock key.
+    pub key: String,
+    /// The fencing token.
+    pub token: u64,
+    /// The owner ID of the acquire.
+    pub owner: u64,
+    /// The fencing domain, if the server reported one.
+    pub domain: Option<Domain>,
+    /// A lower bound on the remaining lease time when this value was taken from its ticket.
+    pub remaining: Duration,
     /// `None` for an exclusive lock.
     pub share: Option<Share>,
 }
 
-impl From<Grant> for PortableGrant {
-    fn from(grant: Grant) -> Self {
-        Self { grant, share: None }
-    }
-}
-
 impl PortableGrant {
+    /// Creates an exclusive grant with owner 0, no domain and no remaining time. Assign the fields that are known.
+    #[must_use]
+    pub fn new(key: impl Into<String>, token: u64) -> Self {
+        Self { key: key.into(), token, owner: 0, domain: None, remaining: Duration::ZERO, share: None }
+    }
+
     /// See [`Ticket::generation`](crate::Ticket::generation).
     #[must_use]
     pub fn generation(&self) -> u64 {
-        self.share.map_or(self.grant.token, |share| share.generation)
+        self.share.map_or(self.token, |share| share.generation)
     }
 
     /// See [`Ticket::slot`](crate::Ticket::slot).
@@ -90,10 +65,10 @@ impl PortableGrant {
     /// string, and the numbers `slot` and `limit`.
     #[must_use]
     pub fn to_json(&self) -> String {
-        let Grant { key, token, owner, domain, remaining } = &self.grant;
+        let Self { key, token, owner, domain, remaining, share } = self;
         let (key, domain) = (json!(key), json!(domain.map(|domain| domain.to_string())));
         let remaining = remaining.as_secs_f64();
-        let share = self.share.map_or_else(String::new, |Share { generation, slot, limit }| {
+        let share = share.map_or_else(String::new, |Share { generation, slot, limit }| {
             format!(r#","generation":"{generation}","slot":{slot},"limit":{limit}"#)
         });
         format!(
@@ -118,11 +93,29 @@ impl PortableGrant {
         Ok(parse_list(json, Self::from_value)?)
     }
 
+    /// Parses every field but those of the share.
+    pub(crate) fn common_fields(value: &Value) -> Result<Self, Invalid> {
+        if !value.is_object() {
+            return Err(Invalid::Grant("expected a JSON object with `key` and `token`".into()));
+        }
+        let key = field(value, "key", "a string", Value::as_str)?.ok_or_else(|| missing("key"))?;
+        check_key(key).map_err(|invalid| Invalid::Grant(invalid.to_string()))?;
+        let seconds = |value: &Value| Duration::try_from_secs_f64(value.as_f64()?).ok();
+        Ok(Self {
+            key: key.to_owned(),
+            token: field(value, "token", NUMBER, number)?.ok_or_else(|| missing("token"))?,
+            owner: field(value, "owner", NUMBER, number)?.unwrap_or_default(),
+            domain: field(value, "domain", "32 hexadecimal digits", |it| Domain::parse(it.as_str()?))?,
+            remaining: field(value, "remaining", "a number of seconds", seconds)?.unwrap_or_default(),
+            share: None,
+        })
+    }
+
     fn from_value(value: &Value) -> Result<Self, Invalid> {
-        let grant = Grant::common_fields(value)?;
+        let grant = Self::common_fields(value)?;
         let small = |name| field(value, name, "a number up to 65535", |it| u16::try_from(number(it)?).ok());
         let share = match (field(value, "generation", NUMBER, number)?, small("slot")?, small("limit")?) {
-            (None, None, None) => return Ok(grant.into()),
+            (None, None, None) => return Ok(grant),
             (generation, slot, limit) => Share {
                 generation: generation.ok_or_else(|| missing("generation"))?,
                 slot: slot.ok_or_else(|| missing("slot"))?,
@@ -136,7 +129,7 @@ impl PortableGrant {
         if share.slot >= share.limit {
             return Err(Invalid::Grant("`slot` must be less than `limit`".into()));
         }
-        Ok(Self { grant, share: Some(share) })
+        Ok(Self { share: Some(share), ..grant })
     }
 }
 
@@ -175,27 +168,25 @@ mod tests {
 
     #[test]
     fn json_round_trips_extreme_values() {
-        let grant = Grant {
+        let grant = PortableGrant {
             key: "\"\\\0é😀".into(),
             token: u64::MAX,
             owner: u64::MAX - 1,
             domain: Some(Domain([0xab; 16])),
             remaining: Duration::from_millis(248_750),
+            share: None,
         };
-        assert_eq!(Grant::from_json(&format!("\u{feff}{}\r\n", grant.to_json())).unwrap(), grant);
+        assert_eq!(PortableGrant::from_json(&format!("\u{feff}{}\r\n", grant.to_json())).unwrap(), grant);
         let list = format!("[{0},{0}]", grant.to_json());
-        assert_eq!(Grant::list_from_json(&list).unwrap(), [grant.clone(), grant]);
-        assert_eq!(Grant::list_from_json(r#"{"key":"k","token":7,"new":1}"#).unwrap()[0].token, 7);
+        assert_eq!(PortableGrant::list_from_json(&list).unwrap(), [grant.clone(), grant]);
+        assert_eq!(PortableGrant::list_from_json(r#"{"key":"k","token":7,"new":1}"#).unwrap()[0].token, 7);
     }
 
     #[test]
     fn share_round_trips_and_is_validated() {
-        let grant = Grant::from_json(r#"{"key":"k","token":"18446744073709551615"}"#).unwrap();
-        let mut portable = PortableGrant::from(grant.clone());
-        assert_eq!(portable.to_json(), grant.to_json());
+        let mut portable = PortableGrant::new("k", u64::MAX);
         portable.share = Some(Share::new(u64::MAX - 1, 65_534, 65_535));
         assert_eq!(PortableGrant::from_json(&portable.to_json()).unwrap(), portable);
-        assert_eq!(Grant::from_json(&portable.to_json()).unwrap(), grant);
         for (fields, expected) in [
             (r#""slot":0,"limit":2"#, "`generation` is missing"),
             (r#""generation":"5","limit":2"#, "`slot` is missing"),

@@ -14,7 +14,7 @@ use crate::lease::monitor::Kept;
 use crate::lease::renewal::Monitors;
 use crate::lease::timing::{Lease, loss_notice};
 use crate::lock::claimed_shares::ClaimedShare;
-use crate::lock::grant::{Grant, PortableGrant};
+use crate::lock::grant::PortableGrant;
 use crate::lock::release::{ExplicitRelease, release_at};
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::input::{AcquireParams, check_lease, check_min_hold};
@@ -452,13 +452,13 @@ impl Ticket {
 
     /// Returns the lock as plain data, without detaching it.
     #[must_use]
-    pub fn to_grant(&self) -> PortableGrant {
+    pub fn grant(&self) -> PortableGrant {
         self.grant_with(self.remaining())
     }
 
     fn grant_with(&self, remaining: Duration) -> PortableGrant {
         let (&Self { token, owner, domain, .. }, share) = (self, self.share());
-        PortableGrant { grant: Grant { key: self.key().to_owned(), token, owner, domain, remaining }, share }
+        PortableGrant { key: self.key().to_owned(), token, owner, domain, remaining, share }
     }
 }
 

@@ -12,7 +12,7 @@
 use std::time::Duration;
 
 use ticketing::bridge::{ErrorCode, ErrorInfo, seconds};
-use ticketing::{ConnectionStatus, Domain, Grant, KeyStatus, Leader, PortableGrant, Share};
+use ticketing::{ConnectionStatus, Domain, KeyStatus, Leader, PortableGrant, Share};
 
 pub(crate) type Result<T> = std::result::Result<T, ErrorInfo>;
 
@@ -116,13 +116,10 @@ impl Decode for PortableGrant {
     fn decode(args: &mut Args<'_>, _: &str) -> Result<Self> {
         let invalid = || ErrorInfo::invalid("invalid grant: the domain must be 32 hexadecimal digits");
         let parse = |digits: String| Domain::parse(&digits).ok_or_else(invalid);
-        let mut grant = Self::from(Grant {
-            key: args.get("key")?,
-            token: args.get("token")?,
-            owner: args.get("owner")?,
-            domain: args.get::<Option<_>>("domain")?.map(parse).transpose()?,
-            remaining: seconds("remaining", args.get("remaining")?)?,
-        });
+        let mut grant = Self::new(args.get::<String>("key")?, args.get("token")?);
+        grant.owner = args.get("owner")?;
+        grant.domain = args.get::<Option<_>>("domain")?.map(parse).transpose()?;
+        grant.remaining = seconds("remaining", args.get("remaining")?)?;
         grant.share = args.get("share")?;
         Ok(grant)
     }
@@ -199,8 +196,8 @@ impl Encode for Share {
 
 impl Encode for PortableGrant {
     fn encode(self, reply: Reply) -> Reply {
-        let Grant { key, token, owner, domain, remaining } = self.grant;
-        reply.put(key.as_str()).put(token).put(owner).put(domain).put(remaining).put(self.share)
+        let Self { key, token, owner, domain, remaining, share, .. } = self;
+        reply.put(key.as_str()).put(token).put(owner).put(domain).put(remaining).put(share)
     }
 }
 

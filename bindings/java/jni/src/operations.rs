@@ -74,7 +74,7 @@ pub(crate) fn run(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
         "keep" => handle(args, Table::get)?.keep(args.get("up_to")?).map(|_| reply)?,
         "replace_keep" => handle(args, Table::get)?.replace_keep(args.get("up_to")?).map(|_| reply)?,
         "exit_after" => handle(args, Table::remove)?.exit_after(args.get("delay")?).map(|()| reply)?,
-        "detach" => reply.put(handle(args, Table::remove)?.detach()?),
+        "detach" => reply.put(handle(args, Table::remove)?.take_grants()?),
         "abandon" => {
             HANDLES.remove(args.get("handle")?).inspect(Handle::abandon);
             reply
@@ -122,7 +122,7 @@ fn claim(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
             if args.get("starts_block")? {
                 handle.enter()?;
             }
-            let grants = handle.grants();
+            let grants = handle.to_grants();
             reply.put(HANDLES.insert(handle)).put(grants)
         }
         Output::Position(position) => reply.put(u64::from(position.place)).put(u64::from(position.waiters)),

@@ -220,7 +220,7 @@ impl Session {
             let (sender, runs) = mpsc::unbounded_channel();
             let lead = move |term: Term| {
                 let (exit, exited) = oneshot::channel();
-                let _ = sender.send((term.ticket().to_grant(), term.monitor(), exit));
+                let _ = sender.send((term.ticket().grant(), term.monitor(), exit));
                 async { _ = exited.await }
             };
             let elector =
@@ -238,7 +238,7 @@ impl Session {
             } else if let Some((lock, monitor, exit)) = elector.1.lock().await.recv().await {
                 kept.lock().unwrap().insert(reply.id, monitor);
                 terms.lock().unwrap().insert(reply.id, exit);
-                reply.elected(lock.grant.token, &lock);
+                reply.elected(lock.token, &lock);
             }
         });
     }
@@ -262,7 +262,7 @@ impl Session {
                 let (leaderships, kept) = (Arc::clone(&self.leaderships), Arc::clone(&self.kept));
                 let finish = move |outcome: Result<Leadership, _>, reply: &Reply| match outcome {
                     Ok(leadership) => {
-                        let (token, lock) = (leadership.token(), leadership.ticket().to_grant());
+                        let (token, lock) = (leadership.token(), leadership.ticket().grant());
                         kept.lock().unwrap().insert(reply.id, leadership.monitor());
                         leaderships.lock().unwrap().insert(reply.id, leadership);
                         reply.elected(token, &lock);

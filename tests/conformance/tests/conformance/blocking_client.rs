@@ -228,7 +228,7 @@ impl Session {
             let (sender, runs) = mpsc::channel();
             let lead = move |term: Term| {
                 let (exit, exited) = mpsc::channel();
-                let _ = sender.send((term.to_grant(), term.monitor(), exit));
+                let _ = sender.send((term.grant(), term.monitor(), exit));
                 let _ = exited.recv();
             };
             let elector =
@@ -246,7 +246,7 @@ impl Session {
             } else if let Ok((lock, monitor, exit)) = elector.1.lock().unwrap().recv() {
                 kept.lock().unwrap().insert(reply.id, monitor);
                 terms.lock().unwrap().insert(reply.id, exit);
-                reply.elected(lock.grant.token, &lock);
+                reply.elected(lock.token, &lock);
             }
         });
     }
@@ -269,7 +269,7 @@ impl Session {
                 let (leaderships, kept) = (Arc::clone(&self.leaderships), Arc::clone(&self.kept));
                 thread::spawn(move || match broker.campaign_with(&key, &value, options) {
                     Ok(leadership) => {
-                        let (token, lock) = (leadership.token(), leadership.to_grant());
+                        let (token, lock) = (leadership.token(), leadership.grant());
                         kept.lock().unwrap().insert(reply.id, leadership.monitor());
                         leaderships.lock().unwrap().insert(reply.id, leadership);
                         reply.elected(token, &lock);

@@ -347,8 +347,7 @@ impl Reply {
 
     /// Reports a won election, given its token and its lock.
     pub(crate) fn elected(&self, token: u64, lock: &PortableGrant) {
-        let grant = &lock.grant;
-        self.ticket((token, lock.generation(), lock.slot()), grant.owner, grant.domain, grant.remaining);
+        self.ticket((token, lock.generation(), lock.slot()), lock.owner, lock.domain, lock.remaining);
     }
 
     pub(crate) fn place(&self, outcome: Result<Place, TicketError>) {
