@@ -10,7 +10,92 @@ use crate::operation::error::TicketError;
 use crate::system::threads::block_on;
 use crate::types::share::Share;
 
+/// The methods that one lock and a set of locks have in common. `$inner` names the wrapped asynchronous type.
+macro_rules! lease_methods {
+    ($inner:ident) => {
+        /// The fencing domain in which tokens are comparable, if the server reported one.
+        #[must_use]
+        pub fn domain(&self) -> Option<Domain> {
+            self.0.domain()
+        }
+
+        /// A lower bound on the time until the first lease expires. Zero after expiry.
+        #[must_use]
+        pub fn remaining(&self) -> Duration {
+            self.0.remaining()
+        }
+
+        /// Renews each lease for `lease` from now (1 s to 250 s). Tokens do not change.
+        ///
+        /// # Errors
+        #[doc = concat!("See [`crate::", stringify!($inner), "::renew`].")]
+        pub fn renew(&self, lease: Duration) -> Result<(), TicketError> {
+            block_on(self.0.renew(lease))
+        }
+
+        /// Auto-renews each lease on the client's thread until the lock is released, detached or dropped, or
+        /// `up_to` has elapsed. The returned handle reports when any lock is lost.
+        ///
+        /// # Errors
+        #[doc = concat!("See [`crate::", stringify!($inner), "::keep`].")]
+        pub fn keep(&self, up_to: Duration) -> Result<Kept, TicketError> {
+            self.0.keep(up_to).map(Kept)
+        }
+
+        /// Marks the start of the critical section. The returned handle reports when the work must stop.
+        ///
+        /// # Errors
+        #[doc = concat!("See [`crate::", stringify!($inner), "::enter`].")]
+        pub fn enter(&self) -> Result<Kept, TicketError> {
+            self.0.enter().map(Kept)
+        }
+
+        /// Ends the critical section and releases each lock. After a loss, leases are left to expire instead.
+        ///
+        /// # Errors
+        #[doc = concat!("See [`crate::", stringify!($inner), "::exit`].")]
+        pub fn exit(self) -> Result<(), TicketError> {
+            block_on(self.0.exit())
+        }
+
+        /// Delays the release of each lock until `duration` (at most 250 s) after the grant.
+        ///
+        /// # Errors
+        #[doc = concat!("See [`crate::", stringify!($inner), "::hold_at_least`].")]
+        pub fn hold_at_least(&self, duration: Duration) -> Result<(), TicketError> {
+            block_on(self.0.hold_at_least(duration))
+        }
+
+        /// Releases each lock, and reports whether it was still held.
+        ///
+        /// # Errors
+        #[doc = concat!("See [`crate::", stringify!($inner), "::release`].")]
+        pub fn release(self) -> Result<(), TicketError> {
+            block_on(self.0.release())
+        }
+    };
+}
+
 /// A handle to a held lock. Dropping it releases the lock in the background.
+///
+/// ```
+/// # let server = ticketing_test_support::Server::start(&[]);
+/// # let address = server.addr().to_string();
+/// # use std::time::Duration;
+/// # use ticketing::blocking::TicketBroker;
+/// # let broker = TicketBroker::connect([address])?;
+/// let ticket = broker.acquire("report", Duration::ZERO, Duration::from_secs(30))?;
+/// let kept = ticket.keep(Duration::from_secs(6 * 3600))?;
+/// for page in 1..=100 {
+///     if kept.is_lost() {
+///         break;
+///     }
+///     // Write the page, guarded by ticket.token().
+///     # let _ = page;
+/// }
+/// ticket.release()?;
+/// # Ok::<(), ticketing::TicketError>(())
+/// ```
 #[derive(Debug)]
 #[must_use = "dropping a ticket releases the lock immediately"]
 pub struct Ticket(pub(super) crate::lock::ticket::Ticket);
@@ -52,85 +137,7 @@ impl Ticket {
         self.0.owner()
     }
 
-    /// The fencing domain in which tokens are comparable, if the server reported one.
-    #[must_use]
-    pub fn domain(&self) -> Option<Domain> {
-        self.0.domain()
-    }
-
-    /// A lower bound on the remaining lease time. Zero after expiry.
-    #[must_use]
-    pub fn remaining(&self) -> Duration {
-        self.0.remaining()
-    }
-
-    /// Renews the lease for `lease` from now (1 s to 250 s). The token does not change.
-    ///
-    /// # Errors
-    /// See [`Ticket::renew`](crate::Ticket::renew).
-    pub fn renew(&self, lease: Duration) -> Result<(), TicketError> {
-        block_on(self.0.renew(lease))
-    }
-
-    /// Auto-renews the lease on the client's thread until the ticket is released, detached or dropped, or
-    /// `up_to` has elapsed.
-    ///
-    /// ```
-    /// # let server = ticketing_test_support::Server::start(&[]);
-    /// # let address = server.addr().to_string();
-    /// # use std::time::Duration;
-    /// # use ticketing::blocking::TicketBroker;
-    /// # let broker = TicketBroker::connect([address])?;
-    /// let ticket = broker.acquire("report", Duration::ZERO, Duration::from_secs(30))?;
-    /// let kept = ticket.keep(Duration::from_secs(6 * 3600))?;
-    /// for page in 1..=100 {
-    ///     if kept.is_lost() {
-    ///         break;
-    ///     }
-    ///     // Write the page, guarded by ticket.token().
-    ///     # let _ = page;
-    /// }
-    /// ticket.release()?;
-    /// # Ok::<(), ticketing::TicketError>(())
-    /// ```
-    ///
-    /// # Errors
-    /// See [`Ticket::keep`](crate::Ticket::keep).
-    pub fn keep(&self, up_to: Duration) -> Result<Kept, TicketError> {
-        self.0.keep(up_to).map(Kept)
-    }
-
-    /// Marks the start of the critical section. The returned handle reports when the work must stop.
-    ///
-    /// # Errors
-    /// See [`Ticket::enter`](crate::Ticket::enter).
-    pub fn enter(&self) -> Result<Kept, TicketError> {
-        self.0.enter().map(Kept)
-    }
-
-    /// Ends the critical section and releases the lock. After a loss, the lease is left to expire instead.
-    ///
-    /// # Errors
-    /// See [`Ticket::exit`](crate::Ticket::exit).
-    pub fn exit(self) -> Result<(), TicketError> {
-        block_on(self.0.exit())
-    }
-
-    /// Delays the release of the lock until `duration` (at most 250 s) after the grant.
-    ///
-    /// # Errors
-    /// See [`Ticket::hold_at_least`](crate::Ticket::hold_at_least).
-    pub fn hold_at_least(&self, duration: Duration) -> Result<(), TicketError> {
-        block_on(self.0.hold_at_least(duration))
-    }
-
-    /// Releases the lock, and reports whether it was still held.
-    ///
-    /// # Errors
-    /// See [`Ticket::release`](crate::Ticket::release).
-    pub fn release(self) -> Result<(), TicketError> {
-        block_on(self.0.release())
-    }
+    lease_methods!(Ticket);
 
     /// Detaches the lock as plain data. The lock stays held until it is released explicitly or its lease
     /// expires.
@@ -164,66 +171,7 @@ impl Tickets {
         self.0.token(key)
     }
 
-    /// The fencing domain in which tokens are comparable, if the server reported one.
-    #[must_use]
-    pub fn domain(&self) -> Option<Domain> {
-        self.0.domain()
-    }
-
-    /// Returns the shortest remaining time of all leases.
-    #[must_use]
-    pub fn remaining(&self) -> Duration {
-        self.0.remaining()
-    }
-
-    /// Renews all leases for `lease` from now (1 s to 250 s).
-    ///
-    /// # Errors
-    /// See [`Tickets::renew`](crate::Tickets::renew).
-    pub fn renew(&self, lease: Duration) -> Result<(), TicketError> {
-        block_on(self.0.renew(lease))
-    }
-
-    /// Auto-renews all leases until `up_to` has elapsed. The returned handle reports when any lock is
-    /// lost.
-    ///
-    /// # Errors
-    /// See [`Tickets::keep`](crate::Tickets::keep).
-    pub fn keep(&self, up_to: Duration) -> Result<Kept, TicketError> {
-        self.0.keep(up_to).map(Kept)
-    }
-
-    /// Marks the start of the critical section. The returned handle reports when the work must stop.
-    ///
-    /// # Errors
-    /// See [`Tickets::enter`](crate::Tickets::enter).
-    pub fn enter(&self) -> Result<Kept, TicketError> {
-        self.0.enter().map(Kept)
-    }
-
-    /// Ends the critical section and releases all locks. After a loss, the lease is left to expire instead.
-    ///
-    /// # Errors
-    /// See [`Tickets::exit`](crate::Tickets::exit).
-    pub fn exit(self) -> Result<(), TicketError> {
-        block_on(self.0.exit())
-    }
-
-    /// Delays the release of all locks until `duration` (at most 250 s) after the grant.
-    ///
-    /// # Errors
-    /// See [`Tickets::hold_at_least`](crate::Tickets::hold_at_least).
-    pub fn hold_at_least(&self, duration: Duration) -> Result<(), TicketError> {
-        block_on(self.0.hold_at_least(duration))
-    }
-
-    /// Releases all locks, and reports those that were no longer held.
-    ///
-    /// # Errors
-    /// See [`Tickets::release`](crate::Tickets::release).
-    pub fn release(self) -> Result<(), TicketError> {
-        block_on(self.0.release())
-    }
+    lease_methods!(Tickets);
 
     /// Detaches the locks as plain data. The locks stay held until they are released explicitly or their
     /// leases expire.
