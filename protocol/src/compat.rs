@@ -1,13 +1,19 @@
 //! The types of earlier releases, as conversions over the current codec. Do not use them in new code.
 
+use std::time::Duration;
+
 use crate::decode::Decoder;
 use crate::direction::{Direction, Sealed};
 use crate::error::{DecodeError, Malformed};
 use crate::extensions::Extensions;
 use crate::key::Key;
+use crate::limits::FIRST_FRAME_TIMEOUT;
 use crate::request::Request;
 use crate::response::{RejectCode, Response};
 use crate::value::Value;
+
+/// The former name of [`FIRST_FRAME_TIMEOUT`].
+pub const FIRST_FRAME_PATIENCE: Duration = FIRST_FRAME_TIMEOUT;
 
 /// Defines a released frame enum and its direction. Each variant has the same fields as the current variant
 /// after its `=>`. The variant in brackets wraps the enum of the previous release.

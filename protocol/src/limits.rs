@@ -3,6 +3,9 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+#[doc(hidden)]
+pub use crate::compat::FIRST_FRAME_PATIENCE;
+
 /// TCP port on which a server listens for clients.
 pub const DEFAULT_PORT: u16 = 5225;
 
@@ -44,10 +47,6 @@ pub const REFUSAL_DELAY: Duration = Duration::from_millis(500);
 
 /// How long a client waits for the first frame before it proceeds. Some compatible servers send none.
 pub const FIRST_FRAME_TIMEOUT: Duration = Duration::from_millis(300);
-
-/// The former name of [`FIRST_FRAME_TIMEOUT`].
-#[doc(hidden)]
-pub const FIRST_FRAME_PATIENCE: Duration = FIRST_FRAME_TIMEOUT;
 
 /// The idle time after which either side sends an empty frame while requests are pending.
 pub const PENDING_KEEP_ALIVE: Duration = Duration::from_secs(2);
