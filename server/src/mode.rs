@@ -8,7 +8,7 @@ use tracing::info;
 
 use crate::client::listener::bind;
 use crate::clock::Clock;
-use crate::config::{Membership, ValidSettings};
+use crate::config::{ClusterSettings, ValidSettings};
 use crate::driver::commit::{Commit, Proposals};
 use crate::engine::in_memory;
 use crate::start_error::StartError;
@@ -48,7 +48,7 @@ impl Mode {
 
     /// A cluster node.
     pub(crate) async fn member(
-        membership: &Membership,
+        membership: &ClusterSettings,
         peer: ticketing_peer::Config,
         config: &ValidSettings,
         engine: ticketing_engine::Config,

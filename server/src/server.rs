@@ -21,7 +21,7 @@ use crate::admin::{disk_space, pages};
 use crate::client::listener::{self, bind};
 use crate::client::mailbox::Message;
 use crate::clock::Clock;
-use crate::config::{Membership, SecretSource, ValidSettings};
+use crate::config::{ClusterSettings, SecretSource, ValidSettings};
 use crate::credentials::{Credentials, expiry};
 use crate::driver::interceptor::Interceptor;
 use crate::driver::{Driver, Published, QueueWriter};
@@ -351,7 +351,7 @@ impl Instance {
 }
 
 /// Initializes the cluster once all members are running, unless it is already initialized.
-async fn initialize(membership: Membership) {
+async fn initialize(membership: ClusterSettings) {
     let peer = match membership.peer.load().await {
         Ok(peer) => peer,
         Err(error) => return error!(%error, "cluster initialization failed"),

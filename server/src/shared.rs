@@ -12,7 +12,7 @@ use crate::client::mailbox::Message;
 use crate::client::rejection_log::{RejectionKind, RejectionLog};
 use crate::client::revocations::Revocations;
 use crate::clock::Clock;
-use crate::config::{Limits, ValidSettings};
+use crate::config::{ServerLimits, ValidSettings};
 use crate::counters::Counters;
 use crate::credentials::Credentials;
 use crate::handover::{Handover, Senders};
@@ -23,7 +23,7 @@ use crate::status::Status;
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) clock: Clock,
-    pub(crate) limits: Limits,
+    pub(crate) limits: ServerLimits,
     pub(crate) counters: Arc<Counters>,
     pub(crate) credentials: Credentials,
     pub(crate) phase: watch::Sender<Phase>,

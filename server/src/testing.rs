@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::client::mailbox::Message;
 use crate::clock::Clock;
-use crate::config::{Limits, ValidSettings};
+use crate::config::{ServerLimits, ValidSettings};
 use crate::credentials::Credentials;
 use crate::shared::Shared;
 use crate::status::{Leader, Status};
@@ -32,7 +32,10 @@ pub(crate) fn config() -> ValidSettings {
     ValidSettings::default()
 }
 
-pub(crate) fn shared_with(config: &ValidSettings, limits: Limits) -> (Arc<Shared>, mpsc::Receiver<Message>) {
+pub(crate) fn shared_with(
+    config: &ValidSettings,
+    limits: ServerLimits,
+) -> (Arc<Shared>, mpsc::Receiver<Message>) {
     let credentials = Credentials::load_blocking(config).unwrap();
     let status = Status { domain: Some(Domain([7; 16])), node: None, leader: Leader::Local };
     let (shared, inbox) = Shared::new(config, credentials, paused_clock(), status, None);

@@ -2,10 +2,8 @@
 
 /// Capacity limits. An acquire that would exceed one gets [`Busy`](crate::Answer::Busy); existing
 /// locks and waiters are unaffected.
-///
-/// This type is frozen, because the public API of `ticketing-server` exposes it. Add new limits to [`Config`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limits {
+pub struct EngineLimits {
     /// The maximum number of waiters for one key.
     pub waiters_per_key: u32,
     /// The maximum number of waiters across all keys.
@@ -34,13 +32,13 @@ pub struct Limits {
     pub leader_hold_secs: u32,
 }
 
-impl Limits {
+impl EngineLimits {
     /// The maximum number of waiters with the same owner and key. A correct client uses a new owner
     /// for every acquire, so it has only one. The limit keeps lookups by owner short.
     pub const SAME_OWNER: u32 = 64;
 }
 
-impl Default for Limits {
+impl Default for EngineLimits {
     fn default() -> Self {
         Self {
             waiters_per_key: 100_000,
@@ -63,7 +61,7 @@ impl Default for Limits {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Config {
     /// Capacity limits.
-    pub limits: Limits,
+    pub limits: EngineLimits,
     /// The key for the engine's hash tables. It does not affect any output. A random value prevents
     /// hash flooding by clients.
     pub hash_seed: [u64; 2],
@@ -84,7 +82,7 @@ pub struct Config {
 impl Default for Config {
     fn default() -> Self {
         Self {
-            limits: Limits::default(),
+            limits: EngineLimits::default(),
             hash_seed: [0; 2],
             next_token: 1,
             place_grace_secs: 3,

@@ -105,9 +105,10 @@ mod requests;
 mod state;
 mod types;
 
+pub use compat::Limits;
 #[doc(hidden)]
 pub use compat::{Office, Place};
-pub use config::{Config, Limits};
+pub use config::{Config, EngineLimits};
 pub use engine::decider::Decider;
 pub use engine::inspect::{HeldKey, Holding, Waiting};
 pub use engine::{Engine, Stats};

@@ -191,7 +191,7 @@ pub enum Input<'a> {
         /// The lock's name.
         key: &'a [u8],
     },
-    /// Expires the waits and leases that are due, up to [`Limits::timers_per_tick`](crate::Limits).
+    /// Expires the waits and leases that are due, up to [`EngineLimits::timers_per_tick`](crate::EngineLimits).
     Tick,
     /// The batch with this sequence number has been applied.
     ///
@@ -216,7 +216,7 @@ pub enum Input<'a> {
     /// Replicates the queue entries of waiters that can reattach and were already waiting at the
     /// previous `WritePlaces`. If the leader sends this every 50 ms, each entry is replicated
     /// within 100 ms, and waits shorter than 50 ms are never replicated. One input replicates [a
-    /// limited number](crate::Limits::places_at_a_time), oldest first, and the next input
+    /// limited number](crate::EngineLimits::places_at_a_time), oldest first, and the next input
     /// continues; see [`Engine::is_behind_with_places`](crate::Engine::is_behind_with_places).
     WritePlaces,
     /// Replicates the queue entries of all waiters that can reattach, regardless of age.

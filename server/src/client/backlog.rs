@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 
 use crate::client::requests::Outstanding;
 use crate::client::scratch::READ_BYTES;
-use crate::config::Limits;
+use crate::config::ServerLimits;
 use crate::counters::Counters;
 
 /// The unit of accounting. A connection with less does not touch the shared counter.
@@ -40,7 +40,12 @@ impl Backlog {
     }
 
     /// Records what the session holds now, and returns whether it may read more requests.
-    pub(crate) fn update(&mut self, limits: &Limits, outstanding: Outstanding, output_bytes: usize) -> bool {
+    pub(crate) fn update(
+        &mut self,
+        limits: &ServerLimits,
+        outstanding: Outstanding,
+        output_bytes: usize,
+    ) -> bool {
         let requests = outstanding.acquires as usize + outstanding.others as usize;
         let pages = (requests * REQUEST_BYTES + output_bytes) / PAGE;
         let previous = self.pages;

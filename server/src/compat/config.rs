@@ -1,16 +1,18 @@
-//! The predecessor of [`ValidSettings`].
+//! The predecessors of [`ValidSettings`] and its parts.
 
 use std::net::SocketAddr;
 use std::num::NonZeroU16;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use ticketing_cluster::{Slots, Timing};
+
 use super::options::Options;
 use crate::config::environment::Secrets;
 use crate::config::error::ConfigError;
-use crate::config::membership::Membership;
+use crate::config::membership::{ClusterSettings, PeerFiles};
 use crate::config::settings::{LogFormat, LogLevel, Settings};
-use crate::config::valid::{Limits, SecretSource, TlsFiles, ValidSettings};
+use crate::config::valid::{SecretSource, TlsFiles, ValidSettings};
 #[cfg(feature = "full")]
 use crate::{server::Server, start_error::StartError};
 
@@ -51,11 +53,56 @@ pub struct Config {
     pub limits: Limits,
 }
 
+/// This node's position in the cluster, and its peer settings.
+#[derive(Clone, Debug)]
+pub struct Membership {
+    /// The cluster members.
+    pub slots: Slots,
+    /// This node's index in `slots`.
+    pub slot: u8,
+    /// The listen address for peer connections.
+    pub listen: SocketAddr,
+    /// The peer secret and certificates.
+    pub peer: PeerFiles,
+    /// Timeouts derived from the peer round-trip time.
+    pub timing: Timing,
+    /// The directory in which an in-memory node records the clusters that it has joined.
+    pub state_dir: Option<PathBuf>,
+    /// Bytes of the Raft log to retain after a snapshot.
+    pub log_memory: usize,
+    /// Whether this node initializes the cluster once all members are running.
+    pub init: bool,
+    /// With `init`: fencing tokens start above this value.
+    pub token_floor: u64,
+    /// With `init`: seconds before the first grant.
+    pub restart_grace_secs: u8,
+}
+
+/// The resource limits of a server.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// Maximum open connections.
+    pub connections: u32,
+    /// Maximum unauthenticated connections.
+    pub unauthenticated: u32,
+    /// Maximum bytes of unread responses per connection.
+    pub unread_output: usize,
+    /// The limits that the engine enforces. `--max-observers` is its field `observers`, and
+    /// `--max-leader-hold` is `leader_hold_secs`.
+    pub engine: ticketing_engine::Limits,
+}
+
+/// Takes the fields that `Config`, `Limits` and `Membership` share with their successors.
 macro_rules! conversions {
-    ($($name:ident)*) => {
+    ($($name:ident)*; $($limit:ident)*; $($member:ident)*) => {
         impl Config {
             pub(super) fn subset(settings: ValidSettings) -> Self {
-                Self { $($name: settings.$name,)* }
+                let ValidSettings { $($name,)* cluster, limits, .. } = settings;
+                Self {
+                    $($name,)*
+                    cluster: cluster.map(|cluster| Membership { $($member: cluster.$member,)* }),
+                    limits: Limits { $($limit: limits.$limit.into(),)* },
+                }
             }
         }
 
@@ -64,6 +111,9 @@ macro_rules! conversions {
             fn from(config: Config) -> Self {
                 let mut settings = Self::default();
                 $(settings.$name = config.$name;)*
+                $(settings.limits.$limit = config.limits.$limit.into();)*
+                // `ClusterSettings` has no default, so a later field gets its value here.
+                settings.cluster = config.cluster.map(|cluster| ClusterSettings { $($member: cluster.$member,)* });
                 settings
             }
         }
@@ -71,8 +121,10 @@ macro_rules! conversions {
 }
 
 conversions! {
-    listen advertise client_token tls data_dir cluster restart_grace place_grace_secs max_hold_secs
-    admin admin_secret_file log_format log_level threads end_with_stdin limits
+    listen advertise client_token tls data_dir restart_grace place_grace_secs max_hold_secs
+    admin admin_secret_file log_format log_level threads end_with_stdin;
+    connections unauthenticated unread_output engine;
+    slots slot listen peer timing state_dir log_memory init token_floor restart_grace_secs
 }
 
 impl Config {

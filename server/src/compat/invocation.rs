@@ -4,13 +4,17 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
+
+use ticketing_cluster::Slots;
 
 use super::config::Config;
 use super::options::Options;
-use crate::config::command::{AdminArgs, Command, InitSettings, Page};
+use crate::config::command::{AdminArgs, Command, InitParams, Page};
 use crate::config::command_line::{CommandLine, command};
 use crate::config::environment::Secrets;
 use crate::config::error::ConfigError;
+use crate::config::membership::PeerFiles;
 use crate::config::page::settings_page;
 use crate::config::paths::Resolved;
 use crate::config::resources::Resources;
@@ -68,6 +72,23 @@ pub enum Operation {
         /// The directory for the peer secret and logs.
         dir: Option<PathBuf>,
     },
+}
+
+/// The parameters of `init`.
+#[derive(Debug)]
+pub struct InitSettings {
+    /// The cluster members.
+    pub slots: Slots,
+    /// The peer credentials.
+    pub peer: PeerFiles,
+    /// Whether the cluster replaces one that has permanently lost its quorum.
+    pub new_identity: bool,
+    /// Fencing tokens start above this value.
+    pub token_floor: u64,
+    /// Seconds before the first grant.
+    pub restart_grace_secs: u8,
+    /// How long to wait for the nodes.
+    pub wait: Duration,
 }
 
 /// The admin endpoints that a subcommand connects to.
@@ -150,8 +171,17 @@ pub fn invocation_with_sources() -> Result<(Invocation, Sources), ConfigError> {
             return Ok((Invocation::Print(settings_page()), sources));
         }
         Some(Command::Init(args)) => {
-            sources.forces_init = args.force;
-            Operation::Init(Box::new(args.read(line.config.as_deref())?))
+            let InitParams { slots, peer, new_identity, force, token_floor, restart_grace_secs, wait } =
+                args.read(line.config.as_deref())?;
+            sources.forces_init = force;
+            Operation::Init(Box::new(InitSettings {
+                slots,
+                peer,
+                new_identity,
+                token_floor,
+                restart_grace_secs,
+                wait,
+            }))
         }
         Some(Command::Status { admin, json }) => Operation::Status { admin: addresses(admin), json },
         Some(Command::Replace { slot, admin }) => Operation::Replace { slot, admin: addresses(admin) },

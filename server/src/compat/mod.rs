@@ -26,13 +26,15 @@ pub(crate) mod in_root {
 
 /// Re-exported by `config`.
 pub(crate) mod in_config {
-    pub use super::config::Config;
+    pub use super::config::{Config, Limits, Membership};
     pub use super::invocation::{
-        AdminAddress, Invocation, Operation, Sources, invocation, invocation_with_sources,
+        AdminAddress, InitSettings, Invocation, Operation, Sources, invocation, invocation_with_sources,
     };
     pub use super::options::Options;
     #[doc(hidden)]
-    pub use crate::config::{command::InitSettings as Founding, valid::SecretSource as TokenSource};
+    pub use {
+        super::invocation::InitSettings as Founding, crate::config::valid::SecretSource as TokenSource,
+    };
 
     /// The previous name of `TICKETING_CLIENT_SECRET`, which still works.
     #[doc(hidden)]

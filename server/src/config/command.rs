@@ -127,7 +127,7 @@ pub(crate) struct InitArgs {
     /// With --new-identity: abandon a cluster whose lost majority is unreachable. Surviving nodes
     /// quarantine their data, and all locks are lost
     #[arg(long, requires = "new_identity")]
-    pub(crate) force: bool,
+    force: bool,
     /// Start fencing tokens above this value, if the wall clock yields a lower one [default: 0]
     #[arg(long, env = "TICKETING_TOKEN_FLOOR", value_name = "TOKEN")]
     token_floor: Option<u64>,
@@ -163,24 +163,26 @@ fn member_name(text: &str) -> Result<String, BadSlots> {
 
 /// The parameters of `init`.
 #[derive(Debug)]
-pub struct InitSettings {
+pub(crate) struct InitParams {
     /// The cluster members.
-    pub slots: Slots,
+    pub(crate) slots: Slots,
     /// The peer credentials.
-    pub peer: PeerFiles,
+    pub(crate) peer: PeerFiles,
     /// Whether the cluster replaces one that has permanently lost its quorum.
-    pub new_identity: bool,
+    pub(crate) new_identity: bool,
+    /// With `new_identity`: whether to proceed although a majority of the old members is unreachable.
+    pub(crate) force: bool,
     /// Fencing tokens start above this value.
-    pub token_floor: u64,
+    pub(crate) token_floor: u64,
     /// Seconds before the first grant.
-    pub restart_grace_secs: u8,
+    pub(crate) restart_grace_secs: u8,
     /// How long to wait for the nodes.
-    pub wait: Duration,
+    pub(crate) wait: Duration,
 }
 
 impl InitArgs {
     /// Adds the environment and the config file: its own `--config`, or else the one before the subcommand.
-    pub(crate) fn read(self, outer_config: Option<&Path>) -> Result<InitSettings, ConfigError> {
+    pub(crate) fn read(self, outer_config: Option<&Path>) -> Result<InitParams, ConfigError> {
         let path = self.config.as_deref().or(outer_config);
         let file = path.map(Settings::read).transpose()?.unwrap_or_default();
         // This command opens no directory, so their paths need not be valid from here.
@@ -190,7 +192,7 @@ impl InitArgs {
     }
 
     /// Flags take precedence over the settings in `file`.
-    pub(super) fn validate(self, file: Settings, secrets: Secrets) -> Result<InitSettings, ConfigError> {
+    pub(super) fn validate(self, file: Settings, secrets: Secrets) -> Result<InitParams, ConfigError> {
         let given = Settings {
             // This command accepts the same settings as a node that is started with `--init`.
             init: Some(true),
@@ -205,10 +207,11 @@ impl InitArgs {
         };
         let mut settings = given.or(file);
         let slots = settings.cluster.take().ok_or(ConfigError::Needs("init", "--cluster, or --config"))?;
-        Ok(InitSettings {
+        Ok(InitParams {
             slots: slots.parse()?,
             peer: PeerFiles::select(&settings, secrets.peer_secret)?,
             new_identity: self.new_identity,
+            force: self.force,
             token_floor: settings.token_floor.unwrap_or_default(),
             restart_grace_secs: restart_grace(&mut settings)?,
             wait: Duration::from_secs(self.wait.into()),

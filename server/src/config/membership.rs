@@ -15,27 +15,27 @@ use crate::files::{ReadFailure, read_with_timeout};
 
 /// This node's position in the cluster, and its peer settings.
 #[derive(Clone, Debug)]
-pub struct Membership {
+pub(crate) struct ClusterSettings {
     /// The cluster members.
-    pub slots: Slots,
+    pub(crate) slots: Slots,
     /// This node's index in `slots`.
-    pub slot: u8,
+    pub(crate) slot: u8,
     /// The listen address for peer connections.
-    pub listen: SocketAddr,
+    pub(crate) listen: SocketAddr,
     /// The peer secret and certificates.
-    pub peer: PeerFiles,
+    pub(crate) peer: PeerFiles,
     /// Timeouts derived from the peer round-trip time.
-    pub timing: Timing,
+    pub(crate) timing: Timing,
     /// The directory in which an in-memory node records the clusters that it has joined.
-    pub state_dir: Option<PathBuf>,
+    pub(crate) state_dir: Option<PathBuf>,
     /// Bytes of the Raft log to retain after a snapshot.
-    pub log_memory: usize,
+    pub(crate) log_memory: usize,
     /// Whether this node initializes the cluster once all members are running.
-    pub init: bool,
+    pub(crate) init: bool,
     /// With `init`: fencing tokens start above this value.
-    pub token_floor: u64,
+    pub(crate) token_floor: u64,
     /// With `init`: seconds before the first grant.
-    pub restart_grace_secs: u8,
+    pub(crate) restart_grace_secs: u8,
 }
 
 /// The sources of the peer secret and certificates.
@@ -75,7 +75,7 @@ pub enum PeerConfigError {
     Unread(#[from] ReadFailure),
 }
 
-impl Membership {
+impl ClusterSettings {
     /// Returns `None` for a standalone server. Defaults `settings.listen` to this member's client address.
     pub(super) fn new(settings: &mut Settings, secret: Option<Vec<u8>>) -> Result<Option<Self>, ConfigError> {
         let Some(slots) = &settings.cluster else {

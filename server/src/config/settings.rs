@@ -251,7 +251,7 @@ impl Settings {
     /// The default values.
     #[must_use]
     pub fn defaults() -> Self {
-        let engine = ticketing_engine::Limits::default();
+        let engine = ticketing_engine::EngineLimits::default();
         Self {
             listen: Some(SocketAddr::from(([127, 0, 0, 1], ticketing_protocol::limits::DEFAULT_PORT))),
             insecure_no_auth: Some(false),

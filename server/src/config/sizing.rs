@@ -237,7 +237,7 @@ mod tests {
         let mut previous = [1; 7];
         for mib in [0, 64, 128, 256, 1024, 4096, 8192] {
             let ValidSettings { limits, cluster, .. } = fitted(&node(), None, Some(mib * MIB));
-            let ticketing_engine::Limits { held, waiters, waiters_per_key, places, tombstones, .. } =
+            let ticketing_engine::EngineLimits { held, waiters, waiters_per_key, places, tombstones, .. } =
                 limits.engine;
             let log = u32::try_from(cluster.unwrap().log_memory).unwrap();
             let current = [limits.connections, held, waiters, waiters_per_key, places, tombstones, log];

@@ -30,7 +30,7 @@ fn defaults_serve_loopback_only() {
     assert!(matches!(config.client_token, SecretSource::None) && config.tls.is_none());
     assert_eq!((config.limits.connections, config.limits.unauthenticated), (10_000, 1_024));
     assert_eq!(config.limits.unread_output, 1 << 20);
-    assert_eq!(config.limits.engine, ticketing_engine::Limits::default());
+    assert_eq!(config.limits.engine, ticketing_engine::EngineLimits::default());
 }
 
 #[test]

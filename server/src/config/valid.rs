@@ -10,7 +10,7 @@ use ticketing_cluster::{LOG_MEMORY, is_address};
 use super::client_secrets::ClientSecrets;
 use super::environment::{Secrets, client_secret_variable};
 use super::error::{ConfigError, MAX_PLACE_GRACE_SECS, MAX_THREADS};
-use super::membership::Membership;
+use super::membership::ClusterSettings;
 use super::settings::{LogFormat, LogLevel, Settings};
 
 /// Concurrent connections to the admin address.
@@ -33,7 +33,7 @@ pub struct ValidSettings {
     /// The data directory; `None` keeps all state in memory.
     pub(crate) data_dir: Option<PathBuf>,
     /// The cluster settings; `None` for a standalone server.
-    pub(crate) cluster: Option<Membership>,
+    pub(crate) cluster: Option<ClusterSettings>,
     /// The delay between startup and the first grant.
     pub(crate) restart_grace: Duration,
     /// Seconds that a queue position survives its connection.
@@ -53,7 +53,7 @@ pub struct ValidSettings {
     /// Whether the process exits when its standard input closes.
     pub(crate) end_with_stdin: bool,
     /// The resource limits.
-    pub(crate) limits: Limits,
+    pub(crate) limits: ServerLimits,
 }
 
 /// The source of the client secret.
@@ -77,25 +77,24 @@ pub struct TlsFiles {
 }
 
 /// The resource limits of a server.
-// Frozen, like `Membership`: a new setting becomes a field of `ValidSettings`.
 #[derive(Clone, Copy, Debug)]
-pub struct Limits {
+pub(crate) struct ServerLimits {
     /// Maximum open connections.
-    pub connections: u32,
+    pub(crate) connections: u32,
     /// Maximum unauthenticated connections.
-    pub unauthenticated: u32,
+    pub(crate) unauthenticated: u32,
     /// Maximum bytes of unread responses per connection.
-    pub unread_output: usize,
+    pub(crate) unread_output: usize,
     /// The limits that the engine enforces. `--max-observers` is its field `observers`, and
     /// `--max-leader-hold` is `leader_hold_secs`.
-    pub engine: ticketing_engine::Limits,
+    pub(crate) engine: ticketing_engine::EngineLimits,
 }
 
-impl Limits {
+impl ServerLimits {
     /// Bytes of the Raft log to retain after a snapshot: in proportion to the maximum size of the lock
     /// table, up to [`LOG_MEMORY`].
     pub(crate) fn log_memory(&self) -> usize {
-        let default = u64::from(ticketing_engine::Limits::default().held);
+        let default = u64::from(ticketing_engine::EngineLimits::default().held);
         let bytes = LOG_MEMORY as u64 * u64::from(self.engine.held) / default;
         usize::try_from(bytes).unwrap_or(LOG_MEMORY).clamp(MIN_LOG_MEMORY, LOG_MEMORY)
     }
@@ -114,7 +113,7 @@ impl Settings {
     /// # Errors
     /// [`ConfigError`] names the invalid setting and the fix.
     pub fn validate(mut self, secrets: Secrets) -> Result<ValidSettings, ConfigError> {
-        let membership = Membership::new(&mut self, secrets.peer_secret)?;
+        let membership = ClusterSettings::new(&mut self, secrets.peer_secret)?;
         let explicit_max_hold = self.max_hold;
         // Exhaustive, so that a forgotten setting does not compile.
         #[rustfmt::skip]
@@ -123,18 +122,18 @@ impl Settings {
             place_grace, max_hold, admin, admin_allow_remote, admin_secret_file, log_format, log_level, threads, end_with_stdin,
             max_connections, max_unauthenticated, max_in_flight, max_waiters_per_key, max_waiters, max_places,
             max_held, max_tombstones, max_unread_output, max_leader_hold, max_observers,
-            // Handled by `Membership`.
+            // Handled by `ClusterSettings`.
             cluster: _, slot: _, peer_listen: _, peer_secret_file: _, peer_tls_cert: _, peer_tls_key: _,
             peer_tls_ca: _, peer_round_trip: _, state_dir: _, init: _, token_floor: _, log_memory: _,
         } = self.or(Self::defaults());
 
         let at_least_one =
             |name, value: Option<u32>| value.filter(|&value| value > 0).ok_or(ConfigError::Zero(name));
-        let limits = Limits {
+        let limits = ServerLimits {
             connections: at_least_one("max-connections", max_connections)?,
             unauthenticated: at_least_one("max-unauthenticated", max_unauthenticated)?,
             unread_output: at_least_one("max-unread-output", max_unread_output)? as usize,
-            engine: ticketing_engine::Limits {
+            engine: ticketing_engine::EngineLimits {
                 in_flight_per_connection: at_least_one("max-in-flight", max_in_flight)?,
                 waiters_per_key: at_least_one("max-waiters-per-key", max_waiters_per_key)?,
                 waiters: at_least_one("max-waiters", max_waiters)?,
@@ -147,7 +146,7 @@ impl Settings {
                     // An operator who has bounded all holds does not expect an exception.
                     secs => secs.or(explicit_max_hold).unwrap_or(u32::MAX),
                 },
-                ..ticketing_engine::Limits::default()
+                ..ticketing_engine::EngineLimits::default()
             },
         };
 
@@ -167,7 +166,7 @@ impl Settings {
         Ok(ValidSettings {
             listen,
             // All nodes must identify a member by its address in the member list.
-            advertise: match membership.as_ref().and_then(Membership::client_address) {
+            advertise: match membership.as_ref().and_then(ClusterSettings::client_address) {
                 Some(address) => Some(address),
                 None => advertise.map(advertised).transpose()?,
             },

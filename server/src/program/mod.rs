@@ -41,10 +41,7 @@ pub fn main() -> ExitCode {
 
 fn run_command(command: Command, file: Option<&Path>) -> Result<ExitCode, ConfigError> {
     Ok(match command {
-        Command::Init(args) => {
-            let force = args.force;
-            operate(operate::init(args.read(file)?, force))
-        }
+        Command::Init(args) => operate(operate::init(args.read(file)?)),
         Command::Status { admin, json } => operate(operate::status(&admin, json)),
         Command::Replace { slot, admin } => operate(operate::replace(&admin, &slot)),
         Command::Transfer { to, admin, json } => operate(operate::transfer(&admin, to, json)),

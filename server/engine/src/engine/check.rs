@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::config::Limits;
+use crate::config::EngineLimits;
 use crate::engine::{Engine, Mode};
 use crate::invariant::ensure;
 use crate::state::connections::ConnState;
@@ -97,9 +97,10 @@ impl Engine {
                 ensure(is_here, "a waiter's position matches its queue entry")?;
                 let has_tombstone = self.tombstones.contains(waiter.owner, &lock.key);
                 ensure(!has_tombstone, "no waiter has a tombstone")?;
-                let same = self.waiters.of_owner(waiter.owner, id).take(Limits::SAME_OWNER as usize + 1);
+                let same =
+                    self.waiters.of_owner(waiter.owner, id).take(EngineLimits::SAME_OWNER as usize + 1);
                 ensure(
-                    same.count() <= Limits::SAME_OWNER as usize,
+                    same.count() <= EngineLimits::SAME_OWNER as usize,
                     "waiters per owner are within the limit",
                 )?;
             }

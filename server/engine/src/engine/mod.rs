@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ticketing_timers::Timers;
 
 use crate::collections::hash::Seed;
-use crate::config::{Config, Limits};
+use crate::config::{Config, EngineLimits};
 use crate::replication::pipeline::{Batch, Pipeline, if_rejected, if_unknown};
 use crate::state::connections::Connections;
 use crate::state::grant::GrantId;
@@ -41,7 +41,7 @@ pub(crate) enum Mode {
 pub struct Stats {
     /// Keys that are held now.
     pub held: u64,
-    /// Exclusive grants and shares that are held now. [`Limits::held`] bounds this number.
+    /// Exclusive grants and shares that are held now. [`EngineLimits::held`] bounds this number.
     pub holders: u64,
     /// Shares that are held now.
     pub shares: u64,
@@ -115,7 +115,7 @@ impl Stats {
 /// that commits while the batch is open, and one per waiter that is admitted to a shared key.
 #[derive(Debug)]
 pub struct Engine {
-    pub(crate) limits: Limits,
+    pub(crate) limits: EngineLimits,
     pub(crate) seed: Seed,
     pub(crate) mode: Mode,
     pub(crate) locks: Locks,
@@ -262,7 +262,7 @@ impl Engine {
     }
 
     /// Returns when the next [`Input::Tick`] is due, or `None` if no timer is set. It is already due
-    /// if the last input reached [`Limits::wakeups_per_input`].
+    /// if the last input reached [`EngineLimits::wakeups_per_input`].
     #[must_use]
     pub fn next_deadline(&self) -> Option<Nanos> {
         earliest(self.next_timer(), self.has_backlog().then_some(self.backlog_at))

@@ -1,7 +1,7 @@
 //! Request handling. Requests are evaluated against the speculative state, in which everything
 //! proposed so far has been applied.
 
-use crate::config::Limits;
+use crate::config::EngineLimits;
 use crate::engine::{Engine, Mode};
 use crate::replication::pipeline::CommitDependency;
 use crate::requests::admission::Admitted;
@@ -117,7 +117,7 @@ impl Engine {
         self.is_out_of_tokens()
             || of_key >= self.limits.waiters_per_key
             || self.waiters.len() >= self.limits.waiters as usize
-            || self.waiters.of_owner(owner, lock).nth(Limits::SAME_OWNER as usize - 1).is_some()
+            || self.waiters.of_owner(owner, lock).nth(EngineLimits::SAME_OWNER as usize - 1).is_some()
     }
 
     /// Appends a waiter to a key's queue and returns its ID.

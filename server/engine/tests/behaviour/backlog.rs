@@ -2,7 +2,7 @@
 //! small enough to replicate, and every client must get exactly one correct response.
 
 use ticketing_engine::{
-    Answer, Batch, Config, ConnId, Engine, Input, Limits, Request, SECOND, Table, record,
+    Answer, Batch, Config, ConnId, Engine, EngineLimits, Input, Request, SECOND, Table, record,
 };
 
 /// A peer message is limited to 16 MiB.
@@ -19,8 +19,11 @@ fn key(number: u64) -> Vec<u8> {
 
 /// Returns an engine with many grants, none of which is in the log yet.
 fn with_backlog() -> Engine {
-    let limits =
-        Limits { in_flight_per_connection: u32::MAX, timers_per_tick: u32::MAX, ..Limits::default() };
+    let limits = EngineLimits {
+        in_flight_per_connection: u32::MAX,
+        timers_per_tick: u32::MAX,
+        ..EngineLimits::default()
+    };
     let mut engine = Engine::new(Config { limits, ..Config::default() });
     for owner in 0..LOCKS {
         let key = key(owner);

@@ -1,6 +1,8 @@
 //! A fixture that drives an engine or a model in scripted tests.
 
-use ticketing_engine::{Config, ConnId, Effect, Input, Limits, Nanos, Request, SECOND, Seq, Table, record};
+use ticketing_engine::{
+    Config, ConnId, Effect, EngineLimits, Input, Nanos, Request, SECOND, Seq, Table, record,
+};
 
 use crate::model::Key;
 use crate::model_table::ModelTable;
@@ -31,7 +33,7 @@ pub(crate) struct Fixture<M> {
 
 /// Returns a configuration with limits that no scenario reaches.
 pub(crate) fn high_limits() -> Config {
-    let limits = Limits {
+    let limits = EngineLimits {
         waiters_per_key: 1_000,
         waiters: 1_000,
         held: 1_000,

@@ -5,7 +5,7 @@
 //! a second.
 
 use ticketing_engine::{
-    Answer, Config, ConnId, Effect, Engine, Input, Limits, Nanos, Request, SECOND, Table, record,
+    Answer, Config, ConnId, Effect, Engine, EngineLimits, Input, Nanos, Request, SECOND, Table, record,
 };
 
 const KEY: &[u8] = b"seat:1";
@@ -22,11 +22,11 @@ struct Server {
 
 impl Server {
     fn new() -> Self {
-        let limits = Limits {
+        let limits = EngineLimits {
             waiters_per_key: 200_000,
             in_flight_per_connection: 2_000_000,
             tombstones: 500_000,
-            ..Limits::default()
+            ..EngineLimits::default()
         };
         Self { engine: Engine::new(Config { limits, hash_seed: [3, 4], ..Config::default() }), now: SECOND }
     }
@@ -148,7 +148,7 @@ fn all_waiters_time_out() {
     // The holder's lease equals the waits, and would otherwise expire first.
     server.release(1, KEY);
     server.settle(|_, _| {});
-    let per_tick = u64::from(Limits::default().timers_per_tick);
+    let per_tick = u64::from(EngineLimits::default().timers_per_tick);
     let left = WAITERS - 1;
     server.now += u64::from(LONG_SECS) * SECOND;
     let mut next = 2;
@@ -296,7 +296,7 @@ fn mass_expiry_is_spread_over_bounded_ticks() {
         server.acquire(ConnId(2), &key_number(number), 2, 60, 10);
     }
     server.settle(|_, _| {});
-    let per_tick = u64::from(Limits::default().timers_per_tick);
+    let per_tick = u64::from(EngineLimits::default().timers_per_tick);
 
     for storm in [1, 2] {
         server.now += 10 * SECOND;

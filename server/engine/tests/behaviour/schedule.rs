@@ -7,7 +7,7 @@ use std::fmt;
 use std::ops::Range;
 
 use proptest::prelude::*;
-use ticketing_engine::{Config, Input, Limits, Seq};
+use ticketing_engine::{Config, EngineLimits, Input, Seq};
 
 use crate::cluster::NODES;
 use crate::fixture::VALUES;
@@ -223,8 +223,12 @@ pub(crate) fn with_long_queues() -> impl Strategy<Value = Schedule> {
         1 => Just(Step::WriteAllPlaces),
     ];
     let config = config().prop_map(|config| {
-        let limits =
-            Limits { in_flight_per_connection: 1_000, waiters_per_key: 700, waiters: 900, ..config.limits };
+        let limits = EngineLimits {
+            in_flight_per_connection: 1_000,
+            waiters_per_key: 700,
+            waiters: 900,
+            ..config.limits
+        };
         Config { limits, ..config }
     });
     let steps = prop::collection::vec(step, 1..30);
@@ -244,7 +248,7 @@ fn schedule(steps: impl Strategy<Value = Vec<Step>>) -> impl Strategy<Value = Sc
 pub(crate) const ALL_AT_ONCE: u32 = 2_000;
 
 fn config() -> impl Strategy<Value = Config> {
-    let high_limits = Just(Limits {
+    let high_limits = Just(EngineLimits {
         waiters_per_key: 100,
         waiters: 100,
         held: 100,
@@ -265,7 +269,7 @@ fn config() -> impl Strategy<Value = Config> {
             places_at_a_time,
             (observers, wakeups_per_input),
         )| {
-            Limits {
+            EngineLimits {
                 waiters_per_key,
                 waiters,
                 held,
@@ -286,7 +290,7 @@ fn config() -> impl Strategy<Value = Config> {
     let max_holds = (max_hold_secs, prop_oneof![Just(u32::MAX), 1u32..8]);
     (prop_oneof![high_limits, tight], tokens, any::<[u64; 2]>(), 0u8..4, max_holds).prop_map(
         |(limits, next_token, hash_seed, place_grace_secs, (max_hold_secs, leader_hold_secs))| Config {
-            limits: Limits { leader_hold_secs, ..limits },
+            limits: EngineLimits { leader_hold_secs, ..limits },
             hash_seed,
             next_token,
             place_grace_secs,

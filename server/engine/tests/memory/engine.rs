@@ -1,6 +1,6 @@
 //! Heap usage of the engine.
 
-use ticketing_engine::{Batch, Config, ConnId, Engine, Input, Limits, Nanos, Request, SECOND};
+use ticketing_engine::{Batch, Config, ConnId, Engine, EngineLimits, Input, Nanos, Request, SECOND};
 
 use crate::{ALLOCATED, exclusive};
 
@@ -18,7 +18,7 @@ struct Server {
 
 impl Server {
     fn new() -> Self {
-        let limits = Limits { in_flight_per_connection: 1_000_000, ..Limits::default() };
+        let limits = EngineLimits { in_flight_per_connection: 1_000_000, ..EngineLimits::default() };
         let config = Config { limits, place_grace_secs: 3, extended_records: true, ..Config::default() };
         Self { engine: Engine::new(config), now: SECOND }
     }

@@ -14,7 +14,7 @@ use crate::client::input::FLOOD_PAUSE;
 use crate::client::mailbox::UndeliveredGrant;
 use crate::client::requests::Requests;
 use crate::client::scratch::READ_BYTES;
-use crate::config::Limits;
+use crate::config::ServerLimits;
 use crate::status::Leader;
 use crate::testing::{acquire, config, key, release, request, response, shared_with};
 
@@ -36,7 +36,7 @@ impl Fixture {
     }
 
     /// `room` is the capacity of the stream between the session and the client.
-    fn with(room: usize, extension: Extensions, change: impl Fn(&mut Limits)) -> Self {
+    fn with(room: usize, extension: Extensions, change: impl Fn(&mut ServerLimits)) -> Self {
         let config = config();
         let mut limits = config.limits;
         change(&mut limits);

@@ -9,7 +9,7 @@ use serde_json::Value;
 use ticketing_admin_client::AdminClient;
 use ticketing_cluster::Init;
 
-use crate::config::command::{AdminArgs, InitSettings};
+use crate::config::command::{AdminArgs, InitParams};
 
 /// Explains the restart grace period of a new cluster, and how to shorten it.
 fn grace_notice(secs: u8) -> String {
@@ -22,8 +22,9 @@ fn grace_notice(secs: u8) -> String {
     }
 }
 
-pub(super) async fn init(settings: InitSettings, force: bool) -> Result<String, String> {
-    let InitSettings { slots, peer: files, new_identity, token_floor, restart_grace_secs, wait } = settings;
+pub(super) async fn init(settings: InitParams) -> Result<String, String> {
+    let InitParams { slots, peer: files, new_identity, force, token_floor, restart_grace_secs, wait } =
+        settings;
     let peer = files.load().await.map_err(|error| error.to_string())?;
     if let Some(problem) = files.foreign(&peer) {
         // A failure to write to standard error cannot be reported.

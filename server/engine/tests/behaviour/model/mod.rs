@@ -17,7 +17,7 @@ mod restore;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ticketing_engine::{Answer, Config, ConnId, Effect, Input, Limits, Nanos, SECOND, Seq, Share};
+use ticketing_engine::{Answer, Config, ConnId, Effect, EngineLimits, Input, Nanos, SECOND, Seq, Share};
 
 pub(crate) use self::pipeline::Response;
 use self::pipeline::{Pipeline, SendWhen};
@@ -128,7 +128,7 @@ struct Observer {
 
 #[derive(Debug)]
 pub(crate) struct Model {
-    limits: Limits,
+    limits: EngineLimits,
     /// `None` once all tokens are exhausted.
     next_token: Option<u64>,
     /// By token.
@@ -356,7 +356,7 @@ impl Model {
                     && within(self.waiters.len(), limits.waiters)
                     && within(
                         self.queue(key).filter(|waiter| waiter.owner == owner).count(),
-                        Limits::SAME_OWNER,
+                        EngineLimits::SAME_OWNER,
                     ))
     }
 

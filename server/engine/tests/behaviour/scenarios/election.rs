@@ -1,6 +1,6 @@
 //! Declared values and observers.
 
-use ticketing_engine::{Config, ConnId, Effect, Input, Limits, Request, SECOND};
+use ticketing_engine::{Config, ConnId, Effect, EngineLimits, Input, Request, SECOND};
 
 use crate::fixture::{Fixture, K, LEASE_SECS, NOTHING, OTHER, VALUES, high_limits};
 use crate::state_machine::StateMachine;
@@ -129,7 +129,7 @@ pub(crate) fn observation_waits_for_a_commit<M: StateMachine>() {
 }
 
 fn observers_are_bounded<M: StateMachine>() {
-    let limits = Limits { observers: 3, in_flight_per_connection: 2, ..high_limits().limits };
+    let limits = EngineLimits { observers: 3, in_flight_per_connection: 2, ..high_limits().limits };
     let mut fixture = Fixture::<M>::new(&Config { limits, ..high_limits() });
     for (conn, id) in [(1, 1), (1, 1), (1, 2), (1, 3), (2, 4), (2, 5)] {
         fixture.observe(conn, K, id, 0, 60);
@@ -161,7 +161,7 @@ fn observers_end_with_their_connection_or_leader<M: StateMachine>() {
 
 /// The client retries this response, but not `Busy`, so it takes precedence over a limit.
 fn only_a_serving_leader_lets_observers_wait<M: StateMachine>() {
-    let limits = Limits { observers: 0, ..high_limits().limits };
+    let limits = EngineLimits { observers: 0, ..high_limits().limits };
     for (end, read) in [
         (Input::Drain, "c9: observed k for 8: 0 \"\", 0 hold, 0 wait"),
         (Input::Retire, "c9: not leader of k for 8"),
@@ -176,7 +176,7 @@ fn only_a_serving_leader_lets_observers_wait<M: StateMachine>() {
 }
 
 fn notifications_are_bounded_per_input<M: StateMachine>() {
-    let limits = Limits { wakeups_per_input: 2, ..high_limits().limits };
+    let limits = EngineLimits { wakeups_per_input: 2, ..high_limits().limits };
     let mut fixture = elected::<M>(&Config { limits, ..high_limits() });
     (5..=8).for_each(|id| fixture.observe(9, K, id, 1, 60));
     fixture.release(1, K, 1);
@@ -189,7 +189,7 @@ fn notifications_are_bounded_per_input<M: StateMachine>() {
 }
 
 fn leader_has_its_own_maximum_hold<M: StateMachine>() {
-    let limits = Limits { leader_hold_secs: 50, ..high_limits().limits };
+    let limits = EngineLimits { leader_hold_secs: 50, ..high_limits().limits };
     let mut fixture = elected::<M>(&Config { limits, max_hold_secs: 20, ..high_limits() });
     fixture.acquire(3, OTHER, 3, 0);
     fixture.settle();

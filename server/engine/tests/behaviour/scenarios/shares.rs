@@ -1,6 +1,6 @@
 //! Shared locks and semaphores.
 
-use ticketing_engine::{Config, ConnId, Effect, Input, Limits, Request, SECOND};
+use ticketing_engine::{Config, ConnId, Effect, EngineLimits, Input, Request, SECOND};
 
 use crate::fixture::{Fixture, K, LEASE_SECS, NOTHING, OTHER, high_limits};
 use crate::state_machine::StateMachine;
@@ -203,7 +203,7 @@ fn unsent_share_is_revoked_unless_verified<M: StateMachine>() {
 }
 
 fn admission_is_bounded_per_input<M: StateMachine>() {
-    let limits = Limits { wakeups_per_input: 2, ..high_limits().limits };
+    let limits = EngineLimits { wakeups_per_input: 2, ..high_limits().limits };
     let mut fixture = Fixture::<M>::new(&Config { limits, ..high_limits() });
     fixture.acquire(1, K, 1, 0);
     (2..=7).for_each(|id| fixture.acquire_with_limit(id, K, id, READER, 30));
@@ -249,7 +249,7 @@ fn invalid_shared_acquires_change_nothing<M: StateMachine>() {
 }
 
 fn shares_count_toward_the_held_limit<M: StateMachine>() {
-    let limits = Limits { held: 2, ..high_limits().limits };
+    let limits = EngineLimits { held: 2, ..high_limits().limits };
     let mut fixture = full_semaphore::<M>(&Config { limits, ..high_limits() });
     fixture.acquire(3, OTHER, 3, 30);
     fixture.acquire_with_limit(4, K, 4, 2, 30);
