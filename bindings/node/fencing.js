@@ -34,6 +34,7 @@
 
 const { Check, schema } = require('./lib/fencing/check.js');
 const errors = require('./lib/fencing/errors.js');
+const { failKnexTransaction } = require('./lib/fencing/knex.js');
 const { hasOrmTransaction, inSqliteTransactionFunction } = require('./lib/fencing/owners.js');
 
 const { FencingError } = errors;
@@ -55,7 +56,8 @@ const ABORT = "DO $$ BEGIN RAISE 'ticketing: transaction rejected by the fence';
  * `NoTransaction` if no transaction is open. Driver errors, such as a deadlock, propagate unchanged.
  *
  * Set `managed` if a query builder or an ORM owns the transaction. A rejection then aborts it instead: every later
- * statement fails until the owner rolls back, fully or to a savepoint. It is the default with Sequelize.
+ * statement fails until the owner rolls back, fully or to a savepoint. It is the default with Sequelize. Without it,
+ * the later statements of a Knex transaction fail too.
  *
  * @param {PgClient} client
  * @param {Claims} ticket
@@ -65,7 +67,11 @@ async function guardPg(client, ticket, options = {}) {
   /** @param {FenceStatement} statement */
   const execute = async ({ sql, values }) => (await client.query({ text: sql, values, rowMode: 'array' })).rows[0];
   const managed = options.managed ?? hasOrmTransaction(client);
-  const reject = () => (managed ? client.query(ABORT).catch(() => {}) : client.query('ROLLBACK'));
+  const reject = (/** @type {Error} */ error) => {
+    if (managed) return client.query(ABORT).catch(() => {});
+    failKnexTransaction(client, 'query', error);
+    return client.query('ROLLBACK');
+  };
   await run(new Check('postgresql', '$1', ticket, options), execute, reject);
 }
 
@@ -91,7 +97,8 @@ async function guardMysql(connection, ticket, options = {}) {
     return returnsRow ? result[0] : (result.serverStatus & IN_TRANSACTION) !== 0;
   };
   const managed = options.managed ?? hasOrmTransaction(connection);
-  const reject = async () => {
+  const reject = async (/** @type {Error} */ error) => {
+    if (!managed) failKnexTransaction(Reflect.get(promised, 'connection') ?? connection, 'query', error);
     // Without an open transaction, there is no owner to end the read-only one.
     const hasOwner = managed && ((await promised.query('DO 0'))[0].serverStatus & IN_TRANSACTION) !== 0;
     await promised.query('ROLLBACK');
@@ -124,6 +131,8 @@ function guardSqlite(database, ticket, options = {}) {
   } catch (error) {
     if (error instanceof FencingError && database.inTransaction) {
       const managed = options.managed ?? inSqliteTransactionFunction();
+      // SQLite rejects COMMIT and ROLLBACK outside a transaction, which would hide the rejection.
+      if (!managed) failKnexTransaction(database, 'prepare', error, () => database.inTransaction || database.exec('BEGIN'));
       if (!(managed && preventCommit(database)) && database.inTransaction) database.exec('ROLLBACK');
     }
     throw error;
@@ -151,7 +160,7 @@ function preventCommit(database) {
 /**
  * @param {Check} check
  * @param {(statement: FenceStatement) => Promise<FenceResult>} execute
- * @param {() => Promise<unknown>} rollback
+ * @param {(rejection: Error) => Promise<unknown>} rollback
  */
 async function run(check, execute, rollback) {
   try {
@@ -164,7 +173,7 @@ async function run(check, execute, rollback) {
     }
   } catch (error) {
     // The caller handles driver errors, such as a deadlock or a lost connection.
-    if (error instanceof FencingError) await rollback();
+    if (error instanceof FencingError) await rollback(error);
     throw error;
   }
 }

@@ -14,7 +14,8 @@
  * `NoTransaction` if no transaction is open. Driver errors, such as a deadlock, propagate unchanged.
  *
  * Set `managed` if a query builder or an ORM owns the transaction. A rejection then aborts it instead: every later
- * statement fails until the owner rolls back, fully or to a savepoint. It is the default with Sequelize.
+ * statement fails until the owner rolls back, fully or to a savepoint. It is the default with Sequelize. Without it,
+ * the later statements of a Knex transaction fail too.
  */
 export function guardPg(client: PgClient, ticket: Claims, options?: FenceOptions & {
     managed?: boolean | undefined;

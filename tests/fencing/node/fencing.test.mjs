@@ -12,7 +12,7 @@ import { fileURLToPath } from 'node:url';
 import mysqlWithCallbacks from 'mysql2';
 import pg from 'pg';
 import { TicketBroker } from 'ticketing';
-import { FencingError, ForeignDomain, guardMysql, guardPg, NoTransaction, schema, StaleToken, UnusableFence } from 'ticketing/fencing';
+import { FencingError, ForeignDomain, guardMysql, guardPg, guardSqlite, NoTransaction, schema, StaleToken, UnusableFence } from 'ticketing/fencing';
 import { startServer } from 'ticketing/testing';
 import ts from 'typescript';
 
@@ -288,7 +288,6 @@ test('a callback-style mysql2 connection is supported', async (t) => {
 });
 
 test('better-sqlite3 transactions roll back on a rejected token', async (t) => {
-  const { guardSqlite } = require('ticketing/fencing');
   const db = await database(t, 'sqlite');
   await db.run(schema('sqlite'));
   const { raw } = await db.connect();
@@ -305,7 +304,6 @@ test('better-sqlite3 transactions roll back on a rejected token', async (t) => {
 });
 
 test('a better-sqlite3 transaction function cannot commit after a caught rejection', async (t) => {
-  const { guardSqlite } = require('ticketing/fencing');
   const db = await database(t, 'sqlite');
   await db.run(schema('sqlite'));
   const connection = await db.connect();
@@ -339,6 +337,68 @@ for (const kind of ['postgresql', 'mariadb']) {
     // These remain on pooled connections, which must stay usable after a manual BEGIN is rejected.
     for (const marks of [{ uuid: undefined }, { __knexUid: 'an ID' }, { __knexUid: 'an ID', __knexTxId: 'an ID' }]) {
       await writeAfterRejection(marks);
+    }
+  });
+}
+
+// These versions mark their connections differently.
+for (const [version, kind] of ['knex', 'knex-3.1'].flatMap((version) => Object.keys(kinds).map((kind) => [version, kind]))) {
+  /** Returns a Knex with one pooled connection, and a function that guards a connection with a stale token. */
+  const fencedKnex = async (t) => {
+    const db = await database(t, kind);
+    await db.run(schema(kind));
+    const current = await db.connect();
+    await sell(current, claim(9n), 'current');
+    const { host, port, user, database: name, name: filename } = current.raw.config ?? current.raw;
+    const [client, guard] = { postgresql: ['pg', guardPg], mariadb: ['mysql2', guardMysql], sqlite: ['better-sqlite3', guardSqlite] }[kind];
+    const connection = kind === 'sqlite' ? { filename } : { host, port, user, database: name };
+    const knex = require(version)({ client, connection, pool: { min: 1, max: 1 }, useNullAsDefault: true });
+    t.after(() => knex.destroy());
+    return { knex, guardStale: async (raw) => guard(raw, claim(8n)), buyer: async () => (await db.run('SELECT buyer FROM seats'))[0][0] };
+  };
+
+  test(`${kind}: a ${version} transaction writes nothing after a caught rejection`, async (t) => {
+    const { knex, guardStale, buyer } = await fencedKnex(t);
+    const guard = async (trx) => guardStale(await trx.client.acquireConnection());
+    const write = (trx) => trx('seats').update({ buyer: 'unfenced' });
+    const rejections = [
+      guard,
+      (trx) => trx.transaction(guard),
+      (trx) => trx.transaction(write).then(() => guard(trx)),
+      (trx) => guard(trx).finally(() => assert.rejects(guard(trx), FencingError)),
+    ];
+    for (const reject of rejections) {
+      await knex.transaction(async (trx) => {
+        await assert.rejects(reject(trx), StaleToken);
+        await assert.rejects(write(trx), { name: 'StaleToken', token: 8n });
+        await assert.rejects(trx.transaction(write), StaleToken);
+        await assert.rejects(write(trx), StaleToken);
+      });
+      await assert.rejects(knex.transaction(reject), StaleToken);
+      assert.equal(await buyer(), 'current');
+    }
+    await knex.transaction((trx) => trx('seats').update({ buyer: 'next' }));
+    assert.equal(await buyer(), 'next');
+  });
+
+  test(`${kind}: a ${version} connection stays usable after a manual transaction is rejected`, async (t) => {
+    const { knex, guardStale, buyer } = await fencedKnex(t);
+    const expectWritable = async (builder, name) => {
+      await builder.update({ buyer: name });
+      assert.equal(await buyer(), name);
+    };
+    for (const options of [{}, kind === 'sqlite' ? {} : { isolationLevel: 'serializable' }]) {
+      const raw = await knex.client.acquireConnection();
+      try {
+        await knex.raw('BEGIN').connection(raw);
+        await assert.rejects(guardStale(raw), StaleToken);
+        await expectWritable(knex('seats').connection(raw), 'same checkout');
+      } finally {
+        await knex.client.releaseConnection(raw);
+      }
+      await expectWritable(knex('seats'), 'next checkout');
+      await knex.transaction((trx) => trx('seats').update({ buyer: 'next transaction' }), options);
+      assert.equal(await buyer(), 'next transaction');
     }
   });
 }

@@ -5,9 +5,6 @@
 /**
  * Sequelize stores the ID of its open transaction on the driver's connection.
  *
- * Knex's `__knexTxId` proves nothing: version 3.1 never clears it, and 3.3 clears it when a nested transaction ends.
- * Mistaking a manual BEGIN for a managed one would return an aborted transaction to the pool.
- *
  * @param {any} connection
  */
 function hasOrmTransaction(connection) {
@@ -17,12 +14,17 @@ function hasOrmTransaction(connection) {
 
 /** better-sqlite3 does not record that a transaction function is running, but the function is synchronous. */
 function inSqliteTransactionFunction() {
+  return /\bsqliteTransaction\b.*better-sqlite3/.test(callStack());
+}
+
+/** Returns the complete stack trace of the caller. */
+function callStack() {
   const { stackTraceLimit } = Error;
   // Unlike an assignment, this does not throw with --frozen-intrinsics.
   Reflect.set(Error, 'stackTraceLimit', Infinity);
   const error = new Error();
   Reflect.set(Error, 'stackTraceLimit', stackTraceLimit);
-  return /\bsqliteTransaction\b.*better-sqlite3/.test(String(error.stack));
+  return String(error.stack);
 }
 
-module.exports = { hasOrmTransaction, inSqliteTransactionFunction };
+module.exports = { callStack, hasOrmTransaction, inSqliteTransactionFunction };
