@@ -160,8 +160,10 @@ impl<S: Socket> Driver<S> {
     fn report_health(&mut self, now: u64) {
         let (is_stalled, is_silent) = (self.session.is_stalled(now), self.session.is_silent());
         self.handle.set_stalled(is_stalled || is_silent);
-        if is_stalled && !self.is_stalled {
-            // The cause may affect the other connections too.
+        // The cause may affect the other connections too.
+        if self.session.take_overdue() {
+            self.shared.directory.probe(Urgency::Urgent);
+        } else if is_stalled && !self.is_stalled {
             self.shared.directory.probe(Urgency::Routine);
         }
         if is_silent != self.is_silent {
@@ -194,6 +196,10 @@ impl<S: Socket> Driver<S> {
         let mut buffer = ReadBuf::new(&mut self.incoming);
         match Pin::new(&mut self.socket).poll_read(cx, &mut buffer) {
             Poll::Pending => return Ok(false),
+            // EOF without TLS `close_notify`, which is normal when the server was killed.
+            Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                return Err(ConnectionError::Closed);
+            }
             Poll::Ready(Err(error)) => return Err(ConnectionError::Io(error)),
             Poll::Ready(Ok(())) if buffer.filled().is_empty() => return Err(ConnectionError::Closed),
             Poll::Ready(Ok(())) => {}

@@ -148,7 +148,9 @@ async fn read_more<S: AsyncRead + Unpin>(
     match socket.read_buf(bytes).await {
         Ok(0) => Err(ConnectionError::ClosedBefore(stage)),
         Ok(_) => Ok(()),
-        Err(error) if error.kind() == ErrorKind::ConnectionReset => Err(ConnectionError::ClosedBefore(stage)),
+        Err(error) if matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::UnexpectedEof) => {
+            Err(ConnectionError::ClosedBefore(stage))
+        }
         Err(error) => Err(ConnectionError::Io(error)),
     }
 }

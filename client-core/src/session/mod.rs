@@ -22,21 +22,22 @@ use ticketing_protocol::Extensions;
 use ticketing_protocol::frame::ResponseDecoder;
 use ticketing_timers::Timers;
 
-use crate::system::clock::SECOND;
+use crate::system::clock::MILLISECOND;
 use crate::types::connection_error::{At, ConnectionError};
 use keepalive::Keepalive;
 pub(crate) use keepalive::Urgency;
 use leadership::Redirects;
 pub(crate) use leadership::{LeaderNotice, Leadership};
 use outbox::{Entry, Outbox};
-use pending::{PendingRequests, Sent, State};
+use pending::{Check, PendingRequests, Sent, State};
 use request::CorrelationKey;
 pub(crate) use request::USABLE_LEASE_PER_MILLE;
 pub(crate) use request::{Kind, Outcome, Reply, Request, UnansweredReason};
 use state::{SessionState, encode};
 
-/// A request with a token that has no response after this long is also sent on another connection.
-const STALL_AFTER: u64 = SECOND;
+/// A request with a token that has no response after this long causes a probe. A silent connection is replaced
+/// 300 ms later, which outlasts a TCP retransmission and still completes the request within a second.
+const OVERDUE_AFTER: u64 = 400 * MILLISECOND;
 
 /// One connection after its handshake.
 #[derive(Debug)]
@@ -56,6 +57,7 @@ impl<R: Reply> Session<R> {
             extension: extensions.has(Extensions::FIRST),
             outstanding: 0,
             probes: 0,
+            has_overdue: false,
             offered_at: now,
             closing: false,
             notice: None,
@@ -90,12 +92,17 @@ impl<R: Reply> Session<R> {
         }
         let (until, kind) = (request.until, request.kind);
         let (index, serial) = state.requests.insert(request, Some(reply));
-        let stalls_at = now.saturating_add(STALL_AFTER);
-        let checks_stall = kind.has_token() && stalls_at < until;
-        if let Some(slot) = state.requests.get_mut(index) {
-            slot.checks_stall = checks_stall;
+        let overdue_at = now.saturating_add(OVERDUE_AFTER);
+        if kind.has_token()
+            && overdue_at < until
+            && let Some(slot) = state.requests.get_mut(index)
+        {
+            slot.check = Check::Overdue;
+            // A zero duration selects a timer list without later deadlines, so the timer is appended.
+            state.arm(index, overdue_at, overdue_at);
+        } else {
+            state.arm(index, now, until);
         }
-        state.arm(index, now, if checks_stall { stalls_at } else { until });
         state.outbox.push(Entry::Request { index, serial });
         if matches!(kind, Kind::Attach { .. }) {
             state.extend_wait(index, true);
@@ -116,6 +123,11 @@ impl<R: Reply> Session<R> {
     /// Whether the server is overdue with a response or a keep-alive, so that other sessions are preferable.
     pub(crate) fn is_stalled(&self, now: u64) -> bool {
         self.state.keepalive.is_stalled(now)
+    }
+
+    /// Whether a request with a token has become overdue since the last call.
+    pub(crate) fn take_overdue(&mut self) -> bool {
+        std::mem::take(&mut self.state.has_overdue)
     }
 
     /// Sends a probe, unless one is pending. Without a response, the session becomes [silent](Self::is_silent).

@@ -7,6 +7,16 @@ use ticketing_timers::TimerId;
 
 use super::request::{CorrelationKey, Kind, Outcome, Reply, Request};
 
+/// The purpose of a request's timer. A request with a token passes through all three.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Check {
+    /// Probe the connections.
+    Overdue,
+    /// Also send the request on another connection.
+    Stall,
+    Deadline,
+}
+
 /// One pending request.
 #[derive(Debug)]
 pub(super) struct Slot<R> {
@@ -15,8 +25,7 @@ pub(super) struct Slot<R> {
     pub(super) reply: Option<R>,
     pub(super) state: State,
     pub(super) timer: Option<TimerId>,
-    /// Whether the timer is set for the stall check, before the request's deadline.
-    pub(super) checks_stall: bool,
+    pub(super) check: Check,
     /// Distinguishes this request from a later one that reuses the slot.
     pub(super) serial: u64,
     /// The next request with the same correlation key, in submission order.
@@ -147,7 +156,7 @@ impl<R> PendingRequests<R> {
             reply,
             state: State::Queued,
             timer: None,
-            checks_stall: false,
+            check: Check::Deadline,
             serial,
             next: None,
         };

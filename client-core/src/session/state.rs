@@ -9,12 +9,15 @@ use ticketing_timers::Timers;
 use super::keepalive::Keepalive;
 use super::leadership::{LeaderNotice, Redirects};
 use super::outbox::{Entry, Outbox};
-use super::pending::{Cutoff, PendingRequests, Sent, Slot, State};
+use super::pending::{Check, Cutoff, PendingRequests, Sent, Slot, State};
 use super::request::{CorrelationKey, Kind, Outcome, Reply, Request, UnansweredReason};
 use crate::system::clock::{MILLISECOND, SECOND};
 
 /// How long after its wait an unanswered acquire is considered lost.
 const RESPONSE_GRACE: u64 = 5 * SECOND;
+
+/// A request with a token that has been overdue for this long is also sent on another connection.
+const STALL_AFTER: u64 = 600 * MILLISECOND;
 
 /// How often the wait of an `S` acquire is extended. Each extension asks for up to 255 s, so several can be
 /// missed. It also bounds the drift margin of the grant, which is measured from the last one.
@@ -38,6 +41,8 @@ pub(super) struct SessionState<R> {
     pub(super) outstanding: usize,
     /// Number of unanswered probe entries. They are not outstanding, so they start no timeout.
     pub(super) probes: usize,
+    /// A request with a token has become overdue.
+    pub(super) has_overdue: bool,
     /// The time of the last `transmit`.
     pub(super) offered_at: u64,
     /// The client is closing, and only renewals, releases and the verifies that precede them are accepted.
@@ -173,7 +178,13 @@ impl<R: Reply> SessionState<R> {
         let Some(slot) = self.requests.get_mut(index) else { return };
         slot.timer = None;
         let until = slot.request.until;
-        if std::mem::take(&mut slot.checks_stall) && now < until {
+        let check = std::mem::replace(&mut slot.check, Check::Deadline);
+        if check == Check::Overdue && now < until {
+            slot.check = Check::Stall;
+            self.has_overdue = true;
+            return self.arm(index, now, now.saturating_add(STALL_AFTER).min(until));
+        }
+        if check == Check::Stall && now < until {
             if let (Some(sent), Some(reply)) = (slot.sent(), &mut slot.reply) {
                 self.keepalive.missed_response(sent.at);
                 reply.stalled();

@@ -3,7 +3,8 @@
 use ticketing::{Domain, LossReason, TicketBroker};
 use ticketing_protocol::frame::Response;
 use ticketing_protocol::{Extensions, Key};
-use tokio::time::{sleep, timeout};
+use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::common::lock_server::{Behaviour, LockServer};
 use crate::common::proxy::{Mode, Proxy};
@@ -55,6 +56,59 @@ async fn a_release_survives_an_outage_that_ends_a_second_before_its_deadline() {
             let ticket = broker.acquire("k", secs(1), secs(60)).await.unwrap();
             let ((), released) = tokio::join!(proxy.inject(fault, outage), ticket.release());
             assert!(released.is_ok(), "{fault:?} for {outage:?}, {connections} connections: {released:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_release_needs_only_one_second_in_which_the_leader_is_reachable() {
+    for (fault, connections) in OUTAGES {
+        for outage in (1..4000).step_by(130).map(millis) {
+            let (_server, proxy, broker) = proxied(connections).await;
+            let ticket = broker.acquire("k", secs(1), secs(60)).await.unwrap();
+            let ((), (released, took)) = tokio::join!(proxy.inject(fault, outage), timed(ticket.release()));
+            assert!(
+                released.is_ok() && took < outage + secs(1),
+                "{fault:?} for {outage:?}, {connections} connections: {released:?} after {took:?}"
+            );
+        }
+    }
+}
+
+/// Responds to probes for a second, and returns their number.
+async fn count_probes(peer: &mut Peer) -> usize {
+    let (mut probes, until) = (0, Instant::now() + secs(1));
+    while let Ok(request) = timeout_at(until, peer.next()).await {
+        if let Request::Place { owner, key } = request {
+            peer.send(Response::Place { owner, place: 0, waiters: 0, key: Key::new(&key).unwrap() }).await;
+            probes += 1;
+        }
+    }
+    probes
+}
+
+#[tokio::test(start_paused = true)]
+async fn probing_stops_on_cancellation_and_on_shutdown() {
+    let server = Scripted::listen();
+    let broker = connect([&server.address, UNREACHABLE]);
+    let mut peer = server.accept(&Intro::complete(&server.address)).await;
+    let ticket = tokio::join!(broker.acquire("k", secs(5), secs(60)), grant(&mut peer, 7)).0.unwrap();
+    for is_cancelled in [true, false] {
+        let mut renewal = Box::pin(ticket.renew(secs(60)));
+        for _ in 0..2 {
+            tokio::select! {
+                renewed = &mut renewal => panic!("{renewed:?} without a response"),
+                probes = count_probes(&mut peer) => assert!(probes > 2, "{probes} probes"),
+            }
+        }
+        if is_cancelled {
+            drop(renewal);
+            assert!(count_probes(&mut peer).await <= 1, "one probe may be in flight");
+        } else {
+            // The renewal is neither polled nor dropped.
+            broker.close().await;
+            sleep(secs(1)).await;
+            assert_eq!(Handle::current().metrics().num_alive_tasks(), 0);
         }
     }
 }
