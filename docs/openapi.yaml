@@ -11,13 +11,13 @@ info:
     A server provides this API if it is started with `--admin ADDR`. The address must be loopback,
     unless `--admin-allow-remote` is set.
 
-    **Access.** Any caller that reaches the address can use `/healthz`, `/readyz`, `/status`, `/metrics`
+    **Access.** Any caller that reaches the address can use `/healthz`, `/readyz`, `/leaderz`, `/status`, `/metrics`
     and `/replace`. All other routes accept only local callers whose `host` header is `localhost` or an
     IP address, and otherwise return 403. For remote access, use a tunnel:
     `ssh -L 9225:127.0.0.1:9225 HOST`.
 
     With `--admin-secret-file`, an authenticated caller can use every route from any address.
-    Unauthenticated requests get 401, except on `/healthz` and `/readyz`.
+    Unauthenticated requests get 401, except on `/healthz`, `/readyz` and `/leaderz`.
 
     **Mutations** require the `ticketing-operator` header, which a cross-site page cannot make a browser
     send. A mutation runs to completion even if the caller disconnects, and the server logs its start
@@ -82,6 +82,25 @@ paths:
             text/plain:
               schema: { type: string, pattern: "^not ready: " }
               example: "not ready: no leader is known\n"
+
+  /leaderz:
+    get:
+      operationId: getLeadership
+      tags: [health]
+      summary: Leader check for load balancers
+      responses:
+        "200":
+          description: This server grants locks, as a leader with a quorum or as a standalone server.
+          content:
+            text/plain:
+              schema: { type: string, const: "leader\n" }
+              example: "leader\n"
+        "503":
+          description: This server does not grant locks. The body gives the cause.
+          content:
+            text/plain:
+              schema: { type: string, pattern: "^not leader: " }
+              example: "not leader: another node is the leader\n"
 
   /status:
     get:

@@ -1,9 +1,5 @@
 # A three-node cluster, with one machine and one persistent volume per node. See docs/install.md for
-# setup. Clients in any namespace connect to all of these addresses:
-#
-#   ticketing-0.ticketing.ticketing.svc:5225
-#   ticketing-1.ticketing.ticketing.svc:5225
-#   ticketing-2.ticketing.ticketing.svc:5225
+# setup. Clients in any namespace connect to locks.ticketing.svc:5225.
 
 apiVersion: v1
 kind: Namespace
@@ -23,7 +19,21 @@ data:
   TICKETING_CLIENT_SECRET_FILE: /etc/ticketing/secrets/client-secret
   TICKETING_PEER_SECRET_FILE: /etc/ticketing/secrets/peer-secret
 ---
-# Headless, to give each node a DNS name. Load balancing would not work: only the leader grants locks.
+# The address for clients, which find the leader through any node: see docs/load-balancer.md.
+apiVersion: v1
+kind: Service
+metadata:
+  name: locks
+  namespace: ticketing
+  labels: { app.kubernetes.io/name: ticketing }
+spec:
+  # A restarted pod can become the leader long before its first readiness probe.
+  publishNotReadyAddresses: true
+  selector: { app.kubernetes.io/name: ticketing }
+  ports:
+    - { name: clients, port: 5225 }
+---
+# Headless, to give each node a DNS name.
 apiVersion: v1
 kind: Service
 metadata:

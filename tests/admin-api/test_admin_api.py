@@ -44,9 +44,11 @@ def test_every_documented_response_occurs(standalone: str, in_grace: str, cluste
     [leader] = leaders()
     follower = next(node for node in cluster if node != leader)
 
-    for path in ("/healthz", "/readyz", "/status", "/metrics", "/"):
+    for path in ("/healthz", "/readyz", "/leaderz", "/status", "/metrics", "/"):
         expect(standalone, "GET", path, 200)
     expect(in_grace, "GET", "/readyz", 503)
+    for node in (in_grace, follower):
+        expect(node, "GET", "/leaderz", 503)
     expect(standalone, "GET", "/", 403, headers=FOREIGN_HOST)
 
     assert [lock["key"] for lock in expect(leader, "GET", "/locks", 200)["locks"]] == [KEY]

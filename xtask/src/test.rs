@@ -73,7 +73,7 @@ fn remaining(report: &mut Report) {
         nextest::run(&[], "only", &format!("not ({elsewhere})"))
     });
     let others = format!("not ({}) & not ({})", smoke(), compatibility::UPGRADE_TESTS);
-    chaos(report, "chaos", &["ip", "tc", "nft", "promtool", tools::FAKETIME], &others);
+    chaos(report, "chaos", &["ip", "tc", "nft", "promtool", "haproxy", tools::FAKETIME], &others);
     application(report, "application-long", Some(application::LONG_FORM_EVENTS));
     let suites = available(report, &Suite::OTHERS);
     report.step("build-integrations", || prepare(&suites));

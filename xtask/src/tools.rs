@@ -44,6 +44,7 @@ pub(crate) const FOR_ALL: Tools = &[
     (LIBPQ, "libpq-dev"),
     ("chromium", "chromium"),
     ("promtool", "prometheus"),
+    ("haproxy", "haproxy"),
     ("help2man", "help2man"),
     ("lintian", "lintian"),
     ("systemd-analyze", "systemd"),

@@ -186,6 +186,13 @@ impl Directory {
         self.lock().connection(connection).is_some_and(|connection| connection.is_hinted)
     }
 
+    /// Whether a connection dials the client's only configured address.
+    pub(super) fn is_only_address(&self, connection: usize) -> bool {
+        let state = self.lock();
+        let configured = || state.connections.iter().filter(|one| !one.is_hinted);
+        configured().any(|one| one.id == connection && configured().all(|other| other.address == one.address))
+    }
+
     /// Probes every open session, so that silent ones are replaced.
     pub(crate) fn probe(&self, urgency: Urgency) {
         for handle in self.lock().connections.iter().filter_map(|connection| connection.handle.as_ref()) {

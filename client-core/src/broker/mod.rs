@@ -6,7 +6,7 @@
 //! 2. The directory counts the notices of all open sessions as votes ([`leader`]) and publishes a
 //!    [`Route`], which sends new requests to the new leader. If there is no session with the leader,
 //!    callers wait for one until their deadline, and its address is dialled immediately
-//!    ([`supervise`]), even if it is not configured ([`hints`]).
+//!    ([`supervise`]), even if it is not configured ([`hints`]) or is behind a load [`balancer`].
 //! 3. The directory sends each session its [`Leadership`](crate::session::Leadership) status. A session
 //!    with a non-leader returns its unsent requests, and their callers retry on the new route.
 //! 4. A sent acquire is never resent. It reattaches (`acquire/`) to its queue entry, which the new
@@ -28,6 +28,7 @@
 mod affinity;
 mod backlog;
 mod backoff;
+mod balancer;
 mod cluster_matcher;
 mod connection;
 mod diagnosis;

@@ -9,6 +9,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
 use super::backoff::{Backoff, MIN_BACKOFF};
+use super::balancer::find_leader;
 use super::dial::{Dialled, Dialler};
 use super::directory::Phase;
 use super::driver::{Driver, Socket};
@@ -23,6 +24,9 @@ const HEALTHY_AFTER: Duration = Duration::from_secs(1);
 /// Timeout for the graceful close of a finished stream.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(100);
 
+/// How long a former leader has to send its remaining responses before its session is replaced.
+const RETIRE_TIMEOUT: Duration = Duration::from_millis(500);
+
 /// Keeps a session to one address open until the client stops or the address is forgotten. If `domain`
 /// is set, the server must belong to it.
 pub(super) async fn supervise(
@@ -36,6 +40,8 @@ pub(super) async fn supervise(
     let mut failures = 0_u32;
     let dialler = Dialler { shared: Arc::clone(&shared), connection, address: address.clone(), domain };
     let mut replacement = None;
+    // Behind a load balancer or NAT, it is normal that an advertised address is unreachable.
+    let mut warns = !shared.directory.is_hinted(connection);
     loop {
         let attempt = async {
             match replacement.take() {
@@ -69,17 +75,17 @@ pub(super) async fn supervise(
                 replacement = next;
                 if started.elapsed() >= HEALTHY_AFTER {
                     backoff = Backoff::new(random);
-                    failures = 0;
+                    (failures, warns) = (0, true);
                 }
-                report(&why, failures);
+                report(&why, failures, warns);
             }
             Err(what) => {
                 let why = Arc::new(At { address: Arc::clone(&address.text), what });
                 shared.directory.failed(connection, &why);
-                report(&why, failures);
+                report(&why, failures, warns);
             }
         }
-        failures = failures.saturating_add(1);
+        (failures, warns) = (failures.saturating_add(1), false);
         if replacement.is_some() {
             continue;
         }
@@ -118,13 +124,20 @@ async fn serve<S: Socket>(
     let Some(mut driver) = opened else { return Ok(None) };
     tracing::debug!(address = %handle.address, greeting = ?handle.server_info, "session open");
     let replacement = dialler.replacement(driver.watch_silence());
-    // Polled only when its own waker fires, not for every request.
+    // Polled only when their own wakers fire, not for every request.
     let mut replacement = FuturesUnordered::from_iter([replacement]);
+    let mut leader = FuturesUnordered::from_iter([find_leader(dialler, &handle)]);
     let why = tokio::select! {
         biased;
         why = &mut driver => why,
         Some(next @ Some(_)) = replacement.next() => {
             return Ok(Some((driver.finish(ConnectionError::Replaced), next)));
+        }
+        Some(next @ Some(_)) = leader.next() => {
+            // The driver is still open, so it receives the command.
+            let _ = handle.send(Command::Retire);
+            let why = timeout(RETIRE_TIMEOUT, &mut driver).await;
+            return Ok(Some((why.unwrap_or_else(|_| driver.finish(ConnectionError::LeaderChanged)), next)));
         }
     };
     // All requests are complete, so a graceful close is best effort.
@@ -133,9 +146,11 @@ async fn serve<S: Socket>(
 }
 
 /// Logs only the first of consecutive failures as a warning.
-fn report(why: &At<ConnectionError>, failures: u32) {
+fn report(why: &At<ConnectionError>, failures: u32, warns: bool) {
     let reason = chain(&why.what);
-    if failures == 0 {
+    if matches!(why.what, ConnectionError::Retired) {
+        tracing::debug!(address = %why.address, reason, "session closed");
+    } else if warns {
         tracing::warn!(address = %why.address, reason, "connection failed; reconnecting in the background");
     } else {
         tracing::debug!(address = %why.address, reason, failures, "reconnect failed");

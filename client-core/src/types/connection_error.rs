@@ -72,7 +72,7 @@ pub(crate) enum ConnectionError {
     Elsewhere(Box<str>, #[source] LeaderUnreachable),
     #[error("the cluster has no leader: an election is in progress, or a quorum of its nodes is unreachable")]
     NoLeader,
-    #[error("the server is no longer advertised by any node")]
+    #[error("the connection is no longer needed")]
     Retired,
     #[error("client was closed")]
     Stopped,

@@ -5,10 +5,44 @@ use ticketing_protocol::frame::Response;
 
 use crate::common::scripted::{Intro, Peer, Scripted};
 use crate::common::simulated::{UNREACHABLE, assert_took, connect, timed};
-use crate::common::{secs, soon, wait_until};
+use crate::common::{millis, secs, soon, wait_until};
 
 fn is_open(broker: &TicketBroker, connection: usize) -> bool {
     broker.connections()[connection].open
+}
+
+/// Acts as a load balancer that picks the nodes in this order. Returns the last connection.
+async fn balance(balancer: &Scripted, nodes: &[&str], leader: &str) -> Peer {
+    let mut last = None;
+    for node in nodes {
+        last = Some(balancer.accept(&Intro::member(node, leader, Domain([1; 16]))).await);
+    }
+    last.unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_try_lock_finds_the_leader_behind_an_unlucky_load_balancer() {
+    let balancer = Scripted::listen();
+    let broker = connect([&balancer.address]);
+    let acquire = tokio::spawn(broker.try_acquire("k", secs(30)));
+    let _followers = (balance(&balancer, &["a:1"], "c:1").await, balance(&balancer, &["a:1"], "c:1").await);
+    balance(&balancer, &["b:1"; 24], "c:1").await;
+    let mut leader = balance(&balancer, &["c:1"], "c:1").await;
+    let owner = leader.next_acquire().await;
+    leader.grant(owner, 7, 0, "k").await;
+    let _ticket = acquire.await.unwrap().unwrap();
+    let _abandoned = tokio::time::timeout(secs(1), balancer.accept_raw()).await;
+    assert!(tokio::time::timeout(secs(5), balancer.accept_raw()).await.is_err(), "the search has ended");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_address_of_one_follower_is_redialled_with_backoff_and_keeps_its_sessions() {
+    let follower = Scripted::listen();
+    let broker = connect([&follower.address]);
+    let _sessions = (balance(&follower, &["a:1"], "c:1").await, balance(&follower, &["a:1"], "c:1").await);
+    let (_, took) = timed(balance(&follower, &["a:1"; 14], "c:1")).await;
+    assert_took(took, millis(100 + 200 + 400 + 800 + 1600 + 3200));
+    assert!(is_open(&broker, 0) && is_open(&broker, 1));
 }
 
 #[tokio::test(start_paused = true)]

@@ -37,6 +37,7 @@ pub(crate) async fn serve(listener: TcpListener, admin: Admin) {
     let pages = Router::new()
         .route("/healthz", get(healthz))
         .route("/readyz", get(readyz))
+        .route("/leaderz", get(leaderz))
         .merge(guarded)
         .with_state(admin)
         .into_make_service_with_connect_info::<Caller>();
@@ -53,6 +54,14 @@ async fn readyz(State(admin): State<Admin>) -> impl IntoResponse {
         None => (StatusCode::OK, "ready\n".to_owned()),
         Some(obstacle) => (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {obstacle}\n")),
     }
+}
+
+async fn leaderz(State(admin): State<Admin>) -> impl IntoResponse {
+    if admin.is_serving_leader() {
+        return (StatusCode::OK, "leader\n".to_owned());
+    }
+    let cause = admin.obstacle().unwrap_or_else(|| "another node is the leader".into());
+    (StatusCode::SERVICE_UNAVAILABLE, format!("not leader: {cause}\n"))
 }
 
 async fn status(State(admin): State<Admin>) -> Json<Value> {

@@ -58,6 +58,15 @@ impl Admin {
         Some(fixed.into())
     }
 
+    /// Whether a new client of this server can acquire locks. Unlike readiness, this holds for a leader with a
+    /// stalled disk, which commits through its peers.
+    pub(crate) fn is_serving_leader(&self) -> bool {
+        let is_serving = *self.shared.phase.borrow() == Phase::Serving;
+        let is_active = self.shared.status.borrow().domain.is_some();
+        let has_failed = self.shared.driver.is_closed() || self.listener.is_finished();
+        is_serving && is_active && !has_failed && self.published.read().is_leader && self.can_commit()
+    }
+
     /// The ways in which this server is degraded. Empty for a standalone server without a data directory.
     pub(crate) fn degraded(&self) -> BTreeSet<Degradation> {
         self.cluster.as_ref().map(|cluster| cluster.state().borrow().degraded.clone()).unwrap_or_default()

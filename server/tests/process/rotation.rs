@@ -307,7 +307,7 @@ fn admin_api_requires_its_secret() {
     let file = directory.path().join("admin-secret");
     fs::write(&file, format!("{OLD}\r\n")).unwrap();
     let server = Server::builder().admin().arg("--admin-secret-file").arg(&file).start();
-    for path in ["/healthz", "/readyz"] {
+    for path in ["/healthz", "/readyz", "/leaderz"] {
         assert_eq!(status_of(&server, path, None), 200, "{path}");
     }
     for path in ["/", "/status", "/metrics", "/locks", "/locks/k", "/events"] {

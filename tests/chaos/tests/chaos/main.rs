@@ -17,6 +17,7 @@ mod isolated;
 mod leader;
 mod leases;
 mod levels;
+mod load_balancer;
 mod maintenance;
 mod matrix;
 mod misconfiguration;
