@@ -17,6 +17,7 @@ pub(crate) fn engine(config: &ValidSettings) -> Result<ticketing_engine::Config,
         hash_seed: [u64::from_ne_bytes(random()?), u64::from_ne_bytes(random()?)],
         place_grace_secs: config.place_grace_secs,
         max_hold_secs: config.max_hold_secs,
+        next_token: config.token_floor + 1,
         renews: is_in_memory,
         extended_records: is_in_memory,
         ..ticketing_engine::Config::default()
@@ -26,7 +27,7 @@ pub(crate) fn engine(config: &ValidSettings) -> Result<ticketing_engine::Config,
 /// A decider without a log, and the status to announce to clients. Successive runs share one
 /// fencing domain, and their tokens increase with the wall clock.
 pub(crate) fn in_memory(engine: ticketing_engine::Config) -> (Decider, Status) {
-    let config = ticketing_engine::Config { next_token: wall_clock_token(), ..engine };
+    let config = ticketing_engine::Config { next_token: wall_clock_token().max(engine.next_token), ..engine };
     let mut decider = Decider::new(config);
     decider.begin_epoch(0, Epoch { term: 0, run: 0 }, Engine::new(config));
     (decider, Status { domain: Some(Domain::default()), node: None, leader: Leader::Local })

@@ -55,6 +55,7 @@ impl Mode {
     ) -> Result<Self, StartError> {
         let (listener, bound) = bind("peer-listen", membership.listen)?;
         info!(peer = %bound, "listening for peers");
+        let start_mode = config.start_mode;
         let config = ticketing_cluster::Config {
             slots: membership.slots.clone(),
             slot: membership.slot,
@@ -66,7 +67,7 @@ impl Mode {
             state_dir: membership.state_dir.clone(),
             log_memory: membership.log_memory,
         };
-        Ok(Self::of(Cluster::start(config, listener).await?, engine))
+        Ok(Self::of(Cluster::start_with(config, listener, start_mode).await?, engine))
     }
 
     fn of(cluster: Cluster, engine: ticketing_engine::Config) -> Self {

@@ -63,12 +63,15 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(4500);
 /// Limit for a graceful shutdown and the release of all resources after it.
 const EXIT_TIMEOUT: Duration = Duration::from_millis(4750);
 
+/// How long a removed node keeps serving its status, so that `resize` can distinguish the removal from a crash.
+const REMOVAL_LINGER: Duration = Duration::from_secs(3);
+
 /// The reason why a server stopped without a shutdown request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StopReason {
     /// An internal error or a disk failure; the log has the details.
     Failed,
-    /// An operator replaced this member with another process.
+    /// An operator replaced this member with another process, or removed it.
     Replaced,
 }
 
@@ -298,8 +301,7 @@ impl Instance {
             ended = &mut self.listener => ("client listener task", ended),
             ended = admin => ("admin API task", ended),
             () = superseded => {
-                let stage = self.cluster.as_ref().map(|cluster| cluster.state().borrow().stage);
-                return if stage == Some(Stage::Superseded) { StopReason::Replaced } else { StopReason::Failed };
+                return self.stop_reason().await;
             }
         };
         match ended {
@@ -307,6 +309,18 @@ impl Instance {
             Err(error) => error!(%error, "{what} exited unexpectedly"),
         }
         StopReason::Failed
+    }
+
+    /// Why the cluster node has ended.
+    async fn stop_reason(&self) -> StopReason {
+        let Some(cluster) = self.cluster.as_ref().filter(|it| it.state().borrow().stage == Stage::Superseded)
+        else {
+            return StopReason::Failed;
+        };
+        if self.admin.is_some() && cluster.status().plan.is_some_and(|plan| plan.kind == "resize") {
+            sleep(REMOVAL_LINGER).await;
+        }
+        StopReason::Replaced
     }
 
     async fn shutdown(self, hurry: impl Future<Output = ()>) {

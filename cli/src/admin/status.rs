@@ -32,6 +32,8 @@ struct Server {
     /// Conditions that may soon prevent the server from granting locks.
     #[serde(default)]
     warnings: Vec<String>,
+    /// The membership change in progress.
+    plan_summary: Option<String>,
 }
 
 /// A member's health, based on its worst values in the last 30 s.
@@ -168,22 +170,28 @@ fn render_text(responses: &[Response<Value>]) -> String {
                     duration(Duration::from_secs(server.uptime_seconds)),
                     server.version,
                 ]);
-                clusters.extend(server.cluster.map(|cluster| (cluster, server.members.unwrap_or_default())));
+                let health = server.members.unwrap_or_default();
+                clusters.extend(server.cluster.map(|cluster| (cluster, health, server.plan_summary)));
             }
         }
     }
     // A partitioned leader still reports members, but with an older term.
-    let cluster = clusters.iter().min_by_key(|(cluster, _)| {
+    let cluster = clusters.iter().min_by_key(|(cluster, ..)| {
         Reverse((cluster.term, cluster.voters.iter().any(|member| member.matched.is_some())))
     });
     let mut page = servers.to_string();
-    if let Some((cluster, health)) = cluster.filter(|(cluster, _)| cluster.voters.len() > 1) {
+    if let Some((cluster, health, _)) =
+        cluster.filter(|(cluster, ..)| cluster.voters.len() + cluster.learners.len() > 1)
+    {
         page += &format!("\n\n{}", members(cluster, health));
         if !cluster.serving {
             page += "\nOnly the leader reports replication progress: add its address to --admin.";
         }
     }
-    warnings.extend(cluster.and_then(|(cluster, _)| cluster.upgrade_warning()));
+    if let Some((_, _, Some(plan))) = cluster {
+        page += &format!("\n\nmembership change in progress:\n  {plan}");
+    }
+    warnings.extend(cluster.and_then(|(cluster, ..)| cluster.upgrade_warning()));
     if !warnings.is_empty() {
         page += &format!("\n\nwarnings:\n  {}", warnings.join("\n  "));
     }

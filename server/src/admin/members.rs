@@ -6,6 +6,7 @@ use serde::Serialize;
 use ticketing_cluster::{MemberStatus, NodeId, Status};
 
 use crate::admin::member_health::{BEHIND, HealthTracker, SLOW_MS, UNREACHABLE_MS, WorstSample};
+use crate::admin::plan;
 
 /// The cluster as this node sees it.
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -18,6 +19,8 @@ pub(crate) struct Members {
     pub(crate) members: Vec<Member>,
     /// Whether `ticketing-server finish-upgrade` still has to be run.
     upgrade_unfinished: bool,
+    /// The membership change in progress.
+    pub(crate) plan_summary: Option<String>,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -102,6 +105,7 @@ impl Members {
             leader: leader.map(|leader| leader.slot),
             members,
             upgrade_unfinished: status.upgrade_unfinished,
+            plan_summary: status.plan.as_ref().map(plan::summary),
         }
     }
 }

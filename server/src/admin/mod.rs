@@ -14,6 +14,7 @@ mod members;
 mod metrics;
 mod operations;
 pub(crate) mod pages;
+mod plan;
 mod secret;
 mod selection;
 pub(crate) mod state;

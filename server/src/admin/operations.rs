@@ -1,13 +1,13 @@
 //! The cluster management endpoints.
 
-use axum::Router;
 use axum::extract::{ConnectInfo, Path, Query, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::post;
+use axum::{Json, Router};
 use serde::Deserialize;
-use serde_json::json;
-use ticketing_cluster::Cluster;
+use serde_json::{Value, json};
+use ticketing_cluster::{Cluster, PlanError, Slots};
 
 use crate::admin::caller::{Caller, check_change};
 use crate::admin::state::Admin;
@@ -17,6 +17,8 @@ pub(crate) fn router() -> Router<Admin> {
         .route("/replace/{slot}", post(replace))
         .route("/finish-upgrade", post(finish_upgrade))
         .route("/transfer", post(transfer))
+        .route("/resize", post(resize))
+        .route("/abort-plan", post(abort_plan))
 }
 
 async fn replace(
@@ -65,17 +67,58 @@ async fn transfer(
     }
 }
 
+/// The target of a resize, in the format of `--cluster`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ResizeTarget {
+    cluster: String,
+}
+
+async fn resize(
+    State(admin): State<Admin>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    Query(ResizeTarget { cluster: target }): Query<ResizeTarget>,
+    headers: HeaderMap,
+) -> Result<Json<Value>, (StatusCode, String)> {
+    caller.check(&headers)?;
+    let cluster = cluster_to_change(&admin, &headers)?;
+    let target = target.parse::<Slots>().map_err(|error| (StatusCode::CONFLICT, format!("{error}\n")))?;
+    let id = cluster.resize(&target).await.map_err(|error| plan_error(&error))?;
+    Ok(Json(json!({ "plan": id })))
+}
+
+async fn abort_plan(
+    State(admin): State<Admin>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    headers: HeaderMap,
+) -> Result<(), (StatusCode, String)> {
+    caller.check(&headers)?;
+    cluster_to_change(&admin, &headers)?.abort_plan().await.map_err(|error| plan_error(&error))
+}
+
+fn plan_error(error: &PlanError) -> (StatusCode, String) {
+    let can_retry = matches!(error, PlanError::Unavailable(_));
+    (if can_retry { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::CONFLICT }, format!("{error}\n"))
+}
+
+/// The cluster, if this server is part of one and the request may change it.
+fn cluster_to_change<'a>(admin: &'a Admin, headers: &HeaderMap) -> Result<&'a Cluster, (StatusCode, String)> {
+    check_change(headers)?;
+    admin.cluster.as_ref().filter(|_| admin.has_peers).ok_or_else(|| {
+        let advice = if admin.cluster.is_some() { ": to convert it, see --from-standalone" } else { "" };
+        (StatusCode::CONFLICT, format!("this server is not part of a cluster{advice}\n"))
+    })
+}
+
 /// Runs a cluster operation and converts its result to a response.
 async fn operate(
     admin: &Admin,
     headers: &HeaderMap,
     operation: impl AsyncFnOnce(&Cluster) -> Result<String, String>,
 ) -> (StatusCode, String) {
-    if let Err(error_response) = check_change(headers) {
-        return error_response;
-    }
-    let Some(cluster) = admin.cluster.as_ref().filter(|_| admin.has_peers) else {
-        return (StatusCode::CONFLICT, "this server is not part of a cluster\n".to_owned());
+    let cluster = match cluster_to_change(admin, headers) {
+        Ok(cluster) => cluster,
+        Err(error_response) => return error_response,
     };
     match operation(cluster).await {
         Ok(body) => (StatusCode::OK, body),

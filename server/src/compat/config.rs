@@ -133,7 +133,15 @@ impl Config {
     /// # Errors
     /// [`ConfigError`] names the invalid setting and the fix.
     pub fn new(options: Options, secrets: Secrets) -> Result<Self, ConfigError> {
-        Settings::from(options).validate(secrets).map(Self::subset)
+        Settings::from(options).validate(secrets).and_then(Self::checked_subset)
+    }
+
+    /// Rejects a standalone server's token floor, which this type would drop.
+    pub(super) fn checked_subset(settings: ValidSettings) -> Result<Self, ConfigError> {
+        if settings.token_floor > 0 {
+            return Err(ConfigError::Needs("--token-floor", "--cluster"));
+        }
+        Ok(Self::subset(settings))
     }
 
     /// File descriptors that client connections must leave to the rest of the server.

@@ -164,7 +164,7 @@ pub fn invocation_with_sources() -> Result<(Invocation, Sources), ConfigError> {
             {
                 unsupported(&format!("--{}", name.replace('_', "-")));
             }
-            let config = Config::subset(sources.explicit.clone().validate(Secrets::read())?);
+            let config = Config::checked_subset(sources.explicit.clone().validate(Secrets::read())?)?;
             return Ok((Invocation::Serve(Box::new(config)), sources));
         }
         Some(Command::Docs { page: Page::Settings }) => {
@@ -190,6 +190,7 @@ pub fn invocation_with_sources() -> Result<(Invocation, Sources), ConfigError> {
         }
         Some(Command::FinishUpgrade { admin }) => Operation::FinishUpgrade { admin: addresses(admin) },
         Some(Command::Dev { nodes, dir, json: false }) => Operation::Dev { nodes, dir },
+        Some(Command::Resize { .. }) => unsupported("resize"),
         Some(Command::Dev { json: true, .. }) => unsupported("dev --json"),
     };
     Ok((Invocation::Operate(operation), sources))

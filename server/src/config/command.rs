@@ -26,7 +26,9 @@ quorum loses its state, the cluster is permanently lost, and --new-identity crea
 Clients of the old cluster may still hold locks that the new one does not know about. The new cluster therefore \
 grants nothing for 250 seconds, the maximum lease. Pass --restart-grace 0 if there was no previous cluster.
 
-If a majority of the machines is permanently lost, start empty servers at new addresses and add --force. It is rejected \
+If only the addresses have changed, restart the nodes with --readdress instead, which loses nothing.
+
+If a majority of the disks is permanently lost, start empty servers at new addresses and add --force. It is rejected \
 while a quorum of the old cluster responds. Make sure that the lost machines stay off: they could form the old cluster again.")]
     Init(InitArgs),
     /// Show the status of a server and its cluster
@@ -50,6 +52,23 @@ A node that restarts at the same addresses rejoins automatically and does not ne
         #[command(flatten)]
         admin: AdminArgs,
     },
+    /// Grow a cluster from 3 to 5 nodes, or shrink it from 5 to 3
+    #[command(after_help = "\
+To grow, first start the new nodes, empty, with --cluster TARGET. To shrink, list the members that remain; the others \
+exit. Locks, queue positions and the fencing domain are preserved.
+
+The cluster continues the change if this command is interrupted. Repeat the command to follow it again.")]
+    Resize {
+        /// Member list after the change: comma-separated `NAME=PEER_HOST:PORT@CLIENT_HOST:PORT`
+        // No environment variable: a node's TICKETING_CLUSTER may be an outdated list.
+        #[arg(long, value_name = "TARGET", required_unless_present = "abort")]
+        cluster: Option<Slots>,
+        /// Abort the resize or replacement in progress, unless its new voters are already being committed
+        #[arg(long, conflicts_with = "cluster")]
+        abort: bool,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
     /// Transfer leadership to another node
     #[command(after_help = "\
 Locks and queue positions are kept, and clients hold new acquires until the successor is elected. A leader transfers \
@@ -66,7 +85,7 @@ leadership automatically on SIGTERM. Use this command if its machine is slow, or
     },
     /// Enable this release's features after a rolling upgrade
     #[command(after_help = "\
-Enables lease renewal and replicated queues. This is irreversible: a node that is downgraded to the previous release \
+Raises the cluster's feature level. This is irreversible: a node that is downgraded to the previous release \
 no longer starts. A cluster that was initialized with this release does not need this command.")]
     FinishUpgrade {
         #[command(flatten)]

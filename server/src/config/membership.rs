@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use ticketing_cluster::{RESTART_GRACE_SECS, Slots, Timing};
+use ticketing_cluster::{RESTART_GRACE_SECS, Slots, StartMode, Timing};
 use ticketing_peer::{
-    Limits, PeerTls, PeerTlsError, PeerTlsFiles, SECRET_BYTES, Secret, SecretTooShort, read_file,
+    ClusterId, Limits, PeerTls, PeerTlsError, PeerTlsFiles, SECRET_BYTES, Secret, SecretTooShort, read_file,
 };
 
 use super::environment::PEER_SECRET_VARIABLE;
@@ -16,7 +16,7 @@ use crate::files::{ReadFailure, read_with_timeout};
 /// This node's position in the cluster, and its peer settings.
 #[derive(Clone, Debug)]
 pub(crate) struct ClusterSettings {
-    /// The cluster members.
+    /// The configured members. After initialization, the Raft log defines the membership.
     pub(crate) slots: Slots,
     /// This node's index in `slots`.
     pub(crate) slot: u8,
@@ -142,6 +142,35 @@ pub(super) fn restart_grace(settings: &mut Settings) -> Result<u8, ConfigError> 
     }
 }
 
+/// Validates `--from-standalone` and `--readdress`.
+pub(super) fn start_mode(settings: &Settings) -> Result<StartMode, ConfigError> {
+    let (flag, mode) = match (settings.from_standalone == Some(true), &settings.readdress) {
+        (false, None) => return Ok(StartMode::Normal),
+        (true, None) => ("--from-standalone", StartMode::FromStandalone),
+        (false, Some(domain)) => ("--readdress", StartMode::Readdress(cluster_id(domain)?)),
+        (true, Some(_)) => return Err(ConfigError::Both("--from-standalone", "--readdress")),
+    };
+    if settings.cluster.is_none() {
+        Err(ConfigError::Needs(flag, "--cluster"))
+    } else if settings.data_dir.is_none() {
+        Err(ConfigError::Needs(flag, "--data-dir"))
+    } else if settings.init == Some(true) {
+        Err(ConfigError::Both(flag, "--init"))
+    } else {
+        Ok(mode)
+    }
+}
+
+fn cluster_id(domain: &str) -> Result<ClusterId, ConfigError> {
+    match u128::from_str_radix(domain, 16) {
+        Ok(id @ 1..) if domain.len() == 32 && !domain.starts_with('+') => Ok(ClusterId(id.to_be_bytes())),
+        _ => Err(ConfigError::Needs(
+            "--readdress",
+            "the cluster's fencing domain: 32 hexadecimal digits, as `ticketing-server status` shows it",
+        )),
+    }
+}
+
 /// The first configured setting that applies only to a cluster node.
 fn cluster_only_setting(settings: &Settings, has_secret: bool) -> Option<&'static str> {
     let settings = [
@@ -155,7 +184,6 @@ fn cluster_only_setting(settings: &Settings, has_secret: bool) -> Option<&'stati
         ("--peer-round-trip", settings.peer_round_trip.is_some()),
         ("--state-dir", settings.state_dir.is_some()),
         ("--init", settings.init == Some(true)),
-        ("--token-floor", settings.token_floor.is_some_and(|floor| floor > 0)),
     ];
     settings.into_iter().find_map(|(setting, is_set)| is_set.then_some(setting))
 }

@@ -86,8 +86,8 @@ pub struct Settings {
     #[arg(long, env = "TICKETING_MAX_HOLD", help_heading = STORAGE, value_name = "SECS")]
     pub max_hold: Option<u32>,
 
-    /// Members of a cluster of 3 or 5 nodes, identical on every node: comma-separated
-    /// `NAME=PEER_HOST:PORT@CLIENT_HOST:PORT`
+    /// Members of a cluster of 3 or 5 nodes: comma-separated `NAME=PEER_HOST:PORT@CLIENT_HOST:PORT`.
+    /// It must be identical on every node for `init`. After that, the Raft log defines the membership
     #[arg(long, env = "TICKETING_CLUSTER", help_heading = CLUSTER, value_name = "NODES")]
     pub cluster: Option<String>,
     /// This node's member name in --cluster
@@ -122,9 +122,19 @@ pub struct Settings {
     #[arg(long, env = "TICKETING_INIT", help_heading = CLUSTER, num_args = 0..=1, require_equals = true,
         default_missing_value = "true", value_parser = BoolishValueParser::new(), value_name = "BOOL")]
     pub init: Option<bool>,
-    /// With --init: start fencing tokens above this value, if the wall clock yields a lower one
+    /// With --init, or on a standalone server: start fencing tokens above this value, if the wall
+    /// clock yields a lower one
     #[arg(long, env = "TICKETING_TOKEN_FLOOR", help_heading = CLUSTER, value_name = "TOKEN")]
     pub token_floor: Option<u64>,
+    /// Convert the standalone server in --data-dir into this member of --cluster, with its locks and
+    /// fencing domain. This is irreversible
+    #[arg(long, env = "TICKETING_FROM_STANDALONE", help_heading = CLUSTER, num_args = 0..=1, require_equals = true,
+        default_missing_value = "true", value_parser = BoolishValueParser::new(), value_name = "BOOL")]
+    pub from_standalone: Option<bool>,
+    /// Restart the cluster with this fencing domain at the new addresses in --cluster. Set it on every
+    /// node. It asserts that their data directories are the only copies, and the latest
+    #[arg(long, env = "TICKETING_READDRESS", help_heading = CLUSTER, value_name = "DOMAIN")]
+    pub readdress: Option<String>,
 
     /// For `dev` and tests: shut down gracefully when standard input closes.
     #[arg(long, hide = true)]
@@ -136,8 +146,8 @@ pub struct Settings {
     #[serde(skip)]
     pub log_memory: Option<usize>,
 
-    /// Listen address for the HTTP admin API, `IP:PORT`: status page, /healthz, /readyz, /status,
-    /// /metrics and /locks
+    /// Listen address for the HTTP admin API, `IP:PORT`: status page, /healthz, /readyz, /leaderz,
+    /// /status, /metrics and /locks
     #[arg(long, env = "TICKETING_ADMIN", help_heading = ADMIN, value_name = "ADDR", value_parser = ip_address)]
     pub admin: Option<SocketAddr>,
     /// Allow a non-loopback --admin address. The client secret does not protect it. Lock details
@@ -146,7 +156,7 @@ pub struct Settings {
         default_missing_value = "true", value_parser = BoolishValueParser::new(), value_name = "BOOL")]
     pub admin_allow_remote: Option<bool>,
     /// File with the password for HTTP basic authentication on --admin: one line of at least 16
-    /// bytes, or two lines during a rotation. /healthz and /readyz are exempt
+    /// bytes, or two lines during a rotation. /healthz, /readyz and /leaderz are exempt
     #[arg(long, env = "TICKETING_ADMIN_SECRET_FILE", help_heading = ADMIN, value_name = "FILE")]
     pub admin_secret_file: Option<PathBuf>,
     /// Format of the log on standard error: text or json
@@ -261,6 +271,7 @@ impl Settings {
             peer_round_trip: Some(150),
             init: Some(false),
             token_floor: Some(0),
+            from_standalone: Some(false),
             admin_allow_remote: Some(false),
             log_format: Some(LogFormat::Text),
             log_level: Some(LogLevel::Info),
@@ -294,7 +305,7 @@ impl Settings {
         merge! {
             listen advertise client_token_file insecure_no_auth tls_cert tls_key data_dir
             restart_grace place_grace max_hold cluster slot peer_listen peer_secret_file peer_tls_cert peer_tls_key
-            peer_tls_ca peer_round_trip state_dir init token_floor log_memory admin
+            peer_tls_ca peer_round_trip state_dir init token_floor from_standalone readdress log_memory admin
             admin_allow_remote admin_secret_file log_format log_level threads max_connections max_unauthenticated
             max_in_flight max_waiters_per_key max_waiters max_places max_held max_tombstones max_unread_output
             max_leader_hold max_observers

@@ -94,6 +94,9 @@ pub(crate) fn fit(config: &mut ValidSettings, explicit: &Settings, resources: Re
     );
 }
 
+/// A running cluster can grow to this size, whatever `--cluster` lists.
+const MAX_MEMBERS: u64 = 5;
+
 impl ValidSettings {
     /// File descriptors that client connections must leave to the rest of the server.
     pub(crate) fn reserved_descriptors(&self) -> u64 {
@@ -102,9 +105,11 @@ impl ValidSettings {
         // Lock files, database, WAL, snapshot and directory syncs.
         let storage = if self.has_log() { 12 } else { 0 };
         // Unauthenticated connections, and four connections in each direction for each member.
-        let peers = self.cluster.as_ref().map_or(0, |membership| {
-            (ticketing_peer::Limits::default().half_open + 1 + 8 * membership.slots.len()) as u64
-        });
+        let peers = if self.cluster.is_some() {
+            ticketing_peer::Limits::default().half_open as u64 + 1 + 8 * MAX_MEMBERS
+        } else {
+            0
+        };
         let admin = if self.admin.is_some() { ADMIN_CONNECTIONS as u64 + 1 } else { 0 };
         process + storage + peers + admin
     }
@@ -262,13 +267,13 @@ mod tests {
     #[test]
     fn connections_leave_the_reserved_descriptors() {
         assert_eq!(fitted(&Settings::default(), Some(256), None).limits.connections, 232);
-        assert_eq!(fitted(&node(), Some(256), None).limits.connections, 114);
+        assert_eq!(fitted(&node(), Some(256), None).limits.connections, 98);
         assert_eq!(fitted(&node(), Some(20), None).limits.connections, 8);
         let explicit = Settings { max_connections: Some(5_000), ..node() };
         let mut config = config(&explicit);
-        let excess = Excess { setting: "max-connections", value: 5_000, supported: 114 };
+        let excess = Excess { setting: "max-connections", value: 5_000, supported: 98 };
         assert_eq!(fit_descriptors(&mut config, &explicit, 256), Some(excess));
-        assert_eq!(config.limits.connections, 114);
+        assert_eq!(config.limits.connections, 98);
     }
 
     #[test]

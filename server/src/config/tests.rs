@@ -98,6 +98,8 @@ fn every_setting_is_passed_on_from_the_file() {
         state-dir = "sd"
         init = true
         token-floor = 12
+        from-standalone = true
+        readdress = "d"
         admin = "127.0.0.1:2"
         admin-allow-remote = true
         admin-secret-file = "as"
@@ -410,4 +412,25 @@ fn config_errors_do_not_mention_rust_types() {
     }
     std::fs::write(&path, "no-such-thing = 1").unwrap();
     assert!(!Settings::read(&path).unwrap_err().to_string().contains("did you mean"));
+}
+
+#[test]
+fn start_modes_need_a_durable_cluster_node() {
+    let error = |settings: Settings| settings.validate(Secrets::default()).unwrap_err().to_string();
+    let durable = || Settings { data_dir: Some("data".into()), ..node("a") };
+    let readdress = |domain| Settings { readdress: Some(domain), ..durable() };
+    let convert = Settings { from_standalone: Some(true), ..durable() };
+    for (flag, valid) in [("--from-standalone", convert.clone()), ("--readdress", readdress("0f".repeat(16)))]
+    {
+        assert_eq!(error(Settings { cluster: None, ..valid.clone() }), format!("{flag} needs --cluster"));
+        assert_eq!(error(Settings { data_dir: None, ..valid.clone() }), format!("{flag} needs --data-dir"));
+        assert!(error(Settings { init: Some(true), ..valid.clone() }).contains("mutually exclusive"));
+        valid.validate(Secrets::default()).unwrap();
+    }
+    assert!(error(convert.or(readdress("f".repeat(32)))).contains("mutually exclusive"));
+    for domain in
+        [String::new(), "f".repeat(31), "0".repeat(32), "g".repeat(32), format!("+{}", "f".repeat(31))]
+    {
+        assert!(error(readdress(domain)).contains("32 hexadecimal digits"));
+    }
 }

@@ -5,12 +5,12 @@ use std::num::NonZeroU16;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ticketing_cluster::{LOG_MEMORY, is_address};
+use ticketing_cluster::{LOG_MEMORY, StartMode, is_address};
 
 use super::client_secrets::ClientSecrets;
 use super::environment::{Secrets, client_secret_variable};
 use super::error::{ConfigError, MAX_PLACE_GRACE_SECS, MAX_THREADS};
-use super::membership::ClusterSettings;
+use super::membership::{ClusterSettings, start_mode};
 use super::settings::{LogFormat, LogLevel, Settings};
 
 /// Concurrent connections to the admin address.
@@ -18,6 +18,9 @@ pub(crate) const ADMIN_CONNECTIONS: usize = 64;
 
 /// A shorter log would cause constant snapshots.
 const MIN_LOG_MEMORY: usize = 1 << 20;
+
+/// Leaves 2^40 tokens that fit a signed 64-bit column.
+const MAX_TOKEN_FLOOR: u64 = (1 << 63) - (1 << 40);
 
 /// The result of [`Settings::validate`], from which a server starts.
 #[derive(Clone, Debug)]
@@ -34,6 +37,10 @@ pub struct ValidSettings {
     pub(crate) data_dir: Option<PathBuf>,
     /// The cluster settings; `None` for a standalone server.
     pub(crate) cluster: Option<ClusterSettings>,
+    /// How a cluster node treats its data directory.
+    pub(crate) start_mode: StartMode,
+    /// A standalone server's tokens start above this value.
+    pub(crate) token_floor: u64,
     /// The delay between startup and the first grant.
     pub(crate) restart_grace: Duration,
     /// Seconds that a queue position survives its connection.
@@ -113,6 +120,7 @@ impl Settings {
     /// # Errors
     /// [`ConfigError`] names the invalid setting and the fix.
     pub fn validate(mut self, secrets: Secrets) -> Result<ValidSettings, ConfigError> {
+        let start_mode = start_mode(&self)?;
         let membership = ClusterSettings::new(&mut self, secrets.peer_secret)?;
         let explicit_max_hold = self.max_hold;
         // Exhaustive, so that a forgotten setting does not compile.
@@ -121,10 +129,11 @@ impl Settings {
             listen, advertise, client_token_file, insecure_no_auth, tls_cert, tls_key, data_dir, restart_grace,
             place_grace, max_hold, admin, admin_allow_remote, admin_secret_file, log_format, log_level, threads, end_with_stdin,
             max_connections, max_unauthenticated, max_in_flight, max_waiters_per_key, max_waiters, max_places,
-            max_held, max_tombstones, max_unread_output, max_leader_hold, max_observers,
-            // Handled by `ClusterSettings`.
+            max_held, max_tombstones, max_unread_output, max_leader_hold, max_observers, token_floor,
+            // Handled in `membership.rs`.
             cluster: _, slot: _, peer_listen: _, peer_secret_file: _, peer_tls_cert: _, peer_tls_key: _,
-            peer_tls_ca: _, peer_round_trip: _, state_dir: _, init: _, token_floor: _, log_memory: _,
+            peer_tls_ca: _, peer_round_trip: _, state_dir: _, init: _, log_memory: _,
+            from_standalone: _, readdress: _,
         } = self.or(Self::defaults());
 
         let at_least_one =
@@ -178,7 +187,12 @@ impl Settings {
                 (None, None) => None,
             },
             data_dir,
+            token_floor: match token_floor.filter(|_| membership.is_none()).unwrap_or_default() {
+                floor @ ..=MAX_TOKEN_FLOOR => floor,
+                _ => return Err(ConfigError::Needs("--token-floor", "a value of at most 2^63 - 2^40")),
+            },
             cluster: membership,
+            start_mode,
             restart_grace: Duration::from_secs(restart_grace.unwrap_or_default().into()),
             place_grace_secs: match place_grace.unwrap_or_default() {
                 secs if secs <= MAX_PLACE_GRACE_SECS => secs,

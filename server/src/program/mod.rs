@@ -44,6 +44,10 @@ fn run_command(command: Command, file: Option<&Path>) -> Result<ExitCode, Config
         Command::Init(args) => operate(operate::init(args.read(file)?)),
         Command::Status { admin, json } => operate(operate::status(&admin, json)),
         Command::Replace { slot, admin } => operate(operate::replace(&admin, &slot)),
+        Command::Resize { cluster: Some(target), admin, .. } => {
+            operate(operate::resize::run(&admin, &target))
+        }
+        Command::Resize { cluster: None, admin, .. } => operate(operate::resize::abort(&admin)),
         Command::Transfer { to, admin, json } => operate(operate::transfer(&admin, to, json)),
         Command::FinishUpgrade { admin } => operate(operate::finish_upgrade(&admin)),
         Command::Dev { nodes, dir, json } => operate(operate::dev::run(nodes, dir, json)),
@@ -114,7 +118,7 @@ async fn serve(config: ValidSettings) -> Result<(), String> {
             signal = signals.next() => signal,
             reason = server.failed() => return match reason {
                 StopReason::Failed => Err("the server failed; see the log".to_owned()),
-                // Exit with 0, so that a supervisor does not restart a replaced node.
+                // Exit with 0, so that a supervisor does not restart a replaced or removed node.
                 StopReason::Replaced => Ok(()),
             },
         };

@@ -87,6 +87,16 @@ impl Init {
         Self { new_identity: true, ..self.clone() }.initialize(&candidates).await
     }
 
+    /// Whether `token_floor` or a member bounds the tokens of the previous cluster. Otherwise only the wall
+    /// clock does. Changes nothing.
+    ///
+    /// # Errors
+    /// [`InitError::Unreachable`] if a member does not respond.
+    pub async fn has_token_floor(&self) -> Result<bool, InitError> {
+        let has_record = |Candidate { hello, .. }: &Candidate| hello.token_floor > 0 || hello.cluster != 0;
+        Ok(self.token_floor > 0 || self.find().await?.iter().any(has_record))
+    }
+
     async fn initialize(&self, candidates: &[Candidate]) -> Result<ClusterId, InitError> {
         let identity = self.prepare(candidates).await?;
         if let Some(first) = candidates.first() {

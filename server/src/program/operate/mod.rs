@@ -1,15 +1,20 @@
 //! The subcommands. Each returns its output or an error message.
 
+mod admin;
 pub(super) mod dev;
+pub(super) mod resize;
 mod table;
 
 use std::io::Write as _;
 
-use serde_json::Value;
-use ticketing_admin_client::AdminClient;
 use ticketing_cluster::Init;
 
 use crate::config::command::{AdminArgs, InitParams};
+use admin::{call, parse};
+
+const NO_TOKEN_FLOOR: &str = "no node has a record of the previous cluster's tokens, and --token-floor is not set: \
+    the new tokens are higher only if this machine's clock is correct. Compare the first one with your highest \
+    stored token";
 
 /// Explains the restart grace period of a new cluster, and how to shorten it.
 fn grace_notice(secs: u8) -> String {
@@ -31,6 +36,9 @@ pub(super) async fn init(settings: InitParams) -> Result<String, String> {
         let _ = writeln!(std::io::stderr(), "warning: {problem}");
     }
     let init = Init { slots, peer, token_floor, new_identity, restart_grace_secs, wait };
+    if new_identity && !init.has_token_floor().await.map_err(|error| error.to_string())? {
+        let _ = writeln!(std::io::stderr(), "warning: {NO_TOKEN_FLOOR}");
+    }
     let (outcome, advice) = if force {
         (init.force().await, "The fencing domain is new: update your fence tables and `expect_domain`.\n")
     } else {
@@ -62,25 +70,4 @@ pub(super) async fn transfer(admin: &AdminArgs, to: Option<String>, json: bool) 
 pub(super) async fn finish_upgrade(admin: &AdminArgs) -> Result<String, String> {
     call(admin, "POST", "/finish-upgrade").await?;
     Ok("the upgrade is finished: nodes can no longer be downgraded\n".to_owned())
-}
-
-/// Sends the request to the first reachable server. Returns that server and the response body.
-async fn call(args: &AdminArgs, method: &str, path: &str) -> Result<(AdminClient, String), String> {
-    let (secret_file, ca_file) = (args.admin_secret_file.as_deref(), args.admin_tls_ca.as_deref());
-    let mut servers = AdminClient::from_flags(&args.admin, secret_file, ca_file)?.into_iter();
-    let mut server = servers.next().ok_or("no admin address given")?;
-    for other in servers {
-        // An operation may take effect even if its response is lost, so the request is sent only once.
-        if server.reach().await.is_ok() {
-            break;
-        }
-        server = other;
-    }
-    let response = server.request(method, path).await.map_err(|error| error.to_string())?;
-    Ok((server, response))
-}
-
-fn parse(server: &AdminClient, response: &str) -> Result<Value, String> {
-    serde_json::from_str(response)
-        .map_err(|error| format!("unexpected response from {server} (is it a Ticketing server?): {error}"))
 }

@@ -37,6 +37,9 @@ pub(crate) fn of(status: &Value) -> String {
     if cluster["upgrade_unfinished"] == true {
         line("upgrade", "every node runs this release: run finish-upgrade, or downgrade".to_owned());
     }
+    if let Some(plan) = status["plan_summary"].as_str() {
+        line("plan", plan.to_owned());
+    }
     let leader = &cluster["leader"]["node"];
     let rows = [("voter", &cluster["voters"]), ("learner", &cluster["learners"])];
     let rows = rows.iter().flat_map(|(kind, members)| {

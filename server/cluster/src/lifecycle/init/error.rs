@@ -54,8 +54,9 @@ pub enum InitError {
     },
     /// A cluster already exists.
     #[error(
-        "node {name} is in cluster {identity} already: nothing was changed. If a majority of its machines is permanently \
-         lost, --new-identity --force sets the surviving data aside and creates a new cluster"
+        "node {name} is in cluster {identity} already: nothing was changed. To change its members or addresses, \
+         use `resize`, `replace` or --readdress. Only if a majority of its disks is permanently lost, \
+         --new-identity --force sets the surviving data aside and creates a new cluster"
     )]
     Exists {
         /// The member name.

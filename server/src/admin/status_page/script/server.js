@@ -37,7 +37,7 @@ function drawServer(server) {
   fill('refusals', refused, 'None since startup.');
 }
 
-function drawCluster({ own, members, upgrade_unfinished }, elections) {
+function drawCluster({ own, members, upgrade_unfinished, plan_summary }, elections) {
   const rows = members.map(({ slot, node, client, votes, health, heard_ms_ago, behind, worst, release }) => {
     const [text, state] = HEALTH[health];
     const name = `${slot}${slot === own ? ' (this node)' : ''}`;
@@ -53,6 +53,8 @@ function drawCluster({ own, members, upgrade_unfinished }, elections) {
   });
   fill('elections', seen, 'None so far.');
   byId('upgrade').hidden = !upgrade_unfinished;
+  byId('plan').hidden = !plan_summary;
+  setText(byId('plan-summary'), plan_summary ?? '');
 }
 
 function stateOf(text, state) {
