@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tracing::Instrument as _;
 
-use crate::broker::{BrokerRef, ConnectionStatus, Phase, Shared};
+use crate::broker::{BrokerRef, ConnectionStatus, Phase, Route, Shared};
 use crate::config::options::{AcquireOptions, CampaignOptions};
 use crate::election::candidate::Candidate;
 use crate::election::elector::Elector;
@@ -22,6 +22,7 @@ use crate::operation::input::{Invalid, check_key};
 use crate::state::held_locks::Lock;
 use crate::state::quota::QuotaClass;
 use crate::system::clock::nanos;
+use crate::telemetry::Subscription;
 use crate::types::key_status::{KeyStatus, Leader};
 
 /// The client. It acquires and releases locks, and manages its own connections.
@@ -316,6 +317,28 @@ impl TicketBroker {
     #[must_use]
     pub fn connections(&self) -> Vec<ConnectionStatus> {
         self.0.0.directory.statuses()
+    }
+
+    /// Subscribes to the [events](crate::telemetry::Event) of this client: its connection state, and the acquires
+    /// that start from now on, with their holds and losses.
+    pub fn subscribe(&self) -> Subscription {
+        let shared = self.shared();
+        let is_connected = |route: &Route| route.pick(0).is_some();
+        let mut routes = shared.directory.watch();
+        let (subscription, registration) = shared.subscribers.add(is_connected(&routes.borrow_and_update()));
+        self.0.0.spawn(async move {
+            loop {
+                tokio::select! {
+                    biased;
+                    () = registration.unsubscribed() => return,
+                    () = shared.reached(Phase::Done) => return,
+                    _ = routes.changed() => {}
+                }
+                let is_connected = is_connected(&routes.borrow_and_update());
+                registration.set_connected(is_connected);
+            }
+        });
+        subscription
     }
 
     /// Shuts the client down gracefully.

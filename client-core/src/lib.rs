@@ -30,6 +30,7 @@
 //! * [`TicketError`] is the error type. Match on its [`ErrorKind`], which is the same in every language.
 //! * `fencing` enforces fencing tokens in your database. Each database has a Cargo feature
 //!   (`fencing-postgres`, `fencing-mysql`, `fencing-sqlite`).
+//! * [`telemetry`] reports waits, holds and losses for traces and metrics.
 //! * [`blocking`] is the synchronous API. [`bridge`] is the API for language bindings.
 //!
 //! # Guarantees
@@ -47,6 +48,8 @@
 // In layers: no module imports from a later group. README.md describes each.
 mod system;
 mod types;
+
+pub mod telemetry;
 
 mod config;
 mod session;

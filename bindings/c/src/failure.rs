@@ -56,8 +56,6 @@ impl Failure {
 
 impl From<ErrorInfo> for Failure {
     fn from(error: ErrorInfo) -> Self {
-        // An interior NUL would truncate the string.
-        let c_string = |text: &str| CString::new(text.replace('\0', "\u{fffd}")).unwrap_or_default();
         let strings = [&error].into_iter().chain(error.others()).map(|error| Strings {
             message: c_string(error.message()),
             key: error.key().map(c_string),
@@ -71,6 +69,11 @@ impl From<TicketError> for Failure {
     fn from(error: TicketError) -> Self {
         ErrorInfo::from(error).into()
     }
+}
+
+/// Replaces each interior NUL, which would truncate the string.
+pub(crate) fn c_string(text: &str) -> CString {
+    CString::new(text.replace('\0', "\u{fffd}")).unwrap_or_default()
 }
 
 /// Runs the body of an exported function and returns its status. A panic also becomes a status.

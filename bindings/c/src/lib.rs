@@ -34,6 +34,7 @@ mod dispatch;
 mod event;
 mod queue;
 mod request;
+mod telemetry;
 
 mod failure;
 mod handles;

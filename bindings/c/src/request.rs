@@ -74,6 +74,8 @@ pub const TICKETING_OP_ELECTOR_START: c_int = 25;
 /// library logs the error and backs off.
 pub const TICKETING_OP_ELECTOR_NEXT: c_int = 26;
 
+const MAX_CONTEXT_BYTES: usize = 4096;
+
 /// An operation and its arguments, for ticketing_submit or ticketing_execute. Initialize with
 /// TICKETING_REQUEST_INIT. Each TICKETING_OP_ constant names the function that defines its behaviour
 /// and the fields that it reads; it ignores the others.
@@ -109,6 +111,10 @@ pub struct Request {
     pub campaign_options: *const CampaignOptions,
     pub limit: i64,
     pub elector: ElectorHandle,
+    /// NULL, or up to 4,096 bytes of UTF-8, such as a W3C traceparent. Every operation that acquires
+    /// locks copies it to their telemetry records; see ticketing_subscribe.
+    pub context: *const c_char,
+    pub context_len: usize,
 }
 
 // SAFETY: `repr(C)`, the size is the first field, and every bit pattern is valid.
@@ -139,6 +145,9 @@ impl Request {
         let client = || BROKERS.get(self.broker.id);
         let key = || self.key();
         let keys = || raw::keys(self.keys, self.key_lens, self.key_count);
+        // Read first, because a release consumes its ticket.
+        let context = || raw::string(self.context, Some(self.context_len), MAX_CONTEXT_BYTES, "context");
+        let context = (self.context_len > 0).then(context).transpose()?;
         let request = match self.operation {
             TICKETING_OP_ACQUIRE => client()?.acquire(key()?, AcquireOptions::read(self.options)?),
             TICKETING_OP_ACQUIRE_ALL => client()?.acquire_all(keys()?, AcquireOptions::read(self.options)?),
@@ -177,7 +186,10 @@ impl Request {
                 return Err(Failure::invalid(format!("operation {other} is unknown or cannot be submitted")));
             }
         };
-        Ok(request.validate()?)
+        Ok(match context {
+            Some(context) => request.with_context(&context).validate()?,
+            None => request.validate()?,
+        })
     }
 
     /// Runs an operation that never waits. Returns `None` for any other.

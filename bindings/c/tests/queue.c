@@ -349,6 +349,33 @@ static void log_records(void)
     OK(ticketing_queue_free(queue));
 }
 
+static void telemetry_records(void)
+{
+    ticketing_request request = request_for(TICKETING_OP_ACQUIRE, "traced");
+    ticketing_event event = TICKETING_EVENT_INIT;
+    ticketing_record record = TICKETING_RECORD_INIT;
+    ticketing_subscription subscription;
+    EXPECT(TICKETING_NULL_ARGUMENT, ticketing_subscribe(broker, NULL));
+    OK(ticketing_subscribe(broker, &subscription));
+    EXPECT(TICKETING_NULL_ARGUMENT, ticketing_subscription_take(subscription, 0, NULL));
+    EXPECT(TICKETING_INVALID_INPUT, ticketing_subscription_take(subscription, NAN, &record));
+    OK(ticketing_subscription_take(subscription, 0, &record));
+    CHECK(strcmp(record.outcome, "connected") == 0);
+    EXPECT(TICKETING_TIMEOUT, ticketing_subscription_take(subscription, 0.001, &record));
+
+    request.context = "parent";
+    request.context_len = 6;
+    OK(ticketing_execute(&request, &event));
+    OK(ticketing_subscription_close(subscription));
+    OK(ticketing_release(event.ticket));
+    OK(ticketing_subscription_take(subscription, 1e300, &record));
+    CHECK(strcmp(record.kind, "acquire") == 0 && strcmp(record.keys, "traced") == 0);
+    CHECK(strcmp(record.context, "parent") == 0 && record.token == event.token && record.duration > 0);
+    EXPECT(TICKETING_CLOSED, ticketing_subscription_take(subscription, 1e300, &record));
+    OK(ticketing_subscription_free(subscription));
+    EXPECT(TICKETING_STALE_HANDLE, ticketing_subscription_take(subscription, 0, &record));
+}
+
 int main(int argc, char **argv)
 {
     address = argv + 1;
@@ -362,6 +389,7 @@ int main(int argc, char **argv)
     concurrent_submissions();
     free_with_pending_calls();
     log_records();
+    telemetry_records();
     OK(ticketing_broker_free(broker));
     return 0;
 }

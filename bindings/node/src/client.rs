@@ -7,7 +7,8 @@ use napi::bindgen_prelude::{
 };
 use napi_derive::napi;
 use ticketing::bridge::{
-    CampaignArgs, Client, ErrorInfo, Event, Handle, LockInfo, Output, Queue, Request, Watch,
+    CampaignArgs, Client, ErrorInfo, Event, Handle, Level, LockInfo, Output, Queue, Request, Subscription,
+    Watch,
 };
 use ticketing::{ConnectionStatus, Domain, Place, Share};
 
@@ -15,6 +16,7 @@ use crate::elector::Candidate;
 use crate::failure::Failure;
 use crate::settings::Settings;
 use crate::slots::{Slot, Slots, closed};
+use crate::telemetry::{LogRecord, TelemetryEvent, numbered};
 use crate::waker::Waker;
 use crate::{submissions, warnings};
 
@@ -29,6 +31,8 @@ pub struct Core {
     client: Option<Client>,
     queue: Queue,
     waker: Arc<Waker>,
+    subscription: Option<Subscription>,
+    logs: Option<Queue>,
 }
 
 /// The number of holders and waiters of a key, and the token (0 if there is none) and value of its leader.
@@ -45,7 +49,7 @@ pub fn start(settings: Settings, deliver: Function<'_, (), ()>) -> napi::Result<
     warnings::subscribe(&waker);
     let remote = Arc::clone(&waker);
     let queue = Queue::with_callback(move || remote.wake());
-    Ok(Either::A(Core { slots: Slots::default(), client, queue, waker }))
+    Ok(Either::A(Core { slots: Slots::default(), client, queue, waker, subscription: None, logs: None }))
 }
 
 /// Creates a watch for [`Core::status`].
@@ -61,7 +65,14 @@ impl Core {
     #[napi(catch_unwind)]
     pub fn submit_batch(&mut self, records: Float64ArraySlice<'_>, count: u32, keys: String) {
         if let (Some(client), Some(records)) = (&self.client, records.as_chunks().0.get(..count as usize)) {
-            submissions::submit(records, &keys, client, &self.queue, &mut self.slots);
+            submissions::submit(
+                records,
+                &keys,
+                client,
+                &self.queue,
+                &mut self.slots,
+                self.subscription.is_some(),
+            );
         }
     }
 
@@ -314,6 +325,39 @@ impl Core {
         self.client.iter().flat_map(Client::connections).flatten().map(Connection::from).collect()
     }
 
+    /// Starts or stops the recording of [events](Core::events), which are announced like completed calls.
+    #[napi(catch_unwind)]
+    pub fn subscribe(&mut self, on: bool) {
+        if on != self.subscription.is_some() {
+            let subscription = self.client.as_ref().filter(|_| on).and_then(|client| client.subscribe().ok());
+            self.subscription = subscription.inspect(|it| it.set_waker(self.queue.waker()));
+        }
+    }
+
+    /// Removes the recorded events. That of an acquire is recorded before its call completes.
+    #[napi(catch_unwind)]
+    #[must_use]
+    pub fn events(&self) -> Vec<TelemetryEvent> {
+        self.subscription.iter().flat_map(Subscription::drain).map(Into::into).collect()
+    }
+
+    /// Starts or stops the recording of the [log](Core::logs) of all clients in this process.
+    #[napi(catch_unwind)]
+    pub fn subscribe_to_logs(&mut self, on: bool) {
+        if on != self.logs.is_some() {
+            let waker = Arc::clone(&self.waker);
+            let logs = on.then(|| Queue::with_callback(move || waker.wake()));
+            self.logs = logs.inspect(|logs| logs.subscribe_to_logs(Level::DEBUG));
+        }
+    }
+
+    /// Removes the recorded log records.
+    #[napi(catch_unwind)]
+    #[must_use]
+    pub fn logs(&self) -> Vec<LogRecord> {
+        self.logs.iter().flat_map(|logs| logs.drain(usize::MAX)).filter_map(LogRecord::of).collect()
+    }
+
     /// Sets whether pending calls keep the process alive.
     #[napi(catch_unwind)]
     pub fn keep_alive(&self, env: &Env, alive: bool) -> napi::Result<()> {
@@ -328,7 +372,8 @@ impl Core {
         request: impl FnOnce(&Client, &Slots) -> Result<Request, ErrorInfo>,
     ) {
         let request = self.client.as_ref().ok_or_else(closed).and_then(|client| request(client, &self.slots));
-        let call = request.unwrap_or_else(Request::from).submit_to(&self.queue, number.into());
+        let request = numbered(request.unwrap_or_else(Request::from), number, self.subscription.is_some());
+        let call = request.submit_to(&self.queue, number.into());
         self.slots.replace(number, Slot::Call(call));
     }
 }

@@ -23,12 +23,15 @@ mod local_server;
 mod settings;
 mod slots;
 mod submissions;
+mod telemetry;
 mod waker;
 mod warnings;
 
 use napi_derive::napi;
 use ticketing::ErrorKind;
-use ticketing::bridge::{AcquireArgs, MAX_KEY_LIST};
+use ticketing::bridge::{AcquireArgs, LEASE_SECS, MAX_KEY_LIST, check_schedule};
+
+use crate::failure::Failure;
 
 /// Most allocations are made on the JavaScript thread and freed on the client thread, or the reverse, which is
 /// slow with the C library's allocator.
@@ -44,6 +47,8 @@ pub struct Constants {
     pub wait: f64,
     /// The default of `lease`, in seconds.
     pub lease: f64,
+    /// The longest lease, in seconds.
+    pub max_lease: u8,
     /// The length limit of a key list, including duplicates.
     pub max_key_list: u32,
     /// The language-independent name of every error kind.
@@ -61,10 +66,25 @@ pub fn constants() -> Constants {
         version: env!("CARGO_PKG_VERSION"),
         wait,
         lease,
+        max_lease: *LEASE_SECS.end(),
         max_key_list: u32::try_from(MAX_KEY_LIST).unwrap_or(u32::MAX),
         kinds: kinds.clone().map(ErrorKind::as_str).collect(),
         transient_kinds: kinds.filter(|kind| kind.is_transient()).map(ErrorKind::as_str).collect(),
     }
+}
+
+/// Validates an acquire. `args` are those of an acquire [record](submissions::Record).
+#[napi(catch_unwind)]
+#[must_use]
+pub fn check_acquire(key: String, args: (f64, f64, f64, f64, f64, f64, f64, f64)) -> Option<Failure> {
+    submissions::acquire_args(args.into()).validate(&key).err().map(Into::into)
+}
+
+/// Checks that the minimum hold, whose option is `name`, is below a schedule's interval. Both are in seconds.
+#[napi(catch_unwind)]
+#[must_use]
+pub fn check_min_hold(name: String, hold: f64, interval: f64) -> Option<Failure> {
+    check_schedule(&name, hold, interval).err().map(Into::into)
 }
 
 /// Maps any name to a valid key.

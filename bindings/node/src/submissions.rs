@@ -6,6 +6,7 @@
 use ticketing::bridge::{AcquireArgs, Batch, Client, Handle, Queue, Request};
 
 use crate::slots::{Slot, Slots};
+use crate::telemetry::numbered;
 
 /// The operation and the call number. For an acquire also the key length in UTF-16 code units, then the
 /// [arguments](acquire_args).
@@ -15,7 +16,14 @@ const ACQUIRE: u32 = 0;
 const RELEASE: u32 = 1;
 const EXIT: u32 = 2;
 
-pub(crate) fn submit(records: &[Record], mut keys: &str, client: &Client, queue: &Queue, slots: &mut Slots) {
+pub(crate) fn submit(
+    records: &[Record],
+    mut keys: &str,
+    client: &Client,
+    queue: &Queue,
+    slots: &mut Slots,
+    is_subscribed: bool,
+) {
     let mut batch = Batch::default();
     for &[operation, number, key_length, ref args @ ..] in records {
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "small integers")]
@@ -24,8 +32,9 @@ pub(crate) fn submit(records: &[Record], mut keys: &str, client: &Client, queue:
             ACQUIRE => {
                 let key;
                 (key, keys) = keys.split_at(utf8_length(keys, key_length as usize));
-                let args = acquire_args(*args);
-                let call = batch.submit_to(client.acquire(key.to_owned(), args), queue, number.into());
+                let acquire =
+                    numbered(client.acquire(key.to_owned(), acquire_args(*args)), number, is_subscribed);
+                let call = batch.submit_to(acquire, queue, number.into());
                 slots.replace(number, Slot::Call(call));
             }
             // The release takes over the number of its ticket.

@@ -163,6 +163,18 @@ pub(crate) fn default_campaign_lease() -> u64 {
     ticketing::CampaignOptions::default().lease.as_secs()
 }
 
+/// Raises the error that an acquire with these arguments would raise for invalid input.
+#[pyfunction]
+pub(crate) fn check_acquire(key: &Bound<'_, PyString>, options: Options<'_, '_>) -> PyResult<()> {
+    acquire_args(options)?.validate(&text("key", key)?).map_err(exception)
+}
+
+/// Raises unless the minimum hold, whose option is `name`, is below a schedule's interval. Both are in seconds.
+#[pyfunction]
+pub(crate) fn check_min_hold(name: &str, hold: f64, interval: f64) -> PyResult<()> {
+    bridge::check_schedule(name, hold, interval).map_err(exception)
+}
+
 /// Maps any name to a valid key.
 #[pyfunction]
 pub(crate) fn key_for(name: &[u8]) -> String {

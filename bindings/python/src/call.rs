@@ -18,6 +18,11 @@ const SIGNAL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[pymethods]
 impl Request {
+    /// Attaches `context` to the telemetry events of an acquire and its grant.
+    fn set_context(&self, context: &str) {
+        self.update(|request| request.with_context(context));
+    }
+
     /// Starts the request. Its completion is reported to `queue` under `tag`.
     #[pyo3(signature = (queue=None, tag=0))]
     fn submit(&self, queue: Option<&Bound<'_, Queue>>, tag: u64) -> Call {

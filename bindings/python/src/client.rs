@@ -12,6 +12,7 @@ use crate::args::{Options, Seconds, acquire_args, campaign_args, text, unsigned}
 use crate::elector::Candidate;
 use crate::error::{Unresolved, exception};
 use crate::request::Request;
+use crate::telemetry::Subscription;
 
 /// The fields of `ConnectionStatus`.
 type Status = (String, bool, Option<String>, Option<u64>, Option<bool>, bool, Option<String>);
@@ -132,6 +133,11 @@ impl Client {
     /// Whether the client has been created or used in this process.
     fn is_started(&self) -> bool {
         self.0.is_started()
+    }
+
+    /// Subscribes to the client's events in this process. A fork from C waits until the reader has started.
+    fn subscribe(&self) -> PyResult<Subscription> {
+        Ok(Subscription::new(self.0.subscribe().map_err(exception)?)?)
     }
 
     fn connections(&self) -> PyResult<Vec<Status>> {

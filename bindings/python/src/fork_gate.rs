@@ -1,25 +1,25 @@
-//! Keeps the log thread from holding the GIL during a fork from C.
+//! Keeps the log and telemetry threads from holding the GIL during a fork from C.
 //!
 //! uWSGI releases the GIL before it forks its workers. If another thread takes it at that moment, it stays
 //! locked in the worker, where that thread does not exist, and the worker never starts.
 
 use std::io;
 use std::sync::OnceLock;
-use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use pyo3::prelude::*;
-use ticketing::bridge;
+use ticketing::bridge::{self, ForkGuard};
 
-/// How long a fork waits for the log thread, which may be running a slow handler.
+/// How long a fork waits for a thread, which may be running a slow handler.
 const MAX_FORK_DELAY: Duration = Duration::from_millis(100);
 
 const POLL_INTERVAL: Duration = Duration::from_micros(100);
 
-/// Whether the log thread holds the GIL or is about to request it.
-static IN_PYTHON: AtomicBool = AtomicBool::new(false);
+/// The number of threads that hold the GIL or are about to request it.
+static IN_PYTHON: AtomicUsize = AtomicUsize::new(0);
 
 /// Whether a fork from C is in progress.
 static C_FORKING: AtomicBool = AtomicBool::new(false);
@@ -51,25 +51,55 @@ pub(crate) fn set_python_forking(is_forking: bool) {
     PYTHON_FORKING.store(is_forking, SeqCst);
 }
 
-/// Waits until no fork is in progress, and delays later forks until [`leave`].
-pub(crate) fn enter() {
-    IN_PYTHON.store(true, SeqCst);
-    while C_FORKING.load(SeqCst) {
-        leave();
-        thread::sleep(POLL_INTERVAL);
-        IN_PYTHON.store(true, SeqCst);
+/// Whether one thread is counted in [`IN_PYTHON`].
+pub(crate) struct Gate(ForkGuard<AtomicBool>);
+
+impl Gate {
+    pub(crate) fn new() -> Self {
+        Self(ForkGuard::new(AtomicBool::new(false)))
+    }
+
+    /// Waits until no fork is in progress, and delays later forks until [`leave`](Self::leave).
+    pub(crate) fn enter(&self) {
+        loop {
+            if self.0.get().is_some_and(|is_counted| !is_counted.swap(true, SeqCst)) {
+                IN_PYTHON.fetch_add(1, SeqCst);
+            }
+            if !C_FORKING.load(SeqCst) {
+                return;
+            }
+            self.leave();
+            thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    pub(crate) fn leave(&self) {
+        if self.0.get().is_some_and(|is_counted| is_counted.swap(false, SeqCst)) {
+            IN_PYTHON.fetch_sub(1, SeqCst);
+        }
+    }
+
+    /// Calls `block` without the GIL, and permits forks meanwhile.
+    pub(crate) fn wait(&self, py: Python<'_>, block: impl FnOnce() + Send) {
+        py.detach(|| {
+            self.leave();
+            block();
+            self.enter();
+        });
     }
 }
 
-pub(crate) fn leave() {
-    IN_PYTHON.store(false, SeqCst);
+impl Drop for Gate {
+    fn drop(&mut self) {
+        self.leave();
+    }
 }
 
 extern "C" fn prepare() {
     if !PYTHON_FORKING.load(SeqCst) {
         C_FORKING.store(true, SeqCst);
         let start = Instant::now();
-        while IN_PYTHON.load(SeqCst) && start.elapsed() < MAX_FORK_DELAY {
+        while IN_PYTHON.load(SeqCst) > 0 && start.elapsed() < MAX_FORK_DELAY {
             thread::sleep(POLL_INTERVAL);
         }
     }
@@ -80,5 +110,6 @@ extern "C" fn parent() {
 }
 
 extern "C" fn child() {
-    [&IN_PYTHON, &C_FORKING, &PYTHON_FORKING].into_iter().for_each(|flag| flag.store(false, SeqCst));
+    IN_PYTHON.store(0, SeqCst);
+    [&C_FORKING, &PYTHON_FORKING].into_iter().for_each(|flag| flag.store(false, SeqCst));
 }

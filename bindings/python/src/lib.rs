@@ -19,6 +19,7 @@ mod handle;
 mod local_server;
 mod log;
 mod request;
+mod telemetry;
 
 use pyo3::prelude::*;
 
@@ -30,7 +31,7 @@ mod module {
 
     #[pymodule_export]
     use super::{
-        args::{default_campaign_lease, defaults, key_for, to_secs},
+        args::{check_acquire, check_min_hold, default_campaign_lease, defaults, key_for, to_secs},
         call::{Call, Queue},
         client::{Client, WatchState},
         elector::Candidate,
@@ -42,5 +43,6 @@ mod module {
         local_server::LocalServer,
         log::LogQueue,
         request::Request,
+        telemetry::Subscription,
     };
 }

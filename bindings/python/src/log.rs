@@ -6,23 +6,23 @@ use std::os::fd::RawFd;
 use pyo3::prelude::*;
 use ticketing::bridge::{ErrorInfo, Event, Level, Queue, Request};
 
-use crate::fork_gate;
+use crate::fork_gate::Gate;
 
 /// The log events of all clients in this process.
 #[pyclass(frozen, module = "ticketing._ticketing")]
-pub(crate) struct LogQueue(Queue);
+pub(crate) struct LogQueue(Queue, Gate);
 
 #[pymethods]
 impl LogQueue {
     /// Subscribes to the log. With `has_thread`, a fork waits until a thread has called `wait`.
     #[new]
     fn new(has_thread: bool) -> io::Result<Self> {
-        let queue = Queue::with_descriptor()?;
+        let (queue, gate) = (Queue::with_descriptor()?, Gate::new());
         queue.subscribe_to_logs(Level::DEBUG);
         if has_thread {
-            fork_gate::enter();
+            gate.enter();
         }
-        Ok(Self(queue))
+        Ok(Self(queue, gate))
     }
 
     fn fileno(&self) -> RawFd {
@@ -31,11 +31,7 @@ impl LogQueue {
 
     /// Blocks until there is an event.
     fn wait(&self, py: Python<'_>) {
-        py.detach(|| {
-            fork_gate::leave();
-            self.0.wait(None);
-            fork_gate::enter();
-        });
+        self.1.wait(py, || self.0.wait(None));
     }
 
     /// Removes the oldest event, and returns its `logging` level and its message.

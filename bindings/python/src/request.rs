@@ -16,6 +16,12 @@ impl From<bridge::Request> for Request {
 }
 
 impl Request {
+    pub(crate) fn update(&self, change: impl FnOnce(bridge::Request) -> bridge::Request) {
+        if let Ok(mut request) = self.0.lock() {
+            *request = request.take().map(change);
+        }
+    }
+
     pub(crate) fn take(&self) -> bridge::Request {
         let request = self.0.lock().ok().and_then(|mut request| request.take());
         request.unwrap_or_else(|| ErrorInfo::invalid("the request has already started").into())

@@ -14,6 +14,7 @@ use crate::lock::grant::PortableGrant;
 use crate::operation::error::TicketError;
 use crate::runtime::Embedded;
 use crate::system::threads::block_on;
+use crate::telemetry::Subscription;
 use crate::types::key_status::{KeyStatus, Leader};
 
 /// The blocking counterpart of the async [`TicketBroker`](crate::TicketBroker). It acquires and releases
@@ -233,6 +234,11 @@ impl TicketBroker {
     #[must_use]
     pub fn connections(&self) -> Vec<ConnectionStatus> {
         self.0.broker().connections()
+    }
+
+    /// Subscribes to the events of this client. Read them with [`Subscription::blocking_recv`].
+    pub fn subscribe(&self) -> Subscription {
+        self.0.broker().subscribe()
     }
 
     /// Shuts the client down gracefully and stops its thread. See

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ticketing_protocol::limits::UNLIMITED_HOLDERS;
+use ticketing_protocol::limits::{LEASE_SECS, UNLIMITED_HOLDERS};
 
 use super::error::ErrorInfo;
 use crate::config::options::AcquirePolicy;
-use crate::operation::input::{check_limit, check_min_hold};
+use crate::operation::input::{AcquireParams, check_key, check_limit, check_min_hold, secs};
 use crate::{AcquireOptions, Builder, CampaignOptions, Domain, Secret, TicketError, TlsOptions};
 
 /// Client settings. See the methods of [`Builder`] with the same names.
@@ -118,6 +118,18 @@ impl AcquireArgs {
         }
     }
 
+    /// Validates an acquire without a client, so that an adapter can fail at startup.
+    ///
+    /// # Errors
+    /// The `InvalidInput` that the acquire would return.
+    pub fn validate(self, key: &str) -> Result<(), ErrorInfo> {
+        let (options, _) = self.check()?;
+        self.check_limit()?;
+        self.check_policy()?;
+        check_key(key).and(AcquireParams::check(&options)).map_err(TicketError::from)?;
+        Ok(())
+    }
+
     /// Returns the maximum number of holders.
     pub(super) fn check_limit(self) -> Result<u16, ErrorInfo> {
         match (self.shared, self.limit) {
@@ -187,9 +199,58 @@ pub fn seconds(name: &str, secs: f64) -> Result<Duration, ErrorInfo> {
     Ok(if nearest.as_secs_f64() < secs { nearest.saturating_add(Duration::from_nanos(1)) } else { nearest })
 }
 
+/// Checks the minimum hold of a scheduled job against the shortest interval between its firings, both in seconds.
+/// `name` is the binding's name of the option.
+///
+/// # Errors
+/// `InvalidInput` if a value is out of range, or the lock would still be held at the next firing.
+pub fn check_schedule(name: &str, min_hold: f64, interval: f64) -> Result<(), ErrorInfo> {
+    let (min_hold, interval) = (seconds(name, min_hold)?, seconds("interval", interval)?);
+    let problem = if check_min_hold(min_hold).is_err() {
+        format!("must be at most {} s", LEASE_SECS.end())
+    } else if min_hold >= interval {
+        format!("must be below the schedule's interval of {}, or firings are skipped", secs(&interval))
+    } else {
+        return Ok(());
+    };
+    let (min_hold, example) = (secs(&min_hold), secs(&(interval / 2).min(Duration::from_secs(30))));
+    Err(ErrorInfo::invalid(format!(
+        "invalid {name} {min_hold}: {problem}; use a value that covers the clock skew between hosts, such as {example}"
+    )))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_minimum_hold_must_end_before_the_next_firing() {
+        check_schedule("hold", 59.9, 60.0).unwrap();
+        for (hold, interval, words) in [
+            (60.0, 60.0, "invalid hold 60 s: must be below the schedule's interval of 60 s"),
+            (2.0, 1.0, "such as 0.5 s"),
+            (251.0, 3600.0, "invalid hold 251 s: must be at most 250 s"),
+            (-1.0, 60.0, "invalid hold -1"),
+            (1.0, f64::NAN, "invalid interval"),
+        ] {
+            let error = check_schedule("hold", hold, interval).unwrap_err();
+            assert!(error.message().contains(words), "{error}");
+        }
+    }
+
+    #[test]
+    fn an_acquire_can_be_validated_without_a_client() {
+        let valid = AcquireArgs::default();
+        assert!(valid.validate("k").is_ok() && valid.validate("a b").is_err());
+        for args in [
+            AcquireArgs { lease: 251.0, ..valid },
+            AcquireArgs { hold_at_least: 251.0, ..valid },
+            AcquireArgs { limit: Some(0), ..valid },
+            AcquireArgs { deadline: Some(-1.0), ..valid },
+        ] {
+            assert!(args.validate("k").is_err(), "{args:?}");
+        }
+    }
 
     #[test]
     fn seconds_are_never_clamped_and_never_shortened() {

@@ -12,6 +12,7 @@ use super::elector::Elector;
 use super::error::{Core, ErrorInfo};
 use super::handle::{Handle, Origin};
 use super::request::{Operation, Request, acquired, done, elected, position};
+use super::telemetry::Subscription;
 use super::unbounded;
 use super::watch::Watch;
 use crate::election::candidate::Candidate;
@@ -239,6 +240,14 @@ impl Client {
     /// In a forked child, the errors of [`open`](Self::open), or `Closed`.
     pub fn connections(&self) -> Result<Vec<ConnectionStatus>, ErrorInfo> {
         Ok(self.core()?.get().ok_or_else(ErrorInfo::forked)?.broker().connections())
+    }
+
+    /// Subscribes to the client's events in this process; see [`TicketBroker::subscribe`].
+    ///
+    /// # Errors
+    /// In a forked child, the errors of [`open`](Self::open), or `Closed`.
+    pub fn subscribe(&self) -> Result<Subscription, ErrorInfo> {
+        Ok(Subscription::new(self.core()?.get().ok_or_else(ErrorInfo::forked)?.broker().subscribe()))
     }
 
     /// Runs any future as a request, so that a binding's tests can inject faults.

@@ -230,6 +230,8 @@ impl Handle {
         let delay = seconds("delay", delay)?;
         let shared = &self.0.core.get().ok_or_else(ErrorInfo::forked)?.broker().0.0;
         let Some(locks) = self.end_block()? else { return Ok(()) };
+        // The work has ended, so an expiry during the delay is not a loss.
+        locks.tickets().iter().for_each(|ticket| ticket.lease().state.record_release());
         // A close never releases a running section. This fails only if the monitor fires anyway.
         let _ = locks.tickets().iter().try_for_each(Ticket::start_section);
         let (clock, monitor, core) = (Arc::clone(shared), locks.monitor(), Arc::clone(&self.0.core));

@@ -41,6 +41,7 @@ mod error;
 
 mod args;
 mod handle;
+mod telemetry;
 mod unbounded;
 mod watch;
 
@@ -57,9 +58,10 @@ mod table;
 
 pub mod fencing;
 
+pub use ticketing_protocol::limits::LEASE_SECS;
 pub use tracing::Level;
 
-pub use self::args::{AcquireArgs, CampaignArgs, Config, TlsConfig, seconds};
+pub use self::args::{AcquireArgs, CampaignArgs, Config, TlsConfig, check_schedule, seconds};
 pub use self::call::{Call, Output};
 pub use self::client::Client;
 pub use self::elector::Elector;
@@ -68,6 +70,7 @@ pub use self::handle::{Handle, LockInfo, Monitor};
 pub use self::queue::{Event, Queue};
 pub use self::request::{Batch, Request};
 pub use self::table::Table;
+pub use self::telemetry::{Record, Subscription};
 pub use self::watch::Watch;
 pub use crate::operation::input::{MAX_KEY_LIST, MULTI_LOCK_KEYS};
 pub use crate::system::fork::{ForkGuard, fork_generation, without_fork};

@@ -17,6 +17,7 @@ use crate::lock::locks::Locks;
 use crate::operation::input::{check_key, check_limit};
 use crate::runtime::{Here, WakePolicy};
 use crate::system::threads::block_on;
+use crate::telemetry::with_context;
 use crate::{AcquireOptions, Placement, Ticket, TicketBroker, TicketError, Verdict};
 
 /// An operation that has not started. Invalid arguments are reported as its result, like any other failure.
@@ -42,6 +43,7 @@ pub(super) enum Operation {
     /// With a limit, first changes that of the acquire.
     Position(Call, Option<u16>),
     Other(Box<Start>),
+    WithContext(Arc<str>, Box<Self>),
 }
 
 type Start = dyn FnOnce(&Core, &TicketBroker) -> BoxFuture<'static, Outcome> + Send;
@@ -86,6 +88,10 @@ impl Operation {
                 None => future::err(no_position()).boxed(),
             },
             Self::Other(start) => start(core, broker),
+            Self::WithContext(context, operation) => {
+                let (future, placement) = operation.start(core, broker, is_queryable);
+                return (with_context(context, future).boxed(), placement);
+            }
         };
         (future, None)
     }
@@ -152,6 +158,17 @@ impl Request {
     /// Creates a request that has nothing to do.
     pub(super) const fn done() -> Self {
         Self(Err(Ok(Output::Done)))
+    }
+
+    /// Attaches an opaque [context](with_context), such as a W3C `traceparent`, to the telemetry events of an
+    /// acquire and its grant. Other requests ignore it.
+    pub fn with_context(self, context: &str) -> Self {
+        Self(match self.0 {
+            Ok((core, operation @ (Operation::Acquire { .. } | Operation::Other(_)))) => {
+                Ok((core, Operation::WithContext(context.into(), Box::new(operation))))
+            }
+            other => other,
+        })
     }
 
     /// Returns the request, unless it has already failed.
@@ -326,7 +343,8 @@ impl Job {
             | Operation::Release(_)
             | Operation::Exit(_)
             | Operation::Position(..)
-            | Operation::Other(_) => IfClosed::Fail,
+            | Operation::Other(_)
+            | Operation::WithContext(..) => IfClosed::Fail,
         };
         Self { operation, completion: Completion { call: Some(call.clone()), if_closed } }
     }

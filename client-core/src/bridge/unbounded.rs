@@ -7,8 +7,10 @@ use ticketing_protocol::limits::MAX_WAIT_SECS;
 
 use crate::config::options::AcquirePolicy;
 use crate::lock::acquire::Acquire;
-use crate::operation::input::{AcquireParams, whole_secs};
+use crate::lock::record::record;
+use crate::operation::input::{AcquireParams, check_key, whole_secs};
 use crate::system::clock::nanos;
+use crate::telemetry::Mode;
 use crate::{AcquireOptions, Ticket, TicketBroker, TicketError};
 
 /// Waits until the grant or the deadline. If the server cannot extend a wait, queues again after each timeout.
@@ -20,6 +22,8 @@ pub(super) async fn acquire(
     policy: AcquirePolicy,
 ) -> Result<Ticket, TicketError> {
     let (shared, mut params) = (broker.shared(), AcquireParams::check(&options)?);
+    check_key(&key)?;
+    let mut wait = shared.subscribers.start_wait(Mode::of_limit(limit), [&*key]);
     let cancel_at = policy.deadline.map(|after| shared.now().saturating_add(nanos(after)));
     let mut max_wait_secs = u32::MAX;
     loop {
@@ -31,7 +35,10 @@ pub(super) async fn acquire(
             Err(error) if error.is_unsupported() && params.is_long() => MAX_WAIT_SECS.into(),
             // The cluster may have been upgraded since.
             Err(error) if error.is_timeout() && cancel_at.is_none_or(|at| shared.now() < at) => u32::MAX,
-            result => return result,
+            result => {
+                record(&mut wait, result.as_ref().map(std::slice::from_ref));
+                return result;
+            }
         };
     }
 }

@@ -16,6 +16,7 @@ use super::rotation::Rotation;
 use crate::connection::{Config, SessionHandle};
 use crate::state::held_locks::HeldLocks;
 use crate::state::quota::{QuotaClass, Quotas};
+use crate::telemetry::Subscribers;
 use crate::types::connection_error::{At, ConnectionError};
 
 #[derive(Debug)]
@@ -23,6 +24,7 @@ pub(crate) struct Shared {
     pub(crate) directory: Directory,
     pub(crate) config: Config,
     pub(crate) held: Arc<HeldLocks>,
+    pub(crate) subscribers: Arc<Subscribers>,
     pub(crate) affinity: Affinity,
     pub(crate) backlog: Backlog,
     pub(crate) recovery: Recovery,
@@ -57,6 +59,7 @@ impl Shared {
             next_owner: AtomicU64::new(config.first_owner),
             is_closing: AtomicBool::new(false),
             held: Arc::clone(&directory.held),
+            subscribers: Subscribers::new(config.environment.now),
             affinity: Affinity::new(),
             backlog: Backlog::default(),
             recovery: Recovery::default(),

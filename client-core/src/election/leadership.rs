@@ -12,6 +12,7 @@ use crate::connection::Response;
 use crate::lease::monitor::Kept;
 use crate::lease::timing::{Lease, loss_notice};
 use crate::lock::acquire::Acquire;
+use crate::lock::record::record;
 use crate::lock::ticket::Ticket;
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::input::{AcquireParams, Invalid, check_value, whole_secs};
@@ -19,6 +20,7 @@ use crate::operation::retry::{NoResponse, Retry};
 use crate::state::held_locks::Lock;
 use crate::state::quota::{QuotaClass, RELEASE_TIMEOUT};
 use crate::system::clock::nanos;
+use crate::telemetry::Mode;
 use crate::types::connection_error::chain;
 use crate::types::loss_reason::LossReason;
 
@@ -106,11 +108,15 @@ pub(crate) async fn campaign(
     value: &str,
     options: CampaignOptions,
 ) -> Result<Ticket, TicketError> {
-    tokio::select! {
+    let params = check_campaign(name, value, options)?;
+    let mut wait = broker_ref.0.subscribers.start_wait(Mode::Election, [name]);
+    let result = tokio::select! {
         biased;
-        result = queue_until_elected(broker_ref, name, value, options) => result,
+        result = queue_until_elected(broker_ref, name, value, options, params) => result,
         never = log_outages(&broker_ref.0, name) => match never {},
-    }
+    };
+    record(&mut wait, result.as_ref().map(std::slice::from_ref));
+    result
 }
 
 /// A candidate without a server would otherwise look like a healthy standby.
@@ -135,8 +141,8 @@ async fn queue_until_elected(
     name: &str,
     value: &str,
     options: CampaignOptions,
+    params: AcquireParams,
 ) -> Result<Ticket, TicketError> {
-    let params = check_campaign(name, value, options)?;
     let shared = &broker_ref.0;
     let from_now = |duration| shared.now().saturating_add(nanos(duration));
     let (until, cancel_at) = (options.wait.map_or(u64::MAX, from_now), options.deadline.map(from_now));

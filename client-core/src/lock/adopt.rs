@@ -9,12 +9,14 @@ use ticketing_protocol::limits::LEASE_SECS;
 use crate::broker::{BrokerRef, Phase};
 use crate::lease::timing::Lease;
 use crate::lock::grant::PortableGrant;
+use crate::lock::record::record;
 use crate::lock::ticket::Ticket;
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::input::{AcquireParams, Invalid, MULTI_LOCK_KEYS, check_key, check_lease};
 use crate::state::held_locks::Lock;
 use crate::state::lease_state::LeaseState;
 use crate::state::quota::RELEASE_TIMEOUT;
+use crate::telemetry::Mode;
 
 /// Confirms each grant with the server, then takes ownership of all. After an error or a cancellation, every
 /// lock is still detached. The tickets are in key order.
@@ -31,6 +33,17 @@ pub(crate) async fn adopt(
     }
     grants.iter().try_for_each(|it| check_key(&it.key))?;
 
+    let mut wait = broker_ref.0.subscribers.start_wait(Mode::Adopted, grants.iter().map(|it| &*it.key));
+    let result = take_over(broker_ref, grants, lease_secs).await;
+    record(&mut wait, result.as_deref());
+    Ok((result?, lease_secs))
+}
+
+async fn take_over(
+    broker_ref: &Arc<BrokerRef>,
+    grants: Vec<PortableGrant>,
+    lease_secs: u8,
+) -> Result<Vec<Ticket>, TicketError> {
     let shared = &broker_ref.0;
     let until = shared.now().saturating_add(RELEASE_TIMEOUT);
     let session = Arc::clone(shared).session(until, Phase::Open, |route| route.pick(0).cloned()).await;
@@ -52,7 +65,7 @@ pub(crate) async fn adopt(
         let lease = (Lock { key, token }, grant.share, state, shared.now());
         Ticket::register(lease, Arc::clone(broker_ref), grant.owner, domain, params).ok_or(Cause::Closed)
     };
-    Ok((leases.into_iter().zip(grants).map(own).collect::<Result<_, _>>()?, lease_secs))
+    Ok(leases.into_iter().zip(grants).map(own).collect::<Result<_, _>>()?)
 }
 
 /// Renews the lease in order to learn its expiry.

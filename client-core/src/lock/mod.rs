@@ -8,6 +8,7 @@ pub(crate) mod locks;
 pub(crate) mod multi_lock;
 pub(crate) mod orphan;
 pub(crate) mod placement;
+pub(crate) mod record;
 pub(crate) mod release;
 pub(crate) mod ticket;
 pub(crate) mod verify;

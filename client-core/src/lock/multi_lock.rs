@@ -22,12 +22,14 @@ use crate::lease::monitor::Kept;
 use crate::lease::renewal::{self, Monitors};
 use crate::lock::acquire::Acquire;
 use crate::lock::grant::PortableGrant;
+use crate::lock::record::record;
 use crate::lock::ticket::Ticket;
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::input::{
     AcquireParams, Invalid, MAX_KEY_LIST, MULTI_LOCK_KEYS, check_lease, check_min_hold,
 };
 use crate::system::clock::{SECOND, nanos};
+use crate::telemetry::Mode;
 
 /// Timeout for verifying an indeterminate acquire in the background.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -92,7 +94,11 @@ impl AcquireAll {
         let start = move |policy| -> AcquireAllFuture {
             Box::pin(async move {
                 let (keys, params) = checked?;
-                acquire(broker_ref, keys, options, params, policy).await
+                let mut wait =
+                    broker_ref.0.subscribers.start_wait(Mode::Multi, keys.iter().map(|key| &**key));
+                let result = acquire(broker_ref, keys, options, params, policy).await;
+                record(&mut wait, result.as_ref().map(Tickets::each));
+                result
             })
         };
         Self { policy: AcquirePolicy::default(), start: Some(Box::new(start)), future: None }
@@ -186,7 +192,7 @@ async fn acquire(
     let mut tickets = Vec::with_capacity(keys.len());
     for key in keys {
         let options = AcquireOptions { wait: broker_ref.0.left(until), ..options };
-        let next = Acquire::new(Arc::clone(&broker_ref), &key, &options)
+        let next = Acquire::with_params(Arc::clone(&broker_ref), &key, AcquireParams::check(&options))
             .with_policy(AcquirePolicy { deadline: deadline(), ..policy });
         let outcome = tokio::select! {
             biased;

@@ -439,7 +439,11 @@ impl Ticket {
         let hold = self.take().ok_or_else(|| self.error(Cause::Closed))?;
         let Some(lock) = self.unless_deferred(hold) else { return Ok(()) };
         let span = tracing::debug_span!("release", key = &*self.key, token = self.token);
-        ExplicitRelease::new(&self.broker_ref.0, permit, lock).instrument(span).await
+        let result = ExplicitRelease::new(&self.broker_ref.0, permit, lock).instrument(span).await;
+        if result.as_ref().is_err_and(TicketError::is_not_held) {
+            self.lease.record(|hold| hold.was_lost(LossReason::NotHeld));
+        }
+        result
     }
 
     /// Detaches the lock as plain data. The lock stays held, even after the client is closed, until it is

@@ -17,6 +17,7 @@ use crate::state::held_locks::Lock;
 use crate::state::lease_state::LeaseState;
 use crate::state::quota::QuotaClass;
 use crate::system::clock::nanos;
+use crate::telemetry::Mode;
 use crate::types::connection_error::{At, ConnectionError};
 
 /// Delay between verify attempts.
@@ -46,7 +47,15 @@ impl TicketError {
     /// - `InsufficientLease`, `Unsupported`, `ClientCapacity`, `Closed`.
     pub async fn verify(&self, timeout: Duration) -> Result<Verdict, Self> {
         let unresolved = self.unresolved().ok_or_else(|| Invalid::NotIndeterminate(self.kind()))?;
-        unresolved.verify(timeout).await
+        let verdict = unresolved.verify(timeout).await?;
+        // The wait was already reported, as indeterminate.
+        if let Verdict::Held(ticket) = &verdict {
+            let lease = ticket.lease();
+            let mut wait =
+                lease.shared.subscribers.start_wait(Mode::of_limit(unresolved.params.limit), [ticket.key()]);
+            wait.start_hold(ticket.token()).inspect(|hold| lease.state.set_recorder(hold));
+        }
+        Ok(verdict)
     }
 }
 

@@ -100,7 +100,9 @@ impl HeldLocks {
 
     /// Removes a lock for release. Returns `None` if shutdown has taken it.
     pub(crate) fn take(&self, entry: &Entry) -> Option<Hold> {
-        self.shards.get(entry.shard)?.lock().holds.try_remove(entry.index)
+        let hold = self.shards.get(entry.shard)?.lock().holds.try_remove(entry.index)?;
+        hold.lease.record_release();
+        Some(hold)
     }
 
     /// Ends the leases of the locks with these tokens. Revocations are rare, so this scans the registry instead
@@ -159,6 +161,12 @@ impl HeldLocks {
             let indices = locks.holds.iter().filter(|(_, hold)| matches(hold)).map(|(index, _)| index);
             let indices: Vec<usize> = indices.collect();
             taken.extend(indices.into_iter().filter_map(|index| locks.holds.try_remove(index)));
+        }
+        for Hold { lease, is_running, .. } in &taken {
+            if *is_running {
+                lease.record(|hold| hold.lost(LossReason::Closed));
+            }
+            lease.record_release();
         }
         taken
     }

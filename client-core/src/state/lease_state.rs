@@ -1,11 +1,12 @@
 //! The client's view of one lease.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
+use crate::telemetry::HoldRecorder;
 use crate::types::loss_reason::LossReason;
 
 /// The state that a ticket shares with its renewals and monitors.
@@ -18,6 +19,8 @@ pub(crate) struct LeaseState {
     is_stop_requested: AtomicBool,
     changed: Notify,
     reasons: Mutex<Reasons>,
+    /// Set if the client had a subscriber when the acquire started.
+    recorder: OnceLock<Arc<HoldRecorder>>,
 }
 
 #[derive(Debug)]
@@ -31,8 +34,36 @@ struct Reasons {
 impl LeaseState {
     pub(crate) fn new(expiry: u64) -> Arc<Self> {
         let reasons = Mutex::new(Reasons { obstacle: LossReason::LeaseExpiring, declared: None });
-        let (is_entered, is_stop_requested, changed) = Default::default();
-        Arc::new(Self { expiry: AtomicU64::new(expiry), is_entered, is_stop_requested, changed, reasons })
+        let (is_entered, is_stop_requested, changed, recorder) = Default::default();
+        Arc::new(Self {
+            expiry: AtomicU64::new(expiry),
+            is_entered,
+            is_stop_requested,
+            changed,
+            reasons,
+            recorder,
+        })
+    }
+
+    pub(crate) fn set_recorder(&self, recorder: &Arc<HoldRecorder>) {
+        let _ = self.recorder.set(Arc::clone(recorder));
+    }
+
+    pub(crate) fn record(&self, report: impl FnOnce(&HoldRecorder)) {
+        if let Some(recorder) = self.recorder.get() {
+            report(recorder);
+        }
+    }
+
+    /// Reports the end of the hold. Without a monitor, an expiry is first noticed here.
+    #[inline]
+    pub(crate) fn record_release(&self) {
+        self.record(|hold| {
+            if self.expiry() <= hold.now() {
+                hold.lost(self.obstacle());
+            }
+            hold.end();
+        });
     }
 
     /// Records the start of the critical section.
@@ -76,6 +107,7 @@ impl LeaseState {
 
     pub(crate) fn declare_loss(&self, reason: LossReason) {
         self.reasons().declared = Some(reason);
+        self.record(|hold| hold.lost(reason));
     }
 
     pub(crate) fn extend_to(&self, to: u64) {
@@ -91,6 +123,7 @@ impl LeaseState {
             reasons.obstacle = reason;
         }
         drop(reasons);
+        self.record(|hold| hold.lost(reason));
         self.changed.notify_waiters();
     }
 

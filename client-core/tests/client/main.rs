@@ -24,5 +24,6 @@ mod recovery;
 mod renewals;
 mod sections;
 mod shares;
+mod telemetry;
 mod timeouts;
 mod tls;

@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use ticketing::bridge::{ErrorCode, ErrorInfo, seconds};
+use ticketing::bridge::{ErrorCode, ErrorInfo, Record, seconds};
 use ticketing::{ConnectionStatus, Domain, KeyStatus, Leader, PortableGrant, Share};
 
 pub(crate) type Result<T> = std::result::Result<T, ErrorInfo>;
@@ -198,6 +198,14 @@ impl Encode for PortableGrant {
     fn encode(self, reply: Reply) -> Reply {
         let Self { key, token, owner, domain, remaining, share, .. } = self;
         reply.put(key.as_str()).put(token).put(owner).put(domain).put(remaining).put(share)
+    }
+}
+
+impl Encode for Record {
+    fn encode(self, reply: Reply) -> Reply {
+        let keys: Vec<&str> = self.keys.iter().map(String::as_str).collect();
+        let reply = reply.put(self.kind).put(keys).put(self.token).put(self.mode).put(self.outcome);
+        reply.put(self.start_ns).put(self.duration).put(self.context.as_str()).put(self.count)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The objects that Java refers to by ID.
 
-use ticketing::bridge::{Call, Client, Elector, ErrorCode, ErrorInfo, Handle, Table, Watch};
+use ticketing::bridge::{Call, Client, Elector, ErrorCode, ErrorInfo, Handle, Subscription, Table, Watch};
 use ticketing::{ErrorKind, LossReason};
 
 use crate::codec::{Args, Decode, Reply, Result, malformed};
@@ -10,6 +10,7 @@ pub(crate) static CLIENTS: Table<Client> = Table::new();
 pub(crate) static CALLS: Table<Call> = Table::new();
 pub(crate) static ELECTORS: Table<Elector> = Table::new();
 pub(crate) static HANDLES: Table<Handle> = Table::new();
+pub(crate) static SUBSCRIPTIONS: Table<Subscription> = Table::new();
 pub(crate) static WATCHES: Table<Watch> = Table::new();
 /// Indeterminate acquires, which can be verified.
 pub(crate) static UNRESOLVED: Table<ErrorInfo> = Table::new();

@@ -1,16 +1,18 @@
-//! The operations that return their result directly. Only the two that drain a queue block.
+//! The operations that return their result directly. Only those that drain a queue block.
 
 use std::sync::LazyLock;
 use std::time::Duration;
 
 use ticketing::bridge::{
-    Call, Client, Config, Elector, ErrorCode, ErrorInfo, Event, Handle, Level, Output, Queue, Table,
-    TlsConfig, Watch,
+    AcquireArgs, Call, Client, Config, Elector, ErrorCode, ErrorInfo, Event, Handle, Level, Output, Queue,
+    Subscription, Table, TlsConfig, Watch, check_schedule,
 };
 use ticketing::{LossReason, PortableGrant, key_for};
 
 use crate::codec::{Args, Reply, Result, malformed};
-use crate::objects::{CALLS, CLIENTS, ELECTORS, HANDLES, UNRESOLVED, WATCHES, handle, put_error};
+use crate::objects::{
+    CALLS, CLIENTS, ELECTORS, HANDLES, SUBSCRIPTIONS, UNRESOLVED, WATCHES, handle, put_error,
+};
 use crate::{fencing, requests};
 
 static COMPLETIONS: LazyLock<Queue> = LazyLock::new(Queue::new);
@@ -44,6 +46,20 @@ pub(crate) fn run(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
         "logs" => {
             LOGS.subscribe_to_logs(if args.get("debug")? { Level::DEBUG } else { Level::INFO });
             poll(&LOGS).fold(reply, put_log)
+        }
+        "subscribe" => reply.put(SUBSCRIPTIONS.insert(args.get::<Client>("client")?.subscribe()?)),
+        "events" => events(args.get("subscription")?, reply)?,
+        "unsubscribe" => {
+            SUBSCRIPTIONS.get(args.get("subscription")?).inspect(Subscription::close);
+            reply
+        }
+        "check_acquire" => {
+            let key: String = args.get("key")?;
+            args.get::<AcquireArgs>("options")?.validate(&key).map(|()| reply)?
+        }
+        "check_min_hold" => {
+            check_schedule(&args.get::<String>("name")?, args.get("hold")?, args.get("interval")?)?;
+            reply
         }
         "open" => reply.put(CLIENTS.insert(Client::open(config(args)?)?)),
         "connections" => reply.put(args.get::<Client>("client")?.connections()?),
@@ -112,6 +128,13 @@ pub(crate) fn run(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
 fn poll(queue: &Queue) -> impl Iterator<Item = Event> {
     queue.wait(Some(POLL_TIMEOUT));
     queue.drain(MAX_BATCH).into_iter()
+}
+
+/// Appends the next events of a subscription, and whether they are its last. If so, it is freed.
+fn events(id: u64, reply: Reply) -> Result<Reply> {
+    let subscription = SUBSCRIPTIONS.get(id).ok_or_else(|| malformed("subscription"))?;
+    subscription.wait(Some(POLL_TIMEOUT));
+    Ok(reply.put(subscription.drain()).put(subscription.is_finished() && SUBSCRIPTIONS.remove(id).is_some()))
 }
 
 /// Appends the result of a completed call, or nothing if it has no value.

@@ -10,6 +10,10 @@ use crate::objects::{CALLS, UNRESOLVED, handle};
 pub(crate) fn read(args: &mut Args<'_>) -> Result<Request> {
     let client = |args: &mut Args<'_>| args.get::<Client>("client");
     Ok(match args.get::<String>("request")?.as_str() {
+        "with_context" => {
+            let context: String = args.get("context")?;
+            read(args)?.with_context(&context)
+        }
         "acquire" => client(args)?.acquire(args.get("key")?, args.get("options")?),
         "acquire_unbounded" => client(args)?.acquire_unbounded(args.get("key")?, args.get("options")?),
         "acquire_all" => client(args)?.acquire_all(args.get("key")?, args.get("options")?),

@@ -22,6 +22,7 @@ use crate::broker::{BrokerRef, Lane, NoSession, Phase, Recovery};
 use crate::config::options::{AcquireOptions, AcquirePolicy};
 use crate::connection::{Command, Response, SessionHandle, Unanswered};
 use crate::lock::placement::{Placement, SentTo};
+use crate::lock::record::record;
 use crate::lock::ticket::Ticket;
 use crate::lock::verify::Verdict;
 use crate::operation::error::{Cause, TicketError};
@@ -29,6 +30,7 @@ use crate::operation::input::{AcquireParams, Invalid, check_key, check_limit};
 use crate::session::UnansweredReason;
 use crate::state::quota::{Permit, QuotaClass};
 use crate::system::clock::SECOND;
+use crate::telemetry::{Mode, WaitRecorder};
 
 /// How long a try-lock waits for a session. Also the minimum time allowed to replace a lost session.
 const MIN_SESSION_WAIT: u64 = SECOND;
@@ -92,6 +94,9 @@ pub struct Acquire {
     /// Shared with [`Placement`] handles. Allocated only if one is created.
     sent_to: OnceLock<Arc<SentTo>>,
     span: Span,
+    /// Whether the next poll starts the recorder.
+    starts_recorder: bool,
+    recorder: WaitRecorder,
 }
 
 type SessionWait = Pin<Box<dyn Future<Output = Result<Arc<SessionHandle>, NoSession>> + Send>>;
@@ -124,9 +129,12 @@ struct Reattach {
 
 impl Acquire {
     pub(crate) fn new(broker_ref: Arc<BrokerRef>, key: &str, options: &AcquireOptions) -> Self {
-        Self::with_params(broker_ref, key, AcquireParams::check(options))
+        let mut acquire = Self::with_params(broker_ref, key, AcquireParams::check(options));
+        acquire.starts_recorder = true;
+        acquire
     }
 
+    /// Creates a step of a larger operation, which reports to the subscribers itself.
     #[inline]
     pub(crate) fn with_params(
         broker_ref: Arc<BrokerRef>,
@@ -154,6 +162,8 @@ impl Acquire {
             deadline: None,
             sent_to: OnceLock::new(),
             span: Span::none(),
+            starts_recorder: false,
+            recorder: WaitRecorder::default(),
         }
     }
 
@@ -483,13 +493,19 @@ impl Future for Acquire {
             // The error carries no key.
             return Poll::Ready(Err(error.take().unwrap_or_else(|| Invalid::AlreadyCompleted.into())));
         }
+        if std::mem::take(&mut this.starts_recorder) {
+            let mode = Mode::of_limit(this.params.limit);
+            this.recorder = this.broker_ref.0.subscribers.start_wait(mode, [&*this.key]);
+        }
         let span = this.span.clone();
         let _inside = span.enter();
         let outcome = ready!(this.poll_outcome(cx));
         this.step = Step::Done;
         (this.permit, this.deadline, this.lost) = (None, None, None);
         this.leave_lane();
-        Poll::Ready(outcome.map_err(|cause| cause.for_acquire(&this.key, this.owner)))
+        let result = outcome.map_err(|cause| cause.for_acquire(&this.key, this.owner));
+        record(&mut this.recorder, result.as_ref().map(std::slice::from_ref));
+        Poll::Ready(result)
     }
 }
 
