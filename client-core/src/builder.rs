@@ -167,8 +167,8 @@ impl Builder {
 
     /// Restricts the client to the configured addresses, for networks that forbid other connections.
     ///
-    /// By default the client also connects to a leader that a server advertises over an established session.
-    /// That leader must be in the same fencing domain and, with TLS, have a certificate valid for its name.
+    /// By default the client also connects to the leader and the members that a server advertises.
+    /// Each must be in the same fencing domain and, with TLS, have a certificate valid for its name.
     ///
     /// ```
     /// let builder = ticketing::TicketBroker::builder().address("locks.internal").only_configured(true);

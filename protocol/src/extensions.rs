@@ -27,14 +27,25 @@ impl Extensions {
     pub const ELECTIONS: Self = Self(0b01_1101);
     /// Extension 6 (revocation notices) and extension 1, which it requires.
     pub const REVOCATIONS: Self = Self(0b10_0001);
-    /// Extensions 1 to 3. For every extension, use [`SUPPORTED`](Self::SUPPORTED).
+    /// Extension 7 (member lists) and extension 1, which it requires.
+    pub const MEMBERS: Self = Self(0b100_0001);
+    /// Extensions 1 to 3. For every extension, use [`CURRENT`](Self::CURRENT).
     pub const ALL: Self = Self(7);
-    /// Every extension that this crate supports. The set grows in later releases.
+    /// Extensions 1 to 6, which [`Responses`](crate::Responses) decodes.
     pub const SUPPORTED: Self = Self(0b11_1111);
+    /// Every extension that the types in [`frame`](crate::frame) support. The set grows in later releases.
+    pub const CURRENT: Self = Self(0b111_1111);
 
     /// Each extension with its prerequisites, in numerical order. Extension N is bit N - 1.
-    const EACH: [Self; 6] =
-        [Self::FIRST, Self::PLACES, Self::RENEWALS, Self::SHARES, Self::ELECTIONS, Self::REVOCATIONS];
+    const EACH: [Self; 7] = [
+        Self::FIRST,
+        Self::PLACES,
+        Self::RENEWALS,
+        Self::SHARES,
+        Self::ELECTIONS,
+        Self::REVOCATIONS,
+        Self::MEMBERS,
+    ];
 
     /// Returns the union of the two sets.
     #[must_use]
@@ -57,14 +68,16 @@ impl Extensions {
     /// Builds a set from announced extension numbers (ASCII digits), ignoring those whose prerequisite is
     /// missing.
     pub(crate) fn announced(numbers: impl Iterator<Item = u8>) -> Self {
-        let known = numbers.filter(|number| (b'1'..=b'6').contains(number));
+        let known = numbers.filter(|number| (b'1'..=b'7').contains(number));
         let announced = Self(known.fold(0, |bits, number| bits | (1 << (number - b'1'))));
         Self::EACH.into_iter().filter(|&extension| announced.has(extension)).fold(Self::NONE, Self::union)
     }
 
     /// Returns the handshake fields that announce this set.
     pub(crate) fn fields(self) -> impl Iterator<Item = &'static str> {
-        let fields = [";ext=1", ";ext=2", ";ext=3", ";ext=4", ";ext=5", ";ext=6"].into_iter().zip(Self::EACH);
+        let fields = [";ext=1", ";ext=2", ";ext=3", ";ext=4", ";ext=5", ";ext=6", ";ext=7"]
+            .into_iter()
+            .zip(Self::EACH);
         fields.filter_map(move |(field, extension)| self.has(extension).then_some(field))
     }
 }

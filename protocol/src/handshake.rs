@@ -147,6 +147,17 @@ impl<'a> Greeting<'a> {
         }
         if let Some(address) = self.own_address {
             let room = MAX_GREETING_BYTES.saturating_sub(line.len() + ";self=".len() + 1 + self.nonce.len());
+            // Leader discovery needs the address more than the member list.
+            if extensions.has(Extensions::MEMBERS)
+                && (room + 1..=room + ";ext=7".len()).contains(&address.len())
+            {
+                return self.encode_offering(
+                    extensions.common(Extensions::SUPPORTED),
+                    run,
+                    wants_introductions,
+                    out,
+                );
+            }
             if (1..=room).contains(&address.len()) && address.bytes().all(is_value_byte) {
                 line += &format!(";self={address}");
             }
@@ -200,7 +211,7 @@ impl<'a> Greeting<'a> {
     }
 }
 
-/// Returns the extensions that a greeting (without its LF) announces.
+/// Returns the extensions up to 6 that a greeting (without its LF) announces. New code should use [`negotiate`].
 ///
 /// ```
 /// use ticketing_protocol::{Extensions, handshake::offered};
@@ -208,7 +219,18 @@ impl<'a> Greeting<'a> {
 /// ```
 #[must_use]
 pub fn offered(greeting: &[u8]) -> Extensions {
-    announced(fields(greeting))
+    negotiate(greeting, Extensions::SUPPORTED)
+}
+
+/// Returns those of the `wanted` extensions that a greeting (without its LF) announces.
+///
+/// ```
+/// use ticketing_protocol::{Extensions, handshake::negotiate};
+/// assert_eq!(negotiate(b"TICKETING/1;ext=1;ext=7 aB3dEf_g", Extensions::CURRENT), Extensions::MEMBERS);
+/// ```
+#[must_use]
+pub fn negotiate(greeting: &[u8], wanted: Extensions) -> Extensions {
+    announced(fields(greeting)).common(wanted)
 }
 
 /// Returns the run ID of a standalone server from a greeting without its LF. The ID is unique to
@@ -523,6 +545,20 @@ mod tests {
     }
 
     #[test]
+    fn extension_7_never_displaces_the_address() {
+        for length in 1..256 {
+            let address = "h".repeat(length);
+            let [before, now] = [Extensions::SUPPORTED, Extensions::CURRENT].map(|extensions| {
+                let mut line = Vec::new();
+                let greeting = Greeting { own_address: Some(&address), nonce: "n", ..Greeting::default() };
+                greeting.encode_offering(extensions, None, true, &mut line);
+                Greeting::parse(line.trim_ascii_end()).unwrap().own_address.is_some()
+            });
+            assert_eq!(before, now, "{length} bytes");
+        }
+    }
+
+    #[test]
     fn accepts_other_protocol_ids_and_unknown_fields() {
         let other = Greeting::parse(b"HELLO;ext=1;domain=zz n0nce").unwrap();
         assert_eq!(other, Greeting { nonce: "n0nce", ..Greeting::default() });
@@ -576,11 +612,11 @@ mod tests {
         let name = "n".repeat(100);
         let introduction = Introduction { name: Some(&name), owner_prefix: Some(42) };
         let mut line = Vec::new();
-        encode_response_wanting(b"", "n", Extensions::SUPPORTED, introduction, &mut line);
+        encode_response_wanting(b"", "n", Extensions::CURRENT, introduction, &mut line);
         let response = Response::parse(line.strip_suffix(b"\n").unwrap()).unwrap();
-        assert_eq!(response.extensions, Extensions::SUPPORTED);
+        assert_eq!(response.extensions, Extensions::CURRENT);
         assert_eq!(response.introduction.name, Some(&name[..48]));
-        assert_eq!(Response::parse(&line), Err(BadHandshake::TooLong { max: 146 }));
+        assert_eq!(Response::parse(&line), Err(BadHandshake::TooLong { max: 152 }));
     }
 
     #[test]

@@ -180,6 +180,17 @@ pub enum Response<'a> {
         /// The fencing token of the grant.
         token: u64,
     },
+    /// `Y` (extension 7): one entry of the cluster's member list.
+    Member {
+        /// The log index of the membership. Within a fencing domain, a higher index is newer.
+        index: u64,
+        /// The 0-based position of this entry in the list.
+        position: u8,
+        /// The length of the list.
+        count: u8,
+        /// `host:port` at which the member serves clients: 1 to 181 bytes without LF.
+        address: &'a str,
+    },
 }
 
 /// The cause in an `F` frame. A client treats an unknown code like `B`.
@@ -198,7 +209,7 @@ impl RejectCode {
 impl Response<'_> {
     /// Appends the frame to `out`, LF included.
     ///
-    /// An address that does not fit in a frame is encoded as empty (unknown), because omitting the
+    /// A leader address that does not fit in a frame is encoded as empty (unknown), because omitting the
     /// hint is better than breaking the connection.
     pub fn encode(&self, out: &mut Vec<u8>) {
         match *self {
@@ -263,6 +274,12 @@ impl Response<'_> {
                 out.extend_from_slice(&waiters.to_be_bytes());
                 end_with_value(out, key, value);
             }
+            Self::Member { index, position, count, address } => {
+                out.push(b'Y');
+                out.extend_from_slice(&index.to_be_bytes());
+                out.extend_from_slice(&[position, count]);
+                end(out, address);
+            }
             Self::Revoked { token } => {
                 out.push(b'Z');
                 out.extend_from_slice(&token.to_be_bytes());
@@ -293,6 +310,7 @@ impl Direction for Response<'_> {
             b'D' if extensions.has(Extensions::ELECTIONS) => Some(8),
             b'O' if extensions.has(Extensions::ELECTIONS) => Some(24),
             b'Z' if extensions.has(Extensions::REVOCATIONS) => Some(8),
+            b'Y' if extensions.has(Extensions::MEMBERS) => Some(10),
             _ => None,
         }
     }
@@ -360,7 +378,13 @@ impl Direction for Response<'_> {
                 }
             }
             b'Z' if text.is_empty() => Response::Revoked { token: u64_at(header, 0) },
-            b'Z' => return Err(Malformed::BadText('Z').into()),
+            b'Y' if !text.is_empty() => Response::Member {
+                index: u64_at(header, 0),
+                position: header[8],
+                count: header[9],
+                address: address(op, text)?,
+            },
+            b'Y' | b'Z' => return Err(Malformed::BadText(char::from(op)).into()),
             _ => return Err(Malformed::BadOp(op).into()),
         })
     }

@@ -49,9 +49,14 @@ pub(super) struct Pause {
 
 impl Pause {
     pub(super) async fn wait(self, shared: &Shared) {
+        self.wait_with(|| shared.needs_prompt_reconnect()).await;
+    }
+
+    /// Like [`wait`](Self::wait), with another condition for the short delay.
+    pub(super) async fn wait_with(self, is_urgent: impl Fn() -> bool) {
         let started = Instant::now();
         loop {
-            let pause = if shared.needs_prompt_reconnect() { self.urgent } else { self.usual };
+            let pause = if is_urgent() { self.urgent } else { self.usual };
             let left = pause.saturating_sub(started.elapsed());
             if left.is_zero() {
                 return;

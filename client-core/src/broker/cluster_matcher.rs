@@ -34,7 +34,7 @@ fn identity(connection: &Connection) -> Option<Identity> {
 /// Whether every configured server has responded, failed or been reported as slow.
 pub(super) fn all_tried(connections: &[Connection]) -> bool {
     let responded = |one: &Connection| one.server_info.is_some() || one.error.is_some();
-    let mut configured = connections.iter().filter(|connection| !connection.is_hinted);
+    let mut configured = connections.iter().filter(|connection| !connection.is_hinted());
     // A client with a single address opens two connections to it.
     configured.all(|one| {
         responded(one) || connections.iter().any(|other| other.address == one.address && responded(other))
@@ -60,7 +60,7 @@ pub(super) fn match_cluster(connections: &mut [Connection]) -> ClusterMatcher {
         let belongs = identity(connection).is_none_or(|one| best.is_none_or(|best| one == best));
         connection.is_foreign = !belongs || rival.is_some() && identity(connection).is_some();
     }
-    let configured = || connections.iter().filter(|connection| !connection.is_hinted);
+    let configured = || connections.iter().filter(|connection| !connection.is_hinted());
     let all_tried = all_tried(connections);
     // A standalone server has no peers, so an inactive server suggests that it is a stray.
     let is_standalone = best.is_some_and(|(_, run)| run.is_some());
@@ -189,6 +189,15 @@ mod tests {
             lose(&directory, 0);
             lose(&directory, 1);
         }
+    }
+
+    #[test]
+    fn standalone_server_may_restart_as_a_cluster_node() {
+        let directory = directory(2);
+        (0..2).for_each(|number| open(&directory, number, (CLUSTER.0, Some(1)), 0));
+        (0..2).for_each(|number| lose(&directory, number));
+        open(&directory, 0, CLUSTER, 0);
+        assert_eq!((routed(&directory), refusal(&directory)), (Some(0), None));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use ticketing_protocol::handshake::Domain;
 use tokio::sync::Notify;
 
 use crate::connection::{ServerInfo, SessionHandle};
-use crate::session::{LeaderNotice, Leadership};
+use crate::session::{LeaderNotice, Leadership, MemberList};
 use crate::types::connection_error::{At, ConnectionError};
 
 /// The status of one of the client's connections.
@@ -34,8 +34,10 @@ pub struct ConnectionStatus {
 pub(super) struct Connection {
     pub(super) id: usize,
     pub(super) address: Arc<str>,
-    /// The address was learned from a leader notice, not configured.
-    pub(super) is_hinted: bool,
+    /// The fencing domain of the server that reported the address; `None` if it is configured.
+    pub(super) hinted_in: Option<Domain>,
+    /// The last complete member list of the session.
+    pub(super) members: Option<MemberList>,
     /// The server's last greeting, retained after the session closes.
     pub(super) server_info: Option<ServerInfo>,
     /// The server belongs to another cluster. It gets no requests and no vote.
@@ -54,11 +56,12 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new(id: usize, address: Arc<str>, is_hinted: bool) -> Self {
+    pub(super) fn new(id: usize, address: Arc<str>, hinted_in: Option<Domain>) -> Self {
         Self {
             id,
             address,
-            is_hinted,
+            hinted_in,
+            members: None,
             server_info: None,
             is_foreign: false,
             is_suspect: false,
@@ -68,5 +71,16 @@ impl Connection {
             error: None,
             redial: Arc::default(),
         }
+    }
+
+    /// Whether the address was learned from a server, not configured.
+    pub(super) const fn is_hinted(&self) -> bool {
+        self.hinted_in.is_some()
+    }
+
+    /// Whether this dials the client's only configured address, which may be a load balancer.
+    pub(super) fn is_only_address(&self, connections: &[Self]) -> bool {
+        !self.is_hinted()
+            && connections.iter().all(|other| other.is_hinted() || other.address == self.address)
     }
 }

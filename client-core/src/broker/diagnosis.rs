@@ -7,11 +7,12 @@ use super::leader::{has_address, is_awaiting_election, leads, votes};
 use crate::types::connection_error::{At, ConnectionError, LeaderUnreachable};
 use crate::types::error_kind::ErrorKind;
 
-/// The first address's error, if every configured address fails with a configuration error.
+/// The first address's error, if every configured address fails with a configuration error and no session is
+/// open. The address of a former member may have been reused.
 pub(super) fn refusal(connections: &[Connection]) -> Option<Arc<At<ConnectionError>>> {
-    let mut configured = connections.iter().filter(|connection| !connection.is_hinted);
+    let mut relevant = connections.iter().filter(|one| !one.is_hinted() || one.handle.is_some());
     let first = connections.first().and_then(|connection| connection.error.clone());
-    first.filter(|_| configured.all(|connection| configuration(connection).is_some()))
+    first.filter(|_| relevant.all(|connection| configuration(connection).is_some()))
 }
 
 /// Prefers an unreachable leader, then an election, then a configuration error, then the latest error.
@@ -20,7 +21,9 @@ pub(super) fn explanation(
     only_configured: bool,
     last: Option<&Arc<At<ConnectionError>>>,
 ) -> Option<Arc<At<ConnectionError>>> {
-    let misconfigured = || connections.iter().find(|connection| configuration(connection).is_some());
+    // A certificate for a load balancer need not be valid for the members' own addresses.
+    let was_usable = |one: &&Connection| !one.is_hinted() || one.server_info.is_some();
+    let misconfigured = || connections.iter().filter(was_usable).find(|one| configuration(one).is_some());
     let misconfigured = || misconfigured().and_then(|connection| connection.error.clone());
     let election = || {
         let address =

@@ -11,10 +11,11 @@ use tokio::sync::{Notify, watch};
 use super::cluster_matcher::{ClusterMatcher, match_cluster};
 use super::connection::{Connection, ConnectionStatus};
 use super::diagnosis::{explanation, refusal};
-use super::hints::{Hint, is_wanted, unknown_leader};
+use super::hints::{Hint, is_named, is_wanted, unknown_server};
 use super::leader::{candidates, has_address, has_unconfirmed_leader, leadership, leads};
+use super::members::Members;
 use crate::connection::{Command, SessionHandle};
-use crate::session::{LeaderNotice, Leadership, Urgency};
+use crate::session::{LeaderNotice, Leadership, MemberList, Urgency};
 use crate::state::held_locks::HeldLocks;
 use crate::types::connection_error::{At, ConnectionError, chain};
 
@@ -77,6 +78,7 @@ struct State {
     connections: Vec<Connection>,
     next_id: usize,
     matcher: ClusterMatcher,
+    members: Members,
     only_configured: bool,
     /// Hints that have no connection task yet.
     hints: Vec<Hint>,
@@ -98,13 +100,14 @@ impl Directory {
     /// With `only_configured`, hinted addresses are never dialled.
     pub(crate) fn new(addresses: impl IntoIterator<Item = Arc<str>>, only_configured: bool) -> Self {
         let connections = addresses.into_iter().enumerate();
-        let connections = connections.map(|(id, address)| Connection::new(id, address, false));
+        let connections = connections.map(|(id, address)| Connection::new(id, address, None));
         let connections = connections.collect::<Vec<_>>();
         let state = State {
             phase: Phase::Open,
             next_id: connections.len(),
             connections,
             matcher: ClusterMatcher::default(),
+            members: Members::default(),
             only_configured,
             hints: Vec::new(),
             notices: 0,
@@ -141,6 +144,7 @@ impl Directory {
         connection.is_suspect = false;
         connection.handle = Some(Arc::clone(handle));
         connection.error = None;
+        connection.members = None;
         let previous = connection.notice.take().filter(|_| is_known);
         match (notice, previous) {
             // A repeated notice keeps its sequence number. Otherwise a deposed leader would have the
@@ -171,6 +175,15 @@ impl Directory {
         self.publish(&mut state, Some(handle.connection)).unwrap_or_default()
     }
 
+    /// Records a session's latest member list.
+    pub(super) fn on_members(&self, handle: &SessionHandle, members: MemberList) {
+        let mut state = self.lock();
+        if let Some(connection) = state.connection(handle.connection) {
+            connection.members = Some(members);
+        }
+        self.publish(&mut state, None);
+    }
+
     /// The current leadership status of a session.
     pub(crate) fn leadership_of(&self, handle: &SessionHandle) -> Option<Leadership> {
         self.lock().connection(handle.connection).map(|connection| connection.reported_leadership)
@@ -181,16 +194,15 @@ impl Directory {
         self.lock().connection(handle.connection).is_some_and(|connection| connection.is_foreign)
     }
 
-    /// Whether a connection's address was learned from a leader notice.
+    /// Whether a connection's address was learned from a server.
     pub(super) fn is_hinted(&self, connection: usize) -> bool {
-        self.lock().connection(connection).is_some_and(|connection| connection.is_hinted)
+        self.lock().connection(connection).is_some_and(|connection| connection.is_hinted())
     }
 
     /// Whether a connection dials the client's only configured address.
     pub(super) fn is_only_address(&self, connection: usize) -> bool {
         let state = self.lock();
-        let configured = || state.connections.iter().filter(|one| !one.is_hinted);
-        configured().any(|one| one.id == connection && configured().all(|other| other.address == one.address))
+        state.connections.iter().any(|one| one.id == connection && one.is_only_address(&state.connections))
     }
 
     /// Probes every open session, so that silent ones are replaced.
@@ -209,11 +221,11 @@ impl Directory {
     /// Records that a session has closed or could not be opened.
     pub(crate) fn failed(&self, connection: usize, why: &Arc<At<ConnectionError>>) {
         let mut state = self.lock();
-        if let Some(connection) = state.connection(connection) {
-            connection.handle = None;
-            connection.error = Some(Arc::clone(why));
-        }
-        if !matches!(why.what, ConnectionError::Retired) {
+        let Some(connection) = state.connection(connection) else { return };
+        let was_open = connection.handle.take().is_some();
+        connection.error = Some(Arc::clone(why));
+        // A hinted address may never be reachable, and its error would hide that of a configured one.
+        if (was_open || !connection.is_hinted()) && !matches!(why.what, ConnectionError::Retired) {
             state.error = Some(Arc::clone(why));
         }
         self.publish(&mut state, None);
@@ -262,7 +274,10 @@ impl Directory {
                 last_error: connection.error.as_ref().map(|error| chain(error.as_ref())),
             }
         };
-        state.connections.iter().map(status).collect()
+        // Behind a load balancer, a healthy client cannot dial the members.
+        let is_relevant =
+            |one: &&Connection| !one.is_hinted() || one.handle.is_some() || is_named(&state.connections, one);
+        state.connections.iter().filter(is_relevant).map(status).collect()
     }
 
     /// Notified when this connection is closed and its server is reported as the new leader. The server
@@ -285,8 +300,8 @@ impl Directory {
     /// Removes a closed connection if it is no longer needed. Returns whether it was removed.
     pub(crate) fn forget(&self, connection: usize) -> bool {
         let mut state = self.lock();
-        let State { connections, .. } = &mut *state;
-        let is_unneeded = |one: &Connection| one.id == connection && !is_wanted(connections, one);
+        let State { connections, members, .. } = &mut *state;
+        let is_unneeded = |one: &Connection| one.id == connection && !is_wanted(connections, members, one);
         let Some(index) = connections.iter().position(is_unneeded) else { return false };
         connections.remove(index);
         // This frees a slot for another hint.
@@ -307,6 +322,9 @@ impl Directory {
     /// returned instead of sent.
     fn publish(&self, state: &mut State, except: Option<usize>) -> Option<Leadership> {
         state.matcher = match_cluster(&mut state.connections);
+        if matches!(state.matcher, ClusterMatcher::Settled) {
+            state.members.update(&state.connections);
+        }
         while state.add_hint() {
             self.hinted.notify_one();
         }
@@ -317,7 +335,10 @@ impl Directory {
         }
         self.route.send_replace(route);
         let all = &state.connections;
-        let updates = all.iter().map(|one| (leadership(all, one), is_wanted(all, one))).collect::<Vec<_>>();
+        let updates = all
+            .iter()
+            .map(|one| (leadership(all, one), is_wanted(all, &state.members, one)))
+            .collect::<Vec<_>>();
         let mut own = None;
         for (connection, (leadership, is_wanted)) in state.connections.iter_mut().zip(updates) {
             let changed = std::mem::replace(&mut connection.reported_leadership, leadership) != leadership;
@@ -358,15 +379,15 @@ impl State {
         }
     }
 
-    /// Adds a connection for a reported leader that is not yet known. Returns whether there was one.
+    /// Adds a connection for a reported server that is not yet known. Returns whether there was one.
     fn add_hint(&mut self) -> bool {
         if self.only_configured || self.phase > Phase::Draining {
             return false;
         }
-        let Some((address, domain)) = unknown_leader(&self.connections) else { return false };
+        let Some((address, domain)) = unknown_server(&self.connections, &self.members) else { return false };
         let connection = self.next_id;
         self.next_id += 1;
-        self.connections.push(Connection::new(connection, Arc::clone(&address.text), true));
+        self.connections.push(Connection::new(connection, Arc::clone(&address.text), Some(domain)));
         self.hints.push(Hint { connection, address, domain });
         true
     }

@@ -108,7 +108,7 @@ impl<S: Socket> Driver<S> {
         if shared.directory.route().phase > Phase::Open {
             session.drain();
         }
-        apply_revocations(&mut session, &handle, &shared);
+        apply_announcements(&mut session, &handle, &shared);
         Ok(Some(Self {
             socket,
             session,
@@ -215,7 +215,7 @@ impl<S: Socket> Driver<S> {
             self.handle.set_stalled(false);
             self.shared.directory.set_suspect(&self.handle, false);
         }
-        apply_revocations(&mut self.session, &self.handle, &self.shared);
+        apply_announcements(&mut self.session, &self.handle, &self.shared);
         read.map(|()| true)
     }
 
@@ -300,8 +300,11 @@ impl<S: Socket> Driver<S> {
     }
 }
 
-/// Ends the leases of the client's locks that the server has reported as revoked.
-fn apply_revocations(session: &mut Session<Caller>, handle: &SessionHandle, shared: &Shared) {
+/// Publishes a new member list, and ends the leases of the client's locks that were revoked.
+fn apply_announcements(session: &mut Session<Caller>, handle: &SessionHandle, shared: &Shared) {
+    if let Some(members) = session.take_members() {
+        shared.directory.on_members(handle, members);
+    }
     let revoked = session.take_revoked();
     // Another cluster's tokens can equal those of this client's tickets.
     if !revoked.is_empty() && !shared.directory.is_foreign(handle) {

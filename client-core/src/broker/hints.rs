@@ -1,5 +1,5 @@
-//! Discovery of leaders that are not in the configured address list, such as a member that was replaced
-//! on another machine.
+//! Discovery of leaders and members that are not in the configured address list, such as a node that was
+//! replaced on another machine.
 //!
 //! A hinted address is dialled like a configured one, but its server must have the fencing domain of
 //! the server that reported it. It is forgotten once no server reports it.
@@ -9,12 +9,14 @@ use ticketing_protocol::handshake::Domain;
 use super::cluster_matcher::all_tried;
 use super::connection::Connection;
 use super::leader::{has_address, leads, votes};
+use super::members::Members;
 use crate::config::address::Address;
+use crate::session::MAX_MEMBERS;
 
-/// Maximum number of hinted addresses at a time.
+/// Maximum number of hinted addresses that are not in the member list.
 const MAX_HINTS: usize = 5;
 
-/// A reported leader address to dial.
+/// A reported address to dial.
 #[derive(Debug)]
 pub(crate) struct Hint {
     /// The ID of the new connection.
@@ -24,36 +26,56 @@ pub(crate) struct Hint {
     pub(crate) domain: Domain,
 }
 
-/// A reported leader that is not yet known, if the hint limit allows another.
-pub(super) fn unknown_leader(connections: &[Connection]) -> Option<(Address, Domain)> {
-    let hinted = connections.iter().filter(|connection| connection.is_hinted).count();
+/// A reported leader or member that has no connection yet, if the limits allow another.
+pub(super) fn unknown_server(connections: &[Connection], members: &Members) -> Option<(Address, Domain)> {
+    let hinted = || connections.iter().filter(|connection| connection.is_hinted());
     // The address may belong to a configured server whose greeting has not arrived yet.
-    if !all_tried(connections) || hinted >= MAX_HINTS {
+    if !all_tried(connections) || hinted().count() >= MAX_HINTS + MAX_MEMBERS {
         return None;
     }
-    votes(connections).find_map(|(voter, named, _)| {
-        let domain = voter.server_info.as_ref()?.domain?;
-        let is_known = connections.iter().any(|connection| has_address(connection, named));
-        let address = Address::parse(named).ok().filter(|_| !is_known)?;
-        Some((address, domain))
+    let is_unknown = |address: &str| !connections.iter().any(|one| reaches(connections, one, address));
+    if let Some(member) = members.addresses().iter().find(|address| is_unknown(&address.text)) {
+        return Some((member.clone(), members.domain?));
+    }
+    if hinted().filter(|one| !members.contains(one)).count() >= MAX_HINTS {
+        return None;
+    }
+    votes(connections).filter(|&(_, named, _)| is_unknown(named)).find_map(|(voter, named, _)| {
+        Some((Address::parse(named).ok()?, voter.server_info.as_ref()?.domain?))
     })
 }
 
+/// Whether a connection leads to the server at `address`. Through a load balancer, only an open one is known to.
+fn reaches(connections: &[Connection], connection: &Connection, address: &str) -> bool {
+    if connection.handle.is_none() && connection.is_only_address(connections) {
+        *connection.address == *address
+    } else {
+        has_address(connection, address)
+    }
+}
+
+/// Whether any server reports a connection's server as the leader.
+pub(super) fn is_named(connections: &[Connection], connection: &Connection) -> bool {
+    votes(connections).any(|(_, named, _)| has_address(connection, named))
+}
+
 /// Whether a connection is still needed. Configured connections always are.
-pub(super) fn is_wanted(connections: &[Connection], connection: &Connection) -> bool {
-    if !connection.is_hinted {
-        return true;
+pub(super) fn is_wanted(connections: &[Connection], members: &Members, connection: &Connection) -> bool {
+    let Some(domain) = connection.hinted_in else { return true };
+    // The connection would reject a node of the new cluster at this address.
+    if members.domain.is_some_and(|current| current != domain) {
+        return false;
     }
     // A configured server may since have advertised this same address.
-    let is_same = |other: &Connection| !other.is_hinted && has_address(other, &connection.address);
-    let is_named = || votes(connections).any(|(_, named, _)| has_address(connection, named));
+    let is_same = |other: &Connection| !other.is_hinted() && reaches(connections, other, &connection.address);
+    let is_reported = || members.contains(connection) || is_named(connections, connection);
     // This may be the only server left. Keep an open session until there is one with the leader, and a
     // closed connection until any session is open.
     let is_replaced = |other: &Connection| match connection.handle {
         Some(_) => leads(connections, other) == Some(true),
         None => other.handle.is_some(),
     };
-    !connections.iter().any(is_same) && (is_named() || !connections.iter().any(is_replaced))
+    !connections.iter().any(is_same) && (is_reported() || !connections.iter().any(is_replaced))
 }
 
 #[cfg(test)]
@@ -66,7 +88,7 @@ mod tests {
     use super::super::directory::Directory;
     use super::*;
     use crate::connection::{Command, ServerInfo, SessionHandle};
-    use crate::session::LeaderNotice;
+    use crate::session::{LeaderNotice, MemberList};
     use crate::types::connection_error::{At, ConnectionError};
 
     const DOMAIN: Domain = Domain([1; 16]);
@@ -133,6 +155,78 @@ mod tests {
         assert!(directory.forget(first.connection) && !directory.forget(first.connection));
         lose(&directory, 1);
         assert!(hinted(&directory).await.is_some());
+    }
+
+    fn report(directory: &Directory, session: &Open, index: u64, addresses: &str) {
+        let addresses = Address::list(addresses).map(Result::unwrap).collect();
+        directory.on_members(&session.0, MemberList { index, addresses });
+    }
+
+    #[tokio::test]
+    async fn only_a_newer_list_removes_a_member() {
+        let directory = Directory::new(["a:1".into()], false);
+        let a = open(&directory, 0, "a:1", "a:1");
+        report(&directory, &a, 5, "a:1,x:1");
+        let x = hinted(&directory).await.unwrap().connection;
+        for index in [4, 5, 6] {
+            report(&directory, &a, index, "a:1");
+            assert_eq!(directory.forget(x), index == 6);
+        }
+    }
+
+    #[tokio::test]
+    async fn an_unreachable_member_is_reported_only_as_the_leader() {
+        let directory = Directory::new(["a:1".into()], false);
+        let a = open(&directory, 0, "a:1", "a:1");
+        report(&directory, &a, 1, "a:1,x:1");
+        lose(&directory, hinted(&directory).await.unwrap().connection);
+        assert_eq!((directory.statuses().len(), directory.route().error.is_some()), (1, false));
+        directory.on_notice(&a.0, LeaderNotice::Leader("x:1".into()));
+        assert_eq!((directory.statuses().len(), directory.route().error.is_some()), (2, true));
+    }
+
+    #[tokio::test]
+    async fn a_new_domain_replaces_the_members() {
+        let directory = Directory::new(["a:1".into()], false);
+        report(&directory, &open(&directory, 0, "a:1", "x:1"), 9, "a:1,x:1");
+        let old = hinted(&directory).await.unwrap();
+        let domain = Domain([2; 16]);
+        let a =
+            SessionHandle::new(0, "a:1".into(), ServerInfo { domain: Some(domain), ..ServerInfo::default() });
+        directory.opened(&a.0, None).unwrap();
+        report(&directory, &a, 1, "a:1,x:1");
+        assert!(directory.forget(old.connection));
+        let new = hinted(&directory).await.unwrap();
+        assert_eq!((new.address, new.domain), (old.address, domain));
+    }
+
+    #[tokio::test]
+    async fn members_are_not_dialled_if_restricted_or_if_the_servers_are_mismatched() {
+        for (only_configured, domain) in [(true, DOMAIN), (false, Domain([2; 16]))] {
+            let directory = Directory::new(["a:1".into(), "b:1".into()], only_configured);
+            report(&directory, &open(&directory, 0, "a:1", "a:1"), 1, "a:1,x:1,y:1");
+            let server_info = ServerInfo { domain: Some(domain), ..ServerInfo::default() };
+            directory.opened(&SessionHandle::new(1, "b:1".into(), server_info).0, None).unwrap();
+            assert!(hinted(&directory).await.is_none());
+        }
+    }
+
+    #[tokio::test]
+    async fn a_reused_configured_address_does_not_fail_requests_during_an_election() {
+        let directory = Directory::new(["a:1".into()], false);
+        report(&directory, &open(&directory, 0, "a:1", "a:1"), 1, "x:1");
+        let _x = open(&directory, hinted(&directory).await.unwrap().connection, "x:1", "y:1");
+        directory.failed(0, &Arc::new(At { address: "a:1".into(), what: ConnectionError::AuthFailed(None) }));
+        assert!(directory.route().refusal.is_none());
+    }
+
+    #[tokio::test]
+    async fn a_member_is_dialled_directly_when_its_load_balancer_fails() {
+        let directory = Directory::new(["balancer:1".into()], false);
+        report(&directory, &open(&directory, 0, "x:1", "x:1"), 1, "x:1");
+        assert!(hinted(&directory).await.is_none());
+        lose(&directory, 0);
+        assert_eq!(&*hinted(&directory).await.unwrap().address.text, "x:1");
     }
 
     #[tokio::test]

@@ -37,6 +37,7 @@ mod directory;
 mod driver;
 mod hints;
 mod leader;
+mod members;
 mod rotation;
 mod shared;
 mod shutdown;

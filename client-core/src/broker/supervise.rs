@@ -41,13 +41,15 @@ pub(super) async fn supervise(
     let dialler = Dialler { shared: Arc::clone(&shared), connection, address: address.clone(), domain };
     let mut replacement = None;
     // Behind a load balancer or NAT, it is normal that an advertised address is unreachable.
-    let mut warns = !shared.directory.is_hinted(connection);
+    let is_hinted = shared.directory.is_hinted(connection);
+    let mut warns = !is_hinted;
+    let is_urgent = || !(is_hinted && shared.directory.route().leads) && shared.needs_prompt_reconnect();
     loop {
         let attempt = async {
             match replacement.take() {
                 Some(dialled) => Ok(dialled),
                 // The builder has just read the credential files.
-                None if failures == 0 && !shared.directory.is_hinted(connection) => dialler.dial().await,
+                None if failures == 0 && !is_hinted => dialler.dial().await,
                 None => dialler.redial().await,
             }
         };
@@ -92,7 +94,7 @@ pub(super) async fn supervise(
         tokio::select! {
             biased;
             () = shared.reached(Phase::Stopping) => return,
-            () = backoff.next().wait(&shared) => {}
+            () = backoff.next().wait_with(is_urgent) => {}
             () = named_leader(&shared, connection) => {}
         }
         if shared.directory.forget(connection) {

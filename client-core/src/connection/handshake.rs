@@ -6,7 +6,7 @@ use std::time::Duration;
 use ticketing_inputs::invisible;
 use ticketing_protocol::Extensions;
 use ticketing_protocol::handshake::{
-    Domain, Greeting, Introduction, encode_response_wanting, max_hold, offered, run, wants_acks,
+    Domain, Greeting, Introduction, encode_response_wanting, max_hold, negotiate, run, wants_acks,
 };
 use ticketing_protocol::limits::{FIRST_FRAME_TIMEOUT, MAX_FRAME_BYTES, MAX_GREETING_BYTES, REFUSAL_DELAY};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -63,7 +63,7 @@ pub(super) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
         node: greeting.node,
         own_address: greeting.own_address.map(Into::into),
         run: run(line),
-        extensions: offered(line),
+        extensions: negotiate(line, Extensions::CURRENT),
         wants_acks: wants_acks(line),
         max_hold_secs: max_hold(line),
     };

@@ -8,6 +8,7 @@
 
 mod keepalive;
 mod leadership;
+mod members;
 mod outbox;
 mod pending;
 mod request;
@@ -28,6 +29,8 @@ use keepalive::Keepalive;
 pub(crate) use keepalive::Urgency;
 use leadership::Redirects;
 pub(crate) use leadership::{LeaderNotice, Leadership};
+use members::MemberFrames;
+pub(crate) use members::{MAX_MEMBERS, MemberList};
 use outbox::{Entry, Outbox};
 use pending::{Check, PendingRequests, Sent, State};
 use request::CorrelationKey;
@@ -64,6 +67,7 @@ impl<R: Reply> Session<R> {
             acknowledges: false,
             after_rejection: false,
             redirects: Redirects::default(),
+            members: MemberFrames::default(),
             revoked: Vec::new(),
         };
         Self { decoder: ResponseDecoder::with(extensions), state }
@@ -244,6 +248,11 @@ impl<R: Reply> Session<R> {
     /// Takes the server's latest leader notice, if there is a new one.
     pub(crate) fn take_notice(&mut self) -> Option<LeaderNotice> {
         self.state.notice.take()
+    }
+
+    /// Takes the server's latest complete member list, if there is a new one.
+    pub(crate) const fn take_members(&mut self) -> Option<MemberList> {
+        self.state.members.complete.take()
     }
 
     /// Takes the tokens of the grants that the server has reported as revoked. They may belong to any client.

@@ -130,6 +130,10 @@ impl<R: Reply> SessionState<R> {
                     Outcome::Observed(status)
                 })
             }
+            Response::Member { index, position, count, address } => {
+                self.members.push(index, position, count, address);
+                Ok(())
+            }
             Response::Revoked { token } => {
                 self.revoked.push(token);
                 Ok(())

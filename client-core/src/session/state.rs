@@ -8,6 +8,7 @@ use ticketing_timers::Timers;
 
 use super::keepalive::Keepalive;
 use super::leadership::{LeaderNotice, Redirects};
+use super::members::MemberFrames;
 use super::outbox::{Entry, Outbox};
 use super::pending::{Check, Cutoff, PendingRequests, Sent, Slot, State};
 use super::request::{CorrelationKey, Kind, Outcome, Reply, Request, UnansweredReason};
@@ -54,6 +55,7 @@ pub(super) struct SessionState<R> {
     /// Whether the last frame of this read was a `B` or `F` that a non-leader follows with its own `M`.
     pub(super) after_rejection: bool,
     pub(super) redirects: Redirects,
+    pub(super) members: MemberFrames,
     /// The tokens of revocation notices, until they are taken.
     pub(super) revoked: Vec<u64>,
 }

@@ -25,7 +25,7 @@ fn decode<D: Side>(data: &[u8]) {
     let Some((&how, stream)) = data.split_first() else { return };
     let extensions = match how & 3 {
         1 => Extensions::FIRST,
-        2 => Extensions::SUPPORTED,
+        2 => Extensions::CURRENT,
         3 => Extensions::ALL,
         _ => Extensions::NONE,
     };
@@ -169,6 +169,7 @@ const RENEWALS: Extensions = Extensions::RENEWALS;
 const SHARES: Extensions = Extensions::SHARES;
 const ELECTIONS: Extensions = Extensions::ELECTIONS;
 const REVOCATIONS: Extensions = Extensions::REVOCATIONS;
+const MEMBERS: Extensions = Extensions::MEMBERS;
 
 const REQUESTS: [(u8, usize, Extensions); 11] = [
     (b'A', 10, NONE),
@@ -184,7 +185,7 @@ const REQUESTS: [(u8, usize, Extensions); 11] = [
     (b'O', 17, ELECTIONS),
 ];
 
-const RESPONSES: [(u8, usize, Extensions); 19] = [
+const RESPONSES: [(u8, usize, Extensions); 20] = [
     (b'A', 16, NONE),
     (b'G', 20, FIRST),
     (b'T', 8, NONE),
@@ -204,6 +205,7 @@ const RESPONSES: [(u8, usize, Extensions); 19] = [
     (b'D', 8, ELECTIONS),
     (b'O', 24, ELECTIONS),
     (b'Z', 8, REVOCATIONS),
+    (b'Y', 10, MEMBERS),
 ];
 
 impl Side for Request<'_> {
@@ -238,7 +240,8 @@ impl Side for Response<'_> {
         match op {
             b'O' if text.contains(&b' ') => key_and_value_fault(text, "bad_text"),
             b'Z' => (!text.is_empty()).then_some("bad_text"),
-            b'M' | b'L' => std::str::from_utf8(text).is_err().then_some("bad_text"),
+            b'Y' if text.is_empty() => Some("bad_text"),
+            b'M' | b'L' | b'Y' => std::str::from_utf8(text).is_err().then_some("bad_text"),
             b'E' => {
                 let legal =
                     !text.is_empty() && text.iter().all(|byte| *byte == b'_' || byte.is_ascii_lowercase());
@@ -291,7 +294,8 @@ fn greeting(data: &[u8]) {
 fn response(data: &[u8]) {
     let nonce = "AAECAwQFBgcICQoLDA0ODw";
     if let Ok(response) = handshake::Response::parse(data) {
-        let later = [SHARES, ELECTIONS, REVOCATIONS].into_iter().filter(|&it| response.extensions.has(it));
+        let later =
+            [SHARES, ELECTIONS, REVOCATIONS, MEMBERS].into_iter().filter(|&it| response.extensions.has(it));
         assert!(data.len() <= 128 + later.count() * ";ext=N".len());
         assert_eq!(response.proves(b"secret", nonce), &data[..43] == digest(b"secret", nonce).as_bytes());
     }

@@ -274,6 +274,12 @@ pub enum LaterResponse {
         key: String,
         value: Option<String>,
     },
+    Y {
+        index: Decimal,
+        position: u8,
+        count: u8,
+        address: String,
+    },
     Z {
         token: Decimal,
     },
@@ -314,6 +320,9 @@ impl LaterResponse {
                 key: valid_key(key),
                 value: value.as_ref().map(|value| valid_value(key, value)),
             },
+            Self::Y { index, position, count, ref address } => {
+                Response::Member { index: index.0, position, count, address }
+            }
             Self::Z { token } => Response::Revoked { token: token.0 },
         }
     }

@@ -89,6 +89,11 @@ fn extension_6() {
     check_later_extension(6, Extensions::ALL.union(Extensions::ELECTIONS));
 }
 
+#[test]
+fn extension_7() {
+    check_later_extension(7, Extensions::SUPPORTED);
+}
+
 /// Checks the vectors of an extension, and that its ops are unknown if only `others` are enabled.
 fn check_later_extension(number: u8, others: Extensions) {
     let file: LaterExtension = load(&format!("extension_{number}.json"));
@@ -109,7 +114,7 @@ fn check_later_extension(number: u8, others: Extensions) {
 }
 
 fn check_malformed<D: Side>(vector: &MalformedVector) -> DecodeError {
-    let mut decoder = Decoder::<D>::with(Extensions::SUPPORTED);
+    let mut decoder = Decoder::<D>::with(Extensions::CURRENT);
     let error = (1..).zip(&vector.bytes.0).find_map(|(at, byte)| {
         let outcome = decoder.decode(&[*byte], |_| panic!("{}: unexpected frame", vector.name));
         outcome.err().map(|error| (error, at))
@@ -126,7 +131,7 @@ where
     let expected_text = format!("{expected:?}");
     assert_eq!(D::written(expected), bytes, "{name}: written");
     let mut seen = Vec::new();
-    let mut decoder = Decoder::<D>::with(Extensions::SUPPORTED);
+    let mut decoder = Decoder::<D>::with(Extensions::CURRENT);
     let outcome = decoder.feed(bytes, |frame| seen.push(format!("{frame:?}")));
     assert_eq!((outcome, seen), (Ok(()), vec![expected_text]), "{name}: read");
     for extensions in [Extensions::NONE, Extensions::FIRST, others] {
@@ -134,7 +139,7 @@ where
         assert_eq!(outcome, Err(Malformed::BadOp(bytes[0])), "{name}: without the extension");
     }
     for cut in 0..=bytes.len() {
-        check_stream::<D>(Extensions::SUPPORTED, bytes, [cut]);
+        check_stream::<D>(Extensions::CURRENT, bytes, [cut]);
     }
 }
 

@@ -124,9 +124,20 @@ impl<'a> Connection<'a> {
 
     async fn open(&mut self, open: &Open) -> Result<(), Stop> {
         let (line, domain, nonce) = (open.line.clone(), open.domain.clone(), open.nonce.clone());
-        let Open { ext, places, renewals, shares, elections, revocations, .. } = *open;
-        self.greet(&Greet { line, ext, places, renewals, shares, elections, revocations, domain, nonce })
-            .await?;
+        let Open { ext, places, renewals, shares, elections, revocations, members, .. } = *open;
+        self.greet(&Greet {
+            line,
+            ext,
+            places,
+            renewals,
+            shares,
+            elections,
+            revocations,
+            members,
+            domain,
+            nonce,
+        })
+        .await?;
         let secret = open.secret.clone();
         self.expect_response(&ExpectResponse { secret, ..ExpectResponse::default() }).await?;
         let leader = open.leader.clone().unwrap_or_else(|| self.own_address.to_owned());
@@ -145,16 +156,25 @@ impl<'a> Connection<'a> {
                     None => line += &format!(";domain={DOMAIN}"),
                 }
                 line += &format!(";node=1;self={}", self.own_address);
-                let Greet { ext, places, renewals, shares, elections, revocations, .. } = *greet;
+                let Greet { ext, places, renewals, shares, elections, revocations, members, .. } = *greet;
                 let (renewals, shares) = (renewals || elections, shares || elections);
-                line += &extensions([ext.unwrap_or(true), places, renewals, shares, elections, revocations]);
+                line += &extensions([
+                    ext.unwrap_or(true),
+                    places,
+                    renewals,
+                    shares,
+                    elections,
+                    revocations,
+                    members,
+                ]);
                 let nonce = greet.nonce.clone();
                 line + " " + &nonce.unwrap_or_else(|| handshake::nonce(rand::random()))
             }
         };
         let (head, nonce) = line.rsplit_once(' ').unwrap_or((&line, ""));
         self.nonce = nonce.to_owned();
-        self.offered = extensions([1, 2, 3, 4, 5, 6].map(|number| head.contains(&format!(";ext={number}"))));
+        self.offered =
+            extensions([1, 2, 3, 4, 5, 6, 7].map(|number| head.contains(&format!(";ext={number}"))));
         self.write(format!("{line}\n").as_bytes()).await
     }
 
@@ -340,8 +360,8 @@ fn any_of(requests: &[&Request]) -> String {
 
 /// The handshake fields that offer or accept extensions 1 to 6. All require extension 1, and extension 5 also
 /// requires 3 and 4.
-fn extensions(mut included: [bool; 6]) -> String {
-    let [first, _, renewals, shares, elections, _] = &mut included;
+fn extensions(mut included: [bool; 7]) -> String {
+    let [first, _, renewals, shares, elections, ..] = &mut included;
     *elections &= *renewals && *shares;
     if !*first {
         return String::new();

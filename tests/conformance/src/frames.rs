@@ -87,6 +87,9 @@ pub(crate) fn response(response: &Response, owners: &Owners) -> Result<Vec<u8>, 
             frame(b'F', &[op.to_string().as_bytes(), &[*code], &owners.of(owner)?], key.bytes())
         }
         Response::Revoked(token) => frame(b'Z', &[&token.0.to_be_bytes()], b""),
+        Response::Member { index, position, count, address } => {
+            frame(b'Y', &[&index.0.to_be_bytes(), &[*position, *count]], address.as_bytes())
+        }
         Response::Moved(address) => frame(b'M', &[], address.as_bytes()),
         Response::Leader(address) => frame(b'L', &[], address.as_bytes()),
         Response::Error(reason) => frame(b'E', &[], reason.as_bytes()),

@@ -53,6 +53,7 @@ pub(crate) struct Open {
     pub(crate) shares: bool,
     pub(crate) elections: bool,
     pub(crate) revocations: bool,
+    pub(crate) members: bool,
     pub(crate) domain: Option<String>,
     pub(crate) nonce: Option<String>,
     pub(crate) secret: String,
@@ -77,6 +78,8 @@ pub(crate) struct Greet {
     pub(crate) elections: bool,
     /// Whether the greeting also offers extension 6.
     pub(crate) revocations: bool,
+    /// Whether the greeting also offers extension 7.
+    pub(crate) members: bool,
     /// The fencing domain in the default greeting. `none` omits it.
     pub(crate) domain: Option<String>,
     /// Random by default.
@@ -280,6 +283,12 @@ pub(crate) enum Response {
         key: Key,
     },
     Revoked(Number),
+    Member {
+        index: Number,
+        position: u8,
+        count: u8,
+        address: String,
+    },
     Moved(String),
     Leader(String),
     Error(String),
