@@ -95,10 +95,7 @@ macro_rules! released {
 const UP_TO_6: Extensions = Extensions::ALL.union(Extensions::ELECTIONS).union(Extensions::REVOCATIONS);
 
 // Released programs negotiate `SUPPORTED` and decode with `Requests` or `Responses`.
-const _: () = assert!(
-    UP_TO_6.has(Extensions::SUPPORTED),
-    "add a variant that wraps all later frames to `RequestFrame` and `ResponseFrame`"
-);
+const _: () = assert!(UP_TO_6.has(Extensions::SUPPORTED), "add new extensions only to `CURRENT`");
 
 released! {
     /// A request up to extension 1. New code should use [`Request`].

@@ -221,6 +221,9 @@ impl Instance {
             interceptor,
         };
         tokio::spawn(expired_leases::log(expired_receiver, Arc::clone(&shared), published.clone()));
+        if let Some(cluster) = cluster.as_ref().filter(|_| has_peers) {
+            tokio::spawn(Arc::clone(&shared).announce_voters(cluster.voters()));
+        }
         let driver = tokio::spawn(driver.run());
         if let Some(cluster) = cluster.as_ref().filter(|_| !has_peers) {
             // A standalone server depends on no peer, so it finishes recovery before it accepts clients.

@@ -1,8 +1,9 @@
 //! State shared by the client connections and the admin API.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
+use ticketing_cluster::Voters;
 use ticketing_engine::ConnId;
 use ticketing_protocol::Extensions;
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -43,6 +44,8 @@ pub(crate) struct Shared {
     pub(crate) run: Option<u32>,
     pub(crate) senders: Senders,
     pub(crate) revocations: Revocations,
+    /// Set only in a cluster.
+    pub(crate) voters: OnceLock<watch::Receiver<Option<Voters>>>,
 }
 
 /// The protocol extensions that the settings allow.
@@ -50,7 +53,8 @@ const fn offered(config: &ValidSettings) -> Extensions {
     let places = if config.place_grace_secs > 0 { Extensions::PLACES } else { Extensions::NONE };
     // Elections require renewals, and include them.
     let elections = if config.max_hold_secs > 0 { Extensions::ELECTIONS } else { Extensions::NONE };
-    Extensions::SHARES.union(Extensions::REVOCATIONS).union(places).union(elections)
+    let members = if config.cluster.is_some() { Extensions::MEMBERS } else { Extensions::NONE };
+    Extensions::SHARES.union(Extensions::REVOCATIONS).union(places).union(elections).union(members)
 }
 
 impl Shared {
@@ -83,6 +87,7 @@ impl Shared {
             run,
             senders: Senders::default(),
             revocations: Revocations::default(),
+            voters: OnceLock::new(),
         };
         (shared, inbox)
     }
@@ -97,6 +102,15 @@ impl Shared {
         self.revocations.add(token);
         // Every session already waits for the status, so no second waker per connection is needed.
         self.status.send_modify(|_| {});
+    }
+
+    /// Notifies the clients of the voters, and of every change until the cluster is dropped.
+    pub(crate) async fn announce_voters(self: Arc<Self>, voters: watch::Receiver<Option<Voters>>) {
+        let mut voters = self.voters.get_or_init(|| voters).clone();
+        voters.mark_changed();
+        while voters.changed().await.is_ok() {
+            self.status.send_modify(|_| {});
+        }
     }
 
     /// Allocates a unique connection ID.

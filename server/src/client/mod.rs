@@ -33,6 +33,7 @@ pub(crate) mod input;
 pub(crate) mod listener;
 pub(crate) mod liveness;
 pub(crate) mod mailbox;
+pub(crate) mod members;
 pub(crate) mod notices;
 pub(crate) mod output;
 pub(crate) mod rejection_log;

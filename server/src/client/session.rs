@@ -23,6 +23,7 @@ use crate::client::closing::{Ending, LINGER, lingering_close};
 use crate::client::input::Input;
 use crate::client::liveness::Liveness;
 use crate::client::mailbox::{Mailbox, Message, State};
+use crate::client::members::SentMembers;
 use crate::client::notices::{Change, Notices};
 use crate::client::output::{Output, Transport};
 use crate::client::requests::Outstanding;
@@ -42,6 +43,7 @@ pub(crate) struct Session<S> {
     mailbox: Arc<Mailbox>,
     shared: Arc<Shared>,
     notices: Notices,
+    members: SentMembers,
     /// The position in the server's revocation notices.
     revocation_cursor: u64,
     input: Input,
@@ -94,7 +96,7 @@ impl Stage {
 enum Step {
     Submit,
     HalfClose,
-    /// Notify the client of a status change or a revocation.
+    /// Notify the client of a status change, new members or a revocation.
     Announce,
     Finish(Ending),
 }
@@ -114,6 +116,7 @@ impl<S: Transport> Session<S> {
             mailbox,
             shared,
             notices,
+            members: SentMembers::default(),
             output,
             paused: Paused::default(),
             quiet_since: Instant::now(),
@@ -132,6 +135,7 @@ impl<S: Transport> Session<S> {
         stopping: impl Future<Output = ()>,
     ) -> impl Future<Output = ()> {
         async move {
+            self.announce_members();
             self.decode(&pipelined, false, Instant::now());
             drop(pipelined);
             let mut stopping = pin!(stopping);
@@ -157,7 +161,7 @@ impl<S: Transport> Session<S> {
         }
     }
 
-    /// Notifies the client of a status change and of new revocations.
+    /// Notifies the client of a status change, new members and new revocations.
     fn announce(&mut self) {
         match self.notices.update(&self.shared, Instant::now()) {
             Change::None => {}
@@ -168,6 +172,17 @@ impl<S: Transport> Session<S> {
         if self.mailbox.extensions().has(Extensions::REVOCATIONS) {
             let notify = |token| self.output.push(Response::Revoked { token });
             self.shared.revocations.read(&mut self.revocation_cursor, notify);
+        }
+        self.announce_members();
+    }
+
+    fn announce_members(&mut self) {
+        // A session that is closing may belong to the previous domain.
+        if self.mailbox.extensions().has(Extensions::MEMBERS)
+            && matches!(self.stage, Stage::Open)
+            && let Some(voters) = self.shared.voters.get()
+        {
+            self.members.update(voters, |frame| self.output.push(frame));
         }
     }
 

@@ -38,6 +38,8 @@ pub(crate) struct Connection<'a> {
     nonce: String,
     /// The handshake fields with which the client must accept the offered extensions.
     offered: String,
+    /// Whether the script expects a `P`. Otherwise probes are ignored, because any stall can cause one.
+    expects_place: bool,
 }
 
 impl<'a> Connection<'a> {
@@ -55,12 +57,14 @@ impl<'a> Connection<'a> {
             own_address,
             nonce: String::new(),
             offered: String::new(),
+            expects_place: false,
         }
     }
 
     /// Runs the script, then checks that the client sends nothing more before it closes the connection.
     /// Drops `opening` once an `open` step has completed.
     pub(crate) async fn play(&mut self, script: &[Step], mut opening: Option<Arc<()>>) -> Result<(), Stop> {
+        self.expects_place = script.iter().any(|step| matches!(step, Step::Expect(Request::Place { .. })));
         for (index, step) in script.iter().enumerate() {
             self.case_state.at_step(&self.id, Some(format!("step {}, {step:?}", index + 1)));
             self.step(step).await.map_err(|stop| match stop {
@@ -235,8 +239,14 @@ impl<'a> Connection<'a> {
     }
 
     fn skip_keep_alives(&mut self) {
-        let count = self.pending.iter().take_while(|&&byte| byte == b'\n').count();
-        self.pending.drain(..count);
+        const PROBE: &[u8] = b"P\0\0\0\0\0\0\0\0?\n";
+        let skips_probes = !self.expects_place && self.offered.contains(";ext=6");
+        let mut rest = self.pending.as_slice();
+        while let Some(next) = rest.strip_prefix(b"\n").or(rest.strip_prefix(PROBE).filter(|_| skips_probes))
+        {
+            rest = next;
+        }
+        self.pending.drain(..self.pending.len() - rest.len());
     }
 
     async fn expect_silence(&mut self, pause: Duration) -> Result<(), Stop> {

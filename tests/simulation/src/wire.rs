@@ -94,8 +94,8 @@ impl<D> Lines<D> {
 
 impl Wire {
     fn new(client: (u8, u32), conn: u64) -> Self {
-        let sent = Lines { open: false, decoder: Decoder::with(Extensions::SUPPORTED) };
-        let received = Lines { open: false, decoder: Decoder::with(Extensions::SUPPORTED) };
+        let sent = Lines { open: false, decoder: Decoder::with(Extensions::CURRENT) };
+        let received = Lines { open: false, decoder: Decoder::with(Extensions::CURRENT) };
         Self { sent, received, requests: OpenRequests { client, conn, ..OpenRequests::default() } }
     }
 
@@ -187,6 +187,7 @@ impl OpenRequests {
             | Response::Place { .. }
             | Response::Moved { .. }
             | Response::Leader { .. }
+            | Response::Member { .. }
             | Response::Error { .. }
             | Response::Elsewhere { .. }
             | Response::Unknown { .. }

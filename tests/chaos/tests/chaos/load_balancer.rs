@@ -1,4 +1,4 @@
-//! Clients that reach a cluster only through HAProxy, configured as in the manual.
+//! Clients with one address: that of a node, or of `haproxy`, configured as in the manual.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::process::{Child, Command};
 use std::time::Duration;
 
 use ticketing::TicketBroker;
-use ticketing_test_support::{Server, ServerBuilder, binary, free_addr, wait_until};
+use ticketing_test_support::{Cluster, Server, ServerBuilder, binary, free_addr, wait_until};
 use tokio::runtime::Runtime;
 
 use super::{TIMEOUT, rounds};
@@ -151,4 +151,15 @@ fn a_leader_and_its_waiters_survive_behind_round_robin() {
 #[ignore = "requires haproxy"]
 fn a_leader_and_its_waiters_survive_behind_a_leader_check() {
     survive_transfers_and_crashes("/leaderz");
+}
+
+#[test]
+fn a_holder_survives_the_crash_of_its_only_configured_node() {
+    let (mut cluster, runtime) = (Cluster::start(3, false), Runtime::new().unwrap());
+    let (leader, _context) = (cluster.leader(), runtime.enter());
+    let broker = TicketBroker::connect([cluster.node(leader).addr().to_string()]).unwrap();
+    let ticket = runtime.block_on(broker.acquire(KEY, TIMEOUT, 4 * TIMEOUT).resolve()).unwrap();
+    cluster.kill(leader);
+    let _ = cluster.leader();
+    runtime.block_on(ticket.release()).unwrap();
 }

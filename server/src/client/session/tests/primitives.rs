@@ -1,5 +1,6 @@
-//! A session's part in shares, observations and revocation notices.
+//! A session's part in shares, observations, revocation notices and member lists.
 
+use ticketing_cluster::Voters;
 use ticketing_engine::{Rejection, Share};
 use ticketing_protocol::RejectCode;
 
@@ -104,6 +105,32 @@ async fn only_a_session_with_extension_6_gets_revocation_notices_and_each_once()
         fixture.expect(b"Lme:1\n").await;
         for tokens in [&[1, 2][..], &[3]] {
             tokens.iter().for_each(|&token| fixture.shared.announce_revocation(token));
+            settle().await;
+        }
+        fixture.client.shutdown().await.unwrap();
+        fixture.expect_end(&expected).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_session_with_extension_7_gets_member_lists_and_each_once() {
+    let list = |index, addresses: &str| {
+        Some(Voters { index, addresses: addresses.split(',').map(Into::into).collect() })
+    };
+    let frames =
+        [(0, 0, 1, "a:1"), (8, 0, 2, "a:1"), (8, 1, 2, "b:1")].map(|(index, position, count, address)| {
+            encoded(Response::Member { index, position, count, address })
+        });
+    for (extensions, expected) in
+        [(Extensions::MEMBERS, frames.concat()), (Extensions::SUPPORTED, Vec::new())]
+    {
+        let mut fixture = Fixture::with(AMPLE_CAPACITY, extensions, |_| {});
+        let voters = tokio::sync::watch::Sender::new(list(0, "a:1"));
+        fixture.shared.voters.set(voters.subscribe()).unwrap();
+        fixture.expect(b"Lme:1\n").await;
+        tokio::spawn(Arc::clone(&fixture.shared).announce_voters(voters.subscribe()));
+        for next in [None, list(8, "a:1,b:1"), list(8, "a:1,b:1")] {
+            voters.send_replace(next);
             settle().await;
         }
         fixture.client.shutdown().await.unwrap();
