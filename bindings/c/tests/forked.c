@@ -5,6 +5,7 @@
 
 static ticketing_broker broker;
 static ticketing_queue queue;
+static ticketing_subscription subscription;
 static volatile int stop;
 
 /* Keeps the handle tables busy, so that forks happen while their mutexes are held. */
@@ -27,12 +28,20 @@ static int child(ticketing_ticket held, ticketing_call call, int count, char **a
     ticketing_ticket ticket;
     ticketing_grant grant = TICKETING_GRANT_INIT;
     completion result = COMPLETION_INIT;
+    ticketing_record record = TICKETING_RECORD_INIT;
     int fd;
     alarm(30); /* a hang is a failure */
     OK(ticketing_acquire(broker, "k", 1, NULL, &ticket));
     OK(ticketing_release(ticket));
     OK(ticketing_acquire_start(broker, "held", 4, &once, on_complete, &result, NULL));
     EXPECT(TICKETING_TIMEOUT, wait_for_status(&result));
+    EXPECT(TICKETING_FORKED, ticketing_subscription_take(subscription, 0, &record));
+    OK(ticketing_subscribe(broker, &subscription));
+    EXPECT(TICKETING_TIMEOUT, ticketing_try_acquire(broker, "held", 4, 10, &ticket));
+    do {
+        OK(ticketing_subscription_take(subscription, 0, &record));
+    } while (strcmp(record.kind, "connection") == 0);
+    CHECK(strcmp(record.outcome, "timeout") == 0);
     EXPECT(TICKETING_FORKED, ticketing_queue_fd(queue, &fd));
     EXPECT(TICKETING_FORKED, ticketing_queue_free(queue));
     EXPECT(TICKETING_FORKED, ticketing_ticket_enter(held));
@@ -91,6 +100,7 @@ int main(int argc, char **argv)
     server_count = argc - 1;
     broker = open_broker(argc - 1, argv + 1);
     OK(ticketing_queue_open(&queue));
+    OK(ticketing_subscribe(broker, &subscription));
     OK(ticketing_acquire(broker, "held", 4, NULL, &held));
     OK(ticketing_keep(held, 3600, NULL, NULL));
     OK(ticketing_acquire_start(broker, "held", 4, NULL, on_complete, &result, &call));
@@ -113,6 +123,7 @@ int main(int argc, char **argv)
     OK(ticketing_release(held));
     OK(wait_for_status(&result));
     OK(ticketing_release(result.ticket));
+    OK(ticketing_subscription_free(subscription));
     OK(ticketing_queue_free(queue));
     OK(ticketing_broker_free(broker));
     puts("ok");
