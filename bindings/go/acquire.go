@@ -44,6 +44,24 @@ func (b *Broker) Do(ctx context.Context, key string, work func(context.Context, 
 	return do(ctx, b, &native.Request{Op: native.OpAcquire, Key: key}, work, options)
 }
 
+// TryDo is like [Broker.Do], but never queues. It reports whether work ran. If the lock is held, it returns false and
+// no error, whereas an [ErrTimeout] that work returns, as from a nested lock, stays an error.
+func (b *Broker) TryDo(
+	ctx context.Context, key string, work func(context.Context, *Ticket) error, options ...AcquireOption,
+) (ran bool, err error) {
+	if work == nil {
+		return false, invalid("work is nil")
+	}
+	err = b.Do(ctx, key, func(ctx context.Context, ticket *Ticket) error {
+		ran = true
+		return work(ctx, ticket)
+	}, append(slices.Clip(options), Wait(0))...)
+	if !ran && errors.Is(err, ErrTimeout) {
+		return false, nil
+	}
+	return ran, err
+}
+
 // DoAll is like [Broker.Do] for the locks of [Broker.AcquireAll].
 func (b *Broker) DoAll(ctx context.Context, keys []string, work func(context.Context, *Tickets) error, options ...AcquireOption) error {
 	return do(ctx, b, &native.Request{Op: native.OpAcquireAll, Keys: keys}, work, options)

@@ -23,6 +23,8 @@ type Broker struct {
 	handle native.Broker
 	queue  *native.Queue
 	close  sync.Once
+
+	subscribers subscriberList
 }
 
 // Connect creates a client for a comma-separated list of "host:port" addresses. List every node of a cluster.
@@ -73,6 +75,7 @@ func (b *Broker) Close() error {
 	b.close.Do(func() {
 		b.handle.Free()
 		b.queue.Close()
+		flush(b.subscribers.get()...)
 		logs.release()
 	})
 	return nil

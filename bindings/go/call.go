@@ -33,8 +33,10 @@ func (b *Broker) start(ctx context.Context, request *native.Request) (call, erro
 	}
 	request.Broker = b.handle
 	result := make(chan native.Result, 1)
-	handle, failure := b.queue.Submit(request, func(r native.Result) { result <- r })
+	done := b.subscribers.track(ctx, request, func(r native.Result) { result <- r })
+	handle, failure := b.queue.Submit(request, done)
 	if failure != nil {
+		done(native.Result{}) // Ends the tracking.
 		return call{}, rejection(request, failure)
 	}
 	return call{handle, result}, nil

@@ -79,11 +79,11 @@ func ExampleHoldAtLeast() {
 		return nil
 	}
 	for range 2 { // two hosts
-		err := broker.Do(ctx, "hourly", job, ticketing.Wait(0), ticketing.HoldAtLeast(time.Minute))
-		if errors.Is(err, ticketing.ErrTimeout) {
-			fmt.Println("skipped")
-		} else if err != nil {
+		ran, err := broker.TryDo(ctx, "hourly", job, ticketing.HoldAtLeast(time.Minute))
+		if err != nil {
 			log.Fatal(err)
+		} else if !ran {
+			fmt.Println("skipped")
 		}
 	}
 	// Output:

@@ -243,3 +243,24 @@ func TestUnclaimedGrantIsNotRenewed(t *testing.T) {
 	expect(t, errorOf(broker.Acquire(t.Context(), "key")), nil)
 	expect(t, errorOf(waiter.Wait()), ticketing.ErrInsufficientLease)
 }
+
+func TestTryDoSkipsOnlyItsOwnLock(t *testing.T) {
+	t.Parallel()
+	broker := ticketingtest.Start(t).Connect(t)
+	expect(t, broker.WaitReady(t.Context(), time.Minute), nil)
+	never := func(context.Context, *ticketing.Ticket) error { panic("the work must not run") }
+	ran, err := broker.TryDo(t.Context(), "job", func(ctx context.Context, _ *ticketing.Ticket) error {
+		if ran, err := broker.TryDo(ctx, "job", never, longWait); ran || err != nil {
+			t.Errorf("a held lock returned %v, %v", ran, err)
+		}
+		return broker.Do(ctx, "job", never, ticketing.Wait(0))
+	}, longLease)
+	expect(t, err, ticketing.ErrTimeout)
+	if !ran {
+		t.Error("a nested timeout was reported as a skip")
+	}
+	_, err = broker.TryDo(t.Context(), "a b", never)
+	expect(t, err, ticketing.ErrInvalidInput)
+	_, err = broker.TryDo(t.Context(), "job", nil)
+	expect(t, err, ticketing.ErrInvalidInput)
+}

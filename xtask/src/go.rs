@@ -10,7 +10,7 @@ use crate::{cargo, paths, tools};
 const SDK: &str = "bindings/go";
 
 /// The modules that are released with the SDK. Only `test --all` runs their tests.
-const ADAPTERS: [&str; 2] = ["bindings/go/gocron", "bindings/go/goose"];
+const ADAPTERS: [&str; 3] = ["bindings/go/gocron", "bindings/go/goose", "bindings/go/otel"];
 
 const LINEARIZABILITY: &str = "bindings/go/linearizability";
 

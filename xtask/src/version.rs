@@ -26,6 +26,7 @@ const LOCATIONS: &[(&str, &str)] = &[
     // The adapters, and their users. Other modules in this repository require the placeholder v0.0.0.
     ("*/gocron/go.mod", "\tgithub.com/ticketing-lock/… v"),
     ("*/goose/go.mod", "\tgithub.com/ticketing-lock/… v"),
+    ("*/otel/go.mod", "\tgithub.com/ticketing-lock/… v"),
     ("docs/*.md", "<artifactId>ticketing…<version>"),
     ("docs/*.md", "io.github.ticketing-lock:…:"),
     ("docs/*.md", "ticketing-go-"),

@@ -58,7 +58,7 @@ git init --quiet --initial-branch release
 git add --force .
 git -c user.name=Ticketing -c user.email= commit --quiet --message "go: release $version" --message "Built from $source."
 set --
-for module in bindings/go bindings/go/gocron bindings/go/goose; do
+for module in bindings/go bindings/go/gocron bindings/go/goose bindings/go/otel; do
     git tag "$module/$version"
     set -- "$@" "$repository/$module@$version"
 done

@@ -19,7 +19,7 @@ func TestRelease(t *testing.T) {
 		cp "$REPOSITORY/bindings/go/internal/native/libticketing.a" "$library"
 		CLONE/bindings/go/scripts/release.sh ` + proxy + ` "$library"`)
 	// The adapters' other dependencies come from this machine's module cache.
-	for _, adapter := range []string{"../../gocron", "../../goose"} {
+	for _, adapter := range []string{"../../gocron", "../../goose", "../../otel"} {
 		if output, err := exec.Command("go", "-C", adapter, "mod", "download").CombinedOutput(); err != nil {
 			t.Fatalf("%v:\n%s", err, output)
 		}
@@ -34,7 +34,7 @@ func TestRelease(t *testing.T) {
 
 	// An adapter must bring in the SDK through its own requirement.
 	output := p.run(`rm go.mod go.sum main.go; go mod init example.com/program
-		go get ` + module + `/gocron ` + module + `/goose
+		go get ` + module + `/gocron ` + module + `/goose ` + module + `/otel
 		cp "$REPOSITORY/bindings/go/internal/installation/testdata/adapters.go" .
 		TICKETING_SERVERS=` + p.address + ` go run .`)
 	if !strings.Contains(output, "acquired, token") {
@@ -45,7 +45,7 @@ func TestRelease(t *testing.T) {
 	p.environment = append(fromGit, "GOMODCACHE="+t.TempDir())
 	p.run(`git -C CLONE fetch --quiet ` + proxy + `/tags.bundle 'refs/tags/*:refs/tags/*'
 		GOPROXY=file://` + goEnv("GOMODCACHE") + `/cache/download GOSUMDB=off \
-			go mod download ` + module + ` ` + module + `/gocron ` + module + `/goose`)
+			go mod download ` + module + ` ` + module + `/gocron ` + module + `/goose ` + module + `/otel`)
 }
 
 func TestReleaseWithoutThisPlatform(t *testing.T) {

@@ -77,6 +77,11 @@ const (
 	OpElectorNext  Op = C.TICKETING_OP_ELECTOR_NEXT
 )
 
+// Acquires reports whether the operation has an acquire record.
+func (op Op) Acquires() bool {
+	return op == OpAcquire || op == OpAcquireAll || op == OpAdopt || op == OpCampaign || op == OpElectorNext
+}
+
 // Options are those of an acquire, with durations in seconds. A campaign reads only Wait, which may be infinite,
 // Lease and the deadline. OpSetLimit reads only Limit.
 type Options struct {
@@ -104,6 +109,7 @@ type Request struct {
 	Options  Options
 	Value    string
 	JSON     string
+	Context  string
 	Token    uint64
 	Duration time.Duration
 }
@@ -182,6 +188,9 @@ func (r *Request) encode(pinner *runtime.Pinner) C.ticketing_request {
 		token:     C.uint64_t(r.Token),
 		seconds:   C.double(r.Duration.Seconds()),
 		limit:     C.int64_t(r.Options.Limit),
+	}
+	if r.Context != "" {
+		request.context, request.context_len = pinString(pinner, r.Context)
 	}
 	switch r.Op {
 	case OpAcquire, OpReleaseToken, OpStatus, OpWatch:
