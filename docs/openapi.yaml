@@ -421,7 +421,7 @@ paths:
       tags: [cluster]
       summary: Allow a new server to replace a running member
       description: |
-        The permission lasts ten minutes. Any node accepts the request. This is the only mutation that
+        The permission admits one server within ten minutes. Any node accepts the request. This is the only mutation that
         unauthenticated remote callers may perform.
       parameters:
         - $ref: "#/components/parameters/Operator"
@@ -438,6 +438,53 @@ paths:
         "403": { $ref: "#/components/responses/Forbidden" }
         "409": { $ref: "#/components/responses/Conflict" }
         "503": { $ref: "#/components/responses/Overloaded" }
+
+  /resize:
+    post:
+      operationId: resize
+      tags: [cluster]
+      summary: Grow the cluster from 3 to 5 nodes, or shrink it from 5 to 3
+      description: |
+        Commits a plan and returns without waiting for it. Any node accepts the request, and it is idempotent.
+        The plan has ended when `/status` has a `last_plan` of at least its ID, and no `plan` with that ID.
+        It has completed if the `voters` are then the target.
+      parameters:
+        - $ref: "#/components/parameters/Operator"
+        - name: cluster
+          in: query
+          required: true
+          description: The target members, as comma-separated `NAME=PEER_HOST:PORT@CLIENT_HOST:PORT`
+          schema: { type: string }
+      responses:
+        "200":
+          description: The plan is committed, or the cluster already has these members.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [plan]
+                properties:
+                  plan: { type: integer, minimum: 0, description: The ID of the latest plan }
+              example: { plan: 1 }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "409": { $ref: "#/components/responses/Conflict" }
+        "503": { $ref: "#/components/responses/PlanUnavailable" }
+
+  /abort-plan:
+    post:
+      operationId: abortPlan
+      tags: [cluster]
+      summary: Abort the resize or replacement in progress
+      description: Rejected in the phase `switching`. Any node accepts the request.
+      parameters:
+        - $ref: "#/components/parameters/Operator"
+      responses:
+        "200":
+          description: No plan is in progress now. The body is empty.
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "409": { $ref: "#/components/responses/Conflict" }
+        "503": { $ref: "#/components/responses/PlanUnavailable" }
 
   /transfer:
     post:
@@ -583,7 +630,7 @@ components:
           schema: { type: string, minLength: 1 }
           example: "\"payroll\" is not held with that token\n"
     Conflict:
-      description: The server is standalone, or the cluster cannot perform the operation now.
+      description: The server is standalone, the target is invalid, or the cluster cannot perform the operation now.
       content:
         text/plain:
           schema: { type: string, minLength: 1 }
@@ -594,6 +641,12 @@ components:
         text/plain:
           schema: { type: string, minLength: 1 }
           example: "too many admin operations are in flight; this one was not started, retry later\n"
+    PlanUnavailable:
+      description: There is no leader, the outcome is unknown, or too many mutations are in flight. Repeat the request.
+      content:
+        text/plain:
+          schema: { type: string, minLength: 1 }
+          example: "this node is not the leader\n"
     NotLeading:
       description: This node is not the leader, or cannot commit. The body names the leader, if it is known.
       content:
@@ -757,6 +810,7 @@ components:
           anyOf:
             - $ref: "#/components/schemas/Cluster"
             - type: "null"
+        plan_summary: { type: [string, "null"], description: "The membership change in progress, as text" }
         members:
           description: Member health. `null` for a standalone server
           type: [array, "null"]
@@ -836,7 +890,7 @@ components:
         role:
           description: |
             `blank`: not in a cluster. `forming`: the cluster is being initialized. `over`: the cluster has
-            permanently lost its quorum. `superseded` (replaced) and `broken` (failed): about to exit
+            permanently lost its quorum. `superseded` (replaced or removed) and `broken` (failed): about to exit
           type: string
           enum: [leader, follower, candidate, learner, blank, forming, over, superseded, broken]
         serving: { type: boolean, description: Whether this node grants locks }
@@ -873,6 +927,25 @@ components:
         upgrade_unfinished:
           description: Whether every node runs this release, but `/finish-upgrade` has not been called
           type: boolean
+        plan:
+          description: "`null` unless a membership change is in progress"
+          anyOf:
+            - $ref: "#/components/schemas/Plan"
+            - type: "null"
+        last_plan: { type: integer, minimum: 0, description: "The ID of the latest plan applied on this node, or 0" }
+
+    Plan:
+      description: A membership change. Members are given by name
+      type: object
+      required: [id, kind, members, adding, removing, phase, waiting_for]
+      properties:
+        id: { type: integer, minimum: 1 }
+        kind: { type: string, enum: [resize, replace] }
+        members: { type: array, items: { type: string }, description: "The target of a resize, or the member to replace" }
+        adding: { type: array, items: { type: string } }
+        removing: { type: array, items: { type: string } }
+        phase: { type: string, enum: [joining, catching_up, switching] }
+        waiting_for: { type: array, items: { type: string }, description: The members that delay the plan. Exact only on the leader }
 
     Member:
       description: A cluster member
@@ -1054,6 +1127,7 @@ components:
           type: array
           items: { $ref: "#/components/schemas/MemberHealth" }
         upgrade_unfinished: { type: boolean }
+        plan_summary: { type: [string, "null"], description: "The membership change in progress, as text" }
 
     ForcedReleases:
       description: The last 20 forced releases on this server, newest first

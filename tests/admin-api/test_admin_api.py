@@ -23,7 +23,7 @@ FOREIGN_HOST = {"host": "locks.example"}
 TIMED_OUT = {("GET", "/locks", 503), ("GET", "/locks/{key}", 503), ("DELETE", "/locks/{key}", 503)}
 
 #: These need 256 mutations in flight. A unit test of the server covers that limit.
-OVERLOADED = {("POST", path, 503) for path in ("/replace/{slot}", "/transfer", "/finish-upgrade")}
+OVERLOADED = {("POST", path, 503) for path in ("/replace/{slot}", "/transfer", "/finish-upgrade", "/resize", "/abort-plan")}
 
 
 @API.parametrize()
@@ -71,17 +71,25 @@ def test_every_documented_response_occurs(standalone: str, in_grace: str, cluste
     assert [release["key"] for release in expect(standalone, "GET", "/forced-releases", 200)["forced_releases"]] == [KEY]
     expect(standalone, "GET", "/forced-releases", 403, headers=FOREIGN_HOST)
 
-    for path in ("/replace/{slot}", "/finish-upgrade", "/transfer"):
-        expect(leader, "POST", path, 403, part="a")
-        expect(standalone, "POST", path, 409, part="a", headers=OPERATOR)
+    voters = expect(leader, "GET", "/status", 200)["cluster"]["voters"]
+    unchanged = {"cluster": ",".join("{slot}={peer}@{client}".format(**voter) for voter in voters)}
+    for path in ("/finish-upgrade", "/abort-plan", "/resize", "/replace/{slot}", "/transfer"):
+        query = unchanged if path == "/resize" else {}
+        expect(leader, "POST", path, 403, part="a", **query)
+        expect(standalone, "POST", path, 409, part="a", headers=OPERATOR, **query)
 
-        def is_done(path: str = path) -> bool:
-            return client.send(leader, "POST", path, part="a", headers=OPERATOR).status_code == 200
+        def is_done(path: str = path, query: dict[str, str] = query) -> bool:
+            return client.send(leader, "POST", path, part="a", headers=OPERATOR, **query).status_code == 200
 
         # The members may not have exchanged enough information yet.
         eventually(is_done, path)
     expect(standalone, "POST", "/replace/{slot}", 400, part="%ff", headers=OPERATOR)
     expect(standalone, "POST", "/transfer", 400, headers=OPERATOR, towards="a")
+    expect(standalone, "POST", "/resize", 400, headers=OPERATOR)
+    assert "3 or 5" in expect(leader, "POST", "/resize", 409, headers=OPERATOR, cluster="")
+    expect(leader, "POST", "/resize", 403, headers=OPERATOR | FOREIGN_HOST, **unchanged)
+    expect(leader, "POST", "/abort-plan", 403, headers=OPERATOR | FOREIGN_HOST)
+    assert expect(leader, "GET", "/status", 200)["cluster"]["plan"]["members"] == ["a"]
 
     for server in (standalone, leader):
         # Charts have data from the second event on.
@@ -99,8 +107,9 @@ def test_every_documented_response_occurs(standalone: str, in_grace: str, cluste
         for status in operation["responses"]
     }
     assert documented - client.covered == TIMED_OUT | OVERLOADED
-    # Learners have the schema of `voters`. The chaos tests check the strings in `degraded`.
-    assert client.always_empty == {"learners", "degraded"}
+    # Learners have the schema of `voters`. The chaos tests check the strings in `degraded`, and the tests of
+    # the manual those in `adding` and `removing`.
+    assert client.always_empty == {"learners", "degraded", "adding", "removing"}
 
 
 def test_every_route_is_in_the_document() -> None:

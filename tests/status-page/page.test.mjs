@@ -164,6 +164,15 @@ test('the status page', async (t) => {
     await page.click('#close');
   });
 
+  await t.test('shows a membership change until it is aborted', async () => {
+    const post = async (route) => (await fetch(leader.admin + route, { method: 'POST', headers: { 'ticketing-operator': 'test' } })).ok;
+    assert.ok(await page.locator('#plan').isHidden());
+    await until('the plan', () => post(`/replace/${follower.slot}`));
+    await page.locator('#plan', { hasText: `replacing ${follower.slot}: joining` }).waitFor();
+    await until('the abort', () => post('/abort-plan'));
+    await page.locator('#plan').waitFor({ state: 'hidden' });
+  });
+
   await t.test('is keyboard-operable and accessible', async () => {
     await page.reload();
     // The tables are empty until the first snapshot arrives.

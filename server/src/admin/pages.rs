@@ -86,6 +86,7 @@ async fn status(State(admin): State<Admin>) -> Json<Value> {
         "uptime_seconds": admin.started.elapsed().as_secs(),
         "domain": domain.map(|domain| domain.to_string()),
         "cluster": cluster,
+        "plan_summary": members.as_ref().and_then(|members| members.plan_summary.as_ref()),
         "members": members.map(|members| members.members),
         "certificates": certificates,
         "connections": {

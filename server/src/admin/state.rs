@@ -135,9 +135,10 @@ fn obstacle_in_cluster(cluster: &Cluster, is_granting: bool) -> Option<Cow<'stat
     let fixed = match state.stage {
         Stage::Blank if state.why_blank.is_empty() => "not in a cluster: contacting peers",
         Stage::Blank => return Some(format!("not in a cluster: {}", state.why_blank).into()),
+        Stage::Forming if !state.why_blank.is_empty() => return Some(state.why_blank.into()),
         Stage::Forming => "the cluster is still forming",
         Stage::QuorumLost => "the cluster is permanently lost: a majority of its nodes lost their state",
-        Stage::Superseded => "replaced by another process",
+        Stage::Superseded => "replaced by another process, or removed from the cluster",
         Stage::Broken => "failed",
         Stage::Member if state.degraded.contains(&Degradation::DiskStalled) => "the disk is stalled",
         Stage::Member if cluster.out_of_touch() > QUORUM_TIMEOUT => "cannot reach a quorum",

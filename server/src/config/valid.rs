@@ -5,7 +5,7 @@ use std::num::NonZeroU16;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ticketing_cluster::{LOG_MEMORY, StartMode, is_address};
+use ticketing_cluster::{LOG_MEMORY, MAX_TOKEN_FLOOR, StartMode, is_address};
 
 use super::client_secrets::ClientSecrets;
 use super::environment::{Secrets, client_secret_variable};
@@ -18,9 +18,6 @@ pub(crate) const ADMIN_CONNECTIONS: usize = 64;
 
 /// A shorter log would cause constant snapshots.
 const MIN_LOG_MEMORY: usize = 1 << 20;
-
-/// Leaves 2^40 tokens that fit a signed 64-bit column.
-const MAX_TOKEN_FLOOR: u64 = (1 << 63) - (1 << 40);
 
 /// The result of [`Settings::validate`], from which a server starts.
 #[derive(Clone, Debug)]

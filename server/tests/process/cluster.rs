@@ -314,3 +314,12 @@ fn peer_with_a_wrong_secret_is_rejected() {
     assert!(!output.status.success() && text.contains("secret"), "{text}");
     wait_until("the node logs the rejection", TIMEOUT, || cluster.node(0).log().contains("secret"));
 }
+
+#[test]
+fn a_new_identity_warns_if_only_the_clock_bounds_its_tokens() {
+    for (floor, warns) in [("0", true), ("7", false)] {
+        let (is_done, output) =
+            Cluster::blank(3, false).operate(&["init", "--new-identity", "--token-floor", floor]);
+        assert!(is_done && output.contains("--token-floor is not set") == warns, "{output}");
+    }
+}

@@ -86,3 +86,23 @@ fn a_restored_data_directory_repeats_no_token() {
     let (before, after) = (grant(&data, "k"), grant(&backup, "k"));
     assert!(after > before, "token {after} after {before}");
 }
+
+#[test]
+fn a_standalone_server_starts_above_its_token_floor() {
+    /// Higher than any token derived from the wall clock.
+    const FLOOR: u64 = 1 << 62;
+    let directory = tempfile::tempdir().unwrap();
+    let first_token = |is_durable, floor: u64| {
+        let builder = Server::builder().args(["--token-floor", &floor.to_string()]);
+        let server = if is_durable { builder.data_dir(directory.path()) } else { builder }.start();
+        Raw::open(server.addr()).take(&floor.to_string(), 1, 250)
+    };
+    assert!(first_token(false, FLOOR) > FLOOR);
+    assert!(first_token(true, FLOOR) > FLOOR);
+    let raised = first_token(true, FLOOR + 1_000_000);
+    assert!(raised > FLOOR + 1_000_000, "the floor applies to an existing directory");
+    assert!(first_token(true, 0) > raised);
+    let (status, log) =
+        Server::builder().args(["--token-floor", &u64::MAX.to_string()]).try_start().unwrap_err();
+    assert!(status.code() == Some(2) && log.contains("--token-floor needs a value of at most"), "{log}");
+}

@@ -3,7 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The maximum token floor. It leaves 2^40 tokens that fit a signed 64-bit column.
-pub(crate) const MAX_TOKEN_FLOOR: u64 = (1 << 63) - (1 << 40);
+pub const MAX_TOKEN_FLOOR: u64 = (1 << 63) - (1 << 40);
 
 /// The first token of a cluster created now: the Unix time in milliseconds, shifted left by 20
 /// bits. It exceeds the tokens of every earlier cluster unless the clock went backwards, and fits a
