@@ -1,5 +1,7 @@
 //! Runs the shell commands in the documentation as they are written.
 
+mod membership;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::TcpStream;
@@ -302,7 +304,7 @@ fn bootstrap_cluster(as_services: bool) {
         }
         nodes
     };
-    let mut nodes = start_all();
+    let nodes = start_all();
 
     let init = block(PAGE, if as_services { "--peer-tls-ca peer-ca.pem" } else { "init --cluster" });
     sandbox.shell(&format!("{list}\n{init}")).run().expect(0);
@@ -317,20 +319,11 @@ fn bootstrap_cluster(as_services: bool) {
     wait_until("the node is ready", TIMEOUT, || {
         sandbox.shell(&status).run().stdout.starts_with("ready      yes")
     });
-    for block in [block(PAGE, "finish-upgrade"), block(PAGE, "transfer"), block(PAGE, "replace b")] {
+    for block in [block(PAGE, "finish-upgrade"), block(PAGE, "transfer")] {
         let command = block.lines().find(|line| !line.starts_with('#')).unwrap();
         // These commands are rejected until the nodes have exchanged their state.
         let is_done = || sandbox.shell(&command.replace("127.0.0.1:9225", &admins[0].1)).run().code == 0;
         wait_until(command, TIMEOUT, is_done);
-    }
-    if !as_services {
-        // The peer address and the client address of b.
-        let moved = |list: String, (_, old): &(String, String)| list.replace(old, &free_addr().to_string());
-        let list = here[2..4].iter().fold(list.replace("NODES", "NODES_WITH_NEW_B"), moved);
-        let block = block(PAGE, "NODES_WITH_NEW_B");
-        let command = &block[block.find("ticketing-server --cluster").unwrap()..];
-        let _new = sandbox.shell(&format!("{list}\nexec {command}")).start();
-        wait_until("the old b exits", TIMEOUT, || !nodes[1].is_running());
     }
 
     // Simulate the loss of all nodes and their state.
