@@ -34,6 +34,9 @@ pub(crate) struct Options {
     /// Inject only these kinds of event, as named in tests/application/README.md.
     #[arg(long, value_name = "EVENTS")]
     only: Vec<String>,
+    /// Instead of injecting events, grow a standalone server into a cluster, shrink it, and move every node.
+    #[arg(long, conflicts_with_all = ["events", "only"])]
+    membership: bool,
 }
 
 impl Options {
@@ -180,6 +183,7 @@ pub(crate) fn prepare_and_run(options: &Options) -> Result<()> {
 pub(crate) fn test(events: Option<usize>) -> Result<()> {
     run(&Options { events, ..Options::default() })?;
     if events.is_some() {
+        run(&Options { membership: true, ..Options::default() })?;
         run(&Options { events: Some(FRAMEWORK_EVENTS), services: FRAMEWORKS.into(), ..Options::default() })?;
     }
     Ok(())
@@ -197,6 +201,7 @@ fn run(options: &Options) -> Result<()> {
         .env("TICKETING_BIN", paths::program("ticketing")?)
         .args(options.seed.map(|seed| format!("--seed={seed}")))
         .args(options.events.map(|events| format!("--events={events}")))
+        .args(options.membership.then_some("--membership"))
         .args(options.only.iter().map(|events| format!("--only={events}")))
         .args(options.services().iter().map(|service| service.argument()));
     cargo::run(&mut test)

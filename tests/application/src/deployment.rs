@@ -27,13 +27,13 @@ pub(crate) struct Deployment {
 }
 
 impl Deployment {
-    pub(crate) fn start(commands: &[(String, String)], directory: &Path) -> Self {
+    pub(crate) fn start(commands: &[(String, String)], directory: &Path, is_standalone: bool) -> Self {
         let is_interrupted = Arc::default();
         for signal in [SIGINT, SIGTERM] {
             signal_hook::flag::register(signal, Arc::clone(&is_interrupted)).unwrap();
         }
         let store = thread::spawn(Store::start);
-        let (servers, store) = (Servers::start(directory), store.join().unwrap());
+        let (servers, store) = (Servers::start(directory, is_standalone), store.join().unwrap());
         let services =
             commands.iter().map(|(name, run)| Service::start(name, run, &servers, store.address, directory));
         Self { services: services.collect(), servers, store, is_interrupted }
@@ -81,10 +81,14 @@ impl Deployment {
 
     /// Waits until every service has completed new work on each of these keys.
     pub(crate) fn wait_progress(&mut self, keys: &[&str]) {
+        self.wait_progress_of(|_| true, keys);
+    }
+
+    pub(crate) fn wait_progress_of(&mut self, is_selected: fn(&String) -> bool, keys: &[&str]) {
         self.store.state().pinned.clear();
         self.store.state().unpin(|work| keys.contains(&work.grant.key.as_str()));
         let since = self.store.state().record.work.len();
-        for name in self.names() {
+        for name in self.names().into_iter().filter(is_selected) {
             for &key in keys {
                 self.wait(&format!("{name} to complete work on {key}"), |this| {
                     let is_wanted = |work: &Work| work.service == name && work.grant.key == key;
@@ -122,7 +126,7 @@ impl Deployment {
                     |(_, work): &(usize, &Work)| work.grant.key == key && work.accepted_writes > 0;
                 let holders = this.store.state().pinned_work().filter(is_working).count();
                 holders >= limit(key).min(services)
-                    && (!queued.contains(&key) || this.servers.contenders(key) >= services)
+                    && (!queued.contains(&key) || this.servers.owners(key).len() >= services)
             });
         }
     }

@@ -212,7 +212,7 @@ fn outage(deployment: &mut Deployment) {
     wait_renewals(deployment, start);
 }
 
-fn wait_renewals(deployment: &mut Deployment, since: Instant) {
+pub(crate) fn wait_renewals(deployment: &mut Deployment, since: Instant) {
     for index in deployment.pinned_work() {
         let work = deployment.work(index);
         deployment.wait(&format!("{work} to renew"), |deployment| {

@@ -7,6 +7,7 @@ mod check;
 mod database;
 mod deployment;
 mod events;
+mod membership;
 mod postgres;
 mod record;
 mod schedule;
@@ -36,6 +37,9 @@ struct Options {
     /// Inject only these kinds of event.
     #[arg(long, value_delimiter = ',')]
     only: Vec<Event>,
+    /// Instead of injecting events, grow a standalone server into a cluster, shrink it, and move every node.
+    #[arg(long, conflicts_with_all = ["events", "only"])]
+    membership: bool,
     /// The services. Each command is a simple shell command.
     #[arg(required = true, value_name = "NAME=COMMAND", value_parser = parse_service)]
     services: Vec<(String, String)>,
@@ -49,7 +53,7 @@ fn parse_service(text: &str) -> Result<(String, String), &'static str> {
 fn main() -> ExitCode {
     let options = Options::parse();
     let directory = tempfile::TempDir::with_prefix("ticketing-application-").expect("a temporary directory");
-    let mut deployment = Deployment::start(&options.services, directory.path());
+    let mut deployment = Deployment::start(&options.services, directory.path(), options.membership);
     if catch_unwind(AssertUnwindSafe(|| run(&options, &mut deployment))).is_ok() {
         return ExitCode::SUCCESS;
     }
@@ -59,6 +63,17 @@ fn main() -> ExitCode {
 
 fn run(options: &Options, deployment: &mut Deployment) {
     let start = Instant::now();
+    if options.membership {
+        membership::run(deployment);
+    } else {
+        inject_events(options, deployment);
+    }
+    deployment.finish();
+    println!("{}passed in {:.0?}", deployment.store.state().record, start.elapsed());
+}
+
+fn inject_events(options: &Options, deployment: &mut Deployment) {
+    let start = Instant::now();
     let schedule = schedule::generate(options.seed, options.services.len(), options.events, &options.only);
     deployment.settle(&KEYS);
     for (number, &(event, target)) in (1..).zip(&schedule) {
@@ -67,8 +82,6 @@ fn run(options: &Options, deployment: &mut Deployment) {
         events::inject(deployment, event, target);
     }
     deployment.wait_progress(&KEYS);
-    deployment.finish();
-    println!("{}passed in {:.0?}", deployment.store.state().record, start.elapsed());
 }
 
 fn replay_command(options: &Options) -> String {
@@ -77,5 +90,6 @@ fn replay_command(options: &Options) -> String {
         format!("cargo xtask application --seed {} --services {}", options.seed, names.join(","));
     command.extend(options.events.map(|events| format!(" --events {events}")));
     command.extend(options.only.iter().map(|event| format!(" --only {event}")));
+    command.extend(options.membership.then_some(" --membership"));
     command
 }

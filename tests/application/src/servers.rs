@@ -1,6 +1,6 @@
 //! The cluster, and the operator's actions on it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::net::SocketAddr;
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use ticketing_chaos::{Cluster, Host, Network};
+use ticketing_chaos::{Cluster, ClusterBuilder, Host, Network};
 use ticketing_test_support::{Signal, TIMEOUT, wait_until};
 
 use crate::record::{Grant, KEYS};
@@ -16,24 +16,44 @@ use crate::record::{Grant, KEYS};
 const SERVER_SECRETS: &str = "server.secret";
 const CLIENT_SECRET: &str = "client.secret";
 
+/// Five members, and new hosts for three of them.
+const HOSTS: usize = 8;
+
 pub(crate) struct Servers {
     cluster: Cluster,
+    builder: ClusterBuilder,
     directory: PathBuf,
     rotations: usize,
 }
 
 impl Servers {
-    pub(crate) fn start(directory: &Path) -> Self {
+    pub(crate) fn start(directory: &Path, is_standalone: bool) -> Self {
         for file in [SERVER_SECRETS, CLIENT_SECRET] {
             fs::write(directory.join(file), secret(0)).unwrap();
         }
         let builder =
             Cluster::builder().durable().stable_leader().client_secret_file(directory.join(SERVER_SECRETS));
-        Self {
-            cluster: builder.start_on(Network::loopback(4)),
-            directory: directory.to_owned(),
-            rotations: 0,
-        }
+        let network = Network::loopback(HOSTS);
+        let cluster =
+            if is_standalone { builder.start_standalone_on(network) } else { builder.start_on(network) };
+        Self { cluster, builder, directory: directory.to_owned(), rotations: 0 }
+    }
+
+    pub(crate) fn change(&mut self, change: fn(&mut Cluster, &ClusterBuilder)) {
+        let before = self.cluster.hosts();
+        change(&mut self.cluster, &self.builder);
+        before.filter(|&old| self.cluster.hosts().all(|host| host != old)).for_each(|old| self.save_log(old));
+    }
+
+    /// The fencing domains that the members report.
+    pub(crate) fn domains(&self) -> BTreeSet<String> {
+        let domain = |host| self.cluster.status(host)?.identity;
+        let mut domains = None;
+        wait_until("every member's domain", TIMEOUT, || {
+            domains = self.cluster.hosts().map(domain).collect();
+            domains.is_some()
+        });
+        domains.unwrap()
     }
 
     pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
@@ -55,10 +75,16 @@ impl Servers {
         locks.iter().filter_map(|lock| lock["holders"].as_array()).flatten().filter_map(lease).collect()
     }
 
-    /// The number of holders and waiters.
-    pub(crate) fn contenders(&self, key: &str) -> usize {
+    /// The holders, then the waiters in order. An owner identifies one acquire.
+    pub(crate) fn owners(&self, key: &str) -> Vec<Value> {
         let lock = self.lock(key);
-        ["holders", "queue"].iter().filter_map(|list| lock[list].as_array()).map(Vec::len).sum()
+        let entries = ["holders", "queue"].iter().filter_map(|list| lock[list].as_array()).flatten();
+        entries.map(|entry| entry["owner"].clone()).collect()
+    }
+
+    /// Whether every waiter has a connection to the leader.
+    pub(crate) fn is_queue_attached(&self, key: &str) -> bool {
+        self.lock(key)["queue"].as_array().into_iter().flatten().all(|waiter| waiter["client"].is_string())
     }
 
     /// A linearizable read. Null if the key is free.

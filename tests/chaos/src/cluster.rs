@@ -1,5 +1,7 @@
 //! A cluster of server processes, each on its own host.
 
+mod membership;
+
 use std::ffi::OsString;
 use std::io::Write as _;
 use std::net::SocketAddr;
@@ -102,7 +104,11 @@ struct Waiters {
 #[derive(Debug)]
 pub struct Cluster {
     nodes: Vec<Node>,
+    /// The member name of each node.
     slots: Vec<String>,
+    /// The hosts in the member list.
+    members: Vec<Host>,
+    client: Host,
     /// The proxy in front of each node's peer port. Empty unless a peer delay is configured.
     peer_proxies: Vec<Proxy>,
     dir: TempDir,
@@ -211,7 +217,8 @@ impl ClusterBuilder {
         let slots: Vec<String> = ('a'..).take(self.nodes).map(String::from).collect();
         let peer_proxies =
             self.peer_delay.map(|one_way| peer_proxies(&network, self.nodes, one_way)).unwrap_or_default();
-        let mut cluster = Cluster { nodes: Vec::new(), slots, peer_proxies, dir, network };
+        let (members, client) = ((0..self.nodes).map(Host).collect(), Host(self.nodes));
+        let mut cluster = Cluster { nodes: Vec::new(), slots, members, client, peer_proxies, dir, network };
         let mut file = std::fs::File::create(cluster.secret()).expect("create the peer secret file");
         file.write_all(PEER_SECRET.as_bytes()).expect("write the peer secret");
         for index in 0..self.nodes {
@@ -225,13 +232,15 @@ impl ClusterBuilder {
     fn node(&self, cluster: &Cluster, index: usize, host: Host) -> Node {
         let slot = &cluster.slots[index];
         let ip = cluster.network.ip(host);
-        let mut builder = Server::builder()
-            .args(["--cluster", &cluster.slots_with(index, host), "--slot", slot])
-            .args(["--peer-listen", &SocketAddr::new(ip, PEER).to_string()])
-            .arg("--peer-secret-file")
-            .arg(cluster.secret())
-            .args(&self.args)
-            .program(self.program.clone());
+        let mut builder = Server::builder().program(self.program.clone());
+        if cluster.members.len() > 1 {
+            builder = builder
+                .args(["--cluster", &cluster.slots_with(index, host), "--slot", slot])
+                .args(["--peer-listen", &SocketAddr::new(ip, PEER).to_string()])
+                .arg("--peer-secret-file")
+                .arg(cluster.secret())
+                .args(&self.args);
+        }
         builder = match &self.client_secret_file {
             Some(path) => builder.arg("--client-secret-file").arg(path),
             None => builder.arg("--insecure-no-auth"),
@@ -288,7 +297,7 @@ impl Cluster {
     /// The data directory of a durable node.
     #[must_use]
     pub fn data_dir(&self, index: usize) -> PathBuf {
-        self.dir.path().join(&self.slots[index])
+        self.dir.path().join(format!("node-{index}"))
     }
 
     /// The value of `--cluster`.
@@ -299,12 +308,13 @@ impl Cluster {
 
     /// The value of `--cluster`, with member `moved` on host `to`.
     fn slots_with(&self, moved: usize, to: Host) -> String {
-        let addresses = |(index, slot): (usize, &String)| {
+        let addresses = |Host(index)| {
+            let slot = &self.slots[index];
             let host = if index == moved { to } else { Host(index) };
             let peer = self.peer_proxies.get(host.0).map_or_else(|| self.peer_address(host), Proxy::addr);
             format!("{slot}={peer}@{}", self.address(host))
         };
-        self.slots.iter().enumerate().map(addresses).collect::<Vec<_>>().join(",")
+        self.hosts().map(addresses).collect::<Vec<_>>().join(",")
     }
 
     /// Runs `init` on the first host and waits until every node is a voter.
@@ -406,10 +416,10 @@ impl Cluster {
         self.hosts().map(|host| self.address(host)).collect()
     }
 
-    /// The client host, which follows the hosts of the nodes.
+    /// The client host, which follows the hosts of the initial nodes.
     #[must_use]
-    pub fn client(&self) -> Host {
-        Host(self.nodes.len())
+    pub const fn client(&self) -> Host {
+        self.client
     }
 
     /// Runs `work` on a new thread on the client host.
@@ -437,9 +447,9 @@ impl Cluster {
         self.as_client(|| Raw::try_open(addr))
     }
 
-    /// The hosts of the nodes.
+    /// The hosts in the member list.
     pub fn hosts(&self) -> impl Iterator<Item = Host> + use<> {
-        (0..self.nodes.len()).map(Host)
+        self.members.clone().into_iter()
     }
 
     /// The node on a host.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ticketing::blocking::{Leadership, Ticket, TicketBroker};
 use ticketing::{AcquireOptions, ErrorKind, TicketError};
-use ticketing_chaos::{Cluster, ClusterBuilder, Host, Running, Scrapes};
+use ticketing_chaos::{Cluster, ClusterBuilder, Host, Network, Running, Scrapes};
 use ticketing_test_support::{Raw, Reply, Server, wait_until, wire};
 
 use super::client::Client;
@@ -204,17 +204,37 @@ fn a_cluster_at_level_2_with_data_directories_keeps_its_features_with_a_member_d
 
 #[test]
 #[ignore = "requires the servers of earlier releases"]
-fn a_cluster_at_level_4_is_upgraded_and_rolled_back_under_load() {
+fn a_cluster_at_level_4_is_upgraded_rolled_back_and_resized_under_load() {
     for builder in [Cluster::builder(), Cluster::builder().durable()] {
-        let mut cluster = builder.stable_leader().program(released(4)).start();
+        let earlier = builder.stable_leader().program(released(4));
+        let mut cluster = earlier.start_on(Network::new(5));
         wait_for_features(&cluster);
         assert_level_4_calls(&cluster, true);
         let held = Client::new(&cluster).take("held", 0, 250);
         let running = cluster.load(&load());
+        let added = [Host(3), Host(4)];
         for program in [None, Some(released(4)), None] {
             rolling_restart(&mut cluster, &running, program.as_ref());
             assert_level_4_calls(&cluster, true);
+            // The rejection must leave nothing in the log that prevents the rollback.
+            let [d, e] =
+                added.map(|host| format!("{}@{}", cluster.peer_address(host), cluster.address(host)));
+            let target = format!("{},d={d},e={e}", cluster.slots());
+            let (is_done, output) =
+                cluster.run(Host(0), &["resize", "--cluster", &target, "--admin", &cluster.admin(Host(0))]);
+            assert!(!is_done && output.contains("finish-upgrade"), "{output}");
         }
+        wait_until("the upgrade is finished", TIMEOUT, || cluster.finish_upgrade(Host(0)).0);
+
+        cluster.add_members(&earlier, &["d", "e"]);
+        let (is_done, output) = cluster.try_resize(Host(0));
+        assert!(!is_done && output.contains("upgrade it"), "{output}");
+        let status = cluster.status(cluster.wait_leader()).unwrap();
+        assert_eq!((status.voters.len(), status.learners.len()), (3, 0));
+
+        added.into_iter().for_each(|host| cluster.node(host).restart_with(None));
+        running.annotate("the cluster grows", || cluster.resize(Host(0)));
+        running.wait_granted(100, TIMEOUT);
         finish_and_check(running, &cluster);
         Client::new(&cluster).release("held", held);
     }

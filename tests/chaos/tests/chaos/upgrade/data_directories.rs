@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 
-use ticketing_chaos::Cluster;
+use ticketing_chaos::{Cluster, Host, Network};
 use ticketing_test_support::{Raw, Reply, Server, Signal, wire};
 
 use super::released;
@@ -174,4 +174,29 @@ fn a_cluster_opens_level_1_data() {
 #[ignore = "requires the servers of earlier releases"]
 fn a_cluster_opens_level_2_data() {
     open_cluster(2);
+}
+
+#[test]
+#[ignore = "requires the servers of earlier releases"]
+fn a_released_standalone_server_becomes_a_cluster_and_cannot_return() {
+    for (level, signal) in [(1, Signal::TERM), (2, Signal::TERM), (4, Signal::TERM), (4, Signal::KILL)] {
+        let (first, builder) = (Host(0), Cluster::builder().durable().stable_leader());
+        let mut cluster = builder.clone().program(released(level)).start_standalone_on(Network::loopback(3));
+        let state = Acknowledged::write(cluster.address(first));
+        if signal == Signal::KILL {
+            cluster.node(first).kill();
+        }
+        cluster.convert(&builder);
+        // The new nodes have the whole state.
+        cluster.node(first).stop();
+        state.verify(cluster.address(cluster.wait_leader_other_than(first)));
+
+        // A standalone server would be a second quorum in the same domain.
+        let standalone = Server::builder().data_dir(&cluster.data_dir(0));
+        assert_rejects_the_format(standalone.clone().program(Some(released(level))).try_start().map(drop));
+        let (_, log) = standalone.try_start().map(drop).unwrap_err();
+        assert!(log.contains("--cluster"), "{log}");
+        cluster.node(first).start();
+        crate::wait_converged(&cluster);
+    }
 }
