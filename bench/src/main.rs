@@ -14,6 +14,7 @@ mod process;
 mod raw;
 mod releases;
 mod report;
+mod resize;
 mod revocation;
 mod scale;
 mod sizing;
@@ -146,6 +147,8 @@ enum Part {
     Languages,
     /// This server version vs. another. Requires `--other-server`.
     Releases,
+    /// Throughput and latency while three nodes grow to five. Not run by default.
+    Resize,
     /// Total memory of servers under load. Not run by default.
     Memory,
     /// Write volume and data directory size. Not run by default.
@@ -173,6 +176,7 @@ impl Part {
             Self::Idle | Self::Memory | Self::DiskUsage | Self::Network | Self::Costs => 1,
             Self::Cluster => 2 * plan.rounds,
             Self::Durable => plan.rounds,
+            Self::Resize => plan.rounds.min(resize::MAX_ROUNDS),
             Self::Failover => plan.failovers,
             Self::Revocation => plan.revocations,
             Self::Growth => scale::growth::steps(plan.rounds),
@@ -183,7 +187,7 @@ impl Part {
 
     /// Whether it runs only if `--only` names it.
     const fn is_optional(self) -> bool {
-        matches!(self, Self::Memory | Self::DiskUsage | Self::Network | Self::Costs)
+        matches!(self, Self::Resize | Self::Memory | Self::DiskUsage | Self::Network | Self::Costs)
     }
 
     /// Whether to run without spinners. They delay the kernel threads that complete disk I/O, which
@@ -218,6 +222,7 @@ impl Part {
             Self::Revocation => report.findings.extend(revocation::measure(stage)?),
             Self::Growth => report.findings.extend(scale::growth::measure(stage)?),
             Self::Languages => report.findings.extend(languages::measure(stage, &others.clients)?),
+            Self::Resize => report.findings.extend(resize::measure(stage)?),
             Self::Memory => report.findings.extend(sizing::memory::measure(stage)?),
             Self::DiskUsage => report.findings.extend(sizing::disk::measure(stage)?),
             Self::Network => report.findings.extend(sizing::network::measure(stage)?),

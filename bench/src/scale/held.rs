@@ -14,7 +14,7 @@ use crate::raw::Connection;
 use crate::report::{Finding, Target};
 use crate::stage::Stage;
 
-pub(super) const FEW: u32 = 64;
+pub(crate) const FEW: u32 = 64;
 /// Keys per write. With two alternating connections, the server has work while the client reads,
 /// and each of the few keys is in flight once.
 const BURST: u32 = FEW / 2;
@@ -75,7 +75,7 @@ impl Table {
     }
 
     /// Releases and reacquires the keys in order. Returns cycles per second.
-    pub(super) fn cycle(&mut self, cycles: u32) -> Result<f64> {
+    pub(crate) fn cycle(&mut self, cycles: u32) -> Result<f64> {
         self.cycle_over(cycles, 2)
     }
 
