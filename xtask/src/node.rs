@@ -6,9 +6,11 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::{cargo, paths};
+use crate::{cargo, paths, tools};
 
 const PACKAGE: &str = "bindings/node";
+
+const FRAMEWORKS: &str = "tests/frameworks/node";
 
 /// The oldest Node.js with `--test-concurrency`.
 const MIN_VERSION: (u32, u32) = (20, 10);
@@ -62,6 +64,26 @@ fn run_tests(is_selected: impl Fn(&str) -> bool) -> Result<()> {
         tests.args(entry.file_name().to_str().is_some_and(&is_selected).then(|| entry.path()));
     }
     cargo::run(tests.env("TICKETING_BUILT", &built).env("TICKETING_FAULTY_ADDON", built.join(FAULTY_ADDON)))
+}
+
+/// Fails unless the framework tests can load NestJS and start Redis.
+pub(crate) fn require_frameworks() -> Result<()> {
+    require()?;
+    let can_require_esm = evaluate("process.features.require_module")? == "true";
+    ensure!(can_require_esm, "requires Node.js 20.19, 22.12 or newer");
+    tools::require(&["python3", "redis-check-rdb"])
+}
+
+/// Installs the frameworks, and links the SDK.
+pub(crate) fn prepare_frameworks() -> Result<()> {
+    install_debug_addon()?;
+    install(FRAMEWORKS, &["--ignore-scripts"])
+}
+
+/// Tests the adapters and recipes with the real frameworks.
+pub(crate) fn test_frameworks() -> Result<()> {
+    let directory = paths::root().join(FRAMEWORKS);
+    cargo::run(npm(&["test"]).current_dir(directory).env("TICKETING_BUILT", paths::debug()?))
 }
 
 /// Regenerates the type definitions if Node.js is installed. The SDK's tests check that they are current.

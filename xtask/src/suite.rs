@@ -24,6 +24,8 @@ pub(crate) enum Suite {
     Node,
     /// Type-check and package the Node.js SDK.
     NodeStatic,
+    /// Test the Node.js SDK with NestJS, node-cron, BullMQ and OpenTelemetry.
+    NodeFrameworks,
     /// Test the Ruby SDK.
     Ruby,
     /// Test the Go SDK.
@@ -55,13 +57,14 @@ impl Suite {
     /// These run compilers, so they are scheduled apart from the real-time suites.
     pub(crate) const STATIC: [Self; 4] =
         [Self::PythonStatic, Self::NodeStatic, Self::GoStatic, Self::JavaStatic];
-    pub(crate) const OTHERS: [Self; 7] = [
+    pub(crate) const OTHERS: [Self; 8] = [
         Self::StatusPage,
         Self::AdminApi,
         Self::Fencing,
         Self::Examples,
         Self::SeatSale,
         Self::GoIntegrations,
+        Self::NodeFrameworks,
         Self::Spring,
     ];
 
@@ -72,6 +75,7 @@ impl Suite {
             Self::PythonStatic => "python_static",
             Self::Node => "node",
             Self::NodeStatic => "node_static",
+            Self::NodeFrameworks => "node_frameworks",
             Self::Ruby => "ruby",
             Self::Go => "go",
             Self::GoStatic => "go_static",
@@ -92,6 +96,7 @@ impl Suite {
         match self {
             Self::Python | Self::PythonStatic | Self::AdminApi => python::require(),
             Self::Node | Self::NodeStatic => node::require(),
+            Self::NodeFrameworks => node::require_frameworks(),
             Self::Ruby => uniffi::require_ruby(),
             Self::Go | Self::GoStatic | Self::GoIntegrations => go::require(),
             Self::Java | Self::JavaStatic | Self::Spring => java::require(),
@@ -107,6 +112,7 @@ impl Suite {
         match self {
             Self::Python | Self::PythonStatic => python::prepare(),
             Self::Node | Self::NodeStatic => node::prepare(),
+            Self::NodeFrameworks => node::prepare_frameworks(),
             Self::Ruby => uniffi::install_gem(),
             Self::Go | Self::GoStatic | Self::GoIntegrations => go::prepare(),
             Self::Java | Self::JavaStatic => java::prepare(),
@@ -131,6 +137,7 @@ impl Suite {
             Self::PythonStatic => python::check(),
             Self::Node => node::test(),
             Self::NodeStatic => node::check(),
+            Self::NodeFrameworks => node::test_frameworks(),
             Self::Ruby => uniffi::test_gem(),
             Self::Go => go::test(),
             Self::GoStatic => go::check(),

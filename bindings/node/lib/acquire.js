@@ -10,7 +10,7 @@
  */
 
 /**
- * @import { AcquireParams } from './broker.js'
+ * @import { AcquireParams } from './params.js'
  * @import { Bridge } from './bridge.js'
  * @import { Failure } from './native.js'
  */

@@ -4,13 +4,14 @@
 // call acquires. Calls made in the same tick are submitted together, and completions arrive in batches.
 
 /**
- * @import { AcquireParams } from './broker.js'
+ * @import { AcquireParams } from './params.js'
  * @import { Connection, Core, Failure } from './native.js'
  *
  * @typedef {{ end(failure?: Failure, value?: any): void }} Caller
  * @typedef {(failure: Failure) => Promise<never>} Reject
  */
 
+const { Diagnostics } = require('./diagnostics.js');
 const { TicketClosed, errorOf, fail } = require('./errors.js');
 const { Handle } = require('./handle.js');
 const { Monitor } = require('./monitor.js');
@@ -38,6 +39,7 @@ class Bridge {
   /** @readonly */
   core;
   tracker = new Tracker(this);
+  #diagnostics;
   /** @type {any[]} The `Caller` of each pending call. */
   #callers = [];
   #nextNumber = 0;
@@ -65,6 +67,7 @@ class Bridge {
     });
     if (!(started instanceof native.Core)) throw errorOf(started);
     this.core = started;
+    this.#diagnostics = new Diagnostics(started);
     // A warning that outlived the previous client would suppress the wake-up for later ones.
     emitCoreWarnings();
   }
@@ -83,6 +86,7 @@ class Bridge {
     // Done first: if the concatenated keys are too long, this throws before anything has started.
     this.#keys += keys;
     const number = this.#allocate();
+    this.#diagnostics.capture(number);
     this.#register(number, caller);
     this.#submit(ACQUIRE, number, keys.length, wait, lease, minRemaining, holdAtLeast, limit, shared, deadline, resolve);
     return number;
@@ -110,6 +114,7 @@ class Bridge {
     // Preserve the order of submission.
     this.#flush();
     const number = this.#allocate();
+    this.#diagnostics.capture(number);
     start(this.core, number);
     this.#register(number, caller);
     return number;
@@ -136,6 +141,7 @@ class Bridge {
     this.#flush();
     this.#isClosed = true;
     this.#checkIdle();
+    this.#diagnostics.close();
   }
 
   /**
@@ -234,6 +240,7 @@ class Bridge {
     // Batch the requests that the resumed callers make.
     this.#isFlushScheduled = true;
     const entries = this.core.drain();
+    this.#diagnostics.collect(entries);
     emitCoreWarnings();
     for (const entry of entries) {
       const number = entry < 0 ? ~entry : entry;

@@ -1,43 +1,6 @@
 'use strict';
 
 /**
- * Options for an acquire. Durations are in seconds; fractions are rounded up.
- *
- * @typedef {object} AcquireOptions
- * @property {number | undefined} [wait] How long to wait for the lock, 0 to 86400. 0 is a try-lock, which never queues.
- *   Default: 30.
- * @property {number | undefined} [deadline] An exact limit on the duration of the acquire, which is not rounded and also
- *   applies to an unresponsive server. The acquire is then cancelled, and rejects with `TicketTimeout`, or with
- *   `TicketNotConnected` if it was not sent. `wait` still applies. Default: none.
- * @property {boolean | undefined} [resolve] Verifies an acquire that got no response, and starts a new one if it was not
- *   granted. The call then rejects with `TicketIndeterminate` only if the verification fails. Default: `false`.
- * @property {number | undefined} [lease] The lease TTL, 1 to 250, after which the server releases the lock. It should
- *   exceed the slowest run of the critical section. Default: 60.
- * @property {boolean | undefined} [shared] Acquires a read lock, which excludes only exclusive holders. Not for multiple
- *   locks, and not together with `limit`.
- * @property {number | undefined} [limit] Acquires a semaphore's permit: the maximum number of holders, 1 to 65535. Not
- *   for multiple locks. Default: 1, an exclusive lock.
- * @property {number | undefined} [minRemaining] The minimum lease time that must remain when the grant arrives. A grant
- *   with less is released. Default: no minimum.
- * @property {number | undefined} [holdAtLeast] Keeps the lock held for this long after the grant (at most 250), even if
- *   it is released earlier, so that a short scheduled job runs only once. If the process exits first, the lock is held
- *   until its lease expires, so set `lease` close to this value. A shorter `lease` is raised to it. Default: 0.
- * @property {boolean | undefined} [throwOnReleaseError] Whether `withLock` and `await using` throw if the final release
- *   fails, usually because the lease expired. By default they emit a process warning, because a failed release does not
- *   undo the work.
- * @property {AbortSignal | undefined} [signal] Aborting the signal rejects the acquire with the signal's reason. The
- *   waiter leaves the queue, and a late grant is released.
- */
-
-/**
- * The auto-renewal option of `withLock`, for a critical section that can outlast one lease.
- *
- * @typedef {object} Keeping
- * @property {number | undefined} [keep] The maximum time, in seconds, to auto-renew the lease while the callback runs.
- *   If the server does not renew leases, `withLock` rejects with `TicketUnsupported` and does not run the callback.
- */
-
-/**
  * A list of 1 to 32 distinct keys: an array, a set or any other iterable. Duplicates are dropped. A string is a single
  * key.
  *
@@ -57,33 +20,40 @@
  */
 
 /**
- * @typedef {ReturnType<typeof acquireParams>} AcquireParams
+ * The result of `tryWithLock`: the callback's `value`, unless it was `skipped` because the lock was held.
+ *
+ * @template T
+ * @typedef {{ skipped: false, value: T } | { skipped: true, value?: undefined }} Attempt
+ */
+
+/**
  * @import { CampaignOptions, WatchOptions } from './election.js'
  * @import { ElectorOptions } from './elector.js'
  * @import { BrokerOptions, ConnectOptions } from './input.js'
+ * @import { AcquireOptions, Keeping } from './params.js'
  */
 
 const { Acquire, AcquireAll } = require('./acquire.js');
 const { Bridge } = require('./bridge.js');
 const { Call } = require('./call.js');
+const { ConnectionStatus } = require('./connection-status.js');
 const { elect, observe, watch } = require('./election.js');
 const { Elector } = require('./elector.js');
+const { TicketTimeout } = require('./errors.js');
 const { Holding } = require('./holding.js');
-const { types } = require('./host.js');
 const input = require('./input.js');
 const native = require('./native.js');
+const { acquireParams, checkCallback, splitKeep } = require('./params.js');
 const { Ticket } = require('./ticket.js');
 const { Tickets } = require('./tickets.js');
 
-const { wait: WAIT, lease: LEASE, maxKeyList: MAX_KEY_LIST } = native.constants();
+const { maxKeyList: MAX_KEY_LIST } = native.constants();
 
 const UNCLONEABLE = Symbol(
   'a TicketBroker cannot be sent to another thread: send its options and create a new client there',
 );
 
 const inspect = Symbol.for('nodejs.util.inspect.custom');
-
-const ACQUIRE_OPTIONS = ['wait', 'lease', 'minRemaining', 'holdAtLeast', 'throwOnReleaseError', 'signal', 'shared', 'limit', 'deadline', 'resolve'];
 
 /**
  * The client. It acquires and releases locks, and manages its own connections.
@@ -294,6 +264,67 @@ class TicketBroker {
     const isMultiLock = typeof key === 'object' && key !== null;
     const acquire = isMultiLock ? this.acquireAll(key, acquireOptions) : this.acquire(key, acquireOptions);
     return Holding.hold(await acquire, critical, upTo);
+  }
+
+  /**
+   * Like `withLock`, but skips `fn` if the lock is held. Every other error rejects, including an outage and a
+   * `TicketTimeout` that `fn` throws.
+   *
+   * @template T
+   * @overload
+   * @param {string} key
+   * @param {(ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>} fn
+   * @returns {Promise<Attempt<T>>}
+   */
+  /**
+   * Tries to acquire the lock with `options`, in which `wait` defaults to 0.
+   *
+   * @template T
+   * @overload
+   * @param {string} key
+   * @param {(AcquireOptions & Keeping) | undefined} options
+   * @param {(ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>} fn
+   * @returns {Promise<Attempt<T>>}
+   */
+  /**
+   * Skips `fn` if any of multiple locks is held.
+   *
+   * @template T
+   * @overload
+   * @param {Keys} keys
+   * @param {(tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>} fn
+   * @returns {Promise<Attempt<T>>}
+   */
+  /**
+   * Tries to acquire multiple locks with `options`.
+   *
+   * @template T
+   * @overload
+   * @param {Keys} keys
+   * @param {(AcquireOptions & Keeping) | undefined} options
+   * @param {(tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>} fn
+   * @returns {Promise<Attempt<T>>}
+   */
+  /**
+   * @param {any} key
+   * @param {any} options
+   * @param {any} [section]
+   */
+  async tryWithLock(key, options, section) {
+    const [given = {}, critical] = section === undefined ? [undefined, options] : [options, section];
+    checkCallback(critical);
+    if (typeof given !== 'object' || given === null) throw input.typeError('options', 'an object', given);
+    let hasStarted = false;
+    try {
+      const value = await this.withLock(key, { ...given, wait: given.wait ?? 0 }, (ticket, signal) => {
+        hasStarted = true;
+        return critical(ticket, signal);
+      });
+      return { skipped: false, value };
+    } catch (error) {
+      if (hasStarted || !(error instanceof TicketTimeout)) throw error;
+      return { skipped: true };
+    }
   }
 
   /**
@@ -517,115 +548,6 @@ class TicketBroker {
   [inspect](_depth, options, inspectValue) {
     return `TicketBroker ${inspectValue(this.toJSON(), options)}`;
   }
-}
-
-/** The status of one connection. */
-class ConnectionStatus {
-  /**
-   * @internal
-   * @param {import('./native.js').Connection} connection
-   */
-  constructor({ address, open, domain = null, node = null, leads = null, extension, lastError = null }) {
-    /**
-     * The server address, as configured or as advertised by a server.
-     *
-     * @readonly
-     */
-    this.address = address;
-    /**
-     * Whether a session is open.
-     *
-     * @readonly
-     */
-    this.open = open;
-    /**
-     * The server's fencing domain, if it reported one.
-     *
-     * @readonly
-     */
-    this.domain = domain;
-    /**
-     * The server's node ID, if it reported one.
-     *
-     * @readonly
-     */
-    this.node = node;
-    /**
-     * Whether the node is the leader, or `null` if unknown.
-     *
-     * @readonly
-     */
-    this.leads = leads;
-    /**
-     * Whether the connection uses protocol extension 1.
-     *
-     * @readonly
-     */
-    this.extension = extension;
-    /**
-     * Why the last connection attempt failed or the last session closed; `null` while open.
-     *
-     * @readonly
-     */
-    this.lastError = lastError;
-  }
-
-  /**
-   * Returns plain data for `JSON.stringify`, with 64-bit integers as strings.
-   *
-   * @returns {object}
-   */
-  toJSON() {
-    return { ...this, node: this.node === null ? null : this.node.toString() };
-  }
-}
-
-/**
- * Validates the arguments of an acquire, in positional or options form.
- *
- * @param {string | readonly string[]} keys
- * @param {unknown} [wait]
- * @param {unknown} [lease]
- */
-function acquireParams(keys, wait, lease) {
-  /** @type {Record<string, unknown>} */
-  let options = { wait, lease };
-  if (typeof wait === 'object') {
-    if (lease !== undefined) throw input.typeError('lease', 'passed in the options object', lease);
-    options = input.options('options', wait, ACQUIRE_OPTIONS);
-  }
-  const { wait: waitSecs = WAIT, lease: leaseSecs = LEASE, minRemaining = 0, holdAtLeast = 0 } = options;
-  const { limit, shared, deadline, resolve, throwOnReleaseError = false, signal } = options;
-  return {
-    keys,
-    wait: input.seconds('wait', waitSecs),
-    lease: input.seconds('lease', leaseSecs),
-    minRemaining: input.seconds('minRemaining', minRemaining),
-    holdAtLeast: input.seconds('holdAtLeast', holdAtLeast),
-    limit: limit === undefined ? NaN : input.integer('limit', limit),
-    shared: shared !== undefined && input.flag('shared', shared) ? 1 : 0,
-    deadline: input.optionalSeconds('deadline', deadline) ?? NaN,
-    resolve: resolve !== undefined && input.flag('resolve', resolve) ? 1 : 0,
-    throwOnReleaseError: input.flag('throwOnReleaseError', throwOnReleaseError),
-    signal: input.signal(signal),
-  };
-}
-
-/** @param {unknown} fn */
-function checkCallback(fn) {
-  if (typeof fn !== 'function') throw input.typeError('fn', 'a function', fn);
-  if (types.isGeneratorFunction(fn)) throw new TypeError('fn is a generator function: its body would run after the release');
-}
-
-/**
- * Splits the options of `withLock` into the acquire options and the auto-renewal limit.
- *
- * @param {any} options
- */
-function splitKeep(options) {
-  if (typeof options !== 'object' || options === null || !('keep' in options)) return [options];
-  const { keep, ...acquireOptions } = options;
-  return [acquireOptions, input.optionalSeconds('keep', keep)];
 }
 
 /**

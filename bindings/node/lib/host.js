@@ -3,7 +3,8 @@
 // What CommonJS provides, for a package that is bundled into an ES module. There, `require` throws for built-in modules
 // and `__filename` is undefined. `process.getBuiltinModule` exists from Node.js 20.16 and 22.3.
 
-const { AsyncLocalStorage } = process.getBuiltinModule?.('node:async_hooks') ?? require('node:async_hooks');
+const { AsyncLocalStorage, AsyncResource } = process.getBuiltinModule?.('node:async_hooks') ?? require('node:async_hooks');
+const diagnosticsChannel = process.getBuiltinModule?.('node:diagnostics_channel') ?? require('node:diagnostics_channel');
 const events = process.getBuiltinModule?.('node:events') ?? require('node:events');
 const fs = process.getBuiltinModule?.('node:fs') ?? require('node:fs');
 const { createRequire } = process.getBuiltinModule?.('node:module') ?? require('node:module');
@@ -30,4 +31,4 @@ const filename = typeof __filename === 'string' && path.isAbsolute(__filename) ?
 /** Loads a module that a bundler must not include, such as native code. */
 const requireExternal = createRequire(filename);
 
-module.exports = { AsyncLocalStorage, events, filename, fs, path, requireExternal, timers, types };
+module.exports = { AsyncLocalStorage, AsyncResource, diagnosticsChannel, events, filename, fs, path, requireExternal, timers, types };

@@ -7,7 +7,9 @@
  * The addon's exports, documented in `src/`.
  *
  * @typedef {object} Native
- * @property {() => { version: string, wait: number, lease: number, maxKeyList: number, kinds: string[], transientKinds: string[] }} constants
+ * @property {() => { version: string, wait: number, lease: number, maxLease: number, maxKeyList: number, kinds: string[], transientKinds: string[] }} constants
+ * @property {(key: string, args: number[]) => Failure | null} checkAcquire
+ * @property {(name: string, hold: number, interval: number) => Failure | null} checkMinHold
  * @property {(name: Uint8Array) => string} keyFor
  * @property {(lock: object, remaining: number) => string} formatGrant
  * @property {() => object} newWatch
@@ -43,6 +45,12 @@
  * @property {(ticket: number) => void} discard
  * @property {() => Connection[]} connections
  * @property {(alive: boolean) => void} keepAlive
+ * @property {(on: boolean) => void} subscribe
+ * @property {() => CoreEvent[]} events
+ * @property {(on: boolean) => void} subscribeToLogs
+ * @property {() => import('./channels.js').LogMessage[]} logs
+ *
+ * @typedef {Omit<import('./channels.js').LockMessage, 'client' | 'token'> & { kind: string, token: bigint, call?: number, count: number }} CoreEvent
  *
  * @typedef {object} Candidate
  * @property {() => Failure | null} start

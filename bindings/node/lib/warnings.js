@@ -13,8 +13,8 @@ const OMITTED = /^(connection failed|keep time of)/;
  */
 function warn(code, message, cause) {
   const warning = new Error(message, { cause });
-  // Node.js prints `detail` but not `cause`, and the failure of an elector's function has no other report.
-  const detail = code === 'TICKETING_ELECTION' && cause instanceof Error ? { detail: cause.stack } : {};
+  // Node.js prints `detail` but not `cause`, and the failure of an elector's function or a subscriber has no other report.
+  const detail = ['TICKETING_ELECTION', 'TICKETING_SUBSCRIBER'].includes(code) && cause instanceof Error ? { detail: cause.stack } : {};
   process.emitWarning(Object.assign(warning, { name: 'TicketWarning', code }, detail));
 }
 

@@ -18,8 +18,8 @@ if (requested === undefined) rmSync(destination, { recursive: true, force: true 
 const { devDependencies, scripts, ...manifest } = JSON.parse(readFileSync(path.join(root, 'package.json'), 'utf8'));
 manifest.name = process.env.TICKETING_PACKAGE_NAME || manifest.name;
 // Optional, for `ticketing/testing`. Every server version speaks the protocol.
-manifest.peerDependencies = { 'ticketing-server': '*' };
-manifest.peerDependenciesMeta = { 'ticketing-server': { optional: true } };
+manifest.peerDependencies['ticketing-server'] = '*';
+manifest.peerDependenciesMeta['ticketing-server'] = { optional: true };
 
 packAll({
   root,

@@ -71,7 +71,7 @@ const skip = !PREBUILT.includes(platform()) && `no package for ${platform()}`;
 test('the packed package installs without a compiler and works from ESM and CommonJS', { skip }, async (t) => {
   const { directory, run, addon } = await install(t);
   const installed = path.join(directory, 'node_modules', 'ticketing');
-  assert.deepEqual((await readdir(installed)).sort(), ['LICENSE', 'README.md', 'fencing.js', 'fencing.mjs', 'index.js', 'index.mjs', 'lib', 'package.json', 'testing.js', 'testing.mjs', 'types']);
+  assert.deepEqual((await readdir(installed)).sort(), ['LICENSE', 'README.md', 'fencing.js', 'fencing.mjs', 'index.js', 'index.mjs', 'lib', 'nestjs.js', 'nestjs.mjs', 'node-cron.js', 'node-cron.mjs', 'package.json', 'testing.js', 'testing.mjs', 'types']);
   assert.doesNotMatch(run('readelf', ['--section-headers', '--wide', addon]), /\.debug_(info|line)/);
 
   const { addr } = await startServer(t);
@@ -82,6 +82,9 @@ test('the packed package installs without a compiler and works from ESM and Comm
   const fence = "import { StaleToken } from 'ticketing/fencing'; import { createRequire } from 'node:module'; console.log(StaleToken === createRequire(import.meta.url)('ticketing/fencing').StaleToken)";
   await writeFile(path.join(directory, 'fence.mjs'), fence);
   assert.equal(run(process.execPath, ['fence.mjs']), 'true\n');
+
+  // No framework is installed with the package.
+  assert.throws(() => run(process.execPath, ['-e', "import('ticketing/nestjs')"], { stdio: 'pipe' }), /run `npm install @nestjs\/common`/);
 
   // Without the platform package, the error names it.
   await rm(path.join(directory, 'node_modules', `ticketing-${platform()}`), { recursive: true });

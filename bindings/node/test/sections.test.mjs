@@ -210,3 +210,15 @@ test('the dispose methods can be read from the prototype and replaced', async (t
   await ticket[Symbol.asyncDispose]();
   assert.equal(ticket.remaining(), 0);
 });
+
+test('tryWithLock skips only if its own lock is held', async (t) => {
+  const broker = await start(t);
+  assert.deepEqual(await broker.tryWithLock('free', ({ key }) => key), { skipped: false, value: 'free' });
+  await broker.withLock('held', async () => {
+    for (const keys of ['held', ['another', 'held']]) assert.deepEqual(await broker.tryWithLock(keys, { keep: 5 }, assert.fail), { skipped: true });
+    await assert.rejects(broker.tryWithLock('free', () => broker.tryAcquire('held')), TicketTimeout);
+  });
+  for (const args of [[], [5, assert.fail], [{ leese: 5 }, assert.fail]]) await assert.rejects(broker.tryWithLock('free', ...args), TypeError);
+  await broker.close();
+  await assert.rejects(broker.tryWithLock('free', assert.fail), TicketClosed);
+});

@@ -158,3 +158,10 @@ export function invalidUsage(ticket: Ticket): void {
   // @ts-expect-error: token is read-only
   ticket.token = 7n;
 }
+
+export async function attempt(broker: TicketBroker, message: import('ticketing').LockMessage): Promise<number> {
+  const result = await broker.tryWithLock(message.keys, { keep: 5 }, ({ tokens }) => tokens.size);
+  // @ts-expect-error: a skipped block has no value
+  result.value.toFixed();
+  return result.skipped ? 0 : result.value;
+}

@@ -94,6 +94,23 @@ export class TicketBroker {
      */
     withLock<T>(keys: Keys, options: (AcquireOptions & Keeping) | undefined, fn: (tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
     /**
+     * Like `withLock`, but skips `fn` if the lock is held. Every other error rejects, including an outage and a
+     * `TicketTimeout` that `fn` throws.
+     */
+    tryWithLock<T>(key: string, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<Attempt<T>>;
+    /**
+     * Tries to acquire the lock with `options`, in which `wait` defaults to 0.
+     */
+    tryWithLock<T>(key: string, options: (AcquireOptions & Keeping) | undefined, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<Attempt<T>>;
+    /**
+     * Skips `fn` if any of multiple locks is held.
+     */
+    tryWithLock<T>(keys: Keys, fn: (tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>): Promise<Attempt<T>>;
+    /**
+     * Tries to acquire multiple locks with `options`.
+     */
+    tryWithLock<T>(keys: Keys, options: (AcquireOptions & Keeping) | undefined, fn: (tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>): Promise<Attempt<T>>;
+    /**
      * Waits to win the election `name`, runs `fn` as its leader, and resigns however `fn` exits. Settles with the result
      * or error of `fn`. `value` is what observers see, such as an address: one non-empty line, with at most 160 bytes
      * together with `name`.
@@ -656,6 +673,17 @@ export type Keeping = {
 };
 
 /**
+ * The result of `tryWithLock`: the callback's `value`, unless it was `skipped` because the lock was held.
+ */
+export type Attempt<T> = {
+    skipped: false;
+    value: T;
+} | {
+    skipped: true;
+    value?: undefined;
+};
+
+/**
  * Options for `campaign`. Durations are in seconds; fractions are rounded up.
  */
 export type CampaignOptions = {
@@ -953,3 +981,58 @@ export class TicketClosed extends TicketError {
 export class TicketUnsupported extends TicketError {
     readonly code: "unsupported";
 }
+
+/**
+ * A message on `ticketing:acquire`, `ticketing:release` or `ticketing:loss`.
+ */
+export type LockMessage = {
+    /**
+     * Identifies the client within its thread.
+     */
+    client: number;
+    keys: string[];
+    /**
+     * `exclusive`, `shared`, `multi`, `election` or `adopted`.
+     */
+    mode: string;
+    /**
+     * For an acquire: `acquired`, `cancelled` or an error code. For a loss: its reason.
+     */
+    outcome: string;
+    /**
+     * The fencing token of the first key in decimal, if it was granted.
+     */
+    token: string | undefined;
+    /**
+     * The start of the wait or of the hold, in milliseconds since the Unix epoch.
+     */
+    startTime: number;
+    /**
+     * The wait or the hold, in seconds.
+     */
+    duration: number;
+};
+
+/**
+ * A message on `ticketing:connection`.
+ */
+export type ConnectionMessage = {
+    client: number;
+    connected: boolean;
+};
+
+/**
+ * A message on `ticketing:dropped`: `count` messages were dropped while the event loop was blocked.
+ */
+export type DroppedMessage = {
+    client: number;
+    count: number;
+};
+
+/**
+ * A message on `ticketing:log`. `level` is `error`, `warn`, `info` or `debug`.
+ */
+export type LogMessage = {
+    level: string;
+    message: string;
+};

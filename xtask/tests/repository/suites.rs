@@ -19,6 +19,7 @@ suites! {
     python_static: "requires Python",
     node: "requires Node.js",
     node_static: "requires Node.js",
+    node_frameworks: "requires Node.js, Python and Redis",
     ruby: "requires Ruby",
     go: "requires Go",
     go_static: "requires Go",

@@ -1,0 +1,110 @@
+'use strict';
+
+// The arguments of acquires and blocks.
+
+/**
+ * Options for an acquire. Durations are in seconds; fractions are rounded up.
+ *
+ * @typedef {object} AcquireOptions
+ * @property {number | undefined} [wait] How long to wait for the lock, 0 to 86400. 0 is a try-lock, which never queues.
+ *   Default: 30.
+ * @property {number | undefined} [deadline] An exact limit on the duration of the acquire, which is not rounded and also
+ *   applies to an unresponsive server. The acquire is then cancelled, and rejects with `TicketTimeout`, or with
+ *   `TicketNotConnected` if it was not sent. `wait` still applies. Default: none.
+ * @property {boolean | undefined} [resolve] Verifies an acquire that got no response, and starts a new one if it was not
+ *   granted. The call then rejects with `TicketIndeterminate` only if the verification fails. Default: `false`.
+ * @property {number | undefined} [lease] The lease TTL, 1 to 250, after which the server releases the lock. It should
+ *   exceed the slowest run of the critical section. Default: 60.
+ * @property {boolean | undefined} [shared] Acquires a read lock, which excludes only exclusive holders. Not for multiple
+ *   locks, and not together with `limit`.
+ * @property {number | undefined} [limit] Acquires a semaphore's permit: the maximum number of holders, 1 to 65535. Not
+ *   for multiple locks. Default: 1, an exclusive lock.
+ * @property {number | undefined} [minRemaining] The minimum lease time that must remain when the grant arrives. A grant
+ *   with less is released. Default: no minimum.
+ * @property {number | undefined} [holdAtLeast] Keeps the lock held for this long after the grant (at most 250), even if
+ *   it is released earlier, so that a short scheduled job runs only once. If the process exits first, the lock is held
+ *   until its lease expires, so set `lease` close to this value. A shorter `lease` is raised to it. Default: 0.
+ * @property {boolean | undefined} [throwOnReleaseError] Whether `withLock` and `await using` throw if the final release
+ *   fails, usually because the lease expired. By default they emit a process warning, because a failed release does not
+ *   undo the work.
+ * @property {AbortSignal | undefined} [signal] Aborting the signal rejects the acquire with the signal's reason. The
+ *   waiter leaves the queue, and a late grant is released.
+ */
+
+/**
+ * The auto-renewal option of `withLock`, for a critical section that can outlast one lease.
+ *
+ * @typedef {object} Keeping
+ * @property {number | undefined} [keep] The maximum time, in seconds, to auto-renew the lease while the callback runs.
+ *   If the server does not renew leases, `withLock` rejects with `TicketUnsupported` and does not run the callback.
+ */
+
+/** @typedef {ReturnType<typeof acquireParams>} AcquireParams */
+
+const { errorOf } = require('./errors.js');
+const { types } = require('./host.js');
+const input = require('./input.js');
+const native = require('./native.js');
+
+const { wait: WAIT, lease: LEASE } = native.constants();
+
+const ACQUIRE_OPTIONS = ['wait', 'lease', 'minRemaining', 'holdAtLeast', 'throwOnReleaseError', 'signal', 'shared', 'limit', 'deadline', 'resolve'];
+
+/**
+ * Validates the arguments of an acquire, in positional or options form.
+ *
+ * @param {string | readonly string[]} keys
+ * @param {unknown} [wait]
+ * @param {unknown} [lease]
+ */
+function acquireParams(keys, wait, lease) {
+  /** @type {Record<string, unknown>} */
+  let options = { wait, lease };
+  if (typeof wait === 'object') {
+    if (lease !== undefined) throw input.typeError('lease', 'passed in the options object', lease);
+    options = input.options('options', wait, ACQUIRE_OPTIONS);
+  }
+  const { wait: waitSecs = WAIT, lease: leaseSecs = LEASE, minRemaining = 0, holdAtLeast = 0 } = options;
+  const { limit, shared, deadline, resolve, throwOnReleaseError = false, signal } = options;
+  return {
+    keys,
+    wait: input.seconds('wait', waitSecs),
+    lease: input.seconds('lease', leaseSecs),
+    minRemaining: input.seconds('minRemaining', minRemaining),
+    holdAtLeast: input.seconds('holdAtLeast', holdAtLeast),
+    limit: limit === undefined ? NaN : input.integer('limit', limit),
+    shared: shared !== undefined && input.flag('shared', shared) ? 1 : 0,
+    deadline: input.optionalSeconds('deadline', deadline) ?? NaN,
+    resolve: resolve !== undefined && input.flag('resolve', resolve) ? 1 : 0,
+    throwOnReleaseError: input.flag('throwOnReleaseError', throwOnReleaseError),
+    signal: input.signal(signal),
+  };
+}
+
+/** @param {unknown} fn */
+function checkCallback(fn) {
+  if (typeof fn !== 'function') throw input.typeError('fn', 'a function', fn);
+  if (types.isGeneratorFunction(fn)) throw new TypeError('fn is a generator function: its body would run after the release');
+}
+
+/**
+ * Splits the options of `withLock` into the acquire options and the auto-renewal limit.
+ *
+ * @param {any} options
+ */
+function splitKeep(options) {
+  if (typeof options !== 'object' || options === null || !('keep' in options)) return [options];
+  const { keep, ...acquireOptions } = options;
+  return [acquireOptions, input.optionalSeconds('keep', keep)];
+}
+
+/** @type {(options: unknown, fn: unknown) => void} Throws if `withLock` would reject these arguments. */
+function checkBlock(options, fn) {
+  const key = 'valid';
+  checkCallback(fn);
+  const { wait, lease, minRemaining, holdAtLeast, limit, shared, deadline, resolve } = acquireParams(key, splitKeep(options)[0]);
+  const failure = native.checkAcquire(key, [wait, lease, minRemaining, holdAtLeast, limit, shared, deadline, resolve]);
+  if (failure) throw errorOf(failure);
+}
+
+module.exports = { ACQUIRE_OPTIONS, acquireParams, checkBlock, checkCallback, splitKeep };

@@ -1,0 +1,3 @@
+import nodeCron from './node-cron.js';
+
+export const { createCoordinator } = nodeCron;

@@ -1,0 +1,109 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { test } from 'node:test';
+
+// First, so that it has to load NestJS before the application does.
+import { Locked, TicketingModule, currentTicket } from 'ticketing/nestjs';
+import { Scope } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { Cron, Interval, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
+import { TicketBroker, TicketTimeout, keyFor } from 'ticketing';
+
+import { connect, startServer, until } from '../../../bindings/node/test/support.mjs';
+
+const YEARLY = '0 0 1 1 *';
+
+/** Returns a class whose method `run` has the decorators, outermost first. */
+function service(decorators, body = () => 'ran') {
+  class Jobs {
+    async run(...args) {
+      return body(...args);
+    }
+  }
+  const { prototype } = Jobs;
+  Object.defineProperty(prototype, 'run', Reflect.decorate(decorators, prototype, 'run', Object.getOwnPropertyDescriptor(prototype, 'run')));
+  return Jobs;
+}
+
+async function boot(t, addrs, ...providers) {
+  const imports = [ScheduleModule.forRoot(), ...(addrs ? [TicketingModule.forRoot({ addrs })] : [])];
+  const app = await NestFactory.createApplicationContext({ module: class App {}, imports, providers }, { logger: false, abortOnError: false });
+  t.after(() => app.close());
+  await app.get(TicketBroker).waitReady(60);
+  return app;
+}
+
+test('a method holds the key of its arguments, also if it is inherited or request-scoped', async (t) => {
+  const { addr } = await startServer(t);
+  const Jobs = service([Locked((name) => name, { wait: 0 })], async (_, inner) => (await inner?.()) ?? currentTicket().key);
+  class Derived extends Jobs {}
+  const app = await boot(t, addr, Jobs, Derived, { provide: 'scoped', useClass: Jobs, scope: Scope.REQUEST });
+  for (const jobs of [app.get(Jobs), app.get(Derived), await app.resolve('scoped')]) {
+    assert.deepEqual(await Promise.all([jobs.run('a'), jobs.run('b c')]), ['a', keyFor('b c')]);
+    await assert.rejects(jobs.run('a', () => jobs.run('a')), TicketTimeout);
+    await assert.rejects(jobs.run(), /Jobs.run: the result of key must be a string/);
+  }
+  await assert.rejects(new Jobs().run('a'), /an instance that NestJS created/);
+  assert.throws(currentTicket, /within a @Locked method/);
+});
+
+test('skip resolves to undefined while the lock is held', async (t) => {
+  const Jobs = service([Locked('k', { skip: true })]);
+  const app = await boot(t, (await startServer(t)).addr, Jobs);
+  assert.equal(await app.get(TicketBroker).withLock('k', () => app.get(Jobs).run()), undefined);
+  assert.equal(await app.get(Jobs).run(), 'ran');
+});
+
+test('a firing runs once in either decorator order, and jobs that share a key do not share firings', async (t) => {
+  const { addr } = await startServer(t);
+  for (const name of ['slice', 'reverse']) {
+    const Jobs = service([Cron(YEARLY, { name, timeZone: 'Asia/Seoul' }), Locked('k')][name]());
+    for (const expected of ['ran', undefined]) {
+      const app = await boot(t, addr, Jobs);
+      assert.ok(app.get(SchedulerRegistry).doesExist('cron', name));
+      assert.equal(await app.get(Jobs).run(), expected);
+    }
+  }
+});
+
+test('shutdown aborts a running method and releases its lock when it returns', async (t) => {
+  const { addr } = await startServer(t);
+  let aborted;
+  const Jobs = service([Locked('k')], () => (aborted = once(currentTicket().signal, 'abort')));
+  const app = await boot(t, addr, Jobs);
+  const running = app.get(Jobs).run();
+  await until('the method', () => aborted !== undefined);
+  await Promise.all([app.close(), running]);
+  assert.equal((await connect(t, addr).status('k')).holders, 0);
+});
+
+test('forRootAsync injects other providers', async (t) => {
+  const { addr } = await startServer(t);
+  const imports = [{ module: class Config {}, providers: [{ provide: 'addrs', useValue: addr }], exports: ['addrs'] }];
+  const module = TicketingModule.forRootAsync({ imports, inject: ['addrs'], useFactory: async (addrs) => ({ addrs }) });
+  const app = await NestFactory.createApplicationContext(module, { logger: false, abortOnError: false });
+  t.after(() => app.close());
+  await app.get(TicketBroker).waitReady(60);
+});
+
+test('invalid configuration fails at startup and names the method and the remedy', async (t) => {
+  const { addr } = await startServer(t);
+  const cases = [
+    [/key must be a string or a function/, Locked()],
+    [/key.*keyFor/, Locked('two words')],
+    [/pass a function/, Locked('order:#{id}')],
+    [/unknown option ttl.*keep, skip/, Locked('k', { ttl: 5 })],
+    [/lease.*250/, Locked(String, { lease: 30_000 })],
+    [/keep must be/, Locked('k', { keep: true })],
+    [/holdAtLeast.*below.*interval of 60 s/, Locked('k', { holdAtLeast: 60 }), Cron('* * * * *')],
+    [/holdAtLeast.*below.*interval of 10 s/, Cron('*/25 * * * * *'), Locked('k', { holdAtLeast: 20 })],
+    [/use @Cron or an elector/, Interval(1000), Locked('k')],
+  ];
+  for (const [{ source }, ...decorators] of cases) {
+    await assert.rejects(async () => boot(t, addr, service(decorators)), new RegExp(`@Locked Jobs.run: .*${source}`));
+  }
+  await assert.rejects(boot(t, undefined, service([Locked('k')])), /import TicketingModule.forRoot/);
+  for (const schedule of ['* * * * *', YEARLY, '0 0 29 2 *', new Date(Date.now() + 1e9)]) {
+    await boot(t, addr, service([Cron(schedule), Locked('k', { holdAtLeast: 59 })]));
+  }
+});
