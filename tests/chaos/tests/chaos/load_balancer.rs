@@ -36,7 +36,7 @@ impl Deployment {
             server.listen(free_addr()).data_dir(&dir.join(name))
         }));
         let nodes: Vec<_> = builders.iter().map(ServerBuilder::start).collect();
-        operate(&[&["init", "--restart-grace", "0"][..], &common].concat());
+        operate(&[&["init", "--restart-grace", "0"][..], &common].concat()).unwrap();
 
         let address = free_addr();
         let (config, _) = MANUAL.split_once("```haproxy\n").unwrap().1.split_once("```").unwrap();
@@ -67,7 +67,10 @@ impl Deployment {
     }
 
     fn transfer_leadership(&self) {
-        operate(&["transfer", "--admin", &self.nodes[self.leader()].admin_addr().to_string()]);
+        // A transfer is rejected until a follower has caught up.
+        wait_until("a transfer", TIMEOUT, || {
+            operate(&["transfer", "--admin", &self.nodes[self.leader()].admin_addr().to_string()]).is_ok()
+        });
     }
 
     fn crash_leader(&mut self) {
@@ -85,9 +88,9 @@ impl Drop for Deployment {
     }
 }
 
-fn operate(args: &[&str]) {
+fn operate(args: &[&str]) -> Result<(), String> {
     let output = Command::new(binary("ticketing-server", "ticketing-server")).args(args).output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
 }
 
 fn survive_transfers_and_crashes(health_check: &str) {
