@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, bail};
 
-use crate::{cargo, conda, paths};
+use crate::{cargo, conda, paths, tools};
 
 const PACKAGE: &str = "bindings/python";
 
@@ -19,6 +19,9 @@ pub(crate) const TEST_VENV: &str = "python";
 
 /// The tests that run type checkers and build tools.
 const STATIC_TESTS: [&str; 2] = ["tests/test_types.py", "tests/test_package.py"];
+
+/// The tests that run real frameworks, which take minutes.
+const FRAMEWORK_TESTS: &str = "tests/frameworks";
 
 /// A Python whose `sqlite3` has the `autocommit` attribute.
 pub(crate) const NEW: conda::Program = conda::Program {
@@ -54,9 +57,23 @@ pub(crate) fn check() -> Result<()> {
 /// Runs the SDK's other tests.
 pub(crate) fn test() -> Result<()> {
     let mut tests = pytest()?;
-    tests.args(STATIC_TESTS.iter().flat_map(|file| ["--ignore", file]));
+    tests.args(STATIC_TESTS.iter().flat_map(|file| ["--ignore", file])).args(["--ignore", FRAMEWORK_TESTS]);
     // Most of them wait for leases and timeouts, not for the CPU.
     cargo::run(tests.args(["--numprocesses", "4"]))
+}
+
+/// Fails unless Python and Redis are installed.
+pub(crate) fn require_frameworks() -> Result<()> {
+    require().and(tools::require(&["redis-check-rdb"]))
+}
+
+/// Tests the adapters and recipes with Celery, Django, APScheduler and tooz.
+pub(crate) fn test_frameworks() -> Result<()> {
+    cargo::build_all(&[])?;
+    prepare()?;
+    Venv::new(TEST_VENV)?.install(&format!("{PACKAGE}/{FRAMEWORK_TESTS}/requirements.txt"))?;
+    // The five deployment tests mostly wait. `loadgroup` deals out tests singly, so that they run concurrently.
+    cargo::run(pytest()?.args([FRAMEWORK_TESTS, "--numprocesses", "5", "--dist", "loadgroup"]))
 }
 
 /// Runs the fencing tests that an older Python skips, with the same wheel.

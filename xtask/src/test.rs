@@ -80,6 +80,7 @@ fn remaining(report: &mut Report) {
     report.step_if("integrations", require_any(suites.len()), || run_suites(&suites, None));
     report.step_if("new-jdk", java::require_new_jdk(), java::test_on_new_jdk);
     report.step_if("new-python", python::require().and(python::NEW.require()), python::test_on_new_python);
+    report.step_if("python-frameworks", python::require_frameworks(), python::test_frameworks);
     report.step_if("upgrade", compatibility::require(), compatibility::upgrade);
     report.step_if("semver", compatibility::require(), compatibility::semver);
     report.step("rustdoc", lint::rustdoc);

@@ -39,7 +39,8 @@ def test_snippet_runs(server: Server, snippet: str) -> None:
     stdout_of(python(re.sub(r"[\w.-]+:[56]225", server.address, snippet)))
 
 
-MODULES = [info.name for info in pkgutil.walk_packages(ticketing.__path__, "ticketing.")]
+# The tooz driver has no examples, and importing it needs Python 3.11 and loads eventlet.
+MODULES = [info.name for info in pkgutil.walk_packages(ticketing.__path__, "ticketing.") if info.name != "ticketing.tooz"]
 
 
 @pytest.mark.parametrize("module", ["ticketing", *MODULES])

@@ -43,6 +43,9 @@ def test_wheel_works_without_a_compiler(tmp_path: Path) -> None:
     assert version == ticketing.__version__ and location.startswith(str(tmp_path))
     for program in "ticketing-server", "ticketing":
         assert output(bin_dir / program, "--version", env=env) == f"{program} {version}\n"
+    for extra in "celery", "django", "opentelemetry", "tooz":
+        failed = subprocess.run([bin_dir / "python", "-c", f"import ticketing.{extra}"], capture_output=True, text=True, env=env)
+        assert f"with the extra `ticketing[{extra}]`" in failed.stderr
 
 
 def output(*command: str | Path, **options: Any) -> str:
@@ -56,6 +59,7 @@ def test_wheel_contents() -> None:
         names = wheel.namelist()
         metadata = next(name for name in names if name.endswith("METADATA"))
         text = wheel.read(metadata).decode()
+    assert all("extra ==" in line for line in text.splitlines() if line.startswith("Requires-Dist"))
     assert "cp310-abi3" in WHEEL
     assert f"\nVersion: {ticketing.__version__}\n" in text
     assert "\nRequires-Python: >=3.10\n" in text

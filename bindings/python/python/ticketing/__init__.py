@@ -53,11 +53,14 @@ from ._loss import Kept, LossOnly
 from ._stop import StopEvent
 from ._ticket import Ticket, Tickets
 from ._ticketing import VERSION as __version__
+from ._try_lock import SKIPPED, Attempt, Skipped, TryLock
 from ._types import ConnectionStatus, KeyStatus, Leader, Place, Seconds, TlsOptions
 
 __all__ = [
+    "SKIPPED",
     "Acquire",
     "AcquireAll",
+    "Attempt",
     "Campaign",
     "ConnectionStatus",
     "Elector",
@@ -71,6 +74,7 @@ __all__ = [
     "LossOnly",
     "Place",
     "Seconds",
+    "Skipped",
     "StopEvent",
     "Ticket",
     "TicketAuthError",
@@ -93,6 +97,7 @@ __all__ = [
     "TicketWrongDomain",
     "Tickets",
     "TlsOptions",
+    "TryLock",
     "Watch",
     "__version__",
     "connect",

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import concurrent.futures
 import os
 import warnings
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -17,8 +19,10 @@ from ._keys import StringLike, is_key_list, to_key, to_keys
 from ._lock import Lock, Locks
 from ._process import clients, current_process
 from ._stop import StopEvent
+from ._telemetry import FLUSH_SECS, unsubscribe
 from ._ticket import Ticket, Tickets
 from ._ticketing import Client, default_campaign_lease, defaults
+from ._try_lock import SkippableLock, TryLock
 from ._types import ConnectionStatus, KeyStatus, Leader, Seconds, TlsOptions
 
 DEFAULT_WAIT, DEFAULT_LEASE = defaults()
@@ -304,6 +308,28 @@ class TicketBroker:
             return Locks(self._client, list(cast("Iterable[str]", key)), options, keep, raise_on_release_error, stop)
         return Lock(self._client, key, options, keep, raise_on_release_error, stop)
 
+    def try_lock(
+        self,
+        key: str | StringLike,
+        *,
+        wait: Seconds = 0,
+        lease: Seconds = DEFAULT_LEASE,
+        shared: bool = False,
+        limit: int | None = None,
+        hold_at_least: Seconds | None = None,
+        raise_on_release_error: bool = False,
+        keep: Seconds | None = None,
+        stop: StopEvent | None = None,
+    ) -> TryLock:
+        """Like `lock` with `resolve=True`, but skips the work if `key` is not available within `wait`. See `TryLock`.
+
+        Only contention for this lock is a skip. An outage, or the timeout of a nested lock, is raised.
+        """
+        options = wait, lease, None, hold_at_least, shared, limit, True, None
+        lock = SkippableLock(self._client, key, options, keep, raise_on_release_error, stop)
+        lock._validate()
+        return TryLock(lock)
+
     def campaign(
         self,
         name: str | StringLike,
@@ -457,12 +483,15 @@ class TicketBroker:
         self._closed = True
         await run(self._client.close)
         self._client.join()
+        if deliveries := unsubscribe(self._client):
+            await asyncio.wait([asyncio.wrap_future(done) for done in deliveries], timeout=FLUSH_SECS)
 
     def close_sync(self) -> None:
         """Blocking variant of `close`."""
         self._closed = True
         run_sync(self._client.close)
         self._client.join()
+        concurrent.futures.wait(unsubscribe(self._client), FLUSH_SECS)
 
     async def __aenter__(self) -> TicketBroker:
         return self

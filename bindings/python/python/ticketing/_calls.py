@@ -16,6 +16,7 @@ from typing import Any
 from ._greenlets import running_hub
 from ._mailbox import LoopReader, Mailbox
 from ._process import current_process, processes
+from ._telemetry import observed, subscribers
 from ._ticketing import Call, Request, fork_generation
 from ._workers import track_workers
 
@@ -34,7 +35,8 @@ def submit(create: Callable[..., Request], args: tuple[Any, ...] = ()) -> tuple[
         mailbox.start_batch(loop)
     # `Mailbox.submit`, inlined because this is the hot path.
     future: asyncio.Future[None] = asyncio.Future(loop=loop)
-    request, tag = create(*args), id(future)
+    request = observed(create, args) if subscribers else create(*args)
+    tag = id(future)
     mailbox.pending[tag] = future
     return request.submit(mailbox.queue, tag), future
 
@@ -54,11 +56,12 @@ async def run(create: Callable[..., Request], *args: Any) -> Any:
 def submit_sync(create: Callable[..., Request], *args: Any) -> tuple[Call, concurrent.futures.Future[None] | None]:
     """Starts a request for `wait`. The future is `None` unless the caller is a greenlet."""
     mailboxes, hub = current_process().mailboxes, running_hub()
+    request = observed(create, args) if subscribers else create(*args)
     if hub is None:
-        return create(*args).submit(), None
+        return request.submit(), None
     mailbox = mailboxes.get(hub) or mailboxes.setdefault(hub, Mailbox())
     future: concurrent.futures.Future[None] = concurrent.futures.Future()
-    call = mailbox.submit(create(*args), future)
+    call = mailbox.submit(request, future)
     mailbox.serve_greenlets()
     return call, future
 
@@ -80,7 +83,7 @@ def run_sync(create: Callable[..., Request], *args: Any) -> Any:
     if "greenlet" in sys.modules and running_hub() is not None:
         return wait(*submit_sync(create, *args))
     is_main_thread = threading.get_ident() == processes[fork_generation()].main_thread_id
-    return create(*args).run(is_main_thread)
+    return (observed(create, args) if subscribers else create(*args)).run(is_main_thread)
 
 
 def on_completion(create: Callable[[], Request], callback: Callable[[], object]) -> None:

@@ -18,7 +18,7 @@ from ._keys import describe_keys, to_key
 from ._misuse import LOCK_USAGE, source_line, warn_discarded, warn_in_loop
 from ._stop import StopEvent
 from ._ticket import Ticket, Tickets
-from ._ticketing import Client, Handle, Request, to_secs
+from ._ticketing import Client, Handle, Request, check_acquire, to_secs
 from ._types import Options, Seconds
 
 if sys.version_info >= (3, 14):
@@ -265,6 +265,12 @@ class Lock(LockBase[Ticket, Options]):
     def _request(self) -> Request:
         key = self._keys
         return self._client.acquire(key if type(key) is str else to_key(key), self._options)
+
+    def _validate(self) -> None:
+        """Rejects invalid options before the first acquire."""
+        self._origin = None
+        # A lazy string cannot be evaluated at import time.
+        check_acquire(self._keys if type(self._keys) is str else "lazy", self._options)
 
 
 class Locks(LockBase[Tickets, Options]):

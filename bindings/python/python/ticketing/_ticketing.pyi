@@ -7,7 +7,7 @@ from datetime import timedelta
 from os import PathLike
 from typing import Any, Final, SupportsFloat, SupportsIndex, final
 
-__all__ = ["VERSION", "Call", "Candidate", "Client", "Fence", "Handle", "LocalServer", "LogQueue", "Monitor", "Queue", "Request", "Unresolved", "WatchState", "default_campaign_lease", "defaults", "fork_generation", "format_grant", "install_fork_gate", "key_for", "kinds", "parse_grant", "register_error", "set_python_forking", "to_secs"]
+__all__ = ["VERSION", "Call", "Candidate", "Client", "Fence", "Handle", "LocalServer", "LogQueue", "Monitor", "Queue", "Request", "Subscription", "Unresolved", "WatchState", "check_acquire", "check_min_hold", "default_campaign_lease", "defaults", "fork_generation", "format_grant", "install_fork_gate", "key_for", "kinds", "parse_grant", "register_error", "set_python_forking", "to_secs"]
 
 VERSION: Final[str]
 
@@ -75,6 +75,10 @@ class Client:
     def status(self, /, key: str) -> Request:
         """
         The result is the leader's value and token (`None` and 0 if there is none), the holders and the waiters.
+        """
+    def subscribe(self, /) -> Subscription:
+        """
+        Subscribes to the client's events in this process. A fork from C waits until the reader has started.
         """
     def wait_ready(self, /, timeout: int | float | timedelta) -> Request: ...
 
@@ -230,9 +234,41 @@ class Request:
         """
         Like `submit` followed by `Call.wait`, but faster.
         """
+    def set_context(self, /, context: str) -> None:
+        """
+        Attaches `context` to the telemetry events of an acquire and its grant.
+        """
     def submit(self, /, queue: Queue | None = None, tag: SupportsIndex = 0) -> Call:
         """
         Starts the request. Its completion is reported to `queue` under `tag`.
+        """
+
+@final
+class Subscription:
+    """
+    A bounded queue of one client's events. In a forked child, an inherited one is finished.
+    """
+    def close(self, /) -> None:
+        """
+        Unsubscribes, and wakes the reader. Queued events remain readable.
+        """
+    def drain(self, /) -> list[tuple[str, list[str], int, str, str, int, float, str, int]]:
+        """
+        Removes the queued events: kind, keys, token, mode, outcome, start (Unix nanoseconds), duration (seconds),
+        context and count.
+        """
+    def fileno(self, /) -> int:
+        """
+        A descriptor that is readable when there are events or the subscription ends, for a reader without a
+        thread of its own. Call this once.
+        """
+    def is_finished(self, /) -> bool:
+        """
+        Whether the subscription or its client is closed, and no event remains.
+        """
+    def wait(self, /) -> None:
+        """
+        Blocks until there is an event or the subscription is finished.
         """
 
 @final
@@ -248,6 +284,16 @@ class WatchState:
     The core of a `Watch`.
     """
     def __new__(cls, /) -> WatchState: ...
+
+def check_acquire(key: str, options: tuple[int | float | timedelta, int | float | timedelta, int | float | timedelta | None, int | float | timedelta | None, bool, int | None, bool, int | float | timedelta | None]) -> None:
+    """
+    Raises the error that an acquire with these arguments would raise for invalid input.
+    """
+
+def check_min_hold(name: str, hold: SupportsFloat | SupportsIndex, interval: SupportsFloat | SupportsIndex) -> None:
+    """
+    Raises unless the minimum hold, whose option is `name`, is below a schedule's interval. Both are in seconds.
+    """
 
 def default_campaign_lease() -> int:
     """

@@ -1,0 +1,194 @@
+"""Blocks and functions that are skipped if their lock is held."""
+
+from __future__ import annotations
+
+import contextlib
+import enum
+import functools
+import inspect
+import threading
+import warnings
+from collections.abc import Callable, Coroutine, Generator
+from typing import Any, Concatenate, Final, ParamSpec, TypeVar, overload
+
+from ._errors import TicketNotHeld, TicketTimeout, TicketWarning
+from ._lock import Lock
+from ._misuse import source_line, warn_discarded
+from ._ticket import Ticket
+
+P = ParamSpec("P")
+R = TypeVar("R")
+S = TypeVar("S")
+
+
+class Skipped(enum.Enum):
+    """The type of `SKIPPED`, which a function under `TicketBroker.try_lock` returns if it did not run."""
+
+    SKIPPED = "skipped"
+
+    def __bool__(self) -> bool:
+        return False
+
+
+SKIPPED: Final = Skipped.SKIPPED
+
+
+class Attempt:
+    """The outcome of entering a `TicketBroker.try_lock` block. It is true if the lock was acquired."""
+
+    __slots__ = ("_is_checked", "_key", "_ticket")
+
+    def __init__(self, key: str) -> None:
+        self._key = key
+        self._ticket: Ticket | None = None
+        self._is_checked = False
+
+    @property
+    def skipped(self) -> bool:
+        """Whether the lock was not available, in which case the block must not do the protected work."""
+        self._is_checked = True
+        return self._ticket is None
+
+    @property
+    def ticket(self) -> Ticket:
+        """The held lock. Raises `TicketNotHeld` if the attempt was skipped."""
+        self._is_checked = True
+        if self._ticket is None:
+            raise TicketNotHeld(f"lock {self._key!r} was not acquired: check `skipped` first", key=self._key)
+        return self._ticket
+
+    def __bool__(self) -> bool:
+        return not self.skipped
+
+
+class _Contended(Exception):
+    """Never leaves this module, so it cannot be confused with the timeout of a nested lock."""
+
+
+class SkippableLock(Lock):
+    """The lock inside a `TryLock`."""
+
+    __slots__ = ()
+
+    def _acquire_sync(self) -> Ticket:
+        try:
+            return super()._acquire_sync()
+        except TicketTimeout:
+            raise _Contended from None
+
+    async def __aenter__(self) -> Ticket:
+        try:
+            return await super().__aenter__()
+        except TicketTimeout:
+            raise _Contended from None
+
+
+class TryLock:
+    """Like `Lock`, but reports contention as a result. Returned by `TicketBroker.try_lock`.
+
+    A decorated function does not run, and returns `SKIPPED`. Python cannot skip the body of a
+    `with`, so a block receives an `Attempt`. A block that does not check it emits a `TicketWarning`,
+    even if the lock was acquired.
+
+    >>> def refresh(broker: "TicketBroker") -> None:
+    ...     with broker.try_lock("refresh") as attempt:
+    ...         if not attempt.skipped:
+    ...             print("write with the token", attempt.ticket.token)
+    """
+
+    __slots__ = ("_attempt", "_in_use", "_lock", "_origin")
+
+    def __init__(self, lock: Lock) -> None:
+        self._lock = lock
+        self._origin = source_line(2)
+        self._attempt: Attempt | None = None
+        #: Also held by a skipped block, whose exit would otherwise release the ticket of a concurrent one.
+        self._in_use = threading.Lock()
+
+    def __del__(self) -> None:
+        if self._origin == source_line(1):
+            warn_discarded(self._lock._keys, "was never acquired", "try_lock({!r}) as attempt")
+
+    def __bool__(self) -> bool:
+        self._origin = None
+        raise TypeError("try_lock() alone acquires nothing: use `with broker.try_lock(…) as attempt:`, and test `attempt`")
+
+    def __enter__(self) -> Attempt:
+        with self._entering() as attempt:
+            attempt._ticket = self._lock.__enter__()
+        return attempt
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        try:
+            self._lock.__exit__(kind, error, trace)
+        finally:
+            self._finish(error)
+
+    async def __aenter__(self) -> Attempt:
+        with self._entering() as attempt:
+            attempt._ticket = await self._lock.__aenter__()
+        return attempt
+
+    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        try:
+            await self._lock.__aexit__(kind, error, trace)
+        finally:
+            self._finish(error)
+
+    @contextlib.contextmanager
+    def _entering(self) -> Generator[Attempt, None, None]:
+        self._origin = None
+        attempt = Attempt(str(self._lock._keys))
+        if not self._in_use.acquire(False):
+            raise RuntimeError(f"try_lock({attempt._key!r}) is already in use; call it again for a new one")
+        try:
+            with contextlib.suppress(_Contended):
+                yield attempt
+        except BaseException:
+            self._in_use.release()
+            raise
+        self._attempt = attempt
+
+    def _finish(self, error: BaseException | None) -> None:
+        attempt, self._attempt = self._attempt, None
+        self._in_use.release()
+        if error is None and attempt is not None and not attempt._is_checked:
+            remedy = "add `as attempt`, and check `attempt.skipped`"
+            message = f"the block of try_lock({attempt._key!r}) also runs without the lock: {remedy}"
+            warnings.warn(message, TicketWarning, stacklevel=3)
+
+    @overload
+    def __call__(
+        self, function: Callable[Concatenate[Ticket, P], Coroutine[Any, Any, R]], /
+    ) -> Callable[P, Coroutine[Any, Any, R | Skipped]]: ...
+
+    @overload
+    def __call__(self, function: Callable[Concatenate[Ticket, P], R], /) -> Callable[P, R | Skipped]: ...  # type: ignore[overload-overlap]
+
+    @overload
+    def __call__(
+        self, method: Callable[Concatenate[S, Ticket, P], Coroutine[Any, Any, R]], /
+    ) -> Callable[Concatenate[S, P], Coroutine[Any, Any, R | Skipped]]: ...
+
+    @overload
+    def __call__(
+        self, method: Callable[Concatenate[S, Ticket, P], R], /
+    ) -> Callable[Concatenate[S, P], R | Skipped]: ...
+
+    def __call__(self, function: Callable[..., Any], /) -> Callable[..., Any]:
+        self._origin = None
+        locked: Callable[..., Any] = self._lock(function)
+
+        def call(*args: Any, **kwargs: Any) -> Any:
+            try:
+                return locked(*args, **kwargs)
+            except _Contended:
+                return SKIPPED
+
+        async def call_async(*args: Any, **kwargs: Any) -> Any:
+            try:
+                return await locked(*args, **kwargs)
+            except _Contended:
+                return SKIPPED
+
+        return functools.update_wrapper(call_async if inspect.iscoroutinefunction(function) else call, locked)

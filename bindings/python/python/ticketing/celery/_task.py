@@ -1,0 +1,145 @@
+"""Holds a lock while a task runs. Locking when it is sent would leave nothing to renew the lease in the queue."""
+
+# Celery has no type annotations.
+# pyright: basic
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import inspect
+import itertools
+from collections.abc import Callable
+from typing import Any, Literal, NoReturn, ParamSpec, TypeVar
+
+from celery import current_task, schedules, signals
+from celery.exceptions import Retry
+
+from .._adapter import KEEP_SECS, LEASE_SECS, KeyTemplate, check_broker
+from .._broker import DEFAULT_WAIT, TicketBroker
+from .._errors import TicketError, TicketInvalidInput, TicketTimeout
+from .._indeterminate import TicketIndeterminate
+from .._keys import key_for
+from .._lock import Lock, _signature_of
+from .._log import logger
+from .._ticketing import check_min_hold, to_secs
+from .._types import Seconds
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+
+def locked(
+    broker: TicketBroker,
+    key: str,
+    *,
+    on_contention: Literal["wait", "retry", "skip"] = "wait",
+    limit: int | None = None,
+    wait: Seconds | None = None,
+    lease: Seconds = LEASE_SECS,
+    keep: Seconds = KEEP_SECS,
+    hold_at_least: Seconds | None = None,
+    countdown: Seconds = 5,
+) -> Callable[[Callable[P, R]], Callable[P, R | None]]:
+    """Returns a decorator, for use below `@app.task`, that holds a lock while the task runs.
+
+    `key` is a `str.format` template over the task's arguments. The ticket is `self.request.ticket`.
+    If the lock is not acquired within `wait`, `on_contention` applies:
+
+    - `wait`: raises `TicketTimeout`. `wait` defaults to 30 s here, and to 0 otherwise.
+    - `retry`: sends the task again with `countdown`, also during an outage. This does not count
+      against `max_retries`. An eager or direct call has no queue, and raises the error.
+    - `skip`: returns `None`.
+
+    The other options are those of `TicketBroker.lock`. An invalid one raises `TicketInvalidInput`
+    or `TypeError` at import time.
+    """
+    check_broker("broker", broker)
+    if on_contention not in ("wait", "retry", "skip"):
+        raise TicketInvalidInput(f"on_contention must be 'wait', 'retry' or 'skip', not {on_contention!r}")
+    if wait is None:
+        wait = DEFAULT_WAIT if on_contention == "wait" else 0
+    countdown_secs = to_secs("countdown", countdown)
+
+    def lock(key: str) -> Lock:
+        return broker.lock(key, wait, lease, limit=limit, keep=keep, hold_at_least=hold_at_least, resolve=True)
+
+    def decorate(function: Callable[P, R]) -> Callable[P, R | None]:
+        signature = _task_signature(function)
+        template = KeyTemplate(f"the key of {function.__qualname__}", key, signature.parameters)
+        lock(key_for(key))._validate()
+
+        @functools.wraps(function)
+        def run(*args: P.args, **kwargs: P.kwargs) -> R | None:
+            call = signature.bind(*args, **kwargs)
+            call.apply_defaults()
+            task = _running_task(function)
+            with contextlib.ExitStack() as stack:
+                try:
+                    ticket = stack.enter_context(lock(template.render(call.arguments)))
+                except TicketError as error:
+                    if on_contention == "skip" and isinstance(error, TicketTimeout):
+                        logger.info("task skipped: lock is held task=%s key=%r", function.__qualname__, error.key)
+                        return None
+                    if on_contention == "retry" and (error.transient or isinstance(error, TicketIndeterminate)):
+                        _requeue(task, error, countdown_secs)
+                    raise
+                if task:
+                    task.request.ticket = ticket
+                return function(*args, **kwargs)
+
+        # Celery checks the arguments of `delay` against the signature, without following `__wrapped__`.
+        vars(run)["__signature__"] = signature
+        if hold_at_least is not None:
+            vars(run)["_ticketing_hold_secs"] = to_secs("hold_at_least", hold_at_least)
+        return run
+
+    return decorate
+
+
+def _task_signature(function: Any) -> inspect.Signature:
+    if hasattr(function, "apply_async"):
+        raise TypeError("place @locked below @app.task: above it, workers would run the task without the lock")
+    deferred = inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction
+    signature = _signature_of(function)
+    if signature is None or any(check(function) for check in deferred):
+        raise TypeError(f"@locked requires a `def` without `async` or `yield`, not {function!r}")
+    return signature
+
+
+def _running_task(function: Callable[..., object]) -> Any:
+    """Returns the task of `function`. After a call of its `run` method, the current task is the caller instead."""
+    task: Any = current_task
+    return task if task and inspect.unwrap(task.run) is inspect.unwrap(function) else None
+
+
+def _requeue(task: Any, error: TicketError, countdown_secs: float) -> NoReturn:
+    """`Task.retry` would spend the task's `max_retries` on contention, and then drop the work."""
+    if not task or task.request.called_directly or task.request.is_eager:
+        raise error
+    signature = task.signature_from_request(countdown=countdown_secs, retries=task.request.retries)
+    signature.apply_async()
+    raise Retry(exc=error, when=countdown_secs, sig=signature)
+
+
+def _shortest_interval_secs(schedule: Any) -> float | None:
+    if isinstance(schedule, schedules.crontab):
+        cron: Any = schedule
+        minutes = sorted(60 * hour + minute for hour in cron.hour for minute in cron.minute)
+        return min((60.0 * (b - a) for a, b in itertools.pairwise(minutes)), default=None)
+    return float(schedule.seconds) if type(schedule) is schedules.schedule else None
+
+
+def _check_minimum_holds(sender: Any, **_: object) -> None:
+    for entry in sender.scheduler.schedule.values():
+        task = sender.app.tasks.get(entry.task)
+        hold_secs = task and getattr(task.run, "_ticketing_hold_secs", None)
+        try:
+            if hold_secs and (interval_secs := _shortest_interval_secs(entry.schedule)):
+                check_min_hold("hold_at_least", hold_secs, interval_secs)
+        except TicketInvalidInput as error:
+            # Celery logs an `Exception` from a signal receiver, and continues.
+            raise SystemExit(f"beat entry {entry.name!r}, task {entry.task}: {error}") from None
+
+
+signals.beat_init.connect(_check_minimum_holds)

@@ -1,0 +1,176 @@
+"""The tooz driver for `ticketing://host:port,host:port`. It provides locks only."""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+from collections.abc import Generator
+from typing import Any, NoReturn
+from urllib.parse import parse_qs
+
+from ._adapter import KEEP_SECS, LEASE_SECS, require
+from ._broker import TicketBroker
+from ._errors import TicketError, TicketNotHeld, TicketTimeout
+from ._keys import key_for
+from ._ticket import Ticket
+from ._types import TlsOptions
+
+require("tooz")
+
+import tooz  # noqa: E402
+from tooz import coordination, locking, utils  # noqa: E402
+
+__all__ = ["TicketingDriver", "TicketingLock"]
+
+_MAX_WAIT_SECS = 24 * 3600
+_OPTIONS = ("ca_file", "lock_timeout", "secret_file", "timeout", "tls")
+#: `get_lock(name).acquire()` must hold the lock although the caller keeps no reference.
+_held: set[TicketingLock] = set()
+
+
+@contextlib.contextmanager
+def _tooz_errors(context: str) -> Generator[None, None, None]:
+    try:
+        yield
+    except (TicketError, ValueError) as error:
+        is_outage = getattr(error, "kind", None) in ("busy", "not_connected", "indeterminate", "release_unconfirmed")
+        raise (coordination.ToozConnectionError if is_outage else tooz.ToozError)(f"{context}: {error}") from error
+
+
+class TicketingLock(locking.Lock):
+    """An auto-renewed lock, which threads can share. Only shared acquires are re-entrant. Errors are `ToozError`."""
+
+    def __init__(self, driver: TicketingDriver, name: bytes) -> None:
+        super().__init__(name)
+        self._driver = driver
+        self._mutex = threading.Lock()
+        #: The thread and ticket of each acquire. A thread that lost the lock must not use its successor's ticket.
+        self._holds: list[tuple[int, Ticket]] = []
+
+    @property
+    def ticket(self) -> Ticket | None:
+        """The ticket, with the fencing token, or `None` if the lock is not acquired."""
+        hold = self._current_hold()
+        return hold[1] if hold else None
+
+    def acquire(self, blocking: bool | float = True, shared: bool = False, timeout: float | None = None) -> bool:
+        """Returns whether the lock was acquired. A number as `blocking`, or `timeout`, limits the wait in seconds."""
+        blocking, timeout = utils.convert_blocking(blocking, timeout)
+        timeout = timeout if blocking else 0
+        with _tooz_errors("acquire failed"):
+            with self._mutex:
+                # A second share would queue behind a writer that waits for the first.
+                if shared and (ticket := self.ticket) and ticket.limit > 1 and not ticket.should_stop():
+                    self._add_hold(ticket)
+                    return True
+            try:
+                ticket = self._driver.broker.acquire_sync(
+                    key_for(self.name),
+                    _MAX_WAIT_SECS if timeout is None else timeout,
+                    self._driver._lease_secs,
+                    shared=shared,
+                    deadline=timeout or None,
+                    resolve=True,
+                    raise_on_release_error=True,
+                )
+            except TicketTimeout:
+                if timeout is None:
+                    # The caller of a blocking acquire does not check the result.
+                    raise
+                return False
+            ticket.keep(KEEP_SECS)
+            with self._mutex:
+                self._add_hold(ticket)
+            return True
+
+    def release(self) -> bool:
+        """Undoes one acquire. Returns `False` if there is none, or if the lock was lost."""
+        with self._mutex:
+            if (hold := self._current_hold()) is None:
+                return False
+            self._holds.remove(hold)
+            if not self._holds:
+                _held.discard(self)
+        with _tooz_errors("release failed"), contextlib.suppress(TicketNotHeld):
+            hold[1].__exit__(None, None, None)
+            return not hold[1].loss_only.is_lost()
+        return False
+
+    def is_still_owner(self) -> bool:
+        """Returns whether the lock is acquired and not lost."""
+        return (ticket := self.ticket) is not None and not ticket.loss_only.is_lost()
+
+    def _add_hold(self, ticket: Ticket) -> None:
+        # The core counts the blocks of a ticket, and releases it after the last one.
+        self._holds.append((threading.get_ident(), ticket.__enter__()))
+        _held.add(self)
+
+    def _own_holds(self) -> list[tuple[int, Ticket]]:
+        return [hold for hold in self._holds.copy() if hold[0] == threading.get_ident()]
+
+    def _current_hold(self) -> tuple[int, Ticket] | None:
+        return next(iter(self._own_holds()[-1:] or self._holds[:1]), None)
+
+
+class TicketingDriver(coordination.CoordinationDriver):
+    """Created by `get_coordinator`. Invalid options raise `ToozError` there or in `start`."""
+
+    CHARACTERISTICS: tuple[coordination.Characteristics, ...] = (
+        coordination.Characteristics.DISTRIBUTED_ACROSS_THREADS,
+        coordination.Characteristics.DISTRIBUTED_ACROSS_PROCESSES,
+        coordination.Characteristics.DISTRIBUTED_ACROSS_HOSTS,
+        coordination.Characteristics.LINEARIZABLE,
+    )
+
+    def __init__(self, member_id: bytes, parsed_url: Any, options: dict[str, Any]) -> None:
+        super().__init__(member_id, parsed_url, options)
+        self._addresses: str = parsed_url.netloc
+        self._options = options = utils.collapse(options)
+        self._broker: TicketBroker | None = None
+        if "@" in self._addresses:
+            raise tooz.ToozError("a ticketing:// URL cannot contain credentials: use the option secret_file")
+        # Only the URL is checked: applications pass keyword options that are meant for other drivers.
+        if unknown := sorted(parse_qs(parsed_url.query).keys() - _OPTIONS):
+            raise tooz.ToozError(f"unknown option {unknown[0]!r}: use one of {', '.join(_OPTIONS)}")
+        if (tls := str(options.get("tls", False)).lower()) not in ("true", "false"):
+            raise tooz.ToozError(f"tls must be true or false, not {tls!r}")
+        self._tls = TlsOptions(ca_file=options["ca_file"]) if "ca_file" in options else tls == "true"
+        with _tooz_errors("lock_timeout and timeout must be seconds"):
+            self._lease_secs = float(options.get("lock_timeout", LEASE_SECS))
+            self._timeout_secs = float(options.get("timeout", 10))
+
+    @property
+    def broker(self) -> TicketBroker:
+        """The client, for example to instrument it. Raises `ToozError` before `start`."""
+        if self._broker is None:
+            raise tooz.ToozError("the coordinator is not started: call start()")
+        return self._broker
+
+    def get_lock(self, name: bytes) -> TicketingLock:
+        """Returns a new object for the lock with the key `key_for(name)`."""
+        return TicketingLock(self, name)
+
+    def _start(self) -> None:
+        with _tooz_errors("start failed"), contextlib.ExitStack() as on_failure:
+            broker = TicketBroker(self._addresses, secret_file=self._options.get("secret_file"), tls=self._tls)
+            on_failure.enter_context(broker)
+            with _tooz_errors("lock_timeout"):
+                broker.lock("any", lease=self._lease_secs)._validate()
+            broker.wait_ready_sync(self._timeout_secs)
+            on_failure.pop_all()
+        self._broker = broker
+
+    def _stop(self) -> None:
+        # Other threads may still be working, so the close treats their locks as running blocks.
+        with self.broker, contextlib.suppress(tooz.ToozError):
+            for lock in _held.copy():
+                while lock._driver is self and lock._own_holds():
+                    lock.release()
+
+    def _unsupported(self, group_id: bytes, callback: object) -> NoReturn:
+        raise tooz.NotImplemented("the ticketing driver provides locks only")
+
+    # The base class accepts these callbacks, and would never call them.
+    watch_join_group: Any = _unsupported
+    watch_leave_group: Any = _unsupported
+    watch_elected_as_leader: Any = _unsupported

@@ -1,0 +1,69 @@
+"""`try_lock` skips on contention for its own lock, and on nothing else."""
+
+from __future__ import annotations
+
+import inspect
+
+import pytest
+import ticketing
+from support import is_free
+from ticketing import SKIPPED, Ticket, TicketBroker
+
+
+def test_block_reports_a_skip(broker: TicketBroker, key: str) -> None:
+    with broker.try_lock(key) as first:
+        with broker.try_lock(key) as second:
+            assert second.skipped and not second
+            with pytest.raises(ticketing.TicketNotHeld, match="check `skipped`"):
+                _ = second.ticket
+        assert first and first.ticket.key == key and not is_free(broker, key)
+    assert is_free(broker, key)
+
+
+def test_function_is_skipped_but_a_nested_timeout_is_raised(broker: TicketBroker, key: str) -> None:
+    @broker.try_lock(key)
+    def job(ticket: Ticket, nested: str) -> str:
+        with broker.lock(nested, wait=0):
+            return ticket.key
+
+    assert list(inspect.signature(job).parameters) == ["nested"]
+    assert job("other") == key
+    with broker.lock(key):
+        assert job("other") is SKIPPED
+    with pytest.raises(ticketing.TicketTimeout):
+        job(key)
+    with pytest.raises(ticketing.TicketTimeout), broker.try_lock(key):
+        broker.try_acquire_sync(key)
+    broker.close_sync()
+    with pytest.raises(ticketing.TicketClosed):
+        job("other")
+
+
+async def test_async_block_and_function(broker: TicketBroker, key: str) -> None:
+    @broker.try_lock(key, keep=60)
+    async def job(ticket: Ticket, nested: str) -> str:
+        async with broker.lock(nested, wait=0):
+            return ticket.key
+
+    async with broker.try_lock(key) as first, broker.try_lock(key) as second:
+        assert first and not second
+        assert await job("other") is SKIPPED
+    assert await job("other") == key
+    with pytest.raises(ticketing.TicketTimeout):
+        await job(key)
+
+
+def test_misuse_is_reported(broker: TicketBroker, key: str) -> None:
+    with pytest.warns(ticketing.TicketWarning, match="also runs without the lock"), broker.try_lock(key):
+        pass
+    with pytest.warns(ticketing.TicketWarning, match="never acquired"):
+        broker.try_lock(key)
+    lock = broker.try_lock(key)
+    with pytest.raises(TypeError, match="as attempt"):
+        bool(lock)
+    with broker.lock(key), lock as attempt:
+        assert attempt.skipped
+        with pytest.raises(RuntimeError, match="already in use"), lock:
+            pass
+    with pytest.raises(ticketing.TicketInvalidInput, match="lease"):
+        broker.try_lock(key, lease=251)
