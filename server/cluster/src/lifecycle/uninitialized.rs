@@ -55,8 +55,8 @@ fn explain_no_cluster(inner: &Inner, hellos: &[(u8, Hello)]) -> String {
         .chain(hellos.iter().map(|(_, hello)| hello.previous_cluster))
         .find(|previous_cluster| *previous_cluster != 0);
     match previous_cluster {
-        // It may be a former standalone server, which is a quorum on its own.
-        None if !unreachable.is_empty() => format!(
+        // The member list may be outdated, and a former standalone server is a quorum on its own.
+        _ if !unreachable.is_empty() => format!(
             "no reachable node belongs to a cluster: start {}, and run `ticketing-server init` only if the \
              cluster is new",
             unreachable.join(", ")

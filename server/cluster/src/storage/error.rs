@@ -30,8 +30,8 @@ pub enum DataDirError {
     #[error(
         "{}: {place} is corrupt: {problem}. The server cannot start without the data that it acknowledged. If the other \
          cluster nodes are healthy, move the data directory away and restart: the node rejoins under a new ID. \
-         Otherwise restore the directory as it was when the server last ran. To discard all locks instead, move it \
-         away (in a cluster: on every node, then run `ticketing-server init` once)",
+         Otherwise restore the directory as it was when the server last ran. Only if that is impossible (in a cluster: \
+         for a majority), discard all locks as docs/recovery.md describes",
         path.display()
     )]
     Damaged {

@@ -30,6 +30,9 @@ const fn expected(fault: Fault) -> Option<(Scenario, Rule)> {
         Fault::SendsLateGrants
         | Fault::KeepsFailedTransferTarget
         | Fault::TransfersWithoutProbe
+        | Fault::AbortsAfterJointEntry
+        | Fault::KeepsDepartedAdmissions
+        | Fault::ReusesReplacementPlan
         | Fault::ReadsUptimeBeforeRecovery => return None,
     })
 }

@@ -10,6 +10,7 @@ use crate::node::{Cluster, Inner, Running, lock};
 use crate::tasks::membership::view::View;
 use crate::transport::hello::describe;
 use crate::types::calls::{PlanRequest, encode, kind};
+use crate::types::cluster_state::Stage;
 use crate::types::plan::PlanError::{self, Rejected, Unavailable};
 use crate::types::plan::{Goal, Resize};
 use crate::types::raft::Command;
@@ -51,7 +52,8 @@ impl Cluster {
     }
 
     async fn request(&self, request: PlanRequest) -> Result<u64, PlanError> {
-        let running = self.0.require_running().map_err(Rejected)?;
+        let is_starting = self.0.stage() == Stage::Forming;
+        let running = self.0.require_running().map_err(if is_starting { Unavailable } else { Rejected })?;
         let body = encode(&request);
         let response = self.0.ask_leader(kind::PLAN, body, async || Ok(self.0.handle(request).await)).await;
         // A leader of an earlier release does not know the call.
@@ -175,5 +177,9 @@ impl Running {
 fn require_plans(view: &View) -> Result<(), PlanError> {
     let why =
         "resizing needs feature level 5: upgrade every member, then run `ticketing-server finish-upgrade`";
-    view.registry.allows_plans().then_some(()).ok_or_else(|| Rejected(why.to_owned()))
+    match view.voters().len() {
+        _ if view.registry.allows_plans() => Ok(()),
+        0 | 1 => Err(Unavailable("this node is still starting".to_owned())),
+        _ => Err(Rejected(why.to_owned())),
+    }
 }
