@@ -160,6 +160,7 @@ impl std::ops::AddAssign for Count {
         self.snapshots += other.snapshots;
         self.lost += other.lost;
         self.replaced += other.replaced;
+        self.plans += other.plans;
         self.faults += other.faults;
     }
 }

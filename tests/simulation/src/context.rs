@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::thread::{self, Thread};
 
+use ticketing_cluster::observer::Command;
 use ticketing_kernel as kernel;
 
 use crate::availability::Availability;
@@ -43,6 +44,14 @@ pub(crate) struct Context {
     pub(crate) received: VecDeque<(Time, u64)>,
     /// The controller is woken after this many more writes between nodes.
     pub(crate) peer_writes_left: u64,
+    /// The first node that applies a new entry of this kind is killed.
+    pub(crate) crash_at: Option<fn(&Command) -> bool>,
+    /// The machine of that node. It stays down until the controller takes this.
+    pub(crate) crashed: Option<u8>,
+    /// The body of the last successful response of the admin API.
+    pub(crate) last_response: Option<String>,
+    /// Client connections that closed in the middle of a member list.
+    pub(crate) partial_member_lists: u32,
     pub(crate) controller: Thread,
 }
 
@@ -73,6 +82,10 @@ pub(crate) fn start(plan: Plan, random: Random) {
             extensions: Extensions::default(),
             received: VecDeque::new(),
             peer_writes_left: 0,
+            crash_at: None,
+            crashed: None,
+            last_response: None,
+            partial_member_lists: 0,
             controller: thread::current(),
         })
     });

@@ -38,6 +38,8 @@ pub(crate) struct Plan {
     pub(crate) is_extended: bool,
     pub(crate) nodes: u8,
     pub(crate) clients: u8,
+    /// The first clients are given only the first node's address.
+    pub(crate) has_one_address: bool,
     /// Concurrent callers per client.
     pub(crate) workers: u8,
     pub(crate) keys: Vec<Arc<str>>,
@@ -79,6 +81,7 @@ impl Plan {
             is_extended: random.chance(0.6),
             nodes,
             clients: u8::try_from(random.between(2, 6)).unwrap_or(2),
+            has_one_address: false,
             workers: u8::try_from(random.between(1, 4)).unwrap_or(1),
             keys: names.iter().take(usize::try_from(keys).unwrap_or(1)).map(|&name| name.into()).collect(),
             durable,

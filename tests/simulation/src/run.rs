@@ -19,7 +19,7 @@ use crate::{context, server, trace, wire};
 /// Everything that determines a run, apart from its seed.
 #[derive(Args, Clone, Copy, Debug, Default)]
 pub struct Setup {
-    /// Run only this script, without random faults.
+    /// Run only this script, without the random faults that follow it.
     #[arg(long)]
     pub script: Option<Script>,
     /// Inject this bug, to check that it is detected.

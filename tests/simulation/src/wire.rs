@@ -49,7 +49,10 @@ pub(crate) fn tap(connection: Connection, side: Side, io: Io<'_>) {
                 }
             }
             Io::Read(bytes) => wire.received(ctx, bytes),
-            Io::Closed => wire.requests.attached.drain(..).for_each(|owner| ctx.ledger.loses_attach(owner)),
+            Io::Closed => {
+                wire.requests.attached.drain(..).for_each(|owner| ctx.ledger.loses_attach(owner));
+                ctx.partial_member_lists += u32::from(wire.requests.has_partial_list);
+            }
         }
     });
 }
@@ -69,6 +72,8 @@ struct OpenRequests {
     conn: u64,
     /// The owners of attaches that have not been granted.
     attached: Vec<u64>,
+    /// More entries of a member list are due.
+    has_partial_list: bool,
     /// When each observation was sent, by ID.
     observations: BTreeMap<u64, Time>,
 }
@@ -182,12 +187,12 @@ impl OpenRequests {
                 }
                 None => ctx.ledger.fail("Observation", format!("{id:x} is not pending")),
             },
+            Response::Member { position, count, .. } => self.has_partial_list = position + 1 < count,
             Response::Released { .. }
             | Response::NotHeld { .. }
             | Response::Place { .. }
             | Response::Moved { .. }
             | Response::Leader { .. }
-            | Response::Member { .. }
             | Response::Error { .. }
             | Response::Elsewhere { .. }
             | Response::Unknown { .. }

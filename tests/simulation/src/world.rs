@@ -5,20 +5,23 @@ mod faults;
 mod nemesis;
 mod progress;
 pub(crate) mod scripts;
+mod topology;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::thread;
 use std::time::Duration;
 
+use ticketing_cluster::Stage;
 use ticketing_kernel as kernel;
+use ticketing_peer::ClusterId;
 
 use crate::client::{self, Client};
 use crate::context;
 use crate::machine::Machine;
 use crate::plan::{Checkers, Plan};
 use crate::random::Random;
-use crate::server::{self, Node};
+use crate::server;
 use crate::time::{MILLISECOND, SECOND, Time};
 use crate::trace::note;
 
@@ -46,8 +49,13 @@ pub(crate) type Step<T = ()> = Result<T, Violated>;
 pub(crate) struct World {
     plan: Plan,
     random: Random,
-    /// The machine of each member.
+    /// The machines that run a server, including those that are joining or leaving.
     members: Vec<u8>,
+    /// The machines of the voters and, during a membership change, those of its target.
+    voters: Vec<Vec<u8>>,
+    /// The machines whose addresses a starting client is given.
+    client_seeds: Vec<u8>,
+    domain: Option<ClusterId>,
     repairs: Vec<(Time, Repair)>,
     /// The machines that stay down until the given time. Any other is restarted when its process exits.
     down_until: BTreeMap<Endpoint, Time>,
@@ -63,13 +71,14 @@ impl World {
     /// Starts all processes, and waits for the cluster.
     pub(crate) fn start(plan: Plan, random: Random) -> Step<Self> {
         context::with(|ctx| {
-            // The last machine is a spare.
-            server::all(|nodes| nodes.extend((0..=plan.nodes).map(|slot| Node::new(ctx, slot))));
             client::all(|clients| clients.extend((0..plan.clients).map(|number| Client::new(ctx, number))));
         });
         kernel::set_buffer_bytes(plan.buffer_bytes);
         let mut world = Self {
-            members: (0..plan.nodes).collect(),
+            members: Vec::new(),
+            voters: Vec::new(),
+            client_seeds: (0..if plan.has_one_address { 1 } else { plan.nodes }).collect(),
+            domain: None,
             plan,
             random,
             repairs: Vec::new(),
@@ -79,11 +88,10 @@ impl World {
             slow_disks: Vec::new(),
             served_at: 0,
         };
-        for endpoint in world.endpoints().into_iter().chain([Endpoint::Node(world.plan.nodes)]) {
-            world.set_latency(endpoint, 0);
-            endpoint.machine().host.set_sync_time(world.plan.sync_time / 2, world.plan.sync_time);
-        }
+        let founders = (0..world.plan.nodes).map(|_| world.add_machine(None)).collect();
+        world.configure(founders);
         world.expect("the cluster starts", 20 * SECOND, Self::is_complete)?;
+        world.domain = server::cluster(0).and_then(|cluster| cluster.state().borrow().identity);
         Ok(world)
     }
 
@@ -140,7 +148,11 @@ impl World {
 
     fn supervise(&self, now: Time) {
         for endpoint in self.endpoints() {
-            if !endpoint.machine().is_up() && self.down_until.get(&endpoint).is_none_or(|&at| at <= now) {
+            let stays_down = matches!(endpoint, Endpoint::Node(slot) if server::with(slot, |ctx, node| node.is_retired || ctx.crashed == Some(slot)));
+            if !endpoint.machine().is_up()
+                && !stays_down
+                && self.down_until.get(&endpoint).is_none_or(|&at| at <= now)
+            {
                 self.start_process(endpoint);
             }
         }
@@ -149,8 +161,10 @@ impl World {
     fn start_process(&self, endpoint: Endpoint) {
         note(format_args!("start {endpoint:?}"));
         match endpoint {
-            Endpoint::Node(slot) => server::with(slot, |_, node| node.start(&self.plan, &self.members)),
-            Endpoint::Client(number) => client::with(number, |ctx, client| client.start(ctx)),
+            Endpoint::Node(slot) => server::with(slot, |_, node| node.start(&self.plan)),
+            Endpoint::Client(number) => {
+                client::with(number, |_, client| client.start(self.client_seeds.clone()))
+            }
         }
     }
 
@@ -177,6 +191,23 @@ impl World {
 
     const fn quorum(&self) -> usize {
         self.members.len() / 2 + 1
+    }
+
+    /// Whether the selected machines are a quorum, wherever a membership change stands.
+    fn is_quorum(&self, is_selected: impl Fn(u8) -> bool) -> bool {
+        self.voters.iter().all(|set| set.iter().filter(|&&slot| is_selected(slot)).count() > set.len() / 2)
+    }
+
+    /// Whether this machine is a voter, or a learner that a resize may promote at any moment.
+    fn may_vote(&self, slot: u8) -> bool {
+        let is_added =
+            matches!(&self.voters[..], [old, new] if new.len() > old.len() && !old.contains(&slot));
+        is_voter(slot)
+            || is_added
+                && server::with(slot, |ctx, node| {
+                    node.stage() == Some(Stage::Member)
+                        && ctx.ledger.membership.size() == self.voters[0].len()
+                })
     }
 
     fn set_latency(&self, endpoint: Endpoint, extra: Time) {

@@ -10,15 +10,15 @@ use super::params::ScriptedAcquire;
 use super::worker::Worker;
 use super::{Client, Process, with};
 use crate::address::{CLIENT_PORT, address};
-use crate::context::Context;
 
 impl Client {
-    pub(crate) fn start(&mut self, ctx: &Context) {
+    /// Starts a client with the addresses of these machines.
+    pub(crate) fn start(&mut self, seeds: Vec<u8>) {
         self.incarnation += 1;
-        let (number, nodes) = (self.number, ctx.plan.nodes);
+        let number = self.number;
         self.machine.pid = Some(self.machine.spawn(format!("client {number}"), async move {
             let broker = TicketBroker::builder()
-                .addresses((0..nodes).map(|slot| address(slot, CLIENT_PORT).to_string()))
+                .addresses(seeds.into_iter().map(|slot| address(slot, CLIENT_PORT).to_string()))
                 // The default name depends on the real machine.
                 .client_name("simulation")
                 .build()

@@ -21,6 +21,9 @@ impl Ledger {
         counts: bool,
         replica: &Replica,
     ) {
+        if self.is_closed {
+            return;
+        }
         if counts {
             self.run(now, slot, entry);
         }
@@ -56,11 +59,16 @@ impl Ledger {
                 self.epoch = Some(*epoch);
             }
             Command::Admit => self.count.replaced += 1,
-            Command::Epoch { .. }
-            | Command::Plan
-            | Command::EndPlan
-            | Command::Membership { .. }
-            | Command::Other => {}
+            Command::Plan | Command::EndPlan if !counts => {
+                self.fail("Membership", format!("entry {index} conflicts with another plan"))
+            }
+            Command::Plan => self.count.plans += 1,
+            Command::Membership { voters, learners } => {
+                if let Err(rule) = self.membership.set(voters) {
+                    self.fail("Membership", format!("{voters:?} with {learners} learners, but {rule}"));
+                }
+            }
+            Command::Epoch { .. } | Command::EndPlan | Command::Other => {}
         }
     }
 

@@ -9,6 +9,7 @@ mod clients;
 mod elections;
 pub(crate) mod holders;
 pub(crate) mod log;
+mod membership;
 pub(crate) mod queues;
 #[cfg(test)]
 mod tests;
@@ -23,6 +24,7 @@ use ticketing_engine::{Epoch, Share};
 use crate::time::{MILLISECOND, SECOND, Time};
 pub(crate) use broken::Broken;
 use holders::Holders;
+use membership::Membership;
 
 /// The maximum delay between a deadline and an available server's decision, for internal messages
 /// and batching.
@@ -78,6 +80,8 @@ pub struct Count {
     pub lost: u64,
     /// Nodes that joined under a new ID.
     pub replaced: u64,
+    /// Membership plans that were committed.
+    pub plans: u64,
     /// Faults of all kinds.
     pub faults: u64,
 }
@@ -203,6 +207,9 @@ pub(crate) struct Ledger {
     running: BTreeMap<u8, BTreeMap<u64, Time>>,
     /// The highest token that any client has received.
     max_observed: u64,
+    pub(crate) membership: Membership,
+    /// An operator has abandoned the cluster. The log of its successor is not recorded.
+    pub(crate) is_closed: bool,
     /// A quorum has lost its state, so nothing more may commit.
     pub(crate) state_lost: bool,
     /// The last entry that any lost voter had. Its acknowledgement may still be in flight.

@@ -33,7 +33,11 @@ impl Fixture {
         self.index += 1;
         let entry = Entry { term: 1, command };
         let counts = match &entry.command {
-            Command::Admit | Command::Other => true,
+            Command::Admit
+            | Command::Plan
+            | Command::EndPlan
+            | Command::Membership { .. }
+            | Command::Other => true,
             Command::Epoch { epoch, first_token } => self.replica.begin(1, *epoch, *first_token),
             Command::Batch { epoch, seq, record } => {
                 self.replica.apply(self.now, 1, *epoch, *seq, record).unwrap()

@@ -6,11 +6,11 @@ mod tap;
 
 use std::sync::{Mutex, PoisonError};
 
-use ticketing_cluster::{Cluster, Stage};
+use ticketing_cluster::{Cluster, Stage, StartMode};
 use ticketing_engine::{Epoch, Stats, Table};
 use tokio::sync::oneshot;
 
-use crate::address::ip;
+use crate::address::{CLIENT_PORT, PEER_PORT, address, ip};
 use crate::context::{self, Context};
 use crate::ledger::holders::Holders;
 use crate::ledger::queues::Queues;
@@ -23,15 +23,20 @@ static NODES: Mutex<Vec<Node>> = Mutex::new(Vec::new());
 pub(crate) struct Node {
     /// The number of the machine.
     pub(crate) slot: u8,
-    /// Its position in the member list. It differs from `slot` on a replacement.
+    /// The number in its member name. It differs from `slot` on a replacement.
     pub(crate) member: u8,
+    /// Its `--cluster`.
+    pub(crate) member_list: Option<String>,
+    pub(crate) mode: StartMode,
     pub(crate) machine: Machine,
     /// The server's lease clock.
     clock: Clock,
-    /// An fsync will fail or has failed, so the process may exit.
-    pub(crate) disk_fails: bool,
-    /// Another machine may take over its membership, so the process may exit.
-    pub(crate) is_replaceable: bool,
+    /// The process may exit with an error once, as after a failed fsync.
+    pub(crate) may_fail: bool,
+    /// Its node may be replaced or removed, so the process may exit.
+    pub(crate) may_retire: bool,
+    /// That has happened, and the process is not restarted.
+    pub(crate) is_retired: bool,
     pub(crate) server: Server,
 }
 
@@ -69,6 +74,19 @@ pub(crate) fn with<R>(slot: u8, act: impl FnOnce(&mut Context, &mut Node) -> R) 
     context::with(|ctx| all(|nodes| act(ctx, &mut nodes[usize::from(slot)])))
 }
 
+pub(crate) fn cluster(slot: u8) -> Option<Cluster> {
+    with(slot, |_, node| node.server.cluster.clone())
+}
+
+/// The value of `--cluster` for these machines.
+pub(crate) fn member_list(machines: &[u8]) -> String {
+    let entries = machines.iter().map(|&slot| {
+        let member = with(slot, |_, node| node.member);
+        format!("n{member}={}@{}", address(slot, PEER_PORT), address(slot, CLIENT_PORT))
+    });
+    entries.collect::<Vec<_>>().join(",")
+}
+
 impl Node {
     pub(crate) fn new(ctx: &mut Context, slot: u8) -> Self {
         let drift = ctx.plan.node_drift(&mut ctx.random);
@@ -77,8 +95,11 @@ impl Node {
             member: slot,
             machine: Machine::new(ip(slot), drift, &mut ctx.random),
             clock: Clock::new(0, 0, drift),
-            disk_fails: false,
-            is_replaceable: false,
+            member_list: None,
+            mode: StartMode::Normal,
+            may_fail: false,
+            may_retire: false,
+            is_retired: false,
             server: Server::default(),
         }
     }
@@ -87,6 +108,15 @@ impl Node {
     pub(crate) fn is_voter(&self) -> bool {
         let state = self.server.cluster.as_ref().filter(|_| self.server.stop.is_some()).map(Cluster::state);
         state.is_some_and(|state| state.borrow().votes && state.borrow().stage == Stage::Member)
+    }
+
+    /// `None` unless the server is running.
+    pub(crate) fn stage(&self) -> Option<Stage> {
+        self.server
+            .cluster
+            .as_ref()
+            .filter(|_| self.server.stop.is_some())
+            .map(|it| it.state().borrow().stage)
     }
 
     /// Requests a graceful shutdown, as SIGTERM does.

@@ -1,23 +1,29 @@
 //! The processes on a node's machine: the server, and an operator's commands.
 
 use std::future::pending;
+use std::time::Duration;
 
 use ticketing_admin_client::AdminClient;
+use ticketing_cluster::{Init, RESTART_GRACE_SECS, StartMode};
+use ticketing_kernel::Pid;
+use ticketing_peer::{Config, Limits, Secret};
 use ticketing_server::config::Secrets;
 use ticketing_server::{Settings, StopReason, ValidSettings, simulation};
 use tokio::sync::oneshot;
 
 use super::tap::Tap;
 use super::{Node, with};
-use crate::address::{ADMIN_PORT, CLIENT_PORT, PEER_PORT, address};
+use crate::address::{ADMIN_PORT, CLIENT_PORT, address};
 use crate::plan::Plan;
 use crate::time::Clock;
-use crate::trace;
+use crate::{context, trace};
+
+const PEER_SECRET: &[u8] = b"the simulated peer secret";
 
 impl Node {
-    /// Starts the server. `members` has the machine of each member.
-    pub(crate) fn start(&mut self, plan: &Plan, members: &[u8]) {
-        let (slot, config) = (self.slot, self.config(plan, members));
+    /// Starts the server.
+    pub(crate) fn start(&mut self, plan: &Plan) {
+        let (slot, config) = (self.slot, self.config(plan));
         let (stop, stopped) = oneshot::channel();
         self.server.stop = Some(stop);
         self.machine.pid = Some(self.machine.spawn(format!("node {slot}"), async move {
@@ -29,7 +35,7 @@ impl Node {
             with(slot, |ctx, node| {
                 node.ended();
                 if let Err(error) = result
-                    && !std::mem::take(&mut node.disk_fails)
+                    && !std::mem::take(&mut node.may_fail)
                 {
                     ctx.ledger.fail("Exit", format!("node {slot}: {error}"));
                 }
@@ -37,23 +43,24 @@ impl Node {
         }));
     }
 
-    fn config(&self, plan: &Plan, members: &[u8]) -> ValidSettings {
+    fn config(&self, plan: &Plan) -> ValidSettings {
         let disk = self.machine.host.disk();
         let mut settings = Settings::default();
         settings.listen = Some(address(self.slot, CLIENT_PORT));
         settings.admin = Some(address(self.slot, ADMIN_PORT));
         settings.data_dir = plan.durable.then(|| disk.join("data"));
         let mut secrets = Secrets::default();
-        if members.len() > 1 {
-            let entries = (0..).zip(members).map(|(member, &slot)| {
-                let slot = if member == self.member { self.slot } else { slot };
-                format!("n{member}={}@{}", address(slot, PEER_PORT), address(slot, CLIENT_PORT))
-            });
-            settings.cluster = Some(entries.collect::<Vec<_>>().join(","));
+        settings.cluster.clone_from(&self.member_list);
+        match self.mode {
+            StartMode::Normal => {}
+            StartMode::FromStandalone => settings.from_standalone = Some(true),
+            StartMode::Readdress(domain) => settings.readdress = Some(domain.to_string()),
+        }
+        if settings.cluster.is_some() {
             settings.slot = Some(format!("n{}", self.member));
             settings.log_memory = plan.log_memory;
             settings.state_dir = plan.has_state_dir.then(|| disk.join("state"));
-            secrets.peer_secret = Some(b"the simulated peer secret".to_vec());
+            secrets.peer_secret = Some(PEER_SECRET.to_vec());
             if self.slot == 0 && self.machine.pid.is_none() {
                 (settings.init, settings.restart_grace) = (Some(true), Some(0));
             }
@@ -69,14 +76,41 @@ impl Node {
                 trace::note(&path);
                 let response = AdminClient::new(admin, None).request("POST", &path).await;
                 trace::note(format_args!("{path}: {response:?}"));
+                context::with(|ctx| ctx.last_response = response.ok());
             });
         }
+    }
+
+    /// Runs `init --new-identity --force`, in the background.
+    pub(crate) fn force_init(&self) -> Pid {
+        let secret = Secret::new(PEER_SECRET).expect("a valid secret");
+        let init = Init {
+            slots: self.member_list.as_ref().and_then(|list| list.parse().ok()).expect("a member list"),
+            peer: Config { secret, tls: None, limits: Limits::default() },
+            token_floor: 0,
+            new_identity: true,
+            restart_grace_secs: RESTART_GRACE_SECS,
+            wait: Duration::from_secs(5),
+        };
+        self.machine.spawn(format!("operator {}", self.slot), async move {
+            let result = init.force().await;
+            trace::note(format_args!("forced init: {result:?}"));
+        })
     }
 }
 
 async fn serve(slot: u8, config: ValidSettings, stopped: oneshot::Receiver<()>) -> Result<(), String> {
+    let retires = || {
+        with(slot, |_, node| {
+            node.is_retired = node.may_retire;
+            node.is_retired
+        })
+    };
     let (mut server, cluster) =
-        simulation::start(config, Tap(slot)).await.map_err(|error| error.to_string())?;
+        match simulation::start(config, Tap(slot)).await.map_err(|error| error.to_string()) {
+            Err(error) if error.contains("has been replaced or removed") && retires() => return Ok(()),
+            started => started?,
+        };
     with(slot, |_, node| node.server.cluster = cluster);
     let failure = tokio::select! {
         reason = server.failed() => Some(reason),
@@ -85,7 +119,7 @@ async fn serve(slot: u8, config: ValidSettings, stopped: oneshot::Receiver<()>) 
     drop(with(slot, |_, node| node.server.cluster.take()));
     match failure {
         None => server.shutdown(pending()).await,
-        Some(StopReason::Replaced) if with(slot, |_, node| node.is_replaceable) => {}
+        Some(StopReason::Replaced) if retires() => {}
         Some(reason) => return Err(format!("stopped: {reason:?}")),
     }
     Ok(())

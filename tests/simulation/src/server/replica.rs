@@ -12,6 +12,7 @@ use crate::trace;
 pub(crate) fn observe(index: u64, change: Change, replica: &Replica) {
     let slot =
         all(|nodes| nodes.iter().find(|node| node.machine.pid == Pid::current()).map(|node| node.slot));
+    let mut crashes = false;
     with(slot.expect("a server process"), |ctx, node| {
         // Nodes that apply an entry later reach the same state, so they are only sampled.
         let is_checked = ctx.ledger.is_new(index) || index % 16 == u64::from(node.slot);
@@ -35,11 +36,23 @@ pub(crate) fn observe(index: u64, change: Change, replica: &Replica) {
                 entry.term,
                 describe(&entry.command, counts)
             ));
+            crashes = ctx.crash_at.take_if(|matches| matches(&entry.command)).is_some();
+            if crashes || entry.command == Command::Plan {
+                ctx.controller.unpark();
+            }
         }
         ctx.ledger.applied(ctx.now, (index, node.slot), &entry, counts, replica);
         node.server.committing_since = node.server.committing_since.map(|_| ctx.now);
         if counts && matches!(entry.command, Command::Epoch { .. }) {
             node.server.epoch_table = Some(replica.table().clone());
         }
+        if crashes {
+            trace::note("crash point");
+            ctx.crashed = Some(node.slot);
+            node.ended();
+        }
     });
+    if let Some(pid) = Pid::current().filter(|_| crashes) {
+        pid.kill();
+    }
 }

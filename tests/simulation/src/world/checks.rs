@@ -1,14 +1,14 @@
 //! The end of a run: once the faults have stopped, the cluster converges, serves and frees all state.
 
-use ticketing_cluster::Cluster;
 use ticketing_engine::Stats;
 
 use super::faults::Crash;
 use super::{Endpoint, Step, World, fail};
+use crate::client;
 use crate::context::{self, Workload};
 use crate::plan::MAX_LONG_WAIT_SECS;
+use crate::server::{self, cluster};
 use crate::time::{MINUTE, SECOND, Time};
-use crate::{client, server};
 
 /// The time in which clients notice silent connections, and proxies forward their last bytes.
 const AFTEREFFECTS: Time = 25 * SECOND;
@@ -87,8 +87,4 @@ impl World {
             self.crash(node, crash, lasts);
         }
     }
-}
-
-fn cluster(slot: u8) -> Option<Cluster> {
-    server::with(slot, |_, node| node.server.cluster.clone())
 }

@@ -2,7 +2,7 @@
 
 use ticketing_kernel::{self as kernel, ConnId, Connection};
 
-use super::{Endpoint, Link, World, is_voter};
+use super::{Endpoint, Link, World};
 use crate::time::{MILLISECOND, Time};
 use crate::trace::note;
 use crate::{client, context, server};
@@ -22,8 +22,7 @@ pub(super) enum Crash {
 impl World {
     /// Whether the cluster can recover if this node's process ends now.
     pub(super) fn may_end(&self, slot: u8) -> bool {
-        let others = self.members.iter().filter(|&&other| other != slot && is_voter(other));
-        self.plan.durable || others.count() >= self.quorum()
+        self.plan.durable || self.is_quorum(|other| other != slot && self.may_vote(other))
     }
 
     pub(super) fn crash(&mut self, endpoint: Endpoint, crash: Crash, lasts: Time) {

@@ -77,10 +77,7 @@ impl World {
     pub(crate) fn inject_faults(&mut self) -> Step {
         let end = kernel::now() + self.plan.faulty_for;
         while kernel::now() < end {
-            if let Some(fault) = self.random.weighted(FAULTS) {
-                context::with(|ctx| ctx.ledger.count.faults += 1);
-                self.inject(fault)?;
-            }
+            self.inject_any()?;
             let pause = self.random.around(self.plan.fault_pause);
             self.pass(pause)?;
             // Most moments are idle, but most bugs need a message in flight.
@@ -88,14 +85,32 @@ impl World {
                 self.pass_messages(10)?;
             }
         }
+        self.stop_faults();
+        Ok(())
+    }
+
+    /// Injects faults a few messages apart, to hit a short procedure several times, and then repairs them.
+    pub(super) fn disturb(&mut self) -> Step {
+        for _ in 0..self.random.between(3, 20) {
+            self.pass_messages(80)?;
+            self.inject_any()?;
+        }
+        let lasts = self.any_duration();
+        self.pass(lasts)?;
+        self.stop_faults();
+        Ok(())
+    }
+
+    fn stop_faults(&mut self) {
         note("no more faults");
         self.repair_until(Time::MAX);
         self.down_until.clear();
         client::all(|clients| clients.iter_mut().for_each(|client| client.proxy_fails_until = 0));
-        Ok(())
     }
 
-    fn inject(&mut self, fault: Fault) -> Step {
+    fn inject_any(&mut self) -> Step {
+        let Some(fault) = self.random.weighted(FAULTS) else { return Ok(()) };
+        context::with(|ctx| ctx.ledger.count.faults += 1);
         let (slot, other, lasts) = (self.any_node(), self.any_node(), self.any_duration());
         let number = u8::try_from(self.random.index(self.plan.clients.into())).unwrap_or(0);
         let (node, client) = (Endpoint::Node(slot), Endpoint::Client(number));
@@ -148,7 +163,7 @@ impl World {
                 self.slow_disk(slot, sync_time, 2 * lasts);
             }
             Fault::FailedSync if self.plan.durable => server::with(slot, |_, node| {
-                if !std::mem::replace(&mut node.disk_fails, true) {
+                if !std::mem::replace(&mut node.may_fail, true) {
                     note(format_args!("the next fsync fails on node {slot}"));
                     node.machine.host.fail_next_sync();
                 }

@@ -1,6 +1,6 @@
 //! Continuous checks: a healthy quorum serves, and memory stays bounded.
 
-use super::{Endpoint, World, fail, is_voter};
+use super::{Endpoint, World, fail};
 use crate::time::{MILLISECOND, SECOND, Time};
 use crate::{client, context, server};
 
@@ -54,9 +54,9 @@ impl World {
     /// Whether this leader can commit promptly.
     fn serves(&self, slot: u8) -> bool {
         let leader = Endpoint::Node(slot);
-        let is_reachable = |&node: &Endpoint| self.is_healthy(node) && self.is_connected(leader, node);
+        let is_reachable = |node| self.is_healthy(node) && self.is_connected(leader, node);
         self.is_healthy(leader)
-            && self.nodes().into_iter().filter(is_reachable).count() >= self.quorum()
+            && self.is_quorum(|slot| is_reachable(Endpoint::Node(slot)))
             && server::with(slot, |ctx, node| {
                 node.server.committing_since.is_none_or(|since| ctx.now - since < MAX_QUORUM_WAIT)
             })
@@ -68,10 +68,11 @@ impl World {
         let is_quorum = |subset: u32| {
             let nodes =
                 || (0..).zip(&healthy).filter(|(bit, _)| subset >> bit & 1 == 1).map(|(_, &node)| node);
-            nodes().count() >= self.quorum()
+            self.is_quorum(|slot| nodes().any(|node| node == Endpoint::Node(slot)))
                 && nodes().all(|one| nodes().all(|other| self.is_connected(one, other)))
         };
         self.slow_disks.is_empty()
+            && !context::with(|ctx| ctx.ledger.is_closed)
             && !self.nodes().iter().any(|node| self.slow_machines.contains(node))
             && (0..1 << healthy.len()).any(is_quorum)
     }
@@ -80,7 +81,7 @@ impl World {
         endpoint.machine().runs()
             && !self.slow_machines.contains(&endpoint)
             && match endpoint {
-                Endpoint::Node(slot) => is_voter(slot) && !self.slow_disks.contains(&slot),
+                Endpoint::Node(slot) => self.may_vote(slot) && !self.slow_disks.contains(&slot),
                 Endpoint::Client(_) => true,
             }
     }

@@ -1,6 +1,7 @@
 //! Interleavings that random faults rarely produce, or that have a stricter expected outcome. Each run starts
 //! with one of them, on a key of its own, and the seed still chooses all delays.
 
+mod membership;
 mod nodes;
 mod waiters;
 
@@ -50,7 +51,7 @@ pub enum Script {
     IsolatedLeader,
     /// A standalone server starts slowly, grants a lock and restarts.
     SlowStart,
-    /// A member moves to another machine, and a node crashes meanwhile.
+    /// A member moves to another machine after a failover, and a third process then tries to evict it.
     Replacement,
     /// Transfers and a rolling restart, which must cause no client error.
     Maintenance,
@@ -58,6 +59,42 @@ pub enum Script {
     StaleExtension,
     /// The leader changes after a waiter's first deadline.
     LongWait,
+    /// Three resizes and a move of every member, which must cause no client error.
+    Migration,
+    /// The leader crashes as a plan commits, and the operator retries.
+    LostPlanResponse,
+    /// A new member crashes after its admission, or while it catches up.
+    LearnerCrash,
+    /// The leader crashes after appending the joint entry of a resize.
+    UncommittedJoint,
+    /// The leader crashes as the joint entry commits, and the operator tries to abort.
+    CommittedJoint,
+    /// The leader crashes as the uniform entry commits, before the plan ends.
+    CommittedUniform,
+    /// A resize stalls, a voter is repaired meanwhile, and the operator aborts.
+    AbortedResize,
+    /// Two members are removed while they are down, and then restart.
+    OfflineRemoval,
+    /// A majority of only one of the joint configurations loses its state.
+    JointMajorityLost,
+    /// A converting standalone server crashes after rewriting its identity, and during joint consensus.
+    InterruptedConversion,
+    /// A readdressed leader crashes as the addresses commit, and restarts without the flag.
+    StaleIdentity,
+    /// A forced `init` is interrupted and repeated, with all wall clocks set back.
+    InterruptedForce,
+    /// A client receives part of a member list, and then loses its only configured node.
+    PartialMemberList,
+    /// The permission to replace a member is never used.
+    ExpiredReplacement,
+    /// Random faults during two resizes, of which the second may be aborted.
+    FaultyResizes,
+    /// Random faults while a standalone server becomes a cluster.
+    FaultyConversion,
+    /// Random faults while a cluster restarts at new addresses.
+    FaultyReaddress,
+    /// Random faults while a member moves to another machine.
+    FaultyReplacement,
 }
 
 const READER: ScriptedAcquire = ScriptedAcquire {
@@ -73,8 +110,14 @@ const LONG: ScriptedAcquire =
     ScriptedAcquire { wait_secs: 600, lease_secs: 250, hold: 140 * SECOND, ..WRITER };
 
 impl Script {
-    /// The scripts that last minutes, and therefore run only on request.
-    pub const LONG: [Self; 2] = [Self::StaleExtension, Self::LongWait];
+    /// The scripts that last minutes or end the cluster, and therefore run only on request.
+    pub const LONG: [Self; 5] = [
+        Self::StaleExtension,
+        Self::LongWait,
+        Self::JointMajorityLost,
+        Self::InterruptedForce,
+        Self::ExpiredReplacement,
+    ];
 
     /// The script of a seed. Consecutive seeds take turns.
     #[must_use]
@@ -86,17 +129,33 @@ impl Script {
 
     /// Changes the parameters that the script depends on.
     pub(crate) fn adjust(self, plan: &mut Plan) {
-        if matches!(
-            self,
-            Self::StalledFollower | Self::ServerOutage | Self::SlowStart | Self::RestartedLeader
-        ) {
+        let is_standalone =
+            matches!(self, Self::SlowStart | Self::InterruptedConversion | Self::FaultyConversion);
+        if is_standalone
+            || matches!(
+                self,
+                Self::StalledFollower
+                    | Self::ServerOutage
+                    | Self::RestartedLeader
+                    | Self::Replacement
+                    | Self::StaleIdentity
+                    | Self::FaultyReaddress
+                    | Self::InterruptedForce
+            )
+        {
             (plan.durable, plan.loses_quorum, plan.has_state_dir) = (true, false, false);
         }
         if Self::LONG.contains(&self) {
             (plan.clients, plan.workers) = (2, 0);
         }
-        if self == Self::SlowStart {
-            (plan.nodes, plan.log_memory) = (1, None);
+        plan.durable &= self != Self::JointMajorityLost;
+        plan.has_one_address = matches!(self, Self::Migration | Self::PartialMemberList);
+        if is_standalone {
+            plan.nodes = 1;
+        } else if matches!(self, Self::LearnerCrash | Self::AbortedResize | Self::PartialMemberList) {
+            plan.nodes = 3;
+        } else if self == Self::OfflineRemoval {
+            plan.nodes = 5;
         }
     }
 }
@@ -128,6 +187,24 @@ impl World {
             Script::SlowStart => self.slow_start(),
             Script::Replacement => self.replacement(),
             Script::Maintenance => self.without_loss(Self::maintenance),
+            Script::Migration => self.without_loss(Self::migration),
+            Script::LostPlanResponse => self.lost_plan_response(),
+            Script::LearnerCrash => self.learner_crash(),
+            Script::UncommittedJoint => self.uncommitted_joint(),
+            Script::CommittedJoint => self.committed_joint(),
+            Script::CommittedUniform => self.committed_uniform(),
+            Script::AbortedResize => self.aborted_resize(),
+            Script::OfflineRemoval => self.offline_removal(),
+            Script::JointMajorityLost => self.joint_majority_lost(),
+            Script::InterruptedConversion => self.interrupted_conversion(),
+            Script::StaleIdentity => self.stale_identity(),
+            Script::InterruptedForce => self.interrupted_force(),
+            Script::PartialMemberList => self.partial_member_list(),
+            Script::ExpiredReplacement => self.expired_replacement(),
+            Script::FaultyResizes => self.faulty_resizes(),
+            Script::FaultyConversion => self.faulty_conversion(),
+            Script::FaultyReaddress => self.faulty_readdress(),
+            Script::FaultyReplacement => self.faulty_replacement(),
         }
     }
 

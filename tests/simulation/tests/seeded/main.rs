@@ -45,6 +45,9 @@ const fn script(bug: Bug) -> Option<Script> {
         Cluster(ClusterFault::KeepsFailedTransferTarget) => Script::TransferTargetCrash,
         Cluster(ClusterFault::TransfersWithoutProbe) => Script::StalledFollower,
         Cluster(ClusterFault::ReadsUptimeBeforeRecovery) => Script::SlowStart,
+        Cluster(ClusterFault::AbortsAfterJointEntry) => Script::CommittedJoint,
+        Cluster(ClusterFault::KeepsDepartedAdmissions) => Script::AbortedResize,
+        Cluster(ClusterFault::ReusesReplacementPlan) => Script::Replacement,
         _ => return None,
     })
 }

@@ -4,10 +4,10 @@ use ticketing_kernel::{self as kernel, ConnId};
 
 use super::{READER, WRITER};
 use crate::client::{self, ScriptedAcquire};
-use crate::time::{MILLISECOND, MINUTE, SECOND, Time};
+use crate::context;
+use crate::time::{MILLISECOND, MINUTE, SECOND};
 use crate::world::faults::Crash;
-use crate::world::{Endpoint, Step, World, between, is_voter};
-use crate::{context, server};
+use crate::world::{Endpoint, Step, World, between};
 
 impl World {
     pub(super) fn quorum_outage(&mut self, leader: u8) -> Step {
@@ -103,26 +103,6 @@ impl World {
         self.acquire(0, ScriptedAcquire { lease_secs: 10, ..WRITER })?;
         self.crash(Endpoint::Node(0), Crash::Process, 0);
         self.pass(11 * SECOND)
-    }
-
-    pub(super) fn replacement(&mut self) -> Step {
-        let (old, new) = (self.any_node(), self.plan.nodes);
-        server::with(old, |_, node| {
-            node.is_replaceable = true;
-            node.operate(format!("/replace/n{old}"));
-        });
-        self.pass(SECOND)?;
-        server::with(new, |_, node| node.member = old);
-        self.members[usize::from(old)] = new;
-        self.pass_messages(150)?;
-        // An in-memory cluster of three survives the loss of only one member's state.
-        let victim = if self.random.chance(0.3) { old } else { self.any_node() };
-        self.crash_node(victim, SECOND);
-        // A failover cancels the permission, but the new machine joins once the old one is decommissioned.
-        self.wait(10 * SECOND, |_| is_voter(new))?;
-        self.expect("the other members are voters", 20 * SECOND, |world| world.may_end(old))?;
-        self.crash(Endpoint::Node(old), Crash::Power, Time::MAX / 2);
-        self.expect("the replacement completes", 20 * SECOND, Self::is_complete)
     }
 
     pub(super) fn maintenance(&mut self) -> Step {
