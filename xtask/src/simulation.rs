@@ -1,4 +1,4 @@
-//! The long simulation, and the tests that verify that the checkers detect injected bugs.
+//! The simulation, and the tests that verify that the checkers detect injected bugs.
 
 use anyhow::Result;
 
@@ -7,8 +7,14 @@ use crate::cargo;
 /// Features that let tests inject bugs. They change the server, so only those tests are built with them.
 pub(crate) const SEEDED_FAULTS: &str = "ticketing-simulation/seeded-faults,ticketing-cluster/seeded-faults";
 
-/// Runs one test target of the simulation in an optimized build, including its slow tests.
-pub(crate) fn test(target: &str) -> Result<()> {
+/// The test that is too long for CI.
+pub(crate) const LONG_TEST: &str = "many_seeds";
+
+/// Runs one test target of the simulation in an optimized build, including its slow tests. `filter` has the
+/// arguments that select tests.
+pub(crate) fn test(target: &str, filter: &[&str]) -> Result<()> {
     let mut test = cargo::command(["test", "--package", "ticketing-simulation", "--profile", "simulation"]);
-    cargo::run(test.args(["--features", "seeded-faults", "--test", target, "--", "--include-ignored"]))
+    cargo::run(
+        test.args(["--features", "seeded-faults", "--test", target, "--", "--include-ignored"]).args(filter),
+    )
 }

@@ -65,6 +65,7 @@ fn ci(report: &mut Report) {
     });
     application(report, "application", None);
     chaos(report, "chaos-smoke", &["ip", "nft"], &smoke());
+    report.step("simulation", || simulation::test("simulation", &["--skip", simulation::LONG_TEST]));
 }
 
 fn remaining(report: &mut Report) {
@@ -89,8 +90,8 @@ fn remaining(report: &mut Report) {
     manual::steps(report);
     dist::steps(report);
     report.step_if("instructions", instructions::require(), instructions::compare);
-    report.step("simulation", || simulation::test("simulation"));
-    report.step("mutants", || simulation::test("seeded"));
+    report.step("simulation-long", || simulation::test("simulation", &[simulation::LONG_TEST]));
+    report.step("mutants", || simulation::test("seeded", &[]));
     report.step("seeded-faults", || {
         nextest::run(
             &["--features", simulation::SEEDED_FAULTS, "--test", "seeded"],

@@ -23,13 +23,15 @@ fn simulate(seeds: Range<u64>, script: Option<Script>) -> Count {
 }
 
 #[test]
-fn every_short_script_passes() {
-    for &script in Script::value_variants().iter().filter(|script| !Script::LONG.contains(script)) {
-        assert!(simulate(1..2, Some(script)).granted > 0, "{script:?}");
+#[ignore = "slow: CI runs it with --profile simulation"]
+fn every_script_passes() {
+    for &script in Script::value_variants() {
+        assert!(simulate(1..3, Some(script)).granted > 0, "{script:?}");
     }
 }
 
 #[test]
+#[ignore = "slow: CI runs it with --profile simulation"]
 fn fixed_seeds_pass() {
     let count = simulate(4..10, None);
     assert!(count.snapshots > 0 && count.replaced > 0 && count.shared > 0, "{count:?}");
@@ -37,6 +39,7 @@ fn fixed_seeds_pass() {
 
 /// Seed 1 has in-memory nodes, and seed 3 has disks.
 #[test]
+#[ignore = "slow: CI runs it with --profile simulation"]
 fn a_seed_passes_and_replays_to_the_same_trace() {
     let digests = [1, 3].map(|seed| {
         let replay = std::thread::spawn(move || simulator().run(seed, Setup::default()));
@@ -47,6 +50,14 @@ fn a_seed_passes_and_replays_to_the_same_trace() {
         outcome.digest
     });
     assert_ne!(digests[0], digests[1]);
+}
+
+#[test]
+fn a_script_passes_and_replays_to_the_same_trace() {
+    let run = || simulator().run(1, Setup { script: Some(Script::CommittedJoint), ..Setup::default() });
+    let (replay, outcome) = (std::thread::spawn(run), run());
+    assert_eq!((&outcome.violations[..], outcome.count.plans), (&[][..], 1));
+    assert_eq!(outcome, replay.join().unwrap());
 }
 
 #[test]
@@ -62,10 +73,10 @@ fn a_failure_prints_the_command_that_replays_it() {
 }
 
 #[test]
-#[ignore = "slow: ten CPU-minutes with --profile simulation"]
+#[ignore = "slow: twenty CPU-minutes with --profile simulation"]
 fn many_seeds_pass_and_exercise_every_path() {
-    for script in Script::LONG {
-        simulate(1..5, Some(script));
+    for &script in Script::value_variants() {
+        simulate(3..10, Some(script));
     }
     let count = serde_json::json!(simulate(1..201, None));
     assert!(count.as_object().unwrap().values().all(|events| events.as_u64() >= Some(10)), "{count}");
