@@ -19,6 +19,9 @@ abstract class AsyncStages<T> extends CompletableFuture<T> {
     /** Calls {@code attach}, whose stage passes the result on without giving it to any code. */
     abstract CompletableFuture<T> attachRelay(Supplier<CompletableFuture<T>> attach);
 
+    /** Returns this future or a copy, for a stage that depends on either of two inputs. */
+    abstract AsyncStages<T> sourceOfEither();
+
     @Override
     public CompletableFuture<T> copy() {
         return attachRelay(super::copy);
@@ -158,7 +161,16 @@ abstract class AsyncStages<T> extends CompletableFuture<T> {
     @Override
     public <U> CompletableFuture<U> applyToEitherAsync(
             CompletionStage<? extends T> other, Function<? super T, U> fn, Executor executor) {
-        return attachAsync(executor, it -> super.applyToEitherAsync(other, fn, it));
+        AsyncStages<T> source = sourceOfEither();
+        return source == this
+                ? attachAsync(executor, it -> super.applyToEitherAsync(other, fn, it))
+                : source.applyToEitherAsync(other, fn, executor);
+    }
+
+    @Override
+    public <U> CompletableFuture<U> applyToEither(CompletionStage<? extends T> other, Function<? super T, U> fn) {
+        AsyncStages<T> source = sourceOfEither();
+        return source == this ? super.applyToEither(other, fn) : source.applyToEither(other, fn);
     }
 
     @Override
@@ -169,7 +181,16 @@ abstract class AsyncStages<T> extends CompletableFuture<T> {
     @Override
     public CompletableFuture<Void> acceptEitherAsync(
             CompletionStage<? extends T> other, Consumer<? super T> fn, Executor executor) {
-        return attachAsync(executor, it -> super.acceptEitherAsync(other, fn, it));
+        AsyncStages<T> source = sourceOfEither();
+        return source == this
+                ? attachAsync(executor, it -> super.acceptEitherAsync(other, fn, it))
+                : source.acceptEitherAsync(other, fn, executor);
+    }
+
+    @Override
+    public CompletableFuture<Void> acceptEither(CompletionStage<? extends T> other, Consumer<? super T> fn) {
+        AsyncStages<T> source = sourceOfEither();
+        return source == this ? super.acceptEither(other, fn) : source.acceptEither(other, fn);
     }
 
     @Override
@@ -179,6 +200,15 @@ abstract class AsyncStages<T> extends CompletableFuture<T> {
 
     @Override
     public CompletableFuture<Void> runAfterEitherAsync(CompletionStage<?> other, Runnable fn, Executor executor) {
-        return attachAsync(executor, it -> super.runAfterEitherAsync(other, fn, it));
+        AsyncStages<T> source = sourceOfEither();
+        return source == this
+                ? attachAsync(executor, it -> super.runAfterEitherAsync(other, fn, it))
+                : source.runAfterEitherAsync(other, fn, executor);
+    }
+
+    @Override
+    public CompletableFuture<Void> runAfterEither(CompletionStage<?> other, Runnable fn) {
+        AsyncStages<T> source = sourceOfEither();
+        return source == this ? super.runAfterEither(other, fn) : source.runAfterEither(other, fn);
     }
 }

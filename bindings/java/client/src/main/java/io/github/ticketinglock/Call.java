@@ -134,14 +134,17 @@ final class Call<T extends @Nullable Object> {
     }
 
     private <F extends CompletableFuture<T>> F deliverAfter(CompletableFuture<?> completed, F future) {
-        ClassLoader loader = Thread.currentThread().getContextClassLoader();
-        completed.thenRun(() -> {
+        Thread caller = Thread.currentThread();
+        ClassLoader loader = caller.getContextClassLoader();
+        Executor executor = task -> {
+            Thread dispatcher = Thread.currentThread() == caller ? null : Thread.currentThread();
             try {
-                context.executor.execute(() -> deliver(future, loader));
+                context.executor.execute(() -> deliver(task, loader, dispatcher));
             } catch (RejectedExecutionException rejected) {
-                DEFAULT_EXECUTOR.execute(() -> deliver(future, loader));
+                DEFAULT_EXECUTOR.execute(() -> deliver(task, loader, null));
             }
-        });
+        };
+        completed.thenRun(() -> executor.execute(() -> complete(future, executor)));
         return future;
     }
 
@@ -162,11 +165,11 @@ final class Call<T extends @Nullable Object> {
         }
     }
 
-    private void deliver(CompletableFuture<T> future, @Nullable ClassLoader loader) {
-        if (READER.isCurrentThread()) {
-            // The executor runs tasks in the caller. A dependent stage that blocks would deadlock the reader.
-            DEFAULT_EXECUTOR.execute(() -> deliver(future, loader));
-        } else if (!future.isDone()) {
+    private static void deliver(Runnable task, @Nullable ClassLoader loader, @Nullable Thread dispatcher) {
+        if (Thread.currentThread() == dispatcher) {
+            // The executor runs tasks in the caller. A stage that blocks would deadlock the reader or the JDK's timer.
+            DEFAULT_EXECUTOR.execute(() -> deliver(task, loader, null));
+        } else {
             // The shared threads have the system class loader, which cannot see into a Spring Boot jar or a WAR.
             Thread thread = Thread.currentThread();
             ClassLoader previous = thread.getContextClassLoader();
@@ -175,21 +178,24 @@ final class Call<T extends @Nullable Object> {
             if (isShared) {
                 thread.setContextClassLoader(loader);
             }
-            complete(future);
+            task.run();
             if (isShared) {
                 thread.setContextClassLoader(previous);
             }
         }
     }
 
-    private void complete(CompletableFuture<T> future) {
+    private void complete(CompletableFuture<T> future, Executor executor) {
+        if (future.isDone()) {
+            return;
+        }
         try {
             T result = claim(false);
             LockHandle handle = unwrap(result) instanceof LockHandle it ? it : null;
-            if (handle != null && future instanceof GrantFuture<T> grant) {
-                grant.offer(handle);
-            }
-            if (!future.complete(result) && handle != null) {
+            boolean isAccepted = handle != null && future instanceof GrantFuture<T> grant
+                    ? grant.offer(result, handle, executor)
+                    : future.complete(result);
+            if (!isAccepted && handle != null) {
                 handle.abandon();
             }
         } catch (RuntimeException | Error error) {

@@ -3,10 +3,12 @@ package io.github.ticketinglock;
 import static java.util.Objects.requireNonNull;
 
 import io.github.ticketinglock.TicketException.Kind;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Executor;
 import java.util.concurrent.ForkJoinPool;
@@ -24,13 +26,24 @@ import org.jspecify.annotations.Nullable;
  * Otherwise the lock is released, and the result becomes an {@code INSUFFICIENT_LEASE} error. An asynchronous
  * stage receives the lock only when its executor starts it. The results of {@code copy} and {@code exceptionally}
  * follow the same rules.
+ *
+ * <p>Poll with {@link #isDone}. Until the future is used in another way, {@code state()} can lag by one lease.
  */
 public class GrantFuture<T> extends AsyncStages<T> {
     // A dead stage cannot simply cancel the acquire, because a caller may poll with timeouts and read the result later.
-    // Nor can the completion wait for a reader, because `allOf` attaches without calling any method of this class.
+    //
+    // `allOf` and `anyOf` call no method of this class, and leave no trace on a completed future. So a result that
+    // nothing awaits is withheld from the superclass until a method needs it, or a poll finds a new dependent.
+
+    private static final long MAX_POLL_MILLIS = 16;
+
+    /** The time to read a result that was withheld for a whole lease, for callers of Java 19's {@code state()}. */
+    private static final Duration READ_TIME = Duration.ofSeconds(1);
 
     /** Null unless the lock is auto-renewed. Any other lock expires without help. */
     private volatile @Nullable Receipt receipt;
+
+    private boolean isPrivate;
 
     GrantFuture() {}
 
@@ -40,11 +53,38 @@ public class GrantFuture<T> extends AsyncStages<T> {
      */
     public CompletableFuture<@Nullable Void> whenDone() {
         Receipt tracked = receipt;
-        return tracked == null ? handle((result, error) -> null) : tracked.done.copy();
+        return tracked == null ? handle((result, error) -> null) : tracked.decided.copy();
+    }
+
+    @Override
+    public boolean isDone() {
+        Receipt tracked = receipt;
+        if (tracked != null && tracked.isWithheld()) {
+            tracked.receive(false);
+            publish();
+        }
+        return super.isDone();
+    }
+
+    @Override
+    public boolean complete(T value) {
+        return declineGrant() && super.complete(value);
+    }
+
+    @Override
+    public boolean completeExceptionally(Throwable error) {
+        requireNonNull(error, "error");
+        return declineGrant() && super.completeExceptionally(error);
+    }
+
+    @Override
+    public boolean cancel(boolean mayInterruptIfRunning) {
+        return declineGrant() && super.cancel(mayInterruptIfRunning);
     }
 
     @Override
     public T get() throws InterruptedException, ExecutionException {
+        publish();
         super.get();
         receive();
         return super.get();
@@ -52,12 +92,14 @@ public class GrantFuture<T> extends AsyncStages<T> {
 
     @Override
     public T get(long timeout, TimeUnit unit) throws InterruptedException, ExecutionException, TimeoutException {
+        publish();
         super.get(timeout, unit);
         return get();
     }
 
     @Override
     public T join() {
+        publish();
         super.join();
         receive();
         return super.join();
@@ -89,7 +131,14 @@ public class GrantFuture<T> extends AsyncStages<T> {
     @Override
     public <U> CompletableFuture<U> newIncompleteFuture() {
         Receipt tracked = receipt;
-        return tracked == null ? new CompletableFuture<>() : tracked.newStage();
+        if (tracked == null) {
+            return new CompletableFuture<>();
+        }
+        CompletableFuture<U> stage = tracked.newStage();
+        if (tracked.timeout.isReceived.isDone()) {
+            publish();
+        }
+        return stage;
     }
 
     /** A stage of another future calls this before it depends on this one. */
@@ -98,6 +147,7 @@ public class GrantFuture<T> extends AsyncStages<T> {
         Receipt tracked = receipt;
         if (tracked != null) {
             tracked.addUnknownStage();
+            publish();
         }
         return this;
     }
@@ -113,6 +163,7 @@ public class GrantFuture<T> extends AsyncStages<T> {
         Receipt tracked = receipt;
         // The JDK replaces a common pool that has a single thread, but cannot see it through a wrapper.
         Executor target = executor == ForkJoinPool.commonPool() ? defaultExecutor() : requireNonNull(executor);
+        publish();
         return tracked == null ? attach.apply(target) : tracked.attachAsync(target, attach);
     }
 
@@ -122,16 +173,40 @@ public class GrantFuture<T> extends AsyncStages<T> {
         return tracked == null || isCompletedExceptionally() ? attach.get() : tracked.attachRelay(attach);
     }
 
-    /** Must be called before the future is published. */
+    /** The JDK unlinks such a stage if its other input wins, which would offset the count of unknown dependents. */
+    @Override
+    AsyncStages<T> sourceOfEither() {
+        publish();
+        Receipt tracked = receipt;
+        if (tracked != null && !isPrivate && !super.isDone() && copy() instanceof GrantFuture<T> relay) {
+            relay.isPrivate = true;
+            return relay;
+        }
+        return this;
+    }
+
+    /** Must be called before the future is shared. */
     void trackReceipt() {
         receipt = new Receipt(new ReceiptTimeout(), new CompletableFuture<>());
     }
 
-    /** Must be called just before the future completes with this lock. */
-    void offer(LockHandle handle) {
+    /** Completes with a result that contains this lock. Returns false if the future is already complete. */
+    boolean offer(T result, LockHandle handle, Executor executor) {
         Receipt tracked = receipt;
-        if (tracked != null) {
-            tracked.offer(handle);
+        return tracked == null ? complete(result) : tracked.offer(result, handle, executor);
+    }
+
+    /** Returns false if the grant came first. */
+    private boolean declineGrant() {
+        Receipt tracked = receipt;
+        return tracked == null || tracked.grant.cancel(false);
+    }
+
+    /** Passes a withheld result to the superclass. This runs dependent stages, so the caller must hold no monitor. */
+    private void publish() {
+        Receipt tracked = receipt;
+        if (tracked != null && tracked.isWithheld()) {
+            super.complete(tracked.grant.join());
         }
     }
 
@@ -154,12 +229,21 @@ public class GrantFuture<T> extends AsyncStages<T> {
     /** Decides once whether code has received the lock. */
     private final class Receipt {
         final CompletableFuture<@Nullable Void> done = handle((result, error) -> null);
+        /** Like {@code done}, but also completes for a withheld result. */
+        final CompletableFuture<@Nullable Void> decided = done.copy();
+        /** The result, even while it is withheld. Cancelled if the future completes in another way. */
+        final CompletableFuture<T> grant = new CompletableFuture<>();
+
+        /** Also the one monitor of a future and all its relays, which call each other in both directions. */
         private final ReceiptTimeout timeout;
+
         private final CompletableFuture<@Nullable Void> pinned;
         /** The receipts of the futures that pass this result on. They share the two fields above. */
         private final List<Receipt> relays = new ArrayList<>();
         /** The parent of the synchronous stages. */
         private final Stage<?> root = new Stage<>();
+        /** One parent for each asynchronous stage. */
+        private final List<Stage<?>> asyncParents = new CopyOnWriteArrayList<>();
         /** The parent of the asynchronous stage or relay that this thread is attaching. */
         private final ThreadLocal<@Nullable Stage<?>> asyncParent = new ThreadLocal<>();
 
@@ -170,6 +254,10 @@ public class GrantFuture<T> extends AsyncStages<T> {
         Receipt(ReceiptTimeout timeout, CompletableFuture<@Nullable Void> pinned) {
             this.timeout = timeout;
             this.pinned = pinned;
+        }
+
+        boolean isWithheld() {
+            return grant.isDone() && !grant.isCancelled() && !GrantFuture.super.isDone();
         }
 
         <U> CompletableFuture<U> attachAsync(Executor executor, Function<Executor, CompletableFuture<U>> attach) {
@@ -187,7 +275,10 @@ public class GrantFuture<T> extends AsyncStages<T> {
             };
             timeout.pauseWhile(isAwaited);
             try {
-                return attachTo(parent, () -> attach.apply(wrapper));
+                CompletableFuture<U> stage = attachTo(parent, () -> attach.apply(wrapper));
+                asyncParents.removeIf(it -> it.pending().isEmpty());
+                asyncParents.add(parent);
+                return stage;
             } catch (RuntimeException error) {
                 timeout.resume(isAwaited);
                 throw error;
@@ -201,16 +292,26 @@ public class GrantFuture<T> extends AsyncStages<T> {
             relay.receipt = tracked;
             tracked.done.thenRun(() -> stage.cancel(false));
             addRelay(tracked);
-            stage.handle(
-                    (result, error) -> error == null ? relay.complete(result) : relay.completeExceptionally(error));
+            grant.thenAccept(tracked.grant::complete);
+            decided.thenRun(tracked::reportWithheld);
+            stage.handle((result, error) -> {
+                if (error != null) {
+                    return relay.completeExceptionally(error);
+                }
+                tracked.grant.complete(result);
+                relay.publish();
+                return true;
+            });
             return relay;
         }
 
-        private synchronized void addRelay(Receipt relay) {
-            relays.removeIf(it -> it.done.isDone());
-            relays.add(relay);
-            if (offeredKey != null) {
-                relay.offerToStages(offeredKey);
+        private void addRelay(Receipt relay) {
+            synchronized (timeout) {
+                relays.removeIf(it -> it.done.isDone());
+                relays.add(relay);
+                if (offeredKey != null) {
+                    relay.offerToStages(offeredKey);
+                }
             }
         }
 
@@ -223,60 +324,124 @@ public class GrantFuture<T> extends AsyncStages<T> {
             }
         }
 
-        synchronized <U> CompletableFuture<U> newStage() {
-            knownDependents++;
-            Stage<?> parent = asyncParent.get();
-            asyncParent.remove();
-            if (parent != null) {
-                return parent.newIncompleteFuture();
+        <U> CompletableFuture<U> newStage() {
+            synchronized (timeout) {
+                knownDependents++;
+                Stage<?> parent = asyncParent.get();
+                asyncParent.remove();
+                if (parent != null) {
+                    return parent.newIncompleteFuture();
+                }
+                receive(true);
+                return offeredKey == null ? root.newIncompleteFuture() : new CompletableFuture<>();
             }
-            receive(true);
-            return offeredKey == null ? root.newIncompleteFuture() : new CompletableFuture<>();
         }
 
-        synchronized void addUnknownStage() {
-            receive(true);
-            hasUnknownStage = true;
+        void addUnknownStage() {
+            synchronized (timeout) {
+                receive(true);
+                hasUnknownStage = true;
+            }
         }
 
-        synchronized void offer(LockHandle handle) {
-            if (!offerToStages(handle.grants().get(0).key())) {
-                timeout.start(handle.remaining());
+        boolean offer(T result, LockHandle handle, Executor executor) {
+            Duration lease = handle.remaining();
+            boolean hasStage = track(handle);
+            if (GrantFuture.super.isDone() || !grant.complete(result)) {
+                return false;
             }
-            // A stage that is not awaited may use the ticket or drop it. It stays collectable until its first use.
-            handle.onFirstUse(() -> receive(true));
-            pinned.thenRun(handle::pin);
-            timeout.isReceived.thenAccept(received -> {
-                if (!received) {
-                    fail();
-                    handle.abandon();
+            if (!hasStage) {
+                timeout.start(lease.plus(READ_TIME));
+            }
+            if (hasStage || hasAsyncStage()) {
+                publish();
+            } else {
+                poll(1, System.nanoTime() + lease.toNanos(), executor);
+                reportWithheld();
+            }
+            return true;
+        }
+
+        private void reportWithheld() {
+            if (isWithheld()) {
+                decided.complete(null);
+            }
+        }
+
+        private void poll(long delayMillis, long deadline, Executor executor) {
+            delayedExecutor(delayMillis, TimeUnit.MILLISECONDS, Runnable::run).execute(() -> {
+                if (!isWithheld()) {
+                    return;
+                }
+                if (hasUnknownDependent()) {
+                    receive(false);
+                }
+                if (timeout.isReceived.isDone() || hasAsyncStage() || System.nanoTime() - deadline >= 0) {
+                    executor.execute(GrantFuture.this::publish);
+                } else {
+                    poll(Math.min(2 * delayMillis, MAX_POLL_MILLIS), deadline, executor);
                 }
             });
         }
 
+        private boolean hasAsyncStage() {
+            synchronized (timeout) {
+                return asyncParents.stream().anyMatch(it -> !it.pending().isEmpty())
+                        || relays.stream().anyMatch(Receipt::hasAsyncStage);
+            }
+        }
+
+        private boolean hasUnknownDependent() {
+            synchronized (timeout) {
+                return getNumberOfDependents() > knownDependents || relays.stream().anyMatch(Receipt::hasUnknownDependent);
+            }
+        }
+
+        /** Returns whether a synchronous or unknown stage may get the ticket. */
+        private boolean track(LockHandle handle) {
+            synchronized (timeout) {
+                boolean hasStage = offerToStages(handle.grants().get(0).key()) || hasUnknownDependent();
+                // A stage that is not awaited may use the ticket or drop it. It stays collectable until its first use.
+                handle.onFirstUse(() -> receive(true));
+                pinned.thenRun(handle::pin);
+                timeout.isReceived.thenAccept(received -> {
+                    if (!received) {
+                        publish();
+                        fail();
+                        handle.abandon();
+                    }
+                });
+                return hasStage;
+            }
+        }
+
         /** Returns whether a synchronous stage of this future or of a relay may get the ticket. */
-        private synchronized boolean offerToStages(String key) {
-            offeredKey = key;
-            if (root.pending().stream().anyMatch(Stage::isAwaited)) {
-                receive(true);
+        private boolean offerToStages(String key) {
+            synchronized (timeout) {
+                offeredKey = key;
+                if (root.pending().stream().anyMatch(Stage::isAwaited)) {
+                    receive(true);
+                }
+                boolean hasStage = !root.pending().isEmpty() || hasUnknownStage;
+                relays.removeIf(it -> it.done.isDone());
+                for (Receipt relay : relays) {
+                    hasStage |= relay.offerToStages(key);
+                }
+                return hasStage;
             }
-            boolean hasStage = !root.pending().isEmpty() || hasUnknownStage;
-            relays.removeIf(it -> it.done.isDone());
-            for (Receipt relay : relays) {
-                hasStage |= relay.offerToStages(key);
-            }
-            return hasStage || getNumberOfDependents() > knownDependents;
         }
 
         /** Without {@code pins}, the ticket stays collectable until its first use. */
-        synchronized void receive(boolean pins) {
-            if (offeredKey == null) {
-                return;
-            }
-            if (!timeout.isReceived.complete(true) && !timeout.isReceived.join()) {
-                fail();
-            } else if (pins) {
-                pinned.complete(null);
+        void receive(boolean pins) {
+            synchronized (timeout) {
+                if (offeredKey == null) {
+                    return;
+                }
+                if (!timeout.isReceived.complete(true) && !timeout.isReceived.join()) {
+                    fail();
+                } else if (pins) {
+                    pinned.complete(null);
+                }
             }
         }
 

@@ -35,10 +35,6 @@ final class Poller {
         }
     }
 
-    boolean isCurrentThread() {
-        return running.get() == Thread.currentThread();
-    }
-
     private void run() {
         try {
             while (poll.getAsBoolean() || isNeeded.getAsBoolean()) {}

@@ -17,7 +17,9 @@ import java.lang.reflect.Proxy;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
@@ -26,6 +28,7 @@ import java.util.concurrent.Executor;
 import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import java.util.function.UnaryOperator;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 
@@ -160,6 +163,62 @@ class GrantFutureTest {
                 Kind.INSUFFICIENT_LEASE, failure(TicketException.class, it).kind()));
     }
 
+    /** These two methods attach to a future without calling it, and do not attach to a completed one. */
+    @Test
+    void allOfAndAnyOfKeepTheLock(TicketBroker broker) throws Exception {
+        Map<String, UnaryOperator<CompletableFuture<Ticket>>> sources = Map.of(
+                "plain", it -> it,
+                "copy", CompletableFuture::copy,
+                "exceptionally", it -> it.exceptionally(error -> null).copy(),
+                "limit", it -> it.orTimeout(1, TimeUnit.HOURS),
+                "copied", it -> after(it, it::copy),
+                "polled", it -> after(it, it::isDone),
+                "cancelled",
+                        it -> after(
+                                it,
+                                () -> it.thenRunAsync(() -> {}, Runnable::run).cancel(false)),
+                "either",
+                        it -> after(it, () -> {
+                            CompletableFuture<?> other = new CompletableFuture<>();
+                            it.runAfterEither(other, () -> {});
+                            it.runAfterEitherAsync(other, () -> {}, Runnable::run);
+                            other.complete(null);
+                        }));
+        Map<String, CompletableFuture<Ticket>> members = new HashMap<>();
+        for (String name : sources.keySet()) {
+            for (String order :
+                    List.of("grant,derive,all", "derive,grant,all", "derive,all,grant", "derive,grant,any")) {
+                String key = name + ":" + order;
+                Ticket blocker = broker.acquire(key, LONG);
+                AcquireFuture future = broker.acquireAsync(key, KEPT);
+                CompletableFuture<?> combined = null;
+                for (String step : order.split(",")) {
+                    switch (step) {
+                        case "derive" -> members.put(key, sources.get(name).apply(future));
+                        case "all" -> combined = CompletableFuture.allOf(members.get(key));
+                        case "any" -> combined = CompletableFuture.anyOf(members.get(key), new CompletableFuture<>());
+                        default -> {
+                            blocker.release();
+                            future.whenDone().get();
+                            assertFalse(future.cancel(false), key);
+                        }
+                    }
+                }
+                combined.get();
+            }
+        }
+        broker.acquireAsync("unread", KEPT).whenDone().get();
+        System.gc();
+        until("the end of the unread lock", () -> isFree(broker, "unread"));
+        assertEquals(
+                List.of(),
+                members.keySet().stream()
+                        .filter(key -> isFree(broker, key))
+                        .sorted()
+                        .toList());
+        members.values().forEach(it -> it.join().release());
+    }
+
     @Test
     void timeoutOfTheFutureLeavesTheQueue(TicketBroker broker) throws Exception {
         try (Ticket held = broker.acquire("k", LONG)) {
@@ -199,6 +258,11 @@ class GrantFutureTest {
             }
             return (CompletableFuture<?>) method.invoke(future, arguments);
         }
+    }
+
+    private static <T> T after(T result, Runnable action) {
+        action.run();
+        return result;
     }
 
     private static CompletableFuture<?> timeOutStage(CompletableFuture<?> future) {
