@@ -159,6 +159,7 @@
         <profile>
             <id>spring</id>
             <modules>
+                <module>micrometer</module>
                 <module>spring-boot-starter</module>
             </modules>
         </profile>

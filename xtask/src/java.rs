@@ -80,9 +80,11 @@ pub(crate) fn prepare_spring() -> Result<()> {
     cargo::run(maven()?.args(["--quiet", "package", "-DskipTests"]).args(SPRING))
 }
 
-/// Tests the Spring Boot starter.
+/// Tests the Spring Boot starter with Spring Boot 4, and then the same classes with 3.5.
 pub(crate) fn test_spring() -> Result<()> {
-    cargo::run(maven()?.arg("package").args(SPRING))
+    cargo::run(maven()?.arg("package").args(SPRING))?;
+    let modules = ["-Pspring,spring-boot-3", "--projects", "client,junit,micrometer,spring-boot-starter"];
+    cargo::run(maven()?.args(modules).args(["jar:jar", "surefire:test"]))
 }
 
 /// Returns a Maven command that uses the debug builds of the native library and the server.

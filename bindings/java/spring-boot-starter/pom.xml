@@ -11,13 +11,17 @@
     </parent>
     <artifactId>ticketing-spring-boot-starter</artifactId>
     <name>${project.artifactId}</name>
-    <description>A ShedLock provider and a Spring Integration lock registry, with their auto-configuration</description>
+    <description>Locked methods, ShedLock, Spring Integration, health and telemetry for Spring Boot</description>
 
     <properties>
-        <!-- The oldest supported releases. Override them to test newer ones. -->
+        <!-- The oldest supported releases for Spring Boot 4. Override them to test newer ones. -->
         <spring-boot.version>4.0.0</spring-boot.version>
         <spring-integration.version>7.0.0</spring-integration.version>
         <shedlock.version>7.0.0</shedlock.version>
+        <spring.version>7.0.1</spring.version>
+        <micrometer.version>1.16.0</micrometer.version>
+        <micrometer-tracing.version>1.6.0</micrometer-tracing.version>
+        <other-health-api>spring-boot-actuator</other-health-api>
     </properties>
 
     <dependencies>
@@ -40,6 +44,60 @@
             <groupId>org.springframework.integration</groupId>
             <artifactId>spring-integration-core</artifactId>
             <version>${spring-integration.version}</version>
+            <optional>true</optional>
+        </dependency>
+        <dependency>
+            <groupId>io.github.ticketing-lock</groupId>
+            <artifactId>ticketing-micrometer</artifactId>
+            <version>${project.version}</version>
+        </dependency>
+        <dependency>
+            <groupId>io.micrometer</groupId>
+            <artifactId>micrometer-core</artifactId>
+            <version>${micrometer.version}</version>
+            <optional>true</optional>
+        </dependency>
+        <dependency>
+            <groupId>io.micrometer</groupId>
+            <artifactId>micrometer-tracing</artifactId>
+            <version>${micrometer-tracing.version}</version>
+            <optional>true</optional>
+        </dependency>
+        <dependency>
+            <groupId>org.springframework</groupId>
+            <artifactId>spring-tx</artifactId>
+            <version>${spring.version}</version>
+            <optional>true</optional>
+        </dependency>
+        <!-- The health API moved in Spring Boot 4, so the starter is compiled against both. -->
+        <dependency>
+            <groupId>org.springframework.boot</groupId>
+            <artifactId>spring-boot-health</artifactId>
+            <version>4.0.0</version>
+            <optional>true</optional>
+            <exclusions>
+                <exclusion>
+                    <groupId>*</groupId>
+                    <artifactId>*</artifactId>
+                </exclusion>
+            </exclusions>
+        </dependency>
+        <dependency>
+            <groupId>org.springframework.boot</groupId>
+            <artifactId>spring-boot-actuator</artifactId>
+            <version>3.5.6</version>
+            <optional>true</optional>
+            <exclusions>
+                <exclusion>
+                    <groupId>*</groupId>
+                    <artifactId>*</artifactId>
+                </exclusion>
+            </exclusions>
+        </dependency>
+        <dependency>
+            <groupId>com.fasterxml.jackson.core</groupId>
+            <artifactId>jackson-annotations</artifactId>
+            <version>2.20</version>
             <optional>true</optional>
         </dependency>
         <dependency>
@@ -83,6 +141,48 @@
             <version>${spring-boot.version}</version>
             <scope>test</scope>
         </dependency>
+        <dependency>
+            <groupId>org.springframework</groupId>
+            <artifactId>spring-jdbc</artifactId>
+            <version>${spring.version}</version>
+            <scope>test</scope>
+        </dependency>
+        <dependency>
+            <groupId>com.h2database</groupId>
+            <artifactId>h2</artifactId>
+            <version>2.3.232</version>
+            <scope>test</scope>
+        </dependency>
+        <dependency>
+            <groupId>com.google.code.gson</groupId>
+            <artifactId>gson</artifactId>
+            <version>2.13.2</version>
+            <scope>test</scope>
+        </dependency>
+        <dependency>
+            <groupId>io.micrometer</groupId>
+            <artifactId>micrometer-tracing-bridge-otel</artifactId>
+            <version>${micrometer-tracing.version}</version>
+            <scope>test</scope>
+        </dependency>
+        <dependency>
+            <groupId>io.micrometer</groupId>
+            <artifactId>micrometer-tracing-bridge-brave</artifactId>
+            <version>${micrometer-tracing.version}</version>
+            <scope>test</scope>
+        </dependency>
+        <dependency>
+            <groupId>io.opentelemetry</groupId>
+            <artifactId>opentelemetry-sdk-testing</artifactId>
+            <version>1.49.0</version>
+            <scope>test</scope>
+            <exclusions>
+                <exclusion>
+                    <groupId>*</groupId>
+                    <artifactId>*</artifactId>
+                </exclusion>
+            </exclusions>
+        </dependency>
     </dependencies>
 
     <build>
@@ -110,6 +210,7 @@
                     <execution>
                         <id>default-testCompile</id>
                         <configuration>
+                            <parameters>true</parameters>
                             <compileSourceRoots>
                                 <root>${project.basedir}/src/test/java</root>
                                 <root>${project.basedir}/../tests/src/test/java/faults</root>
@@ -118,6 +219,28 @@
                     </execution>
                 </executions>
             </plugin>
+            <plugin>
+                <artifactId>maven-surefire-plugin</artifactId>
+                <configuration>
+                    <classpathDependencyExcludes>org.springframework.boot:${other-health-api}</classpathDependencyExcludes>
+                </configuration>
+            </plugin>
         </plugins>
     </build>
+
+    <profiles>
+        <!-- For `surefire:test` only: one jar serves both releases, so it is tested as compiled for Spring Boot 4. -->
+        <profile>
+            <id>spring-boot-3</id>
+            <properties>
+                <spring-boot.version>3.5.6</spring-boot.version>
+                <spring-integration.version>6.5.2</spring-integration.version>
+                <shedlock.version>6.10.0</shedlock.version>
+                <spring.version>6.2.11</spring.version>
+                <micrometer.version>1.15.4</micrometer.version>
+                <micrometer-tracing.version>1.5.4</micrometer-tracing.version>
+                <other-health-api>spring-boot-health</other-health-api>
+            </properties>
+        </profile>
+    </profiles>
 </project>

@@ -1,6 +1,8 @@
 package example;
 
-import io.github.ticketinglock.FencedLock;
+import io.github.ticketinglock.spring.CurrentLock;
+import io.github.ticketinglock.spring.Locked;
+import io.github.ticketinglock.spring.TicketingLockRegistry;
 import net.javacrumbs.shedlock.core.LockAssert;
 import net.javacrumbs.shedlock.spring.annotation.EnableSchedulerLock;
 import net.javacrumbs.shedlock.spring.annotation.SchedulerLock;
@@ -8,10 +10,10 @@ import org.springframework.boot.ApplicationRunner;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
 import org.springframework.context.annotation.Bean;
-import org.springframework.integration.support.locks.LockRegistry;
 import org.springframework.scheduling.annotation.EnableScheduling;
 import org.springframework.scheduling.annotation.Scheduled;
 import org.springframework.stereotype.Component;
+import org.springframework.transaction.annotation.Transactional;
 
 /** The examples of docs/java-integrations.md, which {@code PackagedApplicationTest} runs. */
 @SpringBootApplication
@@ -32,8 +34,28 @@ class Application {
         }
     }
 
+    @Component
+    static class Accounts {
+        @Transactional
+        @Locked("account:#{#id}")
+        public void deposit(long id, long cents) {
+            System.out.println("depositing with token " + CurrentLock.ticket().token());
+        }
+
+        @Scheduled(cron = "*/10 * * * * *")
+        @Locked(value = "outbox", holdAtLeast = "5s", lease = "10s")
+        public void flush() {
+            System.out.println("flushing the outbox");
+        }
+    }
+
     @Bean
-    ApplicationRunner sell(LockRegistry<FencedLock> locks) {
+    ApplicationRunner deposit(Accounts accounts) {
+        return arguments -> accounts.deposit(7, 100);
+    }
+
+    @Bean
+    ApplicationRunner sell(TicketingLockRegistry locks) {
         return arguments -> locks.executeLocked("seat:12", () -> {
             long token = locks.obtain("seat:12").ticket().token();
             System.out.println("selling with token " + token);

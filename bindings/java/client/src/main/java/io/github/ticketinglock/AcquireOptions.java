@@ -19,7 +19,7 @@ public final class AcquireOptions {
     private final @Nullable Long limit;
     private final @Nullable Boolean shared;
     private final boolean resolve;
-    private final @Nullable Duration deadline;
+    final @Nullable Duration deadline;
 
     private AcquireOptions(
             @Nullable Duration wait,
@@ -124,6 +124,21 @@ public final class AcquireOptions {
     public AcquireOptions withDeadline(Duration deadline) {
         requireNonNull(deadline, "deadline");
         return new AcquireOptions(wait, lease, minRemaining, holdAtLeast, keep, limit, shared, resolve, deadline);
+    }
+
+    /**
+     * Validates these options at startup, for a job that fires at this interval.
+     *
+     * @throws TicketException {@code INVALID_INPUT} for an invalid option, or a minimum hold that would skip firings
+     */
+    public void checkSchedule(Duration interval) {
+        Duration hold = holdAtLeast == null ? Duration.ZERO : holdAtLeast;
+        Native.call("check_min_hold", "holdAtLeast", hold, requireNonNull(interval, "interval"));
+        Native.call("check_acquire", "job", fields());
+    }
+
+    boolean hasLimit() {
+        return limit != null;
     }
 
     /** Returns the options of one acquire by a {@code Lock}, which cannot express an indeterminate outcome. */

@@ -61,9 +61,10 @@ public final class FencedLock implements Lock {
         tryLock(Long.MAX_VALUE, TimeUnit.NANOSECONDS);
     }
 
+    /** Also returns false if the response misses the options' {@linkplain AcquireOptions#withDeadline deadline}. */
     @Override
     public boolean tryLock() {
-        return reenter() || enter(attempt(null).join());
+        return reenter() || enter(attempt(options.deadline).join());
     }
 
     /**
@@ -135,6 +136,19 @@ public final class FencedLock implements Lock {
     public long getHoldCount() {
         Hold hold = HOLDS.get(owner());
         return hold == null ? 0 : hold.counts.getOrDefault(options.mode(), 0L);
+    }
+
+    /**
+     * Returns whether this thread has a hold of this view's kind, and the lock is not lost.
+     *
+     * <p>If it is lost, this ends all of the thread's holds of the key. So a thread that unlocks only after a result of
+     * true can lock again, and an unlock after false throws {@link IllegalMonitorStateException}.
+     */
+    public boolean isHeldByCurrentThread() {
+        if (getHoldCount() > 0 && ticket().lossReason() != null) {
+            HOLDS.remove(owner()).ticket.close();
+        }
+        return getHoldCount() > 0;
     }
 
     private Call<Optional<Ticket>> attempt(@Nullable Duration deadline) {

@@ -1,5 +1,7 @@
 package io.github.ticketinglock;
 
+import static java.util.Objects.requireNonNull;
+
 import java.util.Locale;
 import org.jspecify.annotations.Nullable;
 
@@ -28,6 +30,16 @@ public final class FencingException extends RuntimeException {
     private final long token;
     private final @Nullable Long seenToken;
     private final @Nullable String seenDomain;
+
+    /** Creates a rejection without the state of the fence, for a unit test. */
+    public FencingException(Kind kind, String message, String key, long token) {
+        super(requireNonNull(message, "message"));
+        this.kind = requireNonNull(kind, "kind");
+        this.key = requireNonNull(key, "key");
+        this.token = token;
+        seenToken = null;
+        seenDomain = null;
+    }
 
     FencingException(Reply reply) {
         super(reply.text());

@@ -393,7 +393,8 @@ public class GrantFuture<T> extends AsyncStages<T> {
 
         private boolean hasUnknownDependent() {
             synchronized (timeout) {
-                return getNumberOfDependents() > knownDependents || relays.stream().anyMatch(Receipt::hasUnknownDependent);
+                return getNumberOfDependents() > knownDependents
+                        || relays.stream().anyMatch(Receipt::hasUnknownDependent);
             }
         }
 

@@ -1,5 +1,7 @@
 package io.github.ticketinglock;
 
+import static java.util.Objects.requireNonNull;
+
 import org.jspecify.annotations.Nullable;
 
 /** The winner of an {@linkplain TicketBroker#campaign election}. */
@@ -7,9 +9,14 @@ public final class Leader {
     private final String value;
     private final long token;
 
+    /** Creates a leader, for a unit test. */
+    public Leader(String value, long token) {
+        this.value = requireNonNull(value, "value");
+        this.token = token;
+    }
+
     Leader(Reply reply) {
-        value = reply.text();
-        token = reply.number();
+        this(reply.text(), reply.number());
     }
 
     /** Returns the value that the leader published, such as its address. */

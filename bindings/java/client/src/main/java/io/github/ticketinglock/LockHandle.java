@@ -265,8 +265,12 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
             if (throwIfNotHeld && error.kind() == TicketException.Kind.NOT_HELD) {
                 throw error;
             }
-            Log.LOGGER.log(Level.WARNING, "release failed at the end of a block: " + error.getMessage());
+            logFailedRelease(error);
         }
+    }
+
+    static void logFailedRelease(Throwable error) {
+        Log.LOGGER.log(Level.WARNING, "release failed at the end of a block: " + error.getMessage());
     }
 
     /** Keeps this handle reachable through a pending call, so that the collector cannot stop its auto-renewal. */

@@ -10,7 +10,10 @@ import java.util.Collection;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.Executor;
+import java.util.function.Consumer;
+import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -29,6 +32,7 @@ import org.jspecify.annotations.Nullable;
 public final class TicketBroker implements AutoCloseable {
     private final NativeRef client;
     private final Call.Context context;
+    private final List<Subscription> subscriptions = new CopyOnWriteArrayList<>();
 
     private TicketBroker(long id, Executor executor) {
         client = new NativeRef(id, () -> {
@@ -101,11 +105,29 @@ public final class TicketBroker implements AutoCloseable {
     }
 
     /**
-     * Returns a {@code Lock} for the key that uses these options, except for their wait and deadline. Without
-     * {@link AcquireOptions#withKeep}, it is auto-renewed for up to one day if the server supports that.
+     * Returns a {@code Lock} for the key that uses these options, except for their wait. A deadline applies only to
+     * {@link FencedLock#tryLock()}. Without {@link AcquireOptions#withKeep}, the lock is auto-renewed for up to one day
+     * if the server supports that.
      */
     public FencedLock getLock(String key, AcquireOptions options) {
         return new FencedLock(this, requireNonNull(key, "key"), requireNonNull(options, "options"));
+    }
+
+    /** Returns a {@code ReadWriteLock} for the key that is auto-renewed for up to one day. */
+    public FencedReadWriteLock getReadWriteLock(String key) {
+        return getReadWriteLock(key, AcquireOptions.defaults());
+    }
+
+    /**
+     * Like {@link #getLock(String, AcquireOptions)}, for a read and a write view.
+     *
+     * @throws TicketException {@code INVALID_INPUT} if the options have a limit
+     */
+    public FencedReadWriteLock getReadWriteLock(String key, AcquireOptions options) {
+        if (requireNonNull(options, "options").hasLimit()) {
+            throw new TicketException(Kind.INVALID_INPUT, "a read-write lock has no limit: remove withLimit", key);
+        }
+        return new FencedReadWriteLock(getLock(key, options.withShared(true)), getLock(key, options.withShared(false)));
     }
 
     /**
@@ -235,12 +257,36 @@ public final class TicketBroker implements AutoCloseable {
     }
 
     /**
+     * Subscribes to telemetry events. A subscriber that throws or blocks affects no lock and no other subscriber.
+     *
+     * @throws TicketException {@code CLOSED}
+     */
+    public Subscription subscribe(Consumer<LockEvent> subscriber) {
+        return subscribe(subscriber, () -> null);
+    }
+
+    /**
+     * Like {@link #subscribe(Consumer)}, for a tracer.
+     *
+     * @param traceParent returns the calling thread's {@link LockEvent#traceParent}, or null; runs before each acquire
+     */
+    public Subscription subscribe(Consumer<LockEvent> subscriber, Supplier<@Nullable String> traceParent) {
+        Subscription subscription = new Subscription(client, subscriber, traceParent);
+        // A reference to `this` would keep the client alive.
+        List<Subscription> active = subscriptions;
+        active.add(subscription);
+        subscription.whenDone().thenRun(() -> active.remove(subscription));
+        return subscription;
+    }
+
+    /**
      * Fails pending acquires, notifies running {@linkplain LockHandle blocks}, and releases all other tickets. A block
      * that does not end within 5 s keeps its lock until the lease expires. Idempotent.
      */
     @Override
     public void close() {
         closeCall().join();
+        subscriptions.forEach(Subscription::close);
     }
 
     /** The asynchronous form of {@link #close}. */
@@ -256,26 +302,29 @@ public final class TicketBroker implements AutoCloseable {
     /** Creates an acquire whose result is empty after a timeout. */
     Call<Optional<Ticket>> optionalCall(String request, String key, AcquireOptions options) {
         return contextFor(options)
-                .call(Ticket::new, request, client, requireNonNull(key, "key"), options.fields())
+                .call(Ticket::new, traced(request), client, requireNonNull(key, "key"), options.fields())
                 .map(Optional::of)
                 .recover(Kind.TIMEOUT, Optional.empty());
     }
 
     private Call<Ticket> acquireCall(String key, AcquireOptions options) {
-        return contextFor(options).call(Ticket::new, "acquire", client, requireNonNull(key, "key"), options.fields());
+        return contextFor(options)
+                .call(Ticket::new, traced("acquire"), client, requireNonNull(key, "key"), options.fields());
     }
 
     private Call<Tickets> acquireAllCall(Collection<String> keys, AcquireOptions options) {
-        return contextFor(options).call(Tickets::new, "acquire_all", client, copy(keys, "keys"), options.fields());
+        return contextFor(options)
+                .call(Tickets::new, traced("acquire_all"), client, copy(keys, "keys"), options.fields());
     }
 
     private Call<Ticket> adoptCall(Grant grant, Duration lease) {
         return context.call(
-                Ticket::new, "adopt", client, requireNonNull(grant, "grant"), requireNonNull(lease, "lease"));
+                Ticket::new, traced("adopt"), client, requireNonNull(grant, "grant"), requireNonNull(lease, "lease"));
     }
 
     private Call<Tickets> adoptAllCall(Collection<Grant> grants, Duration lease) {
-        return context.call(Tickets::new, "adopt_all", client, copy(grants, "grants"), requireNonNull(lease, "lease"));
+        return context.call(
+                Tickets::new, traced("adopt_all"), client, copy(grants, "grants"), requireNonNull(lease, "lease"));
     }
 
     private Call<@Nullable Void> releaseCall(String key, long token) {
@@ -287,7 +336,7 @@ public final class TicketBroker implements AutoCloseable {
     }
 
     private Call<Ticket> campaignCall(String name, String value, CampaignOptions options) {
-        return context.call(Ticket::new, "campaign", client, candidate(name, value, options));
+        return context.call(Ticket::new, traced("campaign"), client, candidate(name, value, options));
     }
 
     private static Object[] candidate(String name, String value, CampaignOptions options) {
@@ -305,6 +354,17 @@ public final class TicketBroker implements AutoCloseable {
             return done;
         });
         return close.recover(Kind.CLOSED, null);
+    }
+
+    /** Prefixes the name of a request with the caller's trace context, if it has one. */
+    private Object traced(String request) {
+        for (Subscription subscription : subscriptions) {
+            String parent = subscription.traceParent();
+            if (parent != null) {
+                return new Object[] {"with_context", parent, request};
+            }
+        }
+        return request;
     }
 
     private Call.Context contextFor(AcquireOptions options) {

@@ -93,15 +93,29 @@ public final class TicketException extends RuntimeException {
         reply.list(TicketException::new).forEach(this::addSuppressed);
     }
 
-    /** Creates an error that the Java layer detects. */
-    TicketException(Kind kind, String message, @Nullable String key) {
-        super(message);
-        this.kind = kind;
+    /** Creates an error, for example in a unit test. It cannot be {@linkplain #verify verified}. */
+    public TicketException(Kind kind, String message, @Nullable String key) {
+        this(kind, message, key, null);
+    }
+
+    /** Creates an error that can report a loss, for example in a unit test. */
+    public TicketException(Kind kind, String message, @Nullable String key, @Nullable LossReason lossReason) {
+        super(requireNonNull(message, "message"));
+        this.kind = requireNonNull(kind, "kind");
         this.key = key;
-        isTransient = kind != Kind.INVALID_INPUT;
+        isTransient = switch (kind) {
+            case TIMEOUT,
+                    BUSY,
+                    NOT_CONNECTED,
+                    INDETERMINATE,
+                    INSUFFICIENT_LEASE,
+                    RELEASE_UNCONFIRMED,
+                    CLIENT_CAPACITY -> true;
+            default -> false;
+        };
         owner = null;
         token = null;
-        lossReason = null;
+        this.lossReason = lossReason;
         unresolved = null;
     }
 

@@ -56,6 +56,38 @@ class FencedLockTest {
     }
 
     @Test
+    void readersShareAndAWriterExcludes(TicketBroker broker) throws Exception {
+        FencedReadWriteLock lock = broker.getReadWriteLock("k", LONG.withShared(true));
+        lock.writeLock().lock();
+        assertFalse(new Background<Boolean>(lock.readLock()::tryLock).get());
+        lock.writeLock().unlock();
+
+        lock.readLock().lock();
+        assertTrue(lock.readLock().isHeldByCurrentThread());
+        assertFalse(lock.writeLock().isHeldByCurrentThread());
+        assertFalse(new Background<Boolean>(lock.writeLock()::tryLock).get());
+        broker.tryAcquire("k", LONG.withShared(true)).orElseThrow().release();
+        assertThrows(IllegalMonitorStateException.class, lock.writeLock()::lock);
+        lock.readLock().unlock();
+        assertFails(Kind.INVALID_INPUT, () -> broker.getReadWriteLock("k", LONG.withLimit(2)));
+    }
+
+    @Test
+    void aLostLockIsNotHeldAndCanBeLockedAgain(TicketBroker broker) throws Exception {
+        FencedLock lock = broker.getLock("k", LONG);
+        lock.lock();
+        assertFalse(new Background<>(lock::isHeldByCurrentThread).get());
+        lock.ticket().requestStop();
+        assertTrue(lock.isHeldByCurrentThread());
+        broker.release("k", lock.ticket().token());
+        assertFails(Kind.NOT_HELD, () -> lock.ticket().renew(Duration.ofSeconds(250)));
+        until("the loss", () -> !lock.isHeldByCurrentThread());
+        assertThrows(IllegalMonitorStateException.class, lock::unlock);
+        assertTrue(lock.tryLock());
+        lock.unlock();
+    }
+
+    @Test
     void unlockReportsThatTheTicketHasEnded(TicketBroker broker) {
         for (Consumer<Ticket> end : List.<Consumer<Ticket>>of(Ticket::close, Ticket::release, Ticket::detach)) {
             FencedLock lock = broker.getLock("k");

@@ -58,6 +58,7 @@ final class Support {
     static TicketException assertFails(Kind kind, Executable call) {
         TicketException error = assertThrows(TicketException.class, call);
         assertEquals(kind, error.kind(), error.getMessage());
+        assertEquals(error.isTransient(), new TicketException(kind, "", null).isTransient());
         return error;
     }
 

@@ -1,4 +1,4 @@
-/** Adapters for ShedLock and Spring Integration, and their Spring Boot auto-configuration. */
+/** Locked methods, adapters for ShedLock and Spring Integration, and their Spring Boot auto-configuration. */
 @NullMarked
 package io.github.ticketinglock.spring;
 

@@ -2,6 +2,7 @@ package io.github.ticketinglock.spring;
 
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
+import static org.awaitility.Awaitility.await;
 
 import io.github.ticketinglock.TicketBroker;
 import io.github.ticketinglock.TicketException;
@@ -10,9 +11,13 @@ import io.github.ticketinglock.junit.TicketingExtension;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.security.KeyStore;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.Base64;
+import java.util.List;
 import java.util.Optional;
+import java.util.concurrent.Callable;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.LockProvider;
 import net.javacrumbs.shedlock.core.SimpleLock;
@@ -24,8 +29,11 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
 import org.springframework.beans.factory.DisposableBean;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
+import org.springframework.boot.autoconfigure.ssl.SslAutoConfiguration;
 import org.springframework.boot.test.context.FilteredClassLoader;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.expression.Expression;
+import org.springframework.expression.spel.standard.SpelExpressionParser;
 import org.springframework.integration.support.locks.DefaultLockRegistry;
 import org.springframework.integration.support.locks.LockRegistry;
 
@@ -35,7 +43,7 @@ class AutoConfigurationTest {
     private static final ApplicationContextRunner RUNNER =
             new ApplicationContextRunner().withConfiguration(AutoConfigurations.of(TicketingAutoConfiguration.class));
 
-    private static ApplicationContextRunner runner(TestServer server, String... properties) {
+    static ApplicationContextRunner runner(TestServer server, String... properties) {
         return RUNNER.withPropertyValues("ticketing.servers[0]=" + server.address())
                 .withPropertyValues(properties);
     }
@@ -133,6 +141,65 @@ class AutoConfigurationTest {
             assertThat(wasOpen[0]).isTrue();
             assertThatThrownBy(() -> broker[0].acquire("a")).hasMessageContaining("closed");
         }
+    }
+
+    @Test
+    void theStarterCanBeDisabled() {
+        RUNNER.withPropertyValues("ticketing.enabled=false")
+                .run(context -> assertThat(context).doesNotHaveBean(TicketBroker.class));
+    }
+
+    @Test
+    void anSslBundleAndACustomizerConfigureTls(@TempDir Path directory) throws Exception {
+        Path file = directory.resolve("store.p12");
+        ProcessBuilder keytool = new ProcessBuilder(
+                Path.of(System.getProperty("java.home"), "bin", "keytool").toString(), "-keystore", file.toString());
+        keytool.command()
+                .addAll(List.of(
+                        "-genkeypair -keyalg RSA -storepass password -dname CN=a -ext SAN=dns:locks".split(" ")));
+        assertThat(keytool.start().waitFor()).isZero();
+        char[] password = "password".toCharArray();
+        KeyStore store = KeyStore.getInstance(file.toFile(), password);
+        String certificate =
+                pem(directory, "CERTIFICATE", store.getCertificate("mykey").getEncoded());
+        String key =
+                pem(directory, "PRIVATE KEY", store.getKey("mykey", password).getEncoded());
+
+        try (TestServer server = TestServer.start("--tls-cert", certificate, "--tls-key", key)) {
+            ApplicationContextRunner runner = runner(server, "ticketing.ssl-bundle=ca")
+                    .withConfiguration(AutoConfigurations.of(SslAutoConfiguration.class))
+                    .withBean(TicketBrokerCustomizer.class, () -> builder -> builder.serverName("locks"));
+            runner.run(context -> assertThat(context).getFailure().hasMessageContaining("'ca' cannot be found"));
+            runner.withPropertyValues("spring.ssl.bundle.pem.ca.truststore.certificate=file:" + certificate)
+                    .run(context ->
+                            context.getBean(TicketBroker.class).acquire("a").release());
+        }
+    }
+
+    private static String pem(Path directory, String label, byte[] der) throws IOException {
+        String text = "-----BEGIN %1$s-----\n%2$s\n-----END %1$s-----\n"
+                .formatted(label, Base64.getMimeEncoder().encodeToString(der));
+        return Files.writeString(Files.createTempFile(directory, "tls", ".pem"), text)
+                .toString();
+    }
+
+    @Test
+    void healthFollowsTheConnection(TestServer server) {
+        // By reflection, because the types differ between Spring Boot 3 and 4.
+        Expression health = new SpelExpressionParser().parseExpression("health().toString()");
+        runner(server).run(context -> {
+            Callable<String> report = () -> health.getValue(context.getBean("ticketingHealthIndicator"), String.class);
+            await().forever().until(report, it -> it.startsWith("UP") && it.contains(server.address() + "=connected"));
+            server.close();
+            await().forever().until(report, it -> it.startsWith("DOWN") && it.contains("error="));
+        });
+    }
+
+    @ParameterizedTest
+    @CsvSource({"ticketing", "defaults"})
+    void healthCanBeDisabled(String name, TestServer server) {
+        runner(server, "management.health." + name + ".enabled=false")
+                .run(context -> assertThat(context).doesNotHaveBean("ticketingHealthIndicator"));
     }
 
     @Test

@@ -41,8 +41,13 @@ class PackagedApplicationTest {
                 builder.redirectErrorStream(true).redirectOutput(log.toFile()).start();
         try {
             await().atMost(Duration.ofSeconds(120))
-                    .untilAsserted(
-                            () -> assertThat(log).content().contains("writing the report", "selling with token"));
+                    .untilAsserted(() -> assertThat(log)
+                            .content()
+                            .contains(
+                                    "writing the report",
+                                    "selling with token",
+                                    "depositing with token",
+                                    "flushing the outbox"));
             application.destroy();
             application.waitFor();
             assertThat(other.getLock("report").tryLock())

@@ -1,0 +1,141 @@
+package io.github.ticketinglock;
+
+import static java.util.Objects.requireNonNull;
+
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * Runs a callback while a lock is held. The lock is not reentrant. Closing the ticket in the callback has no effect.
+ * As in {@link LockHandle#close}, a loss or a failed release is logged when the callback has ended.
+ */
+public final class Locks {
+    // As members of TicketBroker, these methods would shadow the Kotlin SDK's suspending extensions of the same names.
+
+    private Locks() {}
+
+    /** Work that requires a lock. */
+    @FunctionalInterface
+    public interface Block<T extends @Nullable Object, E extends Exception> {
+        /** Does the work. Long work should check {@link Ticket#shouldStop}. */
+        T run(Ticket ticket) throws E;
+    }
+
+    /** The outcome of {@link #tryWithLock}. Unlike an {@code Optional}, it distinguishes a null result from a skip. */
+    public static final class Attempt<T extends @Nullable Object> {
+        private final boolean isSkipped;
+        private final @Nullable T value;
+
+        private Attempt(boolean isSkipped, @Nullable T value) {
+            this.isSkipped = isSkipped;
+            this.value = value;
+        }
+
+        /** Returns true if the block did not run, because the lock was held. */
+        public boolean isSkipped() {
+            return isSkipped;
+        }
+
+        /**
+         * Returns the result of the block.
+         *
+         * @throws IllegalStateException if the block was skipped
+         */
+        public T value() {
+            if (isSkipped) {
+                throw new IllegalStateException("the block was skipped: check isSkipped() first");
+            }
+            return value;
+        }
+
+        @Override
+        public String toString() {
+            return isSkipped ? "Attempt.skipped" : "Attempt[" + value + "]";
+        }
+    }
+
+    /** Runs a block with the {@linkplain AcquireOptions#defaults default options}. */
+    public static <T extends @Nullable Object, E extends Exception> T withLock(
+            TicketBroker broker, String key, Block<T, E> block) throws E, InterruptedException {
+        return withLock(broker, key, AcquireOptions.defaults(), block);
+    }
+
+    /**
+     * Waits for the lock, runs the block on this thread, releases the lock, and returns the block's result.
+     *
+     * @throws TicketException if the {@linkplain TicketBroker#acquire(String, AcquireOptions) acquire} failed
+     */
+    public static <T extends @Nullable Object, E extends Exception> T withLock(
+            TicketBroker broker, String key, AcquireOptions options, Block<T, E> block) throws E, InterruptedException {
+        requireNonNull(block, "block");
+        return run(requireNonNull(broker, "broker").acquire(key, options), block);
+    }
+
+    /** Like {@code withLock}, but skips the block instead of queueing. The timeout of a nested lock is still thrown. */
+    public static <T extends @Nullable Object, E extends Exception> Attempt<T> tryWithLock(
+            TicketBroker broker, String key, AcquireOptions options, Block<T, E> block) throws E {
+        requireNonNull(block, "block");
+        Optional<Ticket> ticket = requireNonNull(broker, "broker").tryAcquire(key, options);
+        return new Attempt<>(ticket.isEmpty(), ticket.isEmpty() ? null : run(ticket.get(), block));
+    }
+
+    /**
+     * Holds the lock until the block's stage completes, and completes after the release. The block must return
+     * promptly, because it normally starts on the client's {@linkplain TicketBroker.Builder#executor executor}.
+     *
+     * <p>Cancelling the result, also with {@code orTimeout}, leaves the queue. Once the block has started, it only
+     * {@linkplain Ticket#requestStop requests a stop}.
+     */
+    public static <T extends @Nullable Object> CompletableFuture<T> withLockAsync(
+            TicketBroker broker, String key, AcquireOptions options, Block<? extends CompletionStage<T>, ?> block) {
+        requireNonNull(block, "block");
+        AcquireFuture acquire = requireNonNull(broker, "broker").acquireAsync(key, options);
+        CompletableFuture<T> result = new CompletableFuture<>();
+        result.whenComplete((value, error) -> acquire.cancel(false));
+        acquire.thenAccept(ticket -> start(ticket, block, result)).exceptionally(error -> {
+            result.completeExceptionally(error);
+            return null;
+        });
+        return result;
+    }
+
+    private static <T extends @Nullable Object, E extends Exception> T run(Ticket ticket, Block<T, E> block) throws E {
+        LockHandle.Scope scope = enter(ticket);
+        try (scope) {
+            return block.run(ticket);
+        }
+    }
+
+    private static <T extends @Nullable Object> void start(
+            Ticket ticket, Block<? extends CompletionStage<T>, ?> block, CompletableFuture<T> result) {
+        if (result.isDone()) {
+            ticket.abandon();
+            return;
+        }
+        LockHandle.Scope scope = enter(ticket);
+        result.whenComplete((value, error) -> ticket.requestStop());
+        CompletionStage<T> work;
+        try {
+            work = requireNonNull(block.run(ticket), "the block returned null instead of a stage");
+        } catch (Exception | Error error) {
+            work = CompletableFuture.failedFuture(error);
+        }
+        work.whenComplete((value, error) -> scope.closeAsync().handle((released, failure) -> {
+            if (failure != null) {
+                LockHandle.logFailedRelease(failure);
+            }
+            return error == null ? result.complete(value) : result.completeExceptionally(error);
+        }));
+    }
+
+    private static LockHandle.Scope enter(Ticket ticket) {
+        try {
+            return ticket.enterScope();
+        } catch (TicketException error) {
+            ticket.abandon();
+            throw error;
+        }
+    }
+}

@@ -1,0 +1,36 @@
+<?xml version="1.0" encoding="UTF-8"?>
+<project xmlns="http://maven.apache.org/POM/4.0.0"
+         xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"
+         xsi:schemaLocation="http://maven.apache.org/POM/4.0.0 https://maven.apache.org/xsd/maven-4.0.0.xsd">
+    <modelVersion>4.0.0</modelVersion>
+
+    <parent>
+        <groupId>io.github.ticketing-lock</groupId>
+        <artifactId>ticketing-parent</artifactId>
+        <version>0.2.0</version>
+    </parent>
+    <artifactId>ticketing-micrometer</artifactId>
+    <name>${project.artifactId}</name>
+    <description>Micrometer metrics and traces for the Ticketing client</description>
+
+    <!-- The tests are in the starter, which runs them with the Micrometer of each Spring Boot release. -->
+    <dependencies>
+        <dependency>
+            <groupId>io.github.ticketing-lock</groupId>
+            <artifactId>ticketing</artifactId>
+        </dependency>
+        <!-- The oldest supported releases: with newer ones, javac selects overloads that these lack. -->
+        <dependency>
+            <groupId>io.micrometer</groupId>
+            <artifactId>micrometer-core</artifactId>
+            <version>1.15.4</version>
+            <optional>true</optional>
+        </dependency>
+        <dependency>
+            <groupId>io.micrometer</groupId>
+            <artifactId>micrometer-tracing</artifactId>
+            <version>1.5.4</version>
+            <optional>true</optional>
+        </dependency>
+    </dependencies>
+</project>

@@ -1,0 +1,5 @@
+/** Metrics and traces of a client, for Micrometer. */
+@NullMarked
+package io.github.ticketinglock.micrometer;
+
+import org.jspecify.annotations.NullMarked;

@@ -1,0 +1,85 @@
+package io.github.ticketinglock.spring;
+
+import io.github.ticketinglock.TicketBroker;
+import io.github.ticketinglock.TicketException;
+import java.time.Duration;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import org.springframework.beans.factory.ObjectProvider;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.boot.health.contributor.Health;
+import org.springframework.boot.health.contributor.HealthIndicator;
+import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Condition;
+import org.springframework.context.annotation.ConditionContext;
+import org.springframework.context.annotation.Conditional;
+import org.springframework.context.annotation.Configuration;
+import org.springframework.core.env.Environment;
+import org.springframework.core.type.AnnotatedTypeMetadata;
+
+/** An Actuator health indicator that is up while every client has a usable connection. It sends no request. */
+@Configuration(proxyBeanMethods = false)
+@Conditional(HealthConfiguration.IsEnabled.class)
+class HealthConfiguration {
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(HealthIndicator.class)
+    static class SpringBoot4 {
+        @Bean
+        @ConditionalOnMissingBean(name = "ticketingHealthIndicator")
+        HealthIndicator ticketingHealthIndicator(ObjectProvider<TicketBroker> clients) {
+            return () -> {
+                Report report = Report.of(clients.stream().toList());
+                return Health.status(report.status())
+                        .withDetails(report.details())
+                        .build();
+            };
+        }
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(org.springframework.boot.actuate.health.HealthIndicator.class)
+    static class SpringBoot3 {
+        @Bean
+        @ConditionalOnMissingBean(name = "ticketingHealthIndicator")
+        org.springframework.boot.actuate.health.HealthIndicator ticketingHealthIndicator(
+                ObjectProvider<TicketBroker> clients) {
+            return () -> {
+                Report report = Report.of(clients.stream().toList());
+                return org.springframework.boot.actuate.health.Health.status(report.status())
+                        .withDetails(report.details())
+                        .build();
+            };
+        }
+    }
+
+    /** Actuator's own condition also moved between the releases. */
+    static class IsEnabled implements Condition {
+        @Override
+        public boolean matches(ConditionContext context, AnnotatedTypeMetadata metadata) {
+            Environment properties = context.getEnvironment();
+            boolean byDefault = properties.getProperty("management.health.defaults.enabled", Boolean.class, true);
+            return properties.getProperty("management.health.ticketing.enabled", Boolean.class, byDefault);
+        }
+    }
+
+    record Report(String status, Map<String, Object> details) {
+        static Report of(List<TicketBroker> clients) {
+            Map<String, String> servers = new LinkedHashMap<>();
+            try {
+                for (TicketBroker client : clients) {
+                    client.connections()
+                            .forEach(it -> servers.put(it.address(), it.open() ? "connected" : "disconnected"));
+                    client.waitReady(Duration.ZERO);
+                }
+                return new Report("UP", Map.of("servers", servers));
+            } catch (TicketException error) {
+                return new Report("DOWN", Map.of("servers", servers, "error", error.getMessage()));
+            } catch (InterruptedException interrupted) {
+                Thread.currentThread().interrupt();
+                return new Report("UNKNOWN", Map.of());
+            }
+        }
+    }
+}

@@ -1,0 +1,47 @@
+package io.github.ticketinglock.spring;
+
+import java.lang.annotation.Documented;
+import java.lang.annotation.ElementType;
+import java.lang.annotation.Retention;
+import java.lang.annotation.RetentionPolicy;
+import java.lang.annotation.Target;
+
+/**
+ * Runs a bean's method under an auto-renewed, reentrant lock, whose ticket is {@link CurrentLock#ticket}. As with
+ * {@code @Transactional}, the call must come from another bean.
+ *
+ * <p>The lock encloses the method's own transaction. If a transaction is already open, the lock is held until that
+ * transaction completes. A failed acquire, and a lease that has expired when the method returns, throw
+ * {@link io.github.ticketinglock.TicketException}.
+ *
+ * <p>Durations have the format of Spring Boot properties, such as {@code 500ms} or {@code 2m}; the default unit is the
+ * second. Text attributes can contain property placeholders. An invalid attribute fails the creation of the bean.
+ */
+@Documented
+@Retention(RetentionPolicy.RUNTIME)
+@Target({ElementType.METHOD, ElementType.ANNOTATION_TYPE})
+public @interface Locked {
+    /** The lock name: a SpEL template over the parameters, such as <code>"account:#{#id}"</code>. */
+    String value();
+
+    /** The maximum time in the queue. Default: 30 s. Not for a method that is skipped if the lock is held. */
+    String maxWait() default "";
+
+    /** The lease TTL, 1 to 250 s. Default: {@code ticketing.lease}. */
+    String lease() default "";
+
+    /** The minimum hold, at most 250 s. A {@code @Scheduled} method requires one that is below its interval. */
+    String holdAtLeast() default "0";
+
+    /** The maximum number of concurrent holders, 1 to 65,535. */
+    int limit() default 1;
+
+    /** Whether to acquire a read lock. Not together with a limit. */
+    boolean shared() default false;
+
+    /**
+     * Whether to skip the call instead of queueing, as {@code @Scheduled} methods always do. The method must return
+     * {@code void}, or an {@code Optional}, which is then empty.
+     */
+    boolean skipIfHeld() default false;
+}

@@ -1,0 +1,241 @@
+package io.github.ticketinglock.spring;
+
+import static io.github.ticketinglock.spring.AutoConfigurationTest.runner;
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+import static org.awaitility.Awaitility.await;
+
+import io.github.ticketinglock.Locks;
+import io.github.ticketinglock.Ticket;
+import io.github.ticketinglock.TicketBroker;
+import io.github.ticketinglock.junit.TestServer;
+import io.github.ticketinglock.junit.TicketingExtension;
+import java.io.IOException;
+import java.lang.annotation.Retention;
+import java.lang.annotation.RetentionPolicy;
+import java.util.Optional;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletableFuture;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.extension.ExtendWith;
+import org.springframework.scheduling.annotation.Async;
+import org.springframework.scheduling.annotation.EnableAsync;
+import org.springframework.scheduling.annotation.Scheduled;
+import reactor.core.publisher.Mono;
+
+@ExtendWith(TicketingExtension.class)
+@Timeout(240)
+class LockedTest {
+    public record Order(Object id) {}
+
+    @EnableAsync
+    static class Service {
+        @Locked(value = "${kind:order}:#{#order.id}", maxWait = "0")
+        <T> T run(Order order, Callable<T> work) throws Exception {
+            return work.call();
+        }
+
+        @Locked(value = "optional", skipIfHeld = true, limit = 2)
+        <T> Optional<T> attempt(Callable<T> work) throws Exception {
+            return Optional.of(work.call());
+        }
+
+        @Async
+        @Locked("async")
+        CompletableFuture<String> later(CompletableFuture<String> work) {
+            return work;
+        }
+    }
+
+    interface Catalog {
+        @Locked(value = "catalog:#{#p0}", shared = true)
+        String read(int page);
+    }
+
+    @Test
+    void theMethodOwnsTheLockOfItsArguments(TestServer server, TicketBroker other) {
+        runner(server, "ticketing.key-prefix=shop:").withBean(Service.class).run(context -> {
+            Service service = context.getBean(Service.class);
+            String key = TicketBroker.keyFor("shop:order:a b");
+            assertThatThrownBy(() -> service.run(new Order("a b"), () -> {
+                        assertThat(service.run(new Order("a b"), CurrentLock::ticket))
+                                .isSameAs(CurrentLock.ticket());
+                        assertThat(service.attempt(CurrentLock::ticket)).get().isNotSameAs(CurrentLock.ticket());
+                        CurrentLock.ticket().close();
+                        assertThat(other.status(key).holders()).isOne();
+                        throw new IOException();
+                    }))
+                    .isInstanceOf(IOException.class);
+            assertThat(other.status(key).holders()).isZero();
+            assertThatThrownBy(CurrentLock::ticket).hasMessageContaining("no @Locked method");
+            assertThatThrownBy(() -> service.run(new Order(null), () -> 1)).hasMessageContaining("#order.id is null");
+            assertThatThrownBy(() -> service.run(new Order(new byte[1]), () -> 1))
+                    .hasMessageContaining("use its ID");
+        });
+    }
+
+    @Test
+    void onlyItsOwnContentionSkipsAMethod(TestServer server, TicketBroker other) {
+        runner(server).withBean(Service.class).run(context -> {
+            Service service = context.getBean(Service.class);
+            try (Ticket held = other.acquire("order:1")) {
+                assertThatThrownBy(() -> service.attempt(() -> service.run(new Order(1), () -> 1)))
+                        .hasMessageContainingAll(held.key(), "maxWait");
+            }
+            assertThat(service.attempt(() -> service.attempt(() -> 1))).contains(Optional.of(1));
+            assertThat(Locks.withLock(other, "optional", it -> service.attempt(() -> 1))
+                            .isEmpty())
+                    .isTrue();
+        });
+    }
+
+    @Test
+    void anAsyncMethodHoldsTheLockUntilItsResultCompletes(TestServer server, TicketBroker other) {
+        runner(server).withBean(Service.class).run(context -> {
+            CompletableFuture<String> work = new CompletableFuture<>();
+            CompletableFuture<String> result = context.getBean(Service.class).later(work);
+            await().forever().until(() -> work.getNumberOfDependents() > 0);
+            assertThat(other.status("async").holders()).isOne();
+            work.completeExceptionally(new IOException());
+            assertThatThrownBy(result::get).hasRootCauseInstanceOf(IOException.class);
+            assertThat(other.status("async").holders()).isZero();
+        });
+    }
+
+    @Test
+    void anInterfaceMethodIsLockedInterruptibly(TestServer server) {
+        runner(server)
+                .withBean(Catalog.class, () -> page -> CurrentLock.ticket().key())
+                .run(context -> {
+                    Catalog catalog = context.getBean(Catalog.class);
+                    assertThat(catalog.read(7)).isEqualTo("catalog:7");
+                    Thread.currentThread().interrupt();
+                    assertThatThrownBy(() -> catalog.read(7)).isInstanceOf(CancellationException.class);
+                    assertThat(Thread.interrupted()).isTrue();
+                });
+    }
+
+    @Test
+    void anInvalidMethodFailsTheStartup(TestServer server) {
+        Object bean = new Object() {
+            @Locked("#{#id}")
+            void sell() {}
+        };
+        runner(server)
+                .withBean(Object.class, () -> bean)
+                .run(context -> assertThat(context).getFailure().hasMessageContaining(".sell: #id in the key"));
+        runner(server)
+                .run(context -> assertThat(Invalid.class.getDeclaredMethods())
+                        .allSatisfy(method -> assertThatThrownBy(() ->
+                                        context.getBean(LockedMethods.class).get(method))
+                                .hasMessageContainingAll(
+                                        "Invalid." + method.getName(),
+                                        method.getAnnotation(Fails.class).value())));
+    }
+
+    @Retention(RetentionPolicy.RUNTIME)
+    @interface Fails {
+        String value();
+    }
+
+    abstract static class Invalid {
+        @Fails("the key is empty")
+        @Locked("")
+        void empty() {}
+
+        @Fails("cannot parse the key")
+        @Locked("a:#{#id +}")
+        void syntax(long id) {}
+
+        @Fails("cannot parse the key")
+        @Locked("a:#{#id")
+        void unclosed(long id) {}
+
+        @Fails("# outside")
+        @Locked("#id")
+        void bare(long id) {}
+
+        @Fails("use one of [#p0, #id]")
+        @Locked("#{#di}")
+        void variable(long id) {}
+
+        @Fails("id in the key is not a parameter")
+        @Locked("#{id}")
+        void root(long id) {}
+
+        @Fails("Order has no property di")
+        @Locked("#{#order.di}")
+        void property(Order order) {}
+
+        @Fails("missing")
+        @Locked("${missing}")
+        void placeholder() {}
+
+        @Fails("invalid lease")
+        @Locked(value = "a", lease = "5m")
+        void lease() {}
+
+        @Fails("invalid maxWait")
+        @Locked(value = "a", maxWait = "soon")
+        void maxWait() {}
+
+        @Fails("invalid limit")
+        @Locked(value = "a", limit = 0)
+        void limit() {}
+
+        @Fails("shared")
+        @Locked(value = "a", limit = 2, shared = true)
+        void sharedLimit() {}
+
+        @Fails("invalid holdAtLeast")
+        @Locked(value = "a", holdAtLeast = "5m")
+        void longHold() {}
+
+        @Fails("remove maxWait")
+        @Locked(value = "a", skipIfHeld = true, maxWait = "1")
+        void waitAndSkip() {}
+
+        @Fails("set holdAtLeast")
+        @Locked("a")
+        @Scheduled(cron = "@daily")
+        void noHold() {}
+
+        @Fails("interval of 10 s")
+        @Locked(value = "a", holdAtLeast = "10s")
+        @Scheduled(cron = "0,50 0,1 3 * * *")
+        void cron() {}
+
+        @Fails("interval of 60 s")
+        @Locked(value = "a", holdAtLeast = "1m")
+        @Scheduled(fixedRateString = "${rate:1m}")
+        void rate() {}
+
+        @Fails("interval of 2 s")
+        @Locked(value = "a", holdAtLeast = "3")
+        @Scheduled(fixedDelay = 2000)
+        void delay() {}
+
+        @Fails("remove limit and shared")
+        @Locked(value = "a", holdAtLeast = "1m", limit = 2)
+        @Scheduled(cron = "@daily")
+        void scheduledLimit() {}
+
+        @Fails("remove that modifier")
+        @Locked("a")
+        private void hidden() {}
+
+        @Fails("withLockAsync")
+        @Locked("a")
+        abstract CompletableFuture<?> future();
+
+        @Fails("withLockAsync")
+        @Locked("a")
+        abstract Mono<?> reactive();
+
+        @Fails("return void or Optional")
+        @Locked(value = "a", skipIfHeld = true)
+        abstract int result();
+    }
+}

@@ -1,0 +1,98 @@
+package io.github.ticketinglock;
+
+import static io.github.ticketinglock.Support.LONG;
+import static io.github.ticketinglock.Support.assertFails;
+import static io.github.ticketinglock.Support.failure;
+import static io.github.ticketinglock.Support.isFree;
+import static io.github.ticketinglock.Support.until;
+import static io.github.ticketinglock.Support.untilWaiters;
+import static java.util.Objects.requireNonNull;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import io.github.ticketinglock.TicketException.Kind;
+import io.github.ticketinglock.junit.TicketingExtension;
+import java.io.IOException;
+import java.time.Duration;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
+
+@ExtendWith(TicketingExtension.class)
+class LocksTest {
+    private static final AcquireOptions KEPT = LONG.withKeep(Duration.ofHours(1));
+
+    @Test
+    void theBlockOwnsItsLockUntilItEnds(TicketBroker broker) throws Exception {
+        boolean wasFree = Locks.withLock(broker, "k", ticket -> {
+            ticket.close();
+            return isFree(broker, "k");
+        });
+        assertFalse(wasFree);
+        assertTrue(isFree(broker, "k"));
+        assertThrows(
+                IOException.class,
+                () -> Locks.withLock(broker, "k", LONG, ticket -> {
+                    throw new IOException();
+                }));
+        assertThrows(NullPointerException.class, () -> Locks.withLock(broker, "k", null));
+        assertTrue(isFree(broker, "k"));
+    }
+
+    @Test
+    void onlyItsOwnContentionSkipsABlock(TicketBroker broker) throws Exception {
+        assertNull(Locks.tryWithLock(broker, "k", LONG, ticket -> null).value());
+        try (Ticket held = broker.acquire("held", LONG)) {
+            Locks.Attempt<Long> attempt = Locks.tryWithLock(broker, held.key(), LONG, Ticket::token);
+            assertTrue(attempt.isSkipped());
+            assertThrows(IllegalStateException.class, attempt::value);
+            AcquireOptions once = LONG.withWait(Duration.ZERO);
+            assertFails(Kind.TIMEOUT, () -> Locks.tryWithLock(broker, "k", LONG, it -> broker.acquire("held", once)));
+        }
+        assertFails(Kind.INVALID_INPUT, () -> Locks.tryWithLock(broker, "a b", LONG, Ticket::token));
+    }
+
+    @Test
+    void anAsyncBlockCompletesAfterTheRelease(TicketBroker broker) throws Exception {
+        assertEquals(
+                7,
+                Locks.withLockAsync(broker, "k", KEPT, it -> CompletableFuture.completedStage(7))
+                        .get());
+        assertTrue(isFree(broker, "k"));
+        List<Locks.Block<CompletionStage<Object>, ?>> failing = List.of(
+                it -> null,
+                it -> CompletableFuture.failedStage(new NullPointerException()),
+                it -> requireNonNull(null));
+        for (var block : failing) {
+            failure(NullPointerException.class, Locks.withLockAsync(broker, "k", KEPT, block));
+            assertTrue(isFree(broker, "k"));
+        }
+        failure(TicketException.class, Locks.withLockAsync(broker, "a b", KEPT, it -> new CompletableFuture<>()));
+    }
+
+    @Test
+    void cancellationLeavesTheQueueOrRequestsAStop(TicketBroker broker) throws Exception {
+        CompletableFuture<Ticket> started = new CompletableFuture<>();
+        CompletableFuture<Object> work = new CompletableFuture<>();
+        CompletableFuture<?> running = Locks.withLockAsync(broker, "k", KEPT, ticket -> {
+            started.complete(ticket);
+            return work;
+        });
+        assertFalse(started.get().shouldStop());
+        CompletableFuture<?> waiting = Locks.withLockAsync(broker, "k", KEPT, it -> new CompletableFuture<>());
+        untilWaiters(broker, "k", 1);
+        waiting.cancel(false);
+        untilWaiters(broker, "k", 0);
+
+        running.cancel(false);
+        assertTrue(started.get().shouldStop());
+        assertFalse(isFree(broker, "k"));
+        work.complete(null);
+        until("the release", () -> isFree(broker, "k"));
+    }
+}
