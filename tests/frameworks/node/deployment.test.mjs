@@ -85,7 +85,7 @@ function check(history) {
   assert.ok(firings.size >= 30);
 }
 
-describe('no firing runs twice and no work overlaps', { concurrency: true, timeout: 600_000 }, () => {
+describe('no firing runs twice and no work overlaps', () => {
   test('NestJS', (t) => deploy(t, 'nestjs.mts', EVERY_SECOND));
 
   test('node-cron', (t) => deploy(t, 'node-cron.mjs', EVERY_SECOND));
