@@ -9,6 +9,7 @@ use std::sync::Arc;
 use ticketing_protocol::handshake::Domain;
 
 use super::connection::Connection;
+use super::leader::claims_leadership;
 use crate::types::connection_error::{At, ConnectionError};
 
 /// The result of comparing all greetings.
@@ -46,7 +47,12 @@ pub(super) fn match_cluster(connections: &mut [Connection]) -> ClusterMatcher {
     // Open sessions count first. Greetings from closed sessions break ties.
     let votes = |of: Identity| {
         let same = || connections.iter().filter(|connection| identity(connection) == Some(of));
-        (same().filter(|connection| connection.handle.is_some()).count(), same().count())
+        // Learned members defend a working cluster against a stray server at a configured address. They must
+        // not keep the client on the remains of a lost one.
+        let is_working = same().any(claims_leadership);
+        let counted = || same().filter(|connection| is_working || !connection.is_hinted());
+        let open = || counted().filter(|connection| connection.handle.is_some());
+        (open().count(), counted().count(), open().any(Connection::is_hinted))
     };
     let open = connections.iter().filter(|connection| connection.handle.is_some());
     let best = open.filter_map(identity).max_by_key(|&one| votes(one));

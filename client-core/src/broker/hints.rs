@@ -163,6 +163,24 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn learned_members_outvote_another_domain_only_while_they_have_a_leader() {
+        for (leader, expected) in [("x:1", "x:1"), ("", "a:1")] {
+            let directory = Directory::new(["a:1".into(), "a:1".into()], false);
+            report(&directory, &open(&directory, 0, "a:1", ""), 1, "a:1,x:1,y:1");
+            let _members = [open(&directory, 2, "x:1", leader), open(&directory, 3, "y:1", leader)];
+            lose(&directory, 0);
+            let _others = [0, 1].map(|connection| {
+                let (domain, own_address) = (Some(Domain([2; 16])), Some("a:1".into()));
+                let server_info = ServerInfo { domain, own_address, ..ServerInfo::default() };
+                let open = SessionHandle::new(connection, "a:1".into(), server_info);
+                directory.opened(&open.0, Some(LeaderNotice::Leader("a:1".into()))).unwrap();
+                open
+            });
+            assert_eq!(directory.route().pick(0).map(|handle| &*handle.address), Some(expected));
+        }
+    }
+
+    #[tokio::test]
     async fn only_a_newer_list_removes_a_member() {
         let directory = Directory::new(["a:1".into()], false);
         let a = open(&directory, 0, "a:1", "a:1");

@@ -55,6 +55,12 @@ pub(super) fn votes(connections: &[Connection]) -> impl Iterator<Item = (&Connec
     connections.iter().filter_map(vote)
 }
 
+/// Whether an open session's server names itself as the leader, in whichever cluster.
+pub(super) fn claims_leadership(connection: &Connection) -> bool {
+    let notice = connection.notice.as_ref().filter(|_| connection.handle.is_some());
+    matches!(notice, Some((LeaderNotice::Leader(named), _)) if **named == *name(connection))
+}
+
 /// The winner among the servers that claim leadership.
 fn leader(connections: &[Connection]) -> Option<&str> {
     let vote_count = |named: &str| {
