@@ -60,6 +60,8 @@ pub(crate) struct Inner {
     pub(crate) anonymous_peers: Peers,
     pub(crate) running: Mutex<Option<Arc<Running>>>,
     pub(crate) founding_requests: mpsc::Sender<FoundingRequest>,
+    /// The leader that has most recently invited this process to join.
+    pub(crate) invitation: Mutex<Option<Member>>,
     /// The number of epochs that this process has attempted to start.
     pub(crate) runs: AtomicU64,
     /// The admin address of this process, if it has one.

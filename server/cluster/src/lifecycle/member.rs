@@ -15,7 +15,7 @@ use tracing::{error, warn};
 use crate::lifecycle::{quarantine, regression};
 use crate::node::{FoundingRequest, Inner, Running};
 use crate::storage::store::Write;
-use crate::tasks::membership::{reconciler, voters};
+use crate::tasks::membership::{invitation, reconciler, voters};
 use crate::tasks::{compaction, dead_leader, epoch, grace, quorum, records, round_trip};
 use crate::types::cluster_state::Stage;
 
@@ -82,7 +82,8 @@ pub(crate) async fn run_node(
         }
         Exit::Stopped => return Next::Exit,
         Exit::Superseded => {
-            "this node has been replaced by another process, or removed from the cluster".to_owned()
+            warn!("this node has been replaced by another process, or removed from the cluster");
+            return Next::Exit;
         }
         Exit::NotFormed => {
             discard_node_files(inner).await;
@@ -91,11 +92,7 @@ pub(crate) async fn run_node(
         Exit::Broken(problem) => problem,
     };
     error!(problem, "node is shutting down after a fatal error");
-    inner.update_state(|state| {
-        if state.stage != Stage::Superseded {
-            state.stage = Stage::Broken;
-        }
-    });
+    inner.update_state(|state| state.stage = Stage::Broken);
     Next::Exit
 }
 
@@ -107,6 +104,7 @@ fn spawn_tasks(inner: &Arc<Inner>, running: &Arc<Running>) -> JoinSet<()> {
     tasks.spawn(records::run(Arc::clone(inner), Arc::clone(running)));
     if !inner.config.is_standalone() {
         tasks.spawn(reconciler::run(Arc::clone(inner), Arc::clone(running)));
+        tasks.spawn(invitation::run(Arc::clone(inner), Arc::clone(running)));
         tasks.spawn(voters::run(Arc::clone(inner), Arc::clone(running)));
         tasks.spawn(dead_leader::watch(Arc::clone(inner), Arc::clone(running)));
         tasks.spawn(regression::report(Arc::clone(inner), Arc::clone(running)));

@@ -14,7 +14,7 @@ use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::storage::{RaftLogReader as _, RaftLogStorage as _};
-use ticketing_peer::{Peer, PeerIdentity};
+use ticketing_peer::{CallError, Peer, PeerIdentity, Refusal};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info};
 
@@ -22,6 +22,7 @@ use crate::node::{Inner, Running};
 use crate::storage::log::Log;
 use crate::storage::opened_node::OpenedNode;
 use crate::storage::state_machine::StateMachine;
+use crate::transport::hello::hello;
 use crate::transport::peers::Peers;
 use crate::types::calls::{Acknowledged, LogPosition, decode, kind};
 use crate::types::degradation::Degradation;
@@ -53,7 +54,20 @@ pub(crate) async fn check_at_startup(inner: &Inner, found: &OpenedNode) -> Verdi
     let unlisted = logged.filter(|member| inner.config.slots.named(found.roster.name(member.slot)).is_none());
     let addresses = inner.others().map(|(_, slot)| &slot.peer).chain(unlisted.map(|member| &member.peer));
     let peers = addresses.map(|address| peers.at_address(address)).collect::<Vec<_>>();
-    check(&peers, &found.log, &found.state_machine).await
+    let verdict = check(&peers, &found.log, &found.state_machine).await;
+    if let Verdict::Intact { committed } = verdict
+        && found.is_sole_voter()
+    {
+        // A sole voter elects itself, so no peer can stop it later. Nothing commits without it, and nothing
+        // removes it: a peer that knows otherwise proves that this log is an old copy.
+        let last = position(&found.log, &found.state_machine).await.and_then(|own| own.last);
+        if committed > last
+            || join_all(peers.iter().map(hello)).await.contains(&Err(CallError::Refused(Refusal::Retired)))
+        {
+            return Verdict::Regressed;
+        }
+    }
+    verdict
 }
 
 /// Completes when the log of this running node turns out to have regressed: the leader was unreachable at

@@ -4,17 +4,19 @@
 //! same IDs as its original, however, and two sets of disks would be two clusters in one fencing domain. So
 //! readdressing is never automatic, and no node votes while it has evidence that the old cluster is running.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ticketing_peer::ClusterId;
-use tokio::time::sleep;
+use ticketing_peer::{ClusterId, PeerIdentity};
+use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use crate::node::Inner;
 use crate::storage::opened_node::OpenedNode;
 use crate::storage::store::Write;
 use crate::transport::hello::{describe, hello};
+use crate::transport::peers::Peers;
 use crate::types::config::{Config, StartMode};
 use crate::types::raft::{Member, NodeId};
 use crate::types::relocations::Relocations;
@@ -24,17 +26,61 @@ use crate::types::slots::Slot;
 /// Interval between checks of the other members.
 const INTERVAL: Duration = Duration::from_millis(150);
 
-/// Checks that `mode` suits the contents of the data directory.
-pub(crate) fn check_mode(mode: StartMode, found: Option<&OpenedNode>) -> Result<(), String> {
-    match (mode, found.map(|found| found.identity.cluster_id())) {
-        (StartMode::FromStandalone, None) => Err("--from-standalone: the data directory is empty. Use the \
-             standalone server's --data-dir; the other members start without this flag"
-            .to_owned()),
-        (StartMode::Readdress(given), Some(stored)) if given != stored => {
-            Err(format!("--readdress {given}: the data directory belongs to cluster {stored}"))
+/// How long a conversion waits for the other members, which may have been started at the same time.
+const CONVERSION_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Checks that `mode` suits the contents of the data directory, and that a conversion can complete.
+pub(crate) async fn check_mode(
+    config: &Config,
+    mode: StartMode,
+    found: Option<&OpenedNode>,
+) -> Result<(), String> {
+    match (mode, found.map(|found| &found.identity)) {
+        (StartMode::FromStandalone, None) => {
+            Err("--from-standalone: the data directory is empty. Check --data-dir, \
+             or remove the flag to join an existing cluster. Never restore a copy of the directory"
+                .to_owned())
+        }
+        (StartMode::FromStandalone, Some(stored)) if stored.member.is_standalone() => {
+            let peers = Peers::new(PeerIdentity::ANONYMOUS, config.peer.clone());
+            let deadline = Instant::now() + CONVERSION_TIMEOUT;
+            for (_, slot) in config.slots.iter().filter(|(index, _)| *index != config.slot) {
+                while let Err(problem) = check_new_member(config, &peers, stored.cluster_id(), slot).await {
+                    if Instant::now() >= deadline {
+                        let Slot { name, peer, .. } = slot;
+                        return Err(format!(
+                            "--from-standalone has changed nothing: member {name} at {peer}: {problem}"
+                        ));
+                    }
+                    sleep(INTERVAL).await;
+                }
+            }
+            Ok(())
+        }
+        (StartMode::Readdress(given), Some(stored)) if given != stored.cluster_id() => {
+            Err(format!("--readdress {given}: the data directory belongs to cluster {}", stored.cluster_id()))
         }
         _ => Ok(()),
     }
+}
+
+async fn check_new_member(
+    config: &Config,
+    peers: &Peers,
+    cluster: ClusterId,
+    slot: &Slot,
+) -> Result<(), String> {
+    let found = describe(&peers.at_address(&slot.peer)).await?;
+    found.check_identity(cluster, slot)?;
+    if found.node != 0 {
+        return Err(
+            "it has already joined, so this data directory is an outdated copy: start this node with an \
+                    empty one, and without the flag"
+                .to_owned(),
+        );
+    }
+    found.check_member_list(&config.slots)?;
+    found.is_durable.then_some(()).ok_or_else(|| "restart it with --data-dir".to_owned())
 }
 
 /// Prepares a recovered node to start Raft, and returns the addresses that override its log.
@@ -75,7 +121,17 @@ async fn readdress(inner: &Inner, found: &OpenedNode, cluster: ClusterId) -> Rel
     while !moved.is_empty() {
         let (new, old) =
             tokio::join!(check_new_addresses(inner, cluster), check_old_addresses(inner, cluster, &moved));
-        match old.and(new) {
+        let unmoved = unmoved_nodes(inner, found).await;
+        let configs = found.membership.get_joint_config();
+        let has_quorum =
+            configs.iter().all(|voters| voters.intersection(&unmoved).count() > voters.len() / 2);
+        if has_quorum && unmoved.contains(&found.identity.node) {
+            warn!("ignoring --readdress, because a quorum has not moved: remove the flag");
+            return Relocations::default();
+        }
+        let still_serves = "a quorum still runs at the old addresses: stop it, or move only this member with \
+                            `ticketing-server replace` and an empty data directory";
+        match if has_quorum { Err(still_serves.to_owned()) } else { old.and(new) } {
             Ok(nodes) => {
                 info!("all members agree on the new addresses");
                 // This node's log can be too old to have the current node of a member.
@@ -93,12 +149,29 @@ async fn readdress(inner: &Inner, found: &OpenedNode, cluster: ClusterId) -> Rel
     relocations
 }
 
+/// The nodes that run at their addresses in the log, and are configured with them.
+async fn unmoved_nodes(inner: &Inner, found: &OpenedNode) -> BTreeSet<NodeId> {
+    let probes = found.membership.nodes().map(async |(&node, logged)| {
+        let hello = if node == found.identity.node {
+            inner.hello()
+        } else {
+            hello(&inner.anonymous_peers.at_address(&logged.peer)).await.ok()?
+        };
+        let configured = Member { slot: logged.slot, ..hello.member? };
+        (hello.cluster == found.identity.cluster && configured == *logged).then_some(node)
+    });
+    join_all(probes).await.into_iter().flatten().collect()
+}
+
 /// Returns the node at each address. A minority of the members may be empty, and rejoins later.
 async fn check_new_addresses(inner: &Inner, cluster: ClusterId) -> Result<Vec<(NodeId, Slot)>, String> {
-    let Config { slots, peer, .. } = &inner.config;
+    let slots = &inner.config.slots;
     let node_at = async |slot: &Slot| {
-        let found =
-            if inner.slot() == Some(slot) { inner.describe() } else { describe(&slot.peer, peer).await? };
+        let found = if inner.slot() == Some(slot) {
+            inner.describe()
+        } else {
+            describe(&inner.anonymous_peers.at_address(&slot.peer)).await?
+        };
         found.check_identity(cluster, slot)?;
         found.check_member_list(slots)?;
         if found.uses_other_addresses {
@@ -122,7 +195,7 @@ async fn check_old_addresses(inner: &Inner, cluster: ClusterId, moved: &[&Member
     let checks = moved.iter().map(async |Member { peer, .. }| {
         let Ok(hello) = hello(&inner.anonymous_peers.at_address(peer)).await else { return Ok(()) };
         // An old address can lead to a readdressed process, as after a change from IP addresses to host names.
-        let is_readdressed = describe(peer, &inner.config.peer)
+        let is_readdressed = describe(&inner.anonymous_peers.at_address(peer))
             .await
             .is_ok_and(|found| found.check_member_list(&inner.config.slots).is_ok());
         if hello.cluster.to_be_bytes() == cluster.0 && !is_readdressed {

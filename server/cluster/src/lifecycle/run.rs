@@ -90,20 +90,20 @@ async fn wait_for_cluster(
     }
     loop {
         tokio::select! {
-                    biased;
-                    Some((form, done)) = founding_requests.recv() => return become_founder(inner, form, done).await,
-                    found = discover_cluster(inner) => {
-                        match found {
-                            Ok(identity) => return become_node(inner, identity).await.map(Some),
-        Err(why) if inner.state.borrow().why_blank == why => {}
-                            Err(why) => {
-                                info!(why, "not in a cluster");
-                                inner.update_state(|state| state.why_blank = why);
-                            }
-                        }
-                        sleep(DISCOVERY_INTERVAL).await;
+            biased;
+            Some((form, done)) = founding_requests.recv() => return become_founder(inner, form, done).await,
+            found = discover_cluster(inner) => {
+                match found {
+                    Ok(identity) => return become_node(inner, identity).await.map(Some),
+                    Err(why) if inner.state.borrow().why_blank == why => {}
+                    Err(why) => {
+                        info!(why, "not in a cluster");
+                        inner.update_state(|state| state.why_blank = why);
                     }
                 }
+                sleep(DISCOVERY_INTERVAL).await;
+            }
+        }
     }
 }
 

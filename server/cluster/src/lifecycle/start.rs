@@ -60,7 +60,7 @@ impl Cluster {
     ) -> Result<Self, StartError> {
         let config = Config { peer: config.timing.peer(config.peer), ..config };
         let (config, disk) = open_disk_state(config, move |dir, config| dir.find_with(config, mode)).await?;
-        check_mode(mode, disk.opened.as_ref()).map_err(StartError::Failed)?;
+        check_mode(&config, mode, disk.opened.as_ref()).await.map_err(StartError::Failed)?;
         // The identity must be known before the listener starts: peers treat a process that reports
         // no identity as one that has lost its state.
         let (cluster, lifecycle) = Self::with(config, mode, disk)?;
@@ -98,6 +98,7 @@ impl Cluster {
             state: watch::Sender::new(state),
             running: Mutex::new(None),
             founding_requests,
+            invitation: Mutex::new(None),
             runs: AtomicU64::new(0),
             admin: OnceLock::new(),
             config,

@@ -19,6 +19,12 @@ use crate::types::slots::Slot;
 /// Queries all peers and, if they have a cluster, requests admission from its leader. Returns the
 /// identity of the new node, or the reason why this process stays uninitialized.
 pub(crate) async fn discover_cluster(inner: &Arc<Inner>) -> Result<Identity, String> {
+    let invitation = lock(&inner.invitation).take();
+    if let Some(leader) = invitation
+        && let Ok(identity) = join(inner, leader).await
+    {
+        return Ok(identity);
+    }
     let hellos = inner.hellos().await;
     let begun = hellos.iter().map(|(_, hello)| hello).filter(|hello| hello.begun).collect::<Vec<_>>();
     let Some(first) = begun.first() else { return Err(explain_no_cluster(inner, &hellos)) };

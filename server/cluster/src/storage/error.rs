@@ -84,7 +84,8 @@ pub enum DataDirError {
     /// The member's addresses have changed.
     #[error(
         "{}: the cluster knows node {node} as {theirs}, but this process is configured as {ours}. Restore the \
-         addresses, or restart every member with the new --cluster and --readdress CLUSTER_ID",
+         addresses. If a majority has moved, restart every member with the new --cluster and --readdress CLUSTER_ID. \
+         If the others still have a quorum, this member can rejoin with an empty data directory",
         path.display()
     )]
     OtherAddress {

@@ -102,6 +102,10 @@ impl Handler for PeerConnection {
             kind::DESCRIBE => {
                 call.reply.send(encode(&self.inner.describe()));
             }
+            kind::INVITE => {
+                *lock(&self.inner.invitation) = decode(&call.body).ok();
+                call.reply.send(Vec::new());
+            }
             kind::RELEASE => {
                 call.reply.send(encode(&RELEASE));
             }
@@ -372,8 +376,9 @@ impl Inner {
     pub(crate) fn describe(&self) -> Description {
         let Hello { cluster, node, .. } = self.hello();
         let slots = &self.config.slots;
-        let has_all_addresses = self.running().is_some_and(|running| {
-            slots.iter().all(|(_, slot)| running.members().iter().any(|(_, member)| member.is_at(slot)))
+        let has_addresses = self.running().map_or(matches!(self.mode, StartMode::Readdress(_)), |running| {
+            let is_logged = |(_, slot)| running.members().iter().any(|(_, member)| member.is_at(slot));
+            !running.relocations.0.is_empty() || slots.iter().all(is_logged)
         });
         Description {
             cluster,
@@ -381,9 +386,7 @@ impl Inner {
             name: self.slot().map(|slot| slot.name.clone()).unwrap_or_default(),
             slots: slots.to_string(),
             is_durable: self.data_dir.is_some(),
-            uses_other_addresses: node != 0
-                && !has_all_addresses
-                && !matches!(self.mode, StartMode::Readdress(_)),
+            uses_other_addresses: node != 0 && !has_addresses,
         }
     }
 }

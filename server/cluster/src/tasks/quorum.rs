@@ -134,13 +134,14 @@ impl Majority {
 /// about a majority.
 async fn probe_majority(inner: &Inner, running: &Running) -> Majority {
     let configs = running.voters();
-    if running.member(running.node).is_none() {
+    let is_incomplete = configs.iter().all(|voters| voters.len() <= 1);
+    if is_incomplete || running.member(running.node).is_none() {
         // This node was removed, or its log is too short to have the current addresses.
         for (_, slot) in inner.others() {
             stop_if_replaced(running, &hello(&running.peers.at_address(&slot.peer)).await);
         }
     }
-    if configs.iter().all(|voters| voters.len() <= 1) {
+    if is_incomplete {
         return Majority::Unknown;
     }
     let voters = configs.iter().flatten().copied().collect::<BTreeSet<_>>();

@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
-use ticketing_peer::{CallError, Config, Peer, PeerIdentity};
+use ticketing_peer::{CallError, Peer};
 use tokio::time::Instant;
 
 use crate::types::calls::{Hello, UNKNOWN_KIND_SUFFIX, decode, kind};
 use crate::types::description::Description;
 
-/// Timeout of the call.
+/// It allows for a new connection at the longest round-trip time.
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// Timeout of [`hello`].
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Queries the process at the peer's address.
@@ -17,11 +20,9 @@ pub(crate) async fn hello(peer: &Peer) -> Result<Hello, CallError> {
     decode(&response).map_err(|problem| CallError::Failed(problem.into()))
 }
 
-/// Queries the configuration of the process at `address`, on a new connection: the address is an operator's
-/// input, and must not stay in a pool. An error is a message for that operator.
-pub(crate) async fn describe(address: &str, config: &Config) -> Result<Description, String> {
-    let peer = Peer::new(address, PeerIdentity::ANONYMOUS, PeerIdentity::ANONYMOUS, config.clone());
-    let deadline = Instant::now() + config.limits.connect_timeout + TIMEOUT;
+/// Queries the configuration of the process at the peer's address. An error is a message for the operator.
+pub(crate) async fn describe(peer: &Peer) -> Result<Description, String> {
+    let deadline = Instant::now() + DESCRIBE_TIMEOUT;
     match peer.call(kind::DESCRIBE, Vec::new(), deadline).await.map_err(|error| error.to_string()) {
         Ok(response) => decode(&response),
         Err(error) if error.ends_with(UNKNOWN_KIND_SUFFIX) => {

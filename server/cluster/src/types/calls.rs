@@ -38,6 +38,8 @@ pub(crate) mod kind {
     pub(crate) const PLAN: u8 = 34;
     /// Queries the configuration. To any process.
     pub(crate) const DESCRIBE: u8 = 35;
+    /// Reports the address of the leader. To a member that does not replicate.
+    pub(crate) const INVITE: u8 = 36;
     /// Raft `AppendEntries`.
     pub(crate) const APPEND: u8 = 16;
     /// Raft `RequestVote`.

@@ -17,7 +17,7 @@ pub(crate) struct Description {
     /// Its `--cluster`.
     pub(crate) slots: String,
     pub(crate) is_durable: bool,
-    /// It was started without `--readdress`, and dials some member at an address that `slots` does not have.
+    /// It is not being readdressed, and dials some member at an address that `slots` does not have.
     pub(crate) uses_other_addresses: bool,
 }
 

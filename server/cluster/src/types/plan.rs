@@ -132,7 +132,7 @@ mod tests {
     #[test]
     fn a_resize_neither_swaps_nor_moves_members() {
         let roster = Roster::from(slots("abc").names());
-        for target in ["abd", "abdef", "xyz"] {
+        for target in ["abx", "abdef", "xyz"] {
             let error = Resize::new(&roster, &BTreeMap::new(), &slots(target)).unwrap_err();
             assert!(error.contains("both add and remove"), "{error}");
         }

@@ -113,13 +113,16 @@ fn a_start_mode_must_suit_the_data_directory() {
     Node::reopen_standalone(directory).unwrap().wait_for_epoch();
     assert!(error(directory, StartMode::Normal).contains("--from-standalone converts it"));
 
-    // The conversion follows --cluster, and needs the flag only once.
-    let (mistaken, _reserved) = free_slots(5);
-    for (slots, mode) in [(&mistaken, StartMode::FromStandalone), (&slots, StartMode::Normal)] {
-        let node = start(slots, 0, &listeners, Some(directory), mode);
-        node.wait_for_epoch();
-        wait("the plan matches", || node.status().plan.is_some_and(|plan| plan.members.len() == slots.len()));
-    }
+    assert!(error(directory, StartMode::FromStandalone).contains("has changed nothing: member n1"));
+    Node::reopen_standalone(directory).unwrap().wait_for_epoch();
+
+    let others = tempfile::tempdir().unwrap();
+    let [_second, third] = [1, 2].map(|slot| {
+        start(&slots, slot, &listeners, Some(&others.path().join(slot.to_string())), StartMode::Normal)
+    });
+    let first = start(&slots, 0, &listeners, Some(directory), StartMode::FromStandalone);
+    wait("the third member votes", || third.cluster.state().borrow().votes);
+    drop(first);
     let reverted = Node::reopen_standalone(directory).err().unwrap().to_string();
     assert!(reverted.contains("belongs to a cluster of n0, n1, n2,"), "{reverted}");
     assert!(error(directory, StartMode::Readdress(ClusterId([7; 16]))).contains("belongs to cluster"));

@@ -109,6 +109,8 @@ async fn serve(slot: u8, config: ValidSettings, stopped: oneshot::Receiver<()>) 
     let (mut server, cluster) =
         match simulation::start(config, Tap(slot)).await.map_err(|error| error.to_string()) {
             Err(error) if error.contains("has been replaced or removed") && retires() => return Ok(()),
+            // A fault has hidden a new member, and the operator tries again.
+            Err(error) if error.contains("--from-standalone has changed nothing") => return Ok(()),
             started => started?,
         };
     with(slot, |_, node| node.server.cluster = cluster);

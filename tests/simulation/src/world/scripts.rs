@@ -87,6 +87,14 @@ pub enum Script {
     PartialMemberList,
     /// The permission to replace a member is never used.
     ExpiredReplacement,
+    /// A converted server is restored from a copy in which it is the only voter.
+    RestoredConversion,
+    /// A new machine fails during a conversion, and the operator chooses other members.
+    ReplannedConversion,
+    /// A node restarts with a `--cluster` that has no other current address, and a leftover `--readdress`.
+    OutdatedFlags,
+    /// A replacement fails after its admission, and a third process tries to evict the old node.
+    AbandonedReplacement,
     /// Random faults during two resizes, of which the second may be aborted.
     FaultyResizes,
     /// Random faults while a standalone server becomes a cluster.
@@ -129,8 +137,14 @@ impl Script {
 
     /// Changes the parameters that the script depends on.
     pub(crate) fn adjust(self, plan: &mut Plan) {
-        let is_standalone =
-            matches!(self, Self::SlowStart | Self::InterruptedConversion | Self::FaultyConversion);
+        let is_standalone = matches!(
+            self,
+            Self::SlowStart
+                | Self::InterruptedConversion
+                | Self::FaultyConversion
+                | Self::RestoredConversion
+                | Self::ReplannedConversion
+        );
         if is_standalone
             || matches!(
                 self,
@@ -201,6 +215,10 @@ impl World {
             Script::InterruptedForce => self.interrupted_force(),
             Script::PartialMemberList => self.partial_member_list(),
             Script::ExpiredReplacement => self.expired_replacement(),
+            Script::RestoredConversion => self.restored_conversion(),
+            Script::ReplannedConversion => self.replanned_conversion(),
+            Script::OutdatedFlags => self.outdated_flags(),
+            Script::AbandonedReplacement => self.abandoned_replacement(),
             Script::FaultyResizes => self.faulty_resizes(),
             Script::FaultyConversion => self.faulty_conversion(),
             Script::FaultyReaddress => self.faulty_readdress(),

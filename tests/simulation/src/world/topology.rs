@@ -34,11 +34,9 @@ impl World {
         let list = server::member_list(&target);
         for &slot in &self.members {
             let stays = target.contains(&slot) && self.voters.iter().all(|old| old.contains(&slot));
-            // A durable node does not depend on its flags.
-            let is_forgotten = stays
-                && self.voters.iter().any(|old| old.len() > 1)
-                && self.plan.durable
-                && self.random.chance(0.5);
+            // A running member does not depend on its flags.
+            let is_forgotten =
+                stays && self.voters.iter().any(|old| old.len() > 1) && self.random.chance(0.5);
             server::with(slot, |_, node| {
                 node.may_retire = !stays;
                 if target.len() > 1 && target.contains(&slot) && !is_forgotten {
@@ -187,7 +185,7 @@ pub(super) fn status(slot: u8) -> Option<Status> {
     server::cluster(slot).map(|cluster| cluster.status())
 }
 
-fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
+pub(super) fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let (from, to) = (entry.path(), to.join(entry.file_name()));

@@ -1,12 +1,14 @@
 //! Decides whether an empty process may join, and allocates its node ID through the log.
 
+use std::collections::BTreeMap;
+
 use tokio::time::Instant;
 
 use crate::node::{Inner, Running, lock};
 use crate::state::registry::Registry;
 use crate::tasks::membership::view::View;
 use crate::transport::hello::hello;
-use crate::types::calls::{JoinByName, JoinRequest, JoinResponse};
+use crate::types::calls::{Hello, JoinByName, JoinRequest, JoinResponse};
 use crate::types::cluster_state::Stage;
 use crate::types::raft::{Command, Member, NodeId};
 use crate::types::roster::Roster;
@@ -98,21 +100,25 @@ impl Running {
             return Ok(());
         }
         let admitted = view.registry.replacement(member.slot);
-        let Some(node) = admitted.map(|admitted| admitted.node).or_else(|| view.node_of(member.slot)) else {
-            return Ok(());
-        };
-        // A new leader has heard from only a quorum, and a node that was just admitted is still starting.
-        let responds = async {
-            let occupant = view.nodes.get(&node).or(admitted.map(|admitted| &admitted.member));
-            let occupant = occupant.filter(|occupant| occupant.peer != member.peer)?;
-            let hello = hello(&inner.anonymous_peers.at_address(&occupant.peer)).await.ok()?;
-            let is_starting = admitted.is_some_and(|admitted| admitted.incarnation == hello.incarnation);
-            Some(is_starting || (hello.cluster.to_be_bytes(), hello.node) == (self.identity.0, node))
-        };
-        if view.alive.contains(&node) || responds.await == Some(true) {
-            return Err(format!(
-                "this member is already running as node {node}, which responded within the last second"
-            ));
+        // A replacement that restarts before its promotion needs no new permission.
+        let is_restart = admitted.is_some_and(|admitted| admitted.member == *member);
+        let voter = view.voters().remove(&member.slot).filter(|_| !is_restart);
+        let voter = voter.and_then(|node| Some((node, view.nodes.get(&node)?)));
+        let newest = admitted.map(|it| (it.node, view.nodes.get(&it.node).unwrap_or(&it.member)));
+        for (node, occupant) in newest.into_iter().chain(voter).collect::<BTreeMap<_, _>>() {
+            // A new leader has heard from only a quorum, and a node that was just admitted is still starting.
+            let is_occupant = |hello: Hello| {
+                admitted.is_some_and(|admitted| admitted.incarnation == hello.incarnation)
+                    || (hello.cluster.to_be_bytes(), hello.node) == (self.identity.0, node)
+            };
+            if view.alive.contains(&node)
+                || occupant.peer != member.peer
+                    && hello(&inner.anonymous_peers.at_address(&occupant.peer)).await.is_ok_and(is_occupant)
+            {
+                return Err(format!(
+                    "this member is already running as node {node}, which responded within the last second"
+                ));
+            }
         }
         Ok(())
     }

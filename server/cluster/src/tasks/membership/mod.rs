@@ -8,6 +8,7 @@
 
 mod admission;
 mod catch_up;
+pub(crate) mod invitation;
 pub(crate) mod progress;
 pub(crate) mod reconciler;
 mod requests;

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use ticketing_peer::PeerIdentity;
 use tokio::time::Instant;
 use tracing::info;
 
 use crate::node::{Cluster, Inner, Running, lock};
 use crate::tasks::membership::view::View;
 use crate::transport::hello::describe;
+use crate::transport::peers::Peers;
 use crate::types::calls::{PlanRequest, encode, kind};
 use crate::types::cluster_state::Stage;
 use crate::types::plan::PlanError::{self, Rejected, Unavailable};
@@ -136,7 +138,9 @@ impl Running {
         if voter == Some(self.node) {
             return Ok(());
         }
-        let found = describe(&slot.peer, &inner.config.peer).await?;
+        // The address is an operator's input, and must not stay in the pool of this process.
+        let peers = Peers::new(PeerIdentity::ANONYMOUS, inner.config.peer.clone());
+        let found = describe(&peers.at_address(&slot.peer)).await?;
         found.check_identity(self.identity, slot)?;
         match voter {
             Some(voter) if found.node != voter => {

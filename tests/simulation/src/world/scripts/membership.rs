@@ -1,12 +1,14 @@
 //! Scripts that change the members: undisturbed, with a crash at a chosen step, or under random faults.
 
+use std::fs;
+
 use ticketing_cluster::observer::Command;
 use ticketing_cluster::{RESTART_GRACE_SECS, Stage, StartMode};
 use ticketing_kernel::{self as kernel, Side};
 
 use crate::time::{MILLISECOND, MINUTE, SECOND, Time};
 use crate::world::faults::Crash;
-use crate::world::topology::{CHANGE_TIME, member_of, plans, resize_path, set_mode, status};
+use crate::world::topology::{CHANGE_TIME, copy_directory, member_of, plans, resize_path, set_mode, status};
 use crate::world::{Endpoint, Step, World, between};
 use crate::{context, server};
 
@@ -198,6 +200,61 @@ impl World {
         self.expect_members(&[&target])
     }
 
+    pub(super) fn restored_conversion(&mut self) -> Step {
+        let target = self.start_conversion();
+        self.crash_at(is_membership, 0)?;
+        let disk = Endpoint::Node(0).machine().host.disk();
+        let (data, copy) = (disk.join("data"), disk.join("copy"));
+        fs::create_dir(&copy).and_then(|()| copy_directory(&data, &copy)).expect("a simulated disk");
+        self.expect_members(&[&target])?;
+        self.crash(Endpoint::Node(0), Crash::Process, 2 * SECOND);
+        fs::rename(&data, disk.join("lost")).and_then(|()| fs::rename(copy, data)).expect("a simulated disk");
+        self.expect_members(&[&target])?;
+        set_mode(0, StartMode::Normal);
+        Ok(())
+    }
+
+    pub(super) fn replanned_conversion(&mut self) -> Step {
+        self.start_conversion();
+        self.crash_at(|command| *command == Command::Plan, 0)?;
+        self.crash(Endpoint::Node(2), Crash::Process, 6 * SECOND);
+        self.expect("the first learner joins", 4 * SECOND, |_| stage(1) == Some(Stage::Member))?;
+        self.pass(SECOND)?;
+        let target = vec![0, self.add_machine(None), self.add_machine(None)];
+        self.voters.pop();
+        self.configure(target.clone());
+        self.stop(0, 0);
+        self.expect_members(&[&target])
+    }
+
+    pub(super) fn outdated_flags(&mut self) -> Step {
+        if self.plan.durable {
+            self.start_readdress();
+            self.expect_members(&[&self.members.clone()])?;
+        }
+        let (first, list) = (self.members[0], server::member_list(&self.members));
+        for old in self.members.clone().into_iter().skip(1) {
+            self.allow_replacement(old)?;
+            let target = self.move_member(old);
+            self.expect_members(&[&target])?;
+        }
+        server::with(first, |_, node| node.member_list = Some(list));
+        let restarted = if self.plan.durable { self.nodes() } else { vec![Endpoint::Node(first)] };
+        restarted.into_iter().for_each(|node| self.crash(node, Crash::Process, 0));
+        self.expect_members(&[&self.members.clone()])
+    }
+
+    pub(super) fn abandoned_replacement(&mut self) -> Step {
+        let (old, new) = (self.any_node(), Endpoint::Node(self.plan.nodes));
+        self.allow_replacement(old)?;
+        let target = self.move_member(old);
+        self.step_until("the replacement is admitted", |_| admissions() > 0)?;
+        self.crash(new, Crash::Process, 5 * SECOND);
+        let intruder = self.expect_no_eviction(old, &target)?;
+        self.crash(intruder, Crash::Process, 8 * SECOND);
+        self.expect_members(&[&target])
+    }
+
     pub(super) fn stale_identity(&mut self) -> Step {
         self.start_readdress();
         set_mode(self.crash_at(is_membership, SECOND)?, StartMode::Normal);
@@ -263,7 +320,8 @@ impl World {
         self.expect("the leader rejoins", 20 * SECOND, Self::is_complete)?;
         let target = self.move_member(old);
         self.expect("the old node retires", CHANGE_TIME, |_| server::with(old, |_, node| node.is_retired))?;
-        self.expect_no_eviction(old, &target)
+        self.expect_no_eviction(old, &target)?;
+        self.expect_members(&[&target])
     }
 
     pub(super) fn expired_replacement(&mut self) -> Step {
@@ -272,11 +330,12 @@ impl World {
         self.expect_for("the plan is pending", 9 * MINUTE, |world| !world.consists_of(&members))?;
         self.transfer(None);
         self.expect("the plan expires", 2 * MINUTE, |world| world.consists_of(&members))?;
-        self.expect_no_eviction(0, &members)
+        self.expect_no_eviction(0, &members)?;
+        self.expect_members(&[&members])
     }
 
     /// Starts another process as the member of `old`, which must not be admitted even by a new leader.
-    fn expect_no_eviction(&mut self, old: u8, members: &[u8]) -> Step {
+    fn expect_no_eviction(&mut self, old: u8, members: &[u8]) -> Step<Endpoint> {
         let (before, intruder) = (admissions(), self.add_machine(Some(member_of(old))));
         let others = members.iter().copied().filter(|&slot| member_of(slot) != member_of(old));
         let list = server::member_list(&others.chain([intruder]).collect::<Vec<_>>());
@@ -285,7 +344,7 @@ impl World {
             self.transfer(None);
             self.expect_for("no live node is evicted", SECOND, |_| admissions() == before)?;
         }
-        self.expect_members(&[members])
+        Ok(Endpoint::Node(intruder))
     }
 
     pub(super) fn faulty_resizes(&mut self) -> Step {
