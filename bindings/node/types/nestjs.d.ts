@@ -53,7 +53,7 @@ export type TicketingAsyncOptions = {
 export function Locked(key: string | ((...args: any[]) => string), options?: LockedOptions): AsyncMethodDecorator;
 
 /**
- * Options for `Locked`: those of `withLock`, except that `keep` defaults to 3600 and `resolve` to `true`.
+ * Options for `Locked`: those of `withLock`, except that `keep` defaults to a day and `resolve` to `true`.
  */
 export type LockedOptions = AcquireOptions & Keeping & Skipping;
 

@@ -7,6 +7,7 @@ import { Locked, TicketingModule, currentTicket } from 'ticketing/nestjs';
 import { Scope } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Cron, Interval, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
+import { defer } from 'rxjs';
 import { TicketBroker, TicketTimeout, keyFor } from 'ticketing';
 
 import { connect, startServer, until } from '../../../bindings/node/test/support.mjs';
@@ -45,6 +46,23 @@ test('a method holds the key of its arguments, also if it is inherited or reques
   }
   await assert.rejects(new Jobs().run('a'), /an instance that NestJS created/);
   assert.throws(currentTicket, /within a @Locked method/);
+});
+
+test('a result whose work would run after the release is rejected', async (t) => {
+  const Jobs = service([Locked('k')], (result) => result);
+  const jobs = (await boot(t, (await startServer(t)).addr, Jobs)).get(Jobs);
+  for (const lazy of [defer(async () => {}), (function* () {})(), (async function* () {})()]) {
+    await assert.rejects(jobs.run(lazy), /Jobs.run: .*after the release/);
+  }
+  for (const value of [null, [1], { subscribe() {} }]) assert.equal(await jobs.run(value), value);
+});
+
+test('a method is auto-renewed for as long as a server allows by default', async (t) => {
+  const Jobs = service([Locked('k')]);
+  const app = await boot(t, (await startServer(t)).addr, Jobs);
+  const { mock } = t.mock.method(app.get(TicketBroker), 'withLock');
+  await app.get(Jobs).run();
+  assert.equal(mock.calls[0].arguments[1].keep, 24 * 3600);
 });
 
 test('skip resolves to undefined while the lock is held', async (t) => {

@@ -1,7 +1,7 @@
 'use strict';
 
 /**
- * Options for `Locked`: those of `withLock`, except that `keep` defaults to 3600 and `resolve` to `true`.
+ * Options for `Locked`: those of `withLock`, except that `keep` defaults to a day and `resolve` to `true`.
  *
  * @typedef {AcquireOptions & Keeping & Skipping} LockedOptions
  */
@@ -30,13 +30,14 @@
 const { TicketBroker, keyFor } = require('../broker.js');
 const { TicketInvalidInput } = require('../errors.js');
 const { claimFiring } = require('../firing.js');
-const { AsyncLocalStorage } = require('../host.js');
+const { AsyncLocalStorage, types } = require('../host.js');
 const input = require('../input.js');
 const { ACQUIRE_OPTIONS, checkBlock } = require('../params.js');
 const { Inject } = require('./peers.js').loadNest();
 const { firingNamer } = require('./schedule.js');
 
-const DEFAULT_KEEP = 3600;
+// The server's default `--max-hold`.
+const DEFAULT_KEEP = 24 * 3600;
 
 const tickets = new AsyncLocalStorage();
 
@@ -78,7 +79,7 @@ function Locked(key, options = {}) {
       const { broker, firing } = this[state];
       const lockKey = typeof key === 'string' ? key : keyFor(input.text(`@Locked ${label}: the result of key`, key(...args)));
       if (firing && !(await claimFiring(broker, `${lockKey}:${firing()}`))) return undefined;
-      const run = (/** @type {Ticket} */ ticket) => tickets.run(ticket, () => method.apply(this, args));
+      const run = async (/** @type {Ticket} */ ticket) => rejectLazy(label, await tickets.run(ticket, () => method.apply(this, args)));
       if (skip ?? firing) return (await broker.tryWithLock(lockKey, lockOptions, run)).value;
       return await broker.withLock(lockKey, lockOptions, run);
     };
@@ -111,6 +112,14 @@ function validate(key, options, method) {
   if (skip !== undefined) input.flag('skip', skip);
   checkBlock({ ...others, keep, resolve }, method);
   return { ...others, keep, resolve, skip };
+}
+
+/** @type {(label: string, result: any) => unknown} NestJS subscribes to an Observable after the method has returned it. */
+function rejectLazy(label, result) {
+  const isObservable = typeof result?.lift === 'function' && typeof result.subscribe === 'function';
+  if (!isObservable && !types.isGeneratorObject(result)) return result;
+  const remedy = isObservable ? 'return lastValueFrom(observable)' : 'iterate over the generator in the method';
+  throw new TypeError(`@Locked ${label}: the result would do its work after the release; ${remedy}`);
 }
 
 /** @type {<T>(label: string, check: () => T) => T} Adds the method's name to a startup error. */

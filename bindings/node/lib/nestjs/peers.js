@@ -2,13 +2,15 @@
 
 // Loads the optional peer dependencies. Bundlers tolerate a missing package only if `require` is directly inside `try`.
 
+const { filename, requireExternal } = require('../host.js');
+
 /** @returns {{ Inject(token: unknown): (target: object, property?: symbol, index?: number) => void }} */
 function loadNest() {
   try {
     // @ts-ignore: not installed for the type check
     return require('@nestjs/common');
-  } catch (cause) {
-    throw loadError('@nestjs/common', cause);
+  } catch {
+    return loadFromApplication('@nestjs/common');
   }
 }
 
@@ -17,15 +19,19 @@ function loadCron() {
   try {
     // @ts-ignore: not installed for the type check
     return require('cron');
-  } catch (cause) {
-    throw loadError('cron', cause);
+  } catch {
+    return loadFromApplication('cron');
   }
 }
 
-/** @type {(name: string, cause: any) => Error} */
-function loadError(name, cause) {
-  const remedy = cause.code === 'ERR_REQUIRE_ESM' ? 'use Node.js 20.19, 22.12 or newer' : `run \`npm install ${name}\``;
-  return new Error(`ticketing/nestjs cannot load ${name}: ${remedy}`, { cause });
+/** @type {(name: string) => any} If this package is a symbolic link, `require` does not search the application's packages. */
+function loadFromApplication(name) {
+  try {
+    return requireExternal(requireExternal.resolve(name, { paths: [filename, ...process.argv.slice(1, 2)] }));
+  } catch (/** @type {any} */ cause) {
+    const remedy = cause.code === 'ERR_REQUIRE_ESM' ? 'use Node.js 20.19, 22.12 or newer' : `run \`npm install ${name}\``;
+    throw new Error(`ticketing/nestjs cannot load ${name}: ${remedy}`, { cause });
+  }
 }
 
 module.exports = { loadCron, loadNest };
