@@ -5,7 +5,8 @@ from __future__ import annotations
 import importlib.util
 import re
 import string
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any
 
 from ._broker import TicketBroker
 from ._errors import TicketInvalidInput
@@ -28,6 +29,16 @@ def check_broker(option: str, broker: object) -> TicketBroker:
     if not isinstance(broker, TicketBroker):
         raise TypeError(f"{option} must be the result of ticketing.connect(…), not {type(broker).__name__}")
     return broker
+
+
+class _KeyFormatter(string.Formatter):
+    """Rejects a default `repr`, with which each process would silently lock another key."""
+
+    def get_field(self, field_name: str, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
+        value, name = super().get_field(field_name, args, kwargs)
+        if not isinstance(value, str) and re.search(r" at 0x[0-9a-f]+>", str(value)):
+            raise ValueError(f"{{{field_name}}} contains a memory address, which differs between processes; use an ID")
+        return value, name
 
 
 class KeyTemplate:
@@ -54,7 +65,7 @@ class KeyTemplate:
 
     def render(self, arguments: Mapping[str, object]) -> str:
         try:
-            return key_for(self._template.format_map(arguments))
+            return key_for(_KeyFormatter().vformat(self._template, (), arguments))
         except (AttributeError, LookupError, TypeError, ValueError) as error:
             raise self._error(f"it does not match the arguments of this call: {error!r}") from error
 

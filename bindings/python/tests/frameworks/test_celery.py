@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from datetime import datetime, timedelta, timezone
+from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import ticketing
 from celery import Celery, beat, schedules
+from celery.app.trace import build_tracer
 from project import Project
 from support import TIMEOUT, Server, eventually, is_free
 from ticketing import TicketBroker
@@ -31,6 +35,35 @@ def test_manual_example_waits_and_retries_beyond_max_retries(server: Server, bro
         scheduler.process.terminate()
         assert scheduler.process.wait(TIMEOUT) == 0
         assert is_free(broker, "shop:beat")
+
+
+@pytest.mark.parametrize("mode", ["wait", "retry", "skip"])
+@pytest.mark.parametrize("failure", ["timeout", "busy", "outage"])
+def test_failed_acquire_is_requeued_unless_the_mode_gives_up(mode: Any, failure: str, request: pytest.FixtureRequest) -> None:
+    def job() -> None:
+        pass
+
+    server = Server("--max-held", "1")
+    request.addfinalizer(server.stop)
+    with ticketing.connect(server.address) as broker:
+        broker.acquire_sync("key" if failure == "timeout" else "other").detach()
+    if failure == "outage":
+        server.stop()
+    with ticketing.connect(server.address) as broker, Celery(broker="memory://") as app:
+        task = app.task(shared=False)(locked(broker, "key", wait=0, on_contention=mode)(job))
+        app.control.purge()
+        state = build_tracer(task.name, task, app=app)("id", (), {}, {"id": "id"}).info
+        expected = {"wait": "FAILURE", "skip": None} if failure == "timeout" else {"skip": "FAILURE"}
+        assert (state and state.state) == expected.get(mode, "RETRY")
+        assert app.control.purge() == (mode not in expected)
+
+
+@pytest.mark.parametrize("key", ["{order}", "{order!r}", "{name.lower}", "{orders}"])
+def test_key_with_a_memory_address_is_rejected(broker: TicketBroker, key: str) -> None:
+    name, order = "<text at 0x1>", object()
+    assert locked(broker, "{name}")(lambda name: name)(name) == name
+    with pytest.raises(ticketing.TicketInvalidInput, match="differs between processes"):
+        locked(broker, key)(lambda name, order, orders: None)(name, order, [order])
 
 
 @pytest.mark.parametrize("mode", ["wait", "retry", "skip"])
@@ -134,6 +167,62 @@ def test_successor_sends_only_recent_unclaimed_firings(
     assert sent == [1, 3630, 10_802]
 
 
+@pytest.mark.parametrize("is_cron", [False, True])
+@pytest.mark.parametrize("is_deposed", [False, True])
+def test_delayed_tick_sends_the_latest_firing_and_only_as_leader(
+    broker: TicketBroker, is_cron: bool, is_deposed: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    clock = [datetime(2030, 1, 1, 11, 59, 30, tzinfo=timezone.utc)]
+    monkeypatch.setattr(Celery, "now", lambda _: clock[0])
+    app = Celery(broker="memory://")
+    app.conf.beat_schedule = {"often": {"task": "job", "schedule": schedules.crontab() if is_cron else 60}}
+    sent: list[int] = []
+
+    class Scheduler(StandbyScheduler):
+        lock_broker, lock_key = broker, "beat"
+
+        def send_task(self, *_: object, **__: object) -> None:
+            sent.append(clock[0].minute)
+
+    class Delayed(Scheduler):
+        @property
+        def producer(self) -> None:
+            """Celery connects to its broker here, in the middle of a tick."""
+            clock[0] += timedelta(minutes=1)
+            if is_deposed:
+                self.close()
+
+    first = Scheduler(app)
+    eventually(lambda: first._elector.is_leader)
+    second = Delayed(app)
+    clock[0] += timedelta(minutes=1)
+    for scheduler in first, second:
+        eventually(partial(getattr, scheduler._elector, "is_leader"))
+        scheduler.tick()
+        scheduler.close()
+    assert sent == ([0] if is_deposed else [0, 1])
+
+
+@pytest.mark.parametrize(("utc", "is_sent"), [("2030-10-27 01:10:00", False), ("2030-03-31 01:00:30", True)])
+def test_catch_up_is_unaffected_by_daylight_saving_time(
+    broker: TicketBroker, utc: str, is_sent: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    elected_at = datetime.fromisoformat(f"{utc}+00:00")
+    now = elected_at - timedelta(days=1)
+    monkeypatch.setattr(Celery, "now", lambda app: now.astimezone(app.timezone))
+    app = Celery(broker="memory://")
+    app.conf.update(timezone="Europe/Berlin", beat_schedule={"hourly": {"task": "job", "schedule": 3600}})
+
+    class Scheduler(StandbyScheduler):
+        lock_broker, lock_key, send_task = broker, "beat", Mock()
+
+    with closing(Scheduler(app)) as scheduler:
+        eventually(lambda: scheduler._elector.is_leader)
+        now = elected_at
+        scheduler.tick()
+    assert Scheduler.send_task.called == is_sent
+
+
 def test_database_scheduler_hands_over(server: Server, tmp_path: Path) -> None:
     with Project(tmp_path, server.address) as project:
         with (tmp_path / "settings.py").open("a") as settings:
@@ -149,6 +238,7 @@ def test_database_scheduler_hands_over(server: Server, tmp_path: Path) -> None:
         leader.find("Sending due task export")
         standby = project.start(*command)
         eventually(lambda: server.waiting() == 1)
+        assert "standing by" in standby.output() and "elected" in leader.output()
         assert "Sending" not in standby.output()
         leader.process.terminate()
         standby.find("(?s)(Sending due task export.*?){2}")

@@ -22,7 +22,7 @@ from celery.utils.time import maybe_make_aware
 from .._adapter import check_broker
 from .._broker import DEFAULT_CAMPAIGN_LEASE, TicketBroker
 from .._election import Leadership
-from .._errors import TicketError, TicketInvalidInput, TicketTimeout
+from .._errors import TicketError, TicketInvalidInput, TicketNotHeld, TicketTimeout
 from .._keys import key_for
 from .._log import logger
 from .._types import Seconds
@@ -68,13 +68,14 @@ class StandbyScheduler(Scheduler):
         if not self.lock_key:
             raise TicketInvalidInput(f"set {name}.lock_key to a name for this schedule, such as 'shop:beat'")
         candidate = f"{os.getpid()}@{socket.gethostname()}"
-        self._elector = self._broker.elector(self.lock_key, candidate, Leadership.wait_for_stop_sync, self.lock_lease)
+        self._elector = self._broker.elector(self.lock_key, candidate, self._lead, self.lock_lease)
         self._running = contextlib.ExitStack()
         self._term_token: int | None = None
         self._elected_at = EPOCH
         super().__init__(*args, **kwargs)
         # A lazy instance only describes itself for the banner.
         if not kwargs.get("lazy"):
+            logger.info("beat is standing by name=%r candidate=%s", self.lock_key, candidate)
             self._running.enter_context(self._elector)
 
     def tick(self, *args: Any, **kwargs: Any) -> float:
@@ -83,7 +84,7 @@ class StandbyScheduler(Scheduler):
         if token is None:
             return min(float(self.max_interval), MAX_TICK_SECS)
         if token != self._term_token:
-            self._term_token, self._elected_at = token, self.app.now()
+            self._term_token, self._elected_at = token, self._utc_now()
             self.populate_heap()
         delay_secs = super().tick(*args, **kwargs)
         return min(delay_secs, MAX_TICK_SECS) if self._term_token else MAX_TICK_SECS
@@ -110,6 +111,9 @@ class StandbyScheduler(Scheduler):
     def apply_entry(self, entry: Any, producer: Any = None) -> None:
         """Sends the task, unless an earlier leader has claimed this firing."""
         try:
+            # Celery connects to its broker within a tick, which can take longer than a successor's claim lasts.
+            if self._elector.token != self._term_token:
+                raise TicketNotHeld("this scheduler is no longer the leader")
             if firing := self._firing(entry):
                 key = key_for(f"{self.lock_key}:{entry.name}:{firing.timestamp():.3f}")
                 self._broker.try_acquire_sync(key, CLAIM_SECS, resolve=True).detach()
@@ -128,12 +132,25 @@ class StandbyScheduler(Scheduler):
         with self._running:
             super().close()
 
+    def _lead(self, leadership: Leadership) -> None:
+        logger.info("beat was elected name=%r", self.lock_key)
+        leadership.wait_for_stop_sync()
+        logger.info("beat is no longer the leader name=%r", self.lock_key)
+
+    def _utc_now(self) -> datetime:
+        """Arithmetic in the application's time zone is an hour off when daylight saving time changes."""
+        now: datetime = self.app.now()
+        return now.astimezone(timezone.utc)
+
     def _firing(self, entry: Any) -> datetime | None:
         """The scheduled time of a due entry, if all processes agree on it."""
         if interval := _interval(entry):
             return _floor(self.app.now(), interval)
         if isinstance(entry.schedule, schedules.crontab):
-            start, delta, _ = entry.schedule.remaining_delta(entry.last_run_at)
+            # Of several due firings, a successor would claim the recent one, and a predecessor may have sent the first.
+            start, delta, now = entry.schedule.remaining_delta(self._utc_now() - CATCH_UP)
+            if start + delta > now:
+                start, delta, _ = entry.schedule.remaining_delta(entry.last_run_at)
             return _floor(start + delta, timedelta(minutes=1))
         return None
 

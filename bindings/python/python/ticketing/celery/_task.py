@@ -47,9 +47,11 @@ def locked(
     If the lock is not acquired within `wait`, `on_contention` applies:
 
     - `wait`: raises `TicketTimeout`. `wait` defaults to 30 s here, and to 0 otherwise.
-    - `retry`: sends the task again with `countdown`, also during an outage. This does not count
-      against `max_retries`. An eager or direct call has no queue, and raises the error.
+    - `retry`: sends the task again with `countdown`. This does not count against `max_retries`.
+      An eager or direct call has no queue, and raises the error.
     - `skip`: returns `None`.
+
+    If an outage or a leader change fails the acquire, `wait` and `retry` send the task again, and `skip` raises.
 
     The other options are those of `TicketBroker.lock`. An invalid one raises `TicketInvalidInput`
     or `TypeError` at import time.
@@ -78,10 +80,13 @@ def locked(
                 try:
                     ticket = stack.enter_context(lock(template.render(call.arguments)))
                 except TicketError as error:
-                    if on_contention == "skip" and isinstance(error, TicketTimeout):
+                    is_contention = isinstance(error, TicketTimeout)
+                    if on_contention == "skip" and is_contention:
                         logger.info("task skipped: lock is held task=%s key=%r", function.__qualname__, error.key)
                         return None
-                    if on_contention == "retry" and (error.transient or isinstance(error, TicketIndeterminate)):
+                    # A "skip" task that ran later could repeat the work of the holder.
+                    requeues = on_contention == "retry" or (on_contention == "wait" and not is_contention)
+                    if requeues and (error.transient or isinstance(error, TicketIndeterminate)):
                         _requeue(task, error, countdown_secs)
                     raise
                 if task:
