@@ -9,19 +9,19 @@ import java.util.Map;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnProperty;
 import org.springframework.boot.health.contributor.Health;
 import org.springframework.boot.health.contributor.HealthIndicator;
 import org.springframework.context.annotation.Bean;
-import org.springframework.context.annotation.Condition;
-import org.springframework.context.annotation.ConditionContext;
-import org.springframework.context.annotation.Conditional;
 import org.springframework.context.annotation.Configuration;
-import org.springframework.core.env.Environment;
-import org.springframework.core.type.AnnotatedTypeMetadata;
 
-/** An Actuator health indicator that is up while every client has a usable connection. It sends no request. */
+/**
+ * An Actuator health indicator that is up while every client has a usable connection. It sends no request.
+ *
+ * <p>It is opt-in, because a probe of the overall health would fail on every instance during a lock outage.
+ */
 @Configuration(proxyBeanMethods = false)
-@Conditional(HealthConfiguration.IsEnabled.class)
+@ConditionalOnProperty(name = "management.health.ticketing.enabled", havingValue = "true")
 class HealthConfiguration {
     @Configuration(proxyBeanMethods = false)
     @ConditionalOnClass(HealthIndicator.class)
@@ -51,16 +51,6 @@ class HealthConfiguration {
                         .withDetails(report.details())
                         .build();
             };
-        }
-    }
-
-    /** Actuator's own condition also moved between the releases. */
-    static class IsEnabled implements Condition {
-        @Override
-        public boolean matches(ConditionContext context, AnnotatedTypeMetadata metadata) {
-            Environment properties = context.getEnvironment();
-            boolean byDefault = properties.getProperty("management.health.defaults.enabled", Boolean.class, true);
-            return properties.getProperty("management.health.ticketing.enabled", Boolean.class, byDefault);
         }
     }
 

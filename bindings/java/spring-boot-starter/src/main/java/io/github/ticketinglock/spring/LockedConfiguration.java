@@ -1,5 +1,6 @@
 package io.github.ticketinglock.spring;
 
+import org.aopalliance.intercept.MethodInterceptor;
 import org.springframework.aop.Advisor;
 import org.springframework.aop.config.AopConfigUtils;
 import org.springframework.aop.support.DefaultPointcutAdvisor;
@@ -8,6 +9,8 @@ import org.springframework.beans.factory.BeanFactory;
 import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.beans.factory.support.BeanDefinitionRegistry;
+import org.springframework.beans.factory.support.BeanDefinitionRegistryPostProcessor;
+import org.springframework.beans.factory.support.RootBeanDefinition;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Import;
@@ -20,6 +23,8 @@ import org.springframework.core.type.AnnotationMetadata;
 @Configuration(proxyBeanMethods = false)
 @Import(LockedConfiguration.ProxyRegistrar.class)
 class LockedConfiguration {
+    private static final AnnotationMatchingPointcut POINTCUT = new AnnotationMatchingPointcut(null, Locked.class, true);
+
     @Bean
     static LockedMethods ticketingLockedMethods(ConfigurableListableBeanFactory beans) {
         return new LockedMethods(beans);
@@ -28,11 +33,30 @@ class LockedConfiguration {
     @Bean
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
     static Advisor ticketingLockedAdvisor(BeanFactory beans) {
-        AnnotationMatchingPointcut pointcut = new AnnotationMatchingPointcut(null, Locked.class, true);
-        DefaultPointcutAdvisor advisor = new DefaultPointcutAdvisor(pointcut, new LockedInterceptor(beans));
+        DefaultPointcutAdvisor advisor = new DefaultPointcutAdvisor(POINTCUT, new LockedInterceptor(beans));
         // Outside @Transactional, so that a waiter occupies no connection and reads no snapshot before the grant.
         advisor.setOrder(Ordered.LOWEST_PRECEDENCE - 1);
         return advisor;
+    }
+
+    /** {@code @Transactional} has the lowest precedence, so only an advisor that is registered later runs inside it. */
+    @Bean
+    static BeanDefinitionRegistryPostProcessor ticketingCommitGuardRegistrar() {
+        return registry -> {
+            // An ahead-of-time build has already registered it.
+            if (!registry.containsBeanDefinition(CommitGuard.class.getName())) {
+                BeanDefinition guard = new RootBeanDefinition(CommitGuard.class);
+                guard.setRole(BeanDefinition.ROLE_INFRASTRUCTURE);
+                registry.registerBeanDefinition(CommitGuard.class.getName(), guard);
+            }
+        };
+    }
+
+    @SuppressWarnings("serial")
+    static final class CommitGuard extends DefaultPointcutAdvisor {
+        CommitGuard() {
+            super(POINTCUT, (MethodInterceptor) LockedInterceptor::guardCommit);
+        }
     }
 
     /** Without this, {@code spring.aop.auto=false} would silently disable the locks. */

@@ -14,6 +14,7 @@ import java.lang.reflect.Proxy;
 import java.time.Duration;
 import java.util.Optional;
 import java.util.concurrent.CancellationException;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Supplier;
@@ -72,11 +73,32 @@ final class LockedInterceptor implements MethodInterceptor {
             protect(ticket);
             Object result = CurrentLock.proceedWith(ticket, call);
             if (result instanceof Future<?> work && method.getReturnType() != Object.class) {
-                // The @Async interceptor would wait for it after the release. It also unwraps a failure.
-                work.get();
+                // The @Async interceptor would wait for it after the release.
+                await(work, ticket);
             }
             return result;
         }
+    }
+
+    /** An interrupt does not stop the work, which runs on another thread, so it must not release the lock. */
+    private static void await(Future<?> work, Ticket ticket) {
+        try {
+            work.get();
+        } catch (InterruptedException interrupted) {
+            ticket.requestStop();
+            await(work, ticket);
+            Thread.currentThread().interrupt();
+        } catch (ExecutionException | CancellationException failed) {
+            // The future reports this to the caller.
+        }
+    }
+
+    /** The advice inside the method's own transaction, which must not commit after a loss. */
+    static @Nullable Object guardCommit(MethodInvocation call) throws Throwable {
+        if (HAS_TRANSACTIONS) {
+            TransactionalUnlock.defer(CurrentLock.ticket(), () -> {});
+        }
+        return call.proceed();
     }
 
     /** With a scope, only the last unlock closes the ticket, and not a try-with-resources in the method. */

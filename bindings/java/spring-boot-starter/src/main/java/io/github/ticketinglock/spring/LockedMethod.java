@@ -13,6 +13,7 @@ import java.util.concurrent.CompletionStage;
 import java.util.concurrent.Flow;
 import java.util.concurrent.Future;
 import java.util.function.UnaryOperator;
+import java.util.stream.BaseStream;
 import org.jspecify.annotations.Nullable;
 import org.springframework.beans.factory.config.ConfigurableBeanFactory;
 import org.springframework.beans.factory.config.EmbeddedValueResolver;
@@ -29,6 +30,16 @@ import org.springframework.util.Assert;
 record LockedMethod(
         KeyTemplate key, AcquireOptions options, @Nullable Duration maxWait) {
     private static final Duration DEFAULT_WAIT = Duration.ofSeconds(30);
+
+    /** Results that do their work when the caller or Spring MVC consumes them. Some libraries can be absent. */
+    private static final Set<String> LAZY_TYPES = Set.of(
+            "java.util.concurrent.Callable",
+            "kotlin.sequences.Sequence",
+            "kotlinx.coroutines.Deferred",
+            "kotlinx.coroutines.flow.Flow",
+            "org.springframework.web.context.request.async.DeferredResult",
+            "org.springframework.web.context.request.async.WebAsyncTask",
+            "org.springframework.web.servlet.mvc.method.annotation.StreamingResponseBody");
 
     static LockedMethod of(Method method, ConfigurableBeanFactory beans) {
         TicketingProperties properties = beans.getBean(TicketingProperties.class);
@@ -79,6 +90,10 @@ record LockedMethod(
         Assert.isTrue(
                 !returnsEarly,
                 "the method returns before its work ends: use Locks.withLockAsync, or withLock in Kotlin");
+        Assert.isTrue(
+                !BaseStream.class.isAssignableFrom(type) && !LAZY_TYPES.contains(type.getName()),
+                () -> "a " + type.getSimpleName()
+                        + " is evaluated after the release: compute the result in the method");
         Assert.isTrue(
                 !skips || type == void.class || type == Optional.class,
                 "a skipped call has no result: return void or Optional");

@@ -187,7 +187,7 @@ class AutoConfigurationTest {
     void healthFollowsTheConnection(TestServer server) {
         // By reflection, because the types differ between Spring Boot 3 and 4.
         Expression health = new SpelExpressionParser().parseExpression("health().toString()");
-        runner(server).run(context -> {
+        runner(server, "management.health.ticketing.enabled=true").run(context -> {
             Callable<String> report = () -> health.getValue(context.getBean("ticketingHealthIndicator"), String.class);
             await().forever().until(report, it -> it.startsWith("UP") && it.contains(server.address() + "=connected"));
             server.close();
@@ -196,9 +196,9 @@ class AutoConfigurationTest {
     }
 
     @ParameterizedTest
-    @CsvSource({"ticketing", "defaults"})
-    void healthCanBeDisabled(String name, TestServer server) {
-        runner(server, "management.health." + name + ".enabled=false")
+    @CsvSource({"ticketing.enabled=false", "defaults.enabled=false", "defaults.enabled=true", "db.enabled=true"})
+    void healthIsUnaffectedUnlessTheIndicatorIsEnabled(String property, TestServer server) {
+        runner(server, "management.health." + property)
                 .run(context -> assertThat(context).doesNotHaveBean("ticketingHealthIndicator"));
     }
 

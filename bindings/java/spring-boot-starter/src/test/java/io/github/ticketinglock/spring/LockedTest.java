@@ -17,6 +17,7 @@ import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.extension.ExtendWith;
@@ -46,6 +47,12 @@ class LockedTest {
         @Locked("async")
         CompletableFuture<String> later(CompletableFuture<String> work) {
             return work;
+        }
+
+        @Async
+        @Locked("async")
+        CompletableFuture<String> start(Callable<CompletableFuture<String>> work) throws Exception {
+            return work.call();
         }
     }
 
@@ -101,6 +108,25 @@ class LockedTest {
             work.completeExceptionally(new IOException());
             assertThatThrownBy(result::get).hasRootCauseInstanceOf(IOException.class);
             assertThat(other.status("async").holders()).isZero();
+        });
+    }
+
+    @Test
+    void anInterruptOfAnAsyncMethodOnlyRequestsAStop(TestServer server, TicketBroker other) {
+        runner(server).withBean(Service.class).run(context -> {
+            CompletableFuture<String> work = new CompletableFuture<>();
+            CompletableFuture<Ticket> ticket = new CompletableFuture<>();
+            CompletableFuture<String> result = context.getBean(Service.class).start(() -> {
+                ticket.complete(CurrentLock.ticket());
+                // As the shutdown of the executor does.
+                Thread.currentThread().interrupt();
+                return work;
+            });
+            await().forever().until(() -> result.isDone() || ticket.get().shouldStop());
+            assertThat(other.status("async").holders()).isOne();
+            work.complete("done");
+            assertThat(result.get()).isEqualTo("done");
+            await().forever().until(() -> other.status("async").holders() == 0);
         });
     }
 
@@ -233,6 +259,14 @@ class LockedTest {
         @Fails("withLockAsync")
         @Locked("a")
         abstract Mono<?> reactive();
+
+        @Fails("compute the result in the method")
+        @Locked("a")
+        abstract Stream<?> lazy();
+
+        @Fails("compute the result in the method")
+        @Locked("a")
+        abstract Callable<?> deferred();
 
         @Fails("return void or Optional")
         @Locked(value = "a", skipIfHeld = true)

@@ -22,6 +22,8 @@ import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.boot.autoconfigure.AutoConfigurations;
+import org.springframework.boot.autoconfigure.AutoConfigureAfter;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
@@ -70,12 +72,19 @@ class LockedTransactionTest {
         }
 
         @Transactional
+        @Locked("account")
+        public void inLockedTransaction(Runnable work) {
+            work.run();
+        }
+
+        @Transactional
         public void inTransaction(Runnable work) {
             work.run();
         }
     }
 
     @EnableTransactionManagement
+    @AutoConfigureAfter(TicketingAutoConfiguration.class)
     static class DefaultOrder {}
 
     @EnableTransactionManagement(order = 0)
@@ -134,16 +143,34 @@ class LockedTransactionTest {
         });
     }
 
+    @ParameterizedTest
+    @ValueSource(classes = {DefaultOrder.class, TransactionFirst.class})
+    void aLossRollsBackTheTransactionOfTheSameMethod(Class<?> transactions, TestServer server, TicketBroker other) {
+        // Spring Boot enables transactions after this starter's configuration.
+        application(server, Object.class)
+                .withConfiguration(AutoConfigurations.of(transactions))
+                .run(context -> {
+                    Account account = context.getBean(Account.class);
+                    assertThatThrownBy(() -> account.inLockedTransaction(() -> {
+                                jdbc.update("UPDATE account SET balance = 1");
+                                revoke(CurrentLock.ticket(), other);
+                            }))
+                            .isInstanceOf(TicketException.class);
+                    assertThat(account.balance()).isZero();
+                });
+    }
+
+    private static void revoke(Ticket ticket, TicketBroker other) {
+        other.release(ticket.key(), ticket.token());
+        ticket.renewAsync(Duration.ofSeconds(250));
+        ticket.lossOnly().join();
+    }
+
     @Test
     void aLossPreventsTheCommitButAStopRequestDoesNot(TestServer server, TicketBroker other) {
         application(server, DefaultOrder.class).run(context -> {
             Account account = context.getBean(Account.class);
-            assertThatThrownBy(() -> account.inTransaction(() -> {
-                        Ticket ticket = account.deposit();
-                        other.release(ticket.key(), ticket.token());
-                        ticket.renewAsync(Duration.ofSeconds(250));
-                        ticket.lossOnly().join();
-                    }))
+            assertThatThrownBy(() -> account.inTransaction(() -> revoke(account.deposit(), other)))
                     .isInstanceOf(TicketException.class);
             account.inTransaction(() -> account.deposit().requestStop());
             assertThat(account.balance()).isOne();
