@@ -82,6 +82,29 @@ def test_child_reconnects_and_parent_is_unaffected(server: Server) -> None:
     stdout_of(python(body, server.address, prelude=FORK_PRELUDE, timeout=120))
 
 
+def test_child_can_reuse_inherited_descriptors(server: Server) -> None:
+    body = """
+    broker = ticketing.connect(sys.argv[1])
+    loop = asyncio.new_event_loop()
+    ticket = loop.run_until_complete(asyncio.wait_for(broker.acquire("fork-reuse"), 60))
+    loop.close()
+
+    def daemonize():
+        global broker, loop, ticket
+        os.closerange(3, 100)
+        files = [os.open(os.devnull, os.O_RDONLY) for _ in range(3, 100)]
+        del broker, loop, ticket
+        gc.collect()
+        for file in files:
+            os.fstat(file)
+
+    assert exit_code(in_child(daemonize)) == 0
+    ticket.release_sync()
+    broker.close_sync()
+    """
+    stdout_of(python(body, server.address, prelude=FORK_PRELUDE, timeout=120))
+
+
 def test_finalizers_in_the_child_do_not_affect_the_parent(server: Server) -> None:
     body = """
     broker = ticketing.connect(sys.argv[1])

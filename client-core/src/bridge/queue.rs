@@ -248,6 +248,15 @@ impl Inner {
     }
 }
 
+impl Drop for Inner {
+    fn drop(&mut self) {
+        // A forked child may have closed the inherited descriptors, and reused their numbers.
+        if self.state.get().is_none() {
+            mem::forget(mem::replace(&mut self.signal, Signal::None));
+        }
+    }
+}
+
 impl Wake for Inner {
     fn wake(self: Arc<Self>) {
         self.notify();
