@@ -276,12 +276,15 @@ impl Running {
         Some(self.relocations.locate(node, metrics.membership_config.membership().get_node(&node)?))
     }
 
-    /// All voters and learners.
+    /// All voters and learners. A standalone server in the replayed log has no address, and is left out.
     pub(crate) fn members(&self) -> Vec<(NodeId, Member)> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         let nodes = metrics.membership_config.nodes();
-        nodes.map(|(&node, logged)| (node, self.relocations.locate(node, logged))).collect()
+        nodes
+            .map(|(&node, logged)| (node, self.relocations.locate(node, logged)))
+            .filter(|(_, member)| !member.is_standalone())
+            .collect()
     }
 
     /// The voters and learners except this node.

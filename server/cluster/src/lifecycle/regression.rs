@@ -50,7 +50,7 @@ pub(crate) async fn check_at_startup(inner: &Inner, found: &OpenedNode) -> Verdi
     let me = PeerIdentity { cluster: found.identity.cluster_id(), node: found.identity.node };
     let peers = Peers::new(me, inner.config.peer.clone());
     // `--cluster` may predate a resize, and so may a log that has regressed.
-    let logged = found.membership.nodes().map(|(_, member)| member);
+    let logged = found.membership.nodes().filter(|(node, _)| **node != me.node).map(|(_, member)| member);
     let unlisted = logged.filter(|member| inner.config.slots.named(found.roster.name(member.slot)).is_none());
     let addresses = inner.others().map(|(_, slot)| &slot.peer).chain(unlisted.map(|member| &member.peer));
     let peers = addresses.map(|address| peers.at_address(address)).collect::<Vec<_>>();

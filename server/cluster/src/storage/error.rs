@@ -84,7 +84,7 @@ pub enum DataDirError {
     /// The member's addresses have changed.
     #[error(
         "{}: the cluster knows node {node} as {theirs}, but this process is configured as {ours}. Restore the \
-         addresses. If a majority has moved, restart every member with the new --cluster and --readdress CLUSTER_ID. \
+         addresses. If a majority has moved, restart every member with the new --cluster and --readdress DOMAIN. \
          If the others still have a quorum, this member can rejoin with an empty data directory",
         path.display()
     )]

@@ -89,7 +89,7 @@ impl OpenedNode {
             return Ok(());
         }
         let theirs = format!("{peer}@{client}");
-        let ours = format!("{}@{} (cluster ID {})", own.peer, own.client, self.identity.cluster_id());
+        let ours = format!("{}@{} (domain {})", own.peer, own.client, self.identity.cluster_id());
         Err(DataDirError::OtherAddress { path, node: name, theirs, ours })
     }
 }

@@ -116,7 +116,8 @@ impl Running {
                     && hello(&inner.anonymous_peers.at_address(&occupant.peer)).await.is_ok_and(is_occupant)
             {
                 return Err(format!(
-                    "this member is already running as node {node}, which responded within the last second"
+                    "this member is already running as node {node}, which responded within the last second: check \
+                     --slot, or allow the move with `ticketing-server replace`"
                 ));
             }
         }
