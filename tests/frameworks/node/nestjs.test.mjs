@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { writeFile } from 'node:fs/promises';
 import { test } from 'node:test';
 
 // First, so that it has to load NestJS before the application does.
@@ -10,7 +11,7 @@ import { Cron, Interval, ScheduleModule, SchedulerRegistry } from '@nestjs/sched
 import { defer } from 'rxjs';
 import { TicketBroker, TicketTimeout, keyFor } from 'ticketing';
 
-import { connect, startServer, until } from '../../../bindings/node/test/support.mjs';
+import { connect, startServer, temporary, until, warnings } from '../../../bindings/node/test/support.mjs';
 
 const YEARLY = '0 0 1 1 *';
 
@@ -102,6 +103,17 @@ test('forRootAsync injects other providers', async (t) => {
   const app = await NestFactory.createApplicationContext(module, { logger: false, abortOnError: false });
   t.after(() => app.close());
   await app.get(TicketBroker).waitReady(60);
+});
+
+test('a rejected client is reported at startup, before any method needs it', async (t) => {
+  const file = `${await temporary(t)}/secret`;
+  await writeFile(file, 'a secret of 16+ bytes');
+  const { addr } = await startServer(t, '--client-secret-file', file);
+  const emitted = warnings(t);
+  const module = TicketingModule.forRoot({ addrs: addr, secret: 'another secret of 16+ bytes' });
+  const app = await NestFactory.createApplicationContext(module, { logger: false, abortOnError: false });
+  t.after(() => app.close());
+  await until('the warning', () => emitted.some(({ message }) => /TicketingModule cannot connect.*secret/.test(message)));
 });
 
 test('invalid configuration fails at startup and names the method and the remedy', async (t) => {

@@ -18,7 +18,9 @@
 /** @import { BrokerOptions } from '../input.js' */
 
 const { TicketBroker } = require('../broker.js');
+const { TicketClosed } = require('../errors.js');
 const input = require('../input.js');
+const { warn } = require('../warnings.js');
 const { Inject } = require('./peers.js').loadNest();
 
 /** A global module that provides one `TicketBroker`, and closes it when the application shuts down. */
@@ -55,6 +57,17 @@ class TicketingModule {
     const create = async (/** @type {unknown[]} */ ...dependencies) => new TicketBroker(await useFactory(...dependencies));
     const providers = [{ provide: TicketBroker, useFactory: create, inject }];
     return { module: TicketingModule, global: true, imports, providers, exports: [TicketBroker] };
+  }
+
+  /**
+   * Reports a wrong address or secret now, instead of at the first firing. The startup does not wait for the result.
+   *
+   * @internal
+   */
+  onModuleInit() {
+    this.#broker.waitReady().catch((error) => {
+      if (!(error instanceof TicketClosed)) warn('TICKETING_CLIENT', `TicketingModule cannot connect: ${error.message}`, error);
+    });
   }
 
   /**
