@@ -244,8 +244,8 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
         proposals.late.epoch_ended(&mut self.decider, now);
         if let Some(((identity, epoch), replica)) = next.zip(proposals.log.replica()) {
             self.last_epoch = Some((identity, epoch));
-            let config =
-                ticketing_engine::Config { next_token: replica.progress().first_token, ..self.engine };
+            let next_token = replica.progress().first_token.max(self.engine.next_token);
+            let config = ticketing_engine::Config { next_token, ..self.engine };
             let mut engine = Engine::restore(now, config, replica.table());
             proposals.late.prolong(&mut engine, now, replica.table());
             self.decider.begin_epoch(now, epoch, engine);

@@ -95,7 +95,7 @@ fn a_standalone_server_starts_above_its_token_floor() {
     let first_token = |is_durable, floor: u64| {
         let builder = Server::builder().args(["--token-floor", &floor.to_string()]);
         let server = if is_durable { builder.data_dir(directory.path()) } else { builder }.start();
-        Raw::open(server.addr()).take(&floor.to_string(), 1, 250)
+        Raw::open(server.addr()).take(floor.to_string(), 1, 250)
     };
     assert!(first_token(false, FLOOR) > FLOOR);
     assert!(first_token(true, FLOOR) > FLOOR);
