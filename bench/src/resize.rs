@@ -6,9 +6,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, ensure};
-use ticketing_test_support::{PEER_SECRET, Server, binary, free_addr};
+use ticketing_test_support::{Cluster, PEER_SECRET, Server, binary, free_addr};
 
-use crate::cluster::start;
 use crate::figures::median;
 use crate::report::{Finding, Target};
 use crate::scale::held::{FEW, Table};
@@ -26,7 +25,6 @@ struct Interval {
 }
 
 pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
-    let _unpinned = stage.unpinned()?;
     let rounds = (0..stage.plan.rounds.min(MAX_ROUNDS)).map(|_| round(stage)).collect::<Result<Vec<_>>>()?;
     let each = |figure: fn(&[Interval; 3]) -> f64| rounds.iter().map(figure).collect::<Vec<_>>();
     let longest = each(|[_, during, _]| during.longest_ms).into_iter().fold(0.0, f64::max);
@@ -57,7 +55,9 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
 /// Measures before, during and after one resize.
 fn round(stage: &Stage) -> Result<[Interval; 3]> {
     stage.step("resize: 3 to 5 nodes");
-    let cluster = start(stage, false)?;
+    // The old nodes inherit the clients' cores. The new ones get the others, as new machines would: on shared
+    // cores, the result would be the CPU time of two more processes.
+    let cluster = Cluster::start(3, false);
     let leader = cluster.node(cluster.leader());
     let mut table = Table::open(leader.addr(), stage.plan.held_keys)?;
     table.take_all()?;
@@ -66,7 +66,8 @@ fn round(stage: &Stage) -> Result<[Interval; 3]> {
     let members = added.map(|(name, client)| format!("{name}={}@{client}", free_addr()));
     let target = format!("{},{}", cluster.slots(), members.join(","));
     let node = Server::builder().env("TICKETING_PEER_SECRET", PEER_SECRET).args(["--cluster", &target]);
-    let _added = added.map(|(name, client)| node.clone().args(["--slot", name]).listen(client).start());
+    let added = added.map(|(name, client)| node.clone().args(["--slot", name]).listen(client).start());
+    added.iter().try_for_each(|node| stage.isolate(node.pid()))?;
     let mut resize = Command::new(binary("ticketing-server", "ticketing-server"));
     resize.args(["resize", "--cluster", &target, "--admin", &leader.admin_addr().to_string()]);
 
