@@ -62,6 +62,8 @@ fn without_credentials(mut error: Error) -> Error {
     if let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue)
         && let Some((credentials, host)) = value.rsplit_once('@')
         && credentials.contains(':')
+        // A member list has the same punctuation.
+        && !error.get(ContextKind::InvalidArg).is_some_and(|flag| flag.to_string().starts_with("--cluster "))
     {
         error.insert(ContextKind::InvalidValue, ContextValue::String(format!("***@{host}")));
     }
@@ -90,6 +92,15 @@ fn empty_variable(command: &Command, found: &ArgMatches) -> Option<String> {
 mod tests {
     use super::*;
     use crate::admin_url::AdminUrl;
+
+    #[test]
+    fn errors_show_a_whole_member_list() {
+        let command =
+            Command::new("test").arg(Arg::new("cluster").long("cluster").value_parser(str::parse::<u8>));
+        let error =
+            arguments(command, ["test".into(), "--cluster=a=h:1@h:2".into()]).unwrap_err().to_string();
+        assert!(error.contains("'a=h:1@h:2'"), "{error}");
+    }
 
     #[test]
     fn errors_omit_the_password_in_a_url() {

@@ -19,6 +19,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the command tolerates that no node responds, or that none has a quorum.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// How long the first connection may fail: a server may be restarting, but the address is more likely wrong.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// A node that has had no contact with a quorum for this long may report an outdated plan.
 const STALE_MS: u64 = 2000;
 
@@ -54,13 +57,16 @@ pub(crate) async fn abort(admin: &AdminArgs) -> Result<String, String> {
 
 /// Repeats an idempotent request until it has a definite outcome. Moves the server that responded to the front.
 async fn submit(servers: &mut [AdminClient], path: &str) -> Result<String, String> {
-    // A wrong address fails at once.
-    for remaining in (0..servers.len()).rev() {
+    let started = Instant::now();
+    for attempt in 1.. {
         match servers[0].reach().await {
             Ok(()) => break,
-            Err(error) if remaining == 0 => return Err(error.to_string()),
+            Err(error) if attempt >= servers.len() && started.elapsed() >= STARTUP_TIMEOUT => {
+                return Err(error.to_string());
+            }
             Err(_) => servers.rotate_left(1),
         }
+        sleep(POLL_INTERVAL).await;
     }
     let (deadline, mut reporter) = (Instant::now() + OUTAGE_TIMEOUT, Reporter::default());
     loop {

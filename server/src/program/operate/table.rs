@@ -18,7 +18,11 @@ pub(crate) fn of(status: &Value) -> String {
     let ready = if obstacle.is_null() { "yes".to_owned() } else { format!("no: {}", text(obstacle)) };
     line("ready", ready);
     line("mode", text(&status["mode"]));
-    line("domain", text(&status["domain"]));
+    // A node that waits for `--readdress` serves no domain yet, but has one.
+    line(
+        "domain",
+        text(if status["domain"].is_null() { &status["cluster"]["identity"] } else { &status["domain"] }),
+    );
     line("held locks", text(&status["locks"]["held"]));
     line("waiters", text(&status["waiters"]["waiting"]));
     line("clients", text(&status["connections"]["open"]));
