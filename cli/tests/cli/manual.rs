@@ -181,7 +181,10 @@ fn documented_flags_and_files_exist() {
                     |word: &&&str| !word.starts_with('-') && general.contains(&format!("\n  {word} "));
                 let help = help(arguments.iter().find(is_listed).unwrap_or(&""));
                 for flag in arguments.iter().filter(|word| word.starts_with("--")) {
-                    assert!(help.split_whitespace().any(|word| word == *flag), "{page}: {flag} in {line}");
+                    assert!(
+                        help.split([' ', '\n', '[']).any(|word| word == *flag),
+                        "{page}: {flag} in {line}"
+                    );
                     flags += 1;
                 }
             }
