@@ -65,6 +65,12 @@ pub(super) fn names(directory: &Path) -> Result<Vec<String>> {
     Ok(names)
 }
 
+/// Removes the packages with this suffix, which an earlier run may have given another name.
+pub(super) fn remove_packages(dist: &Path, suffix: &str) -> Result<()> {
+    let mut packages = names(dist)?.into_iter().filter(|name| name.ends_with(suffix));
+    Ok(packages.try_for_each(|name| fs::remove_file(dist.join(name)))?)
+}
+
 /// A function of `deploy/release/common.sh`, with `dist` as its output directory.
 pub(super) fn shell_function(name: &str, dist: &Path) -> Command {
     let mut bash = command("bash", &paths::root());

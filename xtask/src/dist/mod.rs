@@ -156,6 +156,7 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode> {
     match &options.stage {
         None => {
             require()?;
+            paths::remove(&dist)?;
             options.build.run(&dist)?;
             package(Package::value_variants(), &dist)?;
         }

@@ -32,7 +32,7 @@ pub(super) fn build(target: Target, profile: &str, dist: &Path) -> Result<()> {
     require()?;
     let triple = target.triple;
     let revision = revision()?;
-    let native = Native { target, directory: files::empty(dist.join("native").join(triple))? };
+    let native = Native { target, directory: prepare(dist, target, &revision)? };
     if profile == "release" || target.system == System::Musl {
         // One invocation would enable Raft in the SDKs' embedded server. With musl, the flags differ too.
         compile(target, profile, PROGRAM_CRATES)?;
@@ -59,13 +59,27 @@ pub(super) fn build(target: Target, profile: &str, dist: &Path) -> Result<()> {
     Ok(fs::write(native.directory.join(REVISION), revision)?)
 }
 
+/// Returns an empty `native/TRIPLE`. The first build of a commit empties all of `dist`, because every file
+/// there becomes part of the release.
+fn prepare(dist: &Path, target: Target, revision: &[u8]) -> Result<PathBuf> {
+    let directory = |target: Target| dist.join("native").join(target.triple);
+    if !Target::ALL.into_iter().any(|it| is_built(&directory(it), revision)) {
+        paths::remove(dist)?;
+    }
+    files::empty(directory(target))
+}
+
+fn is_built(directory: &Path, revision: &[u8]) -> bool {
+    fs::read(directory.join(REVISION)).is_ok_and(|built| built == revision)
+}
+
 /// The targets that [`build`] has written. Fails if one is incomplete or from another commit.
 pub(super) fn find(dist: &Path) -> Result<Vec<Native>> {
     let all = Target::ALL.map(|target| Native { target, directory: dist.join("native").join(target.triple) });
     let natives: Vec<_> = all.into_iter().filter(|native| native.directory.exists()).collect();
     for Native { directory, .. } in &natives {
         ensure!(
-            fs::read(directory.join(REVISION)).ok() == Some(revision()?),
+            is_built(directory, &revision()?),
             "{} is incomplete or from another commit: build it again, or remove it",
             directory.display()
         );
@@ -151,4 +165,25 @@ fn strip(built: &Path, native: &Native) -> Result<()> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_build_retains_only_files_of_the_same_commit() -> Result<()> {
+        let [first, second, ..] = Target::ALL;
+        for (completed, is_retained) in [(Some("this"), true), (Some("other"), false), (None, false)] {
+            let dist = tempfile::tempdir()?;
+            let native = prepare(dist.path(), first, b"any")?;
+            completed.map(|revision| fs::write(native.join(REVISION), revision)).transpose()?;
+            let package = dist.path().join("package.tar.gz");
+            fs::write(&package, "")?;
+
+            prepare(dist.path(), second, b"this")?;
+            assert_eq!([native.exists(), package.exists()], [is_retained; 2], "{completed:?}");
+        }
+        Ok(())
+    }
 }

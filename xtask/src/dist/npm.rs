@@ -11,6 +11,7 @@ use super::target::{Native, Target, VERSION};
 use crate::{cargo, paths};
 
 pub(super) fn package(natives: &[Native], dist: &Path, name: &str) -> Result<()> {
+    files::remove_packages(dist, ".tgz")?;
     let [mut client, mut server] =
         ["bindings/node/scripts/pack.mjs", "packages/node/pack.mjs"].map(|script| {
             let mut node = files::command("node", &paths::root());

@@ -11,6 +11,7 @@ use crate::cargo;
 use crate::python::{self, Venv};
 
 pub(super) fn package(natives: &[Native], dist: &Path, name: &str) -> Result<()> {
+    files::remove_packages(dist, ".whl")?;
     let venv = Venv::new("dist")?;
     venv.install("deploy/release/requirements.txt")?;
     let sources = files::sources(&["bindings/python", "packages/python"])?;
