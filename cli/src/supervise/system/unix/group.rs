@@ -29,8 +29,9 @@ impl Group {
     /// Spawns the command as the leader of a new process group.
     pub(crate) fn spawn(mut command: Command) -> io::Result<Self> {
         // Become the subreaper for the group's orphans, because a container's init process may not reap them.
+        // QEMU user-mode emulation rejects the call. Orphans then go to init, as on other systems.
         #[cfg(target_os = "linux")]
-        rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?;
+        let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
         let child = command.process_group(0).spawn()?;
         Ok(Self { leader: Pid::from_child(&child) })
     }
