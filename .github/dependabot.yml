@@ -17,12 +17,12 @@ updates:
     groups:
       maven: { update-types: [minor, patch] }
   - package-ecosystem: npm
-    directories: [/bindings/node, /tests/fencing/node, /tests/status-page, /examples/seat-sale/shops/node]
+    directories: [/bindings/node, /tests/fencing/node, /tests/frameworks/node, /tests/status-page, /examples/seat-sale/shops/node]
     schedule: { interval: monthly }
     groups:
       npm: { update-types: [minor, patch] }
   - package-ecosystem: pip
-    directories: [/bindings/python, /xtask, /tests/admin-api, /bench/compare, "/examples/*"]
+    directories: [/bindings/python, /bindings/python/tests/frameworks, /xtask, /tests/admin-api, /bench/compare, "/examples/*"]
     schedule: { interval: monthly }
     groups:
       pip: { update-types: [minor, patch] }
