@@ -163,7 +163,7 @@ impl World {
         match endpoint {
             Endpoint::Node(slot) => server::with(slot, |_, node| node.start(&self.plan)),
             Endpoint::Client(number) => {
-                client::with(number, |_, client| client.start(self.client_seeds.clone()))
+                client::with(number, |_, client| client.start(self.client_seeds.clone()));
             }
         }
     }

@@ -60,7 +60,7 @@ impl Ledger {
             }
             Command::Admit => self.count.replaced += 1,
             Command::Plan | Command::EndPlan if !counts => {
-                self.fail("Membership", format!("entry {index} conflicts with another plan"))
+                self.fail("Membership", format!("entry {index} conflicts with another plan"));
             }
             Command::Plan => self.count.plans += 1,
             Command::Membership { voters, learners } => {

@@ -356,7 +356,7 @@ impl World {
         if self.random.chance(0.5) {
             let (through, delay) = (self.any_node(), self.random.around(SECOND));
             self.repair_in(delay, move |_| {
-                server::with(through, |_, node| node.operate("/abort-plan".to_owned()))
+                server::with(through, |_, node| node.operate("/abort-plan".to_owned()));
             });
         }
         self.disturb()?;
