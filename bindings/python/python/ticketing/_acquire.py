@@ -8,9 +8,10 @@ import warnings
 from collections.abc import Callable, Coroutine, Generator
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from ._calls import run, run_sync, submit, submit_sync, wait
+from ._calls import run, run_sync, submit_sync, wait
 from ._errors import TicketInvalidInput, TicketWarning
 from ._holding import TicketBase
+from ._loop import submit
 from ._ticket import Ticket, Tickets
 from ._ticketing import Call, Request
 from ._types import Place
@@ -42,11 +43,11 @@ class AcquireBase(Coroutine[Any, Any, H], Generic[H]):
         if self._has_started or self._cancelled:
             self._reject_start(asyncio.CancelledError)
         self._has_started = True
-        self._call, future = submit(self._create, self._args)
+        self._call, completion = submit(self._create, self._args)
         if self._cancelled:
             self._call.cancel()
         try:
-            yield from future
+            yield from completion
             handle = self._call.claim()
         except concurrent.futures.CancelledError:
             raise asyncio.CancelledError from None
@@ -54,7 +55,7 @@ class AcquireBase(Coroutine[Any, Any, H], Generic[H]):
             # The task was cancelled or the coroutine was closed.
             self._call.cancel()
             raise
-        return self._result_type(handle, self._raise_on_release_error)
+        return self._result_type()._init(handle, self._raise_on_release_error)
 
     def send(self, value: Any, /) -> Any:
         if self._generator is None:
@@ -89,7 +90,7 @@ class AcquireBase(Coroutine[Any, Any, H], Generic[H]):
         self._call, future = submit_sync(self._create, *self._args)
         if self._cancelled:
             self._call.cancel()
-        return self._result_type(wait(self._call, future), self._raise_on_release_error)
+        return self._result_type()._init(wait(self._call, future), self._raise_on_release_error)
 
     def cancel(self) -> None:
         """Cancels the acquire, from any thread. It leaves the queue, and the caller gets `CancelledError`.

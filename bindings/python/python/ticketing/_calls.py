@@ -6,7 +6,6 @@ subscribe to the log before its client starts.
 
 from __future__ import annotations
 
-import asyncio
 import concurrent.futures
 import sys
 import threading
@@ -14,38 +13,18 @@ from collections.abc import Callable
 from typing import Any
 
 from ._greenlets import running_hub
-from ._mailbox import LoopReader, Mailbox
+from ._loop import submit
+from ._mailbox import Mailbox
 from ._process import current_process, processes
 from ._telemetry import observed, subscribers
 from ._ticketing import Call, Request, fork_generation
-from ._workers import track_workers
-
-
-def submit(create: Callable[..., Request], args: tuple[Any, ...] = ()) -> tuple[Call, asyncio.Future[None]]:
-    """Starts a request that completes a future of the running loop."""
-    loop = asyncio.get_running_loop()
-    process = processes[fork_generation()]
-    mailbox = process.mailboxes.get(id(loop))
-    if mailbox is None:
-        mailbox = Mailbox()
-        loop.add_reader(mailbox.queue.fileno(), LoopReader(mailbox, process.mailboxes, id(loop)))
-        process.add_mailbox(loop, mailbox)
-        track_workers(loop)
-    elif mailbox.pending and not mailbox.is_batching:
-        mailbox.start_batch(loop)
-    # `Mailbox.submit`, inlined because this is the hot path.
-    future: asyncio.Future[None] = asyncio.Future(loop=loop)
-    request = observed(create, args) if subscribers else create(*args)
-    tag = id(future)
-    mailbox.pending[tag] = future
-    return request.submit(mailbox.queue, tag), future
 
 
 async def run(create: Callable[..., Request], *args: Any) -> Any:
     """Runs a request on the running loop, and returns its result."""
-    call, future = submit(create, args)
+    call, completion = submit(create, args)
     try:
-        await future
+        await completion
     except BaseException:
         # The task was cancelled or the coroutine was closed.
         call.cancel()

@@ -7,8 +7,8 @@ import sys
 import weakref
 from typing import Any
 
-from ._calls import submit
 from ._holding import TicketBase
+from ._loop import submit
 
 #: The bounds of the interval at which a task is cancelled again after a loss.
 MIN_REPEAT_SECS, MAX_REPEAT_SECS = 0.1, 1.6
@@ -32,7 +32,11 @@ class Canceller:
         self._cancels = 0
         if sys.version_info >= (3, 11):
             self._initial_cancels = task.cancelling()
-        submit(self._monitor.lost)[1].add_done_callback(self._cancel)
+        self._watch()
+
+    def _watch(self) -> None:
+        _, (waiter,) = submit(self._monitor.lost)
+        waiter.future().add_done_callback(self._cancel)
 
     def _cancel(self, _: object = None) -> None:
         if not (self._is_active and self._handle.is_owned() and self._monitor.loss() and self._task.cancel()):
@@ -47,7 +51,7 @@ class Canceller:
             delay = min(max(self._handle.remaining() * 0.8, MIN_REPEAT_SECS), MAX_REPEAT_SECS)
             self._task.get_loop().call_later(delay, self._cancel)
         else:
-            submit(self._monitor.lost)[1].add_done_callback(self._cancel)
+            self._watch()
 
     def finish(self) -> bool:
         """Withdraws the cancellations. Returns whether there were some and no others, which Python counts from 3.11."""

@@ -23,9 +23,10 @@ class Leadership(Ticket):
 
     __slots__ = ()
 
-    def __init__(self, handle: Handle, raise_on_release_error: bool = False, in_block: bool = False) -> None:
-        super().__init__(handle, raise_on_release_error, in_block)
+    def _init(self, handle: Handle, raise_on_release_error: bool = False, in_block: bool = False) -> Leadership:
+        super()._init(handle, raise_on_release_error, in_block)
         self._renewal = handle.monitor()
+        return self
 
     def keep(self, up_to: Seconds, on_lost: Callable[[], object] | None = None) -> Kept:
         """Registers `on_lost`, for code that accepts any `Ticket`. `up_to` does not limit a leadership.

@@ -10,19 +10,23 @@ import threading
 import warnings
 import weakref
 from collections.abc import Callable
-from typing import Any, ClassVar, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, NoReturn, TypeVar
 
-from ._calls import on_completion, run, run_sync, submit
+from ._calls import on_completion, run, run_sync
 from ._errors import TicketError, TicketInsufficientLease, TicketInvalidInput, TicketNotHeld
 from ._grant import Grant
 from ._keys import describe_keys
 from ._log import logger
+from ._loop import submit
 from ._loss import Kept, LossCallback, StopSource
-from ._misuse import source_line, warn_discarded
+from ._misuse import call_site, is_discarded, warn_discarded
 from ._process import current_process
 from ._ticketing import Handle, Monitor
 from ._types import Seconds
 from ._workers import WorkerOwner, after_all, track_workers
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
 
 H = TypeVar("H", bound="TicketBase")
 
@@ -42,11 +46,12 @@ class TicketBase(WorkerOwner, StopSource):
     #: While a pytest fixture is active, the latest handle of each key and slot.
     _recorded: ClassVar[dict[tuple[str, int], Handle] | None] = None
 
-    def __init__(self, handle: Handle, raise_on_release_error: bool = False, in_block: bool = False) -> None:
+    def _init(self, handle: Handle, raise_on_release_error: bool = False, in_block: bool = False) -> Self:
+        """Replaces `__init__`, which runs in a nested interpreter loop before Python 3.13 and is therefore slower."""
         self._handle = handle
         self._raise_on_release_error = raise_on_release_error
-        #: The line that acquired the lock, until the ticket is used.
-        self._origin = None if in_block else source_line(2)
+        #: The call that acquired the lock, until the ticket is used.
+        self._origin = None if in_block else call_site(2)
         #: Whether this is the unused result of a task, whose lease may expire before the task is awaited.
         self._is_in_task = False
         self._expiry_error: TicketError | None = None
@@ -62,8 +67,9 @@ class TicketBase(WorkerOwner, StopSource):
         self._block_depth = 1 if in_block else 0
         self._block_thread: int | None = None
         self._has_outer_exited = False
-        if self._recorded is not None:
-            self._recorded.update(((key, handle.slot()), handle) for key, _ in handle.tokens())
+        if TicketBase._recorded is not None:
+            TicketBase._recorded.update(((key, handle.slot()), handle) for key, _ in handle.tokens())
+        return self
 
     def _use(self) -> None:
         """Raises if this is the first use of a task result and its lease has expired."""
@@ -205,8 +211,8 @@ class TicketBase(WorkerOwner, StopSource):
         the lock since), and `TicketReleaseUnconfirmed` if no response arrived.
         """
         # Cheaper than `run`, and a release continues after a cancellation anyway.
-        call, future = submit(self._handle.release)
-        await future
+        call, completion = submit(self._handle.release)
+        await completion
         call.claim()
 
     def release_sync(self) -> None:
@@ -244,28 +250,30 @@ class TicketBase(WorkerOwner, StopSource):
         self._block_depth -= 1
         return not self._block_depth
 
+    def _end_block(self, error: BaseException | None, is_outermost: bool) -> bool:
+        """Returns whether the caller has to submit the exit."""
+        if is_outermost:
+            self._has_outer_exited = True
+            if (error is not None or self._workers) and self._stop_workers(error):
+                return False
+        return self._handle.is_owned()
+
     def _exit_sync(self, error: BaseException | None, is_outermost: bool) -> None:
-        self._has_outer_exited |= is_outermost
-        if (error is not None or self._workers) and is_outermost and self._stop_workers(error):
-            return
-        try:
-            if self._handle.is_owned():
+        if self._end_block(error, is_outermost):
+            try:
                 run_sync(self._handle.exit)
-        except TicketError as failure:
-            self._report_release_failure(failure, error)
+            except TicketError as failure:
+                self._report_release_failure(failure, error)
 
     async def _exit(self, error: BaseException | None, is_outermost: bool) -> None:
-        self._has_outer_exited |= is_outermost
-        if (error is not None or self._workers) and is_outermost and self._stop_workers(error):
-            return
-        try:
-            if self._handle.is_owned():
+        if self._end_block(error, is_outermost):
+            try:
                 # Cheaper than `run`, and a release continues after a cancellation anyway.
-                call, future = submit(self._handle.exit)
-                await future
+                call, completion = submit(self._handle.exit)
+                await completion
                 call.claim()
-        except TicketError as failure:
-            self._report_release_failure(failure, error)
+            except TicketError as failure:
+                self._report_release_failure(failure, error)
 
     def _stop_workers(self, error: BaseException | None) -> bool:
         """Signals the threads of an interrupted block. Returns whether its last worker will release the lock.
@@ -317,14 +325,16 @@ class TicketBase(WorkerOwner, StopSource):
         raise TypeError(f"{type(self).__name__} cannot be pickled; pickle the result of detach() instead")
 
     def __del__(self, _warn: Any = warnings.warn) -> None:
-        # `_handle` is unset if `__init__` was called with invalid arguments.
-        handle: Handle | None = getattr(self, "_handle", None)
-        if handle is None or not handle.is_owned():
+        try:
+            if not self._handle.is_owned():
+                return
+        except AttributeError:
+            # `_init` was never called.
             return
         description = repr(self)
         # Release first: if warnings are errors, the traceback keeps this ticket alive.
-        handle.discard()
-        if self._origin == source_line(1):
+        self._handle.discard()
+        if is_discarded(self._origin):
             warn_discarded(self._keys(), "was released immediately because its ticket was discarded")
         else:
             _warn(f"{description} was never released", ResourceWarning, source=self, stacklevel=2)

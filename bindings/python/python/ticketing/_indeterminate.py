@@ -38,12 +38,12 @@ class TicketIndeterminate(TicketError):
         was already returned.
         """
         handle = await run(self._request, timeout)
-        return Ticket(handle) if handle else None
+        return Ticket()._init(handle) if handle else None
 
     def verify_sync(self, timeout: Seconds = 5) -> Ticket | None:
         """Blocking variant of `verify`."""
         handle = run_sync(self._request, timeout)
-        return Ticket(handle) if handle else None
+        return Ticket()._init(handle) if handle else None
 
     def _request(self, timeout: Seconds) -> Request:
         if self._unresolved is None:

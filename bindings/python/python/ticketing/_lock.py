@@ -7,18 +7,22 @@ import functools
 import inspect
 import sys
 from collections.abc import Callable, Coroutine
-from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, TypeVar, overload
+from typing import TYPE_CHECKING, Any, ClassVar, Concatenate, Generic, ParamSpec, TypeVar, overload
 
-from ._calls import run_sync, submit
+from ._calls import run_sync
 from ._canceller import Canceller
-from ._errors import TicketNotHeld
+from ._errors import TicketError, TicketNotHeld
 from ._holding import TicketBase
 from ._keys import describe_keys, to_key
-from ._misuse import LOCK_USAGE, source_line, warn_discarded, warn_in_loop
+from ._loop import submit
+from ._misuse import LOCK_USAGE, CallSite, is_discarded, warn_discarded, warn_in_loop
 from ._stop import StopEvent
 from ._ticket import Ticket, Tickets
 from ._ticketing import Client, Handle, Request, check_acquire, to_secs
 from ._types import Options, Seconds
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
 
 if sys.version_info >= (3, 14):
     import annotationlib
@@ -41,7 +45,7 @@ class LockBase(Generic[H, A]):
     _result_type: type[H]
     _usage: ClassVar[str] = LOCK_USAGE
 
-    def __init__(
+    def _init(
         self,
         client: Client,
         keys: Any,
@@ -49,7 +53,8 @@ class LockBase(Generic[H, A]):
         keep: Seconds | None,
         raise_on_release_error: bool,
         stop: object = None,
-    ) -> None:
+    ) -> Self:
+        """Replaces `__init__`, for the same reason as `TicketBase._init`."""
         if stop is not None and not isinstance(stop, StopEvent):
             raise TypeError(f"stop must be a ticketing.StopEvent, not {type(stop).__name__}")
         self._stop = stop
@@ -61,14 +66,24 @@ class LockBase(Generic[H, A]):
         self._raise_on_release_error = raise_on_release_error
         self._ticket: H | None = None
         self._canceller: Canceller | None = None
-        #: Empty while in use. `pop` is atomic, and much cheaper than creating a `threading.Lock`.
-        self._permit = [None]
-        #: The line that called `lock`, until this object is used.
-        self._origin = source_line(2)
+        #: Deleted while in use. That is atomic, and much cheaper than creating a `threading.Lock`.
+        self._permit = None
+        try:
+            # `call_site`, inlined because this is the hot path.
+            frame = sys._getframe(2)
+            #: The call of `lock`, until this object is used.
+            self._origin: CallSite | None = frame.f_code, frame.f_lasti
+        except ValueError:
+            self._origin = None
+        return self
 
     def __del__(self) -> None:
-        origin = getattr(self, "_origin", None)
-        if origin is not None and origin == source_line(1):
+        try:
+            origin = self._origin
+        except AttributeError:
+            # `_init` rejected an argument.
+            return
+        if origin is not None and is_discarded(origin):
             warn_discarded(self._keys, "was never acquired", self._usage)
 
     def _request(self) -> Request:
@@ -76,7 +91,7 @@ class LockBase(Generic[H, A]):
 
     def _start_ticket(self, handle: Handle, is_async: bool = False) -> H:
         """Starts the block and its auto-renewal. If that fails, the acquire is undone."""
-        ticket = self._result_type(handle, self._raise_on_release_error, True)
+        ticket = self._result_type()._init(handle, self._raise_on_release_error, True)
         try:
             handle.enter()
             if self._keep is not None:
@@ -98,25 +113,34 @@ class LockBase(Generic[H, A]):
         try:
             if self._stop is None:
                 # `run`, inlined because this is the hot path.
-                call, future = submit(self._request)
-                await future
+                call, completion = submit(self._request)
+                await completion
                 handle = call.claim()
             else:
                 handle = await self._stop._run(self._request)
-            self._ticket = self._start_ticket(handle, is_async=True)
+            self._ticket = self._start_ticket(handle, True)
         except BaseException:
             if call is not None:
                 call.cancel()
-            self._permit.append(None)
+            self._permit = None
             raise
         return self._ticket
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        canceller, self._canceller = self._canceller, None
-        if (ticket := self._take_ticket()) is None:
+        ticket, canceller = self._ticket, self._canceller
+        if ticket is None:
             return
+        self._ticket = self._canceller = self._permit = None
         if canceller is None or not canceller.finish() or not isinstance(error, asyncio.CancelledError):
-            return await ticket._exit(error, is_outermost=True)
+            # `_exit`, inlined because this is the hot path.
+            if ticket._end_block(error, True):
+                try:
+                    call, completion = submit(ticket._handle.exit)
+                    await completion
+                    call.claim()
+                except TicketError as failure:
+                    ticket._report_release_failure(failure, error)
+            return
         if loss := ticket._get_monitor().loss_only().loss():
             # Cancellation does not stop threads that the block started, and they may use the rest of the lease.
             ticket._handle.let_expire()
@@ -137,13 +161,14 @@ class LockBase(Generic[H, A]):
             warn_in_loop("`with`", "use `async with`")
             self._ticket = self._acquire_sync()
         except BaseException:
-            self._permit.append(None)
+            self._permit = None
             raise
         return self._ticket
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        if (ticket := self._take_ticket()) is not None:
-            ticket._exit_sync(error, is_outermost=True)
+        if (ticket := self._ticket) is not None:
+            self._ticket = self._permit = None
+            ticket._exit_sync(error, True)
 
     @overload
     def __call__(
@@ -172,7 +197,7 @@ class LockBase(Generic[H, A]):
         if inspect.iscoroutinefunction(function):
 
             async def locked_async(*args: Any, **kwargs: Any) -> Any:
-                async with type(self)(*settings) as ticket:
+                async with type(self)()._init(*settings) as ticket:
                     return await function(*args[:ticket_index], ticket, *args[ticket_index:], **kwargs)
 
             wrapper = locked_async
@@ -206,16 +231,10 @@ class LockBase(Generic[H, A]):
         self._origin = None
         # Held during the acquire too: two concurrent blocks would release each other's ticket.
         try:
-            self._permit.pop()
-        except IndexError:
+            del self._permit
+        except AttributeError:
             usage = self._usage.format(self._keys)
             raise RuntimeError(f"{self!r} is already in use; call {usage} again for a new one") from None
-
-    def _take_ticket(self) -> H | None:
-        ticket, self._ticket = self._ticket, None
-        if ticket is not None:
-            self._permit.append(None)
-        return ticket
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} key={self._keys!r}>"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import sys
 import warnings
+from types import CodeType
 
 from ._errors import TicketWarning
 from ._keys import describe_keys
@@ -12,17 +13,26 @@ from ._keys import describe_keys
 #: The call that a warning recommends, as a format string for the keys.
 LOCK_USAGE = "lock({!r})"
 
+#: A code object and the offset of an instruction. Computing its line number takes time linear in that offset.
+CallSite = tuple[CodeType, int]
 
-def source_line(depth: int) -> object:
-    """Identifies the line that is running `depth` frames above the caller.
 
-    An object that is finalized on the line that created it was discarded instead of stored.
-    """
+def call_site(depth: int) -> CallSite | None:
+    """Identifies the instruction that is running `depth` frames above the caller."""
     try:
         frame = sys._getframe(depth + 1)
     except ValueError:
-        return object()
-    return frame.f_code, frame.f_lineno
+        return None
+    return frame.f_code, frame.f_lasti
+
+
+def is_discarded(origin: CallSite | None) -> bool:
+    """Called from a finalizer. An object that is finalized on the line that created it was never stored."""
+    return origin is not None and (current := call_site(2)) is not None and _line(*origin) == _line(*current)
+
+
+def _line(code: CodeType, offset: int) -> object:
+    return code, next((line for start, end, line in code.co_lines() if start <= offset < end), None)
 
 
 def warn_discarded(keys: object, consequence: str, usage: str = LOCK_USAGE) -> None:

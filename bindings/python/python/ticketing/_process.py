@@ -23,7 +23,7 @@ class Process:
     def __init__(self) -> None:
         self.main_thread_id = threading.main_thread().ident
         self.log = LogForwarder()
-        #: By the `id` of an event loop or greenlet hub, because a `WeakKeyDictionary` is several times slower.
+        #: By the `id` of a greenlet hub, because a `WeakKeyDictionary` is several times slower.
         #: Each mailbox is used on one thread only, so it needs no mutex.
         self.mailboxes: dict[int, Mailbox] = {}
         self.is_exiting = False
@@ -31,7 +31,7 @@ class Process:
         self._mutex = threading.Lock()
 
     def add_mailbox(self, owner: object, mailbox: Mailbox) -> Mailbox:
-        """Stores `mailbox` until its event loop or hub is collected."""
+        """Stores `mailbox` until its hub is collected."""
         owner_id, mailboxes = id(owner), self.mailboxes
         # Not `weakref.finalize`, which stops working during `atexit`.
         mailbox.owner = weakref.ref(owner, lambda _: mailboxes.pop(owner_id, None))

@@ -10,8 +10,9 @@ import weakref
 from collections.abc import Callable, Generator
 from typing import Any
 
-from ._calls import submit, submit_sync, wait
+from ._calls import submit_sync, wait
 from ._holding import TicketBase
+from ._loop import submit
 from ._ticketing import Call, Request
 
 
@@ -47,9 +48,9 @@ class StopEvent(threading.Event):
 
     async def _run(self, create: Callable[[], Request]) -> Any:
         if not self.is_set():
-            call, future = submit(create)
+            call, completion = submit(create)
             with contextlib.suppress(concurrent.futures.CancelledError), self._cancelling(call):
-                await future
+                await completion
                 return call.claim()
         raise asyncio.CancelledError
 

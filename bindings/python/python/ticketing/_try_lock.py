@@ -13,7 +13,7 @@ from typing import Any, Concatenate, Final, ParamSpec, TypeVar, overload
 
 from ._errors import TicketNotHeld, TicketTimeout, TicketWarning
 from ._lock import Lock
-from ._misuse import source_line, warn_discarded
+from ._misuse import call_site, is_discarded, warn_discarded
 from ._ticket import Ticket
 
 P = ParamSpec("P")
@@ -100,13 +100,13 @@ class TryLock:
 
     def __init__(self, lock: Lock) -> None:
         self._lock = lock
-        self._origin = source_line(2)
+        self._origin = call_site(2)
         self._attempt: Attempt | None = None
         #: Also held by a skipped block, whose exit would otherwise release the ticket of a concurrent one.
         self._in_use = threading.Lock()
 
     def __del__(self) -> None:
-        if self._origin == source_line(1):
+        if is_discarded(self._origin):
             warn_discarded(self._lock._keys, "was never acquired", "try_lock({!r}) as attempt")
 
     def __bool__(self) -> bool:
