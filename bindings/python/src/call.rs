@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use pyo3::IntoPyObjectExt as _;
 use pyo3::prelude::*;
+use pyo3::types::PyList;
 use ticketing::bridge::{self, Event, Output};
 
 use crate::args::Limit;
@@ -100,6 +101,18 @@ fn convert(py: Python<'_>, output: Output) -> PyResult<Py<PyAny>> {
     } else {
         Ok(py.None())
     }
+}
+
+/// The `add_done_callback` of a `Waiter`. In Python, a signal handler could raise on entry, and the task would
+/// then neither resume nor react to a cancellation.
+#[pyfunction]
+#[pyo3(signature = (callbacks, callback, *, context=None))]
+pub(crate) fn append_callback(
+    callbacks: &Bound<'_, PyAny>,
+    callback: &Bound<'_, PyAny>,
+    context: Option<&Bound<'_, PyAny>>,
+) -> PyResult<()> {
+    callbacks.cast::<PyList>()?.append((callback, context))
 }
 
 /// A completion queue, whose descriptor is readable while it has completions.

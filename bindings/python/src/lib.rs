@@ -32,7 +32,7 @@ mod module {
     #[pymodule_export]
     use super::{
         args::{check_acquire, check_min_hold, default_campaign_lease, defaults, key_for, to_secs},
-        call::{Call, Queue},
+        call::{Call, Queue, append_callback},
         client::{Client, WatchState},
         elector::Candidate,
         error::{Unresolved, kinds, register_error},

@@ -3,10 +3,14 @@
 import asyncio
 import contextvars
 import gc
+import itertools
+import sys
 import types
+import weakref
 
 import pytest
-from support import TIMEOUT, is_free
+import ticketing
+from support import TIMEOUT, is_free, python, stdout_of
 from ticketing._waiter import Waiter
 
 
@@ -105,3 +109,82 @@ async def test_waiters_do_not_accumulate_without_garbage_collection(broker, key)
         assert count() < before + 20
     finally:
         gc.enable()
+
+
+@pytest.mark.filterwarnings("ignore")
+@pytest.mark.parametrize("action", ["exit", "cancel"])
+def test_signal_handler_strands_no_task(server, key, action):
+    """Acts as a handler at each point of the hand-over where one can run: on entry and after a native call."""
+
+    async def cycle():
+        async with broker.lock(f"{key}:{point}"):
+            pass
+
+    def handler(frame, event, _):
+        nonlocal countdown
+        if event in ("call", "c_return") and frame.f_globals["__name__"] in ("ticketing._loop", "ticketing._waiter"):
+            countdown -= 1
+            if countdown == 0:
+                sys.exit() if action == "exit" else task.cancel()
+
+    with ticketing.TicketBroker(server.address) as broker:
+        for point in itertools.count(1):
+            loop, countdown = asyncio.new_event_loop(), point
+            loop.run_until_complete(broker.wait_ready())
+            task = loop.create_task(cycle())
+            timer = loop.call_later(TIMEOUT, loop.stop)
+            task.add_done_callback(lambda task: task.get_loop().stop())
+            sys.setprofile(handler)
+            try:
+                loop.run_forever()
+            except SystemExit:
+                if task.cancel():
+                    loop.run_forever()
+            finally:
+                sys.setprofile(None)
+                timer.cancel()
+                loop.close()
+            assert task.done(), point
+            assert task.cancelled() or not isinstance(task.exception(), Exception)
+            if countdown > 0:
+                break
+    assert point > 10
+    # An interrupted exit leaves a ticket, whose warning must not reach another test.
+    gc.collect()
+
+
+@pytest.mark.filterwarnings("ignore::ResourceWarning")
+def test_idle_loop_is_collected_without_a_close(broker):
+    loop = asyncio.new_event_loop()
+    loop.run_until_complete(broker.wait_ready())
+    reference = weakref.ref(loop)
+    del loop
+    gc.collect()
+    assert reference() is None
+
+
+@pytest.mark.parametrize("state", ["holding", "waiting"])
+def test_child_does_not_collect_the_tasks_of_its_parent(server, key, state):
+    script = """
+        import asyncio, gc, os, sys, warnings, weakref, ticketing
+        warnings.simplefilter("ignore", DeprecationWarning)
+        address, key, state = sys.argv[1:]
+        broker, is_ready = ticketing.connect(address), asyncio.Event()
+
+        async def hold(is_ready):
+            async with broker.lock(key, keep=100 if state == "holding" else None):
+                is_ready.set()
+                await (asyncio.sleep(100) if state == "holding" else broker.acquire(key))
+
+        loop = asyncio.new_event_loop()
+        task = weakref.ref(loop.create_task(hold(is_ready)))
+        loop.run_until_complete(is_ready.wait())
+        if child := os.fork():
+            os.waitpid(child, 0)
+        else:
+            del loop, is_ready
+            gc.collect()
+            print(task() is not None, flush=True)
+        os._exit(0)
+    """
+    assert stdout_of(python(script, server.address, key, state)).strip() == "True"

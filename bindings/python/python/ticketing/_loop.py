@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 import itertools
+import weakref
 from asyncio import get_running_loop
 from collections import deque
 from collections.abc import Callable
 from typing import Any
 
-from ._process import current_process
+from ._process import Process, current_process
 from ._telemetry import observed, subscribers
 from ._ticketing import Call, Queue, Request, fork_generation
 from ._waiter import Completion, Waiter
@@ -25,20 +27,21 @@ def submit(create: Callable[..., Request], args: tuple[Any, ...] | None = None) 
         mailbox = None
     if mailbox is None or mailbox.generation != fork_generation():
         mailbox = _attach(loop)
-    idle = mailbox.idle
-    if not mailbox.is_batching and len(idle) < len(mailbox.waiters):
+    if not mailbox.is_batching and mailbox.pending:
         mailbox.start_batch()
     request = observed(create, args or ()) if subscribers else create() if args is None else create(*args)
-    waiter = idle.pop() if idle else mailbox.add_waiter()
+    if (waiter := mailbox.idle) is None:
+        waiter = mailbox.add_waiter()
+    else:
+        mailbox.idle = waiter.next_idle
+    mailbox.pending += 1
     waiter.delegate, waiter._asyncio_future_blocking = None, True
     return request.submit(mailbox.queue, waiter.tag), waiter.completion
 
 
 def _attach(loop: asyncio.AbstractEventLoop) -> LoopMailbox:
-    # In a forked child, this subscribes to the log before the client starts.
-    current_process()
     mailbox = LoopMailbox(loop)
-    loop.add_reader(mailbox.queue.fileno(), _Reader(mailbox))
+    loop.add_reader(mailbox.queue.fileno(), _Reader(mailbox, loop, current_process()))
     # An attribute is several times faster than a table of loops.
     vars(loop)["_ticketing_mailbox"] = mailbox
     track_workers(loop)
@@ -46,27 +49,36 @@ def _attach(loop: asyncio.AbstractEventLoop) -> LoopMailbox:
 
 
 class LoopMailbox:
-    """The completion queue of one loop in one process. Only the loop's thread uses it."""
+    """The completion queue of one loop in one process. Only the loop's thread uses it.
 
-    __slots__ = ("_completed", "_done", "_loop", "_tags", "generation", "idle", "is_batching", "queue", "waiters")
+    It keeps the loop alive only through the tasks that wait. A forked child must not collect those: it would
+    run their cleanup code, and close a loop whose epoll instance it shares with the parent.
+    """
+
+    __slots__ = (
+        "__weakref__", "_completed", "_done", "_get_loop", "_loop", "_tags", "generation", "idle", "is_batching",
+        "pending", "queue", "waiters",
+    )  # fmt: skip
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.queue = Queue()
-        self.generation = fork_generation()
+        self.generation: int | None = fork_generation()
         #: By tag. Bounded by the highest number of concurrent requests so far.
         self.waiters: dict[int, Waiter] = {}
-        #: Those without a pending request.
-        self.idle: deque[Waiter] = deque()
+        #: The first in a linked list of those without a pending request.
+        self.idle: Waiter | None = None
+        self.pending = 0
         self.is_batching = False
-        self._loop = loop
+        self._loop: asyncio.AbstractEventLoop = weakref.proxy(loop)
+        self._get_loop = weakref.ref(loop, functools.partial(_invalidate, weakref.ref(self)))
         self._tags = itertools.count()
         self._completed: deque[int] = deque()
         #: Stands in for the future of every request whose task is resumed directly.
-        self._done: asyncio.Future[None] = loop.create_future()
+        self._done: asyncio.Future[None] = asyncio.Future(loop=self._loop)
         self._done.set_result(None)
 
     def add_waiter(self) -> Waiter:
-        waiter = Waiter(self._done.get_loop, next(self._tags))
+        waiter = Waiter(self._get_loop, next(self._tags))
         self.waiters[waiter.tag] = waiter
         return waiter
 
@@ -83,43 +95,54 @@ class LoopMailbox:
     def read(self) -> None:
         self._completed.extend(self.queue.drain())
         # Not from the reader callback, whose context a nested loop could not enter again.
-        self._loop.call_soon(self._resume_tasks)
+        if self._completed:
+            self._loop.call_soon(self._resume_tasks)
 
     def _resume_tasks(self) -> None:
         """Runs each waiting task directly. A loop callback for each would cost as much as its request."""
-        completed, waiters, idle, done = self._completed, self.waiters, self.idle, self._done
+        completed, waiters, done = self._completed, self.waiters, self._done
         if len(completed) > 1:
             # Resumes the rest if a task raises `SystemExit` or `KeyboardInterrupt`, or runs a nested loop.
             self._loop.call_soon(self._resume_tasks)
         # In debug mode, the loop names the task of a slow callback.
-        is_debug = self._loop.get_debug()
+        is_direct = not self._loop.get_debug()
         while completed:
             waiter = waiters[completed.popleft()]
-            if (callback := waiter.callback) is None or is_debug:
-                del waiters[waiter.tag]
-                waiter.retire()
-            else:
-                context = waiter.context
-                waiter.callback, waiter.context, waiter.delegate = None, None, done
-                idle.append(waiter)
-                context.run(callback, done)
+            self.pending -= 1
+            callbacks = waiter.callbacks
+            if is_direct and len(callbacks) == 1 and waiter.delegate is None and not waiter._asyncio_future_blocking:
+                waiter.delegate = done
+                # Checked again, because a signal handler may have cancelled the task just before the assignment.
+                if callbacks and (context := callbacks[0][1]) is not None:
+                    # No calls until the task runs: after each one, a signal handler could raise and strand it.
+                    callback = callbacks[0][0]
+                    del callbacks[0]
+                    waiter.next_idle, self.idle = self.idle, waiter
+                    context.run(callback, done)
+                    continue
+            del waiters[waiter.tag]
+            waiter.retire()
 
-    def close(self) -> None:
-        """Cancels the pending calls."""
-        self.queue.close()
-        # Closes the queue's descriptors now. The loop is in a reference cycle, and may be collected much later.
-        if vars(self._loop).get("_ticketing_mailbox") is self:
-            del vars(self._loop)["_ticketing_mailbox"]
+
+def _invalidate(reference: weakref.ref[LoopMailbox], _: object) -> None:
+    """A finalizer can still run a loop whose weak references are cleared. That loop then needs a new mailbox."""
+    if mailbox := reference():
+        mailbox.generation = None
 
 
 class _Reader:
-    """A loop's reader callback. The loop drops it on close."""
+    """A loop's reader callback. The loop drops it on close, which cancels the pending calls."""
 
-    def __init__(self, mailbox: LoopMailbox) -> None:
-        self._mailbox = mailbox
+    def __init__(self, mailbox: LoopMailbox, loop: asyncio.AbstractEventLoop, process: Process) -> None:
+        self._mailbox, self._attributes, self._process = mailbox, vars(loop), process
+        process.loop_mailboxes.add(mailbox)
 
     def __call__(self) -> None:
         self._mailbox.read()
 
     def __del__(self) -> None:
-        self._mailbox.close()
+        self._mailbox.queue.close()
+        # Closes the queue's descriptors now. The loop is in a reference cycle, and may be collected much later.
+        self._process.loop_mailboxes.discard(self._mailbox)
+        if self._attributes.get("_ticketing_mailbox") is self._mailbox:
+            del self._attributes["_ticketing_mailbox"]

@@ -26,6 +26,8 @@ class Process:
         #: By the `id` of a greenlet hub, because a `WeakKeyDictionary` is several times slower.
         #: Each mailbox is used on one thread only, so it needs no mutex.
         self.mailboxes: dict[int, Mailbox] = {}
+        #: Keeps the `LoopMailbox` of each open event loop alive.
+        self.loop_mailboxes: set[object] = set()
         self.is_exiting = False
         self._callbacks: Mailbox | None = None
         self._mutex = threading.Lock()

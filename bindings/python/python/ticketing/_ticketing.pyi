@@ -7,7 +7,7 @@ from datetime import timedelta
 from os import PathLike
 from typing import Any, Final, SupportsFloat, SupportsIndex, final
 
-__all__ = ["VERSION", "Call", "Candidate", "Client", "Fence", "Handle", "LocalServer", "LogQueue", "Monitor", "Queue", "Request", "Subscription", "Unresolved", "WatchState", "check_acquire", "check_min_hold", "default_campaign_lease", "defaults", "fork_generation", "format_grant", "install_fork_gate", "key_for", "kinds", "parse_grant", "register_error", "set_python_forking", "to_secs"]
+__all__ = ["VERSION", "Call", "Candidate", "Client", "Fence", "Handle", "LocalServer", "LogQueue", "Monitor", "Queue", "Request", "Subscription", "Unresolved", "WatchState", "append_callback", "check_acquire", "check_min_hold", "default_campaign_lease", "defaults", "fork_generation", "format_grant", "install_fork_gate", "key_for", "kinds", "parse_grant", "register_error", "set_python_forking", "to_secs"]
 
 VERSION: Final[str]
 
@@ -284,6 +284,12 @@ class WatchState:
     The core of a `Watch`.
     """
     def __new__(cls, /) -> WatchState: ...
+
+def append_callback(callbacks: Any, callback: Any, *, context: Any | None = None) -> None:
+    """
+    The `add_done_callback` of a `Waiter`. In Python, a signal handler could raise on entry, and the task would
+    then neither resume nor react to a cancellation.
+    """
 
 def check_acquire(key: str, options: tuple[int | float | timedelta, int | float | timedelta, int | float | timedelta | None, int | float | timedelta | None, bool, int | None, bool, int | float | timedelta | None]) -> None:
     """

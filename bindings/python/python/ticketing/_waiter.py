@@ -9,8 +9,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Generator
-from contextvars import Context
+from contextvars import Context, copy_context
+from types import MethodType
 from typing import TYPE_CHECKING, Any
+
+from ._ticketing import append_callback
 
 Callback = Callable[["asyncio.Future[None]"], object]
 
@@ -18,40 +21,44 @@ Callback = Callable[["asyncio.Future[None]"], object]
 class Waiter:
     """A future-like object for one request at a time. Its `LoopMailbox` resets it."""
 
-    __slots__ = ("_asyncio_future_blocking", "callback", "completion", "context", "delegate", "get_loop", "tag")
+    __slots__ = (
+        "_asyncio_future_blocking", "add_done_callback", "callbacks", "completion", "delegate", "get_loop",
+        "next_idle", "tag",
+    )  # fmt: skip
 
-    def __init__(self, get_loop: Callable[[], asyncio.AbstractEventLoop], tag: int) -> None:
+    def __init__(self, get_loop: Callable[[], asyncio.AbstractEventLoop | None], tag: int) -> None:
         self.get_loop = get_loop
         self.tag = tag
+        self.next_idle: Waiter | None = None
         self.completion = Completion((self,))
-        #: The callback and context of the waiting task, unless there is a delegate.
-        self.callback: Callback | None = None
-        self.context: Any = None
+        self.callbacks: list[tuple[Callback, Context | None]] = []
+        self.add_done_callback: Callable[..., None] = MethodType(append_callback, self.callbacks)
         #: Set for each request. A task clears it before it adds its callback.
         self._asyncio_future_blocking = False
         self.delegate: asyncio.Future[None] | None = None
 
-    def add_done_callback(self, callback: Callback, /, *, context: Context | None = None) -> None:
-        if context is None or self._asyncio_future_blocking or self.callback is not None or self.delegate is not None:
-            self.future().add_done_callback(callback, context=context)
-        else:
-            self.callback, self.context = callback, context
-
     def future(self) -> asyncio.Future[None]:
-        """Returns the real future, which takes over the task's callback."""
+        """Returns the real future, which takes over the callbacks."""
         if self.delegate is None:
-            self.delegate = self.get_loop().create_future()
-            if self.callback is not None:
-                self.delegate.add_done_callback(self.callback, context=self.context)
-                self.callback = self.context = None
+            self.delegate = asyncio.Future(loop=self.get_loop())
+            self.add_done_callback = self.delegate.add_done_callback
+            self._move_callbacks(self.delegate)
         return self.delegate
 
     def retire(self) -> None:
         """Completes the real future. Other code may hold this waiter, so it is not reused."""
         # Breaks the reference cycle, for programs that disable the garbage collector.
-        del self.completion
-        if not self.done():
-            self.future().set_result(None)
+        del self.completion, self.next_idle
+        future = self.future()
+        # A caller may have looked up `add_done_callback` before it was replaced.
+        self._move_callbacks(future)
+        if not future.done():
+            future.set_result(None)
+
+    def _move_callbacks(self, future: asyncio.Future[None]) -> None:
+        while self.callbacks:
+            callback, context = self.callbacks.pop(0)
+            future.add_done_callback(callback, context=copy_context() if context is None else context)
 
     # Not `__getattr__`, which would slow down the other attributes.
 
