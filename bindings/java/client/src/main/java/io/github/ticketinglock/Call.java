@@ -33,12 +33,16 @@ final class Call<T extends @Nullable Object> {
     private static final Map<Long, Runnable> PENDING = new ConcurrentHashMap<>();
     private static final Poller READER = new Poller("ticketing-completions", () -> !PENDING.isEmpty(), Call::poll);
 
+    /** Advances after each asynchronous call and cancellation, which return before the client thread starts them. */
+    private static final AtomicLong EPOCH = new AtomicLong();
+
     private final Context context;
     private final BiFunction<Reply, Context, T> decoder;
     private final @Nullable Object[] request;
     private @Nullable Kind recoveredKind;
     private @Nullable T fallback;
     private volatile long id;
+    private long startEpoch;
 
     /** Where a result is delivered, and for how long a lock in it is auto-renewed. */
     record Context(Executor executor, Duration keep) {
@@ -54,6 +58,18 @@ final class Call<T extends @Nullable Object> {
         /** Creates a call that has no result. */
         Call<@Nullable Void> run(@Nullable Object... request) {
             return call((reply, unused) -> null, request);
+        }
+
+        /**
+         * Blocks for a release, which has a short timeout. Running it on this thread saves two thread switches, but
+         * would overtake calls that the client thread has not started. It has started those that precede the acquire.
+         */
+        void release(String operation, Object[] handle, long acquireEpoch) {
+            if (acquireEpoch == EPOCH.get() && canBlockNatively()) {
+                Native.call("run", operation, handle);
+            } else {
+                run(operation, handle).join();
+            }
         }
     }
 
@@ -129,6 +145,7 @@ final class Call<T extends @Nullable Object> {
     private CompletableFuture<@Nullable Void> startFor(CompletableFuture<T> future) {
         CompletableFuture<@Nullable Void> completed = new CompletableFuture<>();
         start(() -> completed.complete(null));
+        EPOCH.incrementAndGet();
         future.whenComplete((result, error) -> cancel());
         return completed;
     }
@@ -151,9 +168,11 @@ final class Call<T extends @Nullable Object> {
     /** Has no effect after the claim. */
     private void cancel() {
         Native.call("cancel", id);
+        EPOCH.incrementAndGet();
     }
 
     private void start(Runnable onCompletion) {
+        startEpoch = EPOCH.get();
         long tag = NEXT_TAG.incrementAndGet();
         PENDING.put(tag, onCompletion);
         try {
@@ -206,7 +225,11 @@ final class Call<T extends @Nullable Object> {
     private T claim(boolean startsBlock) {
         try {
             T result = decoder.apply(Native.call("claim", id, startsBlock), context);
-            if (!context.keep.isZero() && unwrap(result) instanceof LockHandle handle) {
+            if (!(unwrap(result) instanceof LockHandle handle)) {
+                return result;
+            }
+            handle.acquireEpoch = startEpoch;
+            if (!context.keep.isZero()) {
                 keepOrAbandon(handle);
                 if (startsBlock) {
                     handle.pin();
@@ -233,6 +256,14 @@ final class Call<T extends @Nullable Object> {
 
     private static @Nullable Object unwrap(@Nullable Object result) {
         return result instanceof Optional<?> optional ? optional.orElse(null) : result;
+    }
+
+    /** A virtual thread would pin its carrier, and a fork-join pool would not start a spare thread. */
+    private static boolean canBlockNatively() {
+        Thread thread = Thread.currentThread();
+        // Java 17 has no Thread.isVirtual.
+        boolean isVirtual = thread.getClass().getName().endsWith("VirtualThread");
+        return !isVirtual && !(thread instanceof ForkJoinWorkerThread);
     }
 
     private static Executor newPool() {

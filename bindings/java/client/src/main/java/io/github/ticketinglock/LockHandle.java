@@ -28,6 +28,9 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
     private volatile @Nullable Runnable onFirstUse;
     private volatile boolean isRenewedByDefault;
 
+    /** See {@link Call.Context#release}. */
+    volatile long acquireEpoch = -1;
+
     /** A block that only its creator can end; see {@link #enterScope}. */
     public final class Scope implements AutoCloseable {
         private Scope() {}
@@ -200,7 +203,7 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
      *     {@code RELEASE_UNCONFIRMED} after 5 s without a response
      */
     public void release() {
-        context.run("release", disown()).join();
+        context.release("release", disown(), acquireEpoch);
     }
 
     /** The asynchronous form of {@link #release}. */
@@ -257,7 +260,7 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
     void close(boolean throwIfNotHeld) {
         try {
             if (handle.disown()) {
-                context.run("exit", identity()).join();
+                context.release("exit", identity(), acquireEpoch);
             } else if (throwIfNotHeld) {
                 checkHeld();
             }
