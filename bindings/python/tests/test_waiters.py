@@ -154,9 +154,17 @@ def test_signal_handler_strands_no_task(server, key, action):
 
 
 @pytest.mark.filterwarnings("ignore::ResourceWarning")
-def test_idle_loop_is_collected_without_a_close(broker):
+@pytest.mark.parametrize("is_cancelled", [False, True])
+def test_idle_loop_is_collected_without_a_close(broker, is_cancelled):
+    async def request():
+        await broker.wait_ready()
+        if is_cancelled:
+            # The loop stops before it reads this completion.
+            broker.wait_ready().send(None).cancel()
+        asyncio.get_running_loop().stop()
+
     loop = asyncio.new_event_loop()
-    loop.run_until_complete(broker.wait_ready())
+    loop.run_until_complete(request())
     reference = weakref.ref(loop)
     del loop
     gc.collect()

@@ -78,7 +78,7 @@ class LoopMailbox:
         self._done.set_result(None)
 
     def add_waiter(self) -> Waiter:
-        waiter = Waiter(self._get_loop, next(self._tags))
+        waiter = Waiter(self._get_loop, self.waiters, next(self._tags))
         self.waiters[waiter.tag] = waiter
         return waiter
 
@@ -107,8 +107,12 @@ class LoopMailbox:
         # In debug mode, the loop names the task of a slow callback.
         is_direct = not self._loop.get_debug()
         while completed:
-            waiter = waiters[completed.popleft()]
             self.pending -= 1
+            try:
+                waiter = waiters[completed.popleft()]
+            except KeyError:
+                # Its task was cancelled.
+                continue
             callbacks = waiter.callbacks
             if is_direct and len(callbacks) == 1 and waiter.delegate is None and not waiter._asyncio_future_blocking:
                 waiter.delegate = done
@@ -120,8 +124,7 @@ class LoopMailbox:
                     waiter.next_idle, self.idle = self.idle, waiter
                     context.run(callback, done)
                     continue
-            del waiters[waiter.tag]
-            waiter.retire()
+            waiter.complete()
 
 
 def _invalidate(reference: weakref.ref[LoopMailbox], _: object) -> None:

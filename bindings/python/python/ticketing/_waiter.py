@@ -22,11 +22,14 @@ class Waiter:
     """A future-like object for one request at a time. Its `LoopMailbox` resets it."""
 
     __slots__ = (
-        "_asyncio_future_blocking", "add_done_callback", "callbacks", "completion", "delegate", "get_loop",
+        "_asyncio_future_blocking", "_table", "add_done_callback", "callbacks", "completion", "delegate", "get_loop",
         "next_idle", "tag",
     )  # fmt: skip
 
-    def __init__(self, get_loop: Callable[[], asyncio.AbstractEventLoop | None], tag: int) -> None:
+    def __init__(
+        self, get_loop: Callable[[], asyncio.AbstractEventLoop | None], table: dict[int, Waiter], tag: int
+    ) -> None:
+        self._table = table
         self.get_loop = get_loop
         self.tag = tag
         self.next_idle: Waiter | None = None
@@ -45,15 +48,20 @@ class Waiter:
             self._move_callbacks(self.delegate)
         return self.delegate
 
-    def retire(self) -> None:
-        """Completes the real future. Other code may hold this waiter, so it is not reused."""
-        # Breaks the reference cycle, for programs that disable the garbage collector.
-        del self.completion, self.next_idle
+    def complete(self) -> None:
+        """Completes the real future."""
+        self._retire()
         future = self.future()
         # A caller may have looked up `add_done_callback` before it was replaced.
         self._move_callbacks(future)
         if not future.done():
             future.set_result(None)
+
+    def _retire(self) -> None:
+        """Prevents reuse, because other code may hold this waiter."""
+        if self._table.pop(self.tag, None):
+            # Breaks the reference cycle, for programs that disable the garbage collector.
+            del self.completion, self.next_idle
 
     def _move_callbacks(self, future: asyncio.Future[None]) -> None:
         while self.callbacks:
@@ -66,7 +74,10 @@ class Waiter:
         return self.future().remove_done_callback(callback)
 
     def cancel(self, msg: object = None) -> bool:
-        return self.future().cancel(msg)
+        if is_cancelled := self.future().cancel(msg):
+            # The real future would keep a loop alive that never runs again.
+            self._retire()
+        return is_cancelled
 
     def cancelled(self) -> bool:
         return self.future().cancelled()
