@@ -112,7 +112,14 @@ pub(crate) fn append_callback(
     callback: &Bound<'_, PyAny>,
     context: Option<&Bound<'_, PyAny>>,
 ) -> PyResult<()> {
-    callbacks.cast::<PyList>()?.append((callback, context))
+    let callbacks = callbacks.cast::<PyList>()?;
+    if callbacks.get_item(0)?.is_none() {
+        callbacks.set_item(0, callback)?;
+        callbacks.set_item(1, context)
+    } else {
+        callbacks.append(callback)?;
+        callbacks.append(context)
+    }
 }
 
 /// A completion queue, whose descriptor is readable while it has completions.

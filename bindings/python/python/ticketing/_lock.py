@@ -108,7 +108,11 @@ class LockBase(Generic[H, A]):
         return ticket
 
     async def __aenter__(self) -> H:
-        self._mark_in_use()
+        self._origin = None
+        try:
+            del self._permit
+        except AttributeError:
+            raise self._in_use_error() from None
         call = None
         try:
             if self._stop is None:
@@ -156,7 +160,11 @@ class LockBase(Generic[H, A]):
         return self._start_ticket(run_sync(self._request) if self._stop is None else self._stop._run_sync(self._request))
 
     def __enter__(self) -> H:
-        self._mark_in_use()
+        self._origin = None
+        try:
+            del self._permit
+        except AttributeError:
+            raise self._in_use_error() from None
         try:
             warn_in_loop("`with`", "use `async with`")
             self._ticket = self._acquire_sync()
@@ -227,14 +235,9 @@ class LockBase(Generic[H, A]):
             _hide_ticket_parameter(wrapper, signature, ticket_index)
         return wrapper
 
-    def _mark_in_use(self) -> None:
-        self._origin = None
-        # Held during the acquire too: two concurrent blocks would release each other's ticket.
-        try:
-            del self._permit
-        except AttributeError:
-            usage = self._usage.format(self._keys)
-            raise RuntimeError(f"{self!r} is already in use; call {usage} again for a new one") from None
+    def _in_use_error(self) -> RuntimeError:
+        """The acquire counts as use, because two concurrent blocks would release each other's ticket."""
+        return RuntimeError(f"{self!r} is already in use; call {self._usage.format(self._keys)} again for a new one")
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} key={self._keys!r}>"

@@ -114,13 +114,13 @@ class LoopMailbox:
                 # Its task was cancelled.
                 continue
             callbacks = waiter.callbacks
-            if is_direct and len(callbacks) == 1 and waiter.delegate is None and not waiter._asyncio_future_blocking:
+            if is_direct and len(callbacks) == 2 and waiter.delegate is None and not waiter._asyncio_future_blocking:
+                # First, so that a signal handler that cancels the task can no longer take its callback.
                 waiter.delegate = done
-                # Checked again, because a signal handler may have cancelled the task just before the assignment.
-                if callbacks and (context := callbacks[0][1]) is not None:
+                callback, context = callbacks
+                if context is not None:
                     # No calls until the task runs: after each one, a signal handler could raise and strand it.
-                    callback = callbacks[0][0]
-                    del callbacks[0]
+                    callbacks[0] = callbacks[1] = None
                     waiter.next_idle, self.idle = self.idle, waiter
                     context.run(callback, done)
                     continue

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Generator
-from contextvars import Context, copy_context
+from contextvars import copy_context
 from types import MethodType
 from typing import TYPE_CHECKING, Any
 
@@ -34,7 +34,8 @@ class Waiter:
         self.tag = tag
         self.next_idle: Waiter | None = None
         self.completion = Completion((self,))
-        self.callbacks: list[tuple[Callback, Context | None]] = []
+        #: Each callback, followed by its context. The first pair is preallocated.
+        self.callbacks: list[Any] = [None, None]
         self.add_done_callback: Callable[..., None] = MethodType(append_callback, self.callbacks)
         #: Set for each request. A task clears it before it adds its callback.
         self._asyncio_future_blocking = False
@@ -64,9 +65,10 @@ class Waiter:
             del self.completion, self.next_idle
 
     def _move_callbacks(self, future: asyncio.Future[None]) -> None:
-        while self.callbacks:
-            callback, context = self.callbacks.pop(0)
-            future.add_done_callback(callback, context=copy_context() if context is None else context)
+        entries, self.callbacks[:] = self.callbacks[:], (None, None)
+        for callback, context in zip(entries[::2], entries[1::2], strict=True):
+            if callback is not None:
+                future.add_done_callback(callback, context=copy_context() if context is None else context)
 
     # Not `__getattr__`, which would slow down the other attributes.
 
