@@ -66,7 +66,8 @@ impl Client {
         self.request(|| {
             let (options, min_hold) = args.check()?;
             let (limit, policy) = (args.check_limit()?, args.check_policy()?);
-            Ok(Operation::Acquire { key, options, limit, policy, min_hold })
+            let extras = Some((policy, min_hold)).filter(|it| *it != Default::default()).map(Box::new);
+            Ok(Operation::Acquire { key, options, limit, extras })
         })
     }
 

@@ -33,8 +33,8 @@ pub(super) enum Operation {
         key: String,
         options: AcquireOptions,
         limit: u16,
-        policy: AcquirePolicy,
-        min_hold: Duration,
+        /// The policy and minimum hold time, unless both are the default. Boxed to keep a [`Job`] small.
+        extras: Option<Box<(AcquirePolicy, Duration)>>,
     },
     Release(Box<Locks>),
     Exit(Box<Locks>),
@@ -66,7 +66,8 @@ impl Operation {
         finish: impl FnOnce(Outcome) -> T + Send + 'static,
     ) -> (BoxFuture<'static, T>, Option<(String, Placement)>) {
         let future = match self {
-            Self::Acquire { key, options, limit, policy, min_hold } => {
+            Self::Acquire { key, options, limit, extras } => {
+                let (policy, min_hold) = extras.map(|extras| *extras).unwrap_or_default();
                 let acquire = broker.acquire_with(&key, options).limit(limit).with_policy(policy);
                 let core = Arc::clone(core);
                 let placement = is_queryable.then(|| (key, acquire.placement()));
@@ -337,6 +338,9 @@ struct Job {
     operation: Operation,
     completion: Completion,
 }
+
+// To free a larger block, glibc locks the arena of the submitting thread, which stalls that thread's allocations.
+const _: () = assert!(size_of::<Job>() <= 120);
 
 impl Job {
     fn new(call: &Call, operation: Operation) -> Self {

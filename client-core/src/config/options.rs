@@ -35,7 +35,7 @@ impl Default for AcquireOptions {
 }
 
 /// The options of an acquire that the server never sees.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct AcquirePolicy {
     pub(crate) resolve: bool,
     pub(crate) deadline: Option<Duration>,
