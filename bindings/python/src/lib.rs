@@ -5,7 +5,10 @@
 //! daemon threads at exit, and PyO3 can only intercept that where a call reacquires the GIL.
 
 #![cfg(unix)]
-#![allow(unsafe_code, reason = "PyO3's macros expand to it; only `fork_gate` has its own")]
+#![allow(
+    unsafe_code,
+    reason = "PyO3's macros expand to it; only `fork_gate` and `running_loop` have their own"
+)]
 
 mod args;
 mod call;
@@ -19,6 +22,7 @@ mod handle;
 mod local_server;
 mod log;
 mod request;
+mod running_loop;
 mod telemetry;
 
 use pyo3::prelude::*;
@@ -43,6 +47,7 @@ mod module {
         local_server::LocalServer,
         log::LogQueue,
         request::Request,
+        running_loop::running_loop_marker,
         telemetry::Subscription,
     };
 }

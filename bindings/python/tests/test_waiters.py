@@ -196,3 +196,55 @@ def test_child_does_not_collect_the_tasks_of_its_parent(server, key, state):
         os._exit(0)
     """
     assert stdout_of(python(script, server.address, key, state)).strip() == "True"
+
+
+@pytest.mark.parametrize("place", ["in_thread", "nested", "in_child"])
+def test_another_loop_does_not_join_a_batch(server, key, place):
+    script = """
+        import asyncio, os, sys, threading, warnings, ticketing
+        warnings.simplefilter("ignore", DeprecationWarning)
+        address, key, place = sys.argv[1:]
+        broker = ticketing.connect(address)
+
+        async def cycle(name):
+            async with broker.lock(key + name):
+                print(name, flush=True)
+
+        def in_thread():
+            thread = threading.Thread(target=asyncio.run, args=[cycle("other")])
+            thread.start()
+            thread.join()
+
+        def nested():
+            outer = asyncio.get_running_loop()
+            asyncio._set_running_loop(None)
+            asyncio.run(cycle("other"))
+            asyncio._set_running_loop(outer)
+
+        def in_child():
+            if not os.fork():
+                asyncio.run(cycle("other"))
+                os._exit(0)
+            os.wait()
+
+        async def main():
+            cycles = asyncio.gather(cycle("own"), cycle("own"))
+            asyncio.get_running_loop().call_soon(globals()[place])
+            await asyncio.gather(cycles, cycle("own"))
+
+        asyncio.run(main())
+    """
+    assert stdout_of(python(script, server.address, key, place)).split() == ["other", "own", "own", "own"]
+
+
+def test_loop_that_closes_during_a_batch_is_collected(broker):
+    loop = asyncio.new_event_loop()
+    for _ in range(2):
+        loop.call_soon(lambda: broker.wait_ready().send(None).cancel())
+    loop.stop()
+    loop.run_forever()
+    loop.close()
+    reference = weakref.ref(loop)
+    del loop
+    gc.collect()
+    assert reference() is None

@@ -13,20 +13,27 @@ from typing import Any
 
 from ._process import Process, current_process
 from ._telemetry import observed, subscribers
-from ._ticketing import Call, Queue, Request, fork_generation
+from ._ticketing import Call, Queue, Request, fork_generation, running_loop_marker
 from ._waiter import Completion, Waiter
 from ._workers import track_workers
+
+#: The `running_loop_marker` and mailbox of the latest batch on any thread, until that batch ends.
+_latest_batch: tuple[object, LoopMailbox] | None = None
 
 
 def submit(create: Callable[..., Request], args: tuple[Any, ...] | None = None) -> tuple[Call, Completion]:
     """Starts the request `create(*args)` on the running loop."""
-    loop: Any = get_running_loop()
-    try:
-        mailbox: LoopMailbox | None = loop._ticketing_mailbox
-    except AttributeError:
-        mailbox = None
+    mailbox: LoopMailbox | None
+    if (batch := _latest_batch) is not None and batch[0] is running_loop_marker():
+        mailbox = batch[1]
+    else:
+        loop: Any = get_running_loop()
+        try:
+            mailbox = loop._ticketing_mailbox
+        except AttributeError:
+            mailbox = None
     if mailbox is None or mailbox.generation != fork_generation():
-        mailbox = _attach(loop)
+        mailbox = _attach(get_running_loop())
     if not mailbox.is_batching and mailbox.pending:
         mailbox.start_batch()
     request = observed(create, args or ()) if subscribers else create() if args is None else create(*args)
@@ -83,12 +90,17 @@ class LoopMailbox:
         return waiter
 
     def start_batch(self) -> None:
-        """Lets the requests of this loop iteration share one wake-up of the client thread."""
+        """Lets the requests of this loop iteration share one wake-up of the client thread, and one loop lookup."""
+        global _latest_batch
         self.is_batching = True
         self.queue.start_batch()
-        self._loop.call_soon(self._end_batch)
+        self._loop.call_soon(self.end_batch)
+        if (marker := running_loop_marker()) is not None:
+            _latest_batch = marker, self
 
-    def _end_batch(self) -> None:
+    def end_batch(self) -> None:
+        global _latest_batch
+        _latest_batch = None
         self.is_batching = False
         self.queue.end_batch()
 
@@ -144,6 +156,7 @@ class _Reader:
         self._mailbox.read()
 
     def __del__(self) -> None:
+        self._mailbox.end_batch()
         self._mailbox.queue.close()
         # Closes the queue's descriptors now. The loop is in a reference cycle, and may be collected much later.
         self._process.loop_mailboxes.discard(self._mailbox)

@@ -7,7 +7,7 @@ from datetime import timedelta
 from os import PathLike
 from typing import Any, Final, SupportsFloat, SupportsIndex, final
 
-__all__ = ["VERSION", "Call", "Candidate", "Client", "Fence", "Handle", "LocalServer", "LogQueue", "Monitor", "Queue", "Request", "Subscription", "Unresolved", "WatchState", "append_callback", "check_acquire", "check_min_hold", "default_campaign_lease", "defaults", "fork_generation", "format_grant", "install_fork_gate", "key_for", "kinds", "parse_grant", "register_error", "set_python_forking", "to_secs"]
+__all__ = ["VERSION", "Call", "Candidate", "Client", "Fence", "Handle", "LocalServer", "LogQueue", "Monitor", "Queue", "Request", "Subscription", "Unresolved", "WatchState", "append_callback", "check_acquire", "check_min_hold", "default_campaign_lease", "defaults", "fork_generation", "format_grant", "install_fork_gate", "key_for", "kinds", "parse_grant", "register_error", "running_loop_marker", "set_python_forking", "to_secs"]
 
 VERSION: Final[str]
 
@@ -338,6 +338,12 @@ def parse_grant(json: str) -> tuple[tuple[str, int, int, str | None, float], tup
 def register_error(code: str, error_class: type) -> None:
     """
     Sets the exception class for an error code.
+    """
+
+def running_loop_marker() -> Any | None:
+    """
+    Returns an opaque object that asyncio replaces whenever this thread's running loop changes, or `None` if the
+    interpreter has no such object. It keeps the loop alive, and survives a fork.
     """
 
 def set_python_forking(is_forking: bool) -> None: ...
