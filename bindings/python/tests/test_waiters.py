@@ -237,13 +237,16 @@ def test_another_loop_does_not_join_a_batch(server, key, place):
     assert stdout_of(python(script, server.address, key, place)).split() == ["other", "own", "own", "own"]
 
 
-def test_loop_that_closes_during_a_batch_is_collected(broker):
+@pytest.mark.filterwarnings("ignore::ResourceWarning")
+@pytest.mark.parametrize("is_closed", [False, True])
+def test_loop_that_stops_during_a_batch_is_collected(broker, is_closed):
     loop = asyncio.new_event_loop()
     for _ in range(2):
         loop.call_soon(lambda: broker.wait_ready().send(None).cancel())
     loop.stop()
     loop.run_forever()
-    loop.close()
+    if is_closed:
+        loop.close()
     reference = weakref.ref(loop)
     del loop
     gc.collect()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import gc
 import itertools
 import weakref
 from asyncio import get_running_loop
@@ -18,13 +19,16 @@ from ._waiter import Completion, Waiter
 from ._workers import track_workers
 
 #: The `running_loop_marker` and mailbox of the latest batch on any thread, until that batch ends.
-_latest_batch: tuple[object, LoopMailbox] | None = None
+_latest_batch: dict[str, tuple[object, LoopMailbox]] = {}
+# The marker would keep an abandoned loop and its locks alive, so the key is the phase that the garbage collector
+# passes to its callbacks. A callback written in Python could swallow a `KeyboardInterrupt`.
+gc.callbacks.append(_latest_batch.pop)
 
 
 def submit(create: Callable[..., Request], args: tuple[Any, ...] | None = None) -> tuple[Call, Completion]:
     """Starts the request `create(*args)` on the running loop."""
     mailbox: LoopMailbox | None
-    if (batch := _latest_batch) is not None and batch[0] is running_loop_marker():
+    if (batch := _latest_batch.get("start")) is not None and batch[0] is running_loop_marker():
         mailbox = batch[1]
     else:
         loop: Any = get_running_loop()
@@ -91,16 +95,14 @@ class LoopMailbox:
 
     def start_batch(self) -> None:
         """Lets the requests of this loop iteration share one wake-up of the client thread, and one loop lookup."""
-        global _latest_batch
         self.is_batching = True
         self.queue.start_batch()
         self._loop.call_soon(self.end_batch)
         if (marker := running_loop_marker()) is not None:
-            _latest_batch = marker, self
+            _latest_batch["start"] = marker, self
 
     def end_batch(self) -> None:
-        global _latest_batch
-        _latest_batch = None
+        _latest_batch.clear()
         self.is_batching = False
         self.queue.end_batch()
 
