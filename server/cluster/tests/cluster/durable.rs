@@ -106,6 +106,8 @@ fn a_cluster_whose_majority_lost_its_data_can_be_reinitialized() {
     let mut held = ExpectedLocks::default();
     let (leader, _) = harness.leader();
     harness.fill(&mut held, 10);
+    // A founder that has received no entries does not know the voters, and cannot detect their loss.
+    harness.wait_for_agreement();
     let survivor = (leader + 1) % 3;
     harness.kill_all();
     for slot in (0..3).filter(|slot| *slot != survivor) {

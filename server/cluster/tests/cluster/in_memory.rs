@@ -104,6 +104,8 @@ fn a_rolling_restart_replaces_every_node() {
 fn a_cluster_is_permanently_lost_when_a_majority_restarts() {
     let mut harness = Harness::initialized(3);
     let (leader, _) = harness.leader();
+    // A founder that has received no entries does not know the voters, and cannot detect their loss.
+    harness.wait_for_agreement();
     let survivor = (leader + 1) % 3;
     let others = [leader, (leader + 2) % 3];
     others.iter().for_each(|&slot| harness.kill(slot));
