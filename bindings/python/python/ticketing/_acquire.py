@@ -14,7 +14,7 @@ from ._holding import TicketBase
 from ._loop import submit
 from ._ticket import Ticket, Tickets
 from ._ticketing import Call, Request
-from ._types import Place
+from ._types import Place, allocate
 
 H = TypeVar("H", bound=TicketBase)
 
@@ -55,7 +55,7 @@ class AcquireBase(Coroutine[Any, Any, H], Generic[H]):
             # The task was cancelled or the coroutine was closed.
             self._call.cancel()
             raise
-        return self._result_type()._init(handle, self._raise_on_release_error)
+        return allocate(self._result_type)._init(handle, self._raise_on_release_error)
 
     def send(self, value: Any, /) -> Any:
         if self._generator is None:
@@ -90,7 +90,7 @@ class AcquireBase(Coroutine[Any, Any, H], Generic[H]):
         self._call, future = submit_sync(self._create, *self._args)
         if self._cancelled:
             self._call.cancel()
-        return self._result_type()._init(wait(self._call, future), self._raise_on_release_error)
+        return allocate(self._result_type)._init(wait(self._call, future), self._raise_on_release_error)
 
     def cancel(self) -> None:
         """Cancels the acquire, from any thread. It leaves the queue, and the caller gets `CancelledError`.

@@ -23,7 +23,7 @@ from ._telemetry import FLUSH_SECS, unsubscribe
 from ._ticket import Ticket, Tickets
 from ._ticketing import Client, default_campaign_lease, defaults
 from ._try_lock import SkippableLock, TryLock
-from ._types import ConnectionStatus, KeyStatus, Leader, Seconds, TlsOptions
+from ._types import ConnectionStatus, KeyStatus, Leader, Seconds, TlsOptions, allocate
 
 DEFAULT_WAIT, DEFAULT_LEASE = defaults()
 DEFAULT_CAMPAIGN_LEASE = default_campaign_lease()
@@ -162,7 +162,7 @@ class TicketBroker:
         """Blocking variant of `acquire`. Blocks only the calling thread."""
         options = wait, lease, min_remaining, hold_at_least, shared, limit, resolve, deadline
         handle = run_sync(self._client.acquire, key if type(key) is str else to_key(key), options)
-        return Ticket()._init(handle, raise_on_release_error)
+        return allocate(Ticket)._init(handle, raise_on_release_error)
 
     def try_acquire(
         self,
@@ -194,7 +194,7 @@ class TicketBroker:
     ) -> Ticket:
         """Blocking variant of `try_acquire`."""
         options = 0, lease, None, hold_at_least, shared, limit, resolve, deadline
-        return Ticket()._init(run_sync(self._client.acquire, to_key(key), options), raise_on_release_error)
+        return allocate(Ticket)._init(run_sync(self._client.acquire, to_key(key), options), raise_on_release_error)
 
     def acquire_all(
         self,
@@ -238,7 +238,8 @@ class TicketBroker:
     ) -> Tickets:
         """Blocking variant of `acquire_all`."""
         options = wait, lease, min_remaining, hold_at_least, False, None, resolve, deadline
-        return Tickets()._init(run_sync(self._client.acquire_all, to_keys(keys), options), raise_on_release_error)
+        handle = run_sync(self._client.acquire_all, to_keys(keys), options)
+        return allocate(Tickets)._init(handle, raise_on_release_error)
 
     # A `str` is a single key, although it is also an `Iterable[str]`.
     @overload
@@ -307,8 +308,8 @@ class TicketBroker:
         options = wait, lease, min_remaining, hold_at_least, shared, limit, resolve, deadline
         if type(key) is not str and is_key_list(key):
             keys = list(cast("Iterable[str]", key))
-            return Locks()._init(self._client, keys, options, keep, raise_on_release_error, stop)
-        return Lock()._init(self._client, key, options, keep, raise_on_release_error, stop)
+            return allocate(Locks)._init(self._client, keys, options, keep, raise_on_release_error, stop)
+        return allocate(Lock)._init(self._client, key, options, keep, raise_on_release_error, stop)
 
     def try_lock(
         self,
@@ -328,7 +329,7 @@ class TicketBroker:
         Only contention for this lock is a skip. An outage, or the timeout of a nested lock, is raised.
         """
         options = wait, lease, None, hold_at_least, shared, limit, True, None
-        lock = SkippableLock()._init(self._client, key, options, keep, raise_on_release_error, stop)
+        lock = allocate(SkippableLock)._init(self._client, key, options, keep, raise_on_release_error, stop)
         lock._validate()
         return TryLock(lock)
 
@@ -355,7 +356,7 @@ class TicketBroker:
         it raises the error of the last attempt, usually `TicketTimeout`.
         """
         options = value, wait, lease, deadline
-        return Campaign()._init(self._client, name, options, None, raise_on_release_error, StopEvent())
+        return allocate(Campaign)._init(self._client, name, options, None, raise_on_release_error, StopEvent())
 
     def elector(
         self,
@@ -423,7 +424,7 @@ class TicketBroker:
         ...         print("write with the token", ticket.token)
         """
         handle = await run(self._client.adopt, grant_json(grant), lease)
-        return Tickets()._init(handle) if handle.is_set() else Ticket()._init(handle)
+        return allocate(Tickets)._init(handle) if handle.is_set() else allocate(Ticket)._init(handle)
 
     @overload
     def adopt_sync(self, grant: Grant | Mapping[str, Any], lease: Seconds = ...) -> Ticket: ...
@@ -437,7 +438,7 @@ class TicketBroker:
     def adopt_sync(self, grant: Any, lease: Seconds = DEFAULT_LEASE) -> Ticket | Tickets:
         """Blocking variant of `adopt`."""
         handle = run_sync(self._client.adopt, grant_json(grant), lease)
-        return Tickets()._init(handle) if handle.is_set() else Ticket()._init(handle)
+        return allocate(Tickets)._init(handle) if handle.is_set() else allocate(Ticket)._init(handle)
 
     async def release(self, key: str | StringLike, token: int) -> None:
         """Releases the lock granted with exactly this token, whichever client acquired it.

@@ -18,7 +18,7 @@ from ._errors import TicketError, TicketTimeout
 from ._log import logger
 from ._process import current_process
 from ._ticketing import Client, to_secs
-from ._types import Seconds
+from ._types import Seconds, allocate
 
 #: The term whose function is running in this context.
 _current: contextvars.ContextVar[Leadership | None] = contextvars.ContextVar("ticketing.term", default=None)
@@ -131,7 +131,7 @@ class Elector:
         while not self._candidate.is_stopped():
             with contextlib.suppress(TicketError):
                 if handle := await run(self._candidate.next_term):
-                    await self._run_term(Leadership()._init(handle))
+                    await self._run_term(allocate(Leadership)._init(handle))
 
     async def _run_term(self, leadership: Leadership) -> None:
         self._start_term(leadership)
@@ -156,7 +156,7 @@ class Elector:
                 with contextlib.suppress(TicketError):
                     # Unlike `run_sync`, this claims the grant with the GIL, so a hung interpreter is not renewed.
                     if handle := wait(*submit_sync(self._candidate.next_term)):
-                        with Leadership()._init(handle) as leadership:
+                        with allocate(Leadership)._init(handle) as leadership:
                             self._start_term(leadership)
                             self._call_sync(leadership)
         finally:

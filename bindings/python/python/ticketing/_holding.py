@@ -46,6 +46,9 @@ class TicketBase(WorkerOwner, StopSource):
     #: While a pytest fixture is active, the latest handle of each key and slot.
     _recorded: ClassVar[dict[tuple[str, int], Handle] | None] = None
 
+    def __init__(self, *args: NoReturn, **kwargs: NoReturn) -> None:
+        raise TypeError(f"{type(self).__name__} cannot be created directly: use a method of TicketBroker")
+
     def _init(self, handle: Handle, raise_on_release_error: bool = False, in_block: bool = False) -> Self:
         """Replaces `__init__`, which runs in a nested interpreter loop before Python 3.13 and is therefore slower."""
         self._handle = handle

@@ -7,7 +7,7 @@ import functools
 import inspect
 import sys
 from collections.abc import Callable, Coroutine
-from typing import TYPE_CHECKING, Any, ClassVar, Concatenate, Generic, ParamSpec, TypeVar, overload
+from typing import TYPE_CHECKING, Any, ClassVar, Concatenate, Generic, NoReturn, ParamSpec, TypeVar, overload
 
 from ._calls import run_sync
 from ._canceller import Canceller
@@ -19,7 +19,7 @@ from ._misuse import LOCK_USAGE, CallSite, is_discarded, warn_discarded, warn_in
 from ._stop import StopEvent
 from ._ticket import Ticket, Tickets
 from ._ticketing import Client, Handle, Request, check_acquire, to_secs
-from ._types import Options, Seconds
+from ._types import Options, Seconds, allocate
 
 if TYPE_CHECKING:
     from typing_extensions import Self
@@ -44,6 +44,9 @@ class LockBase(Generic[H, A]):
 
     _result_type: type[H]
     _usage: ClassVar[str] = LOCK_USAGE
+
+    def __init__(self, *args: NoReturn, **kwargs: NoReturn) -> None:
+        raise TypeError(f"{type(self).__name__} cannot be created directly: use a method of TicketBroker")
 
     def _init(
         self,
@@ -91,7 +94,7 @@ class LockBase(Generic[H, A]):
 
     def _start_ticket(self, handle: Handle, is_async: bool = False) -> H:
         """Starts the block and its auto-renewal. If that fails, the acquire is undone."""
-        ticket = self._result_type()._init(handle, self._raise_on_release_error, True)
+        ticket = allocate(self._result_type)._init(handle, self._raise_on_release_error, True)
         try:
             handle.enter()
             if self._keep is not None:
@@ -205,7 +208,7 @@ class LockBase(Generic[H, A]):
         if inspect.iscoroutinefunction(function):
 
             async def locked_async(*args: Any, **kwargs: Any) -> Any:
-                async with type(self)()._init(*settings) as ticket:
+                async with allocate(type(self))._init(*settings) as ticket:
                     return await function(*args[:ticket_index], ticket, *args[ticket_index:], **kwargs)
 
             wrapper = locked_async

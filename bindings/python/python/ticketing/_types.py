@@ -87,3 +87,7 @@ class TlsOptions:
     cert_file: str | os.PathLike[str] | None = None
     #: A PEM file with the private key of `cert_file`.
     key_file: str | os.PathLike[str] | None = None
+
+
+#: Creates a ticket or a lock without calling `__init__`. See `TicketBase._init`.
+allocate = object.__new__
