@@ -339,9 +339,6 @@ struct Job {
     completion: Completion,
 }
 
-// To free a larger block, glibc locks the arena of the submitting thread, which stalls that thread's allocations.
-const _: () = assert!(size_of::<Job>() <= 120);
-
 impl Job {
     fn new(call: &Call, operation: Operation) -> Self {
         let if_closed = match &operation {
@@ -483,5 +480,17 @@ impl ErrorInfo {
             };
             Ok((core, Operation::other(verify)))
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// To free a larger block, glibc locks the arena of the submitting thread, which stalls that thread's
+    /// allocations.
+    #[test]
+    fn a_job_fits_in_a_fastbin() {
+        assert!(size_of::<Job>() <= 120);
     }
 }
