@@ -224,6 +224,22 @@ pub(crate) fn wait_gone(pid: &str) {
     wait_until(&format!("process {pid} exits"), TIMEOUT, || state(pid).is_none());
 }
 
+/// Returns the PID of the guard of a running `ticketing lock`.
+pub(crate) fn guard_of(running: &Running) -> String {
+    let parent = format!("\nPPid:\t{}\n", running.pid().as_raw_pid());
+    let is_guard = |pid: &String| {
+        let read = |file| fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
+        read("status").contains(&parent) && read("cmdline").contains("__guard")
+    };
+    let mut guard = None;
+    wait_until("the guard has started", TIMEOUT, || {
+        let entries = fs::read_dir("/proc").unwrap().map_while(Result::ok);
+        guard = entries.filter_map(|entry| entry.file_name().into_string().ok()).find(is_guard);
+        guard.is_some()
+    });
+    guard.unwrap()
+}
+
 /// The sorted field names of a JSON object.
 pub(crate) fn keys(value: &Value) -> Vec<&str> {
     let mut keys: Vec<&str> = value.as_object().unwrap().keys().map(String::as_str).collect();

@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 
 use tempfile::TempDir;
-use ticketing_test_support::{Server, Signal, TIMEOUT, wait_until};
+use ticketing_test_support::{Server, Signal};
 
-use crate::common::{self, CommandRunExt as _, first_line, state, ticketing, wait_gone};
+use crate::common::{self, CommandRunExt as _, first_line, guard_of, state, ticketing, wait_gone};
 
 /// Two processes that record their PIDs and can be terminated only by SIGKILL.
 const IGNORE_SIGNALS: &str = "trap '' TERM INT HUP
@@ -158,20 +158,4 @@ fn guard_exits_with_the_command() {
     fs::write(dir.path().join("stop"), "").unwrap();
     running.finish().expect(0);
     assert_eq!(state(&guard), None);
-}
-
-/// Returns the PID of the guard of a running `ticketing lock`.
-fn guard_of(running: &common::Running) -> String {
-    let parent = format!("\nPPid:\t{}\n", running.pid().as_raw_pid());
-    let is_guard = |pid: &String| {
-        let read = |file| fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
-        read("status").contains(&parent) && read("cmdline").contains("__guard")
-    };
-    let mut guard = None;
-    wait_until("the guard has started", TIMEOUT, || {
-        let entries = fs::read_dir("/proc").unwrap().map_while(Result::ok);
-        guard = entries.filter_map(|entry| entry.file_name().into_string().ok()).find(is_guard);
-        guard.is_some()
-    });
-    guard.unwrap()
 }

@@ -6,7 +6,7 @@ use rustix::process::{Pid, kill_process};
 use tempfile::TempDir;
 use ticketing_test_support::{Raw, Server, Signal, TIMEOUT, wait_for_queue, wait_until};
 
-use crate::common::{CommandRunExt as _, Running, first_line, shell, ticketing, wait_gone};
+use crate::common::{CommandRunExt as _, Running, first_line, guard_of, shell, state, ticketing, wait_gone};
 
 /// `ticketing` running a shell script in its own directory. Its stderr goes to the file `log`.
 struct Service {
@@ -99,6 +99,54 @@ fn guard_outlives_the_wrapper() {
     service.running.signal(Signal::KILL);
     // This also waits for every process that shares stdout.
     service.running.finish().expect(137);
+}
+
+/// The guard's deadline can pass while `ticketing` holds a renewal that it has not forwarded yet.
+#[test]
+fn kill_by_the_guard_is_a_loss_even_if_the_lease_is_valid() {
+    let server = Server::start(&[]);
+    let plain = |args| Service::start(&server, args, "echo $$ > wrapper; exec sleep 600");
+    let services = [
+        plain("lock a --lease 250"),
+        plain("elect b --value v --lease 250"),
+        draining(&server, "lock c --lease 250"),
+    ];
+    let codes = services.map(|service| {
+        let past_deadline = format!("{} 0\n", service.line("wrapper"));
+        let pipe = format!("/proc/{}/fd/0", guard_of(&service.running));
+        wait_until("the guard exits", TIMEOUT, || fs::write(&pipe, &past_deadline).is_err());
+        service.running.finish().code
+    });
+    assert_eq!(codes, [106; 3]);
+}
+
+#[test]
+fn delayed_guard_spares_a_command_whose_lease_was_renewed() {
+    let server = Server::start(&[]);
+    let script = "echo > ready; sleep 9; echo > renewed; until [ -e stop ]; do sleep 0.1; done";
+    let service = Service::start(&server, "lock k --lease 5 --keep 1h", script);
+    service.line("ready");
+    let guard = guard_of(&service.running);
+    let signal = |signal| kill_process(Pid::from_raw(guard.parse().unwrap()).unwrap(), signal).unwrap();
+    signal(Signal::STOP);
+    // By now, the oldest of the guard's unread deadlines has passed.
+    service.line("renewed");
+    signal(Signal::CONT);
+    wait_until("the guard is idle or gone", TIMEOUT, || matches!(state(&guard), Some('S') | None));
+    fs::write(service.dir.path().join("stop"), "").unwrap();
+    service.running.finish().expect(0);
+}
+
+#[test]
+fn restart_survives_an_upgrade_or_removal_of_the_binary() {
+    let server = Server::start(&[]);
+    for upgrade in [r#"cp "$TICKETING" new; mv new ticketing"#, "rm ticketing"] {
+        let dir = tempfile::tempdir().unwrap();
+        let script = format!("if mkdir first; then {upgrade}; else kill -TERM $PPID; exec sleep 600; fi");
+        let start =
+            r#"cp "$TICKETING" ticketing; exec ./ticketing elect k --value v --restart -- sh -c "$0""#;
+        shell(&server, start).current_dir(&dir).run_with([script]).expect(143);
+    }
 }
 
 #[test]

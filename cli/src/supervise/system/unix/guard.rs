@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use nix::sys::signal::SigSet;
 use rustix::event::{PollFd, PollFlags, poll};
-use rustix::io::Errno;
+use rustix::io::{Errno, ioctl_fionread};
 use rustix::process::{Pid, Signal, getpid, kill_process_group};
 use rustix::time::{ClockId, Timespec, clock_gettime};
 
@@ -57,7 +57,7 @@ impl Guard {
     /// Spawns the guard process.
     #[allow(unsafe_code, reason = "runs code between fork and exec")]
     pub(crate) fn start() -> io::Result<Self> {
-        let mut command = Command::new(std::env::current_exe()?);
+        let mut command = own_command()?;
         // A service manager signals every process of a service, and the guard must outlast the command's
         // drain. The mask survives exec, so it also covers the guard's startup.
         // SAFETY: the closure makes only async-signal-safe calls and does not allocate.
@@ -68,7 +68,7 @@ impl Guard {
             .env_clear()
             .process_group(0)
             .stdin(Stdio::piped())
-            .stdout(Stdio::null())
+            .stdout(Stdio::piped())
             .stderr(Stdio::null())
             .spawn()?;
         Ok(Self { process, deadline: Duration::ZERO })
@@ -98,7 +98,7 @@ impl Guard {
         unsafe { exec::with_pre_exec(command, send_message) }
     }
 
-    /// Extends the deadline.
+    /// Extends the deadline, unless the guard has already fired.
     pub(crate) fn extend(&mut self, group: Pid, Deadline(deadline): Deadline) -> io::Result<()> {
         if deadline <= self.deadline + MIN_EXTENSION {
             return Ok(());
@@ -106,12 +106,16 @@ impl Guard {
         self.deadline = deadline;
         let pipe = self.process.stdin.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
         // A single write, because this process could be stopped between two.
-        pipe.write_all(format!("{} {}\n", group.as_raw_pid(), deadline.as_millis()).as_bytes())
+        let sent = pipe.write_all(format!("{} {}\n", group.as_raw_pid(), deadline.as_millis()).as_bytes());
+        if self.has_fired() { Ok(()) } else { sent }
     }
 
     /// Whether the guard has killed the group or is about to.
+    ///
+    /// The guard reports this on its stdout. The deadline does not show it, because an extension can arrive
+    /// too late.
     pub(crate) fn has_fired(&self) -> bool {
-        self.deadline <= now()
+        self.process.stdout.as_ref().is_some_and(|report| ioctl_fionread(report).is_ok_and(|len| len > 0))
     }
 
     /// Terminates the guard once there is nothing left to watch.
@@ -122,6 +126,18 @@ impl Guard {
     }
 }
 
+/// A command that runs this program, even if an upgrade has replaced its file.
+fn own_command() -> io::Result<Command> {
+    let path = std::env::current_exe()?;
+    // The link is only the fallback, because it would name the process `exe`.
+    if cfg!(target_os = "linux") && !path.exists() {
+        let mut command = Command::new("/proc/self/exe");
+        command.arg0("ticketing");
+        return Ok(command);
+    }
+    Ok(Command::new(path))
+}
+
 /// Main function of the guard process.
 pub(crate) fn run() {
     // Bypass the buffer of `io::stdin`, which does not expose whether it holds unread data.
@@ -129,10 +145,13 @@ pub(crate) fn run() {
     let mut messages = BufReader::new(File::from(pipe));
     // No message means that the command was never started.
     let Some((group, mut deadline)) = next_message(&mut messages) else { return };
-    while let Some(left) = deadline.checked_sub(now()).filter(|left| !left.is_zero()) {
+    loop {
+        let left = deadline.saturating_sub(now());
         let timeout = Timespec::try_from(left.min(POLL_INTERVAL)).unwrap_or_default();
         if messages.buffer().is_empty() {
             match poll(&mut [PollFd::new(messages.get_ref(), PollFlags::IN)], Some(&timeout)) {
+                // Only the latest deadline counts: extensions queue up while this process is delayed.
+                Ok(0) if left.is_zero() => break,
                 Ok(0) | Err(Errno::INTR) => continue,
                 Ok(_) => {}
                 Err(_) => break,
@@ -143,6 +162,8 @@ pub(crate) fn run() {
             None => break,
         }
     }
+    // Report first, so that the supervisor never sees the kill without the report.
+    let _ = rustix::io::write(io::stdout(), b"\n");
     let _ = kill_process_group(group, Signal::KILL);
 }
 

@@ -71,7 +71,7 @@ impl Supervisor {
         let terminal = terminal.filter(|terminal| terminal.block_sigttou().is_ok());
         let mut running =
             RunningCommand { group, terminal, lease, signals, guard, child_changed, exited: None };
-        let result = running.wait().await;
+        let result = running.wait().await.map(|code| code.filter(|&code| !running.was_killed_by_guard(code)));
         running.clean_up(result).await
     }
 
@@ -106,12 +106,11 @@ impl RunningCommand<'_> {
         loop {
             if self.exited.is_none() {
                 match self.group.exit_code()? {
-                    Some(code) if self.was_killed_by_guard(code) => return Ok(None),
                     Some(code) if self.group.is_empty() => return Ok(Some(code)),
                     code => self.exited = code.map(|code| (code, Instant::now())),
                 }
             }
-            let left = self.lease.until_term();
+            let left = if self.guard.has_fired() { Duration::ZERO } else { self.lease.until_term() };
             if let Some((code, at)) = self.exited {
                 // A wrapper such as `npm start` exits on SIGTERM while the service behind it drains.
                 let is_done = if self.signals.has_received(Signal::TERM) {
@@ -142,7 +141,9 @@ impl RunningCommand<'_> {
 
     /// Whether the guard killed the command because the lease ran down while this process was stopped.
     fn was_killed_by_guard(&self, code: u8) -> bool {
-        code == exit::of_signal(Signal::KILL.as_raw()) && self.guard.has_fired()
+        // During a drain, the code can be that of a wrapper that exited before the kill.
+        let is_draining = self.signals.has_received(Signal::TERM);
+        (is_draining || code == exit::of_signal(Signal::KILL.as_raw())) && self.guard.has_fired()
     }
 
     /// Forwards a signal to the command's process group.
