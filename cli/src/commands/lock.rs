@@ -110,7 +110,7 @@ async fn finish(outcome: Result<CommandOutcome, Failure>, lease: CommandLease) -
             return Ok(code);
         }
         Ok(CommandOutcome::Lost) => {
-            let reason = lease.loss().unwrap_or(LossReason::LeaseExpiring);
+            let reason = lease.loss().unwrap_or_else(|| lease.diagnose());
             // Work that the command started elsewhere may still be stopping, and the server may be unreachable.
             lease.let_expire();
             Failure::new(Exit::Lost, format!("command terminated: {}", describe_loss(reason, &names)))

@@ -191,7 +191,8 @@ impl CommandLease {
         self.loss.get().copied()
     }
 
-    fn diagnose(&self) -> LossReason {
+    /// The reason to report if the lock is lost now.
+    pub(crate) fn diagnose(&self) -> LossReason {
         let Some(kept) = &self.kept else {
             return self.section.as_ref().map_or(LossReason::LeaseExpiring, Kept::expected_loss_reason);
         };

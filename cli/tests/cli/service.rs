@@ -30,6 +30,17 @@ impl Service {
         let log = || fs::read_to_string(self.dir.path().join("log")).unwrap_or_default();
         wait_until(text, TIMEOUT, || log().contains(text));
     }
+
+    /// Sends the guard a deadline in the past. The script must have written its PID to `wrapper`.
+    fn fire_guard(&self) {
+        let message = format!("{} 0\n", self.line("wrapper"));
+        let pipe = format!("/proc/{}/fd/0", guard_of(&self.running));
+        wait_until("the guard exits", TIMEOUT, || fs::write(&pipe, &message).is_err());
+    }
+}
+
+fn send(pid: &str, signal: Signal) {
+    kill_process(Pid::from_raw(pid.parse().unwrap()).unwrap(), signal).unwrap();
 }
 
 fn revoke(server: &Server, key: &str) {
@@ -52,7 +63,7 @@ fn command_drains_for_longer_than_its_lease() {
             let pid = service.running.pid().as_raw_pid();
             let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap();
             for child in children.split_whitespace() {
-                kill_process(Pid::from_raw(child.parse().unwrap()).unwrap(), Signal::TERM).unwrap();
+                send(child, Signal::TERM);
             }
         }
         service.running.signal(Signal::TERM);
@@ -107,17 +118,69 @@ fn kill_by_the_guard_is_a_loss_even_if_the_lease_is_valid() {
     let server = Server::start(&[]);
     let plain = |args| Service::start(&server, args, "echo $$ > wrapper; exec sleep 600");
     let services = [
-        plain("lock a --lease 250"),
-        plain("elect b --value v --lease 250"),
-        draining(&server, "lock c --lease 250"),
+        (plain("lock a --lease 250"), "increase --lease"),
+        (plain("elect b --value v --lease 250"), "no renewal was confirmed"),
+        (draining(&server, "lock c --lease 250"), "increase --lease"),
     ];
-    let codes = services.map(|service| {
-        let past_deadline = format!("{} 0\n", service.line("wrapper"));
-        let pipe = format!("/proc/{}/fd/0", guard_of(&service.running));
-        wait_until("the guard exits", TIMEOUT, || fs::write(&pipe, &past_deadline).is_err());
+    for (service, reason) in services {
+        service.fire_guard();
+        service.wait_log(reason);
+        service.running.finish().expect(106);
+    }
+}
+
+#[test]
+fn drain_while_ticketing_is_stopped_is_a_loss_only_if_the_guard_ends_it() {
+    let server = Server::start(&[]);
+    let drain = |(key, child, is_forwarded)| {
+        let script = format!(
+            "trap 'echo > draining' TERM; (trap '' TERM; {child} echo $$ > wrapper)
+            until [ -e stop ]; do sleep 0.1; done; exit 7"
+        );
+        let service = Service::start(&server, &format!("lock {key} --lease 250"), &script);
+        let wrapper = service.line("wrapper");
+        if is_forwarded {
+            service.running.signal(Signal::TERM);
+            service.line("draining");
+        }
+        service.running.signal(Signal::STOP);
+        let pid = service.running.pid().as_raw_pid().to_string();
+        wait_until("ticketing stops", TIMEOUT, || state(&pid) == Some('T'));
+        if !is_forwarded {
+            service.running.signal(Signal::TERM);
+        }
+        fs::write(service.dir.path().join("stop"), "").unwrap();
+        wait_gone(&wrapper);
+        service.fire_guard();
+        service.running.signal(Signal::CONT);
         service.running.finish().code
-    });
-    assert_eq!(codes, [106; 3]);
+    };
+    let cases = [("a", "", true), ("b", "", false), ("c", "sleep 600 &", true), ("d", "sleep 600 &", false)];
+    assert_eq!(cases.map(drain), [7, 7, 106, 106]);
+}
+
+#[test]
+fn killed_guard_is_replaced() {
+    let server = Server::builder().admin().start();
+    ticketing(&server).run_with(["acquire", "k", "--lease", "250"]).expect(0);
+    let script = "trap 'echo > forwarded' USR1; echo $$ > wrapper; while [ -e wrapper ]; do sleep 0.1; done";
+    let service = Service::start(&server, "lock k --wait 200 --lease 250", script);
+    let kill_guard = || {
+        let guard = guard_of(&service.running);
+        send(&guard, Signal::KILL);
+        wait_gone(&guard);
+    };
+    // Once in the queue, and once while the command runs.
+    kill_guard();
+    revoke(&server, "k");
+    let command = service.line("wrapper");
+    kill_guard();
+    guard_of(&service.running);
+    // The supervisor arms the new guard before it forwards another signal.
+    service.running.signal(Signal::USR1);
+    service.line("forwarded");
+    service.running.signal(Signal::KILL);
+    wait_gone(&command);
 }
 
 #[test]
@@ -127,11 +190,10 @@ fn delayed_guard_spares_a_command_whose_lease_was_renewed() {
     let service = Service::start(&server, "lock k --lease 5 --keep 1h", script);
     service.line("ready");
     let guard = guard_of(&service.running);
-    let signal = |signal| kill_process(Pid::from_raw(guard.parse().unwrap()).unwrap(), signal).unwrap();
-    signal(Signal::STOP);
+    send(&guard, Signal::STOP);
     // By now, the oldest of the guard's unread deadlines has passed.
     service.line("renewed");
-    signal(Signal::CONT);
+    send(&guard, Signal::CONT);
     wait_until("the guard is idle or gone", TIMEOUT, || matches!(state(&guard), Some('S') | None));
     fs::write(service.dir.path().join("stop"), "").unwrap();
     service.running.finish().expect(0);

@@ -1,5 +1,6 @@
 //! The command's process group.
 
+use std::cell::Cell;
 use std::io;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
@@ -23,6 +24,7 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Group {
     leader: Pid,
+    has_killed_member: Cell<bool>,
 }
 
 impl Group {
@@ -33,7 +35,7 @@ impl Group {
         #[cfg(target_os = "linux")]
         let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
         let child = command.process_group(0).spawn()?;
-        Ok(Self { leader: Pid::from_child(&child) })
+        Ok(Self { leader: Pid::from_child(&child), has_killed_member: Cell::new(false) })
     }
 
     /// The process group ID, which is the leader's PID.
@@ -100,10 +102,19 @@ impl Group {
         true
     }
 
+    /// Whether [`is_empty`](Self::is_empty) has reaped a process that died of SIGKILL.
+    pub(crate) const fn has_killed_member(&self) -> bool {
+        self.has_killed_member.get()
+    }
+
     /// Whether every process has exited. This discards the leader's exit code.
     pub(crate) fn is_empty(&self) -> bool {
         // Reap first: zombies count as group members.
-        while let Ok(Some(_)) = waitpgid(self.leader, WaitOptions::NOHANG) {}
+        while let Ok(Some((_, status))) = waitpgid(self.leader, WaitOptions::NOHANG) {
+            if status.terminating_signal() == Some(Signal::KILL.as_raw()) {
+                self.has_killed_member.set(true);
+            }
+        }
         test_kill_process_group(self.leader) == Err(Errno::SRCH)
     }
 }

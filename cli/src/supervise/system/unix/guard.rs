@@ -11,7 +11,7 @@
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::os::fd::AsFd as _;
-use std::os::unix::process::CommandExt as _;
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -55,9 +55,18 @@ pub(crate) struct Guard {
 
 impl Guard {
     /// Spawns the guard process.
-    #[allow(unsafe_code, reason = "runs code between fork and exec")]
     pub(crate) fn start() -> io::Result<Self> {
-        let mut command = own_command()?;
+        match Self::spawn(&mut Command::new(std::env::current_exe()?)) {
+            // An upgrade has replaced the file. The link is only a fallback, because it names the process `exe`.
+            Err(error) if cfg!(target_os = "linux") && error.kind() == io::ErrorKind::NotFound => {
+                Self::spawn(Command::new("/proc/self/exe").arg0("ticketing"))
+            }
+            result => result,
+        }
+    }
+
+    #[allow(unsafe_code, reason = "runs code between fork and exec")]
+    fn spawn(command: &mut Command) -> io::Result<Self> {
         // A service manager signals every process of a service, and the guard must outlast the command's
         // drain. The mask survives exec, so it also covers the guard's startup.
         // SAFETY: the closure makes only async-signal-safe calls and does not allocate.
@@ -74,6 +83,15 @@ impl Guard {
         Ok(Self { process, deadline: Duration::ZERO })
     }
 
+    /// Replaces a guard that an operator or the OOM killer has killed. The new guard is not armed yet.
+    fn replace_if_killed(&mut self) -> io::Result<()> {
+        let signal = self.process.try_wait()?.and_then(|status| status.signal());
+        if signal == Some(Signal::KILL.as_raw()) && !self.has_fired() {
+            *self = Self::start()?;
+        }
+        Ok(())
+    }
+
     /// Arms the guard to kill the command's process group at `deadline`, unless the guard is dismissed
     /// or the deadline is extended first.
     ///
@@ -81,6 +99,7 @@ impl Guard {
     /// immediately after the fork.
     #[allow(unsafe_code, reason = "runs code between fork and exec")]
     pub(crate) fn arm(&mut self, command: &mut Command, Deadline(deadline): Deadline) -> io::Result<()> {
+        self.replace_if_killed()?;
         self.deadline = deadline;
         let deadline_ms = self.deadline.as_millis();
         let pipe =
@@ -100,6 +119,7 @@ impl Guard {
 
     /// Extends the deadline, unless the guard has already fired.
     pub(crate) fn extend(&mut self, group: Pid, Deadline(deadline): Deadline) -> io::Result<()> {
+        self.replace_if_killed()?;
         if deadline <= self.deadline + MIN_EXTENSION {
             return Ok(());
         }
@@ -124,18 +144,6 @@ impl Guard {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
-}
-
-/// A command that runs this program, even if an upgrade has replaced its file.
-fn own_command() -> io::Result<Command> {
-    let path = std::env::current_exe()?;
-    // The link is only the fallback, because it would name the process `exe`.
-    if cfg!(target_os = "linux") && !path.exists() {
-        let mut command = Command::new("/proc/self/exe");
-        command.arg0("ticketing");
-        return Ok(command);
-    }
-    Ok(Command::new(path))
 }
 
 /// Main function of the guard process.

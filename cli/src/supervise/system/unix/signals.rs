@@ -40,6 +40,8 @@ pub(crate) struct Signals {
     last: Arc<AtomicUsize>,
     /// The mask of the signals that [`next`](Self::next) has returned.
     received: u64,
+    /// Set by the `SIGTERM` handler, because the command's exit can be observed before the stream is polled.
+    terminating: Arc<AtomicBool>,
 }
 
 impl Signals {
@@ -50,6 +52,7 @@ impl Signals {
     pub(crate) fn install() -> io::Result<Self> {
         let ignored = ignored();
         let last = Arc::new(AtomicUsize::new(CONTINUE));
+        let terminating = Arc::default();
         let mut streams = Vec::new();
         for handled in HANDLED.into_iter().filter(|handled| ignored & bit(*handled) == 0) {
             if let Signal::TSTP | Signal::CONT = handled {
@@ -57,10 +60,12 @@ impl Signals {
                 // Register the flag first, to minimize the window in which another signal can
                 // arrive before it is set.
                 flag::register_usize(handled.as_raw(), Arc::clone(&last), state)?;
+            } else if handled == Signal::TERM {
+                flag::register(handled.as_raw(), Arc::clone(&terminating))?;
             }
             streams.push((handled, signal(SignalKind::from_raw(handled.as_raw()))?));
         }
-        Ok(Self { streams, last, received: 0 })
+        Ok(Self { streams, last, received: 0, terminating })
     }
 
     /// Waits for the next signal.
@@ -93,7 +98,12 @@ impl Signals {
         }
     }
 
-    pub(crate) const fn has_received(&self, signal: Signal) -> bool {
+    /// Whether `SIGTERM` has arrived, even if [`next`](Self::next) has not returned it yet.
+    pub(crate) fn is_terminating(&self) -> bool {
+        self.terminating.load(Ordering::SeqCst)
+    }
+
+    const fn has_received(&self, signal: Signal) -> bool {
         self.received & bit(signal) != 0
     }
 

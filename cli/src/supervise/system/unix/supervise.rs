@@ -104,16 +104,17 @@ impl RunningCommand<'_> {
             terminal.lend(self.group.id());
         }
         loop {
+            // Read the lease first, so that a pause of this process cannot hide an exit that preceded the loss.
+            let left = if self.guard.has_fired() { Duration::ZERO } else { self.lease.until_term() };
             if self.exited.is_none() {
                 match self.group.exit_code()? {
                     Some(code) if self.group.is_empty() => return Ok(Some(code)),
                     code => self.exited = code.map(|code| (code, Instant::now())),
                 }
             }
-            let left = if self.guard.has_fired() { Duration::ZERO } else { self.lease.until_term() };
             if let Some((code, at)) = self.exited {
                 // A wrapper such as `npm start` exits on SIGTERM while the service behind it drains.
-                let is_done = if self.signals.has_received(Signal::TERM) {
+                let is_done = if self.signals.is_terminating() {
                     !left.is_zero() && self.group.is_empty()
                 } else {
                     let linger = LINGER.min(self.lease.grace_period());
@@ -142,8 +143,8 @@ impl RunningCommand<'_> {
     /// Whether the guard killed the command because the lease ran down while this process was stopped.
     fn was_killed_by_guard(&self, code: u8) -> bool {
         // During a drain, the code can be that of a wrapper that exited before the kill.
-        let is_draining = self.signals.has_received(Signal::TERM);
-        (is_draining || code == exit::of_signal(Signal::KILL.as_raw())) && self.guard.has_fired()
+        let is_drain_killed = self.signals.is_terminating() && self.group.has_killed_member();
+        (is_drain_killed || code == exit::of_signal(Signal::KILL.as_raw())) && self.guard.has_fired()
     }
 
     /// Forwards a signal to the command's process group.
