@@ -5,7 +5,7 @@ import os
 import signal
 import sys
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 
 import ticketing
 import uvicorn
@@ -35,7 +35,9 @@ async def lifespan(app: FastAPI) -> AsyncIterator[None]:
         app.state.broker = broker
         async with broker.elector("scheduler", os.environ["SERVICE_NAME"], work):
             tasks = [asyncio.create_task(serve(broker, *lock)) for lock in [("stock", 1), ("exports", 3)]]
-            yield
+            # After a second Ctrl-C, uvicorn cancels the lifespan. The threads must still keep their locks.
+            with suppress(asyncio.CancelledError):
+                yield
             for task in tasks:
                 task.cancel()
         await asyncio.wait(tasks)
