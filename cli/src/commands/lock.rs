@@ -61,6 +61,10 @@ impl Job<'_> {
         runtime()?.block_on(async {
             let broker = connection.broker()?;
             let mut supervisor = Supervisor::start()?;
+            #[cfg(unix)]
+            if self.restart {
+                supervisor.signals().ignore_reloads();
+            }
             let result = self.supervise(command, &mut supervisor, async || acquire(&broker).await).await;
             let missed_deadline = result.is_err() && self.wait.is_past_deadline();
             interrupt::close(&broker, &mut supervisor.dismiss(), missed_deadline).await;

@@ -31,6 +31,12 @@ impl Service {
         wait_until(text, TIMEOUT, || log().contains(text));
     }
 
+    fn pause(&self, signal: Signal) {
+        self.running.signal(signal);
+        let pid = self.running.pid().as_raw_pid().to_string();
+        wait_until("ticketing stops", TIMEOUT, || state(&pid) == Some('T'));
+    }
+
     /// Sends the guard a deadline in the past. The script must have written its PID to `wrapper`.
     fn fire_guard(&self) {
         let message = format!("{} 0\n", self.line("wrapper"));
@@ -143,9 +149,7 @@ fn drain_while_ticketing_is_stopped_is_a_loss_only_if_the_guard_ends_it() {
             service.running.signal(Signal::TERM);
             service.line("draining");
         }
-        service.running.signal(Signal::STOP);
-        let pid = service.running.pid().as_raw_pid().to_string();
-        wait_until("ticketing stops", TIMEOUT, || state(&pid) == Some('T'));
+        service.pause(Signal::STOP);
         if !is_forwarded {
             service.running.signal(Signal::TERM);
         }
@@ -227,6 +231,37 @@ fn restart_follows_an_exit_and_a_loss_but_not_a_stop() {
     service.running.signal(Signal::TERM);
     service.running.finish().expect(5);
     ticketing(&server).run_with(["acquire", "k", "--wait", "0"]).expect(0);
+}
+
+#[test]
+fn standby_ignores_reload_signals() {
+    let server = Server::start(&[]);
+    Raw::open_with(server.addr(), b"", false).take("k", 1, 250);
+    let standby = Service::start(&server, "elect k --value v --restart", "true");
+    wait_for_queue(&mut Raw::open_with(server.addr(), b"", true), "k", 1);
+    standby.running.signal(Signal::USR1);
+    standby.running.signal(Signal::USR2);
+    if fs::File::open("/dev/tty").is_err() {
+        standby.running.signal(Signal::HUP);
+    }
+    // SIGTSTP is handled after the other signals.
+    standby.pause(Signal::TSTP);
+    standby.running.signal(Signal::TERM);
+    standby.running.signal(Signal::CONT);
+    standby.running.finish().expect(143);
+}
+
+#[test]
+fn stop_request_during_a_pause_does_not_hide_a_loss() {
+    let server = Server::start(&[]);
+    let leader = Service::start(&server, "elect k --value v --restart", "echo $$ > wrapper; exec sleep 600");
+    let command = leader.line("wrapper");
+    leader.pause(Signal::STOP);
+    leader.fire_guard();
+    wait_gone(&command);
+    leader.running.signal(Signal::TERM);
+    leader.running.signal(Signal::CONT);
+    leader.running.finish().expect(106);
 }
 
 #[test]

@@ -13,6 +13,7 @@ use signal_hook::low_level::emulate_default_handler;
 use tokio::signal::unix::{self, SignalKind, signal};
 
 use crate::output::exit;
+use crate::supervise::system::unix::terminal::Terminal;
 
 const HANDLED: [Signal; 9] = [
     Signal::INT,
@@ -42,6 +43,8 @@ pub(crate) struct Signals {
     received: u64,
     /// Set by the `SIGTERM` handler, because the command's exit can be observed before the stream is polled.
     terminating: Arc<AtomicBool>,
+    /// The mask of the signals that [`next_termination`](Self::next_termination) skips.
+    reloads: u64,
 }
 
 impl Signals {
@@ -65,7 +68,14 @@ impl Signals {
             }
             streams.push((handled, signal(SignalKind::from_raw(handled.as_raw()))?));
         }
-        Ok(Self { streams, last, received: 0, terminating })
+        Ok(Self { streams, last, received: 0, terminating, reloads: 0 })
+    }
+
+    /// Ignores reload signals while no command is running, because operators send them to every instance of
+    /// a service. With a terminal, SIGHUP means that it was closed.
+    pub(crate) fn ignore_reloads(&mut self) {
+        let hangup = if Terminal::open().is_some() { 0 } else { bit(Signal::HUP) };
+        self.reloads = hangup | bit(Signal::USR1) | bit(Signal::USR2);
     }
 
     /// Waits for the next signal.
@@ -88,7 +98,7 @@ impl Signals {
     pub(crate) async fn next_termination(&mut self) -> i32 {
         loop {
             let signal = self.next().await;
-            if terminates_by_default(signal) {
+            if terminates_by_default(signal) && self.reloads & bit(signal) == 0 {
                 return signal.as_raw();
             }
             if signal == Signal::TSTP {
@@ -110,7 +120,9 @@ impl Signals {
     /// Whether the user wants a command that ended with this exit code to stay stopped. SIGHUP counts only
     /// if it killed the command, because it can also mean "reload".
     pub(crate) fn is_stop_requested(&self, code: i32) -> bool {
-        [Signal::TERM, Signal::INT, Signal::QUIT].into_iter().any(|signal| self.has_received(signal))
+        self.is_terminating()
+            || self.has_received(Signal::INT)
+            || self.has_received(Signal::QUIT)
             || self.has_received(Signal::HUP) && code == i32::from(exit::of_signal(Signal::HUP.as_raw()))
     }
 
