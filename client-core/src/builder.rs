@@ -21,6 +21,7 @@ use crate::operation::error::{Cause, TicketError};
 use crate::operation::input::Invalid;
 use crate::state::quota::Quotas;
 use crate::system::environment::Environment;
+use crate::types::message::Message;
 
 /// Default limit on pending acquires and, separately, on pending releases.
 const MAX_PENDING: usize = 16_384;
@@ -225,7 +226,12 @@ impl Builder {
         let secret = match (self.secret, self.legacy_secret) {
             (secret, legacy) if legacy.is_empty() => secret,
             (secret, legacy) if secret.is_empty() => legacy,
-            _ => return Err(Invalid::ConflictingSecrets.into()),
+            _ => {
+                return Err(Invalid::named(
+                    "both `secret` and its legacy alias `token` are set: set only `secret`",
+                )
+                .into());
+            }
         };
         match addresses.as_slice() {
             [] => return Err(Invalid::NoAddress.into()),
@@ -261,9 +267,15 @@ impl Builder {
 fn load_secret(secret: Secret, file: Option<PathBuf>) -> Result<Arc<Credential<Vec<u8>>>, Invalid> {
     match file.map(absolute) {
         None => Ok(Credential::fixed(secret.into_first_line().as_bytes().to_vec())),
-        Some(_) if !secret.is_empty() => Err(Invalid::ConflictingSecretFile),
+        Some(_) if !secret.is_empty() => {
+            Err(Invalid::named("both `secret` and `secret_file` are set: set only one"))
+        }
         Some(path) => Credential::load(vec![path.clone()], move || {
-            read_secret(&path).map_err(|error| Invalid::SecretFile(path.clone(), error))
+            read_secret(&path).map_err(|error| {
+                Invalid::Named(
+                    Message::new("cannot read `secret_file` ").text(path.display()).text(": ").text(error),
+                )
+            })
         }),
     }
 }

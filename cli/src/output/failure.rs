@@ -4,6 +4,7 @@ use std::error::Error as _;
 use std::io;
 
 use serde_json::json;
+use ticketing::bridge::ErrorInfo;
 use ticketing::{LossReason, TicketError};
 
 use crate::output::exit::{self, Exit};
@@ -129,23 +130,13 @@ pub(crate) fn print_result(text: &str) -> Result<(), Failure> {
 
 /// Formats an error and its causes on one line.
 pub(crate) fn chain(error: &TicketError) -> String {
-    let text = match error.key() {
+    match error.key() {
         // The library's message gives advice that applies only to API callers.
         Some(key) if error.is_indeterminate() => {
-            format!("lock {key:?}: the request was sent, but its outcome is unknown")
+            format!("lock {key:?}: the request was sent, but its outcome is unknown{}", causes(error))
         }
-        _ if error.is_invalid_input() => with_flag_name(error.to_string()),
-        _ => error.to_string(),
-    };
-    text + &causes(error)
-}
-
-/// Names the flag in the message of a check that only the client makes.
-fn with_flag_name(message: String) -> String {
-    let flags = [("cannot read secret file", "--secret-file"), ("invalid value", "invalid --value")];
-    let renamed =
-        flags.iter().find_map(|(start, flag)| Some(format!("{flag}{}", message.strip_prefix(start)?)));
-    renamed.unwrap_or(message)
+        _ => ErrorInfo::from(error).message_with(|name| format!("--{}", name.replace('_', "-"))),
+    }
 }
 
 /// Formats the causes of an error, each after a colon.

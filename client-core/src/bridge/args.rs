@@ -6,8 +6,9 @@ use std::time::Duration;
 use ticketing_protocol::limits::{LEASE_SECS, UNLIMITED_HOLDERS};
 
 use super::error::ErrorInfo;
+use super::options::{OptionSource, OptionType, options};
 use crate::config::options::AcquirePolicy;
-use crate::operation::input::{AcquireParams, check_key, check_limit, check_min_hold, secs};
+use crate::operation::input::{AcquireParams, Invalid, check_key, check_limit, check_min_hold, secs};
 use crate::{AcquireOptions, Builder, CampaignOptions, Domain, Secret, TicketError, TlsOptions};
 
 /// Client settings. See the methods of [`Builder`] with the same names.
@@ -67,9 +68,8 @@ impl Config {
             });
         }
         if let Some(digits) = self.expect_domain {
-            let invalid = || format!("invalid expect_domain {digits:?}: expected 32 hexadecimal digits");
-            builder =
-                builder.expect_domain(Domain::parse(&digits).ok_or_else(|| ErrorInfo::invalid(invalid()))?);
+            let invalid = || invalid("expect_domain", format!(" {digits:?}: expected 32 hexadecimal digits"));
+            builder = builder.expect_domain(Domain::parse(&digits).ok_or_else(invalid)?);
         }
         if let Some(path) = self.secret_file {
             builder = builder.secret_file(path);
@@ -81,33 +81,26 @@ impl Config {
     }
 }
 
-/// The arguments of an acquire, in seconds. See [`AcquireOptions`].
-#[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
-pub struct AcquireArgs {
-    /// The maximum time in the queue.
-    pub wait: f64,
-    /// The lease TTL.
-    pub lease: f64,
-    /// The lease time that must remain when the grant is claimed. 0 accepts any unexpired lease.
-    pub min_remaining: f64,
-    /// The [minimum hold](crate::Ticket::hold_at_least), or 0. A shorter `lease` is raised to it.
-    pub hold_at_least: f64,
-    /// The maximum number of holders; see [`Acquire::limit`](crate::Acquire::limit). `None` means 1, unless
-    /// the lock is `shared`.
-    pub limit: Option<i64>,
-    /// Whether the lock is [shared](crate::Acquire::shared). It cannot be combined with a `limit`.
-    pub shared: bool,
-    /// Whether to [resolve](crate::Acquire::resolve) an indeterminate outcome.
-    pub resolve: bool,
-    /// The exact time after which the acquire is [cancelled](crate::Acquire::deadline).
-    pub deadline: Option<f64>,
-}
-
-impl Default for AcquireArgs {
-    fn default() -> Self {
-        let AcquireOptions { wait, lease, .. } = AcquireOptions::default();
-        Self::new(wait.as_secs_f64(), lease.as_secs_f64(), 0.0, 0.0)
+options! {
+    /// The arguments of an acquire, in seconds. See [`AcquireOptions`].
+    pub struct AcquireArgs {
+        /// The maximum time in the queue.
+        wait: f64 = AcquireOptions::DEFAULT.wait.as_secs_f64(), Seconds;
+        /// The lease TTL.
+        lease: f64 = AcquireOptions::DEFAULT.lease.as_secs_f64(), Seconds;
+        /// The lease time that must remain when the grant is claimed. 0 accepts any unexpired lease.
+        min_remaining: f64 = 0.0, Seconds;
+        /// The [minimum hold](crate::Ticket::hold_at_least), or 0. A shorter `lease` is raised to it.
+        hold_at_least: f64 = 0.0, Seconds;
+        /// The maximum number of holders; see [`Acquire::limit`](crate::Acquire::limit). `None` means 1, unless
+        /// the lock is `shared`.
+        limit: Option<i64> = None, Integer;
+        /// Whether the lock is [shared](crate::Acquire::shared). It cannot be combined with a `limit`.
+        shared: bool = false, Flag;
+        /// Whether to [resolve](crate::Acquire::resolve) an indeterminate outcome.
+        resolve: bool = false, Flag;
+        /// The exact time after which the acquire is [cancelled](crate::Acquire::deadline).
+        deadline: Option<f64> = None, Seconds;
     }
 }
 
@@ -115,16 +108,7 @@ impl AcquireArgs {
     /// Creates the arguments of an exclusive acquire. They are validated by the request.
     #[must_use]
     pub const fn new(wait: f64, lease: f64, min_remaining: f64, hold_at_least: f64) -> Self {
-        Self {
-            wait,
-            lease,
-            min_remaining,
-            hold_at_least,
-            limit: None,
-            shared: false,
-            resolve: false,
-            deadline: None,
-        }
+        Self { wait, lease, min_remaining, hold_at_least, ..Self::DEFAULT }
     }
 
     /// Validates an acquire without a client, so that an adapter can fail at startup.
@@ -143,7 +127,9 @@ impl AcquireArgs {
     pub(super) fn check_limit(self) -> Result<u16, ErrorInfo> {
         match (self.shared, self.limit) {
             (true, None) => Ok(UNLIMITED_HOLDERS),
-            (true, Some(_)) => Err(ErrorInfo::invalid("both shared and limit are set: set only one")),
+            (true, Some(_)) => {
+                Err(ErrorInfo::of_invalid(Invalid::named("both `shared` and `limit` are set: set only one")))
+            }
             (false, limit) => Ok(check_limit(limit.unwrap_or(1), 1).map_err(TicketError::from)?),
         }
     }
@@ -165,21 +151,15 @@ impl AcquireArgs {
     }
 }
 
-/// The arguments of a campaign, in seconds. See [`CampaignOptions`].
-#[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
-pub struct CampaignArgs {
-    /// The maximum time until the election is won, or `None` for no limit.
-    pub wait: Option<f64>,
-    /// The auto-renewed lease.
-    pub lease: f64,
-    /// The exact time after which the campaign is cancelled.
-    pub deadline: Option<f64>,
-}
-
-impl Default for CampaignArgs {
-    fn default() -> Self {
-        Self { wait: None, lease: CampaignOptions::default().lease.as_secs_f64(), deadline: None }
+options! {
+    /// The arguments of a campaign, in seconds. See [`CampaignOptions`].
+    pub struct CampaignArgs {
+        /// The maximum time until the election is won, or `None` for no limit.
+        wait: Option<f64> = None, Seconds;
+        /// The auto-renewed lease.
+        lease: f64 = CampaignOptions::DEFAULT.lease.as_secs_f64(), Seconds;
+        /// The exact time after which the campaign is cancelled.
+        deadline: Option<f64> = None, Seconds;
     }
 }
 
@@ -189,6 +169,10 @@ impl CampaignArgs {
         let deadline = self.deadline.map(|deadline| seconds("deadline", deadline)).transpose()?;
         Ok(CampaignOptions { wait, lease: seconds("lease", self.lease)?, deadline })
     }
+}
+
+fn invalid(name: &str, problem: String) -> ErrorInfo {
+    ErrorInfo::of_invalid(Invalid::option(name, problem))
 }
 
 /// Converts the argument `name` to a duration. It rounds up to a nanosecond, so that the core can round up to
@@ -201,8 +185,7 @@ pub fn seconds(name: &str, secs: f64) -> Result<Duration, ErrorInfo> {
         return Ok(Duration::ZERO);
     }
     if !secs.is_finite() || secs < 0.0 {
-        let message = format!("invalid {name} {secs}: expected a finite, non-negative number of seconds");
-        return Err(ErrorInfo::invalid(message));
+        return Err(invalid(name, format!(" {secs}: expected a finite, non-negative number of seconds")));
     }
     let nearest = Duration::try_from_secs_f64(secs).unwrap_or(Duration::MAX);
     Ok(if nearest.as_secs_f64() < secs { nearest.saturating_add(Duration::from_nanos(1)) } else { nearest })
@@ -223,9 +206,12 @@ pub fn check_schedule(name: &str, min_hold: f64, interval: f64) -> Result<(), Er
         return Ok(());
     };
     let (min_hold, example) = (secs(&min_hold), secs(&(interval / 2).min(Duration::from_secs(30))));
-    Err(ErrorInfo::invalid(format!(
-        "invalid {name} {min_hold}: {problem}; use a value that covers the clock skew between hosts, such as {example}"
-    )))
+    Err(invalid(
+        name,
+        format!(
+            " {min_hold}: {problem}; use a value that covers the clock skew between hosts, such as {example}"
+        ),
+    ))
 }
 
 #[cfg(test)]
@@ -259,6 +245,21 @@ mod tests {
         ] {
             assert!(args.validate("k").is_err(), "{args:?}");
         }
+    }
+
+    #[test]
+    fn only_options_are_respelled() {
+        let spelled = |error: ErrorInfo| error.message_with(|name| format!("<{name}>"));
+        let args = AcquireArgs { lease: 251.0, ..AcquireArgs::default() };
+        assert_eq!(
+            spelled(args.validate("k").unwrap_err()),
+            "invalid <lease> of 251 s: must be 1 s to 250 s; use <keep> to hold a lock for longer"
+        );
+        let config = Config { expect_domain: Some("`keep` invalid up_to".into()), ..Config::default() };
+        assert_eq!(
+            spelled(config.into_builder().unwrap_err()),
+            r#"invalid <expect_domain> "`keep` invalid up_to": expected 32 hexadecimal digits"#
+        );
     }
 
     #[test]

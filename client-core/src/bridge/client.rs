@@ -20,6 +20,7 @@ use crate::election::candidate::Candidate;
 use crate::election::leadership::campaign;
 use crate::election::observe::observe;
 use crate::lock::locks::Locks;
+use crate::operation::input::Invalid;
 use crate::runtime::Embedded;
 use crate::system::fork::{ForkGuard, fork_generation, without_fork};
 use crate::system::padded::Padded;
@@ -91,7 +92,9 @@ impl Client {
             let (options, min_hold) = args.check()?;
             let policy = args.check_policy()?;
             if args.check_limit()? > 1 {
-                return Err(ErrorInfo::invalid("a multi-lock acquire is exclusive: omit shared and limit"));
+                return Err(ErrorInfo::of_invalid(Invalid::named(
+                    "a multi-lock acquire is exclusive: omit `shared` and `limit`",
+                )));
             }
             Ok(Operation::other(move |core, broker| {
                 let core = Arc::clone(core);

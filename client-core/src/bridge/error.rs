@@ -1,14 +1,17 @@
 //! Errors as plain values.
 
+use std::error::Error as _;
 use std::fmt;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use crate::operation::input::Invalid;
 use crate::runtime::Embedded;
 use crate::system::fork::ForkGuard;
 use crate::system::padded::Padded;
 use crate::types::connection_error::chain;
+use crate::types::message::Message;
 use crate::{ErrorKind, LossReason, TicketError};
 
 /// The client and its thread, in the process that started them.
@@ -54,7 +57,7 @@ pub struct ErrorInfo(Arc<Details>);
 #[derive(Debug)]
 struct Details {
     code: ErrorCode,
-    message: String,
+    message: Message,
     key: Option<Arc<str>>,
     owner: Option<u64>,
     token: Option<u64>,
@@ -73,7 +76,7 @@ pub(super) struct Unresolved {
 }
 
 impl Details {
-    const fn new(code: ErrorCode, message: String) -> Self {
+    const fn new(code: ErrorCode, message: Message) -> Self {
         Self {
             code,
             message,
@@ -88,14 +91,15 @@ impl Details {
     }
 
     fn of(error: &TicketError) -> Self {
+        let causes = error.source().map(|cause| format!(": {}", chain(cause))).unwrap_or_default();
         Self {
             key: error.key().map(Into::into),
             owner: error.owner(),
             token: error.token(),
             may_have_released: error.may_have_released(),
             loss_reason: error.loss_reason(),
-            others: error.others().iter().map(|other| ErrorInfo(Arc::new(Self::of(other)))).collect(),
-            ..Self::new(ErrorCode::Kind(error.kind()), chain(error))
+            others: error.others().iter().map(ErrorInfo::from).collect(),
+            ..Self::new(ErrorCode::Kind(error.kind()), error.message().text(causes))
         }
     }
 }
@@ -103,12 +107,16 @@ impl Details {
 impl ErrorInfo {
     /// Creates an error that a binding detects itself.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        Self(Arc::new(Details::new(code, message.into())))
+        Self(Arc::new(Details::new(code, message.into().into())))
     }
 
     /// Creates an `InvalidInput` error. The message should name the argument.
     pub fn invalid(message: impl Into<String>) -> Self {
         Self::new(ErrorCode::Kind(ErrorKind::InvalidInput), message)
+    }
+
+    pub(super) fn of_invalid(invalid: Invalid) -> Self {
+        TicketError::from(invalid).into()
     }
 
     pub(super) fn closed() -> Self {
@@ -134,7 +142,7 @@ impl ErrorInfo {
     /// Creates an error about a ticket, identified by its first lock.
     pub(super) fn of_ticket(
         kind: ErrorKind,
-        message: String,
+        message: Message,
         (key, token, owner): (Arc<str>, u64, Option<u64>),
         loss_reason: Option<LossReason>,
     ) -> Self {
@@ -163,10 +171,30 @@ impl ErrorInfo {
         self.0.code
     }
 
-    /// The message and all its causes, on one line.
+    /// The message and all its causes, on one line. It names options and methods in snake case.
     #[must_use]
     pub fn message(&self) -> &str {
-        &self.0.message
+        self.0.message.as_str()
+    }
+
+    /// The parts of the [`message`](Self::message): text and names in alternation, starting and ending with
+    /// text. A name is that of an option or a method. A key or a path is always text.
+    pub fn parts(&self) -> impl Iterator<Item = &str> {
+        self.0.message.parts()
+    }
+
+    /// The message, with each name as `spell` returns it.
+    ///
+    /// ```
+    /// use ticketing::bridge::{camel_case, seconds};
+    ///
+    /// let error = seconds("hold_at_least", -1.0).unwrap_err();
+    /// assert!(error.message_with(camel_case).starts_with("invalid holdAtLeast -1"));
+    /// ```
+    pub fn message_with(&self, spell: impl Fn(&str) -> String) -> String {
+        let spelled =
+            |(index, part): (usize, &str)| if index % 2 == 0 { part.to_owned() } else { spell(part) };
+        self.parts().enumerate().map(spelled).collect()
     }
 
     /// The key of the lock, if it was valid.
@@ -208,7 +236,13 @@ impl ErrorInfo {
 
 impl From<TicketError> for ErrorInfo {
     fn from(error: TicketError) -> Self {
-        Self(Arc::new(Details::of(&error)))
+        Self::from(&error)
+    }
+}
+
+impl From<&TicketError> for ErrorInfo {
+    fn from(error: &TicketError) -> Self {
+        Self(Arc::new(Details::of(error)))
     }
 }
 
@@ -219,6 +253,16 @@ impl fmt::Display for ErrorInfo {
 }
 
 impl std::error::Error for ErrorInfo {}
+
+/// Converts a name from snake case to camel case. See [`ErrorInfo::message_with`].
+#[must_use]
+pub fn camel_case(name: &str) -> String {
+    let mut words = name.split('_').map(str::chars);
+    let first = words.next().into_iter().flatten();
+    let rest =
+        words.flat_map(|mut word| word.next().map(|it| it.to_ascii_uppercase()).into_iter().chain(word));
+    first.chain(rest).collect()
+}
 
 /// Calls `work`, so that a panic does not unwind into foreign code.
 ///

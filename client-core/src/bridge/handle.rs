@@ -8,6 +8,7 @@ use super::args::seconds;
 use super::error::{Core, ErrorInfo};
 use crate::lock::locks::Locks;
 use crate::system::fork::ForkGuard;
+use crate::types::message::Message;
 use crate::{Domain, ErrorKind, Kept, LossReason, PortableGrant, Share, Ticket, TicketError};
 
 /// One held lock, or several that were acquired together.
@@ -307,7 +308,12 @@ impl Handle {
     }
 
     fn not_owned(&self) -> ErrorInfo {
-        error(self.locks(), ErrorKind::NotHeld, ": the ticket was already released or detached", None)
+        error(
+            self.locks(),
+            ErrorKind::NotHeld,
+            &Message::new(": the ticket was already released or detached"),
+            None,
+        )
     }
 
     fn monitor_of(&self, kept: Kept) -> Monitor {
@@ -321,14 +327,14 @@ fn set_min_hold(locks: &Locks, duration: Duration) {
     let _ = locks.tickets().iter().try_for_each(|ticket| ticket.set_min_hold(duration));
 }
 
-fn error(locks: &[LockInfo], kind: ErrorKind, suffix: &str, reason: Option<LossReason>) -> ErrorInfo {
+fn error(locks: &[LockInfo], kind: ErrorKind, suffix: &Message, reason: Option<LossReason>) -> ErrorInfo {
     let keys: Vec<String> = locks.iter().map(|lock| format!("{:?}", lock.key)).collect();
     let noun = if locks.len() == 1 { "lock" } else { "lock set" };
     let first =
         locks.first().map(|it| (Arc::clone(&it.key), it.token, (locks.len() == 1).then_some(it.owner)));
     ErrorInfo::of_ticket(
         kind,
-        format!("{noun} {}{suffix}", keys.join(", ")),
+        Message::from(format!("{noun} {}", keys.join(", "))).append(suffix),
         first.unwrap_or_default(),
         reason,
     )
@@ -353,11 +359,11 @@ impl Monitor {
         let reason = kept.loss_reason()?;
         let kind = if reason == LossReason::Closed { ErrorKind::Closed } else { ErrorKind::NotHeld };
         let suffix = match reason == LossReason::Closed {
-            true if kept.shared().is_closing() => " was lost: the client was closed",
-            true => ": a stop was requested",
-            false => &format!(" was lost: {reason}"),
+            true if kept.shared().is_closing() => Message::new(" was lost: the client was closed"),
+            true => Message::new(": a stop was requested"),
+            false => Message::new(" was lost: ").append(&reason.message()),
         };
-        Some(error(&self.info, kind, suffix, Some(reason)))
+        Some(error(&self.info, kind, &suffix, Some(reason)))
     }
 
     /// Returns a monitor that ignores stop requests; see [`Kept::loss_only`].

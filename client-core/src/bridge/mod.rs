@@ -38,6 +38,7 @@
 //! ```
 
 mod error;
+mod options;
 
 mod args;
 mod handle;
@@ -65,8 +66,9 @@ pub use self::args::{AcquireArgs, CampaignArgs, Config, TlsConfig, check_schedul
 pub use self::call::{Call, Output};
 pub use self::client::Client;
 pub use self::elector::Elector;
-pub use self::error::{ErrorCode, ErrorInfo, catch_panic};
+pub use self::error::{ErrorCode, ErrorInfo, camel_case, catch_panic};
 pub use self::handle::{Handle, LockInfo, Monitor};
+pub use self::options::{OptionSource, OptionType};
 pub use self::queue::{Event, Queue};
 pub use self::request::{Batch, Request};
 pub use self::table::Table;

@@ -28,9 +28,14 @@ pub struct AcquireOptions {
     pub min_remaining: Option<Duration>,
 }
 
+impl AcquireOptions {
+    pub(crate) const DEFAULT: Self =
+        Self { wait: Duration::from_secs(30), lease: Duration::from_secs(60), min_remaining: None };
+}
+
 impl Default for AcquireOptions {
     fn default() -> Self {
-        Self { wait: Duration::from_secs(30), lease: Duration::from_secs(60), min_remaining: None }
+        Self::DEFAULT
     }
 }
 
@@ -64,11 +69,13 @@ pub struct CampaignOptions {
 
 impl Default for CampaignOptions {
     fn default() -> Self {
-        Self { wait: None, lease: Duration::from_secs(10), deadline: None }
+        Self::DEFAULT
     }
 }
 
 impl CampaignOptions {
+    pub(crate) const DEFAULT: Self = Self { wait: None, lease: Duration::from_secs(10), deadline: None };
+
     /// Limits the [wait](Self::wait).
     #[must_use]
     pub const fn with_wait(mut self, wait: Duration) -> Self {

@@ -58,7 +58,10 @@ impl Candidate {
         options: CampaignOptions,
     ) -> Result<Self, TicketError> {
         if options.wait.is_some() || options.deadline.is_some() {
-            return Err(Invalid::ElectorWait.into());
+            return Err(Invalid::named(
+                "an elector campaigns until it is stopped: omit `wait` and `deadline`",
+            )
+            .into());
         }
         check_campaign(name, value, options)?;
         let (stopped, state, attempts) = Default::default();

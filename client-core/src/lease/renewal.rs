@@ -70,7 +70,8 @@ impl Monitors {
         let kept = monitor.0.clone();
         if let Err(unused) = self.renewal.set(monitor) {
             unused.discard();
-            return Err(Cause::Invalid(Invalid::AlreadyKept));
+            let misuse = "`keep` was already called on this ticket; the first time limit stands";
+            return Err(Cause::Invalid(Invalid::named(misuse)));
         }
         if let (Some(warning), Some(first)) = (kept.warning(), leases.first()) {
             tracing::warn!(key = &*first.key, "{warning}");

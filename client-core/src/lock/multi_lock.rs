@@ -122,7 +122,7 @@ impl AcquireAll {
 
     fn unless_started(mut self, option: &'static str) -> Self {
         if self.start.is_none() {
-            self.future = Some(Box::pin(std::future::ready(Err(Invalid::LateOption(option).into()))));
+            self.future = Some(Box::pin(std::future::ready(Err(Invalid::late_option(option).into()))));
         }
         self
     }

@@ -14,8 +14,9 @@ use crate::config::tls::BadTls;
 use crate::connection::{Claim, SessionHandle};
 use crate::operation::input::{AcquireParams, Invalid, secs};
 use crate::types::connection_error::{At, ConnectionError, DomainText, chain};
-use crate::types::error_kind::ErrorKind;
+use crate::types::error_kind::{ErrorKind, with_error_kinds};
 use crate::types::loss_reason::LossReason;
+use crate::types::message::Message;
 
 /// The error returned by all client operations.
 ///
@@ -116,7 +117,7 @@ pub(crate) enum Cause {
     InsufficientLease { left: Duration, wanted: Duration },
     #[error("not held under this token: the lease expired or the lock was already released")]
     NotHeld,
-    #[error("lost before the critical section ended: {0}")]
+    #[error("{}", lost(*.0))]
     Lost(LossReason),
     #[error("the grant belongs to fencing domain {expected}, but the server has {found}")]
     ForeignGrant { expected: Domain, found: DomainText },
@@ -173,6 +174,10 @@ pub(crate) enum Cause {
          node, then run `ticketing-server finish-upgrade`"
     )]
     UpgradeUnfinished,
+}
+
+fn lost(reason: LossReason) -> Message {
+    Message::new("lost before the critical section ended: ").append(&reason.message())
 }
 
 impl Cause {
@@ -277,7 +282,7 @@ impl From<Invalid> for TicketError {
 
 /// Defines one `is_*` predicate per kind.
 macro_rules! predicates {
-    ($($name:ident: $kind:ident,)*) => { $(
+    ($($(#[$doc:meta])* $kind:ident = $text:literal, $name:ident, transient: $transient:literal;)*) => { $(
         #[doc = concat!("Returns `true` if the kind is [`ErrorKind::", stringify!($kind), "`].")]
         #[must_use]
         pub fn $name(&self) -> bool {
@@ -366,22 +371,7 @@ impl TicketError {
         Some(IndeterminateAcquire::clone(unresolved))
     }
 
-    predicates! {
-        is_timeout: Timeout,
-        is_busy: Busy,
-        is_not_connected: NotConnected,
-        is_indeterminate: Indeterminate,
-        is_insufficient_lease: InsufficientLease,
-        is_not_held: NotHeld,
-        is_release_unconfirmed: ReleaseUnconfirmed,
-        is_auth: Auth,
-        is_tls: Tls,
-        is_wrong_domain: WrongDomain,
-        is_invalid_input: InvalidInput,
-        is_client_capacity: ClientCapacity,
-        is_closed: Closed,
-        is_unsupported: Unsupported,
-    }
+    with_error_kinds!(predicates);
 
     /// Returns `true` if a [`ReleaseUnconfirmed`](ErrorKind::ReleaseUnconfirmed) release was sent and its
     /// response was lost.
@@ -394,6 +384,19 @@ impl TicketError {
         matches!(self.0.cause, Cause::ReleaseUnconfirmed { sent: true, .. } | Cause::ReleasedOrExpired)
     }
 
+    /// The text of `Display`, with the names that it contains.
+    pub(crate) fn message(&self) -> Message {
+        let start = Message::from(self.key().map(|key| format!("lock {key:?}: ")).unwrap_or_default());
+        let own = if let Cause::Invalid(Invalid::Named(message)) = &self.0.cause {
+            start.append(message)
+        } else if let Some(reason) = self.loss_reason() {
+            start.append(&lost(reason))
+        } else {
+            start.text(&self.0.cause)
+        };
+        self.others().iter().fold(own, |all, other| all.text("; ").append(&other.message()))
+    }
+
     /// Returns the state needed for verification, if the acquire is indeterminate.
     pub(crate) fn unresolved(&self) -> Option<&IndeterminateAcquire> {
         if let Cause::Indeterminate { unresolved, .. } = &self.0.cause { Some(unresolved) } else { None }
@@ -402,11 +405,7 @@ impl TicketError {
 
 impl fmt::Display for TicketError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(key) = self.key() {
-            write!(f, "lock {key:?}: ")?;
-        }
-        self.0.cause.fmt(f)?;
-        self.others().iter().try_for_each(|other| write!(f, "; {other}"))
+        self.message().fmt(f)
     }
 }
 

@@ -1,39 +1,30 @@
 //! Argument validation, done before anything is sent. Values are never clamped. Fractional seconds are
 //! rounded up because the wire protocol uses whole seconds.
 
+use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use ticketing_protocol::limits::{LEASE_SECS, MAX_WAIT_SECS, UNLIMITED_HOLDERS};
-use ticketing_protocol::{Extensions, InvalidKey, InvalidValue, Key, Value};
+use ticketing_protocol::{Extensions, InvalidKey, Key, Value};
 
 use crate::config::address::BadAddress;
 use crate::config::options::AcquireOptions;
 use crate::session::USABLE_LEASE_PER_MILLE;
 use crate::system::clock::nanos;
 use crate::types::error_kind::ErrorKind;
+use crate::types::message::Message;
 
 /// An invalid argument or API misuse.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Invalid {
     #[error("{0}")]
     Key(InvalidKey),
-    #[error(
-        "invalid lease of {} s: must be {} s to {} s{}",
-        .0.as_secs_f64(), LEASE_SECS.start(), LEASE_SECS.end(),
-        if .0.is_zero() { "" } else { "; use keep to hold a lock for longer" }
-    )]
-    Lease(Duration),
-    #[error("invalid wait of {} s: must be at most {MAX_LONG_WAIT_SECS} s (24 hours)", .0.as_secs_f64())]
-    Wait(Duration),
-    #[error("invalid limit of {limit}: must be {min} to {UNLIMITED_HOLDERS}")]
-    Limit { limit: i64, min: u16 },
+    /// An error that names options, which a binding spells in its own way.
+    #[error("{0}")]
+    Named(Message),
     #[error("cannot set the limit of an acquire that has started; use its placement")]
     AlreadyStarted,
-    #[error("cannot set {0} on an acquire that has started")]
-    LateOption(&'static str),
-    #[error("an elector campaigns until it is stopped: omit wait and deadline")]
-    ElectorWait,
     #[error("the elector was already started")]
     ElectorStarted,
     #[error("the elector was stopped and cannot be started; create a new one")]
@@ -42,25 +33,12 @@ pub(crate) enum Invalid {
     ElectorRuntime,
     #[error("cannot change the limit of an exclusive acquire")]
     NotShared,
-    #[error("invalid value: {0}")]
-    Value(InvalidValue),
     #[error("the server rejected the value: the grant is shared, or already has another value")]
     ConflictingValue,
-    #[error(
-        "invalid minimum remaining time of {} for a lease of {}: must be less than {}",
-        secs(.min_remaining), secs(.lease), secs(.max)
-    )]
-    MinRemaining { min_remaining: Duration, lease: Duration, max: Duration },
     #[error("{0}")]
     Address(BadAddress),
     #[error("no address given: specify at least one server as host:port")]
     NoAddress,
-    #[error("both secret and its legacy alias token are set: set only secret")]
-    ConflictingSecrets,
-    #[error("both secret and secret_file are set: set only one")]
-    ConflictingSecretFile,
-    #[error("cannot read secret file {0}: {1}")]
-    SecretFile(std::path::PathBuf, std::io::Error),
     #[error("invalid limit of 0 pending requests: must be at least 1")]
     MaxPending,
     #[error("the async client must be built inside a tokio runtime (the blocking client has its own)")]
@@ -73,8 +51,6 @@ pub(crate) enum Invalid {
     AlreadyVerified,
     #[error("acquire has already completed; start a new one")]
     AlreadyCompleted,
-    #[error("keep was already called on this ticket; the first time limit stands")]
-    AlreadyKept,
     #[error(
         "invalid {}: expected {} to {} distinct locks, got {}",
         .0, MULTI_LOCK_KEYS.start(), MULTI_LOCK_KEYS.end(), if *.1 == 0 { "none" } else { "more" }
@@ -86,8 +62,22 @@ pub(crate) enum Invalid {
     KeyAt(usize, InvalidKey),
     #[error("invalid grant: {0}")]
     Grant(String),
-    #[error("invalid hold_at_least of {} s: must be at most {} s, the longest lease", .0.as_secs_f64(), LEASE_SECS.end())]
-    MinHold(Duration),
+}
+
+impl Invalid {
+    /// A misuse. Names in the template are in backticks.
+    pub(crate) fn named(template: &'static str) -> Self {
+        Self::Named(Message::new(template))
+    }
+
+    /// The message "invalid `name`", followed by the `problem`.
+    pub(crate) fn option(name: &str, problem: impl Display) -> Self {
+        Self::Named(Message::new("invalid ").name(name).text(problem))
+    }
+
+    pub(crate) fn late_option(name: &str) -> Self {
+        Self::Named(Message::new("cannot set ").name(name).text(" on an acquire that has started"))
+    }
 }
 
 /// The number of distinct keys that a multi-lock acquire accepts.
@@ -127,14 +117,19 @@ impl AcquireParams {
 
     pub(crate) fn check(options: &AcquireOptions) -> Result<Self, Invalid> {
         let AcquireOptions { wait, lease, min_remaining } = *options;
-        let wait_secs =
-            whole_secs::<u32>(wait).filter(|&secs| secs <= MAX_LONG_WAIT_SECS).ok_or(Invalid::Wait(wait))?;
+        let Some(wait_secs) = whole_secs::<u32>(wait).filter(|&secs| secs <= MAX_LONG_WAIT_SECS) else {
+            let problem =
+                format!(" of {} s: must be at most {MAX_LONG_WAIT_SECS} s (24 hours)", wait.as_secs_f64());
+            return Err(Invalid::option("wait", problem));
+        };
         let lease_secs = check_lease(lease)?;
         let min_remaining = min_remaining.unwrap_or_default();
         // The usable part of a new lease at zero latency.
         let max = Duration::from_millis(u64::from(lease_secs) * USABLE_LEASE_PER_MILLE);
         if min_remaining >= max {
-            return Err(Invalid::MinRemaining { min_remaining, lease, max });
+            let (wanted, lease, max) = (secs(&min_remaining), secs(&lease), secs(&max));
+            let problem = format!(" of {wanted} for a lease of {lease}: must be less than {max}");
+            return Err(Invalid::option("min_remaining", problem));
         }
         let params = Self { wait_secs, lease_secs, min_remaining: nanos(min_remaining), ..Self::NONE };
         Ok(if params.is_long() { Self { extensions: Extensions::SHARES, ..params } } else { params })
@@ -152,22 +147,36 @@ impl AcquireParams {
 
 /// Validates a limit of at least `min` holders.
 pub(crate) fn check_limit(limit: i64, min: u16) -> Result<u16, Invalid> {
-    u16::try_from(limit).ok().filter(|&limit| limit >= min).ok_or(Invalid::Limit { limit, min })
+    let invalid = || Invalid::option("limit", format!(" of {limit}: must be {min} to {UNLIMITED_HOLDERS}"));
+    u16::try_from(limit).ok().filter(|&limit| limit >= min).ok_or_else(invalid)
 }
 
 /// Validates the key and the value of a campaign.
 pub(crate) fn check_value(key: &str, value: &str) -> Result<(), Invalid> {
-    Value::new(Key::new(key).map_err(Invalid::Key)?, value).map(drop).map_err(Invalid::Value)
+    let value = Value::new(Key::new(key).map_err(Invalid::Key)?, value);
+    value.map(drop).map_err(|problem| Invalid::option("value", format!(": {problem}")))
 }
 
 /// Validates a lease and converts it to whole seconds.
 pub(crate) fn check_lease(lease: Duration) -> Result<u8, Invalid> {
-    whole_secs::<u8>(lease).filter(|secs| LEASE_SECS.contains(secs)).ok_or(Invalid::Lease(lease))
+    whole_secs::<u8>(lease).filter(|secs| LEASE_SECS.contains(secs)).ok_or_else(|| {
+        let (secs, min, max) = (lease.as_secs_f64(), LEASE_SECS.start(), LEASE_SECS.end());
+        let message =
+            Message::new("invalid `lease`").text(format!(" of {secs} s: must be {min} s to {max} s"));
+        Invalid::Named(message.template(if lease.is_zero() {
+            ""
+        } else {
+            "; use `keep` to hold a lock for longer"
+        }))
+    })
 }
 
 /// Validates a minimum hold, and returns the lease in seconds that covers it.
 pub(crate) fn check_min_hold(hold: Duration) -> Result<u8, Invalid> {
-    whole_secs::<u8>(hold).filter(|secs| secs <= LEASE_SECS.end()).ok_or(Invalid::MinHold(hold))
+    whole_secs::<u8>(hold).filter(|secs| secs <= LEASE_SECS.end()).ok_or_else(|| {
+        let (secs, max) = (hold.as_secs_f64(), LEASE_SECS.end());
+        Invalid::option("hold_at_least", format!(" of {secs} s: must be at most {max} s, the longest lease"))
+    })
 }
 
 pub(crate) fn check_key(key: &str) -> Result<(), Invalid> {
@@ -199,6 +208,11 @@ mod tests {
         AcquireParams::check(&options).map(|params| (params.wait_secs, params.lease_secs))
     }
 
+    fn names<T>(result: Result<T, Invalid>, option: &str) -> bool {
+        result
+            .is_err_and(|it| matches!(it, Invalid::Named(message) if message.parts().nth(1) == Some(option)))
+    }
+
     #[test]
     fn fractions_are_rounded_up() {
         for (wait, lease, expected) in [
@@ -216,10 +230,10 @@ mod tests {
     #[test]
     fn out_of_range_values_are_rejected_not_clamped() {
         for lease in [0.0, 250.1, 251.0, 256.0, 1e9] {
-            assert!(matches!(params(1.0, lease), Err(Invalid::Lease(_))), "{lease}");
+            assert!(names(params(1.0, lease), "lease"), "{lease}");
         }
         for wait in [86_400.1, 86_401.0, 1e9, 4_294_967_296.0] {
-            assert!(matches!(params(wait, 1.0), Err(Invalid::Wait(_))), "{wait}");
+            assert!(names(params(wait, 1.0), "wait"), "{wait}");
         }
         let message = params(1.0, 250.000_000_1).unwrap_err().to_string();
         assert_eq!(
@@ -227,7 +241,7 @@ mod tests {
             "invalid lease of 250.0000001 s: must be 1 s to 250 s; use keep to hold a lock for longer"
         );
         let longest = AcquireOptions { wait: Duration::MAX, ..AcquireOptions::default() };
-        assert!(matches!(AcquireParams::check(&longest), Err(Invalid::Wait(_))));
+        assert!(names(AcquireParams::check(&longest), "wait"));
         // The 0.5% drift margin applies to the lease after rounding up.
         let with_min = |min_remaining| AcquireOptions {
             lease: Duration::from_millis(1_500),
@@ -236,7 +250,7 @@ mod tests {
         };
         for too_much in [1_990, 1_995, 2_000, 2_001] {
             let result = AcquireParams::check(&with_min(Duration::from_millis(too_much)));
-            assert!(matches!(result, Err(Invalid::MinRemaining { .. })), "{result:?}");
+            assert!(names(result, "min_remaining"), "{too_much}");
         }
         let max = Duration::from_millis(1_990) - Duration::from_nanos(1);
         assert_eq!(

@@ -5,4 +5,5 @@ pub(crate) mod error_kind;
 pub(crate) mod key;
 pub(crate) mod key_status;
 pub(crate) mod loss_reason;
+pub(crate) mod message;
 pub(crate) mod share;

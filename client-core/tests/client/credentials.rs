@@ -63,8 +63,8 @@ async fn a_descriptor_is_read_only_once() {
 #[tokio::test(start_paused = true)]
 async fn an_invalid_secret_file_fails_the_build() {
     for (secret, file, expected) in [
-        ("", "missing", "cannot read secret file missing: "),
-        ("", "/dev/null", "cannot read secret file /dev/null: "),
+        ("", "missing", "cannot read secret_file missing: "),
+        ("", "/dev/null", "cannot read secret_file /dev/null: "),
         ("secret", "missing", "both secret and secret_file are set"),
     ] {
         let error = builder().address(UNREACHABLE).secret(secret).secret_file(file).build().unwrap_err();

@@ -256,7 +256,7 @@ impl Acquire {
             return Self::with_params(
                 Arc::clone(&self.broker_ref),
                 &self.key,
-                Err(Invalid::LateOption(option)),
+                Err(Invalid::late_option(option)),
             );
         }
         set(&mut self);
