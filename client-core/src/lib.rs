@@ -92,6 +92,8 @@ pub use election::elector::{Elector, Term};
 pub use election::leadership::Leadership;
 pub use election::observe::Watch;
 pub use lease::monitor::Kept;
+#[doc(hidden)]
+pub use lease::renewal::RenewalPlan;
 pub use lock::acquire::Acquire;
 pub use lock::grant::PortableGrant;
 pub use lock::multi_lock::{AcquireAll, Tickets};

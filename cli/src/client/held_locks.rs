@@ -5,7 +5,7 @@ use std::env;
 use std::process::Command;
 use std::time::Duration;
 
-use ticketing::{Kept, Ticket, TicketError, Tickets};
+use ticketing::{Kept, RenewalPlan, Ticket, TicketError, Tickets};
 
 /// One lock or several.
 #[derive(Debug)]
@@ -82,10 +82,10 @@ impl HeldLocks {
         }
     }
 
-    pub(crate) fn keep(&self, up_to: Duration) -> Result<Kept, TicketError> {
+    pub(crate) fn keep(&self, plan: RenewalPlan) -> Result<Kept, TicketError> {
         match self {
-            Self::One(ticket) => ticket.keep(up_to),
-            Self::Several(tickets) => tickets.keep(up_to),
+            Self::One(ticket) => ticket.keep_with(plan),
+            Self::Several(tickets) => tickets.keep_with(plan),
         }
     }
 

@@ -84,11 +84,7 @@ impl Job<'_> {
                 output::note(&format!("warning: {warning}"));
             }
             lease.held().export(self.keys, &mut command);
-            let outcome = tokio::select! {
-                biased;
-                outcome = supervisor.run(command, &lease) => outcome,
-                never = lease.extend() => match never {},
-            };
+            let outcome = supervisor.run(command, &lease).await;
             let has_ended = matches!(outcome, Ok(CommandOutcome::Exited(_) | CommandOutcome::Lost));
             let result = finish(outcome, lease).await;
             let code = result.as_ref().map_or_else(|failure| failure.code.into(), |code| *code);

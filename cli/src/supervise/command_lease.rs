@@ -1,9 +1,7 @@
-//! The lease under which `ticketing lock` runs its command: when it is renewed, when the command must stop,
-//! and whether the lock is released afterwards.
+//! The lease under which `ticketing lock` runs its command: when the command must stop, and whether the
+//! lock is released afterwards.
 
 use std::cell::{Cell, OnceCell};
-use std::convert::Infallible;
-use std::future;
 use std::time::{Duration, Instant};
 
 use ticketing::{Kept, Leadership, LossReason, TicketBroker, TicketError};
@@ -18,9 +16,6 @@ use crate::output::exit::Exit;
 use crate::output::failure::Failure;
 use crate::supervise::lease_plan::{LeasePlan, ShortLease};
 
-/// Maximum delay between two checks of the lease, and between renewal attempts.
-const MAX_DELAY: Duration = Duration::from_secs(1);
-
 /// Held locks and the schedule of their lease.
 #[derive(Debug)]
 pub(crate) struct CommandLease {
@@ -32,12 +27,8 @@ pub(crate) struct CommandLease {
     section: Option<Kept>,
     /// The start of the run time and of the minimum hold.
     started: Instant,
-    /// The time after `started` at which [`extend`](Self::extend) takes over the renewals.
-    extend_after: Duration,
-    /// The grace period of the current lease.
-    grace: Cell<Grace>,
-    /// What prevents `extend` from renewing, once it has taken over.
-    obstacle: Cell<Option<LossReason>>,
+    /// The grace period of the short lease, until the full lease replaces it.
+    short_grace: Cell<Option<Grace>>,
     loss: OnceCell<LossReason>,
 }
 
@@ -66,9 +57,8 @@ impl CommandLease {
         let held =
             grant::wait_for_all(broker, keys, plan.options(wait.total, None), plan.limit, wait).await?;
         let mut lease = Self::new(held, plan);
-        if let Some(keep) = plan.keep {
-            lease.kept = Some(lease.held.keep(keep)?);
-            lease.extend_after = keep.saturating_sub(plan.lease);
+        if plan.keep.is_some() {
+            lease.kept = Some(lease.held.keep(plan.renewal())?);
         } else {
             lease.section = Some(lease.held.enter()?);
         }
@@ -90,13 +80,12 @@ impl CommandLease {
     ) -> Result<Option<Self>, TicketError> {
         let renewed = held.renew(short.first_renewal).await;
         let mut lease = Self::new(held, plan);
-        match renewed.and_then(|()| lease.held.keep(plan.keep.unwrap_or(plan.lease))) {
+        match renewed.and_then(|()| lease.held.keep(plan.renewal())) {
             // `--max-hold` limits renewals, but not the first lease.
             Ok(kept) if kept.warning().is_some() && plan.keep.is_none() => {}
             Ok(kept) => {
                 lease.kept = Some(kept);
-                lease.extend_after = plan.min_hold;
-                lease.grace.set(short.grace);
+                lease.short_grace.set(Some(short.grace));
                 return Ok(Some(lease));
             }
             Err(error) if error.is_unsupported() || error.is_busy() || error.is_not_held() => {}
@@ -114,9 +103,7 @@ impl CommandLease {
             kept: None,
             section: None,
             started: Instant::now(),
-            extend_after: Duration::MAX,
-            grace: Cell::new(plan.grace),
-            obstacle: Cell::new(None),
+            short_grace: Cell::new(None),
             loss: OnceCell::new(),
         }
     }
@@ -130,35 +117,13 @@ impl CommandLease {
         self.kept.as_ref()?.warning()
     }
 
-    /// Makes the renewals that the client's auto-renewal does not: those that replace a short lease with the
-    /// full one, and those that add the grace period to the end of the run time.
-    pub(crate) async fn extend(&self) -> Infallible {
-        let LeasePlan { lease, grace, .. } = self.plan;
-        sleep(self.extend_after.saturating_sub(self.started.elapsed())).await;
-        // The client renews when two thirds remain. Starting earlier avoids duplicate renewals.
-        let threshold = lease / 4 * 3;
-        while self.loss.get().is_none() {
-            let (remaining, needed) = (self.held.remaining(), self.run_time_left(grace.term()));
-            if remaining > grace.term() * 2 {
-                self.grace.set(grace);
-            }
-            if remaining >= needed {
-                break;
-            }
-            if remaining > threshold {
-                self.obstacle.set(Some(LossReason::RenewalUnconfirmed));
-                sleep((remaining - threshold).min(MAX_DELAY)).await;
-                continue;
-            }
-            // The server declines a renewal that ends before its own, slightly later, expiry.
-            let margin = Duration::from_secs(1) + lease / 100;
-            let renewed = self.held.renew(needed.saturating_add(margin).min(lease)).await;
-            let obstacle =
-                renewed.err().map_or(LossReason::RenewalUnconfirmed, |error| error.renewal_obstacle());
-            self.obstacle.set(Some(obstacle));
-            sleep((lease / 10).min(MAX_DELAY)).await;
+    /// The grace period of the current lease.
+    fn grace(&self) -> Grace {
+        if self.started.elapsed() >= self.plan.min_hold && self.held.remaining() > self.plan.grace.term() * 2
+        {
+            self.short_grace.set(None);
         }
-        future::pending().await
+        self.short_grace.get().unwrap_or(self.plan.grace)
     }
 
     /// The time until `extra` after the end of the run time. Unlimited if only the first lease limits it.
@@ -169,12 +134,21 @@ impl CommandLease {
 
     /// The time until the command must be terminated. Zero is final, and means that the lock is lost.
     pub(crate) fn until_term(&self) -> Duration {
-        let lease_left = self.held.remaining().saturating_sub(self.grace.get().term());
-        let left = lease_left.min(self.run_time_left(Duration::ZERO));
-        if left.is_zero() || self.kept.as_ref().is_some_and(Kept::is_lost) {
+        let left = self.time_left();
+        if self.loss_with(left).is_some() { Duration::ZERO } else { left }
+    }
+
+    fn time_left(&self) -> Duration {
+        let grace = self.grace();
+        self.held.remaining().saturating_sub(grace.term()).min(self.run_time_left(Duration::ZERO))
+    }
+
+    /// The first loss stands, even if a late renewal succeeds.
+    fn loss_with(&self, time_left: Duration) -> Option<LossReason> {
+        if time_left.is_zero() || self.kept.as_ref().is_some_and(Kept::is_lost) {
             self.loss.get_or_init(|| self.diagnose());
         }
-        if self.loss.get().is_some() { Duration::ZERO } else { left }
+        self.loss.get().copied()
     }
 
     /// Sleeps until the lease must be checked again: for `pause`, or until the client reports a loss.
@@ -187,8 +161,7 @@ impl CommandLease {
 
     /// Why the lock is lost, if it is. The CLI's own time limit without `--keep` counts as an expiring lease.
     pub(crate) fn loss(&self) -> Option<LossReason> {
-        self.until_term();
-        self.loss.get().copied()
+        self.loss_with(self.time_left())
     }
 
     /// The reason to report if the lock is lost now.
@@ -197,14 +170,13 @@ impl CommandLease {
             return self.section.as_ref().map_or(LossReason::LeaseExpiring, Kept::expected_loss_reason);
         };
         let reason = kept.expected_loss_reason();
-        let is_past_limit = self.started.elapsed() >= self.plan.keep.unwrap_or(self.plan.run_time());
+        let limit = self.plan.keep.unwrap_or(self.plan.run_time());
+        let is_past_limit = reason == LossReason::TimeLimit || self.started.elapsed() >= limit;
         match (reason, self.plan.keep) {
             (LossReason::NotHeld | LossReason::Revoked, _) => reason,
             (_, Some(_)) if is_past_limit => LossReason::TimeLimit,
             (_, None) if is_past_limit => LossReason::LeaseExpiring,
-            (LossReason::TimeLimit, _) => self.obstacle.get().unwrap_or(LossReason::RenewalUnconfirmed),
-            (LossReason::CredentialRejected | LossReason::RenewalDenied, _) => reason,
-            _ => self.obstacle.get().unwrap_or(reason),
+            _ => reason,
         }
     }
 
@@ -242,12 +214,12 @@ impl CommandLease {
     /// The time until the command must be killed.
     pub(crate) fn until_kill(&self) -> Duration {
         let full = self.plan.grace;
-        let lease_left = self.held.remaining().saturating_sub(self.grace.get().kill());
+        let lease_left = self.held.remaining().saturating_sub(self.grace().kill());
         lease_left.min(self.run_time_left(full.term().saturating_sub(full.kill())))
     }
 
     /// The time until the guard kills the command: after the supervisor would have, but before lease expiry.
     pub(crate) fn until_guard(&self) -> Duration {
-        self.held.remaining().saturating_sub(self.grace.get().kill() / 2)
+        self.held.remaining().saturating_sub(self.grace().kill() / 2)
     }
 }

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use ticketing::AcquireOptions;
+use ticketing::{AcquireOptions, RenewalPlan};
 
 use crate::args::grace::Grace;
 use crate::args::{Elect, Lock, LossSignal};
@@ -100,6 +100,14 @@ impl LeasePlan {
             short.map_or((self.lease.max(self.min_hold), self.grace), |short| (short.lease, short.grace));
         // With less than the grace period, the command would be terminated as soon as it starts.
         AcquireOptions { wait, lease, min_remaining: Some(self.min_remaining.max(grace.term())) }
+    }
+
+    /// Auto-renewal for the run time and the grace period, with the full lease after the minimum hold.
+    pub(crate) fn renewal(&self) -> RenewalPlan {
+        let up_to = self.keep.unwrap_or(self.lease);
+        let margin = self.run_time().saturating_add(self.grace.term()).saturating_sub(up_to);
+        let lease_secs = u8::try_from(self.lease.as_secs()).unwrap_or(u8::MAX);
+        RenewalPlan { up_to, margin, later_lease: Some((self.min_hold, lease_secs)) }
     }
 
     /// How long the command may run if the lease is renewed.

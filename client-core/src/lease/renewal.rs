@@ -23,6 +23,24 @@ const UNCONFIRMED_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The most by which the server's expiry exceeds the client's estimate: 0.5% of the longest wait and lease.
 const MAX_UNCERTAINTY_SECS: u8 = 3;
 
+/// The schedule of an auto-renewal. Durations count from its start. For the CLI, whose command has its own
+/// grace period and may start under a short lease. Not part of the stable API.
+#[derive(Clone, Copy, Debug)]
+pub struct RenewalPlan {
+    /// The time limit, as in [`Ticket::keep`](crate::Ticket::keep).
+    pub up_to: Duration,
+    /// The minimum lease time that remains at the limit.
+    pub margin: Duration,
+    /// A time, and the lease in seconds that replaces the ticket's own from then on.
+    pub later_lease: Option<(Duration, u8)>,
+}
+
+impl From<Duration> for RenewalPlan {
+    fn from(up_to: Duration) -> Self {
+        Self { up_to, margin: Duration::ZERO, later_lease: None }
+    }
+}
+
 /// The monitors of a ticket or a set of tickets.
 #[derive(Debug, Default)]
 pub(crate) struct Monitors {
@@ -42,19 +60,19 @@ impl Monitors {
         self.renewal.get().into_iter().chain(self.section.get()).for_each(|monitor| monitor.end(outcome));
     }
 
-    /// Renews `leases` so that they are not lost before `up_to` from now. Losing one stops renewal of all.
+    /// Renews `leases` so that they are not lost before the time limit. Losing one stops renewal of all.
     pub(crate) fn keep(
         &self,
         shared: &Arc<Shared>,
         leases: Vec<Lease>,
         lease_secs: u8,
-        up_to: Duration,
+        plan: RenewalPlan,
     ) -> Result<Kept, Cause> {
         if shared.is_closing() {
             return Err(Cause::Closed);
         }
-        let warning = check_server(shared, lease_secs, up_to)?;
-        self.start_renewal(shared, leases, lease_secs, up_to, warning)
+        let warning = check_server(shared, lease_secs, plan.up_to)?;
+        self.start_renewal(shared, leases, lease_secs, plan, warning)
     }
 
     /// Like [`keep`](Self::keep), without checking the client or the server.
@@ -63,7 +81,7 @@ impl Monitors {
         shared: &Arc<Shared>,
         leases: Vec<Lease>,
         lease_secs: u8,
-        up_to: Duration,
+        RenewalPlan { up_to, margin, later_lease }: RenewalPlan,
         warning: Option<String>,
     ) -> Result<Kept, Cause> {
         let monitor = MonitorGuard::new(shared, &leases, lease_secs, warning);
@@ -76,12 +94,17 @@ impl Monitors {
         if let (Some(warning), Some(first)) = (kept.warning(), leases.first()) {
             tracing::warn!(key = &*first.key, "{warning}");
         }
-        let until = shared.now().saturating_add(nanos(up_to.saturating_add(loss_notice(lease_secs))));
+        let started = shared.now();
+        let until = started.saturating_add(nanos(up_to.saturating_add(margin.max(loss_notice(lease_secs)))));
+        let lease_at = move |now: u64| match later_lease {
+            Some((after, secs)) if now.saturating_sub(started) >= nanos(after) => secs.max(1),
+            _ => lease_secs,
+        };
         leases.iter().for_each(|lease| lease.state.set_obstacle(LossReason::RenewalUnconfirmed));
         // A holder that is finishing after a stop request still needs its lock.
         let monitor = kept.loss_only();
         shared.spawn(async move {
-            let renew = |lease| renew_until(lease, lease_secs, until, |it| lease.state.set_obstacle(it));
+            let renew = |lease| renew_until(lease, lease_at, until, |it| lease.state.set_obstacle(it));
             let mut renewals: FuturesUnordered<_> = leases.iter().map(renew).collect();
             tokio::select! {
                 biased;
@@ -122,16 +145,18 @@ pub(crate) async fn hold(lease: Lease, lease_secs: u8) {
         // spin.
         () = lease.shared.reached(Phase::Draining) => std::future::pending().await,
         () = lease.state.near_expiry(&lease.shared, Duration::ZERO) => {}
-        () = renew_until(&lease, lease_secs, u64::MAX, drop) => {}
+        () = renew_until(&lease, |_| lease_secs, u64::MAX, drop) => {}
     }
 }
 
-/// Renews the lease whenever a third of it has elapsed, until its expiry reaches `until`. Reports what
-/// currently prevents an extension. Returns if the lock is no longer held.
-async fn renew_until(lease: &Lease, lease_secs: u8, until: u64, report: impl Fn(LossReason)) {
-    let duration = Duration::from_secs(lease_secs.into());
+/// Renews the lease whenever a third of it has elapsed, until its expiry reaches `until`. `lease_at` returns
+/// the lease in seconds for a time. Reports what currently prevents an extension. Returns if the lock is no
+/// longer held.
+async fn renew_until(lease: &Lease, lease_at: impl Fn(u64) -> u8, until: u64, report: impl Fn(LossReason)) {
     let mut extra_secs = 0;
     while lease.state.expiry() < until {
+        let lease_secs = lease_at(lease.shared.now());
+        let duration = Duration::from_secs(lease_secs.into());
         let early = lease.left().saturating_sub(duration / 3 * 2);
         if !early.is_zero() {
             lease.shared.pause(early.min(CLOCK_CHECK_INTERVAL)).await;

@@ -19,7 +19,7 @@ use ticketing_protocol::handshake::Domain;
 use crate::broker::BrokerRef;
 use crate::config::options::{AcquireOptions, AcquirePolicy};
 use crate::lease::monitor::Kept;
-use crate::lease::renewal::{self, Monitors};
+use crate::lease::renewal::{self, Monitors, RenewalPlan};
 use crate::lock::acquire::Acquire;
 use crate::lock::grant::PortableGrant;
 use crate::lock::record::record;
@@ -337,8 +337,14 @@ impl Tickets {
     /// # Errors
     /// See [`Ticket::keep`].
     pub fn keep(&self, up_to: Duration) -> Result<Kept, TicketError> {
+        self.keep_with(up_to.into())
+    }
+
+    /// Like [`keep`](Self::keep). Not part of the stable API.
+    #[doc(hidden)]
+    pub fn keep_with(&self, plan: RenewalPlan) -> Result<Kept, TicketError> {
         let leases = self.tickets.iter().map(Ticket::lease).collect();
-        Ok(self.monitors.keep(&self.broker_ref.0, leases, self.lease_secs, up_to)?)
+        Ok(self.monitors.keep(&self.broker_ref.0, leases, self.lease_secs, plan)?)
     }
 
     /// Marks the start of the critical section. The returned handle reports when any lock is lost.

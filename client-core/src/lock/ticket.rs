@@ -11,7 +11,7 @@ use tracing::Instrument as _;
 use crate::broker::BrokerRef;
 use crate::connection::GrantGuard;
 use crate::lease::monitor::Kept;
-use crate::lease::renewal::Monitors;
+use crate::lease::renewal::{Monitors, RenewalPlan};
 use crate::lease::timing::{Lease, loss_notice};
 use crate::lock::claimed_shares::ClaimedShare;
 use crate::lock::grant::PortableGrant;
@@ -211,7 +211,8 @@ impl Ticket {
             return Err(self.error(Cause::Closed));
         }
         let (shared, lease_secs) = (&self.broker_ref.0, self.params.lease_secs);
-        let kept = self.monitors.start_renewal(shared, vec![self.lease()], lease_secs, Duration::MAX, None);
+        let kept =
+            self.monitors.start_renewal(shared, vec![self.lease()], lease_secs, Duration::MAX.into(), None);
         kept.map_err(|cause| self.error(cause))
     }
 
@@ -331,7 +332,13 @@ impl Ticket {
     /// - `InvalidInput`: `keep` was already called on this ticket.
     /// - `Closed`: the client is closed.
     pub fn keep(&self, up_to: Duration) -> Result<Kept, TicketError> {
-        let kept = self.monitors.keep(&self.broker_ref.0, vec![self.lease()], self.params.lease_secs, up_to);
+        self.keep_with(up_to.into())
+    }
+
+    /// Like [`keep`](Self::keep). Not part of the stable API.
+    #[doc(hidden)]
+    pub fn keep_with(&self, plan: RenewalPlan) -> Result<Kept, TicketError> {
+        let kept = self.monitors.keep(&self.broker_ref.0, vec![self.lease()], self.params.lease_secs, plan);
         kept.map_err(|cause| self.error(cause))
     }
 

@@ -350,10 +350,8 @@ impl TicketError {
         matches!(self.0.cause, Cause::Busy | Cause::QuotaExceeded)
     }
 
-    /// Why a lease will be lost if its renewals keep failing with this error. Not part of the stable API.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn renewal_obstacle(&self) -> LossReason {
+    /// Why a lease will be lost if its renewals keep failing with this error.
+    pub(crate) fn renewal_obstacle(&self) -> LossReason {
         if matches!(self.0.cause, Cause::Forbidden) {
             LossReason::RenewalDenied
         } else if self.is_busy() || self.is_unsupported() {
