@@ -5,9 +5,9 @@ use std::convert::Infallible;
 use pyo3::exceptions::PyTypeError;
 use pyo3::inspect::PyStaticExpr;
 use pyo3::prelude::*;
-use pyo3::types::{PyBool, PyDelta, PyDeltaAccess as _, PyFloat, PyInt, PyString};
+use pyo3::types::{PyBool, PyDelta, PyDeltaAccess as _, PyDict, PyFloat, PyInt, PyString};
 use pyo3::{PyTypeInfo, type_hint_union};
-use ticketing::bridge::{self, AcquireArgs, CampaignArgs};
+use ticketing::bridge::{self, AcquireArgs, OptionSource};
 
 use crate::error::{exception, invalid};
 
@@ -44,41 +44,16 @@ impl Seconds<'_, '_> {
     }
 }
 
-/// The argument `limit`, saturated to 64 bits. The core validates its range.
-#[derive(Clone, Copy)]
-pub(crate) struct Limit(pub(crate) i64);
-
-impl<'a, 'py> FromPyObject<'a, 'py> for Limit {
-    type Error = PyErr;
-
-    const INPUT_TYPE: PyStaticExpr = PyInt::TYPE_HINT;
-
-    fn extract(value: Borrowed<'a, 'py, PyAny>) -> PyResult<Self> {
-        if !value.is_instance_of::<PyInt>() || value.is_instance_of::<PyBool>() {
-            return Err(wrong_type("limit", "an int", value));
-        }
-        value.extract().or_else(|_| Ok(if is_positive(value)? { i64::MAX } else { i64::MIN })).map(Self)
+/// Converts the argument `name`, saturated to 64 bits. The core validates its range.
+pub(crate) fn integer(name: &str, value: Borrowed<'_, '_, PyAny>) -> PyResult<i64> {
+    if !value.is_instance_of::<PyInt>() || value.is_instance_of::<PyBool>() {
+        return Err(wrong_type(name, "an int", value));
     }
+    value.extract().or_else(|_| Ok(if is_positive(value)? { i64::MAX } else { i64::MIN }))
 }
 
-/// A `bool` argument.
-#[derive(Clone, Copy)]
-pub(crate) struct Flag<'a, 'py>(Borrowed<'a, 'py, PyAny>);
-
-impl<'a, 'py> FromPyObject<'a, 'py> for Flag<'a, 'py> {
-    type Error = Infallible;
-
-    const INPUT_TYPE: PyStaticExpr = PyBool::TYPE_HINT;
-
-    fn extract(value: Borrowed<'a, 'py, PyAny>) -> Result<Self, Infallible> {
-        Ok(Self(value))
-    }
-}
-
-impl Flag<'_, '_> {
-    fn read(self, name: &str) -> PyResult<bool> {
-        self.0.cast::<PyBool>().map(|it| it.is_true()).map_err(|_| wrong_type(name, "a bool", self.0))
-    }
+fn flag(name: &str, value: Borrowed<'_, '_, PyAny>) -> PyResult<bool> {
+    value.cast::<PyBool>().map(|it| it.is_true()).map_err(|_| wrong_type(name, "a bool", value))
 }
 
 fn is_positive(int: Borrowed<'_, '_, PyAny>) -> PyResult<bool> {
@@ -92,43 +67,23 @@ fn wrong_type(name: &str, expected: &str, value: Borrowed<'_, '_, PyAny>) -> PyE
     }
 }
 
-/// The `wait`, `lease`, `min_remaining`, `hold_at_least`, `shared`, `limit`, `resolve` and `deadline` of an acquire.
-pub(crate) type Options<'a, 'py> = (
-    Seconds<'a, 'py>,
-    Seconds<'a, 'py>,
-    Option<Seconds<'a, 'py>>,
-    Option<Seconds<'a, 'py>>,
-    Flag<'a, 'py>,
-    Option<Limit>,
-    Flag<'a, 'py>,
-    Option<Seconds<'a, 'py>>,
-);
+/// The options of an acquire or a campaign, by the core's names. A missing one is not set.
+pub(crate) struct Options<'a, 'py>(pub(crate) &'a Bound<'py, PyDict>);
 
-pub(crate) fn acquire_args(options: Options<'_, '_>) -> PyResult<AcquireArgs> {
-    let (wait, lease, min_remaining, min_hold, shared, limit, resolve, deadline) = options;
-    let mut args = AcquireArgs::new(
-        wait.read("wait")?,
-        lease.read("lease")?,
-        min_remaining.map_or(Ok(0.0), |secs| secs.read("min_remaining"))?,
-        min_hold.map_or(Ok(0.0), |secs| secs.read("hold_at_least"))?,
-    );
-    args.shared = shared.read("shared")?;
-    args.limit = limit.map(|Limit(limit)| limit);
-    args.resolve = resolve.read("resolve")?;
-    args.deadline = deadline.map(|secs| secs.read("deadline")).transpose()?;
-    Ok(args)
-}
+impl OptionSource for Options<'_, '_> {
+    type Error = PyErr;
 
-pub(crate) fn campaign_args(
-    wait: Option<Seconds<'_, '_>>,
-    lease: Seconds<'_, '_>,
-    deadline: Option<Seconds<'_, '_>>,
-) -> PyResult<CampaignArgs> {
-    let mut args = CampaignArgs::default();
-    args.wait = wait.map(|secs| secs.read("wait")).transpose()?;
-    args.lease = lease.read("lease")?;
-    args.deadline = deadline.map(|secs| secs.read("deadline")).transpose()?;
-    Ok(args)
+    fn seconds(&mut self, name: &'static str) -> PyResult<Option<f64>> {
+        self.0.get_item(name)?.map(|value| Seconds(value.as_borrowed()).read(name)).transpose()
+    }
+
+    fn integer(&mut self, name: &'static str) -> PyResult<Option<i64>> {
+        self.0.get_item(name)?.map(|value| integer(name, value.as_borrowed())).transpose()
+    }
+
+    fn flag(&mut self, name: &'static str) -> PyResult<Option<bool>> {
+        self.0.get_item(name)?.map(|value| flag(name, value.as_borrowed())).transpose()
+    }
 }
 
 pub(crate) fn text(name: &str, string: &Bound<'_, PyString>) -> PyResult<String> {
@@ -150,23 +105,10 @@ pub(crate) fn to_secs(name: &str, value: Seconds<'_, '_>) -> PyResult<f64> {
     bridge::seconds(name, secs).map(|_| secs).map_err(exception)
 }
 
-/// The defaults of `wait` and `lease`.
-#[pyfunction]
-pub(crate) fn defaults() -> (u64, u64) {
-    let options = ticketing::AcquireOptions::default();
-    (options.wait.as_secs(), options.lease.as_secs())
-}
-
-/// The default `lease` of a campaign.
-#[pyfunction]
-pub(crate) fn default_campaign_lease() -> u64 {
-    ticketing::CampaignOptions::default().lease.as_secs()
-}
-
 /// Raises the error that an acquire with these arguments would raise for invalid input.
 #[pyfunction]
-pub(crate) fn check_acquire(key: &Bound<'_, PyString>, options: Options<'_, '_>) -> PyResult<()> {
-    acquire_args(options)?.validate(&text("key", key)?).map_err(exception)
+pub(crate) fn check_acquire(key: &Bound<'_, PyString>, options: &Bound<'_, PyDict>) -> PyResult<()> {
+    AcquireArgs::read(&mut Options(options))?.validate(&text("key", key)?).map_err(exception)
 }
 
 /// Raises unless the minimum hold, whose option is `name`, is below a schedule's interval. Both are in seconds.

@@ -6,10 +6,9 @@ use std::time::{Duration, Instant};
 
 use pyo3::IntoPyObjectExt as _;
 use pyo3::prelude::*;
-use pyo3::types::PyList;
 use ticketing::bridge::{self, Event, Output};
 
-use crate::args::Limit;
+use crate::args::integer;
 use crate::error::exception;
 use crate::handle::Handle;
 use crate::request::Request;
@@ -31,20 +30,6 @@ impl Request {
             Some(queue) => self.take().submit_to(&queue.get().0, tag),
             None => self.take().submit(),
         })
-    }
-
-    /// Like `submit` followed by `Call.wait`, but faster.
-    fn run(&self, py: Python<'_>, is_main_thread: bool) -> PyResult<Py<PyAny>> {
-        let request = self.take();
-        if is_main_thread {
-            return Call(request.submit()).wait(py, true, None);
-        }
-        let output = py.detach(|| bridge::catch_panic(|| request.run()).flatten()).map_err(exception)?;
-        if let Output::Acquired(handle) = &output {
-            // Another thread may have held the GIL for a long time.
-            handle.check().map_err(exception)?;
-        }
-        convert(py, output)
     }
 }
 
@@ -85,8 +70,8 @@ impl Call {
         self.0.position().into()
     }
 
-    fn set_limit(&self, limit: Limit) -> Request {
-        self.0.set_limit(limit.0).into()
+    fn set_limit(&self, limit: &Bound<'_, PyAny>) -> PyResult<Request> {
+        Ok(self.0.set_limit(integer("limit", limit.as_borrowed())?).into())
     }
 }
 
@@ -100,25 +85,6 @@ fn convert(py: Python<'_>, output: Output) -> PyResult<Py<PyAny>> {
         (status.leader.map(|leader| leader.value), token, status.holders, status.waiters).into_py_any(py)
     } else {
         Ok(py.None())
-    }
-}
-
-/// The `add_done_callback` of a `Waiter`. In Python, a signal handler could raise on entry, and the task would
-/// then neither resume nor react to a cancellation.
-#[pyfunction]
-#[pyo3(signature = (callbacks, callback, *, context=None))]
-pub(crate) fn append_callback(
-    callbacks: &Bound<'_, PyAny>,
-    callback: &Bound<'_, PyAny>,
-    context: Option<&Bound<'_, PyAny>>,
-) -> PyResult<()> {
-    let callbacks = callbacks.cast::<PyList>()?;
-    if callbacks.get_item(0)?.is_none() {
-        callbacks.set_item(0, callback)?;
-        callbacks.set_item(1, context)
-    } else {
-        callbacks.append(callback)?;
-        callbacks.append(context)
     }
 }
 
@@ -141,14 +107,6 @@ impl Queue {
     fn drain(&self) -> Vec<u64> {
         let tag = |event| if let Event::Completed { tag, .. } = event { Some(tag) } else { None };
         self.0.drain(usize::MAX).into_iter().filter_map(tag).collect()
-    }
-
-    fn start_batch(&self) {
-        self.0.start_batch();
-    }
-
-    fn end_batch(&self) {
-        self.0.end_batch();
     }
 
     fn close(&self) {

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
-use pyo3::types::{PyInt, PyString};
+use pyo3::types::{PyDict, PyInt, PyString};
 use ticketing::ConnectionStatus;
-use ticketing::bridge::{self, Config, TlsConfig};
+use ticketing::bridge::{self, AcquireArgs, CampaignArgs, Config, TlsConfig};
 
-use crate::args::{Options, Seconds, acquire_args, campaign_args, text, unsigned};
+use crate::args::{Options, Seconds, text, unsigned};
 use crate::elector::Candidate;
 use crate::error::{Unresolved, exception};
 use crate::request::Request;
@@ -67,13 +67,13 @@ impl Client {
         py.detach(|| bridge::Client::open(config)).map(Self).map_err(exception)
     }
 
-    fn acquire(&self, key: &Bound<'_, PyString>, options: Options<'_, '_>) -> PyResult<Request> {
-        Ok(self.0.acquire(text("key", key)?, acquire_args(options)?).into())
+    fn acquire(&self, key: &Bound<'_, PyString>, options: &Bound<'_, PyDict>) -> PyResult<Request> {
+        Ok(self.0.acquire(text("key", key)?, AcquireArgs::read(&mut Options(options))?).into())
     }
 
-    fn acquire_all(&self, keys: Vec<Bound<'_, PyString>>, options: Options<'_, '_>) -> PyResult<Request> {
+    fn acquire_all(&self, keys: Vec<Bound<'_, PyString>>, options: &Bound<'_, PyDict>) -> PyResult<Request> {
         let keys = keys.iter().map(|key| text("a key", key)).collect::<PyResult<_>>()?;
-        Ok(self.0.acquire_all(keys, acquire_args(options)?).into())
+        Ok(self.0.acquire_all(keys, AcquireArgs::read(&mut Options(options))?).into())
     }
 
     /// Adopts a JSON object as one lock, and a JSON array as a set.
@@ -89,11 +89,9 @@ impl Client {
         &self,
         name: &Bound<'_, PyString>,
         value: &Bound<'_, PyString>,
-        wait: Option<Seconds<'_, '_>>,
-        lease: Seconds<'_, '_>,
-        deadline: Option<Seconds<'_, '_>>,
+        options: &Bound<'_, PyDict>,
     ) -> PyResult<Request> {
-        let args = campaign_args(wait, lease, deadline)?;
+        let args = CampaignArgs::read(&mut Options(options))?;
         Ok(self.0.campaign(text("name", name)?, text("value", value)?, args).into())
     }
 
@@ -101,9 +99,9 @@ impl Client {
         &self,
         name: &Bound<'_, PyString>,
         value: &Bound<'_, PyString>,
-        lease: Seconds<'_, '_>,
+        options: &Bound<'_, PyDict>,
     ) -> PyResult<Candidate> {
-        let args = campaign_args(None, lease, None)?;
+        let args = CampaignArgs::read(&mut Options(options))?;
         self.0.elector(text("name", name)?, text("value", value)?, args).map(Candidate).map_err(exception)
     }
 

@@ -5,10 +5,7 @@
 //! daemon threads at exit, and PyO3 can only intercept that where a call reacquires the GIL.
 
 #![cfg(unix)]
-#![allow(
-    unsafe_code,
-    reason = "PyO3's macros expand to it; only `fork_gate` and `running_loop` have their own"
-)]
+#![allow(unsafe_code, reason = "PyO3's macros expand to it; only `fork_gate` has its own")]
 
 mod args;
 mod call;
@@ -22,7 +19,6 @@ mod handle;
 mod local_server;
 mod log;
 mod request;
-mod running_loop;
 mod telemetry;
 
 use pyo3::prelude::*;
@@ -35,8 +31,8 @@ mod module {
 
     #[pymodule_export]
     use super::{
-        args::{check_acquire, check_min_hold, default_campaign_lease, defaults, key_for, to_secs},
-        call::{Call, Queue, append_callback},
+        args::{check_acquire, check_min_hold, key_for, to_secs},
+        call::{Call, Queue},
         client::{Client, WatchState},
         elector::Candidate,
         error::{Unresolved, kinds, register_error},
@@ -47,7 +43,6 @@ mod module {
         local_server::LocalServer,
         log::LogQueue,
         request::Request,
-        running_loop::running_loop_marker,
         telemetry::Subscription,
     };
 }

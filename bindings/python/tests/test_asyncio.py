@@ -29,10 +29,10 @@ async def wait_until_free(broker: ticketing.TicketBroker, key: str) -> None:
     await eventually_async(lambda: is_free(broker, key), "the release")
 
 
-async def test_batched_requests_are_sent_while_the_loop_is_blocked(
+async def test_requests_are_sent_while_the_loop_is_blocked(
     broker: ticketing.TicketBroker, server: Server, key: str
 ) -> None:
-    """Requests are batched briefly, but sending does not depend on the loop iteration finishing."""
+    """Sending does not depend on the loop iteration finishing."""
     await broker.wait_ready()
     keys = [f"{key}:{number}" for number in range(40)]
 
@@ -43,7 +43,7 @@ async def test_batched_requests_are_sent_while_the_loop_is_blocked(
     sent: list[bool] = []
 
     def block() -> None:
-        """Runs after all tasks have started, and before the flush that they scheduled."""
+        """Runs after all tasks have started."""
         with ticketing.TicketBroker(server.address) as other:
             eventually(lambda: not any(is_free(other, name) for name in keys))
         sent.append(True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import datetime
+import inspect
 import pickle
 import threading
 import time
@@ -13,7 +14,6 @@ from collections.abc import Callable
 import pytest
 import ticketing
 from support import Server, eventually, is_free
-from ticketing import _ticketing
 
 
 async def test_ticket_attributes_and_release(
@@ -289,5 +289,7 @@ async def test_unreachable_servers_are_reported() -> None:
         assert (caught.value.kind, caught.value.key) == ("not_connected", "k")
 
 
-def test_defaults_match_the_core() -> None:
-    assert _ticketing.defaults() == (30, 60)
+def test_defaults() -> None:
+    acquire, campaign = (inspect.signature(getattr(ticketing.TicketBroker, name)) for name in ("acquire", "campaign"))
+    assert (acquire.parameters["wait"].default, acquire.parameters["lease"].default) == (30, 60)
+    assert (campaign.parameters["wait"].default, campaign.parameters["lease"].default) == (None, 10)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import datetime
+import inspect
 import pathlib
 import socket
 import struct
@@ -259,6 +260,21 @@ def test_every_acquire_validates_deadline_and_resolve(broker: ticketing.TicketBr
         for name in ("deadline", "resolve", "stop"):
             with pytest.raises(TypeError, match=name):
                 call(**{name: "1"})
+
+
+@pytest.mark.parametrize(
+    "name",
+    ["acquire", "acquire_sync", "try_acquire", "try_acquire_sync", "acquire_all", "acquire_all_sync", "lock", "try_lock", "campaign"],
+)
+def test_every_option_reaches_the_core(broker: ticketing.TicketBroker, name: str) -> None:
+    """Options are passed by name, so the core would ignore a parameter that it does not know."""
+    method = getattr(broker, name)
+    args = ["k", "a"] if name == "campaign" else [["k"] if "_all" in name else "k"]
+    for option in list(inspect.signature(method).parameters)[len(args) :]:
+        if option != "raise_on_release_error":
+            with pytest.raises(TypeError, match=f"^{option} must be"):
+                result = method(*args, **{option: object()})
+                result.wait_sync() if inspect.isawaitable(result) else result.__enter__()
 
 
 def test_secret_file(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""What a pending request yields must behave like a future, for any code that drives a coroutine."""
+"""A waiting task under foreign drivers, signal handlers, garbage collection and forks."""
 
 import asyncio
 import contextvars
@@ -11,7 +11,6 @@ import weakref
 import pytest
 import ticketing
 from support import TIMEOUT, is_free, python, stdout_of
-from ticketing._waiter import Waiter
 
 
 @types.coroutine
@@ -98,7 +97,7 @@ async def test_task_keeps_its_context_and_cancellation_message(broker, key, task
 
 async def test_waiters_do_not_accumulate_without_garbage_collection(broker, key):
     def count():
-        return sum(type(it) is Waiter for it in gc.get_objects())
+        return sum(isinstance(it, asyncio.Future) for it in gc.get_objects())
 
     gc.disable()
     try:
@@ -115,6 +114,7 @@ async def test_waiters_do_not_accumulate_without_garbage_collection(broker, key)
 @pytest.mark.parametrize("action", ["exit", "cancel"])
 def test_signal_handler_strands_no_task(server, key, action):
     """Acts as a handler at each point of the hand-over where one can run: on entry and after a native call."""
+    modules = "ticketing._calls", "ticketing._loop", "ticketing._mailbox"
 
     async def cycle():
         async with broker.lock(f"{key}:{point}"):
@@ -122,7 +122,7 @@ def test_signal_handler_strands_no_task(server, key, action):
 
     def handler(frame, event, _):
         nonlocal countdown
-        if event in ("call", "c_return") and frame.f_globals["__name__"] in ("ticketing._loop", "ticketing._waiter"):
+        if event in ("call", "c_return") and frame.f_globals["__name__"] in modules:
             countdown -= 1
             if countdown == 0:
                 sys.exit() if action == "exit" else task.cancel()
@@ -199,7 +199,7 @@ def test_child_does_not_collect_the_tasks_of_its_parent(server, key, state):
 
 
 @pytest.mark.parametrize("place", ["in_thread", "nested", "in_child"])
-def test_another_loop_does_not_join_a_batch(server, key, place):
+def test_another_loop_receives_its_own_completions(server, key, place):
     script = """
         import asyncio, os, sys, threading, warnings, ticketing
         warnings.simplefilter("ignore", DeprecationWarning)
@@ -239,7 +239,7 @@ def test_another_loop_does_not_join_a_batch(server, key, place):
 
 @pytest.mark.filterwarnings("ignore::ResourceWarning")
 @pytest.mark.parametrize("is_closed", [False, True])
-def test_loop_that_stops_during_a_batch_is_collected(broker, is_closed):
+def test_loop_that_stops_with_cancelled_requests_is_collected(broker, is_closed):
     loop = asyncio.new_event_loop()
     for _ in range(2):
         loop.call_soon(lambda: broker.wait_ready().send(None).cancel())

@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from ._calls import run, run_sync, submit_sync, wait
 from ._errors import TicketInvalidInput, TicketWarning
 from ._holding import TicketBase
-from ._loop import submit
+from ._loop import running_loop
 from ._ticket import Ticket, Tickets
 from ._ticketing import Call, Request
-from ._types import Place, allocate
+from ._types import Place
 
 H = TypeVar("H", bound=TicketBase)
 
@@ -43,19 +43,16 @@ class AcquireBase(Coroutine[Any, Any, H], Generic[H]):
         if self._has_started or self._cancelled:
             self._reject_start(asyncio.CancelledError)
         self._has_started = True
-        self._call, completion = submit(self._create, self._args)
-        if self._cancelled:
-            self._call.cancel()
         try:
-            yield from completion
-            handle = self._call.claim()
+            handle = yield from run(self._create, *self._args, on_submit=self._set_call).__await__()
         except concurrent.futures.CancelledError:
             raise asyncio.CancelledError from None
-        except BaseException:
-            # The task was cancelled or the coroutine was closed.
-            self._call.cancel()
-            raise
-        return allocate(self._result_type)._init(handle, self._raise_on_release_error)
+        return self._result_type(handle, self._raise_on_release_error)
+
+    def _set_call(self, call: Call) -> None:
+        self._call = call
+        if self._cancelled:
+            call.cancel()
 
     def send(self, value: Any, /) -> Any:
         if self._generator is None:
@@ -87,10 +84,9 @@ class AcquireBase(Coroutine[Any, Any, H], Generic[H]):
         if self._has_started or self._cancelled:
             self._reject_start(concurrent.futures.CancelledError)
         self._has_started = True
-        self._call, future = submit_sync(self._create, *self._args)
-        if self._cancelled:
-            self._call.cancel()
-        return allocate(self._result_type)._init(wait(self._call, future), self._raise_on_release_error)
+        call, future = submit_sync(self._create, *self._args)
+        self._set_call(call)
+        return self._result_type(wait(call, future), self._raise_on_release_error)
 
     def cancel(self) -> None:
         """Cancels the acquire, from any thread. It leaves the queue, and the caller gets `CancelledError`.
@@ -108,7 +104,7 @@ class AcquireBase(Coroutine[Any, Any, H], Generic[H]):
             # Suppress the "never awaited" warning, which would repeat the error.
             self._has_started = True
             name = self.__name__
-            if asyncio._get_running_loop() is None:
+            if running_loop() is None:
                 block, alternative = "with", f"with broker.{name}_sync(…):"
             else:
                 block, alternative = "async with", f"async with await broker.{name}(…):"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import inspect
 import os
 import warnings
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -21,12 +22,13 @@ from ._process import clients, current_process
 from ._stop import StopEvent
 from ._telemetry import FLUSH_SECS, unsubscribe
 from ._ticket import Ticket, Tickets
-from ._ticketing import Client, default_campaign_lease, defaults
+from ._ticketing import Client
 from ._try_lock import SkippableLock, TryLock
-from ._types import ConnectionStatus, KeyStatus, Leader, Seconds, TlsOptions, allocate
+from ._types import ConnectionStatus, KeyStatus, Leader, Options, Seconds, TlsOptions
 
-DEFAULT_WAIT, DEFAULT_LEASE = defaults()
-DEFAULT_CAMPAIGN_LEASE = default_campaign_lease()
+DEFAULT_WAIT = 30
+DEFAULT_LEASE = 60
+DEFAULT_CAMPAIGN_LEASE = 10
 
 
 class TicketBroker:
@@ -142,8 +144,8 @@ class TicketBroker:
         - `TicketAuthError`, `TicketTlsError`, `TicketWrongDomain` (the configuration
           errors): every connection fails for that reason
         """
-        options = wait, lease, min_remaining, hold_at_least, shared, limit, resolve, deadline
-        return Acquire(self._client.acquire, (key if type(key) is str else to_key(key), options), raise_on_release_error)
+        options = _acquire_options(locals())
+        return Acquire(self._client.acquire, (to_key(key), options), raise_on_release_error)
 
     def acquire_sync(
         self,
@@ -160,9 +162,9 @@ class TicketBroker:
         raise_on_release_error: bool = False,
     ) -> Ticket:
         """Blocking variant of `acquire`. Blocks only the calling thread."""
-        options = wait, lease, min_remaining, hold_at_least, shared, limit, resolve, deadline
-        handle = run_sync(self._client.acquire, key if type(key) is str else to_key(key), options)
-        return allocate(Ticket)._init(handle, raise_on_release_error)
+        options = _acquire_options(locals())
+        handle = run_sync(self._client.acquire, to_key(key), options)
+        return Ticket(handle, raise_on_release_error)
 
     def try_acquire(
         self,
@@ -177,7 +179,7 @@ class TicketBroker:
         raise_on_release_error: bool = False,
     ) -> Acquire:
         """Makes a single attempt without queueing. Raises `TicketTimeout` if the lock is not available."""
-        options = 0, lease, None, hold_at_least, shared, limit, resolve, deadline
+        options = _acquire_options(locals()) | {"wait": 0}
         return Acquire(self._client.acquire, (to_key(key), options), raise_on_release_error)
 
     def try_acquire_sync(
@@ -193,8 +195,8 @@ class TicketBroker:
         raise_on_release_error: bool = False,
     ) -> Ticket:
         """Blocking variant of `try_acquire`."""
-        options = 0, lease, None, hold_at_least, shared, limit, resolve, deadline
-        return allocate(Ticket)._init(run_sync(self._client.acquire, to_key(key), options), raise_on_release_error)
+        options = _acquire_options(locals()) | {"wait": 0}
+        return Ticket(run_sync(self._client.acquire, to_key(key), options), raise_on_release_error)
 
     def acquire_all(
         self,
@@ -221,7 +223,7 @@ class TicketBroker:
         Raises the same errors as `acquire`, for the lock that was not acquired. After
         `TicketIndeterminate`, that lock is also released in the background.
         """
-        options = wait, lease, min_remaining, hold_at_least, False, None, resolve, deadline
+        options = _acquire_options(locals())
         return AcquireAll(self._client.acquire_all, (to_keys(keys), options), raise_on_release_error)
 
     def acquire_all_sync(
@@ -237,9 +239,9 @@ class TicketBroker:
         raise_on_release_error: bool = False,
     ) -> Tickets:
         """Blocking variant of `acquire_all`."""
-        options = wait, lease, min_remaining, hold_at_least, False, None, resolve, deadline
+        options = _acquire_options(locals())
         handle = run_sync(self._client.acquire_all, to_keys(keys), options)
-        return allocate(Tickets)._init(handle, raise_on_release_error)
+        return Tickets(handle, raise_on_release_error)
 
     # A `str` is a single key, although it is also an `Iterable[str]`.
     @overload
@@ -305,11 +307,11 @@ class TicketBroker:
         ...     async with broker.lock(["account:7", "account:12"]) as both:
         ...         print("write with the tokens", both.tokens)
         """
-        options = wait, lease, min_remaining, hold_at_least, shared, limit, resolve, deadline
-        if type(key) is not str and is_key_list(key):
+        options = _acquire_options(locals())
+        if is_key_list(key):
             keys = list(cast("Iterable[str]", key))
-            return allocate(Locks)._init(self._client, keys, options, keep, raise_on_release_error, stop)
-        return allocate(Lock)._init(self._client, key, options, keep, raise_on_release_error, stop)
+            return Locks(self._client, keys, options, keep, raise_on_release_error, stop)
+        return Lock(self._client, key, options, keep, raise_on_release_error, stop)
 
     def try_lock(
         self,
@@ -328,8 +330,8 @@ class TicketBroker:
 
         Only contention for this lock is a skip. An outage, or the timeout of a nested lock, is raised.
         """
-        options = wait, lease, None, hold_at_least, shared, limit, True, None
-        lock = allocate(SkippableLock)._init(self._client, key, options, keep, raise_on_release_error, stop)
+        options = _acquire_options(locals()) | {"resolve": True}
+        lock = SkippableLock(self._client, key, options, keep, raise_on_release_error, stop)
         lock._validate()
         return TryLock(lock)
 
@@ -355,8 +357,8 @@ class TicketBroker:
         `TicketInvalidInput`, `TicketClosed` and the configuration errors. When `wait` elapses,
         it raises the error of the last attempt, usually `TicketTimeout`.
         """
-        options = value, wait, lease, deadline
-        return allocate(Campaign)._init(self._client, name, options, None, raise_on_release_error, StopEvent())
+        options = value, _campaign_options(locals())
+        return Campaign(self._client, name, options, None, raise_on_release_error, StopEvent())
 
     def elector(
         self,
@@ -370,7 +372,7 @@ class TicketBroker:
         Once started, it campaigns through losses, outages and rejections until it is stopped.
         The other arguments are those of `campaign`. Raises `TicketInvalidInput` if one is invalid.
         """
-        return Elector(self._client, to_key(name, "name"), to_key(value, "value"), function, lease)
+        return Elector(self._client, to_key(name, "name"), to_key(value, "value"), function, _campaign_options(locals()))
 
     async def leader(self, name: str | StringLike) -> Leader | None:
         """Returns the leader of the election `name`, or `None`. Raises the same errors as `status`."""
@@ -424,7 +426,7 @@ class TicketBroker:
         ...         print("write with the token", ticket.token)
         """
         handle = await run(self._client.adopt, grant_json(grant), lease)
-        return allocate(Tickets)._init(handle) if handle.is_set() else allocate(Ticket)._init(handle)
+        return Tickets(handle) if handle.is_set() else Ticket(handle)
 
     @overload
     def adopt_sync(self, grant: Grant | Mapping[str, Any], lease: Seconds = ...) -> Ticket: ...
@@ -438,7 +440,7 @@ class TicketBroker:
     def adopt_sync(self, grant: Any, lease: Seconds = DEFAULT_LEASE) -> Ticket | Tickets:
         """Blocking variant of `adopt`."""
         handle = run_sync(self._client.adopt, grant_json(grant), lease)
-        return allocate(Tickets)._init(handle) if handle.is_set() else allocate(Ticket)._init(handle)
+        return Tickets(handle) if handle.is_set() else Ticket(handle)
 
     async def release(self, key: str | StringLike, token: int) -> None:
         """Releases the lock granted with exactly this token, whichever client acquired it.
@@ -518,6 +520,23 @@ class TicketBroker:
     def __del__(self, _warn: Any = warnings.warn) -> None:
         if not self._closed and self._client.is_started():
             _warn(f"{self!r} was never closed", ResourceWarning, source=self, stacklevel=2)
+
+
+def _option_reader(method: Callable[..., object]) -> Callable[[Mapping[str, object]], Options]:
+    """Returns a function that selects the options from a call's arguments. The signature of `method` declares them.
+
+    `None` means "not set" only where it is the default. Elsewhere it is passed on, and raises `TypeError`.
+    """
+    defaults = {it.name: it.default for it in inspect.signature(method).parameters.values() if it.default is not it.empty}
+    return lambda arguments: {
+        name: arguments[name]
+        for name, default in defaults.items()
+        if name in arguments and not (arguments[name] is None and default is None)
+    }
+
+
+_acquire_options = _option_reader(TicketBroker.acquire)
+_campaign_options = _option_reader(TicketBroker.campaign)
 
 
 def _tls(tls: Any) -> tuple[str | None, bytes | None, str | None, bool, str | None, str | None] | None:

@@ -6,41 +6,46 @@ subscribe to the log before its client starts.
 
 from __future__ import annotations
 
+import asyncio
 import concurrent.futures
-import sys
 import threading
 from collections.abc import Callable
 from typing import Any
 
 from ._greenlets import running_hub
-from ._loop import submit
+from ._loop import loop_mailbox
 from ._mailbox import Mailbox
-from ._process import current_process, processes
-from ._telemetry import observed, subscribers
-from ._ticketing import Call, Request, fork_generation
+from ._process import current_process
+from ._telemetry import observed
+from ._ticketing import Call, Request
 
 
-async def run(create: Callable[..., Request], *args: Any) -> Any:
+async def run(create: Callable[..., Request], *args: Any, on_submit: Callable[[Call], object] | None = None) -> Any:
     """Runs a request on the running loop, and returns its result."""
-    call, completion = submit(create, args)
+    loop = asyncio.get_running_loop()
+    mailbox, future = loop_mailbox(loop), loop.create_future()
+    call, tag = mailbox.submit(observed(create, args), future)
     try:
-        await completion
-    except BaseException:
-        # The task was cancelled or the coroutine was closed.
+        if on_submit is not None:
+            on_submit(call)
+        await future
+        return call.claim()
+    finally:
+        # For a cancelled task or a closed coroutine. It has no effect on a claimed call.
         call.cancel()
-        raise
-    return call.claim()
+        # The future would keep a loop alive that never runs again.
+        mailbox.pending.pop(tag, None)
 
 
 def submit_sync(create: Callable[..., Request], *args: Any) -> tuple[Call, concurrent.futures.Future[None] | None]:
     """Starts a request for `wait`. The future is `None` unless the caller is a greenlet."""
     process, hub = current_process(), running_hub()
-    request = observed(create, args) if subscribers else create(*args)
+    request = observed(create, args)
     if hub is None:
         return request.submit(), None
-    mailbox = process.mailboxes.get(id(hub)) or process.add_mailbox(hub, Mailbox())
+    mailbox = process.mailboxes.get(hub) or process.mailboxes.setdefault(hub, Mailbox())
     future: concurrent.futures.Future[None] = concurrent.futures.Future()
-    call = mailbox.submit(request, future)
+    call, _ = mailbox.submit(request, future)
     mailbox.serve_greenlets()
     return call, future
 
@@ -59,10 +64,7 @@ def wait(call: Call, future: concurrent.futures.Future[None] | None, timeout_sec
 
 def run_sync(create: Callable[..., Request], *args: Any) -> Any:
     """Runs a request, blocking the thread or greenlet, and returns its result."""
-    if "greenlet" in sys.modules and running_hub() is not None:
-        return wait(*submit_sync(create, *args))
-    is_main_thread = threading.get_ident() == processes[fork_generation()].main_thread_id
-    return (observed(create, args) if subscribers else create(*args)).run(is_main_thread)
+    return wait(*submit_sync(create, *args))
 
 
 def on_completion(create: Callable[[], Request], callback: Callable[[], object]) -> None:

@@ -8,7 +8,7 @@ import weakref
 from typing import Any
 
 from ._holding import TicketBase
-from ._loop import submit
+from ._loop import loop_mailbox
 
 #: The bounds of the interval at which a task is cancelled again after a loss.
 MIN_REPEAT_SECS, MAX_REPEAT_SECS = 0.1, 1.6
@@ -35,8 +35,10 @@ class Canceller:
         self._watch()
 
     def _watch(self) -> None:
-        _, (waiter,) = submit(self._monitor.lost)
-        waiter.future().add_done_callback(self._cancel)
+        loop = self._task.get_loop()
+        future = loop.create_future()
+        future.add_done_callback(self._cancel)
+        loop_mailbox(loop).submit(self._monitor.lost(), future)
 
     def _cancel(self, _: object = None) -> None:
         if not (self._is_active and self._handle.is_owned() and self._monitor.loss() and self._task.cancel()):

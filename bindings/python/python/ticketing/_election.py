@@ -11,7 +11,7 @@ from ._loss import Kept
 from ._misuse import warn_in_loop
 from ._ticket import Ticket
 from ._ticketing import Client, Handle, Request, WatchState, to_secs
-from ._types import KeyStatus, Leader, Seconds
+from ._types import KeyStatus, Leader, Options, Seconds
 
 
 class Leadership(Ticket):
@@ -23,10 +23,9 @@ class Leadership(Ticket):
 
     __slots__ = ()
 
-    def _init(self, handle: Handle, raise_on_release_error: bool = False, in_block: bool = False) -> Leadership:
-        super()._init(handle, raise_on_release_error, in_block)
+    def __init__(self, handle: Handle, raise_on_release_error: bool = False, in_block: bool = False) -> None:
+        super().__init__(handle, raise_on_release_error, in_block)
         self._renewal = handle.monitor()
-        return self
 
     def keep(self, up_to: Seconds, on_lost: Callable[[], object] | None = None) -> Kept:
         """Registers `on_lost`, for code that accepts any `Ticket`. `up_to` does not limit a leadership.
@@ -40,7 +39,7 @@ class Leadership(Ticket):
         return self.kept
 
 
-class Campaign(LockBase[Leadership, tuple[object, Seconds | None, Seconds, Seconds | None]]):
+class Campaign(LockBase[Leadership, tuple[object, Options]]):
     """Holds the leadership of an election around a block or a function. Returned by `TicketBroker.campaign`.
 
     Behaves like a `Lock` with `keep`, with a `Leadership` as its ticket. A loss cancels the
@@ -69,8 +68,8 @@ class Campaign(LockBase[Leadership, tuple[object, Seconds | None, Seconds, Secon
             self._stop.set()
 
     def _request(self) -> Request:
-        value, wait, lease, deadline = self._options
-        return self._client.campaign(to_key(self._keys, "name"), to_key(value, "value"), wait, lease, deadline)
+        value, options = self._options
+        return self._client.campaign(to_key(self._keys, "name"), to_key(value, "value"), options)
 
 
 class Watch:

@@ -11,14 +11,16 @@ import threading
 from collections.abc import Callable
 from typing import Any
 
-from ._calls import run, submit_sync, wait
+from ._calls import run, run_sync
 from ._canceller import Canceller
 from ._election import Leadership
 from ._errors import TicketError, TicketTimeout
 from ._log import logger
+from ._loop import running_loop
 from ._process import current_process
 from ._ticketing import Client, to_secs
-from ._types import Seconds, allocate
+from ._types import Options, Seconds
+from ._workers import track_anyio_workers
 
 #: The term whose function is running in this context.
 _current: contextvars.ContextVar[Leadership | None] = contextvars.ContextVar("ticketing.term", default=None)
@@ -43,14 +45,14 @@ class Elector:
     """
 
     def __init__(
-        self, client: Client, name: str, value: str, function: Callable[[Leadership], Any], lease: Seconds
+        self, client: Client, name: str, value: str, function: Callable[[Leadership], Any], options: Options
     ) -> None:
         if not callable(function) or inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
             raise TypeError(f"function must be a `def` or an `async def` without `yield`, not {function!r}")
         self._process = current_process()
         # Referenced so that the client is closed at interpreter exit.
         self._client = client
-        self._candidate = client.elector(name, value, lease)
+        self._candidate = client.elector(name, value, options)
         self._name = name
         self._function: Callable[[Leadership], Any] = function
         self._task: asyncio.Task[None] | None = None
@@ -76,7 +78,7 @@ class Elector:
         and `RuntimeError` if the function needs an event loop and none is running.
         """
         is_async = any(map(inspect.iscoroutinefunction, (self._function, type(self._function).__call__)))
-        if is_async and asyncio._get_running_loop() is None:
+        if is_async and running_loop() is None:
             raise RuntimeError(f"{self!r} has an async function: call `start` from a coroutine")
         self._candidate.start()
         self._activity.set_running_or_notify_cancel()
@@ -131,9 +133,16 @@ class Elector:
         while not self._candidate.is_stopped():
             with contextlib.suppress(TicketError):
                 if handle := await run(self._candidate.next_term):
-                    await self._run_term(allocate(Leadership)._init(handle))
+                    await self._run_term(Leadership(handle))
 
     async def _run_term(self, leadership: Leadership) -> None:
+        try:
+            track_anyio_workers()
+        except RuntimeError:
+            # `async with` would raise it too, without resigning.
+            self._log_failure()
+            await leadership.release()
+            return
         self._start_term(leadership)
         async with leadership:
             # A task of its own, so that cancelling the function does not cancel the elector.
@@ -154,9 +163,8 @@ class Elector:
         try:
             while not self._candidate.is_stopped():
                 with contextlib.suppress(TicketError):
-                    # Unlike `run_sync`, this claims the grant with the GIL, so a hung interpreter is not renewed.
-                    if handle := wait(*submit_sync(self._candidate.next_term)):
-                        with allocate(Leadership)._init(handle) as leadership:
+                    if handle := run_sync(self._candidate.next_term):
+                        with Leadership(handle) as leadership:
                             self._start_term(leadership)
                             self._call_sync(leadership)
         finally:
@@ -209,7 +217,7 @@ class Elector:
     def _join_sync(self, timeout_secs: float | None) -> None:
         if not self._should_join():
             return
-        if self._task and self._task.get_loop() is asyncio._get_running_loop():
+        if self._task and self._task.get_loop() is running_loop():
             raise RuntimeError(f"waiting for {self!r} would block its event loop: use `await stop()` or `async with`")
         if concurrent.futures.wait([self._activity], timeout_secs).not_done:
             raise self._timeout_error()

@@ -10,23 +10,21 @@ import threading
 import warnings
 import weakref
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, ClassVar, NoReturn, TypeVar
+from typing import Any, ClassVar, NoReturn, TypeVar
 
 from ._calls import on_completion, run, run_sync
+from ._compat import call_site, is_discarded
 from ._errors import TicketError, TicketInsufficientLease, TicketInvalidInput, TicketNotHeld
 from ._grant import Grant
 from ._keys import describe_keys
 from ._log import logger
-from ._loop import submit
+from ._loop import running_loop
 from ._loss import Kept, LossCallback, StopSource
-from ._misuse import call_site, is_discarded, warn_discarded
+from ._misuse import warn_discarded
 from ._process import current_process
 from ._ticketing import Handle, Monitor
 from ._types import Seconds
 from ._workers import WorkerOwner, after_all, track_workers
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
 H = TypeVar("H", bound="TicketBase")
 
@@ -46,11 +44,7 @@ class TicketBase(WorkerOwner, StopSource):
     #: While a pytest fixture is active, the latest handle of each key and slot.
     _recorded: ClassVar[dict[tuple[str, int], Handle] | None] = None
 
-    def __init__(self, *args: NoReturn, **kwargs: NoReturn) -> None:
-        raise TypeError(f"{type(self).__name__} cannot be created directly: use a method of TicketBroker")
-
-    def _init(self, handle: Handle, raise_on_release_error: bool = False, in_block: bool = False) -> Self:
-        """Replaces `__init__`, which runs in a nested interpreter loop before Python 3.13 and is therefore slower."""
+    def __init__(self, handle: Handle, raise_on_release_error: bool = False, in_block: bool = False) -> None:
         self._handle = handle
         self._raise_on_release_error = raise_on_release_error
         #: The call that acquired the lock, until the ticket is used.
@@ -72,7 +66,6 @@ class TicketBase(WorkerOwner, StopSource):
         self._has_outer_exited = False
         if TicketBase._recorded is not None:
             TicketBase._recorded.update(((key, handle.slot()), handle) for key, _ in handle.tokens())
-        return self
 
     def _use(self) -> None:
         """Raises if this is the first use of a task result and its lease has expired."""
@@ -213,10 +206,7 @@ class TicketBase(WorkerOwner, StopSource):
         Raises `TicketNotHeld` if the lease had expired (another client may have acquired
         the lock since), and `TicketReleaseUnconfirmed` if no response arrived.
         """
-        # Cheaper than `run`, and a release continues after a cancellation anyway.
-        call, completion = submit(self._handle.release)
-        await completion
-        call.claim()
+        await run(self._handle.release)
 
     def release_sync(self) -> None:
         """Blocking variant of `release`."""
@@ -271,10 +261,7 @@ class TicketBase(WorkerOwner, StopSource):
     async def _exit(self, error: BaseException | None, is_outermost: bool) -> None:
         if self._end_block(error, is_outermost):
             try:
-                # Cheaper than `run`, and a release continues after a cancellation anyway.
-                call, completion = submit(self._handle.exit)
-                await completion
-                call.claim()
+                await run(self._handle.exit)
             except TicketError as failure:
                 self._report_release_failure(failure, error)
 
@@ -293,7 +280,7 @@ class TicketBase(WorkerOwner, StopSource):
             return False
         logger.info("%s stays held for %d running executor jobs", describe_keys(self._keys()), len(workers))
         after_all(list_running, self._exit_in_background)
-        if loop := asyncio._get_running_loop():
+        if loop := running_loop():
             loop.call_later(DELAY_WARNING_SECS, self._warn_if_delayed)
         return True
 
@@ -332,7 +319,7 @@ class TicketBase(WorkerOwner, StopSource):
             if not self._handle.is_owned():
                 return
         except AttributeError:
-            # `_init` was never called.
+            # The constructor was called with invalid arguments.
             return
         description = repr(self)
         # Release first: if warnings are errors, the traceback keeps this ticket alive.

@@ -6,7 +6,7 @@ from ._calls import run, run_sync
 from ._errors import TicketError, TicketInvalidInput
 from ._ticket import Ticket
 from ._ticketing import Request, Unresolved
-from ._types import Seconds, allocate
+from ._types import Seconds
 
 
 class TicketIndeterminate(TicketError):
@@ -38,12 +38,12 @@ class TicketIndeterminate(TicketError):
         was already returned.
         """
         handle = await run(self._request, timeout)
-        return allocate(Ticket)._init(handle) if handle else None
+        return Ticket(handle) if handle else None
 
     def verify_sync(self, timeout: Seconds = 5) -> Ticket | None:
         """Blocking variant of `verify`."""
         handle = run_sync(self._request, timeout)
-        return allocate(Ticket)._init(handle) if handle else None
+        return Ticket(handle) if handle else None
 
     def _request(self, timeout: Seconds) -> Request:
         if self._unresolved is None:

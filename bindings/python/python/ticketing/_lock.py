@@ -6,23 +6,21 @@ import asyncio
 import functools
 import inspect
 import sys
+import threading
 from collections.abc import Callable, Coroutine
-from typing import TYPE_CHECKING, Any, ClassVar, Concatenate, Generic, NoReturn, ParamSpec, TypeVar, overload
+from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, TypeVar, overload
 
-from ._calls import run_sync
+from ._calls import run, run_sync
 from ._canceller import Canceller
-from ._errors import TicketError, TicketNotHeld
+from ._compat import call_site, guess_ticket_index, is_discarded
+from ._errors import TicketNotHeld
 from ._holding import TicketBase
 from ._keys import describe_keys, to_key
-from ._loop import submit
-from ._misuse import LOCK_USAGE, CallSite, is_discarded, warn_discarded, warn_in_loop
+from ._misuse import LOCK_USAGE, warn_discarded, warn_in_loop
 from ._stop import StopEvent
 from ._ticket import Ticket, Tickets
 from ._ticketing import Client, Handle, Request, check_acquire, to_secs
-from ._types import Options, Seconds, allocate
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
+from ._types import Options, Seconds
 
 if sys.version_info >= (3, 14):
     import annotationlib
@@ -38,17 +36,14 @@ class LockBase(Generic[H, A]):
     """Base class of `Lock`, `Locks` and `Campaign`. `H` is the ticket, and `A` the options of the request."""
 
     __slots__ = (
-        "_canceller", "_client", "_keep", "_keys", "_options", "_origin", "_permit", "_raise_on_release_error",
+        "_canceller", "_client", "_in_use", "_keep", "_keys", "_options", "_origin", "_raise_on_release_error",
         "_stop", "_ticket",
     )  # fmt: skip
 
     _result_type: type[H]
     _usage: ClassVar[str] = LOCK_USAGE
 
-    def __init__(self, *args: NoReturn, **kwargs: NoReturn) -> None:
-        raise TypeError(f"{type(self).__name__} cannot be created directly: use a method of TicketBroker")
-
-    def _init(
+    def __init__(
         self,
         client: Client,
         keys: Any,
@@ -56,8 +51,7 @@ class LockBase(Generic[H, A]):
         keep: Seconds | None,
         raise_on_release_error: bool,
         stop: object = None,
-    ) -> Self:
-        """Replaces `__init__`, for the same reason as `TicketBase._init`."""
+    ) -> None:
         if stop is not None and not isinstance(stop, StopEvent):
             raise TypeError(f"stop must be a ticketing.StopEvent, not {type(stop).__name__}")
         self._stop = stop
@@ -69,24 +63,17 @@ class LockBase(Generic[H, A]):
         self._raise_on_release_error = raise_on_release_error
         self._ticket: H | None = None
         self._canceller: Canceller | None = None
-        #: Deleted while in use. That is atomic, and much cheaper than creating a `threading.Lock`.
-        self._permit = None
-        try:
-            # `call_site`, inlined because this is the hot path.
-            frame = sys._getframe(2)
-            #: The call of `lock`, until this object is used.
-            self._origin: CallSite | None = frame.f_code, frame.f_lasti
-        except ValueError:
-            self._origin = None
-        return self
+        self._in_use = threading.Lock()
+        #: The call of `lock`, until this object is used.
+        self._origin = call_site(2)
 
     def __del__(self) -> None:
         try:
             origin = self._origin
         except AttributeError:
-            # `_init` rejected an argument.
+            # `__init__` rejected an argument.
             return
-        if origin is not None and is_discarded(origin):
+        if is_discarded(origin):
             warn_discarded(self._keys, "was never acquired", self._usage)
 
     def _request(self) -> Request:
@@ -94,7 +81,7 @@ class LockBase(Generic[H, A]):
 
     def _start_ticket(self, handle: Handle, is_async: bool = False) -> H:
         """Starts the block and its auto-renewal. If that fails, the acquire is undone."""
-        ticket = allocate(self._result_type)._init(handle, self._raise_on_release_error, True)
+        ticket = self._result_type(handle, self._raise_on_release_error, True)
         try:
             handle.enter()
             if self._keep is not None:
@@ -110,26 +97,19 @@ class LockBase(Generic[H, A]):
             raise
         return ticket
 
-    async def __aenter__(self) -> H:
+    def _mark_in_use(self) -> None:
+        """The acquire counts as use, because two concurrent blocks would release each other's ticket."""
         self._origin = None
+        if not self._in_use.acquire(blocking=False):
+            raise RuntimeError(f"{self!r} is already in use; call {self._usage.format(self._keys)} again for a new one")
+
+    async def __aenter__(self) -> H:
+        self._mark_in_use()
         try:
-            del self._permit
-        except AttributeError:
-            raise self._in_use_error() from None
-        call = None
-        try:
-            if self._stop is None:
-                # `run`, inlined because this is the hot path.
-                call, completion = submit(self._request)
-                await completion
-                handle = call.claim()
-            else:
-                handle = await self._stop._run(self._request)
-            self._ticket = self._start_ticket(handle, True)
+            handle = await (run if self._stop is None else self._stop._run)(self._request)
+            self._ticket = self._start_ticket(handle, is_async=True)
         except BaseException:
-            if call is not None:
-                call.cancel()
-            self._permit = None
+            self._in_use.release()
             raise
         return self._ticket
 
@@ -137,16 +117,10 @@ class LockBase(Generic[H, A]):
         ticket, canceller = self._ticket, self._canceller
         if ticket is None:
             return
-        self._ticket = self._canceller = self._permit = None
+        self._ticket = self._canceller = None
+        self._in_use.release()
         if canceller is None or not canceller.finish() or not isinstance(error, asyncio.CancelledError):
-            # `_exit`, inlined because this is the hot path.
-            if ticket._end_block(error, True):
-                try:
-                    call, completion = submit(ticket._handle.exit)
-                    await completion
-                    call.claim()
-                except TicketError as failure:
-                    ticket._report_release_failure(failure, error)
+            await ticket._exit(error, is_outermost=True)
             return
         if loss := ticket._get_monitor().loss_only().loss():
             # Cancellation does not stop threads that the block started, and they may use the rest of the lease.
@@ -163,22 +137,19 @@ class LockBase(Generic[H, A]):
         return self._start_ticket(run_sync(self._request) if self._stop is None else self._stop._run_sync(self._request))
 
     def __enter__(self) -> H:
-        self._origin = None
-        try:
-            del self._permit
-        except AttributeError:
-            raise self._in_use_error() from None
+        self._mark_in_use()
         try:
             warn_in_loop("`with`", "use `async with`")
             self._ticket = self._acquire_sync()
         except BaseException:
-            self._permit = None
+            self._in_use.release()
             raise
         return self._ticket
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         if (ticket := self._ticket) is not None:
-            self._ticket = self._permit = None
+            self._ticket = None
+            self._in_use.release()
             ticket._exit_sync(error, True)
 
     @overload
@@ -202,13 +173,13 @@ class LockBase(Generic[H, A]):
             if isinstance(function, outer):
                 raise TypeError(f"place the lock decorator below @{outer.__name__}, directly above the function")
         signature = _signature_of(function)
-        ticket_index = _ticket_index(*signature.parameters) if signature else 0
+        ticket_index = guess_ticket_index(*signature.parameters) if signature else 0
         settings = self._client, self._keys, self._options, self._keep, self._raise_on_release_error, self._stop
         wrapper: Callable[..., Any]
         if inspect.iscoroutinefunction(function):
 
             async def locked_async(*args: Any, **kwargs: Any) -> Any:
-                async with allocate(type(self))._init(*settings) as ticket:
+                async with type(self)(*settings) as ticket:
                     return await function(*args[:ticket_index], ticket, *args[ticket_index:], **kwargs)
 
             wrapper = locked_async
@@ -238,10 +209,6 @@ class LockBase(Generic[H, A]):
             _hide_ticket_parameter(wrapper, signature, ticket_index)
         return wrapper
 
-    def _in_use_error(self) -> RuntimeError:
-        """The acquire counts as use, because two concurrent blocks would release each other's ticket."""
-        return RuntimeError(f"{self!r} is already in use; call {self._usage.format(self._keys)} again for a new one")
-
     def __repr__(self) -> str:
         return f"<{type(self).__name__} key={self._keys!r}>"
 
@@ -255,8 +222,7 @@ class Lock(LockBase[Ticket, Options]):
 
     Without an event loop, use `with`. In a coroutine, `with` blocks the loop and emits
     a `TicketWarning`. As a decorator, it acquires the lock for each call and passes the
-    ticket as the first argument (after `self`, `cls` or a bound `task`), so that the function
-    can fence its writes:
+    ticket as the first argument, so that the function can fence its writes:
 
     >>> def nightly(broker: "TicketBroker") -> None:
     ...     @broker.lock("nightly-report", wait=0)
@@ -264,6 +230,8 @@ class Lock(LockBase[Ticket, Options]):
     ...         print(title, "with the token", ticket.token)
     ...
     ...     report("Sales")
+
+    In a method, use `with`: the decorator recognizes `self`, `cls` and a bound `task` only by their names.
 
     Acquiring raises the same errors as `TicketBroker.acquire`. The lock is released on
     block exit, and the block's result or exception is preserved. A failed release (the
@@ -291,8 +259,7 @@ class Lock(LockBase[Ticket, Options]):
     _result_type = Ticket
 
     def _request(self) -> Request:
-        key = self._keys
-        return self._client.acquire(key if type(key) is str else to_key(key), self._options)
+        return self._client.acquire(to_key(self._keys), self._options)
 
     def _validate(self) -> None:
         """Rejects invalid options before the first acquire."""
@@ -329,14 +296,6 @@ def _signature_of(function: Callable[..., Any]) -> inspect.Signature | None:
         return inspect.signature(function)
     except (TypeError, ValueError):
         return None
-
-
-def _ticket_index(first: str = "", second: str = "", *_: str) -> int:
-    """Returns the position of the ticket among these parameters: after one that Python or a framework binds."""
-    if first in ("self", "cls") or second and first.endswith("task"):
-        return 1
-    # The second name alone is not enough: in `def close(lock, ticket)`, it is the program's own kind of ticket.
-    return int(first in ("context", "ctx", "request", "this") and second in ("leadership", "ticket", "tickets"))
 
 
 def _hide_ticket_parameter(wrapper: Any, signature: inspect.Signature, ticket_index: int) -> None:

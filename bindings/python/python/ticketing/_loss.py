@@ -13,6 +13,7 @@ from ._calls import run, submit_sync, wait
 from ._errors import TicketClosed, TicketForked, TicketNotHeld
 from ._greenlets import start_thread_soon
 from ._log import logger
+from ._loop import running_loop
 from ._process import current_process
 from ._ticketing import Handle, Monitor, to_secs
 from ._types import Seconds
@@ -156,7 +157,7 @@ class LossCallback:
         self._function = function
         self._handle = handle
         self._once = threading.Lock()
-        self._loop = asyncio._get_running_loop()
+        self._loop = running_loop()
         self._context = contextvars.copy_context()
 
     def schedule(self) -> None:
@@ -182,7 +183,7 @@ class LossCallback:
             if self._handle.is_owned() and self._once.acquire(blocking=False):
                 self._context.run(self._function)
         except BaseException as error:
-            if not isinstance(error, Exception) and asyncio._get_running_loop() is not None:
+            if not isinstance(error, Exception) and running_loop() is not None:
                 # Let it stop the loop, as it would from any other callback. On a thread it is only logged.
                 raise
             logger.exception("lock %r was lost, and its on_lost callback failed", self._handle.key())

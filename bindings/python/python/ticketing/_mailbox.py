@@ -1,10 +1,11 @@
-"""Delivery of completed calls to greenlets and callbacks."""
+"""Delivery of completed calls to tasks, greenlets and callbacks."""
 
 from __future__ import annotations
 
+import asyncio
 import concurrent.futures
+import itertools
 import select
-import weakref
 
 from ._greenlets import start_thread, wait_readable
 from ._ticketing import Call, Queue, Request
@@ -13,24 +14,24 @@ from ._ticketing import Call, Queue, Request
 class Mailbox:
     """A completion queue, and a future for each of its pending calls."""
 
-    __slots__ = ("has_reader", "owner", "pending", "queue")
-
     def __init__(self) -> None:
         self.queue = Queue()
-        self.pending: dict[int, concurrent.futures.Future[None]] = {}
-        self.owner: weakref.ref[object] | None = None
+        self.pending: dict[int, asyncio.Future[None] | concurrent.futures.Future[None]] = {}
         self.has_reader = False
+        self._tags = itertools.count()
 
-    def submit(self, request: Request, future: concurrent.futures.Future[None]) -> Call:
-        tag = id(future)
+    def submit(
+        self, request: Request, future: asyncio.Future[None] | concurrent.futures.Future[None]
+    ) -> tuple[Call, int]:
+        """Returns the call, and its tag in `pending`."""
+        tag = next(self._tags)
         # Register first, because another thread may deliver the completion before `submit` returns.
         self.pending[tag] = future
-        return request.submit(self.queue, tag)
+        return request.submit(self.queue, tag), tag
 
     def deliver(self) -> None:
         for tag in self.queue.drain():
-            future = self.pending.pop(tag)
-            if not future.done():
+            if (future := self.pending.pop(tag, None)) is not None and not future.done():
                 future.set_result(None)
 
     def serve_greenlets(self) -> None:

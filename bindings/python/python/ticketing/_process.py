@@ -11,6 +11,7 @@ import sys
 import threading
 import weakref
 
+from ._compat import at_worker_exit
 from ._greenlets import start_thread
 from ._log import LogForwarder
 from ._mailbox import Mailbox
@@ -23,21 +24,11 @@ class Process:
     def __init__(self) -> None:
         self.main_thread_id = threading.main_thread().ident
         self.log = LogForwarder()
-        #: By the `id` of a greenlet hub, because a `WeakKeyDictionary` is several times slower.
-        #: Each mailbox is used on one thread only, so it needs no mutex.
-        self.mailboxes: dict[int, Mailbox] = {}
-        #: Keeps the `LoopMailbox` of each open event loop alive.
-        self.loop_mailboxes: set[object] = set()
+        #: By event loop or greenlet hub. Each mailbox is used on one thread only, so it needs no mutex.
+        self.mailboxes: weakref.WeakKeyDictionary[object, Mailbox] = weakref.WeakKeyDictionary()
         self.is_exiting = False
         self._callbacks: Mailbox | None = None
         self._mutex = threading.Lock()
-
-    def add_mailbox(self, owner: object, mailbox: Mailbox) -> Mailbox:
-        """Stores `mailbox` until its hub is collected."""
-        owner_id, mailboxes = id(owner), self.mailboxes
-        # Not `weakref.finalize`, which stops working during `atexit`.
-        mailbox.owner = weakref.ref(owner, lambda _: mailboxes.pop(owner_id, None))
-        return mailboxes.setdefault(owner_id, mailbox)
 
     def callback_mailbox(self) -> Mailbox:
         """Returns a mailbox that a dedicated thread serves."""
@@ -49,28 +40,23 @@ class Process:
             return self._callbacks
 
 
-class Processes(dict[int, Process]):
-    """Creates the state on the first use in each process."""
-
-    def __missing__(self, generation: int) -> Process:
-        created = Process()
-        # Several threads can get here, and an inherited mutex might be locked.
-        if self.setdefault(generation, created) is created:
-            created.log.start()
-            multiprocessing = sys.modules.get("multiprocessing")
-            if multiprocessing and multiprocessing.parent_process():
-                # Its workers skip `atexit`.
-                sys.modules["multiprocessing.util"].Finalize(None, _exit_worker, exitpriority=-1000)
-        return self[generation]
-
-
-processes = Processes()
+processes: dict[int, Process] = {}
 #: The clients to close at exit, by `id`. A child inherits them.
 clients: weakref.WeakValueDictionary[int, Client] = weakref.WeakValueDictionary()
 
 
 def current_process() -> Process:
-    return processes[fork_generation()]
+    """Creates the state on the first use in each process."""
+    generation = fork_generation()
+    if generation not in processes:
+        created = Process()
+        # Several threads can get here, and an inherited mutex might be locked.
+        if processes.setdefault(generation, created) is created:
+            created.log.start()
+            multiprocessing = sys.modules.get("multiprocessing")
+            if multiprocessing and multiprocessing.parent_process():
+                at_worker_exit(_exit_worker)
+    return processes[generation]
 
 
 @atexit.register

@@ -10,9 +10,8 @@ import weakref
 from collections.abc import Callable, Generator
 from typing import Any
 
-from ._calls import submit_sync, wait
+from ._calls import run, submit_sync, wait
 from ._holding import TicketBase
-from ._loop import submit
 from ._ticketing import Call, Request
 
 
@@ -48,10 +47,8 @@ class StopEvent(threading.Event):
 
     async def _run(self, create: Callable[[], Request]) -> Any:
         if not self.is_set():
-            call, completion = submit(create)
-            with contextlib.suppress(concurrent.futures.CancelledError), self._cancelling(call):
-                await completion
-                return call.claim()
+            with contextlib.suppress(concurrent.futures.CancelledError), contextlib.ExitStack() as stack:
+                return await run(create, on_submit=lambda call: stack.enter_context(self._cancelling(call)))
         raise asyncio.CancelledError
 
     def _run_sync(self, create: Callable[[], Request]) -> Any:
@@ -70,7 +67,7 @@ class StopEvent(threading.Event):
             yield
         finally:
             self._calls.discard(call)
-            # For a cancelled task. It has no effect on a claimed call.
+            # For an interrupted caller. It has no effect on a claimed call.
             call.cancel()
 
     def _add_block(self, ticket: TicketBase) -> None:

@@ -102,7 +102,7 @@ subscribers: set[Subscriber] = set()
 
 
 def observed(create: Callable[..., Request], args: tuple[Any, ...]) -> Request:
-    """Creates a request that carries the caller's context."""
+    """Creates a request that carries the caller's context, if a subscriber needs it."""
     context = ""
     for subscriber in subscribers.copy():
         try:
@@ -111,7 +111,8 @@ def observed(create: Callable[..., Request], args: tuple[Any, ...]) -> Request:
         except Exception:
             subscriber.log_failure()
     request = create(*args)
-    request.set_context(context)
+    if context:
+        request.set_context(context)
     return request
 
 

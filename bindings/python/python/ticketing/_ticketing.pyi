@@ -7,7 +7,7 @@ from datetime import timedelta
 from os import PathLike
 from typing import Any, Final, SupportsFloat, SupportsIndex, final
 
-__all__ = ["VERSION", "Call", "Candidate", "Client", "Fence", "Handle", "LocalServer", "LogQueue", "Monitor", "Queue", "Request", "Subscription", "Unresolved", "WatchState", "append_callback", "check_acquire", "check_min_hold", "default_campaign_lease", "defaults", "fork_generation", "format_grant", "install_fork_gate", "key_for", "kinds", "parse_grant", "register_error", "running_loop_marker", "set_python_forking", "to_secs"]
+__all__ = ["VERSION", "Call", "Candidate", "Client", "Fence", "Handle", "LocalServer", "LogQueue", "Monitor", "Queue", "Request", "Subscription", "Unresolved", "WatchState", "check_acquire", "check_min_hold", "fork_generation", "format_grant", "install_fork_gate", "key_for", "kinds", "parse_grant", "register_error", "set_python_forking", "to_secs"]
 
 VERSION: Final[str]
 
@@ -22,7 +22,7 @@ class Call:
         Returns the result (a `Handle`, a queue position, a key status or `None`), or raises the error.
         """
     def position(self, /) -> Request: ...
-    def set_limit(self, /, limit: int) -> Request: ...
+    def set_limit(self, /, limit: Any) -> Request: ...
     def wait(self, /, is_main_thread: bool, timeout_secs: SupportsFloat | SupportsIndex | None) -> Any:
         """
         Blocks until the call completes, and claims it. The call is cancelled if `timeout_secs` elapses or a
@@ -49,16 +49,16 @@ class Client:
     The core client.
     """
     def __new__(cls, /, addrs: SupportsGetItem[int, str], secret: bytes | bytearray | None, token: bytes | bytearray | None, secret_file: str | PathLike[str] | None, tls: tuple[str | PathLike[str] | None, bytes | bytearray | None, str | None, bool, str | PathLike[str] | None, str | PathLike[str] | None] | None, expect_domain: str | None, max_pending: int | None, only_configured: bool, client_name: str | None) -> Client: ...
-    def acquire(self, /, key: str, options: tuple[int | float | timedelta, int | float | timedelta, int | float | timedelta | None, int | float | timedelta | None, bool, int | None, bool, int | float | timedelta | None]) -> Request: ...
-    def acquire_all(self, /, keys: SupportsGetItem[int, str], options: tuple[int | float | timedelta, int | float | timedelta, int | float | timedelta | None, int | float | timedelta | None, bool, int | None, bool, int | float | timedelta | None]) -> Request: ...
+    def acquire(self, /, key: str, options: dict) -> Request: ...
+    def acquire_all(self, /, keys: SupportsGetItem[int, str], options: dict) -> Request: ...
     def adopt(self, /, grant: str, lease: int | float | timedelta) -> Request:
         """
         Adopts a JSON object as one lock, and a JSON array as a set.
         """
-    def campaign(self, /, name: str, value: str, wait: int | float | timedelta | None, lease: int | float | timedelta, deadline: int | float | timedelta | None) -> Request: ...
+    def campaign(self, /, name: str, value: str, options: dict) -> Request: ...
     def close(self, /) -> Request: ...
     def connections(self, /) -> list[tuple[str, bool, str | None, int | None, bool | None, bool, str | None]]: ...
-    def elector(self, /, name: str, value: str, lease: int | float | timedelta) -> Candidate: ...
+    def elector(self, /, name: str, value: str, options: dict) -> Candidate: ...
     def is_started(self, /) -> bool:
         """
         Whether the client has been created or used in this process.
@@ -220,20 +220,14 @@ class Queue:
         """
         Returns the tags of the completed calls.
         """
-    def end_batch(self, /) -> None: ...
     def fileno(self, /) -> int: ...
     def is_closed(self, /) -> bool: ...
-    def start_batch(self, /) -> None: ...
 
 @final
 class Request:
     """
     An operation that has not started.
     """
-    def run(self, /, is_main_thread: bool) -> Any:
-        """
-        Like `submit` followed by `Call.wait`, but faster.
-        """
     def set_context(self, /, context: str) -> None:
         """
         Attaches `context` to the telemetry events of an acquire and its grant.
@@ -285,13 +279,7 @@ class WatchState:
     """
     def __new__(cls, /) -> WatchState: ...
 
-def append_callback(callbacks: Any, callback: Any, *, context: Any | None = None) -> None:
-    """
-    The `add_done_callback` of a `Waiter`. In Python, a signal handler could raise on entry, and the task would
-    then neither resume nor react to a cancellation.
-    """
-
-def check_acquire(key: str, options: tuple[int | float | timedelta, int | float | timedelta, int | float | timedelta | None, int | float | timedelta | None, bool, int | None, bool, int | float | timedelta | None]) -> None:
+def check_acquire(key: str, options: dict) -> None:
     """
     Raises the error that an acquire with these arguments would raise for invalid input.
     """
@@ -299,16 +287,6 @@ def check_acquire(key: str, options: tuple[int | float | timedelta, int | float 
 def check_min_hold(name: str, hold: SupportsFloat | SupportsIndex, interval: SupportsFloat | SupportsIndex) -> None:
     """
     Raises unless the minimum hold, whose option is `name`, is below a schedule's interval. Both are in seconds.
-    """
-
-def default_campaign_lease() -> int:
-    """
-    The default `lease` of a campaign.
-    """
-
-def defaults() -> tuple[int, int]:
-    """
-    The defaults of `wait` and `lease`.
     """
 
 def fork_generation() -> int:
@@ -338,12 +316,6 @@ def parse_grant(json: str) -> tuple[tuple[str, int, int, str | None, float], tup
 def register_error(code: str, error_class: type) -> None:
     """
     Sets the exception class for an error code.
-    """
-
-def running_loop_marker() -> Any | None:
-    """
-    Returns an opaque object that asyncio replaces whenever this thread's running loop changes, or `None` if the
-    interpreter has no such object. It keeps the loop alive, and survives a fork.
     """
 
 def set_python_forking(is_forking: bool) -> None: ...

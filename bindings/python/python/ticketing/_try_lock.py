@@ -11,9 +11,10 @@ import warnings
 from collections.abc import Callable, Coroutine, Generator
 from typing import Any, Concatenate, Final, ParamSpec, TypeVar, overload
 
+from ._compat import call_site, is_discarded
 from ._errors import TicketNotHeld, TicketTimeout, TicketWarning
 from ._lock import Lock
-from ._misuse import call_site, is_discarded, warn_discarded
+from ._misuse import warn_discarded
 from ._ticket import Ticket
 
 P = ParamSpec("P")

@@ -9,8 +9,8 @@ from typing import NamedTuple, TypeAlias, Union
 
 #: A duration: whole or fractional seconds, or a `timedelta`.
 Seconds = Union[int, float, datetime.timedelta]
-#: The `wait`, `lease`, `min_remaining`, `hold_at_least`, `shared`, `limit`, `resolve` and `deadline` of an acquire.
-Options: TypeAlias = tuple[Seconds, Seconds, Seconds | None, Seconds | None, bool, int | None, bool, Seconds | None]
+#: The options of an acquire or a campaign, by the core's names. A missing one has the core's default.
+Options: TypeAlias = dict[str, object]
 
 
 class Place(NamedTuple):
@@ -87,7 +87,3 @@ class TlsOptions:
     cert_file: str | os.PathLike[str] | None = None
     #: A PEM file with the private key of `cert_file`.
     key_file: str | os.PathLike[str] | None = None
-
-
-#: Creates a ticket or a lock without calling `__init__`. See `TicketBase._init`.
-allocate = object.__new__

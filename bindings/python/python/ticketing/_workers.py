@@ -11,7 +11,6 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import functools
-import importlib
 import socket
 import sys
 import weakref
@@ -19,7 +18,7 @@ from collections.abc import Callable
 from concurrent.futures import CancelledError, Executor, Future
 from typing import Any
 
-from ._log import logger
+from ._compat import wrap_anyio_threads
 from ._ticketing import Handle
 
 #: The tickets of the enclosing async blocks. Weak, because copies of a context can outlive the blocks.
@@ -40,8 +39,7 @@ class WorkerOwner:
 
     def _own_workers(self) -> None:
         """Records the jobs of the current task, and of the tasks that it creates, until the lock is released."""
-        if "anyio" in sys.modules:
-            _track_anyio_workers()
+        track_anyio_workers()
         # Ended blocks are removed here, because a block can exit in another context or out of order.
         owners: tuple[weakref.ref[WorkerOwner], ...] = (weakref.ref(self),)
         for reference in _owners.get():
@@ -101,18 +99,18 @@ def track_workers(loop: asyncio.AbstractEventLoop) -> None:
     vars(loop)["run_in_executor"] = run_in_executor
 
 
-@functools.cache
-def _track_anyio_workers() -> None:
-    """Wraps the backend instead of `anyio.to_thread.run_sync`, which callers may have imported by name."""
-    try:
-        backend = importlib.import_module("anyio._backends._asyncio")
-        # Before AnyIO 4, the module itself is the backend.
-        target: Any = getattr(backend, "backend_class", backend)
-        original = target.run_sync_in_worker_thread
-    except (ImportError, AttributeError) as error:
-        logger.warning("cannot track AnyIO worker threads; use `with ticket:` in each worker: %s", error)
-        return
+def track_anyio_workers() -> None:
+    """Wraps AnyIO's thread pool if the program has imported AnyIO. Raises `RuntimeError` if that is impossible."""
+    if sys.modules.get("anyio"):
+        _wrap_anyio_once()
 
+
+@functools.cache
+def _wrap_anyio_once() -> None:
+    wrap_anyio_threads(_tracking)
+
+
+def _tracking(original: Callable[..., Any]) -> Callable[..., Any]:
     async def run_sync_in_worker_thread(func: Callable[..., Any], *args: Any, **options: Any) -> Any:
         if not (owners := _current_owners()):
             return await original(func, *args, **options)
@@ -131,7 +129,7 @@ def _track_anyio_workers() -> None:
             awaited.cancel()
             job.cancel()
 
-    target.run_sync_in_worker_thread = staticmethod(run_sync_in_worker_thread)
+    return run_sync_in_worker_thread
 
 
 def _current_owners() -> list[WorkerOwner]:

@@ -18,7 +18,7 @@ from ._types import Seconds
 require("django")
 
 from django.core.management.base import BaseCommand, CommandError  # noqa: E402
-from django.db import connections  # noqa: E402
+from django.db import connections, transaction  # noqa: E402
 
 __all__ = ["LockedCommand"]
 
@@ -77,9 +77,14 @@ class LockedCommand(BaseCommand):
 
 def _reject_open_transaction(command: str) -> None:
     for connection in connections.all(initialized_only=True):
-        # Like `atomic(durable=True)`, this exempts the transaction of a `TestCase`.
-        if any(not getattr(block, "_from_testcase", False) for block in connection.atomic_blocks):
+        if not connection.in_atomic_block:
+            continue
+        try:
+            # A durable block rejects every enclosing transaction, except that of a `TestCase`.
+            with transaction.atomic(connection.alias, savepoint=False, durable=True):
+                pass
+        except RuntimeError:
             raise CommandError(
                 f"{command} would release its lock before the transaction on {connection.alias!r} commits: "
                 "call it outside atomic(), or from transaction.on_commit()"
-            )
+            ) from None

@@ -10,7 +10,8 @@ from urllib.parse import parse_qs
 
 from ._adapter import KEEP_SECS, LEASE_SECS, require
 from ._broker import TicketBroker
-from ._errors import TicketError, TicketNotHeld, TicketTimeout
+from ._errors import TicketBusy, TicketError, TicketNotConnected, TicketNotHeld, TicketReleaseUnconfirmed, TicketTimeout
+from ._indeterminate import TicketIndeterminate
 from ._keys import key_for
 from ._ticket import Ticket
 from ._types import TlsOptions
@@ -34,7 +35,7 @@ def _tooz_errors(context: str) -> Generator[None, None, None]:
     try:
         yield
     except (TicketError, ValueError) as error:
-        is_outage = getattr(error, "kind", None) in ("busy", "not_connected", "indeterminate", "release_unconfirmed")
+        is_outage = isinstance(error, (TicketBusy, TicketNotConnected, TicketIndeterminate, TicketReleaseUnconfirmed))
         raise (coordination.ToozConnectionError if is_outage else tooz.ToozError)(f"{context}: {error}") from error
 
 

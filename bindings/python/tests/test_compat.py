@@ -1,0 +1,69 @@
+"""`_compat` fails safe when the interpreter or another project changes."""
+
+from __future__ import annotations
+
+import inspect
+
+import pytest
+import ticketing
+from support import Server, eventually, is_free, python, stdout_of
+
+
+@pytest.mark.parametrize(
+    "change", ["sys.modules[backend.__name__] = None", "del backend.backend_class"], ids=["module", "function"]
+)
+def test_async_work_does_not_start_if_anyio_threads_cannot_be_tracked(server: Server, change: str) -> None:
+    script = f"""
+        import asyncio, logging, sys, pytest, ticketing
+        import anyio._backends._asyncio as backend
+        {change}
+
+        async def lead(leadership):
+            print("ran untracked")
+
+        async def main():
+            async with ticketing.TicketBroker(sys.argv[1]) as broker:
+                with pytest.raises(RuntimeError, match="AnyIO"):
+                    async with broker.lock("k", lease=250):
+                        print("ran untracked")
+                async with broker.elector("k", "a", lead, lease=250):
+                    assert "AnyIO" in str(await errors.get())
+                ticket = await broker.acquire("k", wait=50)
+                with pytest.raises(RuntimeError, match="AnyIO"):
+                    async with ticket:
+                        print("ran untracked")
+                await ticket.release()
+
+        errors, handler = asyncio.Queue(), logging.Handler(logging.ERROR)
+        handler.emit = lambda record: errors.put_nowait(record.exc_info[1])
+        logging.getLogger("ticketing").addHandler(handler)
+        asyncio.run(main())
+    """
+    assert stdout_of(python(script, server.address)) == ""
+
+
+def test_worker_without_an_exit_hook_keeps_its_lock(server: Server, broker: ticketing.TicketBroker) -> None:
+    script = """
+        import multiprocessing, multiprocessing.util, sys, ticketing
+
+        def work():
+            global broker, ticket
+            del multiprocessing.util.Finalize
+            broker = ticketing.connect(sys.argv[1])
+            ticket = broker.acquire_sync("k", lease=250)
+
+        worker = multiprocessing.get_context("fork").Process(target=work)
+        worker.start()
+        worker.join()
+    """
+    assert "close the client before this worker exits" in python(script, server.address).stderr
+    assert not is_free(broker, "k")
+
+
+def test_discarded_ticket_is_released_without_stack_frames(
+    broker: ticketing.TicketBroker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(inspect, "currentframe", lambda: None)
+    with pytest.warns(ResourceWarning, match="never released"):
+        broker.acquire_sync("k", lease=250)
+    eventually(lambda: is_free(broker, "k"))
