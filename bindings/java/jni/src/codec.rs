@@ -110,6 +110,12 @@ impl<T: Decode> Decode for Vec<T> {
     }
 }
 
+impl<A: Decode, B: Decode> Decode for (A, B) {
+    fn decode(args: &mut Args<'_>, name: &str) -> Result<Self> {
+        Ok((args.get(name)?, args.get(name)?))
+    }
+}
+
 impl Decode for Share {
     fn decode(args: &mut Args<'_>, _: &str) -> Result<Self> {
         Ok(Self::new(args.get("generation")?, args.get("slot")?, args.get("limit")?))

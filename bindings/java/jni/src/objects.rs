@@ -1,6 +1,8 @@
 //! The objects that Java refers to by ID.
 
-use ticketing::bridge::{Call, Client, Elector, ErrorCode, ErrorInfo, Handle, Subscription, Table, Watch};
+use ticketing::bridge::{
+    Call, Client, Elector, ErrorCode, ErrorInfo, Handle, Subscription, Table, Watch, camel_case,
+};
 use ticketing::{ErrorKind, LossReason};
 
 use crate::codec::{Args, Decode, Reply, Result, malformed};
@@ -14,15 +16,6 @@ pub(crate) static SUBSCRIPTIONS: Table<Subscription> = Table::new();
 pub(crate) static WATCHES: Table<Watch> = Table::new();
 /// Indeterminate acquires, which can be verified.
 pub(crate) static UNRESOLVED: Table<ErrorInfo> = Table::new();
-
-/// The phrases in which the core names an option differently from Java.
-const OPTION_NAMES: [(&str, &str); 5] = [
-    ("invalid expect_domain ", "invalid expectDomain "),
-    ("invalid hold_at_least ", "invalid holdAtLeast "),
-    ("invalid min_remaining ", "invalid minRemaining "),
-    ("invalid up_to ", "invalid upTo "),
-    ("both secret and secret_file ", "both secret and secretFile "),
-];
 
 impl Decode for Elector {
     fn decode(args: &mut Args<'_>, name: &str) -> Result<Self> {
@@ -61,10 +54,7 @@ pub(crate) fn put_error(reply: Reply, error: &ErrorInfo) -> Reply {
     // A JVM does not survive a fork, and the outcome of a cancelled call is never delivered.
     let kind = if let ErrorCode::Kind(kind) = code { kind.as_str() } else { "internal" };
     let is_unresolved = code == ErrorCode::Kind(ErrorKind::Indeterminate);
-    let rename = |(core, java): &(&str, &str)| Some(format!("{java}{}", error.message().strip_prefix(core)?));
-    let renamed = OPTION_NAMES.iter().find_map(rename);
-    let reply =
-        reply.put(renamed.as_deref().unwrap_or_else(|| error.message())).put(kind).put(code.is_transient());
+    let reply = reply.put(error.message_with(camel_case).as_str()).put(kind).put(code.is_transient());
     let reply = reply.put(error.key()).put(error.owner()).put(error.token());
     let reply = reply.put(error.loss_reason().map(LossReason::as_str));
     let reply = reply.put(is_unresolved.then(|| UNRESOLVED.insert(error.clone())));

@@ -1,7 +1,9 @@
 //! The operations that complete through the queue.
 
 use ticketing::PortableGrant;
-use ticketing::bridge::{AcquireArgs, CampaignArgs, Client, Elector, ErrorInfo, Request, Table, seconds};
+use ticketing::bridge::{
+    AcquireArgs, CampaignArgs, Client, Elector, ErrorInfo, OptionSource, Request, Table, seconds,
+};
 
 use crate::codec::{Args, Decode, Result, malformed};
 use crate::objects::{CALLS, UNRESOLVED, handle};
@@ -50,27 +52,51 @@ pub(crate) fn read(args: &mut Args<'_>) -> Result<Request> {
     })
 }
 
+/// The options that Java has set (`OptionValues.java`): a list of names and values, each encoded as a number.
+struct Options(Vec<(String, u64)>);
+
+impl Options {
+    /// Reads the list, and fails if `read` leaves an option, which would otherwise be ignored.
+    fn parse<T>(args: &mut Args<'_>, read: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        let mut options = Self(args.get("options")?);
+        let parsed = read(&mut options)?;
+        options.0.first().map_or(Ok(parsed), |(name, _)| Err(malformed(name)))
+    }
+
+    fn take(&mut self, name: &str) -> Option<u64> {
+        let index = self.0.iter().position(|(it, _)| it == name)?;
+        Some(self.0.swap_remove(index).1)
+    }
+}
+
+impl OptionSource for Options {
+    type Error = ErrorInfo;
+
+    fn seconds(&mut self, name: &'static str) -> Result<Option<f64>> {
+        Ok(self.take(name).map(f64::from_bits))
+    }
+
+    fn integer(&mut self, name: &'static str) -> Result<Option<i64>> {
+        Ok(self.take(name).map(u64::cast_signed))
+    }
+
+    fn flag(&mut self, name: &'static str) -> Result<Option<bool>> {
+        Ok(self.take(name).map(|flag| flag != 0))
+    }
+}
+
 impl Decode for AcquireArgs {
-    fn decode(args: &mut Args<'_>, name: &str) -> Result<Self> {
-        let Self { wait, lease, min_remaining, hold_at_least, shared, .. } = Self::default();
-        let mut or = |default| args.get::<Option<f64>>(name).map(|secs| secs.unwrap_or(default));
-        let mut options = Self::new(or(wait)?, or(lease)?, or(min_remaining)?, or(hold_at_least)?);
-        // Auto-renewal starts after the grant, but an invalid time limit must fail before anything is sent.
-        seconds("keep", or(0.0)?)?;
-        options.limit = args.get("limit")?;
-        options.shared = args.get::<Option<_>>("shared")?.unwrap_or(shared);
-        options.resolve = args.get("resolve")?;
-        options.deadline = args.get("deadline")?;
-        Ok(options)
+    fn decode(args: &mut Args<'_>, _: &str) -> Result<Self> {
+        Options::parse(args, |options| {
+            // Java starts auto-renewal after the grant, but an invalid time limit must fail before anything is sent.
+            seconds("keep", options.seconds("keep")?.unwrap_or_default())?;
+            Self::read(options)
+        })
     }
 }
 
 impl Decode for CampaignArgs {
     fn decode(args: &mut Args<'_>, _: &str) -> Result<Self> {
-        let mut options = Self::default();
-        options.wait = args.get("wait")?;
-        options.lease = args.get::<Option<_>>("lease")?.unwrap_or(options.lease);
-        options.deadline = args.get("deadline")?;
-        Ok(options)
+        Options::parse(args, Self::read)
     }
 }

@@ -7,39 +7,12 @@ import org.jspecify.annotations.Nullable;
 
 /** The immutable options of an acquire, which validates them. A wait or lease is rounded up to whole seconds. */
 public final class AcquireOptions {
-    private static final AcquireOptions DEFAULTS =
-            new AcquireOptions(null, null, null, null, null, null, null, false, null);
+    private static final AcquireOptions DEFAULTS = new AcquireOptions(OptionValues.NONE);
 
-    // Null selects the default of the core.
-    private final @Nullable Duration wait;
-    private final @Nullable Duration lease;
-    private final @Nullable Duration minRemaining;
-    private final @Nullable Duration holdAtLeast;
-    final @Nullable Duration keep;
-    private final @Nullable Long limit;
-    private final @Nullable Boolean shared;
-    private final boolean resolve;
-    final @Nullable Duration deadline;
+    final OptionValues values;
 
-    private AcquireOptions(
-            @Nullable Duration wait,
-            @Nullable Duration lease,
-            @Nullable Duration minRemaining,
-            @Nullable Duration holdAtLeast,
-            @Nullable Duration keep,
-            @Nullable Long limit,
-            @Nullable Boolean shared,
-            boolean resolve,
-            @Nullable Duration deadline) {
-        this.wait = wait;
-        this.lease = lease;
-        this.minRemaining = minRemaining;
-        this.holdAtLeast = holdAtLeast;
-        this.keep = keep;
-        this.limit = limit;
-        this.shared = shared;
-        this.resolve = resolve;
-        this.deadline = deadline;
+    private AcquireOptions(OptionValues values) {
+        this.values = values;
     }
 
     /** Returns the options of an exclusive lock with a wait of 30 s and a lease of 60 s, without auto-renewal. */
@@ -52,28 +25,17 @@ public final class AcquireOptions {
      * with {@code UNSUPPORTED} unless the cluster has feature level 4.
      */
     public AcquireOptions withWait(Duration wait) {
-        return new AcquireOptions(
-                requireNonNull(wait, "wait"), lease, minRemaining, holdAtLeast, keep, limit, shared, resolve, deadline);
+        return with("wait", requireNonNull(wait, "wait"));
     }
 
     /** Sets the lease TTL, 1 to 250 s. */
     public AcquireOptions withLease(Duration lease) {
-        return new AcquireOptions(
-                wait,
-                requireNonNull(lease, "lease"),
-                minRemaining,
-                holdAtLeast,
-                keep,
-                limit,
-                shared,
-                resolve,
-                deadline);
+        return with("lease", requireNonNull(lease, "lease"));
     }
 
     /** Fails the acquire with {@code INSUFFICIENT_LEASE} if the grant has less lease time left than this. */
     public AcquireOptions withMinRemaining(Duration time) {
-        return new AcquireOptions(
-                wait, lease, requireNonNull(time, "time"), holdAtLeast, keep, limit, shared, resolve, deadline);
+        return with("min_remaining", requireNonNull(time, "time"));
     }
 
     /**
@@ -81,14 +43,12 @@ public final class AcquireOptions {
      * takes effect later. A shorter lease is raised to this time.
      */
     public AcquireOptions withHoldAtLeast(Duration time) {
-        return new AcquireOptions(
-                wait, lease, minRemaining, requireNonNull(time, "time"), keep, limit, shared, resolve, deadline);
+        return with("hold_at_least", requireNonNull(time, "time"));
     }
 
     /** Calls {@link LockHandle#keep} on the grant, and releases it if that fails. Zero disables auto-renewal. */
     public AcquireOptions withKeep(Duration upTo) {
-        return new AcquireOptions(
-                wait, lease, minRemaining, holdAtLeast, requireNonNull(upTo, "upTo"), limit, shared, resolve, deadline);
+        return with("keep", requireNonNull(upTo, "upTo"));
     }
 
     /**
@@ -97,8 +57,7 @@ public final class AcquireOptions {
      * is always exclusive.
      */
     public AcquireOptions withLimit(int limit) {
-        return new AcquireOptions(
-                wait, lease, minRemaining, holdAtLeast, keep, (long) limit, shared, resolve, deadline);
+        return with("limit", (long) limit);
     }
 
     /**
@@ -106,7 +65,7 @@ public final class AcquireOptions {
      * {@linkplain #withLimit limit} or used in a multi-lock acquire. Default: false.
      */
     public AcquireOptions withShared(boolean shared) {
-        return new AcquireOptions(wait, lease, minRemaining, holdAtLeast, keep, limit, shared, resolve, deadline);
+        return with("shared", shared);
     }
 
     /**
@@ -114,7 +73,7 @@ public final class AcquireOptions {
      * acquire that was certainly not granted then queues again for the rest of its wait. Default: false.
      */
     public AcquireOptions withResolve(boolean resolve) {
-        return new AcquireOptions(wait, lease, minRemaining, holdAtLeast, keep, limit, shared, resolve, deadline);
+        return with("resolve", resolve);
     }
 
     /**
@@ -122,8 +81,7 @@ public final class AcquireOptions {
      * {@code TIMEOUT}, or {@code NOT_CONNECTED} if it found no connection. The wait still applies. Default: none.
      */
     public AcquireOptions withDeadline(Duration deadline) {
-        requireNonNull(deadline, "deadline");
-        return new AcquireOptions(wait, lease, minRemaining, holdAtLeast, keep, limit, shared, resolve, deadline);
+        return with("deadline", requireNonNull(deadline, "deadline"));
     }
 
     /**
@@ -132,18 +90,30 @@ public final class AcquireOptions {
      * @throws TicketException {@code INVALID_INPUT} for an invalid option, or a minimum hold that would skip firings
      */
     public void checkSchedule(Duration interval) {
-        Duration hold = holdAtLeast == null ? Duration.ZERO : holdAtLeast;
+        Object hold = values.byName().getOrDefault("hold_at_least", Duration.ZERO);
         Native.call("check_min_hold", "holdAtLeast", hold, requireNonNull(interval, "interval"));
-        Native.call("check_acquire", "job", fields());
+        Native.call("check_acquire", "job", values);
+    }
+
+    @Nullable
+    Duration keep() {
+        return (Duration) values.byName().get("keep");
+    }
+
+    @Nullable
+    Duration deadline() {
+        return (Duration) values.byName().get("deadline");
     }
 
     boolean hasLimit() {
-        return limit != null;
+        return values.byName().containsKey("limit");
     }
 
     /** Returns the options of one acquire by a {@code Lock}, which cannot express an indeterminate outcome. */
     AcquireOptions forLock(@Nullable Duration deadline) {
-        return new AcquireOptions(wait, lease, minRemaining, holdAtLeast, keep, limit, shared, true, deadline);
+        AcquireOptions timed =
+                deadline == null ? new AcquireOptions(values.without("deadline")) : withDeadline(deadline);
+        return timed.withResolve(true);
     }
 
     enum Mode {
@@ -153,19 +123,26 @@ public final class AcquireOptions {
     }
 
     Mode mode() {
-        if (Boolean.TRUE.equals(shared)) {
+        if (isShared()) {
             return Mode.READ;
         }
-        return limit == null || limit == 1 ? Mode.EXCLUSIVE : Mode.PERMIT;
+        return limit() == 1 ? Mode.EXCLUSIVE : Mode.PERMIT;
     }
 
     /** Returns whether a grant with this limit excludes every holder that these options exclude. */
     boolean isSatisfiedBy(int grantedLimit) {
-        return Boolean.TRUE.equals(shared) || grantedLimit <= (limit == null ? 1 : limit);
+        return isShared() || grantedLimit <= limit();
     }
 
-    @Nullable
-    Object[] fields() {
-        return new @Nullable Object[] {wait, lease, minRemaining, holdAtLeast, keep, limit, shared, resolve, deadline};
+    private boolean isShared() {
+        return (boolean) values.byName().getOrDefault("shared", false);
+    }
+
+    private long limit() {
+        return (long) values.byName().getOrDefault("limit", 1L);
+    }
+
+    private AcquireOptions with(String name, Object value) {
+        return new AcquireOptions(values.with(name, value));
     }
 }

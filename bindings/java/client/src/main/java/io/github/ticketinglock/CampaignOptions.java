@@ -3,21 +3,15 @@ package io.github.ticketinglock;
 import static java.util.Objects.requireNonNull;
 
 import java.time.Duration;
-import org.jspecify.annotations.Nullable;
 
 /** The immutable options of a {@linkplain TicketBroker#campaign campaign}, which validates them. */
 public final class CampaignOptions {
-    private static final CampaignOptions DEFAULTS = new CampaignOptions(null, null, null);
+    private static final CampaignOptions DEFAULTS = new CampaignOptions(OptionValues.NONE);
 
-    // Null selects the default of the core.
-    private final @Nullable Duration wait;
-    private final @Nullable Duration lease;
-    private final @Nullable Duration deadline;
+    final OptionValues values;
 
-    private CampaignOptions(@Nullable Duration wait, @Nullable Duration lease, @Nullable Duration deadline) {
-        this.wait = wait;
-        this.lease = lease;
-        this.deadline = deadline;
+    private CampaignOptions(OptionValues values) {
+        this.values = values;
     }
 
     /** Returns an unlimited wait and a lease of 10 s. */
@@ -27,21 +21,20 @@ public final class CampaignOptions {
 
     /** Limits the time until the election is won, to at most 24 hours. Zero is a single attempt. */
     public CampaignOptions withWait(Duration wait) {
-        return new CampaignOptions(requireNonNull(wait, "wait"), lease, deadline);
+        return with("wait", requireNonNull(wait, "wait"));
     }
 
     /** Sets the TTL of the auto-renewed lease, 1 to 250 s. A crashed leader is replaced when its lease expires. */
     public CampaignOptions withLease(Duration lease) {
-        return new CampaignOptions(wait, requireNonNull(lease, "lease"), deadline);
+        return with("lease", requireNonNull(lease, "lease"));
     }
 
     /** Cancels the campaign exactly this long after the call; see {@link AcquireOptions#withDeadline}. */
     public CampaignOptions withDeadline(Duration deadline) {
-        return new CampaignOptions(wait, lease, requireNonNull(deadline, "deadline"));
+        return with("deadline", requireNonNull(deadline, "deadline"));
     }
 
-    @Nullable
-    Object[] fields() {
-        return new @Nullable Object[] {wait, lease, deadline};
+    private CampaignOptions with(String name, Object value) {
+        return new CampaignOptions(values.with(name, value));
     }
 }

@@ -64,7 +64,7 @@ public final class FencedLock implements Lock {
     /** Also returns false if the response misses the options' {@linkplain AcquireOptions#withDeadline deadline}. */
     @Override
     public boolean tryLock() {
-        return reenter() || enter(attempt(options.deadline).join());
+        return reenter() || enter(attempt(options.deadline()).join());
     }
 
     /**
@@ -165,7 +165,7 @@ public final class FencedLock implements Lock {
     }
 
     private void addHold(Ticket ticket) {
-        if (options.keep == null) {
+        if (options.keep() == null) {
             ticket.keepByDefault(DEFAULT_KEEP);
         }
         HOLDS.put(owner(), new Hold(ticket, new EnumMap<>(Map.of(options.mode(), 1L))));

@@ -36,6 +36,12 @@ final class Native {
             return out;
         } else if (value instanceof Grant grant) {
             return write(out, grant.fields());
+        } else if (value instanceof OptionValues options) {
+            out = write(out, (long) options.byName().size());
+            for (var option : options.byName().entrySet()) {
+                out = write(write(out, option.getKey()), option.getValue());
+            }
+            return out;
         } else if (value instanceof List<?> list) {
             Object[] elements = list.toArray();
             return write(write(out, (long) elements.length), elements);

@@ -72,7 +72,10 @@ public final class TicketBroker implements AutoCloseable {
         return acquireCall(key, options).await();
     }
 
-    /** The asynchronous form of {@link #acquire(String, AcquireOptions)}. */
+    /**
+     * The asynchronous form of {@link #acquire(String, AcquireOptions)}. Prefer {@link Locks#withLockAsync}, which
+     * releases the lock on every path.
+     */
     public AcquireFuture acquireAsync(String key, AcquireOptions options) {
         Call<Ticket> call = acquireCall(key, options);
         return call.submitGrant(
@@ -302,19 +305,19 @@ public final class TicketBroker implements AutoCloseable {
     /** Creates an acquire whose result is empty after a timeout. */
     Call<Optional<Ticket>> optionalCall(String request, String key, AcquireOptions options) {
         return contextFor(options)
-                .call(Ticket::new, traced(request), client, requireNonNull(key, "key"), options.fields())
+                .call(Ticket::new, traced(request), client, requireNonNull(key, "key"), options.values)
                 .map(Optional::of)
                 .recover(Kind.TIMEOUT, Optional.empty());
     }
 
-    private Call<Ticket> acquireCall(String key, AcquireOptions options) {
+    Call<Ticket> acquireCall(String key, AcquireOptions options) {
         return contextFor(options)
-                .call(Ticket::new, traced("acquire"), client, requireNonNull(key, "key"), options.fields());
+                .call(Ticket::new, traced("acquire"), client, requireNonNull(key, "key"), options.values);
     }
 
     private Call<Tickets> acquireAllCall(Collection<String> keys, AcquireOptions options) {
         return contextFor(options)
-                .call(Tickets::new, traced("acquire_all"), client, copy(keys, "keys"), options.fields());
+                .call(Tickets::new, traced("acquire_all"), client, copy(keys, "keys"), options.values);
     }
 
     private Call<Ticket> adoptCall(Grant grant, Duration lease) {
@@ -341,7 +344,7 @@ public final class TicketBroker implements AutoCloseable {
 
     private static Object[] candidate(String name, String value, CampaignOptions options) {
         requireNonNull(options, "options");
-        return new Object[] {requireNonNull(name, "name"), requireNonNull(value, "value"), options.fields()};
+        return new Object[] {requireNonNull(name, "name"), requireNonNull(value, "value"), options.values};
     }
 
     private Call<KeyStatus> statusCall(String key) {
@@ -368,7 +371,7 @@ public final class TicketBroker implements AutoCloseable {
     }
 
     private Call.Context contextFor(AcquireOptions options) {
-        Duration keep = requireNonNull(options, "options").keep;
+        Duration keep = requireNonNull(options, "options").keep();
         return keep == null ? context : new Call.Context(context.executor(), keep);
     }
 

@@ -16,35 +16,42 @@ public final class TicketException extends RuntimeException {
     /** The category of an error. Later versions may add constants. */
     public enum Kind {
         /** The wait elapsed. The lock was not acquired. */
-        TIMEOUT,
+        TIMEOUT(true),
         /** The server is at a limit or lost leadership. The lock was not acquired or not renewed. */
-        BUSY,
+        BUSY(true),
         /** No leader was reachable in time. An acquire was not sent; a renewal is unconfirmed. */
-        NOT_CONNECTED,
+        NOT_CONNECTED(true),
         /** The outcome of the acquire is unknown. Do not start the work; see {@link TicketException#verify}. */
-        INDETERMINATE,
+        INDETERMINATE(true),
         /** The grant had too little lease time left, and was released. */
-        INSUFFICIENT_LEASE,
+        INSUFFICIENT_LEASE(true),
         /** The lock is lost, its lease has expired, or it was already released. */
-        NOT_HELD,
+        NOT_HELD(false),
         /** The outcome of the release is unknown. At worst, the lease expires. */
-        RELEASE_UNCONFIRMED,
+        RELEASE_UNCONFIRMED(true),
         /** The server rejected the credential, or denied access to the key. */
-        AUTH,
+        AUTH(false),
         /** TLS setup failed, or the certificate is untrusted. */
-        TLS,
+        TLS(false),
         /** The server's fencing domain differs from the expected one. */
-        WRONG_DOMAIN,
+        WRONG_DOMAIN(false),
         /** An argument is invalid. Nothing was sent. */
-        INVALID_INPUT,
+        INVALID_INPUT(false),
         /** The client has too many pending requests. Nothing was sent. */
-        CLIENT_CAPACITY,
+        CLIENT_CAPACITY(true),
         /** The client is closed. */
-        CLOSED,
+        CLOSED(false),
         /** The server lacks a required protocol extension, or the cluster a required feature level. */
-        UNSUPPORTED,
+        UNSUPPORTED(false),
         /** A bug in this library. The outcome of the call is unknown. */
-        INTERNAL
+        INTERNAL(false);
+
+        /** For the public constructors of the exception, which must work without the native library. */
+        private final boolean isTransient;
+
+        Kind(boolean isTransient) {
+            this.isTransient = isTransient;
+        }
     }
 
     /** Why a lock was lost. Later versions may add constants. */
@@ -103,16 +110,7 @@ public final class TicketException extends RuntimeException {
         super(requireNonNull(message, "message"));
         this.kind = requireNonNull(kind, "kind");
         this.key = key;
-        isTransient = switch (kind) {
-            case TIMEOUT,
-                    BUSY,
-                    NOT_CONNECTED,
-                    INDETERMINATE,
-                    INSUFFICIENT_LEASE,
-                    RELEASE_UNCONFIRMED,
-                    CLIENT_CAPACITY -> true;
-            default -> false;
-        };
+        isTransient = kind.isTransient;
         owner = null;
         token = null;
         this.lossReason = lossReason;
