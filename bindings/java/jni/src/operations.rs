@@ -1,4 +1,4 @@
-//! The operations that return their result directly. Only `run` and those that drain a queue block.
+//! The operations that return their result directly. Only those that drain a queue block.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -30,7 +30,6 @@ pub(crate) fn run(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
             let request = requests::read(args).unwrap_or_else(Into::into);
             reply.put(CALLS.insert(request.submit_to(&COMPLETIONS, tag)))
         }
-        "run" => requests::read(args)?.run().map(|_| reply)?,
         "completions" => {
             let tag = |event| if let Event::Completed { tag, .. } = event { Some(tag) } else { None };
             COMPLETIONS.end_batch();

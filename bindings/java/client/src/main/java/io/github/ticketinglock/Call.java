@@ -33,16 +33,13 @@ final class Call<T extends @Nullable Object> {
     private static final Map<Long, Runnable> PENDING = new ConcurrentHashMap<>();
     private static final Poller READER = new Poller("ticketing-completions", () -> !PENDING.isEmpty(), Call::poll);
 
-    /** Advances after each asynchronous call and cancellation, which return before the client thread starts them. */
-    private static final AtomicLong EPOCH = new AtomicLong();
-
     private final Context context;
     private final BiFunction<Reply, Context, T> decoder;
     private final @Nullable Object[] request;
     private @Nullable Kind recoveredKind;
     private @Nullable T fallback;
     private volatile long id;
-    private long startEpoch;
+    private boolean isLeadership;
 
     /** Where a result is delivered, and for how long a lock in it is auto-renewed. */
     record Context(Executor executor, Duration keep) {
@@ -58,18 +55,6 @@ final class Call<T extends @Nullable Object> {
         /** Creates a call that has no result. */
         Call<@Nullable Void> run(@Nullable Object... request) {
             return call((reply, unused) -> null, request);
-        }
-
-        /**
-         * Blocks for a release, which has a short timeout. Running it on this thread saves two thread switches, but
-         * would overtake calls that the client thread has not started. It has started those that precede the acquire.
-         */
-        void release(String operation, Object[] handle, long acquireEpoch) {
-            if (acquireEpoch == EPOCH.get() && canBlockNatively()) {
-                Native.call("run", operation, handle);
-            } else {
-                run(operation, handle).join();
-            }
         }
     }
 
@@ -133,19 +118,23 @@ final class Call<T extends @Nullable Object> {
         return deliverAfter(startFor(future), future);
     }
 
-    /** Submits a call whose result can be an auto-renewed lock. */
+    /** Submits a call whose result can be an auto-renewed lock, for a future that the application gets. */
     <F extends GrantFuture<T>> F submitGrant(F future, boolean isLeadership) {
+        this.isLeadership = isLeadership;
         CompletableFuture<@Nullable Void> completed = startFor(future);
-        if (isLeadership || !context.keep.isZero()) {
+        if (isAutoRenewed()) {
             future.trackReceipt();
         }
         return deliverAfter(completed, future);
     }
 
+    private boolean isAutoRenewed() {
+        return isLeadership || !context.keep.isZero();
+    }
+
     private CompletableFuture<@Nullable Void> startFor(CompletableFuture<T> future) {
         CompletableFuture<@Nullable Void> completed = new CompletableFuture<>();
         start(() -> completed.complete(null));
-        EPOCH.incrementAndGet();
         future.whenComplete((result, error) -> cancel());
         return completed;
     }
@@ -168,11 +157,9 @@ final class Call<T extends @Nullable Object> {
     /** Has no effect after the claim. */
     private void cancel() {
         Native.call("cancel", id);
-        EPOCH.incrementAndGet();
     }
 
     private void start(Runnable onCompletion) {
-        startEpoch = EPOCH.get();
         long tag = NEXT_TAG.incrementAndGet();
         PENDING.put(tag, onCompletion);
         try {
@@ -210,11 +197,9 @@ final class Call<T extends @Nullable Object> {
         }
         try {
             T result = claim(false);
-            LockHandle handle = unwrap(result) instanceof LockHandle it ? it : null;
-            boolean isAccepted = handle != null && future instanceof GrantFuture<T> grant
-                    ? grant.offer(result, handle, executor)
-                    : future.complete(result);
-            if (!isAccepted && handle != null) {
+            if (!(unwrap(result) instanceof LockHandle handle)) {
+                future.complete(result);
+            } else if (!offer(future, result, handle, executor)) {
                 handle.abandon();
             }
         } catch (RuntimeException | Error error) {
@@ -222,14 +207,21 @@ final class Call<T extends @Nullable Object> {
         }
     }
 
+    /** Returns false if the future is already complete. */
+    private boolean offer(CompletableFuture<T> future, T result, LockHandle handle, Executor executor) {
+        if (future instanceof GrantFuture<T> grant && grant.receipt != null) {
+            return grant.receipt.offer(result, handle, executor);
+        }
+        if (isAutoRenewed()) {
+            handle.pin();
+        }
+        return future.complete(result);
+    }
+
     private T claim(boolean startsBlock) {
         try {
             T result = decoder.apply(Native.call("claim", id, startsBlock), context);
-            if (!(unwrap(result) instanceof LockHandle handle)) {
-                return result;
-            }
-            handle.acquireEpoch = startEpoch;
-            if (!context.keep.isZero()) {
+            if (unwrap(result) instanceof LockHandle handle && !context.keep.isZero()) {
                 keepOrAbandon(handle);
                 if (startsBlock) {
                     handle.pin();
@@ -256,14 +248,6 @@ final class Call<T extends @Nullable Object> {
 
     private static @Nullable Object unwrap(@Nullable Object result) {
         return result instanceof Optional<?> optional ? optional.orElse(null) : result;
-    }
-
-    /** A virtual thread would pin its carrier, and a fork-join pool would not start a spare thread. */
-    private static boolean canBlockNatively() {
-        Thread thread = Thread.currentThread();
-        // Java 17 has no Thread.isVirtual.
-        boolean isVirtual = thread.getClass().getName().endsWith("VirtualThread");
-        return !isVirtual && !(thread instanceof ForkJoinWorkerThread);
     }
 
     private static Executor newPool() {

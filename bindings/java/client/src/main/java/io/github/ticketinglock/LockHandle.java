@@ -28,9 +28,6 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
     private volatile @Nullable Runnable onFirstUse;
     private volatile boolean isRenewedByDefault;
 
-    /** See {@link Call.Context#release}. */
-    volatile long acquireEpoch = -1;
-
     /** A block that only its creator can end; see {@link #enterScope}. */
     public final class Scope implements AutoCloseable {
         private Scope() {}
@@ -203,7 +200,7 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
      *     {@code RELEASE_UNCONFIRMED} after 5 s without a response
      */
     public void release() {
-        context.release("release", disown(), acquireEpoch);
+        context.run("release", disown()).join();
     }
 
     /** The asynchronous form of {@link #release}. */
@@ -260,7 +257,7 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
     void close(boolean throwIfNotHeld) {
         try {
             if (handle.disown()) {
-                context.release("exit", identity(), acquireEpoch);
+                context.run("exit", identity()).join();
             } else if (throwIfNotHeld) {
                 checkHeld();
             }
@@ -298,7 +295,7 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
         }
     }
 
-    /** Concurrent first uses can each run the action. */
+    /** For {@link CompatReceipt}. Concurrent first uses can each run the action. */
     void onFirstUse(Runnable action) {
         onFirstUse = action;
     }

@@ -91,7 +91,8 @@ public final class Locks {
     public static <T extends @Nullable Object> CompletableFuture<T> withLockAsync(
             TicketBroker broker, String key, AcquireOptions options, Block<? extends CompletionStage<T>, ?> block) {
         requireNonNull(block, "block");
-        AcquireFuture acquire = requireNonNull(broker, "broker").acquireAsync(key, options);
+        CompletableFuture<Ticket> acquire =
+                requireNonNull(broker, "broker").acquireCall(key, options).submit();
         CompletableFuture<T> result = new CompletableFuture<>();
         result.whenComplete((value, error) -> acquire.cancel(false));
         acquire.thenAccept(ticket -> start(ticket, block, result)).exceptionally(error -> {

@@ -9,10 +9,12 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.ticketinglock.TicketException.Kind;
 import io.github.ticketinglock.junit.TicketingExtension;
 import java.lang.reflect.Method;
+import java.lang.reflect.Modifier;
 import java.lang.reflect.Proxy;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -38,6 +40,41 @@ class GrantFutureTest {
 
     private static final Duration LEASE = Duration.ofSeconds(6);
     private static final AcquireOptions KEPT = LONG.withLease(LEASE).withKeep(Duration.ofHours(1));
+
+    @Test
+    void aChangedJdkDisablesTheInference() {
+        assertTrue(CompatReceipt.SUPPORTS_JDK, "CompletableFuture has changed: review CompatReceipt");
+        assertFalse(CompatReceipt.supports(() -> new CompletableFuture<>() {
+            @Override
+            public int getNumberOfDependents() {
+                return 0;
+            }
+        }));
+        assertFalse(CompatReceipt.supports(() -> new CompletableFuture<>() {
+            @Override
+            public CompletableFuture<Void> thenRunAsync(Runnable action, Executor executor) {
+                return thenCompose(result -> runAsync(action, executor));
+            }
+        }));
+    }
+
+    /** A new method could read the result without the knowledge of {@link CompatReceipt}. */
+    @Test
+    void everyMethodOfTheJdkIsOverriddenOrReviewed() {
+        String reviewed = String.join(
+                "|",
+                // These call newIncompleteFuture.
+                "handle|runAfterBoth|then(Accept|AcceptBoth|Apply|Combine|Compose|Run)|whenComplete",
+                // These do not return the result.
+                "completeAsync|defaultExecutor|exceptionNow|getNumberOfDependents|isCancelled",
+                "isCompletedExceptionally|obtrudeException|obtrudeValue|state|toString");
+        List<Method> unknown = Arrays.stream(GrantFuture.class.getMethods())
+                .filter(it -> it.getDeclaringClass().getPackage() == CompletableFuture.class.getPackage())
+                .filter(it -> !it.isBridge() && !Modifier.isStatic(it.getModifiers()))
+                .filter(it -> !it.getName().matches(reviewed))
+                .toList();
+        assertEquals(List.of(), unknown);
+    }
 
     /** One test, so that all cases share the wait for a lease. */
     @Test

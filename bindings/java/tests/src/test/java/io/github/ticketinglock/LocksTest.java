@@ -16,6 +16,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import io.github.ticketinglock.TicketException.Kind;
 import io.github.ticketinglock.junit.TicketingExtension;
 import java.io.IOException;
+import java.lang.ref.WeakReference;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
@@ -73,6 +74,24 @@ class LocksTest {
             assertTrue(isFree(broker, "k"));
         }
         failure(TicketException.class, Locks.withLockAsync(broker, "a b", KEPT, it -> new CompletableFuture<>()));
+    }
+
+    @Test
+    void anAutoRenewedBlockIsNotCollected(TicketBroker broker) throws Exception {
+        CompletableFuture<WeakReference<Ticket>> started = new CompletableFuture<>();
+        Locks.withLockAsync(broker, "k", KEPT, ticket -> {
+            started.complete(new WeakReference<>(ticket));
+            return new CompletableFuture<>();
+        });
+        WeakReference<Ticket> running = started.get();
+        // Once this ticket is collected, only its renewal can keep the other one reachable.
+        WeakReference<Ticket> control =
+                new WeakReference<>(broker.acquireAsync("control", LONG).get());
+        until("a collection", () -> {
+            System.gc();
+            return control.get() == null;
+        });
+        assertTrue(running.get().isHeld());
     }
 
     @Test

@@ -19,6 +19,7 @@ import kotlinx.coroutines.CoroutineStart
 import kotlinx.coroutines.Dispatchers
 import kotlinx.coroutines.Job
 import kotlinx.coroutines.NonCancellable
+import kotlinx.coroutines.async
 import kotlinx.coroutines.awaitCancellation
 import kotlinx.coroutines.cancel
 import kotlinx.coroutines.cancelAndJoin
@@ -115,6 +116,18 @@ class LocksTest {
             waiter.cancelAndJoin()
             until { broker.isFree("a") }
         }
+
+    @Test
+    fun `a hung dispatcher does not keep a lock renewed`(broker: TicketBroker) = runBlocking {
+        val holder = broker.acquire("a", LONG)
+        val options = acquireOptions(wait = 250.seconds, lease = 5.seconds, keep = 1.hours)
+        val waiter = async(start = CoroutineStart.UNDISPATCHED) { runCatching { broker.withLock("a", options) {} } }
+        // These calls block the only thread, so the waiter cannot resume before its lock is released.
+        while (broker.waiters("a") == 0L) Thread.sleep(10)
+        holder.release()
+        while (!broker.isFree("a")) Thread.sleep(10)
+        assertEquals(Kind.INSUFFICIENT_LEASE, assertThrows<TicketException> { waiter.await().getOrThrow() }.kind())
+    }
 
     @Test
     fun `a cancelled coroutine does not start the block of a completed call`(broker: TicketBroker) = runBlocking {

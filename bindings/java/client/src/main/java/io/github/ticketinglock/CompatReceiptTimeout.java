@@ -8,8 +8,11 @@ import java.util.concurrent.TimeUnit;
 import java.util.function.BooleanSupplier;
 import org.jspecify.annotations.Nullable;
 
-/** Gives code one lease to receive a lock. Time during which a stage waits for its other input does not count. */
-final class ReceiptTimeout {
+/**
+ * Gives code one lease to receive a lock. Time during which a stage waits for its other input does not count. Frozen;
+ * see {@link CompatReceipt}.
+ */
+final class CompatReceiptTimeout {
     /** Prevents a busy loop if little of the first lease was left. */
     private static final Duration MIN_TIMEOUT = Duration.ofMillis(500);
 

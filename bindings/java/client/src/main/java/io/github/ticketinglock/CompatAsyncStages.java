@@ -10,9 +10,12 @@ import java.util.function.Function;
 import java.util.function.Supplier;
 import org.jspecify.annotations.NullUnmarked;
 
-/** Intercepts the stages that get the result on an executor, or only pass it on. The JDK has no such hook. */
+/**
+ * Intercepts the stages that get the result on an executor, or only pass it on. The JDK has no such hook. Frozen; see
+ * {@link CompatReceipt}.
+ */
 @NullUnmarked
-abstract class AsyncStages<T> extends CompletableFuture<T> {
+abstract class CompatAsyncStages<T> extends CompletableFuture<T> {
     /** Calls {@code attach} with the executor or a wrapper of it, and returns the new stage. */
     abstract <U> CompletableFuture<U> attachAsync(Executor executor, Function<Executor, CompletableFuture<U>> attach);
 
@@ -20,13 +23,13 @@ abstract class AsyncStages<T> extends CompletableFuture<T> {
     abstract CompletableFuture<T> attachRelay(Supplier<CompletableFuture<T>> attach);
 
     /** Returns this future or a copy, for a stage that is asynchronous or depends on either of two inputs. */
-    abstract AsyncStages<T> source();
+    abstract CompatAsyncStages<T> source();
 
     private <U> CompletableFuture<U> async(
             Executor executor,
             Function<Executor, CompletableFuture<U>> attachHere,
-            Function<AsyncStages<T>, CompletableFuture<U>> attachToCopy) {
-        AsyncStages<T> source = source();
+            Function<CompatAsyncStages<T>, CompletableFuture<U>> attachToCopy) {
+        CompatAsyncStages<T> source = source();
         return source == this ? attachAsync(executor, attachHere) : attachToCopy.apply(source);
     }
 
@@ -184,7 +187,7 @@ abstract class AsyncStages<T> extends CompletableFuture<T> {
 
     @Override
     public <U> CompletableFuture<U> applyToEither(CompletionStage<? extends T> other, Function<? super T, U> fn) {
-        AsyncStages<T> source = source();
+        CompatAsyncStages<T> source = source();
         return source == this ? super.applyToEither(other, fn) : source.applyToEither(other, fn);
     }
 
@@ -204,7 +207,7 @@ abstract class AsyncStages<T> extends CompletableFuture<T> {
 
     @Override
     public CompletableFuture<Void> acceptEither(CompletionStage<? extends T> other, Consumer<? super T> fn) {
-        AsyncStages<T> source = source();
+        CompatAsyncStages<T> source = source();
         return source == this ? super.acceptEither(other, fn) : source.acceptEither(other, fn);
     }
 
@@ -223,7 +226,7 @@ abstract class AsyncStages<T> extends CompletableFuture<T> {
 
     @Override
     public CompletableFuture<Void> runAfterEither(CompletionStage<?> other, Runnable fn) {
-        AsyncStages<T> source = source();
+        CompatAsyncStages<T> source = source();
         return source == this ? super.runAfterEither(other, fn) : source.runAfterEither(other, fn);
     }
 }
