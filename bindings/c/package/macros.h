@@ -20,7 +20,8 @@
 #define TICKETING_GRANT_INIT { sizeof(ticketing_grant), 0, 0, 0.0, 0, { 0 }, { 0 }, 0, 0, 0, 0 }
 
 /* Initializer for a ticketing_error output. */
-#define TICKETING_ERROR_INIT { sizeof(ticketing_error), 0, 0, 0, 0, 0, 0, NULL, NULL, 0, NULL, 0 }
+#define TICKETING_ERROR_INIT \
+    { sizeof(ticketing_error), 0, 0, 0, 0, 0, 0, NULL, NULL, 0, NULL, 0, NULL, 0 }
 
 /* An empty request. Set operation and the fields that it reads. */
 #define TICKETING_REQUEST_INIT \

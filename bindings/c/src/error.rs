@@ -41,6 +41,11 @@ pub struct Error {
     pub loss_reason: *const c_char,
     /// Nonzero if the status is transient; see ticketing_is_transient.
     pub transient: c_int,
+    /// The message, split by NUL bytes, for a binding that spells names its own way. Text alternates
+    /// with names of options and methods, such as "hold_at_least". The first and last parts are text.
+    pub message_parts: *const c_char,
+    /// Length of message_parts in bytes, without its terminating NUL.
+    pub message_parts_len: usize,
 }
 
 // SAFETY: `repr(C)`, the size is the first field, and every bit pattern is valid.
@@ -69,12 +74,14 @@ impl Error {
             others: error.others().len(),
             loss_reason: pointer(&strings.loss_reason),
             transient: ticketing_is_transient(status),
+            message_parts: strings.message_parts.as_ptr().cast(),
+            message_parts_len: strings.message_parts.len().saturating_sub(1),
         })
     }
 
     fn last() -> Self {
         let last = Failure::last().and_then(|failure| Self::of(&failure, 0));
-        last.unwrap_or(Self { message: c"".as_ptr(), ..Self::default() })
+        last.unwrap_or(Self { message: c"".as_ptr(), message_parts: c"".as_ptr(), ..Self::default() })
     }
 
     unsafe fn write(&self, to: *mut Self) -> Result<(), Failure> {

@@ -20,6 +20,8 @@ pub(crate) struct Failure {
 
 pub(crate) struct Strings {
     pub(crate) message: CString,
+    /// Each part ends with a NUL.
+    pub(crate) message_parts: Vec<u8>,
     pub(crate) key: Option<CString>,
     pub(crate) loss_reason: Option<CString>,
 }
@@ -58,6 +60,7 @@ impl From<ErrorInfo> for Failure {
     fn from(error: ErrorInfo) -> Self {
         let strings = [&error].into_iter().chain(error.others()).map(|error| Strings {
             message: c_string(error.message()),
+            message_parts: error.parts().flat_map(|part| c_string(part).into_bytes_with_nul()).collect(),
             key: error.key().map(c_string),
             loss_reason: error.loss_reason().map(|reason| c_string(reason.as_str())),
         });
