@@ -17,7 +17,7 @@ import (
 // and returns ctx.Err(). If the [Wait] elapses first, the error is [ErrTimeout]. After any error except
 // [ErrIndeterminate], the lock is not held.
 func (b *Broker) Acquire(ctx context.Context, key string, options ...AcquireOption) (*Ticket, error) {
-	return asTicket(b.acquire(ctx, &native.Request{Op: native.OpAcquire, Key: key}, options))
+	return asTicket(b.acquire(ctx, context.Background(), &native.Request{Op: native.OpAcquire, Key: key}, options))
 }
 
 // TryAcquire is like [Broker.Acquire], but never queues. It fails with [ErrTimeout] if the lock is held.
@@ -29,7 +29,7 @@ func (b *Broker) TryAcquire(ctx context.Context, key string, options ...AcquireO
 // cannot deadlock, and ignores duplicates. The [Wait] applies to the whole call. The locks are exclusive, so [Shared]
 // and [Limit] are invalid.
 func (b *Broker) AcquireAll(ctx context.Context, keys []string, options ...AcquireOption) (*Tickets, error) {
-	return asTickets(b.acquire(ctx, &native.Request{Op: native.OpAcquireAll, Keys: keys}, options))
+	return asTickets(b.acquire(ctx, context.Background(), &native.Request{Op: native.OpAcquireAll, Keys: keys}, options))
 }
 
 // Do acquires a lock like [Broker.Acquire], calls work, and releases the lock however work exits.
@@ -73,12 +73,7 @@ func do[T Ticket | Tickets](
 	if work == nil {
 		return invalid("work is nil")
 	}
-	a, err := b.newAcquisition(ctx, request, options)
-	if err != nil {
-		return err
-	}
-	a.isForBlock = true
-	h, err := a.run(ctx, request)
+	h, err := b.acquire(ctx, ctx, request, options)
 	if err != nil {
 		return err
 	}
@@ -98,12 +93,7 @@ func runBlock[T Ticket | Tickets](h *holding, work func(context.Context, *T) err
 			logger().Warn("release at the end of a block failed", "key", h.locks[0].Key, "error", failed)
 		}
 	}()
-	// The monitor cannot wait for work to read its context if a later cancellation could replace a loss as the cause,
-	// or if a subscriber expects the loss event.
-	if h.parent.Done() != nil || len(h.broker.subscribers.get()) > 0 {
-		h.watched()
-	}
-	if err = work((*ticketContext)(h), &T{h}); err == nil || errors.Is(err, ErrLost) {
+	if err = work(h.Context(), &T{h}); err == nil || errors.Is(err, ErrLost) {
 		return err
 	}
 	// A context keeps its first cause, so a cancellation hides a later loss from h.ctx.
@@ -123,16 +113,11 @@ type acquisition struct {
 	options       native.Options
 	keep          time.Duration
 	reportRelease bool
-	isForBlock    bool // the ticket cannot leak, so it needs no cleanup
 }
 
 // newAcquisition applies the options, and stores those that the library reads in request.
 func (b *Broker) newAcquisition(parent context.Context, request *native.Request, options []AcquireOption) (*acquisition, error) {
-	a := &acquisition{broker: b, parent: parent, options: native.DefaultOptions}
-	isElection := request.Op == native.OpCampaign || request.Op == native.OpElectorOpen
-	if isElection {
-		a.options = native.DefaultCampaignOptions
-	}
+	a := &acquisition{broker: b, parent: parent, options: native.Options{}}
 	for i, option := range options {
 		if option == nil {
 			return nil, invalid("option %d is nil", i)
@@ -143,20 +128,14 @@ func (b *Broker) newAcquisition(parent context.Context, request *native.Request,
 	if a.keep < 0 {
 		return nil, invalid("invalid keep %v: must not be negative", a.keep)
 	}
-	if isElection {
-		// The library's campaign has no other options, so it cannot reject them.
-		accepted := native.Options{Wait: a.options.Wait, Lease: a.options.Lease}
-		accepted.Deadline, accepted.HasDeadline = a.options.Deadline, a.options.HasDeadline
-		if a.options != accepted || a.keep != 0 {
-			return nil, invalid("invalid option: an election accepts only Wait, Lease, Deadline and ReportReleaseErrors")
-		}
+	if !request.SetOptions(a.options) || request.Op.IsElection() && a.keep != 0 {
+		return nil, invalid("invalid option: an election accepts only Wait, Lease, Deadline and ReportReleaseErrors")
 	}
-	request.Options = a.options
 	return a, nil
 }
 
-func (b *Broker) acquire(ctx context.Context, request *native.Request, options []AcquireOption) (*holding, error) {
-	a, err := b.newAcquisition(context.Background(), request, options)
+func (b *Broker) acquire(ctx, parent context.Context, request *native.Request, options []AcquireOption) (*holding, error) {
+	a, err := b.newAcquisition(parent, request, options)
 	if err != nil {
 		return nil, err
 	}
@@ -176,7 +155,6 @@ func (a *acquisition) receive(ctx context.Context, c call, key string) (*holding
 	result, err := c.wait(ctx)
 	if e, ok := err.(*Error); ok && e.Kind == ErrIndeterminate {
 		e.acquisition = *a
-		e.acquisition.isForBlock = false
 	}
 	if err != nil {
 		return nil, err
@@ -190,11 +168,8 @@ func deliver(h *holding, err error) (*holding, error) {
 		return nil, err
 	}
 	// The lease has been running since the grant arrived.
-	// Entering a block makes the same check, unless there is a minimum.
-	if !h.isForBlock || h.options.MinRemaining != 0 || h.keep > 0 {
-		if err := h.require(native.OpCheck); err != nil {
-			return nil, err
-		}
+	if err := h.require(native.OpCheck); err != nil {
+		return nil, err
 	}
 	if h.keep > 0 {
 		if err := h.Keep(h.keep); err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -24,7 +25,7 @@ type Elector struct {
 	name        string
 	lead        func(context.Context, *Ticket) error
 	stopped     atomic.Bool
-	callback    atomic.Uint64 // the ID of the goroutine that runs lead or OnRejected
+	callback    callbackGoroutine // runs lead or OnRejected
 
 	mu   sync.Mutex
 	done chan struct{} // nil before the start; closed after the last term
@@ -47,12 +48,9 @@ func (b *Broker) Elector(
 		return nil, invalid("lead is nil")
 	}
 	request := &native.Request{Op: native.OpElectorOpen, Broker: b.handle, Key: name, Value: value}
-	a, err := b.newAcquisition(context.Background(), request, options)
+	a, err := b.newAcquisition(context.Background(), request, append(slices.Clip(options), ignoreValidWait))
 	if err != nil {
 		return nil, err
-	}
-	if request.Options.Wait >= 0 {
-		request.Options.Wait = native.DefaultCampaignOptions.Wait
 	}
 	result := request.Execute()
 	if result.Failure != nil {
@@ -63,6 +61,12 @@ func (b *Broker) Elector(
 	e := &Elector{acquisition: a, handle: result.Elector, name: name, lead: lead}
 	runtime.AddCleanup(e, native.Elector.Free, e.handle)
 	return e, nil
+}
+
+func ignoreValidWait(a *acquisition) {
+	if wait, _ := a.options["wait"].(float64); wait >= 0 {
+		delete(a.options, "wait")
+	}
 }
 
 // Start starts to campaign in the background. It fails with [ErrInvalidInput] if the elector was already started or
@@ -93,7 +97,8 @@ func (e *Elector) Run(ctx context.Context) error {
 // Stop cancels the context of lead, waits for lead while the lease is renewed, and resigns. A standby stops
 // immediately. If ctx is done first, the stop continues and the error matches ctx.Err().
 //
-// When lead itself calls Stop, it does not wait. A second Stop, or one before the start, logs a warning.
+// To stop from within lead, cancel the context of [Elector.Run]. Stop also does not wait when lead itself calls it, but
+// detects that from a stack trace. A second Stop, or one before the start, logs a warning.
 func (e *Elector) Stop(ctx context.Context) error {
 	if err := e.check(ctx); err != nil {
 		return err
@@ -103,7 +108,7 @@ func (e *Elector) Stop(ctx context.Context) error {
 	e.handle.Stop()
 	done := e.done
 	e.mu.Unlock()
-	if done == nil || e.callback.Load() == goroutineID() {
+	if done == nil || e.callback.isCurrent() {
 		return nil
 	}
 	select {
@@ -191,16 +196,8 @@ func (e *Elector) call(function func()) {
 				logger().Error("election function panicked", "name", e.name, "panic", value, "stack", string(debug.Stack()))
 			}
 		}()
-		e.callback.Store(goroutineID())
+		e.callback.setCurrent()
 		function()
 	}()
 	<-done
-}
-
-// goroutineID lets Stop detect that it would wait for its own caller. A context value would miss
-// Stop(context.Background()).
-func goroutineID() (id uint64) {
-	var header [64]byte
-	_, _ = fmt.Sscanf(string(header[:runtime.Stack(header[:], false)]), "goroutine %d", &id)
-	return id
 }

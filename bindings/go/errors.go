@@ -114,16 +114,26 @@ func (e *Error) Verify(ctx context.Context, timeout time.Duration) (*Ticket, err
 	return asTicket(a.run(ctx, &native.Request{Op: native.OpVerify, Details: e.details.handle, Duration: timeout}))
 }
 
-// optionNames translates the library's names. Each phrase has a space, so it cannot match a key.
-var optionNames = strings.NewReplacer(
-	"invalid hold_at_least", "invalid HoldAtLeast",
-	"invalid min_remaining", "invalid MinRemaining",
-	"invalid minimum remaining time", "invalid MinRemaining",
-	"invalid up_to", "invalid upTo",
-	"both secret and secret_file", "both WithSecret and WithSecretFile",
-	"use keep", "use Keep",
-	"keep was", "Keep was",
-)
+// irregularNames are the exceptions to the rule in goName.
+var irregularNames = map[string]string{
+	"expect_domain": "WithExpectDomain", "keep": "Keep", "secret": "WithSecret", "secret_file": "WithSecretFile", "up_to": "upTo",
+}
+
+// goName spells a name of the library in Pascal case. A single word is unchanged, because it can also be an argument,
+// such as the lease of Renew.
+func goName(name string) string {
+	if irregular, ok := irregularNames[name]; ok {
+		return irregular
+	}
+	words := strings.FieldsFunc(name, func(r rune) bool { return r == '_' })
+	if len(words) < 2 {
+		return name
+	}
+	for i, word := range words {
+		words[i] = strings.ToUpper(word[:1]) + word[1:]
+	}
+	return strings.Join(words, "")
+}
 
 func newError(f *native.Failure) *Error {
 	e := &Error{
@@ -134,7 +144,12 @@ func newError(f *native.Failure) *Error {
 		LossReason:      LossReason(f.LossReason),
 		Transient:       f.Transient,
 		MayHaveReleased: f.MayHaveReleased,
-		message:         optionNames.Replace(f.Message),
+	}
+	for i, part := range f.Message {
+		if i%2 == 1 {
+			part = goName(part)
+		}
+		e.message += part
 	}
 	switch {
 	case f.Status == statusPanic:

@@ -22,7 +22,7 @@ type holding struct {
 	watch   sync.Once
 	loss    atomic.Pointer[lossSignal] // created on first use
 	ended   atomic.Bool
-	cleanup atomic.Pointer[runtime.Cleanup]
+	cleanup runtime.Cleanup
 	hasWork bool // whether runBlock passes ctx to a function; set before the ticket is shared
 
 	mu     sync.Mutex // keeps blocks equal to the count in the library
@@ -48,15 +48,8 @@ func newHolding(a *acquisition, result native.Result, key string) *holding {
 		}
 	}
 	h.ctx, h.cancel = context.WithCancelCause(a.parent)
-	if !a.isForBlock {
-		h.addCleanup()
-	}
+	h.cleanup = runtime.AddCleanup(h, leak.expire, leak{h.handle, len(h.locks)})
 	return h
-}
-
-func (h *holding) addCleanup() {
-	cleanup := runtime.AddCleanup(h, leak.expire, leak{h.handle, len(h.locks)})
-	h.cleanup.Store(&cleanup)
 }
 
 // expire does not release the locks, because work can still be running after its last use of the ticket.
@@ -151,13 +144,6 @@ func (h *holding) exit(endsDo bool) error {
 		h.mu.Unlock()
 		return nil
 	}
-	if endsDo && h.blocks > 0 {
-		// Another block outlives Do, which has kept the ticket reachable until now.
-		h.watched()
-		if h.isForBlock {
-			h.addCleanup()
-		}
-	}
 	c, err := h.broker.start(context.Background(), &native.Request{Op: native.OpExit, Ticket: h.handle})
 	h.mu.Unlock()
 	if err == nil {
@@ -209,16 +195,14 @@ func (h *holding) require(op native.Op) error {
 // end cancels the contexts before the handle is freed, and reports whether this is the first time.
 func (h *holding) end() bool {
 	if h.hasWork {
-		// The context may be read for the first time after this. The library also needs the loss for the exit.
+		// The monitor's result may still be in flight. The library also needs the loss for the exit.
 		h.pollSignals()
 	} else if h.ctx.Err() != nil {
 		// A loss after a stop request must stay visible without the handle.
 		h.pollLoss()
 	}
 	h.cancel(nil)
-	if cleanup := h.cleanup.Load(); cleanup != nil {
-		cleanup.Stop()
-	}
+	h.cleanup.Stop()
 	isFirst := !h.ended.Swap(true)
 	if s := h.loss.Load(); s != nil {
 		s.cancel(nil)

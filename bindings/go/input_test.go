@@ -28,6 +28,7 @@ func TestInvalidConfiguration(t *testing.T) {
 		"max pending":     ticketing.WithMaxPending(-1),
 		"client name":     ticketing.WithClientName("a\x00b"),
 		"missing-secret":  ticketing.WithSecretFile(t.TempDir() + "/missing-secret"),
+		"/use keep":       ticketing.WithSecretFile(t.TempDir() + "/use keep"),
 		"CAFile":          ticketing.WithTLS(ticketing.TLSConfig{CAFile: "ca.pem\x00"}),
 	} {
 		expect(t, errorOf(ticketing.Connect(address, option)), ticketing.ErrInvalidInput, words)
@@ -60,11 +61,14 @@ func TestInvalidArguments(t *testing.T) {
 		{errorOf(broker.Acquire(ctx, "key", ticketing.Wait(-1))), "wait"},
 		{errorOf(broker.Acquire(ctx, "key", ticketing.Lease(math.MaxInt64))), "lease"},
 		{errorOf(broker.Acquire(ctx, "key", ticketing.Keep(-1))), "keep"},
+		{errorOf(broker.Acquire(ctx, "key", ticketing.Lease(time.Hour))), "use Keep"},
 		{errorOf(broker.Acquire(ctx, "key", ticketing.Limit(0))), "limit"},
 		{errorOf(broker.Acquire(ctx, "key", ticketing.Limit(1<<32+2))), "limit"},
 		{broker.Campaign(ctx, "key", "\xff", lead), "UTF-8"},
 		{broker.Campaign(ctx, "key", "value", lead, ticketing.Wait(-1)), "wait"},
 		{broker.Campaign(ctx, "key", "value", lead, ticketing.Shared()), "accepts only"},
+		{broker.Campaign(ctx, "key", "value", lead, ticketing.Limit(0)), "accepts only"},
+		{broker.Campaign(ctx, "key", "", lead, ticketing.HoldAtLeast(0)), "invalid value"},
 		{broker.Campaign(ctx, "key", "value", lead, ticketing.Keep(time.Hour)), "accepts only"},
 		{errorOf(broker.Adopt(ctx, ticketing.Grant{Key: "key", Token: 1, Share: ticketing.Share{Slot: 1}}, time.Minute)), "slot"},
 		{errorOf(broker.Adopt(ctx, ticketing.Grant{}, time.Minute)), "key"},

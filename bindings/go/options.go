@@ -110,27 +110,32 @@ func rejectNUL(name, value string) error {
 // AcquireOption configures an acquire. A value that is out of range is [ErrInvalidInput], and is never clamped.
 type AcquireOption func(*acquisition)
 
+// set returns an option that the library implements; see [native.Options].
+func set(name string, value any) AcquireOption {
+	return func(a *acquisition) { a.options[name] = value }
+}
+
 // Wait sets the maximum time in the queue: 0 (try once) to 24 h, rounded up to whole seconds. The default is 30 s.
 // The deadline of the context can shorten the wait, but does not extend it.
 func Wait(d time.Duration) AcquireOption {
-	return func(a *acquisition) { a.options.Wait = d.Seconds() }
+	return set("wait", d.Seconds())
 }
 
 // Deadline cancels the acquire exactly d after the call, with [ErrTimeout], or [ErrNotConnected] if it was never sent.
 // Unlike the deadline of the context, it does not limit the work of [Broker.Do]. [Wait] still applies.
 func Deadline(d time.Duration) AcquireOption {
-	return func(a *acquisition) { a.options.Deadline, a.options.HasDeadline = d.Seconds(), true }
+	return set("deadline", d.Seconds())
 }
 
 // Resolve verifies an indeterminate acquire within the call; see [Error.Verify]. If the lock was not granted, a new
 // acquire queues for the rest of the [Wait]. [ErrIndeterminate] then means that no leader responded in time.
 func Resolve() AcquireOption {
-	return func(a *acquisition) { a.options.Resolve = true }
+	return set("resolve", true)
 }
 
 // Lease sets the lease TTL: up to 250 s, rounded up to whole seconds. The default is 60 s.
 func Lease(d time.Duration) AcquireOption {
-	return func(a *acquisition) { a.options.Lease = d.Seconds() }
+	return set("lease", d.Seconds())
 }
 
 // Shared acquires a read lock, which excludes only exclusive holders. A reader queues behind a waiting writer.
@@ -138,26 +143,26 @@ func Lease(d time.Duration) AcquireOption {
 //
 // Shared, a Limit above 1 and a [Wait] above 255 s fail with [ErrUnsupported] until the servers have been upgraded.
 func Shared() AcquireOption {
-	return func(a *acquisition) { a.options.Shared = true }
+	return set("shared", true)
 }
 
 // Limit acquires a permit of a semaphore with at most n holders (1 to 65,535). If holders disagree, the smallest limit
 // applies. The default, 1, is an exclusive lock.
 func Limit(n int) AcquireOption {
-	return func(a *acquisition) { a.options.Limit, a.options.HasLimit = n, true }
+	return set("limit", n)
 }
 
 // MinRemaining releases a grant that arrives with less than d of its lease left, and fails with
 // [ErrInsufficientLease]. By default, any unexpired lease is accepted.
 func MinRemaining(d time.Duration) AcquireOption {
-	return func(a *acquisition) { a.options.MinRemaining = d.Seconds() }
+	return set("min_remaining", d.Seconds())
 }
 
 // HoldAtLeast keeps the lock held until d (at most 250 s) after the grant, and raises a shorter lease to d.
 // An earlier release returns immediately and takes effect then. If the client is closed or the process exits first,
 // the lock is held until its lease expires.
 func HoldAtLeast(d time.Duration) AcquireOption {
-	return func(a *acquisition) { a.options.HoldAtLeast = d.Seconds() }
+	return set("hold_at_least", d.Seconds())
 }
 
 // Keep auto-renews the lease for up to upTo; see [Ticket.Keep]. If that fails, the lock is released and the acquire

@@ -16,15 +16,21 @@ type lossSignal struct {
 	watch  sync.Once
 }
 
-// ticketContext is the context of a ticket. It starts the monitor on first use.
+// ticketContext is the context of a ticket. Done and Err read the clock, because the monitor's result is late in a
+// paused or busy process.
 type ticketContext holding
 
 func (c *ticketContext) Deadline() (time.Time, bool) { return c.ctx.Deadline() }
-func (c *ticketContext) Done() <-chan struct{}       { return (*holding)(c).watched().Done() }
-func (c *ticketContext) Err() error                  { return (*holding)(c).watched().Err() }
+func (c *ticketContext) Done() <-chan struct{}       { return c.current().Done() }
+func (c *ticketContext) Err() error                  { return c.current().Err() }
+func (c *ticketContext) Value(key any) any           { return c.ctx.Value(key) }
 
-// Value also starts the monitor, because [context.Cause] reads the cause through it.
-func (c *ticketContext) Value(key any) any { return (*holding)(c).watched().Value(key) }
+func (c *ticketContext) current() context.Context {
+	if c.ctx.Err() == nil {
+		(*holding)(c).pollSignals()
+	}
+	return c.ctx
+}
 
 // String keeps a formatter from reading fields that other goroutines write.
 func (c *ticketContext) String() string { return fmt.Sprint(c.ctx) }
@@ -33,12 +39,7 @@ func (h *holding) Context() context.Context {
 	if h == nil {
 		return nilTicketContext()
 	}
-	h.watched()
-	return (*ticketContext)(h)
-}
-
-// watched returns the ticket's context, and starts its monitor. That costs a request, which most tickets never need.
-func (h *holding) watched() context.Context {
+	// Monitoring costs a request, which a ticket outside a block rarely needs.
 	h.watch.Do(func() {
 		if err := h.monitor(&native.Request{Op: native.OpWaitLost}); err != nil {
 			h.pollLoss()
@@ -47,7 +48,7 @@ func (h *holding) watched() context.Context {
 		// The monitor reports an earlier signal only asynchronously.
 		h.pollSignals()
 	})
-	return h.ctx
+	return (*ticketContext)(h)
 }
 
 func (h *holding) LossContext() context.Context {

@@ -71,7 +71,7 @@ func (w *Waiter) Position(ctx context.Context) (Position, error) {
 // SetLimit changes the [Limit] of a waiting shared acquire to n (2 to 65,535), and returns its unchanged
 // [Waiter.Position]. An increase takes effect once the holders with a lower limit have left.
 func (w *Waiter) SetLimit(ctx context.Context, n int) (Position, error) {
-	return w.query(ctx, &native.Request{Op: native.OpSetLimit, Options: native.Options{Limit: n}})
+	return w.query(ctx, &native.Request{Op: native.OpSetLimit, Limit: n})
 }
 
 func (w *Waiter) query(ctx context.Context, request *native.Request) (Position, error) {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/go-co-op/gocron/v2"
 
@@ -33,8 +32,6 @@ type term struct {
 	ticket *ticketing.Ticket
 	jobs   sync.WaitGroup
 }
-
-var _ gocron.Elector = (*Elector)(nil)
 
 // NewElector returns a candidate with the arguments of [ticketing.Broker.Elector]. value identifies this process to
 // observers. Invalid arguments are reported by [Elector.Run].
@@ -97,24 +94,7 @@ func (e *Elector) lead(ctx context.Context, ticket *ticketing.Ticket, finish fun
 	<-ticket.Context().Done()
 	e.setTerm(nil)
 	t.jobs.Wait()
-	for delay := minPollInterval; ticket.LossContext().Err() == nil && e.admitted.anyRunning(); {
-		// A job may be waiting for the scheduler's shutdown, which follows Run.
-		if ctx.Err() != nil {
-			finish(ctx.Err())
-		} else if cause := context.Cause(ticket.Context()); errors.Is(cause, ticketing.ErrClosed) {
-			finish(cause)
-		}
-		time.Sleep(delay)
-		delay = min(2*delay, maxPollInterval)
-	}
-}
-
-// IsLeader returns nil if this process is the leader, and otherwise [ErrNotLeader]. It sends no request.
-//
-// It implements [gocron.Elector]. gocron does not report the end of a job to that interface, so a stopping leader polls
-// the goroutine stacks until its jobs have returned. [Elector.SchedulerOption] avoids that cost.
-func (e *Elector) IsLeader(context.Context) error {
-	return e.withTerm(func(*term) { e.admitted.addCurrent() })
+	e.waitForAdmitted(ctx, ticket, finish)
 }
 
 // Ticket returns the lock of the current term, or [ErrNotLeader]. gocron cannot interrupt a job when the leadership is

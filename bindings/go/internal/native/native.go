@@ -17,24 +17,14 @@ package native
 #cgo nocallback ticketing_submit
 
 #include <ticketing.h>
-
-static ticketing_acquire_options default_options(void) {
-	ticketing_acquire_options options = TICKETING_ACQUIRE_OPTIONS_INIT;
-	return options;
-}
-
-static ticketing_campaign_options default_campaign_options(void) {
-	ticketing_campaign_options options = TICKETING_CAMPAIGN_OPTIONS_INIT;
-	return options;
-}
 */
 import "C"
 
 import (
 	"encoding/hex"
 	"errors"
-	"math"
 	"runtime"
+	"strings"
 	"sync/atomic"
 	"time"
 	"unsafe"
@@ -84,20 +74,6 @@ func (op Op) Acquires() bool {
 	return op == OpAcquire || op == OpAcquireAll || op == OpAdopt || op == OpCampaign || op == OpElectorNext
 }
 
-// Options are those of an acquire, with durations in seconds. A campaign reads only Wait, which may be infinite,
-// Lease and the deadline. OpSetLimit reads only Limit.
-type Options struct {
-	Wait, Lease, MinRemaining, HoldAtLeast, Deadline float64
-	Limit                                            int
-	HasLimit, HasDeadline, Shared, Resolve           bool
-}
-
-// The library's defaults.
-var (
-	DefaultOptions         = Options{Wait: float64(C.default_options().wait), Lease: float64(C.default_options().lease)}
-	DefaultCampaignOptions = Options{Wait: math.Inf(1), Lease: float64(C.default_campaign_options().lease)}
-)
-
 // Request mirrors ticketing_request.
 type Request struct {
 	Op       Op
@@ -108,12 +84,15 @@ type Request struct {
 	Elector  Elector
 	Key      string
 	Keys     []string
-	Options  Options
 	Value    string
 	JSON     string
 	Context  string
 	Token    uint64
 	Duration time.Duration
+	Limit    int
+
+	acquireOptions  *C.ticketing_acquire_options
+	campaignOptions *C.ticketing_campaign_options
 }
 
 // Result is the outcome of a request. The receiver owns its handles.
@@ -145,8 +124,9 @@ type Share struct {
 
 // Failure mirrors ticketing_error.
 type Failure struct {
-	Status                     string // as named by ticketing_status_name
-	Message, Key, LossReason   string
+	Status                     string   // as named by ticketing_status_name
+	Message                    []string // text, alternating with names in snake case
+	Key, LossReason            string
 	Owner, Token               uint64
 	Transient, MayHaveReleased bool
 	Others                     []*Failure
@@ -203,7 +183,7 @@ func (r *Request) encode(pinner *runtime.Pinner) C.ticketing_request {
 		elector:   r.Elector.c(),
 		token:     C.uint64_t(r.Token),
 		seconds:   C.double(r.Duration.Seconds()),
-		limit:     C.int64_t(r.Options.Limit),
+		limit:     C.int64_t(r.Limit),
 	}
 	if r.Context != "" {
 		request.context, request.context_len = pinString(pinner, r.Context)
@@ -214,12 +194,7 @@ func (r *Request) encode(pinner *runtime.Pinner) C.ticketing_request {
 	case OpCampaign, OpElectorOpen:
 		request.key, request.key_len = pinString(pinner, r.Key)
 		request.value, request.value_len = pinString(pinner, r.Value)
-		options := &C.ticketing_campaign_options{size: C.sizeof_ticketing_campaign_options, lease: C.double(r.Options.Lease)}
-		options.deadline, options.has_deadline = C.double(r.Options.Deadline), flag(r.Options.HasDeadline)
-		if !math.IsInf(r.Options.Wait, 1) {
-			options.wait, options.has_wait = C.double(r.Options.Wait), 1
-		}
-		request.campaign_options = pin(pinner, options)
+		request.campaign_options = pin(pinner, r.campaignOptions)
 	case OpAdopt:
 		request.json, request.json_len = pinString(pinner, r.JSON)
 	case OpAcquireAll:
@@ -231,27 +206,10 @@ func (r *Request) encode(pinner *runtime.Pinner) C.ticketing_request {
 		request.keys, request.key_lens = pin(pinner, &keys[0]), pin(pinner, &lengths[0])
 		request.key_count = C.size_t(len(r.Keys))
 	}
-	if r.Op == OpAcquire || r.Op == OpAcquireAll {
-		options := r.Options.encode()
-		request.options = pin(pinner, &options)
+	if r.acquireOptions != nil {
+		request.options = pin(pinner, r.acquireOptions)
 	}
 	return request
-}
-
-func (o *Options) encode() C.ticketing_acquire_options {
-	return C.ticketing_acquire_options{
-		size:          C.sizeof_ticketing_acquire_options,
-		wait:          C.double(o.Wait),
-		lease:         C.double(o.Lease),
-		min_remaining: C.double(o.MinRemaining),
-		hold_at_least: C.double(o.HoldAtLeast),
-		limit:         C.int64_t(o.Limit),
-		has_limit:     flag(o.HasLimit),
-		shared:        flag(o.Shared),
-		deadline:      C.double(o.Deadline),
-		has_deadline:  flag(o.HasDeadline),
-		resolve:       flag(o.Resolve),
-	}
 }
 
 func flag(set bool) C.int {
@@ -315,7 +273,7 @@ func takeFailure(details C.ticketing_details) *Failure {
 		C.ticketing_details_get(details, index, &e)
 		return &Failure{
 			Status:          C.GoString(C.ticketing_status_name(e.status)),
-			Message:         C.GoString(e.message),
+			Message:         strings.Split(C.GoStringN(e.message_parts, C.int(e.message_parts_len)), "\x00"),
 			Key:             C.GoString(e.key),
 			LossReason:      C.GoString(e.loss_reason),
 			Owner:           uint64(e.owner),

@@ -1,30 +1,13 @@
 package native
 
-/*
-#cgo noescape submit_acquire
-#cgo nocallback submit_acquire
-
-#include <ticketing.h>
-
-// A pointer that is an argument needs no pinning, unlike one in the request.
-static int submit_acquire(ticketing_queue queue, uint64_t tag, ticketing_broker broker, _GoString_ key,
-		ticketing_acquire_options *options, ticketing_call *call, ticketing_details *details) {
-	ticketing_request request = TICKETING_REQUEST_INIT;
-	request.operation = TICKETING_OP_ACQUIRE;
-	request.tag = tag;
-	request.broker = broker;
-	request.key = _GoStringPtr(key);
-	request.key_len = _GoStringLen(key);
-	request.options = options;
-	return ticketing_submit(queue, &request, call, details);
-}
-*/
+// #include <ticketing.h>
 import "C"
 
 import (
 	"log/slog"
 	"os"
 	"runtime"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -98,22 +81,15 @@ func (q *Queue) Submit(r *Request, done func(Result)) (Call, *Failure) {
 		return 0, result.Failure
 	}
 	defer leave(enter())
+	var pinner runtime.Pinner
+	defer pinner.Unpin()
+	request := r.encode(&pinner)
+	request.tag = tag
 	var out struct {
 		call    C.ticketing_call
 		details C.ticketing_details
 	}
-	var status C.int
-	if r.Op == OpAcquire && r.Key != "" && r.Context == "" {
-		options := r.Options.encode()
-		status = C.submit_acquire(q.handle, tag, r.Broker.c(), r.Key, &options, &out.call, &out.details)
-	} else {
-		var pinner runtime.Pinner
-		defer pinner.Unpin()
-		request := r.encode(&pinner)
-		request.tag = tag
-		status = C.ticketing_submit(q.handle, &request, &out.call, &out.details)
-	}
-	if status != C.TICKETING_OK {
+	if C.ticketing_submit(q.handle, &request, &out.call, &out.details) != C.TICKETING_OK {
 		q.unregister(tag)
 		return 0, takeFailure(out.details)
 	}
@@ -177,7 +153,7 @@ func (q *Queue) read() {
 		for C.ticketing_queue_take(q.handle, 0, &events[0], batchSize, &count) == C.TICKETING_OK && count > 0 {
 			for i := range count {
 				if event := &events[i]; event.log_level != 0 {
-					q.log(logLevels[event.log_level], takeFailure(event.details).Message)
+					q.log(logLevels[event.log_level], strings.Join(takeFailure(event.details).Message, ""))
 				} else {
 					q.unregister(event.tag)(decode(event))
 				}
