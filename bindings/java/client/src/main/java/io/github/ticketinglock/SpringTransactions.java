@@ -11,7 +11,7 @@ import java.util.Map;
  * Reports a rejection to the Spring transaction that owns a connection. After a plain JDBC rollback, Spring would
  * commit later writes, and fail to find its savepoints.
  *
- * <p>Uses reflection, so that this works without the starter and the SDK does not depend on Spring.
+ * <p>Calls Spring's public API by reflection, so that this works without the starter or a dependency on Spring.
  */
 final class SpringTransactions {
     private static final String SYNCHRONIZATION = "org.springframework.transaction.support.TransactionSynchronization";
@@ -50,9 +50,8 @@ final class SpringTransactions {
                 continue;
             }
             holderType.getMethod("setRollbackOnly").invoke(resource);
-            // Only the JDBC transaction manager sets this protected property, and only it reads the mark above.
-            Method isTransactionActive = holderType.getDeclaredMethod("isTransactionActive");
-            if (isTransactionActive.trySetAccessible() && (boolean) isTransactionActive.invoke(resource)) {
+            // Only the JDBC transaction manager reads that mark.
+            if (CompatSpring.isJdbcTransaction(holderType, resource)) {
                 return true;
             }
             if ((boolean) managerType.getMethod("isActualTransactionActive").invoke(null)) {

@@ -27,7 +27,9 @@ import org.junit.jupiter.params.ParameterizedClass;
 import org.junit.jupiter.params.provider.EnumSource;
 import org.springframework.jdbc.core.ConnectionCallback;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.jdbc.datasource.DataSourceUtils;
+import org.springframework.jdbc.datasource.DelegatingDataSource;
 import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.orm.jpa.JpaTransactionManager;
@@ -35,6 +37,7 @@ import org.springframework.orm.jpa.LocalContainerEntityManagerFactoryBean;
 import org.springframework.orm.jpa.SharedEntityManagerCreator;
 import org.springframework.orm.jpa.vendor.HibernateJpaVendorAdapter;
 import org.springframework.transaction.UnexpectedRollbackException;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
 
 /** The guard in transactions that Spring manages. */
@@ -98,6 +101,29 @@ class SpringFencingTest {
         assertEquals(List.of("next"), notes());
     }
 
+    /** Like that of JPA, this transaction manager does not read the mark on the holder. */
+    @Test
+    void aChangedConnectionHolderStillPreventsTheCommit() throws SQLException {
+        var other = new TransactionTemplate(new JdbcTransactionManager(new DelegatingDataSource(pool)));
+        try (Connection connection = pool.getConnection()) {
+            connection.setAutoCommit(false);
+            TransactionSynchronizationManager.bindResource(pool, new ConnectionHolder(connection) {
+                @Override
+                protected boolean isTransactionActive() {
+                    throw new UnsupportedOperationException();
+                }
+            });
+            try {
+                assertThrows(
+                        FencingException.class,
+                        () -> other.executeWithoutResult(status -> assertThrows(FencingException.class, this::guard)));
+            } finally {
+                TransactionSynchronizationManager.unbindResource(pool);
+            }
+        }
+    }
+
+    /** Fails if Spring changes the protected method that {@code CompatSpring} calls. */
     @Test
     void aRejectionRollsBackOnlyTheInnerTransaction() {
         for (int propagation : new int[] {PROPAGATION_NESTED, PROPAGATION_REQUIRES_NEW}) {
