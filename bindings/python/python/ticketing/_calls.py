@@ -33,8 +33,10 @@ async def run(create: Callable[..., Request], *args: Any, on_submit: Callable[[C
     finally:
         # For a cancelled task or a closed coroutine. It has no effect on a claimed call.
         call.cancel()
-        # The future would keep a loop alive that never runs again.
-        mailbox.pending.pop(tag, None)
+        # The future would keep a loop alive that never runs again. A forked child, in which the queue is closed,
+        # must keep its parent's tasks alive.
+        if not mailbox.queue.is_closed():
+            mailbox.pending.pop(tag, None)
 
 
 def submit_sync(create: Callable[..., Request], *args: Any) -> tuple[Call, concurrent.futures.Future[None] | None]:
