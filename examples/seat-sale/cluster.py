@@ -119,16 +119,6 @@ class Cluster:
             return "leader"
         return "follower" if status["cluster"]["role"] in ("follower", "candidate", "leader") else "joining"
 
-    def places(self, name: str) -> int | None:
-        """The number of a leader's waiters whose queue entries have committed, or None if that is not known."""
-        with suppress(OSError), urllib.request.urlopen(f"http://{self._nodes[name].admin}/metrics", timeout=1) as page:
-            lines = page.read().decode().splitlines()
-            metrics = dict(line.rsplit(" ", 1) for line in lines if line.startswith("ticketing_"))
-            # The leader counts an entry as soon as it proposes it.
-            if float(metrics["ticketing_batches_in_flight"]) == 0:
-                return int(float(metrics["ticketing_places"]))
-        return None
-
     def _status(self, name: str) -> Any:
         """A node's `/status`, or None if it is unreachable."""
         with suppress(OSError), urllib.request.urlopen(f"http://{self._nodes[name].admin}/status", timeout=1) as page:

@@ -21,7 +21,7 @@ const GO_SHOP: &str = "go-shop";
 pub(crate) const DIRECTORY: &str = "demo";
 
 /// The server and the SDKs for Python and Node.js.
-pub(crate) const PACKAGES: [&str; 3] = ["ticketing-server", "ticketing-python", "ticketing-node"];
+const PACKAGES: [&str; 3] = ["ticketing-server", "ticketing-python", "ticketing-node"];
 
 /// Parameters of the sale.
 #[derive(Args)]

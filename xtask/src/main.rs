@@ -26,7 +26,6 @@ mod nextest;
 mod node;
 mod paths;
 mod python;
-mod queue;
 mod report;
 mod simulation;
 mod status_page;
@@ -81,13 +80,7 @@ enum Task {
     /// Sell the seats of an event under injected faults, then audit the sale (see examples/seat-sale).
     ///
     /// Exits with 0 if the audit passes or, with --no-fence, if it detects the resulting conflicts.
-    Demo {
-        /// Instead, kill the leader while 1,000 clients wait, and plot the grant order (see examples/queue)
-        #[arg(long, exclusive = true)]
-        queue: bool,
-        #[command(flatten)]
-        sale: demo::Options,
-    },
+    Demo(demo::Options),
     /// Run a virtual waiting room with a web page, and kill the leader (see `cargo xtask waiting-room --help`).
     #[command(disable_help_flag = true)]
     WaitingRoom {
@@ -162,8 +155,7 @@ fn main() -> Result<ExitCode> {
         Task::Suite(suite) => suite.prepare_and_run()?,
         Task::Application(options) => application::prepare_and_run(&options)?,
         Task::Upgrade => compatibility::upgrade()?,
-        Task::Demo { queue: true, .. } => queue::run()?,
-        Task::Demo { sale, .. } => demo::run(&sale)?,
+        Task::Demo(options) => demo::run(&options)?,
         Task::WaitingRoom { args } => waiting_room::run(&args)?,
         Task::Bench { args } => {
             let bench = ["run", "--release", "--package", "ticketing-bench", "--"];
