@@ -2,11 +2,7 @@
 
 use std::error::Error as _;
 use std::iter;
-use std::sync::Arc;
 
-use rustls::ServerConfig;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use ticketing::{ErrorKind, TicketBroker, TlsOptions};
 use ticketing_test_support::{Authority, Identity};
 use tokio_rustls::TlsAcceptor;
@@ -15,15 +11,7 @@ use crate::common::scripted::{Intro, Peer, Scripted};
 use crate::common::{secs, soon};
 
 pub(crate) fn acceptor(identity: &Identity) -> TlsAcceptor {
-    let chain = CertificateDer::pem_file_iter(&identity.certificate).unwrap().map(Result::unwrap).collect();
-    let key = PrivateKeyDer::from_pem_file(&identity.key).unwrap();
-    let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_no_client_auth()
-        .with_single_cert(chain, key)
-        .unwrap();
-    Arc::new(config).into()
+    identity.server_config(None).into()
 }
 
 /// Windows editors save files this way.

@@ -3,14 +3,13 @@
 mod membership;
 
 use std::ffi::OsString;
-use std::io::Write as _;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use serde::Deserialize;
-use tempfile::TempDir;
+use ticketing_test_support::startup::{ClusterDir, member_names, run};
 use ticketing_test_support::{Raw, Server, binary, wait_until};
 
 use crate::{Direction, Host, Load, Network, Node, Proxy, Running};
@@ -21,8 +20,6 @@ const PEER: u16 = 5235;
 
 /// The port of the proxy that delays a node's peer traffic.
 const PEER_PROXY: u16 = 5245;
-
-const PEER_SECRET: &str = "the secret of the peers in tests";
 
 /// The timeout for cluster startup and for every awaited state change.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -111,7 +108,7 @@ pub struct Cluster {
     client: Host,
     /// The proxy in front of each node's peer port. Empty unless a peer delay is configured.
     peer_proxies: Vec<Proxy>,
-    dir: TempDir,
+    dir: ClusterDir,
     network: Network,
 }
 
@@ -213,14 +210,12 @@ impl ClusterBuilder {
     }
 
     fn prepare_on(&self, network: Network) -> Cluster {
-        let dir = tempfile::tempdir().expect("create a temporary directory");
-        let slots: Vec<String> = ('a'..).take(self.nodes).map(String::from).collect();
+        let dir = ClusterDir::create();
+        let slots = member_names(self.nodes).collect();
         let peer_proxies =
             self.peer_delay.map(|one_way| peer_proxies(&network, self.nodes, one_way)).unwrap_or_default();
         let (members, client) = ((0..self.nodes).map(Host).collect(), Host(self.nodes));
         let mut cluster = Cluster { nodes: Vec::new(), slots, members, client, peer_proxies, dir, network };
-        let mut file = std::fs::File::create(cluster.secret()).expect("create the peer secret file");
-        file.write_all(PEER_SECRET.as_bytes()).expect("write the peer secret");
         for index in 0..self.nodes {
             let node = self.node(&cluster, index, Host(index));
             cluster.nodes.push(node);
@@ -234,11 +229,10 @@ impl ClusterBuilder {
         let ip = cluster.network.ip(host);
         let mut builder = Server::builder().program(self.program.clone());
         if cluster.members.len() > 1 {
-            builder = builder
-                .args(["--cluster", &cluster.slots_with(index, host), "--slot", slot])
+            builder = cluster
+                .dir
+                .member(builder, &cluster.slots_with(index, host), slot)
                 .args(["--peer-listen", &SocketAddr::new(ip, PEER).to_string()])
-                .arg("--peer-secret-file")
-                .arg(cluster.secret())
                 .args(&self.args);
         }
         builder = match &self.client_secret_file {
@@ -249,7 +243,7 @@ impl ClusterBuilder {
             builder = builder.data_dir(&cluster.data_dir(index));
         }
         if self.state_dir {
-            builder = builder.arg("--state-dir").arg(cluster.dir.path().join(format!("{slot}.state")));
+            builder = builder.arg("--state-dir").arg(cluster.dir.join(format!("{slot}.state")));
         }
         for (_, name, value) in self.env.iter().filter(|(of, ..)| *of == host) {
             builder = builder.env(name, value);
@@ -291,13 +285,13 @@ impl Cluster {
     /// The path of the peer secret file.
     #[must_use]
     pub fn secret(&self) -> PathBuf {
-        self.dir.path().join("peer.secret")
+        self.dir.secret()
     }
 
     /// The data directory of a durable node.
     #[must_use]
     pub fn data_dir(&self, index: usize) -> PathBuf {
-        self.dir.path().join(format!("node-{index}"))
+        self.dir.join(format!("node-{index}"))
     }
 
     /// The value of `--cluster`.
@@ -329,13 +323,8 @@ impl Cluster {
     /// restart grace period is 0 unless `args` sets it.
     #[must_use]
     pub fn try_init(&self, args: &[&str]) -> (bool, String) {
-        let (slots, secret) = (self.slots(), self.secret());
-        let mut all = vec!["init", "--cluster", &slots, "--peer-secret-file"];
-        all.push(secret.to_str().expect("a UTF-8 path"));
-        if !args.contains(&"--restart-grace") {
-            all.extend(["--restart-grace", "0"]);
-        }
-        self.run(Host(0), &[&all[..], args].concat())
+        let slots = self.slots();
+        self.network.location(Host(0)).within(|| self.dir.init(&slots, args))
     }
 
     /// The admin address of a node, which is reachable only from its own host.
@@ -380,13 +369,7 @@ impl Cluster {
     }
 
     fn run_program(&self, host: Host, program: PathBuf, args: &[&str]) -> (bool, String) {
-        let output = self.network.location(host).within(|| {
-            let mut command = Command::new(program);
-            command.args(args).stdin(Stdio::null()).output()
-        });
-        let output = output.expect("run the command");
-        let text = [output.stdout, output.stderr].concat();
-        (output.status.success(), String::from_utf8_lossy(&text).into_owned())
+        self.network.location(host).within(|| run(Command::new(program).args(args)))
     }
 
     /// The client address of the node on a host.

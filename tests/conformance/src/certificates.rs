@@ -1,24 +1,19 @@
 //! Certificates, generated for each run.
 
+use std::fs;
 use std::path::Path;
-use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
-use rcgen::{
-    BasicConstraints, Certificate, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd,
-};
-use rustls::pki_types::PrivateKeyDer;
-use rustls::server::WebPkiClientVerifier;
-use rustls::{RootCertStore, ServerConfig};
 use tempfile::{NamedTempFile, TempPath};
+use ticketing_test_support::{Authority, Identity};
 use tokio_rustls::TlsAcceptor;
 
 use crate::scenario::{Ca, ClientCertificate, NodeTls};
 
 /// The two certificate authorities. Clients initially trust only `known`.
 pub(crate) struct Authorities {
-    known: CertifiedIssuer<'static, KeyPair>,
-    other: CertifiedIssuer<'static, KeyPair>,
+    known: Authority,
+    other: Authority,
     file: TempPath,
     pub(crate) cert_file: TempPath,
     pub(crate) key_file: TempPath,
@@ -29,8 +24,8 @@ impl Authorities {
         let file =
             || NamedTempFile::new().map(NamedTempFile::into_temp_path).context("cannot create a PEM file");
         let this = Self {
-            known: authority("Known authority")?,
-            other: authority("Other authority")?,
+            known: Authority::named("Known authority"),
+            other: Authority::named("Other authority"),
             file: file()?,
             cert_file: file()?,
             key_file: file()?,
@@ -39,15 +34,19 @@ impl Authorities {
         Ok(this)
     }
 
-    const fn issuer(&self, ca: Ca) -> &CertifiedIssuer<'static, KeyPair> {
+    const fn issuer(&self, ca: Ca) -> &Authority {
         match ca {
             Ca::Known => &self.known,
             Ca::Other => &self.other,
         }
     }
 
-    pub(crate) fn known_pem(&self) -> String {
-        self.known.pem()
+    pub(crate) fn known_pem(&self) -> Result<String> {
+        self.pem(Ca::Known)
+    }
+
+    fn pem(&self, ca: Ca) -> Result<String> {
+        Ok(fs::read_to_string(self.issuer(ca).root_file())?)
     }
 
     /// The client's CA file.
@@ -56,55 +55,31 @@ impl Authorities {
     }
 
     pub(crate) fn write_file(&self, ca: Ca) -> Result<()> {
-        std::fs::write(&self.file, self.issuer(ca).pem()).context("cannot write the CA file")
+        fs::write(&self.file, self.pem(ca)?).context("cannot write the CA file")
     }
 
     /// Writes the client's certificate and key files.
     pub(crate) fn write_certificate(&self, kind: ClientCertificate) -> Result<()> {
         let ca = if kind == ClientCertificate::Other { Ca::Other } else { Ca::Known };
-        let (certificate, key) =
-            self.issue(ca, &["client".to_owned()], kind == ClientCertificate::Expired)?;
-        let key = if kind == ClientCertificate::WrongKey { KeyPair::generate()? } else { key };
-        let mut pem = certificate.pem();
+        let client = self.issue(ca, "client", &["client"], kind == ClientCertificate::Expired);
+        let mut pem = fs::read(client.certificate)?;
         if kind == ClientCertificate::Truncated {
             pem.truncate(pem.len() / 2);
         }
-        std::fs::write(&self.cert_file, pem).context("cannot write the certificate file")?;
-        std::fs::write(&self.key_file, key.serialize_pem()).context("cannot write the key file")
+        let key =
+            if kind == ClientCertificate::WrongKey { self.known.issue("wrong", &[]).key } else { client.key };
+        fs::write(&self.cert_file, pem).context("cannot write the certificate file")?;
+        fs::write(&self.key_file, fs::read(key)?).context("cannot write the key file")
     }
 
-    fn issue(&self, ca: Ca, names: &[String], is_expired: bool) -> Result<(Certificate, KeyPair)> {
-        let mut params = CertificateParams::new(names)?;
-        if is_expired {
-            (params.not_before, params.not_after) = (date_time_ymd(2001, 1, 1), date_time_ymd(2002, 1, 1));
-        }
-        let key = KeyPair::generate()?;
-        Ok((params.signed_by(&key, self.issuer(ca))?, key))
+    fn issue(&self, ca: Ca, name: &str, hosts: &[&str], is_expired: bool) -> Identity {
+        let issue = if is_expired { Authority::issue_expired } else { Authority::issue };
+        issue(self.issuer(ca), name, hosts)
     }
 
-    pub(crate) fn acceptor(&self, tls: &NodeTls) -> Result<TlsAcceptor> {
-        let (certificate, key) = self.issue(tls.issuer, &tls.names, tls.expired)?;
-        let key = PrivateKeyDer::try_from(key.serialize_der()).map_err(anyhow::Error::msg)?;
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let clients = match tls.client_ca {
-            None => WebPkiClientVerifier::no_client_auth(),
-            Some(ca) => {
-                let mut roots = RootCertStore::empty();
-                roots.add(self.issuer(ca).der().clone())?;
-                WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::clone(&provider)).build()?
-            }
-        };
-        let config = ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()?
-            .with_client_cert_verifier(clients)
-            .with_single_cert(vec![certificate.der().clone()], key)?;
-        Ok(TlsAcceptor::from(Arc::new(config)))
+    pub(crate) fn acceptor(&self, tls: &NodeTls) -> TlsAcceptor {
+        let hosts: Vec<_> = tls.names.iter().map(String::as_str).collect();
+        let node = self.issue(tls.issuer, "node", &hosts, tls.expired);
+        node.server_config(tls.client_ca.map(|ca| self.issuer(ca))).into()
     }
-}
-
-fn authority(name: &str) -> Result<CertifiedIssuer<'static, KeyPair>> {
-    let mut params = CertificateParams::default();
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    params.distinguished_name.push(DnType::CommonName, name);
-    Ok(CertifiedIssuer::self_signed(params, KeyPair::generate()?)?)
 }

@@ -235,7 +235,7 @@ impl<'a> Client<'a> {
             Some(tls) => {
                 let mut fields = fields(match tls.trust {
                     Trust::KnownFile => json!({ "ca_file": self.ca()?.file() }),
-                    Trust::KnownPem => json!({ "ca_pem": self.ca()?.known_pem() }),
+                    Trust::KnownPem => json!({ "ca_pem": self.ca()?.known_pem()? }),
                     Trust::System => json!({}),
                     Trust::Any => json!({ "verify": false }),
                 });

@@ -67,7 +67,7 @@ pub(crate) async fn play(case: &Case, case_state: &Arc<CaseState>) -> Result<Ver
     for (name, node) in nodes {
         let port = ports.remove(&name).context("a node has no port")?;
         let tls = match (&node.tls, &authorities) {
-            (Some(tls), Some(authorities)) => Some(authorities.acceptor(tls)?),
+            (Some(tls), Some(authorities)) => Some(authorities.acceptor(tls)),
             _ => None,
         };
         let prepared = PreparedNode { name, node, port, tls };

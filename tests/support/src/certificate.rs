@@ -5,11 +5,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, SanType, date_time_ymd};
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, SanType, date_time_ymd};
 use rustls::client::WantsClientCert;
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{ClientConfig, ConfigBuilder, RootCertStore};
+use rustls::server::WebPkiClientVerifier;
+use rustls::{ClientConfig, ConfigBuilder, RootCertStore, ServerConfig};
 use tempfile::TempDir;
 
 /// A certificate authority whose files are deleted when it is dropped.
@@ -29,6 +31,25 @@ pub struct Identity {
     pub key: PathBuf,
 }
 
+impl Identity {
+    /// A server configuration with this certificate. With `client_ca`, it requires client certificates.
+    #[must_use]
+    pub fn server_config(&self, client_ca: Option<&Authority>) -> Arc<ServerConfig> {
+        let clients = client_ca.map_or_else(WebPkiClientVerifier::no_client_auth, |ca| {
+            WebPkiClientVerifier::builder_with_provider(ca.roots(), provider()).build().expect("a verifier")
+        });
+        let (chain, key) = self.read();
+        let config = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+        let config = config.expect("protocol versions").with_client_cert_verifier(clients);
+        Arc::new(config.with_single_cert(chain, key).expect("a matching key"))
+    }
+
+    fn read(&self) -> (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>) {
+        let certificate = CertificateDer::from_pem_file(&self.certificate).expect("a certificate");
+        (vec![certificate], PrivateKeyDer::from_pem_file(&self.key).expect("a key"))
+    }
+}
+
 impl Default for Authority {
     fn default() -> Self {
         Self::new()
@@ -39,8 +60,20 @@ impl Authority {
     /// Generates a root certificate.
     #[must_use]
     pub fn new() -> Self {
-        let dir = tempfile::tempdir().expect("create a temporary directory");
+        Self::with(CertificateParams::default())
+    }
+
+    /// Like [`Self::new`], with a common name. A verifier then reports the certificates of another authority
+    /// as having an unknown issuer, and not a bad signature.
+    #[must_use]
+    pub fn named(name: &str) -> Self {
         let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, name);
+        Self::with(params)
+    }
+
+    fn with(mut params: CertificateParams) -> Self {
+        let dir = tempfile::tempdir().expect("create a temporary directory");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let key = KeyPair::generate().expect("a key");
         let root = params.self_signed(&key).expect("a root certificate");
@@ -66,6 +99,14 @@ impl Authority {
     pub fn issue_for(&self, name: &str, hosts: &[&str], time: Duration) -> Identity {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock after 1970");
         self.issue_with(name, hosts, |params| params.not_after = date_time_ymd(1970, 1, 1) + since + time)
+    }
+
+    /// Like [`Self::issue`], but the certificate has expired.
+    #[must_use]
+    pub fn issue_expired(&self, name: &str, hosts: &[&str]) -> Identity {
+        self.issue_with(name, hosts, |params| {
+            (params.not_before, params.not_after) = (date_time_ymd(2001, 1, 1), date_time_ymd(2002, 1, 1));
+        })
     }
 
     fn issue_with(
@@ -113,18 +154,24 @@ impl Authority {
     /// Like [`Self::client_config`], with a client certificate.
     #[must_use]
     pub fn client_config_with(&self, identity: &Identity) -> Arc<ClientConfig> {
-        let chain = vec![CertificateDer::from_pem_file(&identity.certificate).expect("a certificate")];
-        let key = PrivateKeyDer::from_pem_file(&identity.key).expect("a key");
+        let (chain, key) = identity.read();
         Arc::new(self.trusting().with_client_auth_cert(chain, key).expect("a matching key"))
     }
 
     fn trusting(&self) -> ConfigBuilder<ClientConfig, WantsClientCert> {
+        let config = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+        config.expect("protocol versions").with_root_certificates(self.roots())
+    }
+
+    fn roots(&self) -> Arc<RootCertStore> {
         let mut roots = RootCertStore::empty();
         roots.add(self.root.clone()).expect("a root certificate");
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-        config.expect("protocol versions").with_root_certificates(roots)
+        Arc::new(roots)
     }
+}
+
+fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
 }
 
 fn write(file: &Path, text: &str) {

@@ -1,16 +1,11 @@
 //! A cluster of real server processes on loopback.
 
-use std::io::{self, Write as _};
+use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::Command;
 
-use tempfile::TempDir;
-
-use crate::{Server, ServerBuilder, Signal, TIMEOUT, binary, free_addr, wait_until};
-
-/// The peer secret of every test cluster.
-pub const PEER_SECRET: &str = "the secret of the peers in tests";
+use crate::startup::{ClusterDir, member_names};
+use crate::{Server, ServerBuilder, Signal, TIMEOUT, free_addr, wait_until};
 
 /// Three or five servers with the admin API enabled, ordered by member name (`a`, `b`, `c`, ...).
 #[derive(Debug)]
@@ -19,7 +14,7 @@ pub struct Cluster {
     pub nodes: Vec<Option<Server>>,
     builders: Vec<ServerBuilder>,
     slots: String,
-    dir: TempDir,
+    dir: ClusterDir,
 }
 
 impl Cluster {
@@ -35,28 +30,21 @@ impl Cluster {
         durable: bool,
         proxy: impl Fn(SocketAddr) -> io::Result<SocketAddr>,
     ) -> Self {
-        let dir = tempfile::tempdir().expect("create a temporary directory");
-        let secret = dir.path().join("peer-secret");
-        let mut file = std::fs::File::create(&secret).expect("create the peer secret file");
-        file.write_all(PEER_SECRET.as_bytes()).expect("write the peer secret");
+        let dir = ClusterDir::create();
         let (mut members, mut builders) = (Vec::new(), Vec::new());
-        for name in ('a'..).take(nodes).map(String::from) {
+        for name in member_names(nodes) {
             let (peer, client) = (free_addr(), free_addr());
             let advertised = proxy(peer).expect("start the proxy");
             members.push(format!("{name}={advertised}@{client}"));
-            let mut builder = server
-                .clone()
-                .args(["--slot", &name, "--peer-secret-file"])
-                .arg(&secret)
-                .listen(client)
-                .admin();
+            let mut builder = server.clone().listen(client).admin();
             if advertised != peer {
                 builder = builder.args(["--peer-listen", &peer.to_string()]);
             }
-            builders.push(if durable { builder.data_dir(&dir.path().join(name)) } else { builder });
+            builders.push(if durable { builder.data_dir(&dir.join(name)) } else { builder });
         }
         let slots = members.join(",");
-        let builders: Vec<_> = builders.into_iter().map(|node| node.args(["--cluster", &slots])).collect();
+        let builders = builders.into_iter().zip(member_names(nodes));
+        let builders: Vec<_> = builders.map(|(node, name)| dir.member(node, &slots, &name)).collect();
         let nodes = builders.iter().map(|builder| Some(builder.start())).collect();
         Self { nodes, builders, slots, dir }
     }
@@ -109,19 +97,14 @@ impl Cluster {
     /// Runs `init` without a restart grace period. Returns whether it succeeded, and its output.
     #[must_use]
     pub fn init(&self) -> (bool, String) {
-        self.operate(&["init", "--restart-grace", "0"])
+        self.dir.init(&self.slots, &[])
     }
 
     /// Runs a server subcommand with the member list and the peer secret. Returns whether it succeeded,
     /// and its output.
     #[must_use]
     pub fn operate(&self, args: &[&str]) -> (bool, String) {
-        let mut command = Command::new(binary("ticketing-server", "ticketing-server"));
-        command.args(args).args(["--cluster", &self.slots]);
-        command.arg("--peer-secret-file").arg(self.dir.path().join("peer-secret"));
-        let output = command.output().expect("run the server command");
-        let text = [output.stdout, output.stderr].concat();
-        (output.status.success(), String::from_utf8_lossy(&text).into_owned())
+        self.dir.operate(&self.slots, args)
     }
 
     /// Waits for a serving leader and returns its index.

@@ -1,6 +1,7 @@
 //! Test harness: starts Ticketing processes and provides a raw protocol client.
 //!
 //! * [`Server`]: a `ticketing-server` process on free ports.
+//! * [`Cluster`]: several of them on loopback. [`startup`] has the steps that the chaos tests share.
 //! * [`Raw`]: a blocking client that sends arbitrary bytes, valid or not.
 //! * [`wire`] and [`Reply`]: request encoding and response decoding. They are written from the protocol
 //!   specification, so that they cannot share a bug with the product's codec.
@@ -40,6 +41,7 @@ mod process;
 mod queue;
 mod raw;
 mod server;
+pub mod startup;
 mod stream;
 pub mod wire;
 
@@ -47,7 +49,7 @@ use std::time::{Duration, Instant};
 
 pub use binary::binary;
 pub use certificate::{Authority, Identity};
-pub use cluster::{Cluster, PEER_SECRET};
+pub use cluster::Cluster;
 pub use matrix::{MATRIX_ARGS, play_matrix};
 pub use operator::{ADMIN_SECRET, operator_request};
 pub use ports::free_addr;
@@ -56,6 +58,7 @@ pub use queue::{place, wait_for_queue};
 pub use raw::{Closed, Raw};
 pub use rustix::process::Signal;
 pub use server::{Server, ServerBuilder, metric};
+pub use startup::PEER_SECRET;
 pub use wire::Reply;
 
 /// The timeout for operations that normally complete immediately. It is generous because test machines
