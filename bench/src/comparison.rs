@@ -4,12 +4,11 @@
 use std::env;
 
 use anyhow::Result;
-use serde::Serialize;
 
 use crate::figures::{Figures, median};
 use crate::plan::Plan;
 use crate::process;
-use crate::report::{Finding, Target};
+use crate::report::{Comparison, Finding, Target};
 use crate::stage::Stage;
 
 /// One of the three workloads of `ticketing bench`.
@@ -42,16 +41,6 @@ impl Workload {
             Self::Sequential => plan.sequential_cycles,
         }
     }
-}
-
-/// Medians over all rounds; the ratios are medians of each round's ratio.
-#[derive(Clone, Debug, Serialize)]
-pub(crate) struct Comparison {
-    pub(crate) workload: &'static str,
-    pub(crate) product: Figures,
-    #[serde(rename = "floor")]
-    pub(crate) baseline: Figures,
-    pub(crate) verdict: Finding,
 }
 
 /// Runs a workload and its baseline in alternating rounds.

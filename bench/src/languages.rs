@@ -28,7 +28,7 @@ const BASELINE_SHARE: f64 = 95.0;
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Client {
-    pub(crate) name: String,
+    name: String,
     /// The program and its arguments, with the placeholders `{server}`, `{workload}`, `{tasks}` and `{cycles}`.
     command: Vec<String>,
     /// The name of another client to compare with, such as an earlier release of the same SDK.
@@ -67,14 +67,14 @@ pub(crate) fn measure(stage: &Stage, clients: &[Client]) -> Result<Vec<Finding>>
         let mut runs: Vec<Vec<f64>> = clients.iter().map(|_| Vec::new()).collect();
         for round in 0..stage.plan.language_rounds {
             stage.step("languages: SDKs vs. Rust client");
-            rust.push(Client::rust(&stage.ticketing).run(&[], &address, workload, cycles)?);
+            rust.push(Client::rust(&stage.ticketing).run(&address, workload, cycles)?);
             let mut order: Vec<_> = clients.iter().zip(&mut runs).collect();
             // Reversed in every other round, so that no client always follows the same one.
             if round % 2 == 1 {
                 order.reverse();
             }
             for (client, runs) in order {
-                runs.push(client.run(&[], &address, workload, cycles)?);
+                runs.push(client.run(&address, workload, cycles)?);
             }
         }
         let pace = median(rust.clone());
@@ -108,7 +108,7 @@ fn latencies(stage: &Stage, clients: &[Client], address: &str) -> Result<Vec<Fin
     for _ in 0..stage.plan.language_rounds {
         stage.step("languages: latency of one caller");
         for (client, times) in &mut runs {
-            let pace = client.pace(&[], address, "own-key", 1, stage.plan.cycles.div_ceil(4))?;
+            let pace = client.pace(address, "own-key", 1, stage.plan.cycles.div_ceil(4))?;
             times.push(pace.p50_us.with_context(|| format!("{} reported no p50_us", client.name))?);
         }
     }
@@ -120,7 +120,7 @@ fn latencies(stage: &Stage, clients: &[Client], address: &str) -> Result<Vec<Fin
 
 impl Client {
     /// `ticketing bench`, at this path.
-    pub(crate) fn rust(cli: &Path) -> Self {
+    fn rust(cli: &Path) -> Self {
         let mut command = vec![cli.display().to_string()];
         command.extend(
             "--server {server} --json bench {workload} --tasks {tasks} --cycles {cycles}"
@@ -130,13 +130,12 @@ impl Client {
         Self { name: "Rust".to_owned(), command, baseline: None }
     }
 
-    /// Runs a workload, with `wrapper` before the command. Returns the cycles per second.
-    pub(crate) fn run(&self, wrapper: &[&str], servers: &str, workload: &str, cycles: u64) -> Result<f64> {
-        let tasks = if workload == "sequential" { 1 } else { TASKS };
-        Ok(self.pace(wrapper, servers, workload, tasks, cycles)?.cycles_per_sec)
+    /// Runs a throughput workload. Returns the cycles per second.
+    fn run(&self, servers: &str, workload: &str, cycles: u64) -> Result<f64> {
+        Ok(self.pace(servers, workload, TASKS, cycles)?.cycles_per_sec)
     }
 
-    fn pace(&self, wrapper: &[&str], servers: &str, workload: &str, tasks: u32, cycles: u64) -> Result<Pace> {
+    fn pace(&self, servers: &str, workload: &str, tasks: u32, cycles: u64) -> Result<Pace> {
         let fill = |part: &String| {
             part.replace("{server}", servers)
                 .replace("{workload}", workload)
@@ -144,7 +143,7 @@ impl Client {
                 .replace("{cycles}", &cycles.to_string())
         };
         let command: Vec<String> = self.command.iter().map(fill).collect();
-        let words: Vec<&str> = wrapper.iter().copied().chain(command.iter().map(String::as_str)).collect();
+        let words: Vec<&str> = command.iter().map(String::as_str).collect();
         let (program, arguments) =
             words.split_first().context("a client in the --clients file has an empty command")?;
         process::json(Path::new(program), arguments)

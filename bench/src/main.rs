@@ -4,10 +4,8 @@ mod baseline;
 mod cluster;
 mod comparison;
 mod cores;
-mod costs;
 mod disks;
 mod failover;
-mod features;
 mod figures;
 mod languages;
 mod plan;
@@ -15,8 +13,6 @@ mod process;
 mod raw;
 mod releases;
 mod report;
-mod resize;
-mod revocation;
 mod scale;
 mod sizing;
 mod stage;
@@ -140,26 +136,16 @@ enum Part {
     Durable,
     /// Time from killing the leader to the first grant.
     Failover,
-    /// Time from a forced release until its holder is notified.
-    Revocation,
-    /// Throughput by number of held keys, connections and waiters.
-    Growth,
     /// SDKs vs. the Rust client. Requires `--clients`.
     Languages,
     /// This server version vs. another. Requires `--other-server`.
     Releases,
-    /// Throughput and latency while three nodes grow to five. Not run by default.
-    Resize,
-    /// The cost of lock history, tenants and the event log. Not run by default.
-    Features,
     /// Total memory of servers under load. Not run by default.
     Memory,
     /// Write volume and data directory size. Not run by default.
     DiskUsage,
     /// Throughput by round-trip time between nodes. Not run by default.
     Network,
-    /// CPU time, context switches and system calls per cycle. Requires perf and root. Not run by default.
-    Costs,
 }
 
 /// External programs to measure.
@@ -176,14 +162,10 @@ impl Part {
             Self::Held => 1 + plan.rounds,
             Self::Waiters => 4,
             Self::Places => 2,
-            Self::Idle | Self::Memory | Self::DiskUsage | Self::Network | Self::Costs => 1,
+            Self::Idle | Self::Memory | Self::DiskUsage | Self::Network => 1,
             Self::Cluster => 2 * plan.rounds,
             Self::Durable => plan.rounds,
-            Self::Resize => plan.rounds.min(resize::MAX_ROUNDS),
-            Self::Features => features::steps(plan.rounds),
             Self::Failover => plan.failovers,
-            Self::Revocation => plan.revocations,
-            Self::Growth => scale::growth::steps(plan.rounds),
             Self::Languages => 3 * plan.language_rounds,
             Self::Releases => releases::steps(plan.rounds),
         }
@@ -191,10 +173,7 @@ impl Part {
 
     /// Whether it runs only if `--only` names it.
     const fn is_optional(self) -> bool {
-        matches!(
-            self,
-            Self::Resize | Self::Features | Self::Memory | Self::DiskUsage | Self::Network | Self::Costs
-        )
+        matches!(self, Self::Memory | Self::DiskUsage | Self::Network)
     }
 
     /// Whether to run without spinners. They delay the kernel threads that complete disk I/O, which
@@ -202,14 +181,8 @@ impl Part {
     const fn runs_without_spinners(self) -> bool {
         matches!(
             self,
-            Self::Places
-                | Self::Cluster
-                | Self::Durable
-                | Self::Failover
-                | Self::Revocation
-                | Self::Languages
-                | Self::Releases
-        ) || (self.is_optional() && !matches!(self, Self::Features))
+            Self::Places | Self::Cluster | Self::Durable | Self::Failover | Self::Languages | Self::Releases
+        ) || self.is_optional()
     }
 
     fn measure(self, stage: &Stage, report: &mut Report, others: &Others, keep_awake: bool) -> Result<()> {
@@ -226,15 +199,10 @@ impl Part {
             Self::Cluster => report.findings.extend(cluster::measure(stage, keep_awake)?),
             Self::Durable => report.findings.extend(disks::measure(stage)?),
             Self::Failover => report.findings.extend(failover::measure(stage)?),
-            Self::Revocation => report.findings.extend(revocation::measure(stage)?),
-            Self::Growth => report.findings.extend(scale::growth::measure(stage)?),
             Self::Languages => report.findings.extend(languages::measure(stage, &others.clients)?),
-            Self::Resize => report.findings.extend(resize::measure(stage)?),
-            Self::Features => report.findings.extend(features::measure(stage)?),
             Self::Memory => report.findings.extend(sizing::memory::measure(stage)?),
             Self::DiskUsage => report.findings.extend(sizing::disk::measure(stage)?),
             Self::Network => report.findings.extend(sizing::network::measure(stage)?),
-            Self::Costs => report.findings.extend(costs::measure(stage, &others.clients)?),
             Self::Releases => {
                 let other =
                     others.release.as_ref().context("--only releases requires --other-server FILE")?;

@@ -25,8 +25,6 @@ pub(crate) struct Plan {
     pub(crate) durable_cycles: u64,
     /// The number of times the leader is killed.
     pub(crate) failovers: u32,
-    /// The number of forced releases.
-    pub(crate) revocations: u32,
     /// Whether the targets apply to these sizes.
     pub(crate) judged: bool,
 }
@@ -45,7 +43,6 @@ impl Plan {
         flood_cycles: 10_000,
         durable_cycles: 200,
         failovers: 100,
-        revocations: 200,
         judged: true,
     };
 
@@ -62,7 +59,6 @@ impl Plan {
         flood_cycles: 500,
         durable_cycles: 20,
         failovers: 2,
-        revocations: 2,
         judged: false,
     };
 }

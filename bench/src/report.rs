@@ -8,7 +8,7 @@ use std::thread;
 use comfy_table::{Table, presets};
 use serde::Serialize;
 
-use crate::comparison::Comparison;
+use crate::figures::Figures;
 
 /// The target of a measurement.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
@@ -70,6 +70,17 @@ impl Finding {
             (_, true) => "ok",
         }
     }
+}
+
+/// A workload and its baseline. The figures are medians over all rounds, and the ratio is the median
+/// of each round's ratio.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Comparison {
+    pub(crate) workload: &'static str,
+    pub(crate) product: Figures,
+    #[serde(rename = "floor")]
+    pub(crate) baseline: Figures,
+    pub(crate) verdict: Finding,
 }
 
 /// All results of one run.

@@ -56,11 +56,6 @@ impl Stage {
         Ok(server)
     }
 
-    /// Pins a server to the servers' half of the cores.
-    pub(crate) fn isolate(&self, server: Pid) -> Result<()> {
-        self.cores.give_to_server(server)
-    }
-
     /// Lets a server run on every core.
     pub(crate) fn share_cores(&self, server: Pid) -> Result<()> {
         self.cores.share(server)

@@ -9,7 +9,10 @@ use ticketing_protocol::{Extensions, Key};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 
-use crate::key;
+/// The key of this task.
+pub(crate) fn key(task: u64) -> String {
+    format!("seat:{:02}", task / 2)
+}
 
 /// A connection to a server without a secret.
 pub(crate) struct Client {

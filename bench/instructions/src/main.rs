@@ -13,7 +13,7 @@ use ticketing_protocol::{Extensions, Key};
 use ticketing_server::InProcess;
 use tokio::runtime::Builder;
 
-use crate::client::Client;
+use crate::client::{Client, key};
 
 /// Concurrent tasks. Two share each key, so half of them wait.
 const TASKS: u64 = 64;
@@ -59,11 +59,6 @@ fn with_server(client: impl AsyncFnOnce(SocketAddr) -> Result<()>) -> Result<()>
         tokio::spawn(server);
         client(address).await
     })
-}
-
-/// The key of this task.
-fn key(task: u64) -> String {
-    format!("seat:{:02}", task / 2)
 }
 
 fn codec(times: u64) -> Result<()> {

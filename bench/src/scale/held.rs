@@ -14,7 +14,7 @@ use crate::raw::Connection;
 use crate::report::{Finding, Target};
 use crate::stage::Stage;
 
-pub(crate) const FEW: u32 = 64;
+const FEW: u32 = 64;
 /// Keys per write. With two alternating connections, the server has work while the client reads,
 /// and each of the few keys is in flight once.
 const BURST: u32 = FEW / 2;
@@ -60,36 +60,26 @@ pub(crate) struct Table {
 impl Table {
     /// Opens a table of `keys` keys over two connections.
     pub(crate) fn open(address: SocketAddr, keys: u32) -> Result<Self> {
-        Self::open_over(address, keys, 2)
-    }
-
-    /// Like [`Self::open`], with more connections.
-    pub(super) fn open_over(address: SocketAddr, keys: u32, connections: u32) -> Result<Self> {
-        let connections = (0..connections).map(|_| Connection::open(address)).collect::<Result<_>>()?;
+        let connections = (0..2).map(|_| Connection::open(address)).collect::<Result<_>>()?;
         Ok(Self { connections, tokens: vec![0; usize::try_from(keys)?], next: 0 })
     }
 
     /// Acquires every key once.
     pub(crate) fn take_all(&mut self) -> Result<()> {
-        self.run(u32::try_from(self.tokens.len())? / BURST, 2, false)
+        self.run(u32::try_from(self.tokens.len())? / BURST, false)
     }
 
     /// Releases and reacquires the keys in order. Returns cycles per second.
     pub(crate) fn cycle(&mut self, cycles: u32) -> Result<f64> {
-        self.cycle_over(cycles, 2)
-    }
-
-    /// Like [`Self::cycle`], round-robin over the first `connections` connections (at least two).
-    pub(super) fn cycle_over(&mut self, cycles: u32, connections: usize) -> Result<f64> {
         let started = Instant::now();
-        self.run(cycles / BURST, connections, true)?;
+        self.run(cycles / BURST, true)?;
         Ok(f64::from(cycles / BURST * BURST) / started.elapsed().as_secs_f64())
     }
 
-    fn run(&mut self, bursts: u32, connections: usize, release: bool) -> Result<()> {
+    fn run(&mut self, bursts: u32, release: bool) -> Result<()> {
         let responses = usize::try_from(if release { 2 * BURST } else { BURST })?;
         let mut pending = VecDeque::new();
-        for connection in (0..connections).cycle().take(usize::try_from(bursts)?) {
+        for connection in (0..self.connections.len()).cycle().take(usize::try_from(bursts)?) {
             if pending.len() == 2 {
                 self.settle(pending.pop_front(), responses)?;
             }

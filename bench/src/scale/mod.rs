@@ -2,7 +2,6 @@
 //! own servers.
 
 pub(crate) mod flood;
-pub(crate) mod growth;
 pub(crate) mod held;
 pub(crate) mod idle;
 pub(crate) mod places;

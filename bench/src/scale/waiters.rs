@@ -98,7 +98,7 @@ impl Crowd {
 
     /// Grants the lock to each waiter, which releases it immediately, and checks the order. Returns
     /// the elapsed time. The holder then reacquires the lock.
-    pub(crate) fn drain(&mut self) -> Result<Duration> {
+    fn drain(&mut self) -> Result<Duration> {
         let (key, started) = (self.key, Instant::now());
         self.holder.release(key, self.token)?;
         for (connection, owners) in &mut self.connections {
