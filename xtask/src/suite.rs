@@ -52,6 +52,11 @@ pub(crate) enum Suite {
     SeatSale,
 }
 
+/// A suite's name, and the functions that check its tools, prepare it and run it.
+struct Row(&'static str, Step, Step, Step);
+
+type Step = fn() -> Result<()>;
+
 impl Suite {
     pub(crate) const SDKS: [Self; 5] = [Self::Python, Self::Node, Self::Ruby, Self::Go, Self::Java];
     /// These run compilers, so they are scheduled apart from the real-time suites.
@@ -68,88 +73,62 @@ impl Suite {
         Self::Spring,
     ];
 
+    #[rustfmt::skip]
+    const fn row(self) -> Row {
+        match self {
+            Self::Python => Row("python", python::require, python::prepare, python::test),
+            Self::PythonStatic => Row("python_static", python::require, python::prepare, python::check),
+            Self::Node => Row("node", node::require, node::prepare, node::test),
+            Self::NodeStatic => Row("node_static", node::require, node::prepare, node::check),
+            Self::NodeFrameworks =>
+                Row("node_frameworks", node::require_frameworks, node::prepare_frameworks, node::test_frameworks),
+            Self::Ruby => Row("ruby", uniffi::require_ruby, uniffi::install_gem, uniffi::test_gem),
+            Self::Go => Row("go", go::require, go::prepare, go::test),
+            Self::GoStatic => Row("go_static", go::require, go::prepare, go::check),
+            Self::GoIntegrations => Row("go_integrations", go::require, go::prepare, go::test_integrations),
+            Self::Java => Row("java", java::require, java::prepare, java::test),
+            Self::JavaStatic => Row("java_static", java::require, java::prepare, java::check),
+            Self::Spring => Row("spring", java::require, java::prepare_spring, java::test_spring),
+            Self::StatusPage => Row("status_page", status_page::require, status_page::prepare, status_page::test),
+            Self::AdminApi => Row("admin_api", python::require, admin_api::prepare, admin_api::test),
+            Self::Fencing =>
+                Row("fencing", || fencing::require().and(require_go_and_java()), fencing::prepare, fencing::test),
+            Self::Examples => Row("examples", examples::require, examples::prepare, examples::test),
+            Self::SeatSale =>
+                Row("seat_sale", || demo::require().and(require_go_and_java()), demo::prepare_tests, demo::test),
+        }
+    }
+
     /// The name of its test in `tests/repository/suites.rs`.
     pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Python => "python",
-            Self::PythonStatic => "python_static",
-            Self::Node => "node",
-            Self::NodeStatic => "node_static",
-            Self::NodeFrameworks => "node_frameworks",
-            Self::Ruby => "ruby",
-            Self::Go => "go",
-            Self::GoStatic => "go_static",
-            Self::GoIntegrations => "go_integrations",
-            Self::Java => "java",
-            Self::JavaStatic => "java_static",
-            Self::Spring => "spring",
-            Self::StatusPage => "status_page",
-            Self::AdminApi => "admin_api",
-            Self::Fencing => "fencing",
-            Self::Examples => "examples",
-            Self::SeatSale => "seat_sale",
-        }
+        let Row(name, ..) = self.row();
+        name
     }
 
     /// Fails with the name of a missing tool.
     pub(crate) fn require(self) -> Result<()> {
-        match self {
-            Self::Python | Self::PythonStatic | Self::AdminApi => python::require(),
-            Self::Node | Self::NodeStatic => node::require(),
-            Self::NodeFrameworks => node::require_frameworks(),
-            Self::Ruby => uniffi::require_ruby(),
-            Self::Go | Self::GoStatic | Self::GoIntegrations => go::require(),
-            Self::Java | Self::JavaStatic | Self::Spring => java::require(),
-            Self::StatusPage => status_page::require(),
-            Self::Fencing => fencing::require().and(go::require()).and(java::require()),
-            Self::Examples => examples::require(),
-            Self::SeatSale => demo::require().and(go::require()).and(java::require()),
-        }
+        let Row(_, require, ..) = self.row();
+        require()
     }
 
     /// Builds and installs what the suite needs, after [`cargo::build_all`].
     pub(crate) fn prepare(self) -> Result<()> {
-        match self {
-            Self::Python | Self::PythonStatic => python::prepare(),
-            Self::Node | Self::NodeStatic => node::prepare(),
-            Self::NodeFrameworks => node::prepare_frameworks(),
-            Self::Ruby => uniffi::install_gem(),
-            Self::Go | Self::GoStatic | Self::GoIntegrations => go::prepare(),
-            Self::Java | Self::JavaStatic => java::prepare(),
-            Self::Spring => java::prepare_spring(),
-            Self::StatusPage => status_page::prepare(),
-            Self::AdminApi => admin_api::prepare(),
-            Self::Fencing => fencing::prepare(),
-            Self::Examples => examples::prepare(),
-            Self::SeatSale => demo::prepare_tests(),
-        }
+        let Row(_, _, prepare, _) = self.row();
+        prepare()
     }
 
     /// Runs the suite, preparing it first unless [`PREPARED`] is set.
     pub(crate) fn prepare_and_run(self) -> Result<()> {
+        let Row(_, require, prepare, run) = self.row();
         if env::var_os(PREPARED).is_none() {
-            self.require()?;
+            require()?;
             cargo::build_all(&[])?;
-            self.prepare()?;
+            prepare()?;
         }
-        match self {
-            Self::Python => python::test(),
-            Self::PythonStatic => python::check(),
-            Self::Node => node::test(),
-            Self::NodeStatic => node::check(),
-            Self::NodeFrameworks => node::test_frameworks(),
-            Self::Ruby => uniffi::test_gem(),
-            Self::Go => go::test(),
-            Self::GoStatic => go::check(),
-            Self::GoIntegrations => go::test_integrations(),
-            Self::Java => java::test(),
-            Self::JavaStatic => java::check(),
-            Self::Spring => java::test_spring(),
-            Self::StatusPage => status_page::test(),
-            Self::AdminApi => admin_api::test(),
-            Self::Fencing => fencing::test(),
-            Self::Examples => examples::test(),
-            Self::SeatSale => demo::test(),
-        }
+        run()
     }
+}
+
+fn require_go_and_java() -> Result<()> {
+    go::require().and(java::require())
 }
