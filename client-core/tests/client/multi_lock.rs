@@ -1,4 +1,6 @@
 //! Multi-lock acquires, which are all-or-nothing under every failure.
+//!
+//! The conformance scenarios in `multi_lock.json` cover what every SDK shares.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -37,20 +39,9 @@ async fn invalid_input_is_rejected_before_anything_is_sent() {
     let server = Scripted::listen();
     let broker = connect([&server.address]);
     let (mut one, mut two) = (server.accept_leading().await, server.accept_leading().await);
-    let numbered = |count: usize| (0..count).map(|number| format!("k{number}")).collect::<Vec<_>>();
-    let invalid = [
-        (numbered(0), "got none"),
-        (numbered(33), "1 to 32 distinct locks, got more"),
-        (vec!["a".into(), "two words".into(), "c".into()], "key 2"),
-    ];
-    for (keys, expected) in invalid {
-        let error = broker.acquire_all(&keys, secs(60), secs(60)).await.unwrap_err();
-        assert_eq!(error.kind(), ErrorKind::InvalidInput);
-        assert!(error.to_string().contains(expected), "{error}");
-    }
     let endless = std::iter::repeat("a");
     assert!(broker.acquire_all(endless, secs(60), secs(60)).await.unwrap_err().is_invalid_input());
-    for (wait, lease) in [(86_401, 60), (60, 0), (60, 251)] {
+    for (wait, lease) in [(86_401, 60), (60, 0)] {
         let error = broker.acquire_all(PAIR, secs(wait), secs(lease)).await.unwrap_err();
         assert!(error.is_invalid_input(), "{error:?}");
     }
@@ -58,18 +49,16 @@ async fn invalid_input_is_rejected_before_anything_is_sent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn thirty_two_keys_are_accepted() {
+async fn a_set_has_a_token_for_each_key_and_one_auto_renewal() {
     let server = LockServer::simulated(Behaviour::default());
     let broker = connect([&server.address]);
-    let keys = (0..32).map(|number| format!("k{number}"));
-    let tickets = broker.acquire_all(keys, secs(60), secs(60)).await.unwrap();
-    assert_eq!((tickets.tokens().count(), server.counts().held), (32, 32));
-    assert_eq!((tickets.token("k10"), tickets.token("k32")), (Some(3), None));
-    tickets.release().await.unwrap();
-    settled(&server).await;
-
-    let grants = broker.acquire_all(PAIR, secs(60), secs(60)).await.unwrap().detach();
-    assert!(grants.iter().map(|grant| (&*grant.key, grant.token)).eq([("a", 33), ("b", 34)]));
+    let tickets = broker.acquire_all(PAIR, secs(60), secs(3)).await.unwrap();
+    assert_eq!((tickets.token("b"), tickets.token("c")), (Some(2), None));
+    let kept = tickets.keep(secs(3600)).unwrap();
+    assert!(tickets.keep(secs(3600)).unwrap_err().is_invalid_input());
+    tokio::time::sleep(secs(4)).await;
+    assert!(!kept.is_lost() && tickets.remaining() > millis(500), "{tickets:?}");
+    assert!(tickets.detach().iter().map(|grant| (&*grant.key, grant.token)).eq([("a", 1), ("b", 2)]));
 }
 
 /// Clients that repeatedly request overlapping keys in different orders neither deadlock nor violate
@@ -234,44 +223,16 @@ async fn without_renewals_the_first_lease_limits_the_remaining_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn release_reports_every_key_that_was_not_held() {
+async fn a_set_with_lost_locks_cannot_be_renewed_and_its_release_names_them() {
     let server = LockServer::simulated(Behaviour::default());
     let broker = connect([&server.address]);
-    for lost in [&["b"][..], &["a", "b"]] {
-        let tickets = broker.acquire_all(["c", "b", "a"], secs(20), secs(60)).await.unwrap();
-        for key in lost {
-            broker.release(key, tickets.token(key).unwrap()).await.unwrap();
-        }
-        let error = tickets.release().await.unwrap_err();
-        let all = || std::iter::once(&error).chain(error.others());
-        assert!(all().all(TicketError::is_not_held), "{error:?}");
-        assert!(all().map(|error| error.key().unwrap()).eq(lost.iter().copied()), "{error:?}");
-        assert!(lost.iter().all(|key| error.to_string().contains(&format!("{key:?}"))), "{error}");
-        broker.try_acquire("c", secs(1)).await.unwrap().release().await.unwrap();
+    let tickets = broker.acquire_all(PAIR, secs(20), secs(60)).await.unwrap();
+    for key in PAIR {
+        broker.release(key, tickets.token(key).unwrap()).await.unwrap();
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn auto_renewed_locks_share_one_loss_signal() {
-    let server = LockServer::simulated(Behaviour::default());
-    let broker = connect([&server.address]);
-    for is_lost in [true, false] {
-        let tickets = broker.acquire_all(PAIR, secs(20), secs(3)).await.unwrap();
-        let kept = tickets.keep(secs(3600)).unwrap();
-        assert!(tickets.keep(secs(3600)).unwrap_err().is_invalid_input());
-        tokio::time::sleep(secs(4)).await;
-        assert!(!kept.is_lost() && tickets.remaining() > millis(500), "{tickets:?}");
-        if is_lost {
-            broker.release("b", tickets.token("b").unwrap()).await.unwrap();
-            assert!(soon("the loss", kept.lost()).await);
-            assert!(tickets.renew(secs(3)).await.unwrap_err().is_not_held());
-        } else {
-            tickets.renew(secs(60)).await.unwrap();
-            assert!(tickets.remaining() > secs(50));
-            tickets.release().await.unwrap();
-            assert!(!soon("renewal stops", kept.lost()).await);
-        }
-    }
+    assert!(tickets.renew(secs(60)).await.unwrap_err().is_not_held());
+    let error = tickets.release().await.unwrap_err();
+    assert!(PAIR.iter().all(|key| error.to_string().contains(&format!("{key:?}"))), "{error}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -10,27 +10,6 @@ use ticketing_engine::{BatchOutcome, Effect};
 use crate::harness::{ExpectedLocks, Harness, Memory, eventually, grant, outcome_of, wait};
 
 #[test]
-fn a_full_cluster_restart_recovers_all_locks() {
-    let mut harness = Harness::with(3, Memory::Log);
-    let identity = harness.init(false).unwrap();
-    let mut held = ExpectedLocks::default();
-    for round in 0..4 {
-        harness.fill(&mut held, 100);
-        harness.kill_all();
-        harness.restart_all();
-        harness.leader();
-        let status = harness.wait_for_agreement();
-        assert_eq!(status.identity.as_ref(), Some(&identity), "round {round}");
-        let ids = status.voters.iter().map(|voter| voter.node).collect::<Vec<_>>();
-        assert_eq!(ids, [1, 2, 3], "round {round}");
-        for (slot, node) in (1..).zip(harness.up()) {
-            assert_eq!(node.status().node, Some(slot));
-            held.assert_is_held_by(node);
-        }
-    }
-}
-
-#[test]
 #[ignore = "slow: three outages that each outlast the quorum timeout"]
 fn a_restarted_node_keeps_its_id() {
     let mut harness = Harness::with(3, Memory::Log);

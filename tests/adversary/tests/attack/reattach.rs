@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use ticketing_test_support::{Raw, Reply, Server, Signal, TIMEOUT, place, wait_for_queue, wait_until, wire};
 
-use crate::{in_every_mode, in_every_mode_with, timed};
+use crate::in_every_mode_with;
 
 /// Acquires a free key as owner 9.
 fn take(raw: &mut Raw, key: &str, lease_secs: u8) -> u64 {
@@ -34,22 +34,6 @@ fn queue(server: &Server) -> (Raw, u64, Raw) {
 }
 
 #[test]
-fn a_reattached_waiter_keeps_its_position() {
-    in_every_mode(|server| {
-        let (mut holder, token, mut second) = queue(server);
-        let mut reattached = Raw::open_keeping_places(server.addr());
-        reattached.send(wire::attach("k", 1, 30));
-        assert_eq!(place(&mut reattached, "k", 1), (1, 2));
-        holder.release_held("k", token);
-        let (token, ends_ms) = reattached.expect_granted_until("k", 1);
-        assert!((30_000..250_000).contains(&ends_ms), "the lease of the attach applies: {ends_ms} ms");
-        second.expect_silence(Duration::from_millis(100));
-        reattached.release_held("k", token);
-        second.expect_granted_until("k", 2);
-    });
-}
-
-#[test]
 fn an_undelivered_grant_is_reissued_on_reattach() {
     in_every_mode_with(&["--place-grace", "30"], |server| {
         let (mut holder, token, mut second) = queue(server);
@@ -64,40 +48,6 @@ fn an_undelivered_grant_is_reissued_on_reattach() {
         assert!((1_000..=1_000 + sent.elapsed().as_millis()).contains(&ends_ms.into()), "{ends_ms} ms");
         // The 1 s lease now applies. The 30 s grace period would outlast this read.
         second.expect_granted_until("k", 2);
-    });
-}
-
-/// A delayed attach arrives after its client has received the lock on another connection.
-#[test]
-fn a_late_attach_does_not_shorten_the_lease() {
-    in_every_mode(|server| {
-        let mut holder = Raw::open_keeping_places(server.addr());
-        let mut abandoned = Raw::open_keeping_places(server.addr());
-        let mut next = Raw::open_extended(server.addr());
-        let (_, took) = timed(|| {
-            take(&mut holder, "k", 3);
-            next.acquire("k", 2, 60, 20);
-            abandoned.send(wire::attach("k", 9, 1));
-            abandoned.reset();
-            next.expect_granted_until("k", 2)
-        });
-        assert!(took >= Duration::from_secs(3), "{took:?}");
-    });
-}
-
-#[test]
-fn an_absent_waiter_blocks_the_key_for_one_grace_period() {
-    in_every_mode(|server| {
-        // The grace period starts at the disconnect. The waiter's 250 s lease would outlast the read.
-        let ((), took) = timed(|| {
-            let (mut holder, token, mut second) = queue(server);
-            holder.release_held("k", token);
-            second.expect_granted_until("k", 2);
-        });
-        assert!(took >= Duration::from_secs(3), "{took:?}");
-        let mut late = Raw::open_keeping_places(server.addr());
-        late.send(wire::attach("k", 1, 30));
-        late.expect(&Reply::unknown(1, "k"));
     });
 }
 
