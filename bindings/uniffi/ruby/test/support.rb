@@ -53,8 +53,8 @@ class Child
     @status ||= Process.wait2(@pid).last
   end
 
-  def stop(signal = 'KILL')
-    Process.kill(signal, @pid) unless @status
+  def stop
+    Process.kill('KILL', @pid) unless @status
     status
   rescue Errno::ESRCH
     status
@@ -93,14 +93,6 @@ module Support
 
   def start_server
     serve.last
-  end
-
-  # Starts a three-node cluster and returns an [address, PID] pair per node.
-  def start_cluster
-    cluster = Child.new(Support.binary('ticketing-server'), 'dev', '--json')
-    # It stops its nodes on SIGTERM, but not on SIGKILL.
-    on_teardown { cluster.stop('TERM') }
-    JSON.parse(cluster.line(/^\{.*/)[0])['nodes'].map { |node| node.values_at('client', 'pid') }
   end
 
   def child(*command, **options)
