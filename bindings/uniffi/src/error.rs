@@ -1,7 +1,13 @@
 //! The exported error type.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use ticketing::ErrorKind;
-use ticketing::bridge::{ErrorCode, ErrorInfo};
+use ticketing::bridge::{ErrorCode, ErrorInfo, camel_case};
+
+/// Whether messages spell names for Ruby, instead of Kotlin and Swift. The gem has its own copy of this library,
+/// and [`TicketError`] cannot get a field for a second spelling.
+pub(crate) static IS_SNAKE_CASE: AtomicBool = AtomicBool::new(false);
 
 /// Declares the error enum. A new variant or field would break exhaustive matches in Kotlin and Swift.
 macro_rules! ticket_error {
@@ -35,7 +41,11 @@ macro_rules! ticket_error {
 
         impl From<ErrorInfo> for TicketError {
             fn from(error: ErrorInfo) -> Self {
-                let reason = camel_case_option(error.message());
+                let reason = if IS_SNAKE_CASE.load(Ordering::Relaxed) {
+                    error.message().to_owned()
+                } else {
+                    error.message_with(camel_case)
+                };
                 let (key, owner, token) = (error.key().map(str::to_owned), error.owner(), error.token());
                 match error.code() {
                     $(ErrorCode::$code $(($kind))? => Self::$variant { reason, key, owner, token },)*
@@ -94,17 +104,4 @@ impl TicketError {
     pub fn is_transient(&self) -> bool {
         self.code().is_transient()
     }
-}
-
-/// Respells the option that a message of the core names, but never a key or a path. The gem reverses this.
-fn camel_case_option(message: &str) -> String {
-    const SUBJECTS: [(&str, &str); 5] = [
-        ("invalid expect_domain", "invalid expectDomain"),
-        ("invalid hold_at_least", "invalid holdAtLeast"),
-        ("invalid min_remaining", "invalid minRemaining"),
-        ("invalid up_to", "invalid upTo"),
-        ("both secret and secret_file", "both secret and secretFile"),
-    ];
-    let respell = |&(core, foreign): &(&str, &str)| Some(format!("{foreign}{}", message.strip_prefix(core)?));
-    SUBJECTS.iter().find_map(respell).unwrap_or_else(|| message.to_owned())
 }

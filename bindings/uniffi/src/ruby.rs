@@ -1,19 +1,21 @@
 //! The exports that only the Ruby gem uses. Each `begin_` method submits a request, for a `Waiter`.
 
+use std::collections::HashMap;
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use ticketing::ErrorKind;
-use ticketing::bridge::{self, AcquireArgs, MAX_KEY_LIST, Output};
+use ticketing::bridge::{self, AcquireArgs, CampaignArgs, MAX_KEY_LIST, OptionSource, Output};
 
 use crate::acquire::Place;
 use crate::broker::TicketBroker;
 use crate::election::KeyStatus;
 use crate::elector::Elector;
-use crate::error::TicketError;
+use crate::error::{IS_SNAKE_CASE, TicketError};
 use crate::grant::Grant;
 use crate::kept::Kept;
 use crate::pending::Pending;
-use crate::settings::{AcquireOptions, CampaignOptions};
 use crate::tickets::Tickets;
 
 /// The result of a request.
@@ -26,6 +28,30 @@ pub enum Response {
     Status { status: KeyStatus },
     Lost,
     Failed { error: TicketError, others: Vec<TicketError>, loss_reason: Option<String> },
+}
+
+/// The options of a call that are set, by type and name.
+#[derive(Debug, uniffi::Record)]
+pub struct OptionValues {
+    seconds: HashMap<String, f64>,
+    integer: HashMap<String, i64>,
+    flag: HashMap<String, bool>,
+}
+
+impl OptionSource for OptionValues {
+    type Error = Infallible;
+
+    fn seconds(&mut self, name: &'static str) -> Result<Option<f64>, Infallible> {
+        Ok(self.seconds.remove(name))
+    }
+
+    fn integer(&mut self, name: &'static str) -> Result<Option<i64>, Infallible> {
+        Ok(self.integer.remove(name))
+    }
+
+    fn flag(&mut self, name: &'static str) -> Result<Option<bool>, Infallible> {
+        Ok(self.flag.remove(name))
+    }
 }
 
 #[uniffi::export]
@@ -64,26 +90,28 @@ impl Pending {
 
 #[uniffi::export]
 impl TicketBroker {
-    fn begin_acquire(&self, key: String, options: AcquireOptions) -> Result<Pending, TicketError> {
-        Ok(self.acquire_with(key, options)?.0)
+    fn begin_acquire(&self, key: String, mut options: OptionValues) -> Result<Pending, TicketError> {
+        let Ok(args) = AcquireArgs::read(&mut options);
+        Ok(Pending::submit(self.0.acquire(key, args).validate()?))
     }
 
-    /// `begin_acquire` without the record of options, which Ruby is slow to serialize.
-    fn begin_exclusive(&self, key: String, wait: f64, lease: f64) -> Result<Pending, TicketError> {
-        Ok(Pending::submit(self.0.acquire(key, AcquireArgs::new(wait, lease, 0.0, 0.0)).validate()?))
-    }
-
-    fn begin_acquire_all(&self, keys: Vec<String>, options: AcquireOptions) -> Result<Pending, TicketError> {
-        Ok(self.acquire_all_with(keys, options)?.0)
+    fn begin_acquire_all(
+        &self,
+        keys: Vec<String>,
+        mut options: OptionValues,
+    ) -> Result<Pending, TicketError> {
+        let Ok(args) = AcquireArgs::read(&mut options);
+        Ok(Pending::submit(self.0.acquire_all(keys, args).validate()?))
     }
 
     fn begin_campaign(
         &self,
         name: String,
         value: String,
-        options: CampaignOptions,
+        mut options: OptionValues,
     ) -> Result<Pending, TicketError> {
-        Ok(self.campaign_with(name, value, options)?.0)
+        let Ok(args) = CampaignArgs::read(&mut options);
+        Ok(Pending::submit(self.0.campaign(name, value, args).validate()?))
     }
 
     /// A JSON array is adopted as a set.
@@ -182,11 +210,16 @@ fn max_key_list() -> u64 {
     MAX_KEY_LIST as u64
 }
 
-/// The default wait and lease, in seconds.
+/// The field of `OptionValues` for each option of an acquire or a campaign.
 #[uniffi::export]
-fn default_durations() -> Vec<f64> {
-    let AcquireArgs { wait, lease, .. } = AcquireArgs::default();
-    vec![wait, lease]
+fn option_types() -> HashMap<String, String> {
+    let options = AcquireArgs::OPTIONS.iter().chain(CampaignArgs::OPTIONS);
+    options.map(|&(name, kind)| (name.to_owned(), kind.as_str().to_owned())).collect()
+}
+
+#[uniffi::export]
+fn use_snake_case() {
+    IS_SNAKE_CASE.store(true, Ordering::Relaxed);
 }
 
 #[uniffi::export]

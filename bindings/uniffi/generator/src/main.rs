@@ -3,10 +3,11 @@
 //! Usage: `ticketing-uniffi-generator LIBRARY OUT`. Run by `cargo xtask bindings` and the gem's `package.rb`.
 //! The library must not be stripped.
 
-use std::fs;
+mod compat;
+
 use std::path::Path;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, bail};
 use camino::Utf8PathBuf;
 use uniffi_bindgen::bindings::{GenerateOptions, TargetLanguage, generate_with_bindgen_paths};
 use uniffi_bindgen::{BindgenPaths, BindgenPathsLayer};
@@ -42,22 +43,5 @@ fn main() -> Result<()> {
         generate_with_bindgen_paths(options, paths)
             .with_context(|| format!("cannot generate {directory}"))?;
     }
-    patch_coroutine_resumption(&Path::new(out).join("kotlin/ticketing/ticketing_uniffi.kt"))
-}
-
-/// Patches the generated Kotlin to resume coroutines on `Dispatchers.IO`.
-///
-/// By default a coroutine resumes on the thread that wakes it, the client's I/O thread. One without a
-/// dispatcher, such as `suspend fun main`, would keep running there, stalling all renewals and possibly
-/// preventing the JVM from exiting.
-fn patch_coroutine_resumption(kotlin: &Path) -> Result<()> {
-    const RESUME: &str = "uniffiContinuationHandleMap.remove(data).resume(pollResult)";
-    const DISPATCH: &str =
-        "kotlinx.coroutines.Dispatchers.IO.dispatch(kotlin.coroutines.EmptyCoroutineContext)";
-    let source = fs::read_to_string(kotlin)?;
-    ensure!(
-        source.contains(RESUME),
-        "UniFFI resumes coroutines in a new way: adapt `patch_coroutine_resumption`"
-    );
-    Ok(fs::write(kotlin, source.replace(RESUME, &format!("{DISPATCH} {{ {RESUME} }}")))?)
+    compat::patch_coroutine_resumption(&Path::new(out).join("kotlin/ticketing/ticketing_uniffi.kt"))
 }

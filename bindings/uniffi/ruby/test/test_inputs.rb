@@ -77,6 +77,13 @@ class InputsTest < Minitest::Test
     end
   end
 
+  def test_errors_spell_options_in_snake_case
+    error = assert_raises(Ticketing::InvalidInput) { @broker.acquire('k', hold_at_least: 251) }
+    assert_match(/\Ainvalid hold_at_least/, error.message)
+    error = assert_raises(Ticketing::InvalidInput) { connect('127.0.0.1:1', secret_file: '/nonexistent/myFile') }
+    assert_match(%r{secret_file /nonexistent/myFile}, error.message)
+  end
+
   def test_limits
     [0, -1, 65_536, 2**32 + 2, 2**64 + 2].each { |limit| assert_invalid { @broker.acquire('k', limit:) } }
     [2.5, '2', true, false].each { |limit| assert_raises(TypeError) { @broker.acquire('k', limit:) } }

@@ -85,7 +85,7 @@ module Ticketing
     def acquire(key, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false, limit: nil,
                 deadline: nil, resolve: false, keep: nil, cancellation: nil, raise_on_release_error: false, &block)
       Scope.hold(block, keep:, cancellation:, raise_on_release_error:, abandon: hold_at_least) do
-        begin_acquire(key, wait:, lease:, min_remaining:, hold_at_least:, shared:, limit:, deadline:, resolve:)
+        begin_acquire(key, **Native.options(binding))
       end
     end
 
@@ -104,15 +104,14 @@ module Ticketing
     def acquire_all(keys, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false, limit: nil,
                     deadline: nil, resolve: false, keep: nil, cancellation: nil, raise_on_release_error: false, &block)
       Scope.hold(block, keep:, cancellation:, raise_on_release_error:, abandon: hold_at_least) do
-        begin_acquire_all(keys, wait:, lease:, min_remaining:, hold_at_least:, shared:, limit:, deadline:, resolve:)
+        begin_acquire_all(keys, **Native.options(binding))
       end
     end
 
     # Tries once without queueing, and raises Timeout if the lock is held. Otherwise like #acquire.
     def try_acquire(key, lease: nil, hold_at_least: nil, shared: false, limit: nil, deadline: nil, resolve: false,
                     keep: nil, cancellation: nil, raise_on_release_error: false, &block)
-      acquire(key, wait: 0, lease:, hold_at_least:, shared:, limit:, deadline:, resolve:, keep:, cancellation:,
-                   raise_on_release_error:, &block)
+      acquire(key, **Native.options(binding), wait: 0, keep:, cancellation:, raise_on_release_error:, &block)
     end
 
     # Waits to win the election +name+, for up to +wait+ seconds (default: no limit). +value+ is what observers
@@ -124,7 +123,7 @@ module Ticketing
     #
     # Raises the errors of #acquire, and Unsupported if the servers do not support elections.
     def campaign(name, value, wait: nil, lease: nil, deadline: nil, cancellation: nil, raise_on_release_error: false, &block)
-      options = TicketingUniffi::CampaignOptions.new(**seconds(wait:, lease:, deadline:))
+      options = Native.option_values(binding)
       args = [Native.text('name', name), Native.text('value', value), options]
       Scope.hold(block, cancellation:, raise_on_release_error:) do
         Acquiring.new(Native.call { @native.begin_campaign(*args) })
@@ -184,11 +183,7 @@ module Ticketing
     # order they were started.
     def begin_acquire(key, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false, limit: nil,
                       deadline: nil, resolve: false)
-      if !shared && !resolve && min_remaining.nil? && hold_at_least.nil? && limit.nil? && deadline.nil?
-        return begin_exclusive(key, Native.seconds('wait', wait), Native.seconds('lease', lease))
-      end
-
-      options = native_options(shared, limit, resolve, wait:, lease:, min_remaining:, hold_at_least:, deadline:)
+      options = Native.option_values(binding)
       Acquire.new(Native.call { @native.begin_acquire(Native.text('key', key), options) })
     end
 
@@ -199,7 +194,7 @@ module Ticketing
 
       # The enumeration may be endless. The native library rejects a list that exceeds the limit.
       keys = keys.first(TicketingUniffi.max_key_list + 1).map { |key| Native.text('element of keys', key) }
-      options = native_options(shared, limit, resolve, wait:, lease:, min_remaining:, hold_at_least:, deadline:)
+      options = Native.option_values(binding)
       AcquireAll.new(Native.call { @native.begin_acquire_all(keys, options) })
     end
 
@@ -241,20 +236,6 @@ module Ticketing
         [name, name.end_with?('_file') && value.respond_to?(:to_path) ? value.to_path : value]
       end
       TicketingUniffi::TlsSettings.new(**options)
-    end
-
-    def begin_exclusive(key, wait, lease)
-      key = Native.text('key', key)
-      Acquire.new(Native.call { @native.begin_exclusive(key, wait || Native::WAIT, lease || Native::LEASE) })
-    end
-
-    def native_options(shared, limit, resolve, durations)
-      limit = Native.integer('limit', limit) unless limit.nil?
-      TicketingUniffi::AcquireOptions.new(shared:, limit:, resolve:, **seconds(durations))
-    end
-
-    def seconds(durations)
-      durations.to_h { |name, secs| [name, Native.seconds(name, secs)] }
     end
 
     def observe(key)

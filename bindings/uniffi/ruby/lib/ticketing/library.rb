@@ -19,4 +19,6 @@ module Ticketing
   if native != VERSION
     raise LoadError, "version mismatch: ticketing #{VERSION}, native library #{native}; reinstall the gem"
   end
+
+  TicketingUniffi.use_snake_case
 end

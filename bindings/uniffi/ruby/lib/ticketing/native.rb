@@ -4,7 +4,7 @@ module Ticketing
   # Calls into the native library and translates its errors.
   module Native
     ERRORS = TicketingUniffi::TicketError.constants.map { |name| TicketingUniffi::TicketError.const_get(name) }.freeze
-    WAIT, LEASE = TicketingUniffi.default_durations
+    OPTION_TYPES = TicketingUniffi.option_types.to_h { |name, type| [name.to_sym, type.to_sym] }.freeze
 
     class << self
       # Calls the native library. Native functions never block.
@@ -53,6 +53,21 @@ module Ticketing
         error = translate(response.error, others: others, loss_reason: response.loss_reason&.to_sym)
         error.acquire = acquire if error.is_a?(Indeterminate)
         raise error, cause: nil
+      end
+
+      # Returns the arguments that are options of the native library, given the +binding+ of a public method.
+      def options(method)
+        (OPTION_TYPES.keys & method.local_variables).to_h { |name| [name, method.local_variable_get(name)] }
+      end
+
+      # Checks the types of those options, and converts them.
+      def option_values(method)
+        values = { seconds: {}, integer: {}, flag: {} }
+        options(method).compact.each do |name, value|
+          type = OPTION_TYPES[name]
+          values[type][name.name] = type == :flag ? !!value : public_send(type, name, value)
+        end
+        TicketingUniffi::OptionValues.new(**values)
       end
 
       # Converts a duration to a Float; nil stays nil. The native library validates the range.
@@ -107,9 +122,7 @@ module Ticketing
 
       def translate(error, **details)
         kind = Ticketing.const_get(error.class.name.split('::').last)
-        # The native library spells options for Kotlin and Swift.
-        message = error.reason.sub(/\A(invalid|both secret and) [a-z]\w+/) { |text| text.gsub(/(?=[A-Z])/, '_').downcase }
-        kind.new(message, key: error.key, owner: error.owner, token: error.token, **details)
+        kind.new(error.reason, key: error.key, owner: error.owner, token: error.token, **details)
       end
     end
   end
