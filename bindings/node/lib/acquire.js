@@ -31,6 +31,15 @@ class Acquiring extends Promise {
   #call;
 
   /**
+   * Makes `then` return a plain promise.
+   *
+   * @internal
+   */
+  static get [Symbol.species]() {
+    return Promise;
+  }
+
+  /**
    * `validate` throws if the arguments are invalid.
    *
    * @internal
@@ -116,10 +125,6 @@ class AcquireAll extends Acquiring {
     super(new AcquireCall(bridge), validate);
   }
 }
-
-// With `Promise` as the constructor, `await` uses the promise directly instead of wrapping it, and `then` returns a
-// plain promise.
-for (const { prototype } of [Acquire, AcquireAll]) Object.defineProperty(prototype, 'constructor', { value: Promise });
 
 // The internal state of an acquire.
 class AcquireCall extends Call {

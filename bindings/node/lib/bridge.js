@@ -16,7 +16,6 @@ const { TicketClosed, errorOf, fail } = require('./errors.js');
 const { Handle } = require('./handle.js');
 const { Monitor } = require('./monitor.js');
 const native = require('./native.js');
-const { Tracker } = require('./tracker.js');
 const { emitCoreWarnings, warn } = require('./warnings.js');
 
 // Keeps a client with pending calls from being garbage-collected when only its own completions reference it.
@@ -25,6 +24,10 @@ const active = new Set();
 // The handles of running blocks whose tickets were garbage-collected. Each keeps its client alive through a monitor.
 const unreachableBlocks = new Set();
 
+// Shared by all clients: a per-client registry could be collected along with its tickets, and would never fire.
+/** @type {FinalizationRegistry<{ bridge: Bridge, handle: Handle }>} */
+const tickets = new FinalizationRegistry(({ bridge, handle }) => bridge.collected(handle));
+
 // Not queueMicrotask, which tests with fake timers replace.
 const nextMicrotask = Promise.resolve();
 
@@ -32,13 +35,12 @@ const nextMicrotask = Promise.resolve();
 const MAX_BATCH = 32;
 
 // The encoding is defined in src/submissions.rs.
-const RECORD_LENGTH = 11;
+const RECORD_LENGTH = 2 + native.constants().acquireOptions.length;
 const [ACQUIRE, RELEASE, EXIT, CANCEL] = [0, 1, 2, 3];
 
 class Bridge {
   /** @readonly */
   core;
-  tracker = new Tracker(this);
   #diagnostics;
   /** @type {any[]} The `Caller` of each pending call. */
   #callers = [];
@@ -50,7 +52,8 @@ class Bridge {
   #backgroundTasks = 0;
   #records = new Float64Array(MAX_BATCH * RECORD_LENGTH);
   #recordCount = 0;
-  #keys = '';
+  /** @type {string[]} */
+  #keys = [];
   #isFlushScheduled = false;
   #isActive = false;
   #isClosed = false;
@@ -77,18 +80,14 @@ class Bridge {
   }
 
   /** @type {(caller: Caller, params: AcquireParams) => number} Starts an acquire, and returns its number. */
-  acquire(caller, { keys, wait, lease, minRemaining, holdAtLeast, limit, shared, deadline, resolve }) {
-    if (typeof keys !== 'string') {
-      const args = [wait, lease, minRemaining, holdAtLeast, limit, shared, deadline, resolve];
-      return this.start(caller, (core, number) => core.acquireAll(number, keys, args));
-    }
+  acquire(caller, { keys, values }) {
+    if (typeof keys !== 'string') return this.start(caller, (core, number) => core.acquireAll(number, keys, values));
     this.#checkOpen();
-    // Done first: if the concatenated keys are too long, this throws before anything has started.
-    this.#keys += keys;
     const number = this.#allocate();
     this.#diagnostics.capture(number);
     this.#register(number, caller);
-    this.#submit(ACQUIRE, number, keys.length, wait, lease, minRemaining, holdAtLeast, limit, shared, deadline, resolve);
+    this.#keys.push(keys);
+    this.#submit(ACQUIRE, number, values);
     return number;
   }
 
@@ -144,15 +143,17 @@ class Bridge {
     this.#diagnostics.close();
   }
 
-  /**
-   * Returns a monitor that starts when its ticket is promoted, so that a short block never pays for it.
-   *
-   * @param {Handle} handle
-   */
+  /** @type {(ticket: object, handle: Handle) => void} Calls `collected` if the ticket is garbage-collected while held. */
+  track(ticket, handle) {
+    tickets.register(ticket, { bridge: this, handle }, handle);
+  }
+
+  /** @param {Handle} handle */
   monitor(handle, isLossOnly = false) {
     const monitor = new Monitor(this.core, isLossOnly);
     (handle.monitors ??= []).push(monitor);
-    if (!this.tracker.isYoung(handle)) this.promoted(handle);
+    const failure = this.#startMonitor(monitor, handle);
+    if (failure) monitor.end(failure);
     return monitor;
   }
 
@@ -189,14 +190,6 @@ class Bridge {
     this.core.discard(handle.number);
   }
 
-  /** @type {(handle: Handle) => void} Starts the deferred monitors of a ticket. */
-  promoted(handle) {
-    for (const monitor of handle.monitors ?? []) {
-      const failure = monitor.number === undefined && this.#startMonitor(monitor, handle);
-      if (failure) monitor.end(failure);
-    }
-  }
-
   /** @type {(handle: Handle) => void} Releases the lock of a garbage-collected ticket, unless it has a block. */
   collected(handle) {
     if (handle.hasBlock) return this.#holdUntilLost(handle);
@@ -230,7 +223,6 @@ class Bridge {
   }
 
   #pollMonitors() {
-    this.tracker.promoteAll();
     for (const caller of this.#callers) if (caller instanceof Monitor) caller.poll();
   }
 
@@ -239,17 +231,18 @@ class Bridge {
   async #deliver() {
     // Batch the requests that the resumed callers make.
     this.#isFlushScheduled = true;
-    const entries = this.core.drain();
-    this.#diagnostics.collect(entries);
+    const completed = this.core.drain();
+    this.#diagnostics.collect(completed);
     emitCoreWarnings();
-    for (const entry of entries) {
-      const number = entry < 0 ? ~entry : entry;
-      const result = entry < 0 ? undefined : this.core.claim(number);
+    for (const number of completed) {
+      const result = this.core.claim(number);
       const caller = this.#callers[number];
       this.#callers[number] = undefined;
       if (!(caller instanceof Monitor)) this.#pending -= 1;
-      if (typeof result === 'bigint') {
+      if (result && !Array.isArray(result) && !('code' in result)) {
         caller.end(undefined, new Handle(number, result));
+        // `await` takes two microtasks to resume from a subclass of Promise.
+        await nextMicrotask;
         await nextMicrotask;
         continue;
       }
@@ -279,7 +272,7 @@ class Bridge {
 
   /** @param {Handle} handle */
   #untrack(handle) {
-    this.tracker.remove(handle);
+    tickets.unregister(handle);
     if (handle.monitors === undefined) return;
     for (const monitor of handle.monitors) {
       monitor.poll();
@@ -302,20 +295,9 @@ class Bridge {
     this.#setActive(true);
   }
 
-  /** @type {(operation: number, number: number, ...acquireArgs: number[]) => void} */
-  #submit(operation, number, keyLength = 0, wait = 0, lease = 0, minRemaining = 0, holdAtLeast = 0, limit = 0, shared = 0, deadline = 0, resolve = 0) {
-    const [records, at] = [this.#records, this.#recordCount * RECORD_LENGTH];
-    records[at] = operation;
-    records[at + 1] = number;
-    records[at + 2] = keyLength;
-    records[at + 3] = wait;
-    records[at + 4] = lease;
-    records[at + 5] = minRemaining;
-    records[at + 6] = holdAtLeast;
-    records[at + 7] = limit;
-    records[at + 8] = shared;
-    records[at + 9] = deadline;
-    records[at + 10] = resolve;
+  /** @type {(operation: number, number: number, options?: number[]) => void} */
+  #submit(operation, number, options = []) {
+    this.#records.set([operation, number, ...options], this.#recordCount * RECORD_LENGTH);
     this.#recordCount += 1;
     if (this.#recordCount === MAX_BATCH) this.#flush();
     else if (!this.#isFlushScheduled) this.#scheduleFlush();
@@ -333,7 +315,7 @@ class Bridge {
     if (this.#recordCount === 0) return;
     this.core.submitBatch(this.#records, this.#recordCount, this.#keys);
     this.#recordCount = 0;
-    this.#keys = '';
+    this.#keys = [];
   }
 
   #checkIdle() {

@@ -477,7 +477,8 @@ class TicketBroker {
     const [bridge, json] = [this.#bridge, input.grantJson(grant)];
     const isList = json.trimStart().startsWith('[');
     const options = typeof lease === 'object' ? input.options('options', lease, ['lease', 'throwOnReleaseError']) : { lease };
-    const { lease: secs, throwOnReleaseError } = acquireParams('', options);
+    const { throwOnReleaseError } = acquireParams('', options);
+    const secs = input.optionalSeconds('lease', options.lease);
     const own = (/** @type {import('./handle.js').Handle} */ handle) => {
       if (isList) return new Tickets(bridge, handle, throwOnReleaseError);
       return new Ticket(bridge, bridge.core.locks(handle.number)[0]?.[0] ?? '', handle, throwOnReleaseError);

@@ -34,7 +34,6 @@
  */
 
 const { channel } = require('./host.js').diagnosticsChannel;
-const { warn } = require('./warnings.js');
 
 const channels = {
   acquire: channel('ticketing:acquire'),
@@ -45,27 +44,4 @@ const channels = {
   log: channel('ticketing:log'),
 };
 
-const reported = new WeakSet();
-
-/**
- * `Channel.publish` turns a subscriber's error into an uncaught exception, which would end every critical section in
- * the process. No public API prevents that, so this calls the subscribers directly if the runtime exposes them.
- *
- * @type {(channel: import('node:diagnostics_channel').Channel, message: object) => void}
- */
-function publish(channel, message) {
-  const subscribers = Reflect.get(channel, '_subscribers');
-  if (!Array.isArray(subscribers)) return channel.publish(message);
-  // A copy, because a subscriber can unsubscribe.
-  subscribers.slice().forEach(async (subscriber) => {
-    try {
-      await subscriber(message, channel.name);
-    } catch (error) {
-      if (reported.has(subscriber)) return;
-      reported.add(subscriber);
-      warn('TICKETING_SUBSCRIBER', `a subscriber of ${String(channel.name)} threw; its further errors are not reported`, error);
-    }
-  });
-}
-
-module.exports = { channels, publish };
+module.exports = { channels };

@@ -7,7 +7,8 @@
  * @typedef {import('node:async_hooks').AsyncResource} CallerScope
  */
 
-const { channels, publish } = require('./channels.js');
+const { channels } = require('./channels.js');
+const { publish } = require('./compat/subscribers.js');
 const { AsyncResource, timers } = require('./host.js');
 
 const { acquire, release, loss, connection, dropped, log } = channels;
@@ -54,7 +55,7 @@ class Diagnostics {
     }
     if (!this.#hasEvents) return;
     for (const event of this.#core.events()) this.#convert(event);
-    for (const entry of completed) this.#calls.delete(entry < 0 ? ~entry : entry);
+    for (const number of completed) this.#calls.delete(number);
   }
 
   /** Publishes the final events of a closed client. */

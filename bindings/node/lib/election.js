@@ -35,6 +35,7 @@
 const { Call } = require('./call.js');
 const input = require('./input.js');
 const native = require('./native.js');
+const { campaignParams } = require('./params.js');
 const { Ticket } = require('./ticket.js');
 
 /** The winner of an election. */
@@ -71,15 +72,9 @@ class Leader {
  * @type {(bridge: Bridge, name: string, value: string, options: unknown) => Promise<Ticket>}
  */
 async function elect(bridge, name, value, options = {}) {
-  const known = ['wait', 'deadline', 'lease', 'throwOnReleaseError', 'signal'];
-  const { wait, deadline, lease, throwOnReleaseError = false, signal } = input.options('options', options, known);
-  const waitSecs = input.optionalSeconds('wait', wait);
-  const deadlineSecs = input.optionalSeconds('deadline', deadline);
-  const leaseSecs = input.optionalSeconds('lease', lease);
-  const throws = input.flag('throwOnReleaseError', throwOnReleaseError);
-  const call = new Call(bridge);
-  const handle = await call.run(input.signal(signal), (core, number) => core.campaign(number, name, value, waitSecs, leaseSecs, deadlineSecs));
-  return new Ticket(bridge, name, handle, throws);
+  const { values, throwOnReleaseError, signal } = campaignParams(options);
+  const handle = await new Call(bridge).run(signal, (core, number) => core.campaign(number, name, value, values));
+  return new Ticket(bridge, name, handle, throwOnReleaseError);
 }
 
 /**

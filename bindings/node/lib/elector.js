@@ -12,6 +12,7 @@ const { TicketTimeout, errorOf } = require('./errors.js');
 const { Holding } = require('./holding.js');
 const { AsyncLocalStorage, timers, types } = require('./host.js');
 const input = require('./input.js');
+const { campaignParams } = require('./params.js');
 const { Ticket } = require('./ticket.js');
 const { emitCoreWarnings, warn } = require('./warnings.js');
 
@@ -43,8 +44,7 @@ class Elector {
    * @param {unknown} options
    */
   constructor(bridge, name, value, fn, options = {}) {
-    const { lease } = input.options('options', options, ['lease']);
-    const candidate = bridge.core.elector(name, value, input.optionalSeconds('lease', lease));
+    const candidate = bridge.core.elector(name, value, campaignParams(options, ['lease']).values);
     if ('code' in candidate) throw errorOf(candidate);
     this.#bridge = bridge;
     this.#name = name;

@@ -9,23 +9,15 @@
  * @typedef {(unresolved: object, timeout: number) => Promise<Ticket | null>} Verify
  */
 
+// scripts/types.mjs narrows this type to the codes of the subclasses.
 /**
  * The error kinds, which have the same names in every language.
  *
- * @typedef {'timeout' | 'busy' | 'not_connected' | 'indeterminate' | 'insufficient_lease' | 'not_held' |
- *   'release_unconfirmed' | 'auth' | 'tls' | 'wrong_domain' | 'invalid_input' | 'client_capacity' | 'closed' |
- *   'unsupported'} TicketErrorCode
+ * @typedef {string} TicketErrorCode
  */
 
 /**
- * Why a lock was lost. The names are the same in every language, and later versions may add more.
- * - `time_limit`: the `keep` time limit was reached
- * - `lease_expiring`: the lease is about to expire, and is not auto-renewed
- * - `renewal_rejected`: the server declined to extend the lease, usually because of its `--max-hold`
- * - `renewal_unconfirmed`: the server was unreachable, or this process was paused
- * - `not_held`: the lock was released elsewhere
- * - `revoked`: an operator released the lock by force
- * - `closed`: the client was closed
+ * Why a lock was lost; see docs/errors.md. The names are the same in every language, and later versions may add more.
  *
  * @typedef {'time_limit' | 'lease_expiring' | 'renewal_rejected' | 'renewal_unconfirmed' | 'not_held' | 'closed' |
  *   'revoked' | (string & {})} LossReason
@@ -125,25 +117,25 @@ class TicketError extends Error {
 }
 
 /** The wait timed out in the queue. The lock was not acquired. */
-class TicketTimeout extends TicketError {
+exports.TicketTimeout = class TicketTimeout extends TicketError {
   /** @readonly */
   code = 'timeout';
-}
+};
 
 /** The server is at a limit or is not the leader. The lock was not acquired, or the lease was not renewed. */
-class TicketBusy extends TicketError {
+exports.TicketBusy = class TicketBusy extends TicketError {
   /** @readonly */
   code = 'busy';
-}
+};
 
 /** No connection was usable in time. For an acquire, nothing was sent. For a renewal, the outcome is unknown. */
-class TicketNotConnected extends TicketError {
+exports.TicketNotConnected = class TicketNotConnected extends TicketError {
   /** @readonly */
   code = 'not_connected';
-}
+};
 
 /** The acquire was sent and its outcome is unknown. Do not enter the critical section. */
-class TicketIndeterminate extends TicketError {
+exports.TicketIndeterminate = class TicketIndeterminate extends TicketError {
   /** @readonly */
   code = 'indeterminate';
   /** @type {((timeout: number) => Promise<Ticket | null>) | undefined} */
@@ -170,16 +162,16 @@ class TicketIndeterminate extends TicketError {
    * Rejects with `TicketIndeterminate` if the outcome is still unknown. The call can then be retried.
    */
   async verify(timeout = 5) {
-    if (this.#verifier === undefined) throw new TicketInvalidInput('cannot verify: this error did not come from an acquire', this);
+    if (this.#verifier === undefined) throw new exports.TicketInvalidInput('cannot verify: this error did not come from an acquire', this);
     return this.#verifier(timeout);
   }
-}
+};
 
 /** The grant arrived with too little lease time left, and was released. */
-class TicketInsufficientLease extends TicketError {
+exports.TicketInsufficientLease = class TicketInsufficientLease extends TicketError {
   /** @readonly */
   code = 'insufficient_lease';
-}
+};
 
 /**
  * The lock is not held with this token: the lease expired, or the lock was already released. Another client may have
@@ -187,82 +179,66 @@ class TicketInsufficientLease extends TicketError {
  *
  * As the reason of an aborted signal, it can also mean that the lease is about to expire.
  */
-class TicketNotHeld extends TicketError {
+exports.TicketNotHeld = class TicketNotHeld extends TicketError {
   /** @readonly */
   code = 'not_held';
-}
-
-/** The release was not confirmed in time. At worst, the lock is held until its lease expires. */
-class TicketReleaseUnconfirmed extends TicketError {
-  /** @readonly */
-  code = 'release_unconfirmed';
-}
-
-/** The server rejected the credential, or denied access to the key. */
-class TicketAuthError extends TicketError {
-  /** @readonly */
-  code = 'auth';
-}
-
-/** TLS setup failed, or the certificate is untrusted. */
-class TicketTlsError extends TicketError {
-  /** @readonly */
-  code = 'tls';
-}
-
-/** The server's fencing domain differs from the expected one. */
-class TicketWrongDomain extends TicketError {
-  /** @readonly */
-  code = 'wrong_domain';
-}
-
-/** An argument is invalid. Nothing was sent. */
-class TicketInvalidInput extends TicketError {
-  /** @readonly */
-  code = 'invalid_input';
-}
-
-/** The client has too many pending requests. Nothing was sent. */
-class TicketClientCapacity extends TicketError {
-  /** @readonly */
-  code = 'client_capacity';
-}
-
-/** The client is closed. */
-class TicketClosed extends TicketError {
-  /** @readonly */
-  code = 'closed';
-}
-
-/** The server lacks a required protocol extension. */
-class TicketUnsupported extends TicketError {
-  /** @readonly */
-  code = 'unsupported';
-}
-
-const kinds = {
-  TicketTimeout,
-  TicketBusy,
-  TicketNotConnected,
-  TicketIndeterminate,
-  TicketInsufficientLease,
-  TicketNotHeld,
-  TicketReleaseUnconfirmed,
-  TicketAuthError,
-  TicketTlsError,
-  TicketWrongDomain,
-  TicketInvalidInput,
-  TicketClientCapacity,
-  TicketClosed,
-  TicketUnsupported,
 };
 
-for (const kind of [TicketError, ...Object.values(kinds)]) {
-  Object.defineProperty(kind.prototype, 'name', { value: kind.name, configurable: true, writable: true });
-}
+/** The release was not confirmed in time. At worst, the lock is held until its lease expires. */
+exports.TicketReleaseUnconfirmed = class TicketReleaseUnconfirmed extends TicketError {
+  /** @readonly */
+  code = 'release_unconfirmed';
+};
 
-/** @type {Map<string, (typeof kinds)[keyof typeof kinds]>} */
+/** The server rejected the credential, or denied access to the key. */
+exports.TicketAuthError = class TicketAuthError extends TicketError {
+  /** @readonly */
+  code = 'auth';
+};
+
+/** TLS setup failed, or the certificate is untrusted. */
+exports.TicketTlsError = class TicketTlsError extends TicketError {
+  /** @readonly */
+  code = 'tls';
+};
+
+/** The server's fencing domain differs from the expected one. */
+exports.TicketWrongDomain = class TicketWrongDomain extends TicketError {
+  /** @readonly */
+  code = 'wrong_domain';
+};
+
+/** An argument is invalid. Nothing was sent. */
+exports.TicketInvalidInput = class TicketInvalidInput extends TicketError {
+  /** @readonly */
+  code = 'invalid_input';
+};
+
+/** The client has too many pending requests. Nothing was sent. */
+exports.TicketClientCapacity = class TicketClientCapacity extends TicketError {
+  /** @readonly */
+  code = 'client_capacity';
+};
+
+/** The client is closed. */
+exports.TicketClosed = class TicketClosed extends TicketError {
+  /** @readonly */
+  code = 'closed';
+};
+
+/** The server lacks a required protocol extension. */
+exports.TicketUnsupported = class TicketUnsupported extends TicketError {
+  /** @readonly */
+  code = 'unsupported';
+};
+
+/** @type {Record<string, typeof TicketError>} Only the subclasses have been exported so far. */
+const kinds = { .../** @type {object} */ (exports) };
 const byCode = new Map(Object.values(kinds).map((Kind) => [new Kind('').code, Kind]));
+
+for (const [name, { prototype }] of Object.entries({ TicketError, ...kinds })) {
+  Object.defineProperty(prototype, 'name', { value: name, configurable: true, writable: true });
+}
 
 /**
  * Converts a failure from the addon to an error. `verify` resolves an indeterminate outcome.
@@ -272,16 +248,11 @@ const byCode = new Map(Object.values(kinds).map((Kind) => [new Kind('').code, Ki
 function errorOf({ code, message, unresolved, others, ...context }, verify) {
   const about = { ...context, others: others?.map((other) => /** @type {TicketError} */ (errorOf(other))) };
   if (unresolved && verify) {
-    return TicketIndeterminate.withVerifier((timeout) => verify(unresolved, timeout), message, about);
+    return exports.TicketIndeterminate.withVerifier((timeout) => verify(unresolved, timeout), message, about);
   }
   const Kind = byCode.get(code);
   // An internal bug has no error kind, because the caller cannot handle it.
-  return Kind ? new Kind(camelCaseOption(message), about) : new Error(message);
-}
-
-/** @type {(message: string) => string} Respells the option that a message of the core names, but never a key or a path. */
-function camelCaseOption(message) {
-  return message.replace(/^(invalid|both \w+ and) \w+/, (subject) => subject.replace(/_(.)/g, (_, letter) => letter.toUpperCase()));
+  return Kind ? new Kind(message, about) : new Error(message);
 }
 
 /**
@@ -298,4 +269,7 @@ async function fail(failure, verify) {
   throw errorOf(failure, verify);
 }
 
-module.exports = { TicketError, byCode, errorOf, fail, ...kinds };
+exports.TicketError = TicketError;
+exports.byCode = byCode;
+exports.errorOf = errorOf;
+exports.fail = fail;

@@ -4,11 +4,15 @@
 class Handle {
   /**
    * @param {number} number The number of the call that acquired the ticket.
-   * @param {bigint} identity The encoding is defined in src/client.rs.
+   * @param {import('./native.js').Granted} granted
    */
-  constructor(number, identity) {
+  constructor(number, { token, owner, domain, share }) {
     this.number = number;
-    this.identity = identity;
+    this.token = token;
+    this.owner = owner;
+    this.domain = domain ?? null;
+    /** `undefined` for an exclusive lock. */
+    this.share = share;
     /** @type {string | readonly string[]} */
     this.keys = '';
     /** @type {import('./monitor.js').Monitor[] | undefined} */
@@ -20,25 +24,6 @@ class Handle {
 
   get hasBlock() {
     return this.hasCallback || this.hasScope;
-  }
-
-  get token() {
-    return BigInt.asUintN(64, this.identity);
-  }
-
-  get owner() {
-    return BigInt.asUintN(64, this.identity >> 64n);
-  }
-
-  get domain() {
-    return BigInt.asUintN(129, this.identity >> 128n).toString(16).slice(1) || null;
-  }
-
-  /** `undefined` for an exclusive lock. */
-  get share() {
-    const bits = this.identity >> 320n;
-    if (bits === 0n) return undefined;
-    return { generation: BigInt.asUintN(64, bits), slot: Number(BigInt.asUintN(16, bits >> 64n)), limit: Number(bits >> 80n) };
   }
 
   /** The name of the lock or lock set in messages. */

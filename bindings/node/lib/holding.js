@@ -1,5 +1,6 @@
 'use strict';
 
+const { onDisposeRead } = require('./compat/using.js');
 const { TicketNotHeld, errorOf } = require('./errors.js');
 const input = require('./input.js');
 const { Kept } = require('./kept.js');
@@ -8,18 +9,6 @@ const { warn } = require('./warnings.js');
 const UNCLONEABLE = Symbol(
   'a ticket cannot be sent to another thread: send the result of detach(), and adopt it there',
 );
-
-// An arrow function has no `arguments`. `length` is no substitute, because it omits rest and default parameters.
-const UNARY_ARROW = /^(?:async ?)?(?:\(\w*\)|\w+) ?=>/;
-
-/**
- * Whether a callback provably cannot read its second argument. An `AbortSignal` is the costliest part of a short block.
- *
- * @param {Function} section
- */
-function ignoresSignal(section) {
-  return UNARY_ARROW.test(Function.prototype.toString.call(section));
-}
 
 /** The base class of `Ticket` and `Tickets`, which implements renewal, release and loss notification. */
 class Holding {
@@ -39,25 +28,12 @@ class Holding {
   /** @type {import('./monitor.js').Monitor | undefined} */
   #lossMonitor;
 
-  // `using` and `await using` read the dispose method at the declaration, which is where their block starts. The getter
-  // must not throw, because an explicit call at the end of the work also reads it. Reads cannot be counted to find
-  // the outermost scope, because a test for the method is a read too.
   static {
-    for (const symbol of [Symbol.dispose, Symbol.asyncDispose]) {
-      const dispose = Reflect.get(this.prototype, symbol);
-      Object.defineProperty(this.prototype, symbol, {
-        get() {
-          if (#handle in this && !this.#consumed) {
-            this.#handle.hasScope = true;
-            this.#bridge.core.enterIfHeld(this.#handle.number);
-          }
-          return dispose;
-        },
-        set(value) {
-          Object.defineProperty(this, symbol, { value, writable: true, configurable: true });
-        },
-      });
-    }
+    onDisposeRead(this.prototype, (ticket) => {
+      if (!(#handle in ticket) || ticket.#consumed) return;
+      ticket.#handle.hasScope = true;
+      ticket.#bridge.core.enterIfHeld(ticket.#handle.number);
+    });
   }
 
   /**
@@ -74,7 +50,7 @@ class Holding {
     this.#bridge = bridge;
     this.#handle = handle;
     this.#throwOnReleaseError = throwOnReleaseError;
-    bridge.tracker.add(this, handle);
+    bridge.track(this, handle);
   }
 
   /**
@@ -98,7 +74,7 @@ class Holding {
     let result;
     try {
       ticket.#monitor = upTo === undefined ? bridge.monitor(handle) : bridge.keep(handle, upTo);
-      result = await section(ticket, /** @type {AbortSignal} */ (ignoresSignal(section) ? undefined : ticket.#monitor.signal));
+      result = await section(ticket, ticket.#monitor.signal);
     } catch (error) {
       handle.hasCallback = false;
       // The critical section's error takes precedence over a release error.
@@ -254,7 +230,6 @@ class Holding {
 
   /** @param {import('./monitor.js').Monitor} monitor */
   #currentSignal(monitor) {
-    this.#bridge.promoted(this.#handle);
     monitor.poll();
     return monitor.signal;
   }

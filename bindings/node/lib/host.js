@@ -13,20 +13,10 @@ const timers = process.getBuiltinModule?.('node:timers') ?? require('node:timers
 const { fileURLToPath } = process.getBuiltinModule?.('node:url') ?? require('node:url');
 const { types } = process.getBuiltinModule?.('node:util') ?? require('node:util');
 
-/** Reads the path of the bundle from the call stack, because `import.meta` is a syntax error in CommonJS. */
-function bundlePath() {
-  const { prepareStackTrace, stackTraceLimit } = Error;
-  try {
-    Error.stackTraceLimit = 1;
-    Error.prepareStackTrace = (_, [frame]) => frame?.getFileName();
-    return fileURLToPath(String(new Error().stack));
-  } finally {
-    Object.assign(Error, { prepareStackTrace, stackTraceLimit });
-  }
-}
+const { bundleUrl } = require('./compat/bundle.js');
 
 /** The path of this file, or of the bundle that contains it. */
-const filename = typeof __filename === 'string' && path.isAbsolute(__filename) ? __filename : bundlePath();
+const filename = typeof __filename === 'string' && path.isAbsolute(__filename) ? __filename : fileURLToPath(bundleUrl());
 
 /** Loads a module that a bundler must not include, such as native code. */
 const requireExternal = createRequire(filename);

@@ -7,8 +7,8 @@
  * The addon's exports, documented in `src/`.
  *
  * @typedef {object} Native
- * @property {() => { version: string, wait: number, lease: number, maxLease: number, maxKeyList: number, kinds: string[], transientKinds: string[] }} constants
- * @property {(key: string, args: number[]) => Failure | null} checkAcquire
+ * @property {() => { version: string, acquireOptions: OptionTable, campaignOptions: OptionTable, maxLease: number, maxKeyList: number, kinds: string[], transientKinds: string[] }} constants
+ * @property {(key: string, options: number[]) => Failure | null} checkAcquire
  * @property {(name: string, hold: number, interval: number) => Failure | null} checkMinHold
  * @property {(name: Uint8Array) => string} keyFor
  * @property {(lock: object, remaining: number) => string} formatGrant
@@ -18,16 +18,18 @@
  * @property {new () => Core} Core
  * @property {() => { address: string, stop(): void }} startLocalServer
  *
+ * @typedef {[name: string, type: 'seconds' | 'integer' | 'flag'][]} OptionTable
+ *
  * @typedef {object} Core
- * @property {(records: Float64Array, count: number, keys: string) => void} submitBatch
- * @property {() => Int32Array} drain
- * @property {(number: number) => bigint | unknown[] | Failure | undefined} claim
- * @property {(number: number, keys: readonly string[], args: number[]) => void} acquireAll
- * @property {(number: number, name: string, value: string, wait?: number, lease?: number, deadline?: number) => void} campaign
- * @property {(name: string, value: string, lease?: number) => Candidate | Failure} elector
+ * @property {(records: Float64Array, count: number, keys: string[]) => void} submitBatch
+ * @property {() => number[]} drain
+ * @property {(number: number) => Granted | unknown[] | Failure | undefined} claim
+ * @property {(number: number, keys: readonly string[], options: number[]) => void} acquireAll
+ * @property {(number: number, name: string, value: string, options: number[]) => void} campaign
+ * @property {(name: string, value: string, options: number[]) => Candidate | Failure} elector
  * @property {(number: number, candidate: Candidate) => void} nextTerm
  * @property {(number: number, key: string, watch?: object) => void} status
- * @property {(number: number, json: string, lease: number) => void} adopt
+ * @property {(number: number, json: string, lease?: number) => void} adopt
  * @property {(number: number, key: string, acquire: number | undefined, limit?: number) => void} position
  * @property {(number: number, key: string, token: bigint) => void} releaseToken
  * @property {(number: number, unresolved: object, timeout: number) => void} verify
@@ -57,6 +59,12 @@
  * @property {() => void} stop
  * @property {() => boolean} isStopped
  * @property {() => bigint | null} token
+ *
+ * @typedef {object} Granted
+ * @property {bigint} token
+ * @property {bigint} owner
+ * @property {string} [domain]
+ * @property {LockShare} [share]
  *
  * @typedef {object} LockShare
  * @property {bigint} generation

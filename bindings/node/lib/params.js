@@ -39,16 +39,40 @@
  *   If the server does not renew leases, `withLock` rejects with `TicketUnsupported` and does not run the callback.
  */
 
-/** @typedef {ReturnType<typeof acquireParams>} AcquireParams */
+/**
+ * @import { OptionTable } from './native.js'
+ *
+ * @typedef {ReturnType<typeof acquireParams>} AcquireParams
+ */
 
 const { errorOf } = require('./errors.js');
 const { types } = require('./host.js');
 const input = require('./input.js');
 const native = require('./native.js');
 
-const { wait: WAIT, lease: LEASE } = native.constants();
+const { acquireOptions: ACQUIRE, campaignOptions: CAMPAIGN } = native.constants();
 
-const ACQUIRE_OPTIONS = ['wait', 'lease', 'minRemaining', 'holdAtLeast', 'throwOnReleaseError', 'signal', 'shared', 'limit', 'deadline', 'resolve'];
+const ACQUIRE_OPTIONS = optionNames(ACQUIRE);
+
+/** @type {(table: OptionTable) => string[]} The options of the core, and those that JavaScript implements. */
+function optionNames(table) {
+  return [...table.map(([name]) => name), 'throwOnReleaseError', 'signal'];
+}
+
+/**
+ * Validates the options of a call. `values` has those of the core, in the encoding of src/options.rs.
+ *
+ * @param {OptionTable} table
+ * @param {Record<string, unknown>} options
+ */
+function encode(table, options) {
+  const values = table.map(([name, type]) => {
+    const value = options[name];
+    return value === undefined ? NaN : Number(input[type](name, value));
+  });
+  const { throwOnReleaseError = false, signal } = options;
+  return { values, throwOnReleaseError: input.flag('throwOnReleaseError', throwOnReleaseError), signal: input.signal(signal) };
+}
 
 /**
  * Validates the arguments of an acquire, in positional or options form.
@@ -64,21 +88,16 @@ function acquireParams(keys, wait, lease) {
     if (lease !== undefined) throw input.typeError('lease', 'passed in the options object', lease);
     options = input.options('options', wait, ACQUIRE_OPTIONS);
   }
-  const { wait: waitSecs = WAIT, lease: leaseSecs = LEASE, minRemaining = 0, holdAtLeast = 0 } = options;
-  const { limit, shared, deadline, resolve, throwOnReleaseError = false, signal } = options;
-  return {
-    keys,
-    wait: input.seconds('wait', waitSecs),
-    lease: input.seconds('lease', leaseSecs),
-    minRemaining: input.seconds('minRemaining', minRemaining),
-    holdAtLeast: input.seconds('holdAtLeast', holdAtLeast),
-    limit: limit === undefined ? NaN : input.integer('limit', limit),
-    shared: shared !== undefined && input.flag('shared', shared) ? 1 : 0,
-    deadline: input.optionalSeconds('deadline', deadline) ?? NaN,
-    resolve: resolve !== undefined && input.flag('resolve', resolve) ? 1 : 0,
-    throwOnReleaseError: input.flag('throwOnReleaseError', throwOnReleaseError),
-    signal: input.signal(signal),
-  };
+  return { keys, ...encode(ACQUIRE, options) };
+}
+
+/**
+ * Validates the options of a campaign.
+ *
+ * @param {unknown} options
+ */
+function campaignParams(options, known = optionNames(CAMPAIGN)) {
+  return encode(CAMPAIGN, input.options('options', options, known));
 }
 
 /** @param {unknown} fn */
@@ -102,9 +121,8 @@ function splitKeep(options) {
 function checkBlock(options, fn) {
   const key = 'valid';
   checkCallback(fn);
-  const { wait, lease, minRemaining, holdAtLeast, limit, shared, deadline, resolve } = acquireParams(key, splitKeep(options)[0]);
-  const failure = native.checkAcquire(key, [wait, lease, minRemaining, holdAtLeast, limit, shared, deadline, resolve]);
+  const failure = native.checkAcquire(key, acquireParams(key, splitKeep(options)[0]).values);
   if (failure) throw errorOf(failure);
 }
 
-module.exports = { ACQUIRE_OPTIONS, acquireParams, checkBlock, checkCallback, splitKeep };
+module.exports = { ACQUIRE_OPTIONS, acquireParams, campaignParams, checkBlock, checkCallback, splitKeep };

@@ -121,8 +121,24 @@ function publish(declaration, isExported) {
   text = text.replace(/^(export |declare )*/, has('abstract', declaration) ? 'export abstract ' : 'export ');
   // A class that is not exported is declared as an interface.
   if (!isExported) text = text.replace(/^export class/, 'export interface');
-  const comment = ts.getJSDocCommentsAndTags(declaration).at(-1)?.getText() ?? '';
+  if (declaration.name.text === 'TicketErrorCode') text = text.replace('string', errorCodes().join(' | '));
+  const comment = commentOf(declaration) ?? commentOf(errorClass(declaration.name.text)) ?? '';
   return { text: `\n${comment}\n${text}\n`.replace(/\n *\/\*\*[^]*?\*\//g, withoutTags).trimStart(), mentions };
+}
+
+function commentOf(node) {
+  return node && ts.getJSDocCommentsAndTags(node).at(-1)?.getText();
+}
+
+// The compiler emits no comment for a class that is assigned to `exports`, so this finds its source.
+function errorClass(name) {
+  const { statements } = program.getSourceFile(path.join(root, 'lib', 'errors.js'));
+  return statements.find(({ expression }) => expression?.right?.name?.text === name);
+}
+
+function errorCodes() {
+  const kinds = [...declared.values()].filter(({ heritageClauses }) => heritageClauses?.[0].types[0].getText() === 'TicketError');
+  return kinds.map(({ members }) => members.find(({ name }) => name?.text === 'code').type.getText());
 }
 
 // Splits a method whose rest parameter is a union of tuples into one overload per tuple, which JSDoc cannot express.

@@ -2,18 +2,17 @@
 
 use std::sync::Arc;
 
-use napi::bindgen_prelude::{
-    BigInt, Either, Either5, Env, External, Float64ArraySlice, Function, Int32ArraySlice,
-};
+use napi::bindgen_prelude::{BigInt, Either, Either5, Env, External, Float64ArraySlice, Function};
 use napi_derive::napi;
 use ticketing::bridge::{
-    CampaignArgs, Client, ErrorInfo, Event, Handle, Level, LockInfo, Output, Queue, Request, Subscription,
+    AcquireArgs, Client, ErrorInfo, Event, Handle, Level, LockInfo, Output, Queue, Request, Subscription,
     Watch,
 };
-use ticketing::{ConnectionStatus, Domain, Place, Share};
+use ticketing::{ConnectionStatus, Place, Share};
 
 use crate::elector::Candidate;
 use crate::failure::Failure;
+use crate::options::{acquire_args, campaign_args};
 use crate::settings::Settings;
 use crate::slots::{Slot, Slots, closed};
 use crate::telemetry::{LogRecord, TelemetryEvent, numbered};
@@ -23,7 +22,8 @@ use crate::{submissions, warnings};
 /// A client with its completion queue.
 ///
 /// A method with a `number` starts a call, which [`drain`](Core::drain) later reports under that number. A
-/// `ticket` is the number of the call that acquired it. Durations are in seconds.
+/// `ticket` is the number of the call that acquired it. Durations are in seconds, and `options` are
+/// [encoded](crate::options) as numbers.
 #[napi]
 pub struct Core {
     slots: Slots,
@@ -61,13 +61,13 @@ pub fn new_watch() -> External<Watch> {
 
 #[napi]
 impl Core {
-    /// Starts the first `count` [records](submissions::Record), whose keys are concatenated in `keys`.
+    /// Starts the first `count` [records](submissions::Record). `keys` has the key of each acquire.
     #[napi(catch_unwind)]
-    pub fn submit_batch(&mut self, records: Float64ArraySlice<'_>, count: u32, keys: String) {
+    pub fn submit_batch(&mut self, records: Float64ArraySlice<'_>, count: u32, keys: Vec<String>) {
         if let (Some(client), Some(records)) = (&self.client, records.as_chunks().0.get(..count as usize)) {
             submissions::submit(
                 records,
-                &keys,
+                keys,
                 client,
                 &self.queue,
                 &mut self.slots,
@@ -76,37 +76,29 @@ impl Core {
         }
     }
 
-    /// Returns the numbers of the completed calls, each of which must be [claimed](Core::claim). The exception
-    /// is a successful release, whose number is returned as its bitwise complement to save that call.
+    /// Returns the numbers of the completed calls, each of which must be [claimed](Core::claim).
     #[napi(catch_unwind)]
-    pub fn drain<'env>(&mut self, env: &'env Env) -> napi::Result<Int32ArraySlice<'env>> {
-        let numbers = self.queue.drain(usize::MAX).into_iter().filter_map(|event| {
-            let Event::Completed { tag, call } = event else { return None };
-            let number = u32::try_from(tag).ok()?;
-            if matches!(self.slots.get(number), Slot::Release) {
-                let Err(error) = call.claim() else { return Some(!number.cast_signed()) };
-                self.slots.replace(number, Slot::Failed(error));
-            }
-            Some(number.cast_signed())
-        });
-        Int32ArraySlice::copy_from(env, numbers.collect::<Vec<_>>())
+    #[must_use]
+    pub fn drain(&self) -> Vec<u32> {
+        let number =
+            |event| if let Event::Completed { tag, .. } = event { u32::try_from(tag).ok() } else { None };
+        self.queue.drain(usize::MAX).into_iter().filter_map(number).collect()
     }
 
-    /// Takes the result of a completed call: a [ticket](identity), a queue position, a key's status, a
+    /// Takes the result of a completed call: a ticket, a queue position, a key's status, a
     /// failure, or nothing.
     #[napi(catch_unwind)]
-    pub fn claim(&mut self, number: u32) -> Either5<BigInt, [u32; 2], Status, Failure, ()> {
+    pub fn claim(&mut self, number: u32) -> Either5<Granted, [u32; 2], Status, Failure, ()> {
         let result = match self.slots.replace(number, Slot::Empty) {
-            Slot::Call(call) => call.claim(),
+            Slot::Call(call) | Slot::Release(call) => call.claim(),
             Slot::Monitor(monitor) => monitor.loss().map_or(Ok(Output::Done), Err),
-            Slot::Failed(error) => Err(error),
-            Slot::Empty | Slot::Release | Slot::Held(_) => Err(closed()),
+            Slot::Empty | Slot::Held(_) => Err(closed()),
         };
         match result {
             Ok(Output::Acquired(handle)) => {
-                let identity = identity(&handle);
+                let granted = Granted::from(&handle);
                 self.slots.replace(number, Slot::Held(handle));
-                Either5::A(identity)
+                Either5::A(granted)
             }
             Ok(Output::Position(Place { place, waiters })) => Either5::B([place, waiters]),
             Ok(Output::Status(status)) => {
@@ -118,39 +110,23 @@ impl Core {
         }
     }
 
-    /// Acquires a set of locks. `args` are those of an acquire [record](submissions::Record).
+    /// Acquires a set of locks.
     #[napi(catch_unwind)]
-    pub fn acquire_all(
-        &mut self,
-        number: u32,
-        keys: Vec<String>,
-        args: (f64, f64, f64, f64, f64, f64, f64, f64),
-    ) {
-        self.submit(number, |client, _| Ok(client.acquire_all(keys, submissions::acquire_args(args.into()))));
+    pub fn acquire_all(&mut self, number: u32, keys: Vec<String>, options: Vec<f64>) {
+        self.submit(number, |client, _| Ok(client.acquire_all(keys, acquire_args(&options))));
     }
 
     /// Waits to win an election. The result is an auto-renewed ticket.
     #[napi(catch_unwind)]
-    pub fn campaign(
-        &mut self,
-        number: u32,
-        name: String,
-        value: String,
-        wait: Option<f64>,
-        lease: Option<f64>,
-        deadline: Option<f64>,
-    ) {
-        let mut args = CampaignArgs::default();
-        (args.wait, args.lease, args.deadline) = (wait, lease.unwrap_or(args.lease), deadline);
-        self.submit(number, |client, _| Ok(client.campaign(name, value, args)));
+    pub fn campaign(&mut self, number: u32, name: String, value: String, options: Vec<f64>) {
+        self.submit(number, |client, _| Ok(client.campaign(name, value, campaign_args(&options))));
     }
 
     /// Creates an elector.
     #[napi(catch_unwind)]
     #[must_use]
-    pub fn elector(&self, name: String, value: String, lease: Option<f64>) -> Either<Candidate, Failure> {
-        let mut args = CampaignArgs::default();
-        args.lease = lease.unwrap_or(args.lease);
+    pub fn elector(&self, name: String, value: String, options: Vec<f64>) -> Either<Candidate, Failure> {
+        let args = campaign_args(&options);
         match self.client.as_ref().ok_or_else(closed).and_then(|client| client.elector(name, value, args)) {
             Ok(elector) => Either::A(Candidate { elector }),
             Err(error) => Either::B(error.into()),
@@ -174,7 +150,8 @@ impl Core {
 
     /// Adopts the grant, or the list of grants, in `json`.
     #[napi(catch_unwind)]
-    pub fn adopt(&mut self, number: u32, json: String, lease: f64) {
+    pub fn adopt(&mut self, number: u32, json: String, lease: Option<f64>) {
+        let lease = lease.unwrap_or(AcquireArgs::default().lease);
         self.submit(number, |client, _| Ok(client.adopt_json(&json, lease)));
     }
 
@@ -297,10 +274,9 @@ impl Core {
     #[must_use]
     pub fn locks(&self, ticket: u32) -> Vec<(String, u64, u64, Option<LockShare>)> {
         let locks = self.slots.handle(ticket).map(Handle::locks).unwrap_or_default();
-        let share = |Share { generation, slot, limit, .. }| LockShare { generation, slot, limit };
         locks
             .iter()
-            .map(|lock| (lock.key.to_string(), lock.token, lock.owner, lock.share.map(share)))
+            .map(|lock| (lock.key.to_string(), lock.token, lock.owner, lock.share.map(Into::into)))
             .collect()
     }
 
@@ -378,20 +354,21 @@ impl Core {
     }
 }
 
-/// Packs a ticket's properties into one value, which `lib/handle.js` decodes lazily; an object would cost
-/// several calls into the engine. From the lowest bit: the token and the owner (64 bits each), the domain
-/// (128 bits), and 1 if the domain is known (64 bits). A share adds its generation (64 bits), slot and limit
-/// (16 bits each).
-#[allow(clippy::cast_possible_truncation, reason = "the domain is split into two words")]
-fn identity(handle: &Handle) -> BigInt {
-    let &LockInfo { token, owner, share, .. } = handle.first();
-    let domain = handle.domain().map(|Domain(bytes)| u128::from_be_bytes(bytes));
-    let [low, high, is_known] = domain.map_or([0; 3], |domain| [domain as u64, (domain >> 64) as u64, 1]);
-    let mut words = vec![token, owner, low, high, is_known];
-    if let Some(Share { generation, slot, limit, .. }) = share {
-        words.extend([generation, u64::from(slot) | (u64::from(limit) << 16)]);
+/// The properties of a ticket, or of the first lock of a set.
+#[napi(object, object_from_js = false)]
+pub struct Granted {
+    pub token: u64,
+    pub owner: u64,
+    pub domain: Option<String>,
+    pub share: Option<LockShare>,
+}
+
+impl From<&Handle> for Granted {
+    fn from(handle: &Handle) -> Self {
+        let &LockInfo { token, owner, share, .. } = handle.first();
+        let domain = handle.domain().map(|domain| domain.to_string());
+        Self { token, owner, domain, share: share.map(Into::into) }
     }
-    BigInt { sign_bit: false, words }
 }
 
 /// See [`Share`] for the fields.
@@ -400,6 +377,12 @@ pub struct LockShare {
     pub generation: u64,
     pub slot: u16,
     pub limit: u16,
+}
+
+impl From<Share> for LockShare {
+    fn from(Share { generation, slot, limit, .. }: Share) -> Self {
+        Self { generation, slot, limit }
+    }
 }
 
 /// The status of one connection. See [`ConnectionStatus`] for the fields.

@@ -2,7 +2,7 @@
 
 use napi::bindgen_prelude::External;
 use napi_derive::napi;
-use ticketing::bridge::{ErrorCode, ErrorInfo};
+use ticketing::bridge::{ErrorCode, ErrorInfo, camel_case};
 use ticketing::{ErrorKind, LossReason};
 
 /// The data of a JavaScript error. See [`ErrorInfo`] for the fields.
@@ -23,7 +23,7 @@ impl From<ErrorInfo> for Failure {
     fn from(error: ErrorInfo) -> Self {
         Self {
             code: error.code().as_str(),
-            message: error.message().to_owned(),
+            message: error.message_with(camel_case),
             key: error.key().map(str::to_owned),
             owner: error.owner(),
             token: error.token(),

@@ -20,6 +20,7 @@ mod faults;
 mod fencing;
 mod grant;
 mod local_server;
+mod options;
 mod settings;
 mod slots;
 mod submissions;
@@ -29,7 +30,7 @@ mod warnings;
 
 use napi_derive::napi;
 use ticketing::ErrorKind;
-use ticketing::bridge::{AcquireArgs, LEASE_SECS, MAX_KEY_LIST, check_schedule};
+use ticketing::bridge::{AcquireArgs, CampaignArgs, LEASE_SECS, MAX_KEY_LIST, check_schedule};
 
 use crate::failure::Failure;
 
@@ -43,10 +44,10 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 pub struct Constants {
     /// The version of this addon.
     pub version: &'static str,
-    /// The default of `wait`, in seconds.
-    pub wait: f64,
-    /// The default of `lease`, in seconds.
-    pub lease: f64,
+    /// The name and the type of each option of an acquire.
+    pub acquire_options: Vec<(String, &'static str)>,
+    /// The same for a campaign.
+    pub campaign_options: Vec<(String, &'static str)>,
     /// The longest lease, in seconds.
     pub max_lease: u8,
     /// The length limit of a key list, including duplicates.
@@ -61,11 +62,11 @@ pub struct Constants {
 #[napi(catch_unwind)]
 #[must_use]
 pub fn constants() -> Constants {
-    let (AcquireArgs { wait, lease, .. }, kinds) = (AcquireArgs::default(), ErrorKind::ALL.into_iter());
+    let kinds = ErrorKind::ALL.into_iter();
     Constants {
         version: env!("CARGO_PKG_VERSION"),
-        wait,
-        lease,
+        acquire_options: options::table(AcquireArgs::OPTIONS),
+        campaign_options: options::table(CampaignArgs::OPTIONS),
         max_lease: *LEASE_SECS.end(),
         max_key_list: u32::try_from(MAX_KEY_LIST).unwrap_or(u32::MAX),
         kinds: kinds.clone().map(ErrorKind::as_str).collect(),
@@ -73,11 +74,11 @@ pub fn constants() -> Constants {
     }
 }
 
-/// Validates an acquire. `args` are those of an acquire `Record`.
+/// Validates an acquire.
 #[napi(catch_unwind)]
 #[must_use]
-pub fn check_acquire(key: String, args: (f64, f64, f64, f64, f64, f64, f64, f64)) -> Option<Failure> {
-    submissions::acquire_args(args.into()).validate(&key).err().map(Into::into)
+pub fn check_acquire(key: String, options: Vec<f64>) -> Option<Failure> {
+    options::acquire_args(&options).validate(&key).err().map(Into::into)
 }
 
 /// Checks that the minimum hold, whose option is `name`, is below a schedule's interval. Both are in seconds.

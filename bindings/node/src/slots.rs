@@ -12,9 +12,7 @@ pub(crate) enum Slot {
     /// A call whose result has not been claimed.
     Call(Call),
     /// A pending release, which is never cancelled.
-    Release,
-    /// A release that failed.
-    Failed(ErrorInfo),
+    Release(Call),
     /// A ticket, under the number of the call that acquired it.
     Held(Handle),
     /// A pending loss notification.

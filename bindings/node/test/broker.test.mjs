@@ -216,21 +216,6 @@ test('a grant that races with a cancel is released', async (t) => {
   t.diagnostic(`${granted} of 300 were granted before their cancel`);
 });
 
-test('withLock passes the signal to every callback that can read it', async (t) => {
-  const broker = await start(t);
-  for (const section of [
-    (...args) => args[1],
-    async (_, signal = null) => signal,
-    ((_, signal) => signal).bind(null),
-    (ticket) => ticket.signal,
-    function () {
-      return (() => arguments[1])();
-    },
-  ]) {
-    assert.ok((await broker.withLock('k', section)) instanceof AbortSignal, `${section}`);
-  }
-});
-
 test('withLock releases the lock however the callback exits', async (t) => {
   const broker = await start(t);
   const isFree = async () => (await broker.tryAcquire('k')).release();
@@ -470,6 +455,15 @@ test('invalid arguments are rejected before anything is sent', async (t) => {
   for (const timeout of [-1, NaN, Infinity]) {
     await expectInvalid(timeout, broker.waitReady(timeout));
   }
+});
+
+test('an error spells options as JavaScript does, and leaves keys unchanged', async (t) => {
+  const broker = await start(t);
+  assert.match((await failure(broker.acquire('k', { holdAtLeast: 251 }))).message, /invalid holdAtLeast /);
+  assert.throws(() => new TicketBroker({ addrs: 'a:1', secret: 'a secret of 16+ bytes', secretFile: 'f' }), /both secret and secretFile/);
+  const held = await broker.acquire('hold_at_least');
+  assert.match((await failure(broker.tryAcquire(held.key))).message, /"hold_at_least"/);
+  await held.release();
 });
 
 test('an argument of the wrong type is a TypeError', async (t) => {

@@ -178,7 +178,7 @@ test('among many tickets, only the unreferenced ones are released', async (t) =>
     const keys = (name) => Array.from({ length: 5000 }, (_, key) => name + key);
     const take = (name) => Promise.all(keys(name).map((key) => broker.acquire(key, 50, 250)));
     const release = (tickets) => Promise.all(tickets.map((ticket) => ticket.release()));
-    // The retained tickets reuse these call numbers, only some of which were registered for finalization.
+    // The retained tickets reuse these call numbers.
     await take('released').then(release);
     const kept = await take('kept');
     await take('forgotten').then(() => {});

@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { transform } from 'esbuild';
+import ts from 'typescript';
 
 import { Ticket, TicketClosed, TicketInsufficientLease, TicketNotHeld, TicketTimeout } from '../index.mjs';
 import { busy, connect, failure, run, start, startServer, until, warnings } from './support.mjs';
@@ -48,6 +49,18 @@ test('blocking on one ticket does not deliver the next one with too little lease
   const errors = outcomes.filter(({ status }) => status === 'rejected').map(({ reason }) => reason);
   assert.equal(errors.length, 3);
   for (const error of errors) assert.ok(error instanceof TicketInsufficientLease, String(error));
+});
+
+test('a caller that awaits an acquire resumes before the next grant is checked', async (t) => {
+  const broker = await start(t);
+  const sell = async (key) => {
+    await broker.acquire(key, { lease: 60, minRemaining: 58 });
+    busy(2.5);
+  };
+  const sales = ['a', 'b'].map(sell);
+  setImmediate(busy, 0.3);
+  const outcomes = await Promise.allSettled(sales);
+  assert.deepEqual(outcomes.map(({ reason }) => reason?.code).sort(), ['insufficient_lease', undefined]);
 });
 
 test('disposing the ticket inside withLock leaves the lock to the callback', async (t) => {
@@ -118,15 +131,18 @@ test('await using preserves the outcome of its block', async (t) => {
 });
 
 /** Compiles a function that uses `using`, which Node.js 20 cannot parse. */
-async function compile(source) {
-  const { code } = await transform(`async function block(broker, keys, section) { ${source} }`, { target: 'node20' });
+async function compile(source, compiler = (text) => transform(text, { target: 'node20' })) {
+  const { code } = await compiler(`async function block(broker, keys, section) { ${source} }`);
   return new Function(`${code}; return block;`)();
 }
+
+const tsc = (text) => ({ code: ts.transpile(text, { target: ts.ScriptTarget.ES2022 }) });
 
 const BLOCKS = {
   withLock: (broker, keys, section) => broker.withLock(keys, (_, signal) => section(signal)),
   'withLock with keep': (broker, keys, section) => broker.withLock(keys, { keep: 3600 }, (_, signal) => section(signal)),
   'await using': await compile('await using held = await broker.acquireAll(keys); return await section(held.signal);'),
+  'await using with tsc': await compile('await using held = await broker.acquireAll(keys); return await section(held.signal);', tsc),
   using: await compile('using held = await broker.acquire(keys[0]); return await section(held.signal);'),
 };
 
@@ -155,6 +171,15 @@ test('close lets the lease of a block expire if the block does not end', async (
   const broker = await start(t);
   const error = await failure(broker.withLock('k', { throwOnReleaseError: true }, () => broker.close()));
   assert.ok(error instanceof TicketClosed, String(error));
+  assert.ok((await failure(connect(t, broker.server.addr).tryAcquire('k'))) instanceof TicketTimeout);
+});
+
+test('a read of the dispose method that starts no scope only makes close leave the lease to expire', async (t) => {
+  const broker = await start(t);
+  const ticket = await broker.acquire('k');
+  assert.equal(typeof ticket[Symbol.asyncDispose], 'function');
+  await broker.close();
+  assert.ok(ticket.signal.aborted);
   assert.ok((await failure(connect(t, broker.server.addr).tryAcquire('k'))) instanceof TicketTimeout);
 });
 

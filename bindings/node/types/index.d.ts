@@ -529,14 +529,7 @@ export interface Kept {
 }
 
 /**
- * Why a lock was lost. The names are the same in every language, and later versions may add more.
- * - `time_limit`: the `keep` time limit was reached
- * - `lease_expiring`: the lease is about to expire, and is not auto-renewed
- * - `renewal_rejected`: the server declined to extend the lease, usually because of its `--max-hold`
- * - `renewal_unconfirmed`: the server was unreachable, or this process was paused
- * - `not_held`: the lock was released elsewhere
- * - `revoked`: an operator released the lock by force
- * - `closed`: the client was closed
+ * Why a lock was lost; see docs/errors.md. The names are the same in every language, and later versions may add more.
  */
 export type LossReason = "time_limit" | "lease_expiring" | "renewal_rejected" | "renewal_unconfirmed" | "not_held" | "closed" | "revoked" | (string & {});
 
