@@ -32,10 +32,10 @@
 
 /** @import { Claims, FenceOptions, FenceResult, FenceStatement } from './lib/fencing/check.js' */
 
+const { failKnexTransaction, rollBackFailedKnexCommit } = require('./lib/compat/knex.js');
+const { hasOrmTransaction, inSqliteTransactionFunction } = require('./lib/compat/owners.js');
 const { Check, schema } = require('./lib/fencing/check.js');
 const errors = require('./lib/fencing/errors.js');
-const { failKnexTransaction } = require('./lib/fencing/knex.js');
-const { hasOrmTransaction, inSqliteTransactionFunction } = require('./lib/fencing/owners.js');
 
 const { FencingError } = errors;
 
@@ -56,8 +56,8 @@ const ABORT = "DO $$ BEGIN RAISE 'ticketing: transaction rejected by the fence';
  * `NoTransaction` if no transaction is open. Driver errors, such as a deadlock, propagate unchanged.
  *
  * Set `managed` if a query builder or an ORM owns the transaction. A rejection then aborts it instead: every later
- * statement fails until the owner rolls back, fully or to a savepoint. It is the default with Sequelize. Without it,
- * the later statements of a Knex transaction fail too.
+ * statement fails until the owner rolls back, fully or to a savepoint. Otherwise, if the caller catches the error and
+ * continues, a later write can commit.
  *
  * @param {PgClient} client
  * @param {Claims} ticket
@@ -110,8 +110,8 @@ async function guardMysql(connection, ticket, options = {}) {
 /**
  * Like `guardPg`, inside `database.transaction(…).immediate(…)` of `better-sqlite3`.
  *
- * With `managed`, which is the default in such a function, a rejection makes the commit fail. That requires the pragma
- * `foreign_keys`, which the driver enables. Without it, the transaction is rolled back.
+ * Set `managed` in such a function. A rejection then makes the commit fail. That requires the pragma `foreign_keys`,
+ * which the driver enables; if it is off, the transaction is rolled back.
  *
  * @param {SqliteDatabase} database
  * @param {Claims} ticket
@@ -130,10 +130,14 @@ function guardSqlite(database, ticket, options = {}) {
     }
   } catch (error) {
     if (error instanceof FencingError && database.inTransaction) {
-      const managed = options.managed ?? inSqliteTransactionFunction();
-      // SQLite rejects COMMIT and ROLLBACK outside a transaction, which would hide the rejection.
-      if (!managed) failKnexTransaction(database, 'prepare', error, () => database.inTransaction || database.exec('BEGIN'));
-      if (!(managed && preventCommit(database)) && database.inTransaction) database.exec('ROLLBACK');
+      const managed = options.managed ?? inSqliteTransactionFunction(database);
+      if (managed && preventCommit(database)) {
+        rollBackFailedKnexCommit(database);
+      } else {
+        // SQLite rejects COMMIT and ROLLBACK outside a transaction, which would hide the rejection.
+        failKnexTransaction(database, 'prepare', error, () => database.inTransaction || database.exec('BEGIN'));
+        if (database.inTransaction) database.exec('ROLLBACK');
+      }
     }
     throw error;
   }

@@ -14,8 +14,8 @@
  * `NoTransaction` if no transaction is open. Driver errors, such as a deadlock, propagate unchanged.
  *
  * Set `managed` if a query builder or an ORM owns the transaction. A rejection then aborts it instead: every later
- * statement fails until the owner rolls back, fully or to a savepoint. It is the default with Sequelize. Without it,
- * the later statements of a Knex transaction fail too.
+ * statement fails until the owner rolls back, fully or to a savepoint. Otherwise, if the caller catches the error and
+ * continues, a later write can commit.
  */
 export function guardPg(client: PgClient, ticket: Claims, options?: FenceOptions & {
     managed?: boolean | undefined;
@@ -103,8 +103,8 @@ export type MysqlConnection = {
 /**
  * Like `guardPg`, inside `database.transaction(…).immediate(…)` of `better-sqlite3`.
  *
- * With `managed`, which is the default in such a function, a rejection makes the commit fail. That requires the pragma
- * `foreign_keys`, which the driver enables. Without it, the transaction is rolled back.
+ * Set `managed` in such a function. A rejection then makes the commit fail. That requires the pragma `foreign_keys`,
+ * which the driver enables; if it is off, the transaction is rolled back.
  */
 export function guardSqlite(database: SqliteDatabase, ticket: Claims, options?: FenceOptions & {
     managed?: boolean | undefined;

@@ -8,7 +8,9 @@ import path from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
+import { compileFunction } from 'node:vm';
 
+import { buildSync } from 'esbuild';
 import mysqlWithCallbacks from 'mysql2';
 import pg from 'pg';
 import { TicketBroker } from 'ticketing';
@@ -26,6 +28,17 @@ const TIMEOUT_MS = 60_000;
 const MAX_TOKEN = 2n ** 64n - 1n;
 
 const claim = (token, key = 'seat:12', domain = DOMAIN) => ({ key, token, domain });
+
+/** Loads a package. With the prefix `minified `, it has the names and the path that it would have in a minified bundle. */
+function load(name) {
+  if (!name.startsWith('minified ')) return require(name);
+  const entry = require.resolve(name.replace('minified ', ''));
+  const options = { entryPoints: [entry], bundle: true, minify: true, platform: 'node', packages: 'external', write: false, logLevel: 'error' };
+  const module = { exports: {} };
+  const { text } = buildSync(options).outputFiles[0];
+  compileFunction(text, ['module', 'exports', 'require'], { filename: 'bundle.js' })(module, module.exports, createRequire(entry));
+  return module.exports;
+}
 
 /** Runs the guard and the write in one transaction. */
 async function sell(connection, ticket, buyer) {
@@ -303,22 +316,29 @@ test('better-sqlite3 transactions roll back on a rejected token', async (t) => {
   assert.deepEqual(await db.run('SELECT buyer FROM seats'), [['c']]);
 });
 
-test('a better-sqlite3 transaction function cannot commit after a caught rejection', async (t) => {
-  const db = await database(t, 'sqlite');
-  await db.run(schema('sqlite'));
-  const connection = await db.connect();
-  const { raw } = connection;
-  const guardAtDepth = (depth) => (depth === 0 ? guardSqlite(raw, claim(8n)) : guardAtDepth(depth - 1));
-  const swallow = raw.transaction(() => {
-    for (const depth of [2 * Error.stackTraceLimit, 0]) assert.throws(() => guardAtDepth(depth), FencingError);
-    raw.exec("UPDATE seats SET buyer = 'swallowed the error'");
+for (const driver of ['better-sqlite3', 'minified better-sqlite3']) {
+  test(`a ${driver} transaction function cannot commit after a caught rejection`, async (t) => {
+    const db = await database(t, 'sqlite');
+    await db.run(schema('sqlite'));
+    const connection = await db.connect();
+    const raw = new (load(driver))(connection.raw.name, { nativeBinding: require.resolve('better-sqlite3/build/Release/better_sqlite3.node') });
+    t.after(() => raw.close());
+    const guardAtDepth = (depth) => (depth === 0 ? guardSqlite(raw, claim(8n)) : guardAtDepth(depth - 1));
+    const swallow = raw.transaction(() => {
+      for (const depth of [2 * Error.stackTraceLimit, 0]) assert.throws(() => guardAtDepth(depth), FencingError);
+      raw.exec("UPDATE seats SET buyer = 'swallowed the error'");
+    });
+    for (const transaction of [swallow, swallow.immediate, raw.transaction(() => swallow())]) {
+      await sell(connection, claim(9n), 'current');
+      assert.throws(transaction, { name: 'SqliteError' });
+      assert.deepEqual(await db.run('SELECT buyer FROM seats'), [['current']]);
+    }
+    // A manual transaction is rolled back.
+    raw.exec('BEGIN');
+    assert.throws(() => guardAtDepth(0), StaleToken);
+    assert.equal(raw.inTransaction, false);
   });
-  for (const transaction of [swallow, swallow.immediate, raw.transaction(() => swallow())]) {
-    await sell(connection, claim(9n), 'current');
-    assert.throws(transaction, { name: 'SqliteError' });
-    assert.deepEqual(await db.run('SELECT buyer FROM seats'), [['current']]);
-  }
-});
+}
 
 for (const kind of ['postgresql', 'mariadb']) {
   test(`${kind}: a transaction is managed by default only if an ORM owns it`, async (t) => {
@@ -339,10 +359,30 @@ for (const kind of ['postgresql', 'mariadb']) {
       await writeAfterRejection(marks);
     }
   });
+
+  for (const version of ['sequelize', 'minified sequelize']) {
+    test(`${kind}: a ${version} transaction writes nothing after a caught rejection`, async (t) => {
+      const db = await database(t, kind);
+      await db.run(schema(kind));
+      const current = await db.connect();
+      await sell(current, claim(9n), 'current');
+      const { host, port, user, database: name } = current.raw.config ?? current.raw;
+      const [dialect, guard] = { postgresql: ['postgres', guardPg], mariadb: ['mysql', guardMysql] }[kind];
+      const sequelize = new (load(version).Sequelize)({ dialect, host, port, username: user, database: name, logging: false });
+      t.after(() => sequelize.close());
+      for (const options of [{ managed: true }, {}]) {
+        await sequelize.transaction(async (transaction) => {
+          await assert.rejects(guard(transaction.connection, claim(8n), options), StaleToken);
+          await assert.rejects(sequelize.query("UPDATE seats SET buyer = 'unfenced'", { transaction }), /aborted|READ ONLY/);
+        });
+        assert.deepEqual(await db.run('SELECT buyer FROM seats'), [['current']]);
+      }
+    });
+  }
 }
 
 // These versions mark their connections differently.
-for (const [version, kind] of ['knex', 'knex-3.1'].flatMap((version) => Object.keys(kinds).map((kind) => [version, kind]))) {
+for (const [version, kind] of ['knex', 'knex-3.1', 'minified knex'].flatMap((version) => Object.keys(kinds).map((kind) => [version, kind]))) {
   /** Returns a Knex with one pooled connection, and a function that guards a connection with a stale token. */
   const fencedKnex = async (t) => {
     const db = await database(t, kind);
@@ -352,9 +392,9 @@ for (const [version, kind] of ['knex', 'knex-3.1'].flatMap((version) => Object.k
     const { host, port, user, database: name, name: filename } = current.raw.config ?? current.raw;
     const [client, guard] = { postgresql: ['pg', guardPg], mariadb: ['mysql2', guardMysql], sqlite: ['better-sqlite3', guardSqlite] }[kind];
     const connection = kind === 'sqlite' ? { filename } : { host, port, user, database: name };
-    const knex = require(version)({ client, connection, pool: { min: 1, max: 1 }, useNullAsDefault: true });
+    const knex = load(version)({ client, connection, pool: { min: 1, max: 1 }, useNullAsDefault: true });
     t.after(() => knex.destroy());
-    return { knex, guardStale: async (raw) => guard(raw, claim(8n)), buyer: async () => (await db.run('SELECT buyer FROM seats'))[0][0] };
+    return { knex, guardStale: async (raw, options) => guard(raw, claim(8n), options), buyer: async () => (await db.run('SELECT buyer FROM seats'))[0][0] };
   };
 
   test(`${kind}: a ${version} transaction writes nothing after a caught rejection`, async (t) => {
@@ -377,6 +417,20 @@ for (const [version, kind] of ['knex', 'knex-3.1'].flatMap((version) => Object.k
       await assert.rejects(knex.transaction(reject), StaleToken);
       assert.equal(await buyer(), 'current');
     }
+    await knex.transaction((trx) => trx('seats').update({ buyer: 'next' }));
+    assert.equal(await buyer(), 'next');
+  });
+
+  test(`${kind}: a managed ${version} transaction writes nothing after a caught rejection`, async (t) => {
+    const { knex, guardStale, buyer } = await fencedKnex(t);
+    const guard = async (trx) => guardStale(await trx.client.acquireConnection(), { managed: true });
+    const swallow = async (trx) => {
+      await assert.rejects(guard(trx), StaleToken);
+      await trx('seats').update({ buyer: 'unfenced' }).catch(() => {});
+    };
+    await assert.rejects(knex.transaction(guard), StaleToken);
+    await knex.transaction(swallow).catch((error) => assert.match(error.message, /FOREIGN KEY/));
+    assert.equal(await buyer(), 'current');
     await knex.transaction((trx) => trx('seats').update({ buyer: 'next' }));
     assert.equal(await buyer(), 'next');
   });

@@ -41,7 +41,7 @@ async function sqlite() {
     return statement.reader ? statement.all(...values) : statement.run(...values);
   };
   const transaction = database.transaction((ticket, sql, ...values) => {
-    if (fence) guardSqlite(database, ticket);
+    if (fence) guardSqlite(database, ticket, { managed: true });
     return query(sql, ...values);
   });
   return { query, fenced: transaction.immediate };
