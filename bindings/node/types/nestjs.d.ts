@@ -46,7 +46,8 @@ export type TicketingAsyncOptions = {
 
 /**
  * Runs an async method of a provider or controller under an auto-renewed lock. `key` is a key, or a function of the
- * method's arguments whose result is passed through `keyFor`. Each firing of a `Cron` method runs in at most one replica.
+ * method's arguments whose result is passed through `keyFor`. On a `Cron` method, set `skip` and `holdAtLeast`, so that
+ * each firing runs in at most one replica.
  *
  * Invalid arguments throw `TypeError` or `TicketInvalidInput` at startup. The method rejects like `withLock`.
  */

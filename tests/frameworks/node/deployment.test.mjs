@@ -86,7 +86,7 @@ function check(history) {
 }
 
 describe('no firing runs twice and no work overlaps', () => {
-  test('NestJS', (t) => deploy(t, 'nestjs.mts', EVERY_SECOND));
+  test('NestJS', (t) => deploy(t, 'nestjs.mts', { ...EVERY_SECOND, 'holdAtLeast: 30': 'holdAtLeast: 0.5' }));
 
   test('node-cron', (t) => deploy(t, 'node-cron.mjs', EVERY_SECOND));
 

@@ -85,6 +85,23 @@ test('a firing runs once in either decorator order, and jobs that share a key do
   }
 });
 
+test('if @Cron changes its metadata, startup fails unless the options are explicit', async (t) => {
+  const { addr } = await startServer(t);
+  const { defineMetadata } = Reflect;
+  t.mock.method(Reflect, 'defineMetadata', (key, ...rest) => defineMetadata(key === 'SCHEDULE_CRON_OPTIONS' ? 'RENAMED' : key, ...rest));
+  // Without ScheduleModule, whose explorer reads the original key.
+  const start = async (options) => {
+    const Jobs = service([Cron(YEARLY), Locked('k', options)]);
+    const module = { module: class App {}, imports: [TicketingModule.forRoot({ addrs: addr })], providers: [Jobs] };
+    const app = await NestFactory.createApplicationContext(module, { logger: false, abortOnError: false });
+    t.after(() => app.close());
+    await app.get(TicketBroker).waitReady(60);
+    return app.get(Jobs);
+  };
+  await assert.rejects(start({}), /@Locked Jobs.run: cannot read the schedule/);
+  for (const expected of ['ran', undefined]) assert.equal(await (await start({ skip: true, holdAtLeast: 250 })).run(), expected);
+});
+
 test('shutdown aborts a running method and releases its lock when it returns', async (t) => {
   const { addr } = await startServer(t);
   let aborted;

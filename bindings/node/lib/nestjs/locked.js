@@ -28,13 +28,13 @@
  */
 
 const { TicketBroker, keyFor } = require('../broker.js');
+const { firingNamer } = require('../compat/nestjs-schedule.js');
 const { TicketInvalidInput } = require('../errors.js');
 const { claimFiring } = require('../firing.js');
 const { AsyncLocalStorage, types } = require('../host.js');
 const input = require('../input.js');
 const { ACQUIRE_OPTIONS, checkBlock } = require('../params.js');
 const { Inject } = require('./peers.js').loadNest();
-const { firingNamer } = require('./schedule.js');
 
 // The server's default `--max-hold`.
 const DEFAULT_KEEP = 24 * 3600;
@@ -43,7 +43,8 @@ const tickets = new AsyncLocalStorage();
 
 /**
  * Runs an async method of a provider or controller under an auto-renewed lock. `key` is a key, or a function of the
- * method's arguments whose result is passed through `keyFor`. Each firing of a `Cron` method runs in at most one replica.
+ * method's arguments whose result is passed through `keyFor`. On a `Cron` method, set `skip` and `holdAtLeast`, so that
+ * each firing runs in at most one replica.
  *
  * Invalid arguments throw `TypeError` or `TicketInvalidInput` at startup. The method rejects like `withLock`.
  *
@@ -68,7 +69,7 @@ function Locked(key, options = {}) {
     Object.defineProperty(prototype, injection, {
       set(broker) {
         const job = `${this.constructor.name}.${String(name)}`;
-        const firing = labelled(label, () => firingNamer(this[name], job, lockOptions.holdAtLeast));
+        const firing = labelled(label, () => firingNamer(this[name], job, { ...lockOptions, skip }));
         Object.defineProperty(this, state, { value: { broker, firing }, configurable: true });
       },
     });

@@ -24,6 +24,20 @@ function loadCron() {
   }
 }
 
+/** @returns {any} `undefined` if the application has no schedules. */
+function loadSchedule() {
+  try {
+    // @ts-ignore: not installed for the type check
+    return require('@nestjs/schedule');
+  } catch {
+    try {
+      return loadFromApplication('@nestjs/schedule');
+    } catch {
+      return undefined;
+    }
+  }
+}
+
 /** @type {(name: string) => any} If this package is a symbolic link, `require` does not search the application's packages. */
 function loadFromApplication(name) {
   try {
@@ -34,4 +48,4 @@ function loadFromApplication(name) {
   }
 }
 
-module.exports = { loadCron, loadNest };
+module.exports = { loadCron, loadNest, loadSchedule };
