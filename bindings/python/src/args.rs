@@ -1,11 +1,12 @@
 //! Conversion of arguments. No method that a subclass overrides is called.
 
+use std::collections::HashMap;
 use std::convert::Infallible;
 
 use pyo3::exceptions::PyTypeError;
 use pyo3::inspect::PyStaticExpr;
 use pyo3::prelude::*;
-use pyo3::types::{PyBool, PyDelta, PyDeltaAccess as _, PyDict, PyFloat, PyInt, PyString};
+use pyo3::types::{PyBool, PyDelta, PyDeltaAccess as _, PyFloat, PyInt, PyString};
 use pyo3::{PyTypeInfo, type_hint_union};
 use ticketing::bridge::{self, AcquireArgs, OptionSource};
 
@@ -68,21 +69,22 @@ fn wrong_type(name: &str, expected: &str, value: Borrowed<'_, '_, PyAny>) -> PyE
 }
 
 /// The options of an acquire or a campaign, by the core's names. A missing one is not set.
-pub(crate) struct Options<'a, 'py>(pub(crate) &'a Bound<'py, PyDict>);
+#[derive(FromPyObject)]
+pub(crate) struct Options<'py>(HashMap<String, Bound<'py, PyAny>>);
 
-impl OptionSource for Options<'_, '_> {
+impl OptionSource for Options<'_> {
     type Error = PyErr;
 
     fn seconds(&mut self, name: &'static str) -> PyResult<Option<f64>> {
-        self.0.get_item(name)?.map(|value| Seconds(value.as_borrowed()).read(name)).transpose()
+        self.0.get(name).map(|value| Seconds(value.as_borrowed()).read(name)).transpose()
     }
 
     fn integer(&mut self, name: &'static str) -> PyResult<Option<i64>> {
-        self.0.get_item(name)?.map(|value| integer(name, value.as_borrowed())).transpose()
+        self.0.get(name).map(|value| integer(name, value.as_borrowed())).transpose()
     }
 
     fn flag(&mut self, name: &'static str) -> PyResult<Option<bool>> {
-        self.0.get_item(name)?.map(|value| flag(name, value.as_borrowed())).transpose()
+        self.0.get(name).map(|value| flag(name, value.as_borrowed())).transpose()
     }
 }
 
@@ -107,8 +109,8 @@ pub(crate) fn to_secs(name: &str, value: Seconds<'_, '_>) -> PyResult<f64> {
 
 /// Raises the error that an acquire with these arguments would raise for invalid input.
 #[pyfunction]
-pub(crate) fn check_acquire(key: &Bound<'_, PyString>, options: &Bound<'_, PyDict>) -> PyResult<()> {
-    AcquireArgs::read(&mut Options(options))?.validate(&text("key", key)?).map_err(exception)
+pub(crate) fn check_acquire(key: &Bound<'_, PyString>, mut options: Options<'_>) -> PyResult<()> {
+    AcquireArgs::read(&mut options)?.validate(&text("key", key)?).map_err(exception)
 }
 
 /// Raises unless the minimum hold, whose option is `name`, is below a schedule's interval. Both are in seconds.

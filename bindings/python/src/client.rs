@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
-use pyo3::types::{PyDict, PyInt, PyString};
+use pyo3::types::{PyInt, PyString};
 use ticketing::ConnectionStatus;
 use ticketing::bridge::{self, AcquireArgs, CampaignArgs, Config, TlsConfig};
 
@@ -67,13 +67,13 @@ impl Client {
         py.detach(|| bridge::Client::open(config)).map(Self).map_err(exception)
     }
 
-    fn acquire(&self, key: &Bound<'_, PyString>, options: &Bound<'_, PyDict>) -> PyResult<Request> {
-        Ok(self.0.acquire(text("key", key)?, AcquireArgs::read(&mut Options(options))?).into())
+    fn acquire(&self, key: &Bound<'_, PyString>, mut options: Options<'_>) -> PyResult<Request> {
+        Ok(self.0.acquire(text("key", key)?, AcquireArgs::read(&mut options)?).into())
     }
 
-    fn acquire_all(&self, keys: Vec<Bound<'_, PyString>>, options: &Bound<'_, PyDict>) -> PyResult<Request> {
+    fn acquire_all(&self, keys: Vec<Bound<'_, PyString>>, mut options: Options<'_>) -> PyResult<Request> {
         let keys = keys.iter().map(|key| text("a key", key)).collect::<PyResult<_>>()?;
-        Ok(self.0.acquire_all(keys, AcquireArgs::read(&mut Options(options))?).into())
+        Ok(self.0.acquire_all(keys, AcquireArgs::read(&mut options)?).into())
     }
 
     /// Adopts a JSON object as one lock, and a JSON array as a set.
@@ -89,9 +89,9 @@ impl Client {
         &self,
         name: &Bound<'_, PyString>,
         value: &Bound<'_, PyString>,
-        options: &Bound<'_, PyDict>,
+        mut options: Options<'_>,
     ) -> PyResult<Request> {
-        let args = CampaignArgs::read(&mut Options(options))?;
+        let args = CampaignArgs::read(&mut options)?;
         Ok(self.0.campaign(text("name", name)?, text("value", value)?, args).into())
     }
 
@@ -99,9 +99,9 @@ impl Client {
         &self,
         name: &Bound<'_, PyString>,
         value: &Bound<'_, PyString>,
-        options: &Bound<'_, PyDict>,
+        mut options: Options<'_>,
     ) -> PyResult<Candidate> {
-        let args = CampaignArgs::read(&mut Options(options))?;
+        let args = CampaignArgs::read(&mut options)?;
         self.0.elector(text("name", name)?, text("value", value)?, args).map(Candidate).map_err(exception)
     }
 

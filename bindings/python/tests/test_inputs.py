@@ -274,7 +274,7 @@ def test_every_option_reaches_the_core(broker: ticketing.TicketBroker, name: str
         if option != "raise_on_release_error":
             with pytest.raises(TypeError, match=f"^{option} must be"):
                 result = method(*args, **{option: object()})
-                result.wait_sync() if inspect.isawaitable(result) else result.__enter__()
+                result.wait_sync() if "acquire" in name else result.__enter__()
 
 
 def test_secret_file(tmp_path: Path) -> None:

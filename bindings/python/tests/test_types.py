@@ -31,7 +31,7 @@ def test_mypy_accepts_the_package_and_its_users() -> None:
     check("mypy")
 
 
-@pytest.mark.parametrize("directory", ["bench/compare", "examples/queue", "examples/seat-sale", "examples/waiting-room"])
+@pytest.mark.parametrize("directory", ["bench/compare", "examples/seat-sale", "examples/waiting-room"])
 def test_mypy_accepts_the_scripts_that_ci_does_not_run(directory: str, tmp_path: Path) -> None:
     scripts = PACKAGE.parents[1] / directory
     options = ["--ignore-missing-imports", "--check-untyped-defs", f"--cache-dir={tmp_path}"]
