@@ -6,15 +6,12 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 
 use crate::report::Report;
-use crate::{cargo, conda, fencing, node, paths, python, simulation, tools, version};
-
-/// Packages outside the workspace that depend on the client.
-pub(crate) const EXTERNAL_MANIFESTS: [&str; 3] =
-    ["examples/seat-sale/shops/rust/Cargo.toml", "protocol/fuzz/Cargo.toml", fencing::RUST];
+use crate::{cargo, conda, node, paths, python, simulation, tools, version};
 
 const OXLINT: &str = "oxlint@1.99.0";
 
-const FENCING_FEATURES: &str = "ticketing/fencing-mysql,ticketing/fencing-postgres,ticketing/fencing-sqlite";
+pub(crate) const FENCING_FEATURES: &str =
+    "ticketing/fencing-mysql,ticketing/fencing-postgres,ticketing/fencing-sqlite";
 
 /// The checks that compile nothing.
 pub(crate) fn quick(report: &mut Report) {
@@ -80,7 +77,7 @@ pub(crate) fn rustdoc() -> Result<()> {
 
 /// A new dependency of the client must also appear in the lock files of these packages.
 fn lock_files() -> Result<()> {
-    for manifest in EXTERNAL_MANIFESTS {
+    for manifest in version::EXTERNAL_MANIFESTS {
         let update = ["update", "--quiet", "--workspace", "--locked", "--manifest-path", manifest];
         ensure!(
             cargo::run(&mut cargo::command(update)).is_ok(),

@@ -6,7 +6,11 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::{cargo, lint, paths};
+use crate::{cargo, fencing, paths};
+
+/// Packages outside the workspace that depend on the client.
+pub(crate) const EXTERNAL_MANIFESTS: [&str; 3] =
+    ["examples/seat-sale/shops/rust/Cargo.toml", "protocol/fuzz/Cargo.toml", fencing::RUST];
 
 /// Git pathspecs, each with the text that precedes a version in those files. `…` skips any text.
 const LOCATIONS: &[(&str, &str)] = &[
@@ -54,7 +58,7 @@ pub(crate) fn set(version: &str) -> Result<()> {
             fs::write(paths::root().join(&file), new).with_context(|| format!("cannot write {file}"))?;
         }
     }
-    for manifest in ["Cargo.toml"].into_iter().chain(lint::EXTERNAL_MANIFESTS) {
+    for manifest in ["Cargo.toml"].into_iter().chain(EXTERNAL_MANIFESTS) {
         cargo::run(&mut cargo::command(["update", "--quiet", "--workspace", "--manifest-path", manifest]))?;
     }
     Ok(())
