@@ -12,7 +12,6 @@ use crate::{cargo, deploy, paths, tools, uniffi};
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Part {
     Integrations,
-    Debian,
     Install,
     Rust,
     Kotlin,
@@ -27,7 +26,6 @@ impl Part {
     const fn name(self) -> &'static str {
         match self {
             Self::Integrations => "manual/integrations",
-            Self::Debian => "manual/debian",
             Self::Install => "manual/install",
             Self::Rust => "manual/rust",
             Self::Kotlin => "manual/kotlin",
@@ -40,9 +38,6 @@ impl Part {
     }
 
     fn run(self) -> Result<()> {
-        if self == Self::Debian {
-            cargo::install_plugin("deb")?;
-        }
         let mut script = deploy::script(&format!("tests/{}.sh", self.name()))?;
         // These build the binaries themselves.
         if !matches!(self, Self::FromSource | Self::Packages) {
@@ -58,7 +53,7 @@ impl Part {
 
 /// The scripts that are fast enough for `cargo xtask test --all`.
 pub(crate) fn steps(report: &mut Report) {
-    for part in [Part::Integrations, Part::Debian, Part::Install] {
+    for part in [Part::Integrations, Part::Install] {
         report.step_if(part.name(), require(), || part.run());
     }
 }
@@ -75,5 +70,5 @@ pub(crate) fn run(parts: &[Part]) -> ExitCode {
 
 fn require() -> Result<()> {
     tools::require_root()?;
-    tools::require(&["ip", "pg_virtualenv", "prometheus", "help2man", "mmdebstrap", "systemd-nspawn"])
+    tools::require(&["ip", "pg_virtualenv", "prometheus"])
 }

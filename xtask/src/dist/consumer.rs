@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use tempfile::TempDir;
 
 use super::files;
-use super::target::{Target, VERSION};
+use super::target::{System, Target, VERSION};
 use crate::cargo;
 
 /// What every quick start prints.
@@ -104,6 +104,18 @@ impl Consumer {
         self.acquires(
             self.command(&format!("{bin}/ticketing")).args(["lock", "k", "--", "sh", "-c", &script]),
         )
+    }
+
+    /// Fails if an installed binary, given as a shell pattern, has a symbol table or debug information.
+    pub(super) fn is_stripped(&self, pattern: &str) -> Result<()> {
+        // macOS has no `readelf`.
+        if Target::host()?.system == System::MacOs {
+            return Ok(());
+        }
+        let script = format!("readelf --section-headers --wide {pattern}");
+        let sections = String::from_utf8(cargo::output(self.command("sh").args(["-c", &script]))?)?;
+        ensure!(!sections.contains(" .symtab ") && !sections.contains(" .debug_"), "not stripped: {pattern}");
+        Ok(())
     }
 
     /// Runs a program twice: with another version in the SDK's file `loader`, then with an invalid `library`.

@@ -1,6 +1,7 @@
 //! The crates of the client, the server and the CLI, as `cargo publish` would upload them.
 
 use std::path::Path;
+use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
@@ -8,7 +9,7 @@ use serde_json::Value;
 use super::consumer::Consumer;
 use super::files;
 use super::target::VERSION;
-use crate::{cargo, paths};
+use crate::{cargo, lint, paths};
 
 /// The crates without `publish = false`.
 fn names() -> Result<Vec<String>> {
@@ -33,7 +34,6 @@ pub(super) fn package(dist: &Path) -> Result<()> {
 pub(super) fn check(consumer: &Consumer, dist: &Path) -> Result<()> {
     let mut manifest = format!(
         r#"package = {{ name = "consumer", edition = "2024" }}
-        workspace.members = ["ticketing-server-{VERSION}", "ticketing-cli-{VERSION}"]
         profile.dev = {{ debug = false, incremental = false }}
         dependencies.ticketing = "={VERSION}"
         dependencies.tokio = {{ version = "1", features = ["macros", "rt-multi-thread"] }}
@@ -48,11 +48,44 @@ pub(super) fn check(consumer: &Consumer, dist: &Path) -> Result<()> {
             manifest += &format!("{name}.path = \"{name}-{VERSION}\"\n");
         }
     }
-    consumer.write("Cargo.toml", &manifest)?;
+    let programs =
+        format!(r#"workspace.members = ["ticketing-server-{VERSION}", "ticketing-cli-{VERSION}"]"#);
+    consumer.write("Cargo.toml", &format!("{programs}\n{manifest}"))?;
     consumer.write("src/main.rs", &consumer.quick_start("rust")?)?;
-    let mut build = cargo::command(["build", "--quiet", "--workspace", "--target-dir", "target"]);
+    let mut build = in_project(consumer, &["build", "--workspace"]);
     cargo::reuse_allocator(&mut build)?;
-    cargo::run(build.current_dir(&consumer.directory))?;
+    cargo::run(&mut build)?;
     consumer.has_programs("target/debug")?;
-    consumer.acquires(&mut consumer.command("target/debug/consumer"))
+
+    consumer.write("Cargo.toml", &manifest)?;
+    check_client(consumer)
+}
+
+/// The client must work, and compile without warnings, with the newest dependencies that it allows.
+fn check_client(consumer: &Consumer) -> Result<()> {
+    // By default, Cargo skips releases that require a newer Rust than the installed one.
+    let newest = |args: &[&str]| {
+        let mut command = in_project(consumer, args);
+        command.env("CARGO_RESOLVER_INCOMPATIBLE_RUST_VERSIONS", "allow");
+        command
+    };
+    cargo::run(&mut newest(&["update"]))?;
+    consumer.acquires(&mut newest(&["run"]))?;
+
+    // Cargo reports the warnings of path dependencies. It would hide those of a registry dependency.
+    let check = ["check", "--message-format", "json", "--features", lint::FENCING_FEATURES];
+    let mut warnings = String::new();
+    for message in
+        serde_json::Deserializer::from_slice(&cargo::output(&mut newest(&check))?).into_iter::<Value>()
+    {
+        warnings += message?["message"]["rendered"].as_str().unwrap_or_default();
+    }
+    ensure!(warnings.is_empty(), "the client has warnings with the newest dependencies:\n{warnings}");
+    Ok(())
+}
+
+fn in_project(consumer: &Consumer, args: &[&str]) -> Command {
+    let mut command = cargo::command(args);
+    command.arg("--quiet").current_dir(&consumer.directory).env("CARGO_TARGET_DIR", "target");
+    command
 }

@@ -5,6 +5,7 @@
 mod c;
 mod consumer;
 mod crates;
+mod debian;
 mod elf;
 mod files;
 mod gem;
@@ -78,6 +79,7 @@ impl Selection {
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Package {
     Server,
+    Debian,
     C,
     Wheel,
     Npm,
@@ -92,6 +94,7 @@ impl Package {
     const fn step(self) -> &'static str {
         match self {
             Self::Server => "dist/server",
+            Self::Debian => "dist/debian",
             Self::C => "dist/c",
             Self::Wheel => "dist/wheel",
             Self::Npm => "dist/npm",
@@ -111,8 +114,8 @@ impl Package {
             files::archive(&directory, dist, &format!("ticketing-{archive}-{VERSION}"))
         };
         match self {
-            // The build stage writes it, because the binaries generate their own man pages.
-            Self::Server => Ok(()),
+            // The build stage writes these, because the binaries generate their own man pages.
+            Self::Server | Self::Debian => Ok(()),
             Self::C => natives.iter().try_for_each(|native| c::package(native, dist)),
             Self::Wheel => wheel::package(natives, dist, &client_name()),
             Self::Npm => npm::package(natives, dist, &client_name()),
@@ -125,6 +128,17 @@ impl Package {
         }
     }
 
+    /// Fails unless this machine can run [`Self::check`].
+    fn require(self) -> Result<()> {
+        if self == Self::Debian {
+            debian::require()
+        } else if self == Self::Swift {
+            swift::require()
+        } else {
+            Ok(())
+        }
+    }
+
     fn check(self, dist: &Path) -> Result<()> {
         let consumer = &Consumer::start(dist)?;
         match self {
@@ -132,6 +146,7 @@ impl Package {
                 let script = paths::root().join("deploy/release/try.sh");
                 cargo::run(consumer.command("bash").arg(script).arg(consumer.prefix.path().join("bin")))
             }
+            Self::Debian => debian::check(consumer, dist),
             Self::C => c::check(consumer, dist),
             Self::Wheel => wheel::check(consumer, dist, &client_name()),
             Self::Npm => npm::check(consumer, dist, &client_name()),
@@ -165,8 +180,7 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode> {
         Some(Stage::Check(selection)) => {
             let mut report = Report::default();
             for &package in selection.packages() {
-                let compiler = if package == Package::Swift { swift::require() } else { Ok(()) };
-                report.step_if(package.step(), compiler, || package.check(&dist));
+                report.step_if(package.step(), package.require(), || package.check(&dist));
             }
             return Ok(report.finish(!selection.packages.is_empty()));
         }
@@ -180,12 +194,13 @@ pub(crate) fn steps(report: &mut Report) {
     let is_built = report.require("dist", require().and(tools::require(&["cmake", "pkg-config"])))
         && report.step("dist", || {
             let dist = files::empty(dist()?)?;
+            cargo::install_plugin("deb")?;
             native::build(Target::host()?, "unoptimized", &dist)?;
             package(Package::value_variants(), &dist)
         });
     // Debian 12 has no Swift compiler. The release workflow checks that package.
     for package in Package::value_variants().iter().filter(|&&it| is_built && it != Package::Swift) {
-        report.step(package.step(), || package.check(&dist()?));
+        report.step_if(package.step(), package.require(), || package.check(&dist()?));
     }
 }
 

@@ -30,13 +30,18 @@ pub(super) fn check(consumer: &Consumer, dist: &Path, name: &str) -> Result<()> 
     let platform = Target::host()?.npm();
     consumer.write("package.json", "{}")?;
     let mut install = consumer.command("npm");
-    install.args(["install", "--offline", "--no-audit", "--no-fund"]);
+    install.args(["install", "--offline", "--ignore-scripts", "--no-audit", "--no-fund"]);
     for package in [name, "ticketing-server"] {
         install.arg(dist.join(format!("{package}-{VERSION}.tgz")));
         install.arg(dist.join(format!("{package}-{platform}-{VERSION}.tgz")));
     }
     cargo::run(&mut install)?;
     consumer.has_programs("node_modules/.bin")?;
+    consumer.is_stripped("node_modules/ticketing-server-*/bin/* node_modules/*/*.node")?;
+    for entry in ["", "/fencing", "/testing"] {
+        let script = format!("require('{name}{entry}'); import('{name}{entry}')");
+        cargo::run(consumer.command("node").args(["--eval", &script]))?;
+    }
 
     consumer
         .write("main.mjs", &consumer.quick_start("node")?.replace("'ticketing'", &format!("'{name}'")))?;

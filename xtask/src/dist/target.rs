@@ -102,6 +102,10 @@ impl Target {
         }
     }
 
+    pub(super) const fn debian(self) -> &'static str {
+        self.cpu("amd64", "arm64")
+    }
+
     const fn cpu(self, x86_64: &'static str, aarch64: &'static str) -> &'static str {
         match self.arch {
             Arch::X86_64 => x86_64,

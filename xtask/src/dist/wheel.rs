@@ -28,6 +28,7 @@ pub(super) fn check(consumer: &Consumer, dist: &Path, name: &str) -> Result<()> 
     pip.args(["install", "--no-index", "--find-links"]).arg(dist);
     cargo::run(pip.arg(format!("{name}[server]=={VERSION}")))?;
     consumer.has_programs("venv/bin")?;
+    consumer.is_stripped("venv/bin/ticketing* venv/lib/python*/site-packages/ticketing/*.so")?;
 
     let mut program = consumer.command("venv/bin/python");
     consumer.acquires(program.args(["-c", &consumer.quick_start("python")?]))?;
