@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import inspect
+import types
 
 import pytest
 import ticketing
@@ -63,7 +63,7 @@ def test_worker_without_an_exit_hook_keeps_its_lock(server: Server, broker: tick
 def test_discarded_ticket_is_released_without_stack_frames(
     broker: ticketing.TicketBroker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(inspect, "currentframe", lambda: None)
+    monkeypatch.setattr("ticketing._compat.inspect", types.SimpleNamespace(currentframe=lambda: None))
     with pytest.warns(ResourceWarning, match="never released"):
         broker.acquire_sync("k", lease=250)
     eventually(lambda: is_free(broker, "k"))
