@@ -257,7 +257,7 @@ def test_loop_is_collected_after_a_cancelled_acquire(
 async def test_cancelled_futures_are_freed(broker: ticketing.TicketBroker, server: Server, key: str) -> None:
     def futures() -> int:
         gc.collect()
-        return sum(isinstance(obj, asyncio.Future) for obj in gc.get_objects())
+        return sum(issubclass(type(obj), asyncio.Future) for obj in gc.get_objects())
 
     held = await broker.acquire(key, lease=250)
     before = futures()

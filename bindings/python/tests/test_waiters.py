@@ -97,7 +97,7 @@ async def test_task_keeps_its_context_and_cancellation_message(broker, key, task
 
 async def test_waiters_do_not_accumulate_without_garbage_collection(broker, key):
     def count():
-        return sum(isinstance(it, asyncio.Future) for it in gc.get_objects())
+        return sum(type(it) is asyncio.Future for it in gc.get_objects())
 
     gc.disable()
     try:
