@@ -72,7 +72,7 @@ impl fmt::Display for Unverified {
                 "server certificate is not signed by a trusted CA: configure the CA that signed it",
             ),
             // rustls has no dedicated variant for this error.
-            CertificateError::Other(other) if format!("{other:?}").contains("CaUsedAsEndEntity") => f.write_str(
+            CertificateError::Other(other) if other.0.downcast_ref() == Some(&webpki::Error::CaUsedAsEndEntity) => f.write_str(
                 "server certificate is a CA certificate, as created by `openssl req -x509`: give the server \
                  a CA-signed certificate with basicConstraints CA:FALSE",
             ),
