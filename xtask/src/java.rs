@@ -57,13 +57,16 @@ pub(crate) fn require_new_jdk() -> Result<()> {
     installed_new_javac().map_or_else(|| NEW_JDK.require(), |_| Ok(()))
 }
 
-/// Runs the tests that an older JDK skips.
+/// Runs the tests that an older JDK skips, and those that detect a change in the JDK.
 pub(crate) fn test_on_new_jdk() -> Result<()> {
     let javac = installed_new_javac().map_or_else(|| NEW_JDK.install(), Ok)?;
     cargo::build_all(&[])?;
     let mut tests = maven()?;
-    tests.args(["package", "--projects", "tests", "--also-make", "-Dtest=ProcessTest#*VirtualThreads"]);
-    tests.arg("-Dsurefire.failIfNoSpecifiedTests=false");
+    tests.args(["package", "--projects", "tests", "--also-make"]);
+    tests.args([
+        "-Dtest=ProcessTest#*VirtualThreads,GrantFutureTest",
+        "-Dsurefire.failIfNoSpecifiedTests=false",
+    ]);
     cargo::run(tests.arg(format!("-Djvm={}", javac.with_file_name("java").display())))
 }
 
