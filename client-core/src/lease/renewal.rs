@@ -8,7 +8,7 @@ use ticketing_protocol::Extensions;
 
 use crate::broker::{Phase, Shared};
 use crate::lease::monitor::{Kept, MonitorGuard};
-use crate::lease::timing::{CLOCK_CHECK_INTERVAL, Lease, loss_notice, usable};
+use crate::lease::timing::{CLOCK_CHECK_INTERVAL, Lease, MAX_DRIFT_MARGIN, loss_notice, usable};
 use crate::operation::error::Cause;
 use crate::operation::input::{Invalid, secs};
 use crate::system::clock::nanos;
@@ -31,7 +31,7 @@ pub struct RenewalPlan {
     pub up_to: Duration,
     /// The minimum lease time that remains at the limit.
     pub margin: Duration,
-    /// A time, and the lease in seconds that replaces the ticket's own from then on.
+    /// A time, and the lease in seconds that replaces the ticket's own from then on, if it is longer.
     pub later_lease: Option<(Duration, u8)>,
 }
 
@@ -97,7 +97,8 @@ impl Monitors {
         let started = shared.now();
         let until = started.saturating_add(nanos(up_to.saturating_add(margin.max(loss_notice(lease_secs)))));
         let lease_at = move |now: u64| match later_lease {
-            Some((after, secs)) if now.saturating_sub(started) >= nanos(after) => secs.max(1),
+            // A shorter lease could be renewed only after the monitor has reported its loss.
+            Some((after, secs)) if now.saturating_sub(started) >= nanos(after) => secs.max(lease_secs),
             _ => lease_secs,
         };
         leases.iter().for_each(|lease| lease.state.set_obstacle(LossReason::RenewalUnconfirmed));
@@ -164,9 +165,13 @@ async fn renew_until(lease: &Lease, lease_at: impl Fn(u64) -> u8, until: u64, re
         }
         let needed_secs = until.saturating_sub(lease.shared.now()).div_ceil(usable(1));
         let secs = u8::try_from(needed_secs).unwrap_or(u8::MAX).saturating_add(extra_secs);
+        let secs = secs.clamp(1, lease_secs);
         let previous_expiry = lease.state.expiry();
-        let obstacle = match lease.renew_unbounded(secs.clamp(1, lease_secs)).await {
-            Ok(()) if lease.state.expiry() == previous_expiry => LossReason::RenewalRejected,
+        // Near its maximum hold time, the server grants less than was requested.
+        let requested_expiry = lease.shared.now().saturating_add(usable(secs));
+        let min_expiry = previous_expiry.max(requested_expiry.saturating_sub(nanos(MAX_DRIFT_MARGIN)));
+        let obstacle = match lease.renew_unbounded(secs).await {
+            Ok(()) if lease.state.expiry() <= min_expiry => LossReason::RenewalRejected,
             Ok(()) => LossReason::RenewalUnconfirmed,
             Err(error) if error.is_not_held() => return,
             Err(error) => {

@@ -18,7 +18,7 @@ use crate::system::clock::MILLISECOND;
 use crate::types::loss_reason::LossReason;
 
 /// The largest drift margin: 0.5% of the longest lease.
-const MAX_DRIFT_MARGIN: Duration = Duration::from_millis(1250);
+pub(crate) const MAX_DRIFT_MARGIN: Duration = Duration::from_millis(1250);
 
 /// Loss is signalled this long before the lease may expire, or a fifth of the lease if that is shorter.
 const MAX_LOSS_NOTICE: Duration = Duration::from_secs(2);

@@ -1,6 +1,6 @@
 //! Manual and automatic lease renewal, in cases that a conformance scenario cannot produce.
 
-use ticketing::{ErrorKind, LossReason, Ticket, TicketBroker};
+use ticketing::{ErrorKind, LossReason, RenewalPlan, Ticket, TicketBroker};
 
 use crate::common::lock_server::{Behaviour, LockServer};
 use crate::common::scripted::{Intro, Request, Scripted};
@@ -109,6 +109,43 @@ async fn the_loss_of_a_lock_is_reported_before_its_lease_expires() {
             assert!((notice - millis(5)..=notice).contains(&left), "the server {failure}: {left:?}");
             assert_eq!(kept.loss_reason(), Some(reason), "the server {failure}");
         }
+    }
+}
+
+/// Near its maximum hold time, a server shortens renewals to whole seconds before it declines them.
+#[tokio::test(start_paused = true)]
+async fn shortened_renewals_are_reported_as_rejected() {
+    for (lease, max_hold) in [(3, 7), (5, 14), (10, 14), (12, 14), (14, 14), (60, 100), (250, 300)] {
+        let server = Scripted::listen();
+        let broker = connect([&server.address]);
+        let mut peer = server.accept(&Intro::with_renewals(&server.address)).await;
+        let acquire = tokio::spawn(broker.acquire(KEY, secs(5), secs(lease.into())));
+        let owner = peer.next_acquire().await;
+        let limit = tokio::time::Instant::now() + secs(max_hold);
+        peer.grant(owner, 7, lease * 1000, KEY).await;
+        let ticket = acquire.await.unwrap().unwrap();
+        let kept = ticket.keep(secs(3600)).unwrap();
+        tokio::spawn(async move {
+            while peer.next_or_end().await.is_some() {
+                let left = u32::try_from((limit - tokio::time::Instant::now()).as_secs()).unwrap();
+                peer.renewed(7, left.min(lease) * 1000, KEY).await;
+            }
+        });
+        assert!(timed(kept.lost()).await.0);
+        assert_eq!(kept.loss_reason(), Some(LossReason::RenewalRejected), "lease {lease}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_later_lease_of_any_length_keeps_the_lock() {
+    for (first, later) in [(12, 1), (12, 3), (250, 2), (2, 250), (5, 5)] {
+        let server = LockServer::simulated(Behaviour::default());
+        let ticket = connect([&server.address]).acquire(KEY, secs(5), secs(first)).await.unwrap();
+        let plan = RenewalPlan { later_lease: Some((secs(4), later)), ..secs(3600).into() };
+        let kept = ticket.keep_with(plan).unwrap();
+        tokio::time::sleep(secs(300)).await;
+        assert_eq!(kept.loss_reason(), None, "{first} then {later}");
+        assert!(ticket.remaining() > secs(first.max(later.into())) / 2, "{first} then {later}");
     }
 }
 
