@@ -106,8 +106,10 @@ fn check_grace(grace: Option<Duration>, lease: Duration, renewed: Option<&str>) 
     let Some(grace) = grace else { return Ok(()) };
     let (grace_text, lease_text) =
         (format!("--grace ({})", secs(grace)), format!("--lease ({})", secs(lease)));
-    if Grace::new(Some(grace), lease).term() >= lease {
-        return usage(format!("{grace_text} must be shorter than {lease_text}"));
+    // The client rounds the lease up, and reserves a part of it for clock drift.
+    let usable = Duration::from_secs_f64(lease.as_secs_f64().ceil()) / 200 * 199;
+    if Grace::new(Some(grace), lease).term() >= lease.min(usable) {
+        return usage(format!("{grace_text} must be shorter than {lease_text}, by more than 0.5%"));
     }
     // Renewal starts when two thirds of the lease remain, and needs time to complete.
     let Some(renewed) = renewed.filter(|_| grace > lease / 2) else { return Ok(()) };

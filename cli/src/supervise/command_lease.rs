@@ -16,6 +16,9 @@ use crate::output::exit::Exit;
 use crate::output::failure::Failure;
 use crate::supervise::lease_plan::{LeasePlan, ShortLease};
 
+/// A renewal that grants less by more than this was shortened by the server. The rest is the client's drift margin.
+const MAX_RENEWAL_SHORTFALL: Duration = Duration::from_millis(1500);
+
 /// Held locks and the schedule of their lease.
 #[derive(Debug)]
 pub(crate) struct CommandLease {
@@ -78,10 +81,13 @@ impl CommandLease {
         plan: LeasePlan,
         short: ShortLease,
     ) -> Result<Option<Self>, TicketError> {
+        let requested = Instant::now();
         let renewed = held.renew(short.first_renewal).await;
+        let granted = held.remaining() + requested.elapsed();
         let mut lease = Self::new(held, plan);
         match renewed.and_then(|()| lease.held.keep(plan.renewal())) {
             // `--max-hold` limits renewals, but not the first lease.
+            Ok(_) if granted + MAX_RENEWAL_SHORTFALL < short.first_renewal => {}
             Ok(kept) if kept.warning().is_some() && plan.keep.is_none() => {}
             Ok(kept) => {
                 lease.kept = Some(kept);

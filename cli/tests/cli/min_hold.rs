@@ -116,6 +116,13 @@ fn full_lease_is_used_if_the_server_cannot_renew_that_long() {
 }
 
 #[test]
+fn low_maximum_hold_time_does_not_shorten_the_minimum_hold() {
+    let server = Server::start(&["--max-hold", "5"]);
+    lock(&server, "k --keep 1h --lease 3 --hold-at-least 100 -- true", 0);
+    lock(&server, "k --wait 8 -- true", 102);
+}
+
+#[test]
 fn minimum_hold_of_several_locks_starts_at_the_last_grant() {
     thread::scope(|scope| {
         // With a short first lease, and without one.

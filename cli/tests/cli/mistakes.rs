@@ -15,6 +15,7 @@ fn usage_errors_name_the_remedy() {
         ("acquire k --lease 10m", "ticketing renew"),
         ("lock k --keep 30 -- true", "--keep (30 s) must be longer than --lease (60 s)"),
         ("lock k --grace 1m -- true", "--lease (60 s)"),
+        ("lock k --lease 5 --grace 4.99 -- true", "--grace (4.99 s)"),
         ("lock k --min-remaining 2m -- true", "--lease (60 s)"),
         ("lock k --wait 2d -- true", "retry on exit code 102"),
         ("lock k --hold-at-least 1h -- true", "at most 250 s"),
