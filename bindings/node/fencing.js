@@ -69,8 +69,9 @@ async function guardPg(client, ticket, options = {}) {
   const managed = options.managed ?? hasOrmTransaction(client);
   const reject = (/** @type {Error} */ error) => {
     if (managed) return client.query(ABORT).catch(() => {});
+    const rollback = client.query('ROLLBACK');
     failKnexTransaction(client, 'query', error);
-    return client.query('ROLLBACK');
+    return rollback;
   };
   await run(new Check('postgresql', '$1', ticket, options), execute, reject);
 }
@@ -98,10 +99,11 @@ async function guardMysql(connection, ticket, options = {}) {
   };
   const managed = options.managed ?? hasOrmTransaction(connection);
   const reject = async (/** @type {Error} */ error) => {
-    if (!managed) failKnexTransaction(Reflect.get(promised, 'connection') ?? connection, 'query', error);
     // Without an open transaction, there is no owner to end the read-only one.
     const hasOwner = managed && ((await promised.query('DO 0'))[0].serverStatus & IN_TRANSACTION) !== 0;
-    await promised.query('ROLLBACK');
+    const rollback = promised.query('ROLLBACK');
+    if (!managed) failKnexTransaction(Reflect.get(promised, 'connection') ?? connection, 'query', error);
+    await rollback;
     if (hasOwner) await promised.query('START TRANSACTION READ ONLY');
   };
   await run(new Check('mysql', '?', ticket, options), execute, reject);

@@ -406,6 +406,10 @@ for (const [version, kind] of ['knex', 'knex-3.1', 'minified knex'].flatMap((ver
       (trx) => trx.transaction(guard),
       (trx) => trx.transaction(write).then(() => guard(trx)),
       (trx) => guard(trx).finally(() => assert.rejects(guard(trx), FencingError)),
+      // Knex has a method of this name.
+      async function _query(trx) {
+        await guard(trx);
+      },
     ];
     for (const reject of rejections) {
       await knex.transaction(async (trx) => {
@@ -419,6 +423,20 @@ for (const [version, kind] of ['knex', 'knex-3.1', 'minified knex'].flatMap((ver
     }
     await knex.transaction((trx) => trx('seats').update({ buyer: 'next' }));
     assert.equal(await buyer(), 'next');
+  });
+
+  test(`${kind}: a ${version} transaction writes nothing after a caught rejection without stack traces`, async (t) => {
+    const { knex, guardStale, buyer } = await fencedKnex(t);
+    const swallow = async (trx) => {
+      const raw = await trx.client.acquireConnection();
+      // As with --frozen-intrinsics.
+      Object.defineProperty(Error, 'stackTraceLimit', { writable: false });
+      t.after(() => Object.defineProperty(Error, 'stackTraceLimit', { writable: true }));
+      await assert.rejects(guardStale(raw), StaleToken);
+      await trx('seats').update({ buyer: 'unfenced' }).catch(() => {});
+    };
+    await knex.transaction(swallow).catch((error) => assert.match(error.message, /FOREIGN KEY/));
+    assert.equal(await buyer(), 'current');
   });
 
   test(`${kind}: a managed ${version} transaction writes nothing after a caught rejection`, async (t) => {

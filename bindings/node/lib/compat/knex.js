@@ -32,9 +32,9 @@ function mayBeInTransaction() {
 
 /**
  * Makes the statements of a Knex transaction fail with `rejection`, until Knex ends that transaction or starts another.
- * Other statements are not affected.
+ * Other statements are not affected. Submit a ROLLBACK through `method` first, because a later one can count as Knex's.
  *
- * @param {any} connection The driver's connection, whose transaction is about to be rolled back.
+ * @param {any} connection The driver's connection, whose transaction is being rolled back.
  * @param {'query' | 'prepare'} method The method to which Knex passes its statements.
  * @param {Error} rejection
  * @param {() => void} [beforeEnd] Runs before Knex's COMMIT or ROLLBACK.
