@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import os
 import random
 import signal
@@ -9,11 +10,12 @@ import sys
 import textwrap
 import time
 from pathlib import Path
+from types import FrameType
 
 import pytest
 import ticketing
 import trustme
-from support import TIMEOUT, Process, Server, eventually, join, on_threads, python, stdout_of
+from support import TIMEOUT, Process, Server, eventually, is_free, join, on_threads, python, stdout_of
 
 
 def test_many_threads_contend(broker: ticketing.TicketBroker, key: str) -> None:
@@ -107,6 +109,32 @@ def test_signal_handler_exception_aborts_the_acquire(broker: ticketing.TicketBro
     finally:
         signal.signal(signal.SIGALRM, before)
     broker.acquire_sync(key, wait=60).release_sync()
+
+
+def test_interrupted_acquire_holds_no_lock(broker: ticketing.TicketBroker, key: str) -> None:
+    """Raises at each point where a signal handler can run, and keeps the traceback, as an interactive session does."""
+    countdown = 0
+
+    def handler(frame: FrameType, event: str, _: object) -> None:
+        nonlocal countdown
+        if event in ("call", "c_return") and frame.f_globals["__name__"].startswith("ticketing"):
+            countdown -= 1
+            if countdown == 0:
+                raise KeyboardInterrupt
+
+    for point in itertools.count(1):
+        held, countdown = broker.acquire_sync(key, lease=250), point
+        with pytest.raises((KeyboardInterrupt, ticketing.TicketTimeout)) as caught:
+            sys.setprofile(handler)
+            try:
+                broker.acquire_sync(key, wait=1, lease=250)
+            finally:
+                sys.setprofile(None)
+        held.release_sync()
+        eventually(lambda: is_free(broker, key), f"the release after an interrupt at point {point}")
+        if caught.type is ticketing.TicketTimeout:
+            break
+    assert point > 5
 
 
 def test_signal_handler_may_use_the_broker(broker: ticketing.TicketBroker, key: str) -> None:

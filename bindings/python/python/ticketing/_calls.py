@@ -66,7 +66,12 @@ def wait(call: Call, future: concurrent.futures.Future[None] | None, timeout_sec
 
 def run_sync(create: Callable[..., Request], *args: Any) -> Any:
     """Runs a request, blocking the thread or greenlet, and returns its result."""
-    return wait(*submit_sync(create, *args))
+    call, future = submit_sync(create, *args)
+    try:
+        return wait(call, future)
+    finally:
+        # A signal handler can raise before the wait starts, and its traceback would keep the grant alive.
+        call.cancel()
 
 
 def on_completion(create: Callable[[], Request], callback: Callable[[], object]) -> None:
