@@ -277,6 +277,12 @@ def test_every_option_reaches_the_core(broker: ticketing.TicketBroker, name: str
                 result.wait_sync() if "acquire" in name else result.__enter__()
 
 
+@pytest.mark.parametrize("kind", [ticketing.Ticket, ticketing.Tickets, ticketing.Leadership])
+def test_ticket_cannot_be_created_directly(kind: Any) -> None:
+    with pytest.raises(TypeError, match="use a method of TicketBroker"):
+        kind("k", 7)
+
+
 def test_secret_file(tmp_path: Path) -> None:
     path = tmp_path / "secret"
     path.write_text("a secret that only this test knows\n")

@@ -45,6 +45,8 @@ class TicketBase(WorkerOwner, StopSource):
     _recorded: ClassVar[dict[tuple[str, int], Handle] | None] = None
 
     def __init__(self, handle: Handle, raise_on_release_error: bool = False, in_block: bool = False) -> None:
+        if type(handle) is not Handle:
+            raise TypeError(f"{type(self).__name__} cannot be created directly: use a method of TicketBroker")
         self._handle = handle
         self._raise_on_release_error = raise_on_release_error
         #: The call that acquired the lock, until the ticket is used.
