@@ -4,27 +4,19 @@ import (
 	"context"
 	"log/slog"
 	"sync"
-	"sync/atomic"
 
+	"github.com/ticketing-lock/ticketing/bindings/go/internal/logging"
 	"github.com/ticketing-lock/ticketing/bindings/go/internal/native"
 )
 
-var (
-	customLogger atomic.Pointer[slog.Logger]
-	logs         logForwarder
-)
+var logs logForwarder
 
 // SetLogger sets the logger of every client in the process. The default, which nil restores, is [slog.Default].
 //
 // A slow handler delays no call and no renewal. Up to 1,024 records wait for it, and further ones are dropped.
-func SetLogger(logger *slog.Logger) { customLogger.Store(logger) }
+func SetLogger(logger *slog.Logger) { logging.Custom.Store(logger) }
 
-func logger() *slog.Logger {
-	if logger := customLogger.Load(); logger != nil {
-		return logger
-	}
-	return slog.Default().With("logger", "ticketing")
-}
+func logger() *slog.Logger { return logging.Logger() }
 
 // logForwarder passes the library's log records to slog while any client is open. The records are per process, not per
 // client. They have their own queue, because a handler is user code and must not run on a client's reader.

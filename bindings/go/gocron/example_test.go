@@ -2,13 +2,10 @@ package ticketinggocron_test
 
 import (
 	"context"
-	"errors"
-	"log/slog"
 	"testing"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
-	"github.com/google/uuid"
 
 	ticketing "github.com/ticketing-lock/ticketing/bindings/go"
 	ticketinggocron "github.com/ticketing-lock/ticketing/bindings/go/gocron"
@@ -17,7 +14,7 @@ import (
 
 func schedule(broker *ticketing.Broker, report func(context.Context) error) (gocron.Scheduler, error) {
 	locker := ticketinggocron.NewLocker(broker, "billing:", 30*time.Second)
-	scheduler, err := gocron.NewScheduler(gocron.WithDistributedLocker(locker))
+	scheduler, err := gocron.NewScheduler(gocron.WithDistributedLocker(locker), gocron.WithStopTimeout(time.Hour))
 	if err != nil {
 		return nil, err
 	}
@@ -25,11 +22,6 @@ func schedule(broker *ticketing.Broker, report func(context.Context) error) (goc
 		gocron.CronJob("0 * * * *", false),
 		gocron.NewTask(func() error { return report(locker.Ticket("report").Context()) }),
 		gocron.WithName("report"),
-		gocron.WithEventListeners(gocron.AfterLockError(func(_ uuid.UUID, job string, err error) {
-			if !errors.Is(err, ticketing.ErrTimeout) {
-				slog.Error("job skipped", "job", job, "error", err)
-			}
-		})),
 	)
 	return scheduler, err
 }
@@ -68,14 +60,17 @@ func TestDocumentedElector(t *testing.T) {
 }
 
 func TestDocumentedExample(t *testing.T) {
+	t.Parallel()
 	ran := make(chan error, 2)
 	scheduler, err := schedule(ticketingtest.Start(t).Connect(t), func(ctx context.Context) error {
 		ran <- ctx.Err()
+		<-ctx.Done()
+		time.Sleep(11 * time.Second) // longer than gocron's default stop timeout
 		return nil
 	})
 	must(t, err)
 	scheduler.Start()
-	defer scheduler.Shutdown()
 	must(t, scheduler.Jobs()[0].RunNow())
 	must(t, receive(t, ran))
+	must(t, scheduler.Shutdown())
 }

@@ -4,6 +4,7 @@ package ticketinggocron
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/go-co-op/gocron/v2"
 
 	ticketing "github.com/ticketing-lock/ticketing/bindings/go"
+	"github.com/ticketing-lock/ticketing/bindings/go/internal/logging"
 )
 
 // Locker is a [gocron.Locker]. Create one with [NewLocker], and pass it to [gocron.WithDistributedLocker].
@@ -30,7 +32,7 @@ var _ gocron.Locker = (*Locker)(nil)
 // Choose more than the clock skew between the hosts, and less than the interval of the job.
 //
 // The lease is 15 s, and is auto-renewed for up to a day. [ticketing.Lease] and [ticketing.Keep] override that.
-// Invalid arguments are reported by [Locker.Lock].
+// Invalid arguments are returned and logged by [Locker.Lock].
 func NewLocker(broker *ticketing.Broker, prefix string, minHold time.Duration, options ...ticketing.AcquireOption) *Locker {
 	defaults := []ticketing.AcquireOption{
 		ticketing.Lease(15 * time.Second),
@@ -44,8 +46,13 @@ func NewLocker(broker *ticketing.Broker, prefix string, minHold time.Duration, o
 
 // Lock tries once to acquire the lock of a job. It fails with [ticketing.ErrTimeout] if the job is running, here or on
 // another host, or is within its minimum hold. gocron skips the run after any error, and reports the error only to a
-// [gocron.AfterLockError] listener.
-func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
+// [gocron.AfterLockError] listener, so Lock logs every error except ErrTimeout and a cancellation.
+func (l *Locker) Lock(ctx context.Context, job string) (_ gocron.Lock, err error) {
+	defer func() {
+		if err != nil && !errors.Is(err, ticketing.ErrTimeout) && !errors.Is(err, context.Canceled) {
+			logging.Logger().Error("job skipped: cannot acquire its lock", "job", job, "error", err)
+		}
+	}()
 	if l == nil || l.broker == nil {
 		return nil, fmt.Errorf("%w: the locker has no client", ticketing.ErrInvalidInput)
 	}
@@ -73,7 +80,8 @@ func (l *Locker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 
 // Ticket returns the lock of a job that is running in this process, or nil. gocron cannot interrupt a job whose lock
 // is lost, so call this from the job, and use the ticket's context and fencing token. Do not release the ticket.
-// Its context is also cancelled when the scheduler stops; the lock stays held until the job returns.
+// Its context is also cancelled when the scheduler stops. The lock stays held until the job returns or the client
+// is closed, so set [gocron.WithStopTimeout] above the longest run, and close the client after Shutdown.
 func (l *Locker) Ticket(job string) *ticketing.Ticket {
 	if l == nil {
 		return nil

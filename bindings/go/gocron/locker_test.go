@@ -3,6 +3,8 @@ package ticketinggocron_test
 import (
 	"context"
 	"errors"
+	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -171,6 +173,22 @@ func TestInvalidArgumentsAreReported(t *testing.T) {
 	} {
 		_, err := locker.Lock(t.Context(), jobName)
 		expect(t, err, ticketing.ErrInvalidInput)
+	}
+}
+
+func TestFailureIsLoggedButContentionIsNot(t *testing.T) {
+	var logs strings.Builder
+	ticketing.SetLogger(slog.New(slog.NewTextHandler(&logs, nil)))
+	defer ticketing.SetLogger(nil)
+	server := ticketingtest.Start(t)
+	invalid, late := startHost(t, server, 5*time.Minute, returnAtOnce), startHost(t, server, 0, returnAtOnce)
+	_, err := late.broker.Acquire(t.Context(), key)
+	must(t, err)
+	expect(t, invalid.run(), ticketing.ErrInvalidInput)
+	expect(t, late.run(), ticketing.ErrTimeout)
+	must(t, errors.Join(invalid.broker.Close(), late.broker.Close())) // Stops the other writers of logs.
+	if text := logs.String(); strings.Count(text, "job skipped") != 1 || !strings.Contains(text, "invalid HoldAtLeast") {
+		t.Fatalf("got the log %q", text)
 	}
 }
 
