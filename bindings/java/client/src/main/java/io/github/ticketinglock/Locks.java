@@ -2,9 +2,13 @@ package io.github.ticketinglock;
 
 import static java.util.Objects.requireNonNull;
 
+import java.lang.System.Logger.Level;
 import java.util.Optional;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.Future;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -13,6 +17,9 @@ import org.jspecify.annotations.Nullable;
  */
 public final class Locks {
     // As members of TicketBroker, these methods would shadow the Kotlin SDK's suspending extensions of the same names.
+
+    /** The class names of the blocks that have been logged for returning a future. */
+    private static final Set<String> WARNED = ConcurrentHashMap.newKeySet();
 
     private Locks() {}
 
@@ -64,6 +71,7 @@ public final class Locks {
 
     /**
      * Waits for the lock, runs the block on this thread, releases the lock, and returns the block's result.
+     * The lock does not cover a future that the block returns, which logs a warning: use {@link #withLockAsync}.
      *
      * @throws TicketException if the {@linkplain TicketBroker#acquire(String, AcquireOptions) acquire} failed
      */
@@ -105,8 +113,21 @@ public final class Locks {
     private static <T extends @Nullable Object, E extends Exception> T run(Ticket ticket, Block<T, E> block) throws E {
         LockHandle.Scope scope = enter(ticket);
         try (scope) {
-            return block.run(ticket);
+            T result = block.run(ticket);
+            // Holding the lock for the future would block a future, or a dependent stage, that acquires the same lock.
+            String name = block.getClass().getName();
+            if (mayBePending(result) && WARNED.add(name)) {
+                String message = "lock is released before the returned future completes; use Locks.withLockAsync";
+                Log.LOGGER.log(Level.WARNING, message + " block=" + name + " key=" + ticket.key());
+            }
+            return result;
         }
+    }
+
+    /** Other stages are not polled: {@code isDone} throws for a minimal stage, and receives a GrantFuture's lock. */
+    private static boolean mayBePending(@Nullable Object result) {
+        boolean isOtherStage = result instanceof CompletionStage && result.getClass() != CompletableFuture.class;
+        return isOtherStage || result instanceof Future<?> future && !future.isDone();
     }
 
     private static <T extends @Nullable Object> void start(

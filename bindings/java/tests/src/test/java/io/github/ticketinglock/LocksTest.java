@@ -21,6 +21,8 @@ import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.logging.Logger;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 
@@ -56,6 +58,28 @@ class LocksTest {
             assertFails(Kind.TIMEOUT, () -> Locks.tryWithLock(broker, "k", LONG, it -> broker.acquire("held", once)));
         }
         assertFails(Kind.INVALID_INPUT, () -> Locks.tryWithLock(broker, "a b", LONG, Ticket::token));
+    }
+
+    @Test
+    void aReturnedFutureIsReportedOnceAndCanWaitForTheSameLock(TicketBroker broker) throws Exception {
+        List<String> logs = new CopyOnWriteArrayList<>();
+        Logger logger = Logger.getLogger("io.github.ticketinglock");
+        logger.setFilter(record -> logs.add(record.getMessage()));
+        try {
+            Locks.withLock(broker, "done", CompletableFuture::completedFuture);
+            Locks.tryWithLock(broker, "stage", KEPT, it -> new CompletableFuture<>().minimalCompletionStage());
+            for (int call = 0; call < 2; call++) {
+                Locks.withLock(broker, "same", KEPT, it -> broker.acquireAsync("same", LONG))
+                        .get()
+                        .close();
+            }
+        } finally {
+            logger.setFilter(null);
+        }
+        logs.removeIf(message -> !message.contains("withLockAsync"));
+        assertEquals(
+                List.of("stage", "same"),
+                logs.stream().map(it -> it.split("key=")[1]).toList());
     }
 
     @Test
