@@ -10,13 +10,13 @@ import multiprocessing
 import socket
 import sys
 import threading
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Generator, Iterator
 from typing import Any
 
 import anyio.to_thread
 import pytest
 import ticketing
-from fastapi.concurrency import run_in_threadpool
+from fastapi.concurrency import contextmanager_in_threadpool, run_in_threadpool
 from support import TIMEOUT, Server, eventually, is_free, join, on_threads
 from test_asyncio import eventually_async
 
@@ -299,6 +299,35 @@ async def test_lock_outlasts_an_anyio_worker(broker: ticketing.TicketBroker, wor
     else:
         await cancel_block(block_of(broker, "keep"), body, worker.started.is_set)
     assert_held_until_finished(broker, worker)
+
+
+@pytest.mark.parametrize("form", FORMS)
+async def test_sync_dependency_outlasts_its_handler(broker: ticketing.TicketBroker, worker: Worker, form: str) -> None:
+    @contextlib.contextmanager
+    def dependency() -> Iterator[Any]:
+        with block_of(broker, form) as ticket:
+            yield ticket
+
+    block = contextmanager_in_threadpool(dependency())
+    ticket = await cancel_block(block, lambda: run_in_threadpool(worker), worker.started.is_set)
+    assert ticket.should_stop() and not ticket.loss_only.is_lost()
+    assert_held_until_finished(broker, worker)
+
+
+async def test_closed_generator_ignores_an_earlier_job(broker: ticketing.TicketBroker, worker: Worker) -> None:
+    def generator() -> Generator[None, None, None]:
+        with block_of(broker, "lock"):
+            yield
+
+    def start_and_close() -> None:
+        next(started := generator())
+        started.close()
+
+    await run_in_threadpool(start_and_close)
+    with anyio.move_on_after(0.2):
+        await anyio.to_thread.run_sync(worker, abandon_on_cancel=True)
+    await run_in_threadpool(start_and_close)
+    assert is_free(broker, "k")
 
 
 async def test_finished_and_unstarted_anyio_jobs_do_not_hold_the_lock(broker: ticketing.TicketBroker) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import copy
 import datetime
 import inspect
 import pathlib
@@ -277,10 +278,21 @@ def test_every_option_reaches_the_core(broker: ticketing.TicketBroker, name: str
                 result.wait_sync() if "acquire" in name else result.__enter__()
 
 
-@pytest.mark.parametrize("kind", [ticketing.Ticket, ticketing.Tickets, ticketing.Leadership])
-def test_ticket_cannot_be_created_directly(kind: Any) -> None:
+@pytest.mark.parametrize("kind", [ticketing.Ticket, ticketing.Tickets, ticketing.Leadership, ticketing.Lock])
+def test_ticket_or_lock_cannot_be_created_directly(kind: Any) -> None:
     with pytest.raises(TypeError, match="use a method of TicketBroker"):
         kind("k", 7)
+
+
+def test_addrs_of_the_wrong_type_are_named() -> None:
+    with pytest.raises(TypeError, match="addrs must be .*, not NoneType"):
+        ticketing.TicketBroker(None)  # type: ignore[arg-type]
+
+
+def test_copy_of_a_lock_is_independent(broker: ticketing.TicketBroker) -> None:
+    lock = broker.lock("k", shared=True)
+    with copy.copy(lock) as first, lock as second:
+        assert first.token != second.token
 
 
 def test_secret_file(tmp_path: Path) -> None:

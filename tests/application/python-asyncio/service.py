@@ -35,13 +35,13 @@ async def lifespan(app: FastAPI) -> AsyncIterator[None]:
         app.state.broker = broker
         async with broker.elector("scheduler", os.environ["SERVICE_NAME"], work):
             tasks = [asyncio.create_task(serve(broker, *lock)) for lock in [("stock", 1), ("exports", 3)]]
-            # After a second Ctrl-C, uvicorn cancels the lifespan. The threads must still keep their locks.
+            # After a second Ctrl-C, uvicorn cancels the lifespan. The wait for `to_thread` jobs must still run.
             with suppress(asyncio.CancelledError):
                 yield
             for task in tasks:
                 task.cancel()
         await asyncio.wait(tasks)
-        # The threads of cancelled blocks still hold their locks. Closing would give them only 5 s.
+        # Waits for `to_thread` jobs, but not for AnyIO's threads. Closing gives a running block only 5 s.
         await asyncio.get_running_loop().shutdown_default_executor()
 
 

@@ -77,6 +77,8 @@ class TicketBroker:
         client_name: str | None = None,
         token: str | bytes | None = None,
     ) -> None:
+        if cast("object", addrs) is None:
+            raise TypeError("addrs must be a string or an iterable of strings, not NoneType")
         self._addresses = [addrs] if isinstance(addrs, str) else list(addrs)
         if current_process().is_exiting:
             raise TicketClosed("cannot create a client during interpreter shutdown")

@@ -62,6 +62,7 @@ class TicketBase(WorkerOwner, StopSource):
         self._on_lost: tuple[LossCallback, ...] = ()
         self._exit_loss: str | None = None
         self._workers = {}
+        self._abandoned_before = None
         #: The number of `with ticket` blocks on the thread of the first one. A `Lock` counts as one without a thread.
         self._block_depth = 1 if in_block else 0
         self._block_thread: int | None = None
@@ -223,6 +224,7 @@ class TicketBase(WorkerOwner, StopSource):
         self._is_in_task = False
         if not self._block_depth:
             self._block_thread = threading.get_ident()
+            self._watch_abandoned_workers()
         if self._block_thread == threading.get_ident():
             self._block_depth += 1
         return self
@@ -254,7 +256,8 @@ class TicketBase(WorkerOwner, StopSource):
         return self._handle.is_owned()
 
     def _exit_sync(self, error: BaseException | None, is_outermost: bool) -> None:
-        if self._end_block(error, is_outermost):
+        # A generator can exit on another thread, where its `with ticket` does not look like the outermost block.
+        if self._end_block(error, self._own_abandoned_workers() or is_outermost):
             try:
                 run_sync(self._handle.exit)
             except TicketError as failure:

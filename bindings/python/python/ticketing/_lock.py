@@ -8,7 +8,7 @@ import inspect
 import sys
 import threading
 from collections.abc import Callable, Coroutine
-from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, TypeVar, overload
+from typing import TYPE_CHECKING, Any, ClassVar, Concatenate, Generic, ParamSpec, TypeVar, overload
 
 from ._calls import run, run_sync
 from ._canceller import Canceller
@@ -21,6 +21,9 @@ from ._stop import StopEvent
 from ._ticket import Ticket, Tickets
 from ._ticketing import Client, Handle, Request, check_acquire, to_secs
 from ._types import Options, Seconds
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
 
 if sys.version_info >= (3, 14):
     import annotationlib
@@ -46,12 +49,15 @@ class LockBase(Generic[H, A]):
     def __init__(
         self,
         client: Client,
-        keys: Any,
-        options: A,
-        keep: Seconds | None,
-        raise_on_release_error: bool,
+        keys: Any = None,
+        options: Any = None,
+        keep: Seconds | None = None,
+        raise_on_release_error: bool = False,
         stop: object = None,
     ) -> None:
+        # The defaults let `Lock(broker, key)` reach this check.
+        if type(client) is not Client:
+            raise TypeError(f"{type(self).__name__} cannot be created directly: use a method of TicketBroker")
         if stop is not None and not isinstance(stop, StopEvent):
             raise TypeError(f"stop must be a ticketing.StopEvent, not {type(stop).__name__}")
         self._stop = stop
@@ -59,13 +65,18 @@ class LockBase(Generic[H, A]):
         self._client = client
         #: Lazy strings are evaluated for each acquire, because a decorator is applied at import time.
         self._keys = keys
-        self._options = options
+        self._options: A = options
         self._raise_on_release_error = raise_on_release_error
         self._ticket: H | None = None
         self._canceller: Canceller | None = None
         self._in_use = threading.Lock()
         #: The call of `lock`, until this object is used.
         self._origin = call_site(2)
+
+    def __copy__(self) -> Self:
+        """Returns an unused lock with the same settings."""
+        self._origin = None
+        return type(self)(self._client, self._keys, self._options, self._keep, self._raise_on_release_error, self._stop)
 
     def __del__(self) -> None:
         try:
@@ -141,6 +152,7 @@ class LockBase(Generic[H, A]):
         try:
             warn_in_loop("`with`", "use `async with`")
             self._ticket = self._acquire_sync()
+            self._ticket._watch_abandoned_workers()
         except BaseException:
             self._in_use.release()
             raise
@@ -174,12 +186,11 @@ class LockBase(Generic[H, A]):
                 raise TypeError(f"place the lock decorator below @{outer.__name__}, directly above the function")
         signature = _signature_of(function)
         ticket_index = guess_ticket_index(*signature.parameters) if signature else 0
-        settings = self._client, self._keys, self._options, self._keep, self._raise_on_release_error, self._stop
         wrapper: Callable[..., Any]
         if inspect.iscoroutinefunction(function):
 
             async def locked_async(*args: Any, **kwargs: Any) -> Any:
-                async with type(self)(*settings) as ticket:
+                async with self.__copy__() as ticket:
                     return await function(*args[:ticket_index], ticket, *args[ticket_index:], **kwargs)
 
             wrapper = locked_async

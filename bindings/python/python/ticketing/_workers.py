@@ -4,11 +4,15 @@ Cancelling `asyncio.to_thread` or `run_in_executor` abandons a running job, and 
 it afterwards. The `run_in_executor` of each loop that uses the client is therefore wrapped. Replacing the
 default executor instead would override the program's choice, and miss its other executors.
 AnyIO has its own thread pool, which a native cancellation abandons too, so its asyncio backend is also wrapped.
+
+A sync block in a generator, such as a FastAPI dependency, spans several AnyIO jobs. Each runs in its own copy of
+the task's context, so the block cannot register there. Instead, the task passes its abandoned jobs to the exit.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
 import functools
 import socket
@@ -25,14 +29,20 @@ from ._ticketing import Handle
 _owners: contextvars.ContextVar[tuple[weakref.ref[WorkerOwner], ...]]
 _owners = contextvars.ContextVar("ticketing.blocks", default=())
 
+#: The AnyIO jobs that the current task stopped awaiting while they ran. Replaced, never modified.
+_abandoned: contextvars.ContextVar[tuple[tuple[Future[Any], asyncio.Future[Any]], ...]]
+_abandoned = contextvars.ContextVar("ticketing.abandoned", default=())
+
 _tracked_loops: weakref.WeakSet[asyncio.AbstractEventLoop] = weakref.WeakSet()
 
 
 class WorkerOwner:
     """The part of a ticket that records executor jobs."""
 
-    __slots__ = ("__weakref__", "_handle", "_workers")
+    __slots__ = ("__weakref__", "_abandoned_before", "_handle", "_workers")
 
+    #: The value of `_abandoned` when the outermost sync block started.
+    _abandoned_before: tuple[object, ...] | None
     _handle: Handle
     #: Each unfinished job, with the future that the program awaits.
     _workers: dict[Future[Any], asyncio.Future[Any]]
@@ -46,6 +56,24 @@ class WorkerOwner:
             if (owner := reference()) and owner is not self and owner._handle.is_owned():
                 owners += (reference,)
         _owners.set(owners)
+
+    def _watch_abandoned_workers(self) -> None:
+        """Called when a sync block starts."""
+        # Most sync blocks never use AnyIO, so an unknown version must not fail them.
+        with contextlib.suppress(RuntimeError):
+            track_anyio_workers()
+        self._abandoned_before = _abandoned.get()
+
+    def _own_abandoned_workers(self) -> bool:
+        """Records the jobs that the calling task has abandoned since the sync block started. Returns whether any is new."""
+        if self._abandoned_before is None:
+            return False
+        has_new = False
+        for job, awaited in _abandoned.get():
+            if (job, awaited) not in self._abandoned_before and job not in self._workers and not job.done():
+                self._add_worker(job, awaited)
+                has_new = True
+        return has_new
 
     def _add_worker(self, job: Future[Any], awaited: asyncio.Future[Any]) -> None:
         self._workers[job] = awaited
@@ -112,11 +140,9 @@ def _wrap_anyio_once() -> None:
 
 def _tracking(original: Callable[..., Any]) -> Callable[..., Any]:
     async def run_sync_in_worker_thread(func: Callable[..., Any], *args: Any, **options: Any) -> Any:
-        if not (owners := _current_owners()):
-            return await original(func, *args, **options)
         job: Future[Any] = Future()
         awaited = asyncio.get_running_loop().create_future()
-        for owner in owners:
+        for owner in _current_owners():
             owner._add_worker(job, awaited)
 
         def run_job(*arguments: object) -> object:
@@ -127,7 +153,8 @@ def _tracking(original: Callable[..., Any]) -> Callable[..., Any]:
         finally:
             # A job that is still running now has been abandoned.
             awaited.cancel()
-            job.cancel()
+            if not job.cancel() and not job.done():
+                _abandoned.set((*(worker for worker in _abandoned.get() if not worker[0].done()), (job, awaited)))
 
     return run_sync_in_worker_thread
 
