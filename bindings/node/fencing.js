@@ -36,6 +36,7 @@ const { failKnexTransaction, rollBackFailedKnexCommit } = require('./lib/compat/
 const { hasOrmTransaction, inSqliteTransactionFunction } = require('./lib/compat/owners.js');
 const { Check, schema } = require('./lib/fencing/check.js');
 const errors = require('./lib/fencing/errors.js');
+const { typeError } = require('./lib/input.js');
 
 const { FencingError } = errors;
 
@@ -64,6 +65,8 @@ const ABORT = "DO $$ BEGIN RAISE 'ticketing: transaction rejected by the fence';
  * @param {FenceOptions & { managed?: boolean | undefined }} [options]
  */
 async function guardPg(client, ticket, options = {}) {
+  checkConnection(client, 'query', 'a pg client');
+  const check = new Check('postgresql', '$1', ticket, options);
   /** @param {FenceStatement} statement */
   const execute = async ({ sql, values }) => (await client.query({ text: sql, values, rowMode: 'array' })).rows[0];
   const managed = options.managed ?? hasOrmTransaction(client);
@@ -73,7 +76,7 @@ async function guardPg(client, ticket, options = {}) {
     failKnexTransaction(client, 'query', error);
     return rollback;
   };
-  await run(new Check('postgresql', '$1', ticket, options), execute, reject);
+  await run(check, execute, reject);
 }
 
 // A bit in MySQL's server status flags.
@@ -91,7 +94,9 @@ const IN_TRANSACTION = 1;
  */
 async function guardMysql(connection, ticket, options = {}) {
   // Callback-based connections expose a promise wrapper.
-  const promised = 'promise' in connection ? connection.promise() : connection;
+  const promised = connection && 'promise' in connection ? connection.promise() : connection;
+  checkConnection(promised, 'query', 'a mysql2 connection');
+  const check = new Check('mysql', '?', ticket, options);
   /** @param {FenceStatement} statement */
   const execute = async ({ sql, values, returnsRow }) => {
     const [result] = await promised.query({ sql, values, rowsAsArray: true });
@@ -106,7 +111,7 @@ async function guardMysql(connection, ticket, options = {}) {
     await rollback;
     if (hasOwner) await promised.query('START TRANSACTION READ ONLY');
   };
-  await run(new Check('mysql', '?', ticket, options), execute, reject);
+  await run(check, execute, reject);
 }
 
 /**
@@ -120,6 +125,7 @@ async function guardMysql(connection, ticket, options = {}) {
  * @param {FenceOptions & { managed?: boolean | undefined }} [options]
  */
 function guardSqlite(database, ticket, options = {}) {
+  checkConnection(database, 'prepare', 'a better-sqlite3 database');
   const check = new Check('sqlite', '?', ticket, options, database.inTransaction);
   try {
     for (const { sql, values, returnsRow } of check) {
@@ -143,6 +149,13 @@ function guardSqlite(database, ticket, options = {}) {
     }
     throw error;
   }
+}
+
+/** @type {(connection: any, method: string, expected: string) => void} */
+function checkConnection(connection, method, expected) {
+  if (typeof connection?.[method] === 'function') return;
+  const hint = typeof connection?.then === 'function' ? ' (is an await missing?)' : '';
+  throw typeError('connection', `${expected} with a ${method} method${hint}`, connection);
 }
 
 /**

@@ -202,6 +202,18 @@ for (const kind of Object.keys(kinds)) {
     await assert.rejects(connection.guard(claim(1n), { table: 'x; DROP TABLE seats' }), RangeError);
   });
 
+  test(`${kind}: an unknown option or a wrong connection is a TypeError`, async (t) => {
+    const { connection } = await fenced(t);
+    for (const options of [{ manged: true }, { tabel: 'x' }, true, null]) {
+      await assert.rejects(connection.guard(claim(1n), options), { name: 'TypeError', message: /^options/ });
+      assert.throws(() => schema(kind, options), { name: 'TypeError', message: /^options/ });
+    }
+    const guard = { postgresql: guardPg, mariadb: guardMysql, sqlite: guardSqlite }[kind];
+    for (const wrong of [Promise.resolve(connection.raw), () => {}, undefined]) {
+      await assert.rejects(async () => guard(wrong, claim(1n)), { name: 'TypeError', message: /^connection must be/ });
+    }
+  });
+
   /** Races holders with increasing tokens and random pauses. Counts committed writes, and those that overwrote a newer holder's. */
   async function race(t, sameTransaction, enough) {
     const db = await fenced(t);

@@ -44,6 +44,7 @@
  *   without rows, whether a transaction is open.
  */
 
+const input = require('../input.js');
 const { Tickets } = require('../tickets.js');
 const { ForeignDomain, NoTransaction, StaleToken, UnusableFence } = require('./errors.js');
 
@@ -119,7 +120,9 @@ function schema(database, options = {}) {
  *
  * @type {<T>(options: FenceOptions, call: (table: string | undefined) => T) => T}
  */
-function withTable({ table }, call) {
+function withTable(options, call) {
+  // `schema` also accepts `managed`, so that it can share its options with a guard.
+  const { table } = input.options('options', options, ['table', 'managed']);
   if (table !== undefined && typeof table !== 'string') throw new RangeError(`invalid fence table name: expected a string, not ${typeof table}`);
   try {
     return call(table);
