@@ -47,6 +47,7 @@ class Acquiring extends Promise {
    * @param {() => AcquireParams} validate
    */
   constructor(call, validate) {
+    if (typeof validate !== 'function') throw new TypeError('an acquire cannot be created directly: use a method of TicketBroker');
     super((resolve, reject) => {
       call.resolve = resolve;
       call.reject = reject;
@@ -68,6 +69,11 @@ class Acquiring extends Promise {
   cancel(reason = new DOMException('The acquire was cancelled', 'AbortError')) {
     this.#call.cancel(reason);
   }
+}
+
+// The inherited `resolve`, `all` and so on would call the constructor with an executor. These return plain promises.
+for (const [name, { value }] of Object.entries(Object.getOwnPropertyDescriptors(Promise))) {
+  if (typeof value === 'function') Object.defineProperty(Acquiring, name, { value: value.bind(Promise) });
 }
 
 /**

@@ -154,6 +154,7 @@ function options(what, value, known) {
 function tls(value) {
   if (value === undefined || value === false) return undefined;
   if (value === true) return { dangerouslyAcceptAnyCertificate: false };
+  if (typeof value !== 'object' || value === null) throw typeError('tls', 'a boolean or an object', value);
   const known = ['caFile', 'caPem', 'serverName', 'certFile', 'keyFile', 'dangerouslyAcceptAnyCertificate'];
   const { caFile, caPem, serverName, certFile, keyFile, dangerouslyAcceptAnyCertificate = false } = options('tls', value, known);
   return {

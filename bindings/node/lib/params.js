@@ -53,6 +53,7 @@ const native = require('./native.js');
 const { acquireOptions: ACQUIRE, campaignOptions: CAMPAIGN } = native.constants();
 
 const ACQUIRE_OPTIONS = optionNames(ACQUIRE);
+const BLOCK_OPTIONS = [...ACQUIRE_OPTIONS, 'keep'];
 
 /** @type {(table: OptionTable) => string[]} The options of the core, and those that JavaScript implements. */
 function optionNames(table) {
@@ -112,7 +113,7 @@ function checkCallback(fn) {
  * @param {any} options
  */
 function splitKeep(options) {
-  if (typeof options !== 'object' || options === null || !('keep' in options)) return [options];
+  if (typeof options !== 'object' || options === null || !('keep' in input.options('options', options, BLOCK_OPTIONS))) return [options];
   const { keep, ...acquireOptions } = options;
   return [acquireOptions, input.optionalSeconds('keep', keep)];
 }

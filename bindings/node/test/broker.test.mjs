@@ -26,6 +26,21 @@ const {
 
 const require = createRequire(import.meta.url);
 
+test('the constructor of an acquire behaves like Promise', async (t) => {
+  const broker = await start(t);
+  for (const acquire of [broker.acquire('a'), broker.acquireAll(['b'])]) {
+    assert.equal(await acquire.constructor.resolve(7), 7);
+    assert.throws(() => new acquire.constructor(() => {}), /cannot be created directly/);
+    await (await acquire).release();
+  }
+});
+
+test('a TypeError lists every valid choice', async (t) => {
+  const broker = await start(t);
+  await assert.rejects(broker.withLock('k', { kep: 1 }, () => {}), /unknown option kep; valid options are .*\bkeep\b/);
+  assert.throws(() => new TicketBroker({ addrs: 'a:1', tls: 'false' }), /tls must be a boolean or an object, not string/);
+});
+
 test('a lock is acquired and released', async (t) => {
   const broker = await start(t);
   const ticket = await broker.acquire('seat:12', { wait: 5, lease: 10 });
