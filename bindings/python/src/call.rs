@@ -31,6 +31,20 @@ impl Request {
             None => self.take().submit(),
         })
     }
+
+    /// Like `submit` followed by `Call.wait`, with no point in between at which a signal handler could raise.
+    fn run(&self, py: Python<'_>, is_main_thread: bool) -> PyResult<Py<PyAny>> {
+        let request = self.take();
+        if is_main_thread {
+            return Call(request.submit()).wait(py, true, None);
+        }
+        let output = py.detach(|| bridge::catch_panic(|| request.run()).flatten()).map_err(exception)?;
+        if let Output::Acquired(handle) = &output {
+            // Another thread may have held the GIL for a long time.
+            handle.check().map_err(exception)?;
+        }
+        convert(py, output)
+    }
 }
 
 /// A submitted request.

@@ -66,12 +66,10 @@ def wait(call: Call, future: concurrent.futures.Future[None] | None, timeout_sec
 
 def run_sync(create: Callable[..., Request], *args: Any) -> Any:
     """Runs a request, blocking the thread or greenlet, and returns its result."""
-    call, future = submit_sync(create, *args)
-    try:
-        return wait(call, future)
-    finally:
-        # A signal handler can raise before the wait starts, and its traceback would keep the grant alive.
-        call.cancel()
+    if running_hub() is not None:
+        return wait(*submit_sync(create, *args))
+    is_main_thread = threading.get_ident() == current_process().main_thread_id
+    return observed(create, args).run(is_main_thread)
 
 
 def on_completion(create: Callable[[], Request], callback: Callable[[], object]) -> None:

@@ -11,7 +11,7 @@ import threading
 from collections.abc import Callable
 from typing import Any
 
-from ._calls import run, run_sync
+from ._calls import run, submit_sync, wait
 from ._canceller import Canceller
 from ._election import Leadership
 from ._errors import TicketError, TicketTimeout
@@ -163,7 +163,8 @@ class Elector:
         try:
             while not self._candidate.is_stopped():
                 with contextlib.suppress(TicketError):
-                    if handle := run_sync(self._candidate.next_term):
+                    # Unlike `run_sync`, this claims the grant with the GIL, so a hung interpreter is not renewed.
+                    if handle := wait(*submit_sync(self._candidate.next_term)):
                         with Leadership(handle) as leadership:
                             self._start_term(leadership)
                             self._call_sync(leadership)

@@ -228,6 +228,10 @@ class Request:
     """
     An operation that has not started.
     """
+    def run(self, /, is_main_thread: bool) -> Any:
+        """
+        Like `submit` followed by `Call.wait`, with no point in between at which a signal handler could raise.
+        """
     def set_context(self, /, context: str) -> None:
         """
         Attaches `context` to the telemetry events of an acquire and its grant.
