@@ -204,7 +204,7 @@ for (const kind of Object.keys(kinds)) {
 
   test(`${kind}: an unknown option or a wrong connection is a TypeError`, async (t) => {
     const { connection } = await fenced(t);
-    for (const options of [{ manged: true }, { tabel: 'x' }, true, null]) {
+    for (const options of [{ manged: true }, { tableName: 'x' }, true, null]) {
       await assert.rejects(connection.guard(claim(1n), options), { name: 'TypeError', message: /^options/ });
       assert.throws(() => schema(kind, options), { name: 'TypeError', message: /^options/ });
     }
