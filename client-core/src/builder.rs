@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ticketing_protocol::handshake::Domain;
 use tokio::runtime::Handle;
@@ -25,6 +26,9 @@ use crate::types::message::Message;
 
 /// Default limit on pending acquires and, separately, on pending releases.
 const MAX_PENDING: usize = 16_384;
+
+/// How long a close waits for running critical sections, by default.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Builds a [`TicketBroker`].
 ///
@@ -52,6 +56,7 @@ pub struct Builder {
     max_pending: usize,
     only_configured: bool,
     client_name: Option<String>,
+    drain_timeout: Duration,
     environment: Environment,
 }
 
@@ -67,6 +72,7 @@ impl Default for Builder {
             max_pending: MAX_PENDING,
             only_configured: false,
             client_name: None,
+            drain_timeout: DRAIN_TIMEOUT,
             environment: Environment::SYSTEM,
         }
     }
@@ -195,6 +201,14 @@ impl Builder {
         self
     }
 
+    /// Sets how long [`close`](TicketBroker::close) waits for running sections and terms. Default: 5 s.
+    ///
+    /// They get a stop request and stay auto-renewed. At the timeout they get a loss, and their leases expire.
+    pub fn drain_timeout(mut self, timeout: Duration) -> Self {
+        self.drain_timeout = timeout;
+        self
+    }
+
     /// Uses the clock, randomness and transport of a simulation.
     #[doc(hidden)]
     pub fn environment(mut self, environment: Environment) -> Self {
@@ -246,6 +260,7 @@ impl Builder {
             tls: load_tls(self.tls, &addresses).map_err(Cause::BadTls)?,
             expected_domain: self.domain,
             client_name: self.client_name.unwrap_or_else(|| client_name::default_name().to_owned()),
+            drain_timeout: self.drain_timeout,
             first_owner: (environment.random)(),
             environment,
         };
@@ -310,7 +325,7 @@ fn absolute(path: PathBuf) -> PathBuf {
 /// Panics if the runtime lacks the time or I/O driver. Tokio has no way to query them, and failing here is
 /// better than failing in the first acquire.
 fn assert_runtime_drivers() {
-    drop(tokio::time::sleep(std::time::Duration::ZERO));
+    drop(tokio::time::sleep(Duration::ZERO));
     #[cfg(unix)]
     drop(tokio::net::UnixStream::pair());
 }

@@ -301,6 +301,11 @@ impl Builder {
         Self(self.0.client_name(name))
     }
 
+    /// See [`crate::Builder::drain_timeout`].
+    pub fn drain_timeout(self, timeout: Duration) -> Self {
+        Self(self.0.drain_timeout(timeout))
+    }
+
     /// Starts the client's thread. Returns immediately and connects in the background.
     ///
     /// # Errors

@@ -33,6 +33,8 @@ pub struct Config {
     pub only_configured: bool,
     /// The name that operators see.
     pub client_name: Option<String>,
+    /// How long a close waits for running blocks and terms, in seconds.
+    pub drain_timeout: Option<f64>,
 }
 
 /// TLS settings. See [`TlsOptions`].
@@ -76,6 +78,9 @@ impl Config {
         }
         if let Some(requests) = self.max_pending {
             builder = builder.max_pending(requests);
+        }
+        if let Some(timeout) = self.drain_timeout {
+            builder = builder.drain_timeout(seconds("drain_timeout", timeout)?);
         }
         Ok(self.client_name.into_iter().fold(builder, Builder::client_name))
     }

@@ -18,9 +18,6 @@ use crate::state::held_locks::Hold;
 use crate::state::quota::QuotaClass;
 use crate::types::connection_error::{At, ConnectionError};
 
-/// How long to wait for running critical sections.
-const SECTIONS_DRAIN: Duration = Duration::from_secs(5);
-
 /// How long to wait for in-flight releases. This keeps the rest of a close under 5 s, including closing
 /// the sessions. A lock whose release is unconfirmed by then expires with its lease.
 const RELEASES_DRAIN: Duration = Duration::from_millis(4750);
@@ -92,7 +89,7 @@ async fn release_held_locks(shared: &Shared) {
     let (started, now) = (Instant::now(), shared.now());
     let idle = shared.held.close(|hold| !hold.is_running).into_iter();
     shared.quotas.release_all(idle.filter(|hold| hold.not_before <= now).map(|hold| hold.lock));
-    while !shared.held.is_empty() && started.elapsed() < SECTIONS_DRAIN {
+    while !shared.held.is_empty() && started.elapsed() < shared.config.drain_timeout {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     for Hold { lock, .. } in shared.held.close(|_| true) {

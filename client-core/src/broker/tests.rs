@@ -71,6 +71,7 @@ fn shared() -> Arc<Shared> {
 fn shared_with(addresses: &[&str]) -> Arc<Shared> {
     let environment = Environment::SYSTEM;
     let config = Config {
+        drain_timeout: Duration::from_secs(5),
         secret: Credential::fixed(Vec::new()),
         tls: Credential::fixed(None),
         identity: Credential::fixed(None),

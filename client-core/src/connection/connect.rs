@@ -34,6 +34,8 @@ pub(crate) struct Config {
     pub(crate) expected_domain: Option<Domain>,
     /// The name reported to servers; empty for none.
     pub(crate) client_name: String,
+    /// How long a close waits for running critical sections.
+    pub(crate) drain_timeout: Duration,
     /// The owner of the first acquire. Owners are sequential from a random start, so they are unique
     /// within a client, and across clients up to 64-bit collisions.
     pub(crate) first_owner: u64,
