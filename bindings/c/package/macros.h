@@ -4,7 +4,7 @@
 /* Default client options. Set addresses and address_count. */
 #define TICKETING_BROKER_OPTIONS_INIT \
     { sizeof(ticketing_broker_options), TICKETING_ABI_VERSION, 0, NULL, 0, NULL, 0, NULL, NULL, 0, \
-      NULL, 0, 0, { 0 }, 0, 0, NULL, NULL, 0, NULL, NULL, NULL }
+      NULL, 0, 0, { 0 }, 0, 0, NULL, NULL, 0, NULL, NULL, NULL, 0.0, 0 }
 
 /* Default acquire options: an exclusive lock, a 30 s wait and a 60 s lease. */
 #define TICKETING_ACQUIRE_OPTIONS_INIT \

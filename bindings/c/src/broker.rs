@@ -48,8 +48,9 @@ pub unsafe extern "C" fn ticketing_broker_open(
 /// Afterwards, the client's tickets have no lease remaining and releasing them returns
 /// TICKETING_CLOSED. Locks detached with ticketing_ticket_detach stay held.
 ///
-/// The lock of a running block (see ticketing_ticket_enter) is not released. The block is notified
-/// and has a further 5 s to exit, while auto-renewal continues. Its lease is then left to expire.
+/// The lock of a running block (see ticketing_ticket_enter) is not released. The block gets a stop
+/// request and a further drain_timeout to exit, while auto-renewal continues. It then gets a loss,
+/// and its lease is left to expire. The same applies to the function of an elector.
 ///
 /// When called from a callback, starts the shutdown and returns immediately.
 #[unsafe(no_mangle)]

@@ -67,6 +67,10 @@ pub struct BrokerOptions {
     pub cert_file: *const c_char,
     /// TLS: path of a PEM file with the private key of cert_file.
     pub key_file: *const c_char,
+    /// Seconds that a close waits for running blocks and terms; see ticketing_broker_close. 0: 5 s.
+    pub drain_timeout: f64,
+    /// Nonzero makes a drain_timeout of 0 mean no wait. Use it for a computed timeout.
+    pub has_drain_timeout: c_int,
 }
 
 /// Acquire options. Initialize with TICKETING_ACQUIRE_OPTIONS_INIT. Durations are in seconds;
@@ -193,6 +197,7 @@ impl BrokerOptions {
         config.max_pending = Some(given.max_pending).filter(|&limit| limit != 0);
         config.only_configured = given.only_configured != 0;
         config.client_name = text(given.client_name, "client_name")?;
+        config.drain_timeout = optional(given.drain_timeout, given.has_drain_timeout);
 
         let mut tls = TlsConfig::default();
         tls.ca_file = text(given.ca_file, "ca_file")?.map(Into::into);

@@ -13,6 +13,8 @@ use crate::status::TICKETING_TIMEOUT;
 
 /// Signals the work under a ticket to finish, from any thread. ticketing_is_lost then reports the
 /// reason "closed". The lock stays held and auto-renewed until the ticket is released.
+///
+/// With an elector's ticket, this steps down: the function returns, and the elector campaigns again.
 #[unsafe(no_mangle)]
 pub extern "C" fn ticketing_request_stop(ticket: TicketHandle) -> c_int {
     guarded(|| TICKETS.get(ticket.id).map(|ticket| ticket.handle.request_stop()))
