@@ -194,5 +194,6 @@ fn config(args: &mut Args<'_>) -> Result<Config> {
     tls.cert_file = args.get::<Option<String>>("certFile")?.map(Into::into);
     tls.key_file = args.get::<Option<String>>("keyFile")?.map(Into::into);
     config.tls = uses_tls.then_some(tls);
+    config.drain_timeout = args.get("drainTimeout")?;
     Ok(config)
 }

@@ -41,6 +41,14 @@ public final class Ticket extends LockHandle {
     }
 
     /**
+     * Ends the term of an {@link Elector} without waiting, from any thread. This is a {@linkplain #requestStop stop
+     * request}: once the task has returned, the elector resigns and campaigns again.
+     */
+    public void stepDown() {
+        requestStop();
+    }
+
+    /**
      * Converts the ticket to plain data, for {@link TicketBroker#adopt}. The lock stays held, without auto-renewal.
      *
      * @throws TicketException {@code NOT_HELD} if the ticket was already released or detached

@@ -284,7 +284,7 @@ public final class TicketBroker implements AutoCloseable {
 
     /**
      * Fails pending acquires, notifies running {@linkplain LockHandle blocks}, and releases all other tickets. A block
-     * that does not end within 5 s keeps its lock until the lease expires. Idempotent.
+     * that outlasts the {@linkplain Builder#drainTimeout drain timeout} gets a loss, and its lease expires. Idempotent.
      */
     @Override
     public void close() {
@@ -397,6 +397,7 @@ public final class TicketBroker implements AutoCloseable {
         private @Nullable Long maxPending;
         private boolean onlyConfigured;
         private @Nullable String clientName;
+        private @Nullable Duration drainTimeout;
         private Executor executor = Call.DEFAULT_EXECUTOR;
 
         private Builder(List<String> addresses) {
@@ -476,6 +477,15 @@ public final class TicketBroker implements AutoCloseable {
             return this;
         }
 
+        /**
+         * Sets how long {@link TicketBroker#close} waits for running blocks and terms. While the JVM shuts down, this
+         * also limits {@link Elector#stop()}. Must not be negative. Default: 5 s.
+         */
+        public Builder drainTimeout(Duration timeout) {
+            drainTimeout = requireNonNull(timeout, "timeout");
+            return this;
+        }
+
         /** Sets the executor that completes futures. Default: a small pool of daemon threads that clients share. */
         public Builder executor(Executor executor) {
             this.executor = requireNonNull(executor, "executor");
@@ -491,7 +501,7 @@ public final class TicketBroker implements AutoCloseable {
         public TicketBroker build() {
             @Nullable Object[] general = {addresses, secret, expectDomain, maxPending, onlyConfigured, clientName};
             @Nullable Object[] transport = {tls, caFile, caPem, serverName, acceptAnyCertificate, certFile, keyFile};
-            long id = Native.call("open", general, secretFile, transport).number();
+            long id = Native.call("open", general, secretFile, transport, drainTimeout).number();
             return new TicketBroker(id, executor);
         }
     }
