@@ -76,6 +76,10 @@ impl Call {
         self.claim(py)
     }
 
+    fn is_complete(&self) -> bool {
+        self.0.is_complete()
+    }
+
     fn cancel(&self) {
         self.0.cancel();
     }

@@ -52,6 +52,7 @@ impl Client {
         max_pending: Option<&Bound<'_, PyInt>>,
         only_configured: bool,
         client_name: Option<&Bound<'_, PyString>>,
+        drain_secs: f64,
     ) -> PyResult<Self> {
         let max_pending = max_pending.map(|limit| unsigned("max_pending", limit)).transpose()?;
         let mut config = Config::default();
@@ -64,6 +65,7 @@ impl Client {
         config.max_pending = max_pending.map(|limit| limit.try_into().unwrap_or(usize::MAX));
         config.only_configured = only_configured;
         config.client_name = client_name.map(|it| text("client_name", it)).transpose()?;
+        config.drain_timeout = Some(drain_secs);
         py.detach(|| bridge::Client::open(config)).map(Self).map_err(exception)
     }
 

@@ -14,10 +14,12 @@ pub(crate) struct LogQueue(Queue, Gate);
 
 #[pymethods]
 impl LogQueue {
-    /// Subscribes to the log. With `has_thread`, a fork waits until a thread has called `wait`.
+    /// Subscribes to the log. With `has_thread`, there is no descriptor, and a fork waits until a thread has
+    /// called `wait`.
     #[new]
     fn new(has_thread: bool) -> io::Result<Self> {
-        let (queue, gate) = (Queue::with_descriptor()?, Gate::new());
+        let queue = if has_thread { Queue::new() } else { Queue::with_descriptor()? };
+        let gate = Gate::new();
         queue.subscribe_to_logs(Level::DEBUG);
         if has_thread {
             gate.enter();

@@ -22,13 +22,14 @@ from ._process import clients, current_process
 from ._stop import StopEvent
 from ._telemetry import FLUSH_SECS, unsubscribe
 from ._ticket import Ticket, Tickets
-from ._ticketing import Client
+from ._ticketing import Client, to_secs
 from ._try_lock import SkippableLock, TryLock
 from ._types import ConnectionStatus, KeyStatus, Leader, Options, Seconds, TlsOptions
 
 DEFAULT_WAIT = 30
 DEFAULT_LEASE = 60
 DEFAULT_CAMPAIGN_LEASE = 10
+DEFAULT_DRAIN_TIMEOUT = 5
 
 
 class TicketBroker:
@@ -51,6 +52,7 @@ class TicketBroker:
     - `client_name`: the name that operators see next to this client's locks, truncated
       to 48 bytes. Defaults to program and host, such as `payroll.py@db3`. An empty
       string sends no name.
+    - `drain_timeout`: how long `close` and the interpreter's exit wait for running blocks and terms.
 
     Raises `TicketInvalidInput` for invalid settings, and `TicketTlsError` for
     unusable certificates or server names.
@@ -75,6 +77,7 @@ class TicketBroker:
         max_pending: int | None = None,
         only_configured: bool = False,
         client_name: str | None = None,
+        drain_timeout: Seconds = DEFAULT_DRAIN_TIMEOUT,
         token: str | bytes | None = None,
     ) -> None:
         if cast("object", addrs) is None:
@@ -83,9 +86,9 @@ class TicketBroker:
         if current_process().is_exiting:
             raise TicketClosed("cannot create a client during interpreter shutdown")
         secrets = _bytes("secret", secret), _bytes("token", token), _path("secret_file", secret_file)
-        self._client = Client(
-            self._addresses, *secrets, _tls(tls), expect_domain, max_pending, only_configured, client_name
-        )
+        self._drain_secs = to_secs("drain_timeout", drain_timeout)
+        settings = expect_domain, max_pending, only_configured, client_name, self._drain_secs
+        self._client = Client(self._addresses, *secrets, _tls(tls), *settings)
         self._closed = False
         clients[id(self._client)] = self._client
 
@@ -485,8 +488,8 @@ class TicketBroker:
         `TicketIndeterminate` if their outcome is unknown. A ticket outside a block is
         released, which invalidates it. Detached locks stay held.
 
-        Running blocks get a stop request (see `Ticket.should_stop`) and are renewed for 5 s. The
-        lock of a block that is still running then is not released, and its lease expires.
+        Running blocks and terms get a stop request (see `Ticket.should_stop`), and are renewed for up to
+        `drain_timeout`. One that is still running then gets a loss, and its lease expires.
         """
         self._closed = True
         await run(self._client.close)
@@ -579,6 +582,7 @@ def connect(
     max_pending: int | None = None,
     only_configured: bool = False,
     client_name: str | None = None,
+    drain_timeout: Seconds = DEFAULT_DRAIN_TIMEOUT,
     token: str | bytes | None = None,
 ) -> TicketBroker:
     """Creates a client for these servers, which connects in the background. See `TicketBroker`.
@@ -597,5 +601,6 @@ def connect(
         max_pending=max_pending,
         only_configured=only_configured,
         client_name=client_name,
+        drain_timeout=drain_timeout,
         token=token,
     )

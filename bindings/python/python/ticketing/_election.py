@@ -27,6 +27,14 @@ class Leadership(Ticket):
         super().__init__(handle, raise_on_release_error, in_block)
         self._renewal = handle.monitor()
 
+    def step_down(self) -> None:
+        """Requests the end of this term, from any thread or task, and returns immediately.
+
+        It is a stop request: `should_stop` becomes true, and an `async def` is cancelled. The leadership is
+        renewed until the function or block has ended. An `Elector` then campaigns again.
+        """
+        self._request_stop()
+
     def keep(self, up_to: Seconds, on_lost: Callable[[], object] | None = None) -> Kept:
         """Registers `on_lost`, for code that accepts any `Ticket`. `up_to` does not limit a leadership.
 

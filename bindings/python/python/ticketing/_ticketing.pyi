@@ -21,6 +21,7 @@ class Call:
         """
         Returns the result (a `Handle`, a queue position, a key status or `None`), or raises the error.
         """
+    def is_complete(self, /) -> bool: ...
     def position(self, /) -> Request: ...
     def set_limit(self, /, limit: Any) -> Request: ...
     def wait(self, /, is_main_thread: bool, timeout_secs: SupportsFloat | SupportsIndex | None) -> Any:
@@ -48,7 +49,7 @@ class Client:
     """
     The core client.
     """
-    def __new__(cls, /, addrs: SupportsGetItem[int, str], secret: bytes | bytearray | None, token: bytes | bytearray | None, secret_file: str | PathLike[str] | None, tls: tuple[str | PathLike[str] | None, bytes | bytearray | None, str | None, bool, str | PathLike[str] | None, str | PathLike[str] | None] | None, expect_domain: str | None, max_pending: int | None, only_configured: bool, client_name: str | None) -> Client: ...
+    def __new__(cls, /, addrs: SupportsGetItem[int, str], secret: bytes | bytearray | None, token: bytes | bytearray | None, secret_file: str | PathLike[str] | None, tls: tuple[str | PathLike[str] | None, bytes | bytearray | None, str | None, bool, str | PathLike[str] | None, str | PathLike[str] | None] | None, expect_domain: str | None, max_pending: int | None, only_configured: bool, client_name: str | None, drain_secs: SupportsFloat | SupportsIndex) -> Client: ...
     def acquire(self, /, key: str, options: dict[str, Any]) -> Request: ...
     def acquire_all(self, /, keys: SupportsGetItem[int, str], options: dict[str, Any]) -> Request: ...
     def adopt(self, /, grant: str, lease: int | float | timedelta) -> Request:
@@ -178,7 +179,8 @@ class LogQueue:
     """
     def __new__(cls, /, has_thread: bool) -> LogQueue:
         """
-        Subscribes to the log. With `has_thread`, a fork waits until a thread has called `wait`.
+        Subscribes to the log. With `has_thread`, there is no descriptor, and a fork waits until a thread has
+        called `wait`.
         """
     def fileno(self, /) -> int: ...
     def finish(self, /) -> None:
