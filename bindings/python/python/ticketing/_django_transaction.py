@@ -1,0 +1,40 @@
+"""Detects a Django transaction that commits after a release, so that the next holder can read old data.
+
+Delaying the release until the commit would deadlock a transaction that locks one key twice, or two keys in turn.
+"""
+
+from __future__ import annotations
+
+import warnings
+
+from ._errors import TicketWarning
+from ._ticketing import Handle
+
+
+def open_transaction() -> str | None:
+    """Returns the alias of a database on which this thread is inside `atomic()`. Requires Django."""
+    from django.conf import settings
+    from django.db import connections, transaction
+
+    if not settings.configured:
+        return None
+    for connection in connections.all(initialized_only=True):
+        if connection.in_atomic_block:
+            try:
+                # A durable block rejects every enclosing transaction, except that of a `TestCase`.
+                with transaction.atomic(connection.alias, savepoint=False, durable=True):
+                    pass
+            except RuntimeError:
+                return connection.alias
+    return None
+
+
+def warn_if_uncommitted(handle: Handle, stacklevel: int) -> None:
+    """Called after a release, or the exit of a block, in a program that has imported `django.db`."""
+    if not handle.is_owned() and (alias := open_transaction()):
+        # Without the key, so that each call site warns once.
+        message = (
+            f"a lock was released before the transaction on {alias!r} committed, so the next holder can read old data: "
+            "acquire it outside atomic(). With ATOMIC_REQUESTS, mark the view @transaction.non_atomic_requests"
+        )
+        warnings.warn(message, TicketWarning, stacklevel=stacklevel)
