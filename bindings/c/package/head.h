@@ -5,7 +5,8 @@
  * reused. Every function returns TICKETING_STALE_HANDLE for a handle that was freed, has completed
  * or was never issued, and TICKETING_NULL_ARGUMENT for zero (the free functions ignore zero).
  *
- * Threads: all functions are thread-safe, including concurrent calls with the same handle.
+ * Threads: all functions are thread-safe, including concurrent calls with the same handle. No
+ * function is a cancellation point: a deferred pthread_cancel takes effect after it has returned.
  *
  * Errors: functions that return int return TICKETING_OK (0) or another TICKETING_ status. The last
  * error is thread-local; see ticketing_last_message and ticketing_last_error. ticketing_submit and

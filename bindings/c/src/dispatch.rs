@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use ticketing::bridge::{Call, catch_panic, fork_generation};
 
+use crate::cancellation::ignore_cancellation;
 use crate::event::Event;
 use crate::failure::{Failure, caught, guarded};
 use crate::handles::{CALLS, CallHandle, TicketHandle};
@@ -20,7 +21,8 @@ use crate::status::{TICKETING_OK, TICKETING_WOULD_DEADLOCK};
 /// It runs on the client's I/O thread and stalls all of the client's connections, so keep it short.
 /// Functions that block on any client return TICKETING_WOULD_DEADLOCK here; starting, cancelling,
 /// freeing and querying a ticket are allowed. It may run before the function that started the call
-/// returns. It must not throw: an escaping C++ exception aborts the process.
+/// returns. It must not throw: an escaping C++ exception aborts the process. Its thread ignores
+/// pthread_cancel.
 ///
 /// status is the outcome. Unless it is TICKETING_OK, ticketing_last_message and
 /// ticketing_last_error have the details. ticket is the lock if the call acquired one, and zero
@@ -87,6 +89,7 @@ impl Request {
                 out.set(CallHandle { id });
             };
             let callback = move |call: Call| {
+                ignore_cancellation();
                 let (status, event) = match finish(id, &call, is_election) {
                     Ok(event) => (TICKETING_OK, event),
                     Err(failure) => (failure.record(), Event::default()),

@@ -7,6 +7,7 @@ use std::{ptr, thread};
 
 use ticketing::bridge::seconds;
 
+use crate::cancellation::ignore_cancellation;
 use crate::dispatch::check_may_block;
 use crate::event::Event;
 use crate::failure::{Failure, caught, guarded};
@@ -21,8 +22,9 @@ use crate::status::{TICKETING_CLIENT_CAPACITY, TICKETING_STALE_HANDLE, TICKETING
 const STACK_BYTES: usize = 8 << 20;
 
 /// The work of a leader. It runs as a block on the elector's own thread, and may call blocking
-/// functions. Return when ticketing_should_stop is nonzero; the elector then resigns and frees the
-/// ticket. A C++ exception or pthread_exit aborts the process.
+/// functions. Return when ticketing_should_stop is nonzero. After any return, the elector requests a
+/// stop of the ticket, resigns, and frees the ticket. A C++ exception or pthread_exit aborts the
+/// process, and pthread_cancel is ignored.
 pub type Lead = Option<unsafe extern "C-unwind" fn(user_data: *mut c_void, ticket: TicketHandle)>;
 
 /// Creates an elector, which wins one term after another until it is stopped or its client is closed.
@@ -52,7 +54,7 @@ pub unsafe extern "C" fn ticketing_elector_open(
 ///
 /// TICKETING_INVALID_INPUT: the elector was already started or stopped.
 /// TICKETING_CLOSED: the client is closed.
-/// TICKETING_CLIENT_CAPACITY: the process cannot start a thread. Free the elector.
+/// TICKETING_CLIENT_CAPACITY: the process cannot start a thread. The call can be retried.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_elector_start(
     elector: ElectorHandle,
@@ -63,9 +65,13 @@ pub unsafe extern "C" fn ticketing_elector_start(
         let (elector, lead) = (ELECTORS.get(elector.id)?, lead.ok_or_else(|| Failure::null("lead"))?);
         // Held until the thread is recorded, so that a concurrent stop waits for that thread.
         let mut running = elector.thread();
-        elector.core.start()?;
         let (own, user_data) = (Arc::clone(&elector), user_data.expose_provenance());
         let run = move || {
+            ignore_cancellation();
+            // The start has failed.
+            if *own.thread() != Some(thread::current().id()) {
+                return;
+            }
             while !own.core.is_stopped() {
                 // The core logs a failed campaign, and backs off.
                 let _ = caught(|| {
@@ -78,7 +84,10 @@ pub unsafe extern "C" fn ticketing_elector_start(
         let thread = thread::Builder::new().name("ticketing-lead".into()).stack_size(STACK_BYTES).spawn(run);
         let failed =
             |error| Failure::new(TICKETING_CLIENT_CAPACITY, format!("cannot start a thread: {error}"));
-        *running = Some(thread.map_err(failed)?.thread().id());
+        let thread = thread.map_err(failed)?;
+        // Only now, so that a shortage of threads does not use up the elector.
+        elector.core.start()?;
+        *running = Some(thread.thread().id());
         Ok(())
     })
 }
@@ -90,13 +99,13 @@ unsafe fn run_term(elector: &Elector, lead: impl FnOnce(TicketHandle)) -> Result
     }
     Request { ticket, ..Request::new(TICKETING_OP_ENTER) }.run()?;
     lead(ticket);
+    // Threads that the function started may still be working.
+    ticketing_request_stop(ticket);
     let exit = Request { ticket, ..Request::new(TICKETING_OP_EXIT) }.run();
     // The handle is stale if the function has released the ticket itself.
     if let Some(failure) = exit.err().filter(|failure| failure.status != TICKETING_STALE_HANDLE) {
         tracing::warn!(error = failure.error.message(), "election term ended without a release");
     }
-    // A thread that the function started may still be in a block of its own.
-    ticketing_request_stop(ticket);
     Ok(())
 }
 
@@ -125,7 +134,8 @@ pub extern "C" fn ticketing_elector_stop(elector: ElectorHandle, timeout: f64) -
 }
 
 /// Stops the elector like ticketing_elector_stop, without a time limit or a warning, and frees its
-/// handle. A zero handle is ignored.
+/// handle. A zero handle is ignored. For a bounded wait, as in an atexit handler, close the client
+/// instead.
 #[unsafe(no_mangle)]
 pub extern "C" fn ticketing_elector_free(elector: ElectorHandle) -> c_int {
     guarded(|| {

@@ -1,13 +1,14 @@
 //! Call failures, and the last failure of each thread.
 
-use std::cell::RefCell;
 use std::ffi::{CString, c_int};
 use std::sync::Arc;
 
 use ticketing::TicketError;
 use ticketing::bridge::{ErrorInfo, catch_panic};
 
+use crate::cancellation::without_cancellation;
 use crate::status::{self, TICKETING_NULL_ARGUMENT, TICKETING_OK};
+use crate::thread_slot::ThreadSlot;
 
 /// An error with its status. Cheap to clone; clones share the strings that C points to.
 #[derive(Clone)]
@@ -26,9 +27,7 @@ pub(crate) struct Strings {
     pub(crate) loss_reason: Option<CString>,
 }
 
-thread_local! {
-    static LAST: RefCell<Option<Failure>> = const { RefCell::new(None) };
-}
+static LAST: ThreadSlot<Failure> = ThreadSlot::new();
 
 impl Failure {
     pub(crate) fn new(status: c_int, message: impl Into<String>) -> Self {
@@ -45,13 +44,13 @@ impl Failure {
 
     /// Returns the last failure of this thread.
     pub(crate) fn last() -> Option<Self> {
-        LAST.try_with(|last| last.borrow().clone()).ok()?
+        LAST.get()
     }
 
-    /// Makes this the last failure of this thread, unless the thread is exiting, and returns its status.
+    /// Makes this the last failure of this thread, and returns its status.
     pub(crate) fn record(self) -> c_int {
         let status = self.status;
-        drop(LAST.try_with(|last| last.replace(Some(self))));
+        LAST.set(self);
         status
     }
 }
@@ -84,9 +83,9 @@ pub(crate) fn guarded(body: impl FnOnce() -> Result<(), Failure>) -> c_int {
     caught(body).map_or_else(Failure::record, |()| TICKETING_OK)
 }
 
-/// Turns a panic into a failure.
+/// Turns a panic into a failure, and defers the cancellation of the thread.
 pub(crate) fn caught<T>(body: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
-    catch_panic(body)?
+    without_cancellation(|| catch_panic(body))?
 }
 
 #[test]

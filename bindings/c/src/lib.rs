@@ -6,7 +6,8 @@
 //!   `queue` with a completion queue. Functions such as `ticketing_acquire` only fill in a request.
 //! * A handle is a number that is looked up in `handles`, so a stale or forged one yields a status, never a
 //!   dangling pointer.
-//! * Each exported function that can fail runs inside `failure::guarded`, which catches panics.
+//! * Each exported function that can fail runs inside `failure::guarded`, which catches panics and defers
+//!   `pthread_cancel`.
 //! * Only `raw` and `sized` access the caller's memory. Every other unsafe function has one precondition, which
 //!   it passes on to them: its pointers are valid as the head of `ticketing.h` defines.
 
@@ -36,9 +37,11 @@ mod queue;
 mod request;
 mod telemetry;
 
+mod cancellation;
 mod failure;
 mod handles;
 mod options;
 mod raw;
 mod sized;
+mod thread_slot;
 mod warnings;

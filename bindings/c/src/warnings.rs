@@ -1,11 +1,12 @@
 //! The default destination of warnings, for failures in the background that no call can return.
 
-use std::io::{self, Write as _};
+use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::thread;
 
-use ticketing::bridge::{Event, Level, Queue, fork_generation};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use ticketing::bridge::{Event, Level, Queue, fork_generation, without_signals};
 
 // Fork generations, because a child inherits no usable queue.
 static ENABLED_IN: AtomicU64 = AtomicU64::new(u64::MAX);
@@ -17,16 +18,16 @@ pub(crate) fn enable() {
         return;
     }
     // The callback refers to its own queue, which therefore lives as long as the process.
-    let slot = Arc::new(OnceLock::new());
-    let own = Arc::clone(&slot);
+    let log = Arc::new(Log::default());
+    let own = Arc::clone(&log);
     let queue = Queue::with_callback(move || {
-        // A full pipe must not stall the client thread. The new thread inherits its signal mask.
+        // A full pipe must not stall the client thread, and a broken one must not raise SIGPIPE.
         let shared = Arc::clone(&own);
-        if thread::Builder::new().spawn(move || shared.get().map(print)).is_err() {
-            drop(own.get().map(|queue| queue.drain(usize::MAX)));
+        if without_signals(|| thread::Builder::new().spawn(move || shared.print())).is_err() {
+            own.print_without_blocking();
         }
     });
-    slot.get_or_init(|| queue).subscribe_to_logs(Level::WARN);
+    log.queue.get_or_init(|| queue).subscribe_to_logs(Level::WARN);
 }
 
 /// Records that the program has subscribed to the log.
@@ -38,12 +39,41 @@ fn is_disabled() -> bool {
     DISABLED_IN.load(Ordering::Relaxed) == fork_generation()
 }
 
-fn print(queue: &Queue) {
-    // Only an empty queue starts a thread, so locking before the drain limits the threads to two.
-    let mut stderr = io::stderr().lock();
-    for event in queue.drain(usize::MAX) {
-        if let (Event::Log { message, .. }, false) = (event, is_disabled()) {
-            let _ = stderr.write_all(format!("ticketing: {message}\n").as_bytes());
+#[derive(Default)]
+struct Log {
+    queue: OnceLock<Queue>,
+    /// A forked child could inherit the mutex of `Stderr` while it is locked, so this one replaces it.
+    writing: Mutex<()>,
+}
+
+impl Log {
+    fn print(&self) {
+        // Only an empty queue starts a thread, so locking before the drain limits the threads to two.
+        let _writing = self.writing.lock();
+        self.drain().for_each(|line| write(&line));
+    }
+
+    /// Drops the warnings that stderr cannot accept immediately.
+    fn print_without_blocking(&self) {
+        let stderr = io::stderr();
+        for line in self.drain() {
+            let mut polled = [PollFd::new(&stderr, PollFlags::OUT)];
+            if poll(&mut polled, Some(&Timespec::default())).is_ok() && polled[0].revents() == PollFlags::OUT
+            {
+                write(&line);
+            }
         }
     }
+
+    fn drain(&self) -> impl Iterator<Item = String> {
+        self.queue.get().into_iter().flat_map(|queue| queue.drain(usize::MAX)).filter_map(|event| match event
+        {
+            Event::Log { message, .. } if !is_disabled() => Some(format!("ticketing: {message}\n")),
+            _ => None,
+        })
+    }
+}
+
+fn write(line: &str) {
+    let _ = rustix::io::write(io::stderr(), line.as_bytes());
 }

@@ -44,10 +44,24 @@ static void *free_broker(void *of)
     return NULL;
 }
 
+static ticketing_broker open_with_drain_timeout(double seconds)
+{
+    ticketing_broker_options options = TICKETING_BROKER_OPTIONS_INIT;
+    ticketing_broker opened;
+    options.addresses = (const char *const *)address;
+    options.address_count = 1;
+    options.drain_timeout = -1;
+    EXPECT(TICKETING_INVALID_INPUT, ticketing_broker_open(&options, &opened));
+    CHECK(strstr(ticketing_last_message(), "drain_timeout") != NULL);
+    options.drain_timeout = seconds;
+    OK(ticketing_broker_open(&options, &opened));
+    return opened;
+}
+
 /* A close notifies a block, and leaves its lock held if the block does not exit. */
 static void close_does_not_release_a_running_block(void)
 {
-    ticketing_broker closing = open_broker(1, address);
+    ticketing_broker closing = open_with_drain_timeout(0.2);
     ticketing_ticket inside = acquire(closing, "inside", 60, 0), outside = acquire(closing, "outside", 60, 0);
     pthread_t thread;
     OK(ticketing_ticket_enter(inside));

@@ -210,7 +210,20 @@ fn only_the_client_is_usable_after_fork() {
 }
 
 #[test]
-fn release_works_in_atexit_handler() {
+fn pthread_cancel_is_deferred_until_a_call_returns() {
+    let server = Server::start(&[]);
+    Program::new("cancelled.c").run(&[&server.addr().to_string()]);
+}
+
+#[test]
+fn elector_and_warnings_survive_a_shortage_of_threads() {
+    let server = Server::start(&[]);
+    let (status, printed) = Program::new("shortage.c").run_unchecked(&[&server.addr().to_string()]);
+    assert!(status.success() && printed.contains("more than once"), "{status}: {printed}");
+}
+
+#[test]
+fn release_and_last_error_work_in_atexit_handler() {
     let server = Server::start(&[]);
     assert_eq!(Program::new("exits.c").run(&[&server.addr().to_string()]), "released\n");
 }

@@ -2,6 +2,7 @@
  * The elector's thread, the stop signal, and warnings on stderr.
  * Usage: elector ADDRESS
  */
+#include <dirent.h>
 #include <math.h>
 
 #include "check.h"
@@ -72,6 +73,23 @@ static void function_can_release_its_ticket_and_stop_its_elector(void)
     expect_rival(TICKETING_OK);
 }
 
+static void watch_first_term(void *watcher, ticketing_ticket ticket)
+{
+    static int terms;
+    if (++terms == 1) {
+        OK(ticketing_wait_lost_start(ticket, on_complete, watcher, NULL));
+    }
+}
+
+static void end_of_term_is_a_stop_request(void)
+{
+    completion watcher = COMPLETION_INIT;
+    open_elector();
+    OK(ticketing_elector_start(elector, watch_first_term, &watcher));
+    EXPECT(TICKETING_LOST, wait_for_status(&watcher));
+    OK(ticketing_elector_free(elector));
+}
+
 static void stop_request_keeps_the_lock(void)
 {
     ticketing_ticket ticket;
@@ -108,11 +126,39 @@ static void misplaced_stop_is_a_warning(void)
     OK(ticketing_elector_free(elector));
 }
 
+static int count_threads(void)
+{
+    DIR *tasks = opendir("/proc/self/task");
+    int count = 0;
+    CHECK(tasks != NULL);
+    while (readdir(tasks) != NULL) {
+        count++;
+    }
+    closedir(tasks);
+    return count;
+}
+
+static void warning_does_not_raise_sigpipe(void)
+{
+    int ends[2], original = dup(STDERR_FILENO), threads = count_threads();
+    open_elector();
+    CHECK(pipe(ends) == 0 && close(ends[0]) == 0 && dup2(ends[1], STDERR_FILENO) >= 0);
+    OK(ticketing_elector_stop(elector, 60));
+    /* The thread that writes the warning exits afterwards. */
+    while (count_threads() > threads) {
+        pause_ms(1);
+    }
+    CHECK(dup2(original, STDERR_FILENO) >= 0);
+    OK(ticketing_elector_free(elector));
+}
+
 int main(int argc, char **argv)
 {
     alarm(120);
     broker = open_broker(argc - 1, argv + 1);
+    warning_does_not_raise_sigpipe();
     misplaced_stop_is_a_warning();
+    end_of_term_is_a_stop_request();
     stop_that_times_out_keeps_the_leadership();
     function_can_release_its_ticket_and_stop_its_elector();
     stop_request_keeps_the_lock();

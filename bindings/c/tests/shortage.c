@@ -1,0 +1,45 @@
+/*
+ * An elector while the process cannot start a thread.
+ * Usage: shortage ADDRESS
+ */
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <errno.h>
+
+#include "check.h"
+
+static _Atomic int is_short;
+
+/* Replaces the C library's function, because a limit on processes does not apply to root. */
+int pthread_create(pthread_t *thread, const pthread_attr_t *attributes, void *(*start)(void *), void *argument)
+{
+    __typeof__(pthread_create) *real = dlsym(RTLD_NEXT, "pthread_create");
+    return is_short ? EAGAIN : real(thread, attributes, start, argument);
+}
+
+static void lead(void *started, ticketing_ticket ticket)
+{
+    on_complete(started, TICKETING_OK, ticket);
+    ticketing_wait_stop(ticket, 60);
+}
+
+int main(int argc, char **argv)
+{
+    completion started = COMPLETION_INIT;
+    ticketing_broker broker = open_broker(argc - 1, argv + 1);
+    ticketing_elector elector;
+    alarm(120);
+    OK(ticketing_elector_open(broker, "e", 1, "v", 1, NULL, &elector));
+    is_short = 1;
+    EXPECT(TICKETING_CLIENT_CAPACITY, ticketing_elector_start(elector, lead, &started));
+    is_short = 0;
+    OK(ticketing_elector_start(elector, lead, &started));
+    wait_for_status(&started);
+
+    /* The second stop logs a warning. */
+    is_short = 1;
+    OK(ticketing_elector_stop(elector, 60));
+    OK(ticketing_elector_stop(elector, 60));
+    OK(ticketing_elector_free(elector));
+    return ticketing_broker_free(broker);
+}
