@@ -28,6 +28,8 @@ pub(crate) enum Suite {
     NodeFrameworks,
     /// Test the Ruby SDK.
     Ruby,
+    /// Test the Ruby guide's database recipe against PostgreSQL.
+    ActiveRecord,
     /// Test the Go SDK.
     Go,
     /// Lint and package the Go SDK.
@@ -62,7 +64,8 @@ impl Suite {
     /// These run compilers, so they are scheduled apart from the real-time suites.
     pub(crate) const STATIC: [Self; 4] =
         [Self::PythonStatic, Self::NodeStatic, Self::GoStatic, Self::JavaStatic];
-    pub(crate) const OTHERS: [Self; 8] = [
+    pub(crate) const OTHERS: [Self; 9] = [
+        Self::ActiveRecord,
         Self::StatusPage,
         Self::AdminApi,
         Self::Fencing,
@@ -83,6 +86,8 @@ impl Suite {
             Self::NodeFrameworks =>
                 Row("node_frameworks", node::require_frameworks, node::prepare_frameworks, node::test_frameworks),
             Self::Ruby => Row("ruby", uniffi::require_ruby, uniffi::install_gem, uniffi::test_gem),
+            Self::ActiveRecord =>
+                Row("active_record", uniffi::require_active_record, uniffi::install_gem, uniffi::test_active_record),
             Self::Go => Row("go", go::require, go::prepare, go::test),
             Self::GoStatic => Row("go_static", go::require, go::prepare, go::check),
             Self::GoIntegrations => Row("go_integrations", go::require, go::prepare, go::test_integrations),

@@ -42,6 +42,8 @@ pub(crate) const FOR_ALL: Tools = &[
     (DATABASES[2], "redis-tools"),
     ("etcd", "etcd-server"),
     (LIBPQ, "libpq-dev"),
+    (ACTIVE_RECORD[0], "ruby-activerecord"),
+    (ACTIVE_RECORD[1], "ruby-pg"),
     ("chromium", "chromium"),
     ("promtool", "prometheus"),
     ("haproxy", "haproxy"),
@@ -61,7 +63,10 @@ pub(crate) const LIBPQ: &str = "libpq.so";
 /// The library that makes wall clocks jump.
 pub(crate) const FAKETIME: &str = "faketime/libfaketimeMT.so.1";
 
-const RUBY_FFI: &str = "Ruby's ffi gem";
+/// `ActiveRecord` and its PostgreSQL driver.
+pub(crate) const ACTIVE_RECORD: [&str; 2] = ["the Ruby gem activerecord", "the Ruby gem pg"];
+
+const RUBY_FFI: &str = "the Ruby gem ffi";
 
 /// As root on Debian, installs the missing tools. Elsewhere, the steps that need them are skipped.
 pub(crate) fn install(report: &mut Report, tools: &[Tools]) {
@@ -102,8 +107,8 @@ pub(crate) fn require_root() -> Result<()> {
 
 /// Whether a program or library is in one of the system directories.
 pub(crate) fn is_installed(tool: &str) -> bool {
-    if tool == RUBY_FFI {
-        return cargo::succeeds(Command::new("ruby").args(["-e", "require 'ffi'"]));
+    if let Some(gem) = tool.strip_prefix("the Ruby gem ") {
+        return cargo::succeeds(Command::new("ruby").args(["-e", "gem ARGV[0]", gem]));
     }
     let within = |parent| fs::read_dir(parent).into_iter().flatten().flatten().map(|entry| entry.path());
     let postgres = within("/usr/lib/postgresql").map(|version| version.join("bin"));

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Result, ensure};
 
-use crate::{cargo, paths};
+use crate::{cargo, paths, tools};
 
 const GENERATED: &str = "bindings/uniffi/generated";
 const GEM: &str = "bindings/uniffi/ruby";
@@ -62,9 +62,23 @@ pub(crate) fn install_gem() -> Result<()> {
 
 /// Tests the installed gem.
 pub(crate) fn test_gem() -> Result<()> {
+    run_ruby("test/all.rb")
+}
+
+pub(crate) fn require_active_record() -> Result<()> {
+    require_ruby()?;
+    tools::require(&[tools::ACTIVE_RECORD[0], tools::ACTIVE_RECORD[1], tools::DATABASES[0], "python3"])
+}
+
+/// Tests the installed gem with `ActiveRecord` and PostgreSQL.
+pub(crate) fn test_active_record() -> Result<()> {
+    run_ruby("test/active_record.rb")
+}
+
+fn run_ruby(script: &str) -> Result<()> {
     let home = gem_home()?;
     let mut tests = Command::new("ruby");
-    tests.arg(paths::root().join(GEM).join("test/all.rb")).current_dir(&home).stdin(Stdio::null());
+    tests.arg(paths::root().join(GEM).join(script)).current_dir(&home).stdin(Stdio::null());
     cargo::run(tests.env("GEM_HOME", &home).env("TICKETING_BIN_DIR", paths::debug()?))
 }
 

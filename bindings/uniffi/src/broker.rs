@@ -1,7 +1,7 @@
 //! The client: the entry point for acquiring locks.
 
 use ticketing::ConnectionStatus;
-use ticketing::bridge::Client;
+use ticketing::bridge::{Client, Config};
 
 use crate::acquire::Acquire;
 use crate::acquire_all::AcquireAll;
@@ -25,8 +25,20 @@ impl TicketBroker {
     /// names.
     #[uniffi::constructor]
     pub fn new(settings: BrokerSettings) -> Result<Self, TicketError> {
+        Self::with_drain_timeout(settings, None)
+    }
+
+    /// Creates a client whose `shutdown` waits up to `drain_timeout` seconds for running critical sections,
+    /// instead of 5.
+    #[uniffi::constructor]
+    pub fn with_drain_timeout(
+        settings: BrokerSettings,
+        drain_timeout: Option<f64>,
+    ) -> Result<Self, TicketError> {
         warnings::subscribe();
-        Ok(Self(Client::open(settings.into())?))
+        let mut config = Config::from(settings);
+        config.drain_timeout = drain_timeout;
+        Ok(Self(Client::open(config)?))
     }
 
     /// Starts acquiring the exclusive lock for a key. Acquires of the same key are queued in call order.

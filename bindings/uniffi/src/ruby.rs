@@ -75,6 +75,10 @@ impl Pending {
         }
     }
 
+    fn is_complete(&self) -> bool {
+        self.call.is_complete()
+    }
+
     fn begin_place(&self) -> Self {
         Self::submit(self.call.position())
     }

@@ -8,7 +8,7 @@ def repeat(broker, key, limit, shutdown)
       broker.acquire(key, limit:, lease: 10, keep: 3600, wait: 60, resolve: true, cancellation: shutdown) do |ticket|
         work(ticket)
       end
-    rescue Ticketing::Cancelled
+    rescue Ticketing::Cancelled, Ticketing::Closed
       break
     rescue StandardError => e
       report(e)
@@ -21,14 +21,12 @@ terminated = Queue.new
 trap('TERM') { terminated.close }
 
 secret_file = ENV.fetch('TICKETING_CLIENT_SECRET_FILE')
-Ticketing::Broker.open(ENV.fetch('TICKETING_SERVERS'), secret_file:) do |broker|
-  elector = broker.elector('scheduler', ENV.fetch('SERVICE_NAME'), lease: 10) { |ticket| work(ticket) }.start
-  shutdown = Ticketing::Cancellation.new
-  loops = { 'stock' => 1, 'exports' => 3 }.map { |key, limit| Thread.new { repeat(broker, key, limit, shutdown) } }
+broker = Ticketing::Broker.new(ENV.fetch('TICKETING_SERVERS'), secret_file:, drain_timeout: 25)
+broker.elector('scheduler', ENV.fetch('SERVICE_NAME'), lease: 10) { |ticket| work(ticket) }.start
+shutdown = Ticketing::Cancellation.new
+{ 'stock' => 1, 'exports' => 3 }.each { |key, limit| Thread.new { repeat(broker, key, limit, shutdown) } }
 
-  terminated.pop
-  # The locks stay renewed until the work has finished. The client closes last: it waits only 5 s.
-  shutdown.cancel
-  elector.stop
-  loops.each(&:join)
-end
+terminated.pop
+shutdown.cancel
+# Stops the elector, and renews the locks until the work has finished. After 25 s, the process exits anyway.
+broker.close

@@ -21,6 +21,7 @@ suites! {
     node_static: "requires Node.js",
     node_frameworks: "requires Node.js, Python and Redis",
     ruby: "requires Ruby",
+    active_record: "requires Ruby, ActiveRecord and PostgreSQL",
     go: "requires Go",
     go_static: "requires Go",
     go_integrations: "requires Go",

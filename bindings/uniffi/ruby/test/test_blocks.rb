@@ -31,7 +31,7 @@ class BlocksTest < Minitest::Test
     address = start_server
     program = child(RbConfig.ruby, '-e', <<~'RUBY', address)
       require 'ticketing'
-      broker = Ticketing::Broker.new(ARGV[0])
+      broker = Ticketing::Broker.new(ARGV[0], drain_timeout: 0.2)
       trap('TERM') { broker.close }
       broker.acquire('k', lease: 250) do |ticket|
         Process.kill('TERM', Process.pid)
@@ -81,6 +81,12 @@ class BlocksTest < Minitest::Test
       broker.public_send(*call, hold_at_least: 200) { nil }
       assert_raises(Ticketing::Timeout) { broker.try_acquire('k') }
     end
+  end
+
+  def test_minimum_hold_outlasts_a_failed_block
+    broker = connect
+    assert_raises(IOError) { broker.acquire('k', hold_at_least: 200) { raise IOError } }
+    assert_raises(Ticketing::Timeout) { broker.try_acquire('k') }
   end
 
   def test_minimum_hold_does_not_apply_if_the_block_never_runs

@@ -13,8 +13,8 @@ class DocsTest < Minitest::Test
 
   PAGES.each do |page|
     define_method("test_the_examples_of_#{page.tr('^a-z', '_')}_run") do
-      # The application test runs the service.
-      sources = text(page).scan(/^```ruby\n(.*?)^```/m).flatten.grep_v(/require_relative 'work'/)
+      # The application test runs the service, and active_record.rb the database recipe.
+      sources = text(page).scan(/^```ruby\n(.*?)^```/m).flatten.grep_v(/require_relative 'work'|ActiveRecord/)
       refute_empty sources
       address = start_server
       sources.each do |source|

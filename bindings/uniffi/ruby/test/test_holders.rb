@@ -10,13 +10,13 @@ class HoldersTest < Minitest::Test
 
   CALLS = [[:acquire, 'k'], [:acquire_all, %w[k]], [:campaign, 'k', 'a']].freeze
 
-  def test_an_interrupted_block_signals_its_threads
+  def test_a_failed_or_interrupted_block_signals_its_threads
     broker = connect
-    CALLS.product([[:kill], [:raise, Interrupt], [:raise, Timeout::Error]]).each do |call, interrupt|
+    CALLS.product([[:kill], [:raise, Interrupt], [:raise, Timeout::Error], [:raise, IOError]]).each do |call, interrupt|
       entered = Queue.new
       thread = Thread.new do
         broker.public_send(*call) { |held| entered.push(held) && sleep }
-      rescue Interrupt, Timeout::Error
+      rescue Interrupt, Timeout::Error, IOError
         nil
       end
       ticket = entered.pop
@@ -36,6 +36,21 @@ class HoldersTest < Minitest::Test
       warn %w[a b c].map { |key| broker.status(key).holders }.inspect
     RUBY
     assert_equal '[1, 1, 1]', program.line(/^\[.*\]/)[0]
+  end
+
+  def test_a_copy_of_a_ticket_shares_its_lock
+    program = ruby(<<~RUBY)
+      originals = [broker.acquire('a'), broker.acquire_all(%w[b])]
+      Thread.new { originals.each { |ticket| [ticket.dup, ticket.clone, ticket.clone(freeze: true)] } }.join
+      copies = Thread.new { [broker.acquire('c').dup, broker.acquire_all(%w[d]).clone.dup] }.value
+      4.times { GC.start }
+      warn (originals + copies).map(&:ended?).inspect
+    RUBY
+    assert_equal '[false, false, false, false]', program.line(/^\[.*\]/)[0]
+  end
+
+  def test_a_block_with_a_frozen_ticket_raises_its_own_exception
+    assert_raises(IOError) { connect.acquire('k') { |ticket| ticket.freeze && raise(IOError) } }
   end
 
   def test_threads_should_stop_after_any_block
@@ -118,6 +133,7 @@ class HoldersTest < Minitest::Test
     broker = connect(address = start_server)
     {
       /invalid hold_at_least/ => -> { broker.acquire('k', hold_at_least: 251) },
+      /invalid drain_timeout/ => -> { connect(address, drain_timeout: -1) },
       /invalid deadline/ => -> { broker.campaign('k', 'a', deadline: -1) },
       /invalid expect_domain "notHex"/ => -> { connect(address, expect_domain: 'notHex') },
       /secret and secret_file/ => -> { connect(address, secret: 'a secret of 16+ bytes', secret_file: 'x') }

@@ -33,9 +33,10 @@ module Ticketing
     #                     server reports.
     # +client_name+:: the name that operators see on this client's locks, truncated to 48 bytes. Default:
     #                 program and host, such as +payroll.rb@db3+. An empty string sends no name.
+    # +drain_timeout+:: how long #close waits for running blocks and terms, in seconds. Default: 5.
     # +token+:: legacy alias of +secret+. Pass only one of the two.
     def initialize(*addresses, secret: nil, tls: nil, expect_domain: nil, max_pending: nil, only_configured: false,
-                   client_name: nil, token: nil, secret_file: nil)
+                   client_name: nil, token: nil, secret_file: nil, drain_timeout: nil)
       secret_file = secret_file.to_path if secret_file.respond_to?(:to_path)
       tls = tls_settings(tls == true ? {} : tls) if tls
       @native = Native.call do
@@ -46,7 +47,7 @@ module Ticketing
           only_configured: only_configured, client_name: client_name,
           secret_file: secret_file && Native.text('secret_file', secret_file)
         )
-        TicketingUniffi::TicketBroker.new(settings)
+        TicketingUniffi::TicketBroker.with_drain_timeout(settings, Native.seconds('drain_timeout', drain_timeout))
       end
     end
 
@@ -62,7 +63,8 @@ module Ticketing
     # +raise_on_release_error+ the failure is raised instead, unless the block itself raised.
     #
     # Losing the lock does not interrupt the block, so poll <tt>ticket.lost?</tt> between steps. After a reported
-    # loss, the lease is left to expire instead of being released.
+    # loss, the lease is left to expire instead of being released. If the block raises, the ticket gets a stop
+    # request before the release.
     #
     # +keep+ auto-renews the lease for up to that many seconds, like Ticket#keep. If the server does not renew
     # leases, raises Unsupported without running the block.
@@ -137,7 +139,7 @@ module Ticketing
 
       name = Native.text('name', name)
       native = Native.call { @native.elector(name, Native.text('value', value), Native.seconds('lease', lease)) }
-      Elector.new(native, name, block)
+      Elector.new(self, native, name, block)
     end
 
     # Returns the KeyStatus of any key. The read is linearizable.
@@ -222,8 +224,8 @@ module Ticketing
     # Closed, or with Indeterminate if their outcome is unknown. Locks held by tickets are released, so first
     # detach any that must outlive the client. Idempotent.
     #
-    # A running block keeps its lock: Ticket#lost? becomes true, and the block gets 5 s more to exit. If it is
-    # still running then, its lease is left to expire.
+    # A running block or term keeps its lock: it gets a stop request, and the +drain_timeout+ to exit. If it is
+    # still running then, it gets a loss, and its lease is left to expire.
     def close
       Native.request { @native.begin_shutdown }
       nil

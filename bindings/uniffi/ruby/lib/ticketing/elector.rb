@@ -6,29 +6,42 @@ module Ticketing
   class Elector
     include ProcessLocal
 
-    def initialize(native, name, block) # :nodoc:
+    # Seconds that a term gets to finish at process exit before its client is closed. Other threads may still need
+    # the client in their +ensure+ clauses.
+    EXIT_GRACE = 1
+    private_constant :EXIT_GRACE
+
+    def initialize(broker, native, name, block) # :nodoc:
+      @broker = broker
       @native = native
       @name = name
       @block = block
-      @thread = nil
+      @thread = @group = nil
     end
 
-    # Starts to campaign, and returns the elector. Raises InvalidInput if it was already started or stopped.
+    # Starts to campaign, and returns the elector.
+    #
+    # Raises InvalidInput if it was already started or stopped. Raises ClientCapacity if the process cannot start a
+    # thread; the call can then be retried.
     def start
-      Native.call { @native.start }
+      # A #stop during the first term must find the thread.
       started = Queue.new
-      @thread = Thread.new do
-        # A #stop during the first term must find the thread.
-        started.pop
-        run_term until @native.is_stopped
+      thread = Thread.new { campaign if started.pop }
+      Thread.new { supervise(thread) }
+      Native.uninterruptible do
+        Native.call { @native.start }
+        started << (@thread = thread)
       end
       self
+    rescue ThreadError => e
+      raise ClientCapacity.new("cannot start a thread for election #{@name.inspect}: #{e.message}", key: @name)
     ensure
       started&.close
     end
 
     # Makes Ticket#should_stop? true, waits for the block while the lease is renewed, and resigns. A standby stops
-    # immediately. Within the block, it does not wait. A second call, or one before #start, prints a warning.
+    # immediately. It does not wait within the block, or in a thread that the current term started. A second call,
+    # or one before #start, prints a warning. To end only the term, use Ticket#step_down.
     #
     # Raises Timeout after +timeout+ seconds (default: no limit). The lease then stays renewed until the block exits.
     def stop(timeout = nil)
@@ -60,22 +73,71 @@ module Ticketing
     private
 
     def join(timeout)
-      return if @thread.nil? || @thread == Thread.current || @thread.join(timeout)
+      return if @thread.nil? || @thread == Thread.current || @group == Thread.current.group || @thread.join(timeout)
 
       message = "election #{@name.inspect} did not stop within #{timeout} s; the lease is renewed until its block exits"
       raise Timeout.new(message, key: @name)
     end
 
+    def campaign
+      # An +ensure+ clause that raises turns a kill into an exception, which must not start another term.
+      run_term until @native.is_stopped || killed?
+    rescue SystemExit => e
+      # Ruby would do the same, but would also raise it in every thread that joins this one.
+      Thread.main.raise(e)
+    ensure
+      report('its thread was killed; the elector has stopped') if killed? && Thread.main.alive?
+    end
+
+    def killed?
+      Thread.current.status == 'aborting'
+    end
+
+    # At exit, Ruby kills all threads and waits for their +ensure+ clauses without a limit, while the lease is
+    # renewed. An +at_exit+ hook would be too early: Sinatra and Minitest run the whole program in theirs.
+    def supervise(thread)
+      thread.join
+    ensure
+      if !Thread.main.alive? && thread == @thread
+        @native.stop unless @native.is_stopped
+        @broker.close unless thread.join(EXIT_GRACE)
+      end
+    end
+
     def run_term
       Scope.hold(method(:lead)) { Acquiring.new(@native.begin_next) }
+    rescue SystemExit
+      raise
     rescue Error
       # The native library logs a failed campaign, and backs off before the next.
+    rescue Exception => e # rubocop:disable Lint/RescueException
+      report('the campaign was interrupted', e)
     end
 
     def lead(ticket)
+      join_new_group
       @block.call(ticket)
+    rescue SystemExit
+      raise
     rescue Exception => e # rubocop:disable Lint/RescueException
-      warn "ticketing: election #{@name.inspect}: the block raised; resigning: #{e.full_message(highlight: false)}"
+      failure = e
+    ensure
+      # Threads that the block started may still be working.
+      ticket.request_stop
+      report('the block raised; resigning', failure) if failure
+    end
+
+    # A thread inherits the group of the thread that starts it.
+    def join_new_group
+      @group = ThreadGroup.new.add(Thread.current)
+    rescue ThreadError
+      # The program has enclosed or frozen the current group.
+    end
+
+    def report(event, error = nil)
+      warn ["ticketing: election #{@name.inspect}", event, *error&.full_message(highlight: false)].join(': ')
+    rescue StandardError
+      # An unusable $stderr must not end the elector.
     end
   end
 end

@@ -95,7 +95,7 @@ module Ticketing
   # An argument is invalid. Nothing was sent.
   class InvalidInput < Error; end
 
-  # This client has too many pending requests. Nothing was sent.
+  # This client has too many pending requests, or the process cannot get a thread or descriptor. Nothing was sent.
   class ClientCapacity < Error; end
 
   # The client is closed.

@@ -17,6 +17,13 @@ module Ticketing
       ObjectSpace.define_finalizer(self, self.class.finalizer(native))
     end
 
+    # A copy shares the lock. Ruby also copies the finalizer, which would release the lock under the original.
+    def initialize_copy(original) # :nodoc:
+      super
+      ObjectSpace.undefine_finalizer(self)
+      @original = original
+    end
+
     # Lower bound on the remaining lease, in seconds; the minimum across several locks. 0 once the lease has
     # expired or the ticket is released or detached.
     def remaining
@@ -82,14 +89,20 @@ module Ticketing
       monitor.loss_only
     end
 
-    # Makes #should_stop? and #lost? true in every thread. The lock stays held and renewed.
+    # Makes #should_stop? and #lost? true in every thread, without blocking. The lock stays held and renewed.
     def request_stop
       # The monitor retains the request after the release.
-      monitor
+      monitor unless frozen?
       Native.call { @native.request_stop }
       nil
     rescue NotHeld, Forked
       nil
+    end
+
+    # Ends an elector's term, from any thread, like #request_stop. Once the block has returned, the elector resigns
+    # and campaigns again.
+    def step_down
+      request_stop
     end
 
     # Releases the lock, retrying for up to 5 s. If the caller is interrupted, the release continues in the

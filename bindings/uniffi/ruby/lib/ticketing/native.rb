@@ -28,11 +28,8 @@ module Ticketing
       def request(acquire = nil, &start)
         pending = result = nil
         call do
-          # The waiter comes first, so that nothing is sent without a descriptor.
-          Waiter.use do |waiter|
-            uninterruptible { pending = start.call }
-            waiter.wait(pending)
-          end
+          uninterruptible { pending = start.call }
+          Waiter.wait(pending)
         end
         result = response(pending, acquire)
       ensure
@@ -41,7 +38,7 @@ module Ticketing
 
       # Blocks until the request completes. An interrupt does not cancel it.
       def join(pending, timeout = nil)
-        call { Waiter.use { |waiter| waiter.wait(pending, timeout) } }
+        call { Waiter.wait(pending, timeout) }
       end
 
       # Takes the result of a completed request. An Indeterminate error verifies +acquire+.
@@ -127,10 +124,15 @@ module Ticketing
     end
   end
 
-  # Prevents marshalling of objects that refer to this process's connections.
+  # Prevents the serialization of objects that refer to this process's connections.
   module ProcessLocal
     def marshal_dump # :nodoc:
       raise TypeError, "a #{self.class} cannot be marshalled; #detach a ticket to get plain data"
+    end
+
+    # ActiveSupport's default follows the instance variables, which form a cycle.
+    def as_json(*) # :nodoc:
+      inspect
     end
   end
 

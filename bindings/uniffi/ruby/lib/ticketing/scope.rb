@@ -50,7 +50,7 @@ module Ticketing
 
       def end_block(ticket, raises, failure)
         # Threads that the block started may still be working.
-        ticket.request_stop if interrupted?(failure)
+        ticket.request_stop if failure || Thread.current.status == 'aborting'
         ticket.end_block
       rescue Error => e
         raise if raises && !failure
@@ -60,13 +60,6 @@ module Ticketing
       ensure
         # Has an effect only if the release was interrupted before it started.
         ticket.discard
-      end
-
-      # Signals, request timeouts and task cancellations are not StandardErrors, so that +rescue+ lets them pass.
-      def interrupted?(failure)
-        return Thread.current.status == 'aborting' if failure.nil?
-
-        !failure.is_a?(StandardError) || (defined?(::Timeout::Error) && failure.is_a?(::Timeout::Error))
       end
     end
   end

@@ -8,17 +8,37 @@ module Ticketing
     # Further waiters are closed after use.
     MAX_IDLE = 16
 
+    # Seconds between the checks of a request while the process has no free descriptor.
+    POLL_INTERVAL = 0.01
+
     @idle = []
 
-    # Yields an unused waiter.
-    def self.use
-      waiter = @idle.pop
-      # An inherited descriptor is shared with the parent process.
-      waiter = @idle.pop while waiter && waiter.pid != Process.pid
-      yield waiter ||= new
+    # Blocks until the request completes or +timeout+ seconds have elapsed. It polls during a shortage of
+    # descriptors, which must not prevent a release or hide a loss.
+    def self.wait(pending, timeout = nil)
+      deadline = timeout && (Process.clock_gettime(Process::CLOCK_MONOTONIC) + timeout)
+      waiter = take
+      until waiter ? waiter.poll(pending) : pending.is_complete
+        left = deadline && (deadline - Process.clock_gettime(Process::CLOCK_MONOTONIC))
+        break if left&.negative?
+
+        waiter ? waiter.wait_readable(left) : sleep(POLL_INTERVAL)
+        waiter ||= take
+      end
     ensure
       @idle.size < MAX_IDLE ? @idle.push(waiter) : waiter.close if waiter
     end
+
+    # Returns an unused waiter, or nil if the process has no free descriptor.
+    def self.take
+      waiter = @idle.pop
+      # An inherited descriptor is shared with the parent process.
+      waiter = @idle.pop while waiter && waiter.pid != Process.pid
+      waiter || new
+    rescue TicketingUniffi::TicketError::ClientCapacity
+      nil
+    end
+    private_class_method :take
 
     attr_reader :pid
 
@@ -28,15 +48,13 @@ module Ticketing
       @io = IO.for_fd(@native.descriptor, autoclose: false)
     end
 
-    # Blocks until the request completes or +timeout+ seconds have elapsed.
-    def wait(pending, timeout = nil)
-      deadline = timeout && (Process.clock_gettime(Process::CLOCK_MONOTONIC) + timeout)
-      until @native.poll(pending)
-        left = deadline && (deadline - Process.clock_gettime(Process::CLOCK_MONOTONIC))
-        break if left&.negative?
+    # Whether the request has completed. If not, the descriptor becomes readable when it does.
+    def poll(pending)
+      @native.poll(pending)
+    end
 
-        @io.wait_readable(left)
-      end
+    def wait_readable(timeout)
+      @io.wait_readable(timeout)
     end
 
     def close
