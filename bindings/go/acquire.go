@@ -35,8 +35,8 @@ func (b *Broker) AcquireAll(ctx context.Context, keys []string, options ...Acqui
 // Do acquires a lock like [Broker.Acquire], calls work, and releases the lock however work exits.
 //
 // The context passed to work is derived from ctx, and is also cancelled when the work must stop; see
-// [Ticket.Context]. The client never releases the lock while work runs. After a loss, it lets the lease expire,
-// because goroutines that work started may still be stopping.
+// [Ticket.Context]. The client never releases the lock while work runs, and cancels that context before the release.
+// After a loss, it lets the lease expire, because goroutines that work started may still be stopping.
 //
 // Do returns the error of the acquire or of work. If work fails after a loss, the error also matches [ErrLost].
 // A failed release is only logged, unless [ReportReleaseErrors] is set.
@@ -86,14 +86,20 @@ func runBlock[T Ticket | Tickets](h *holding, work func(context.Context, *T) err
 		return err
 	}
 	h.inDo, h.hasWork = true, true
+	hasSucceeded := false
 	defer func() {
+		if !hasSucceeded {
+			// The exit does not signal a goroutine that is in a block of its own.
+			h.RequestStop()
+		}
 		if failed := h.exit(true); failed != nil && h.reportRelease {
 			err = errors.Join(err, failed)
 		} else if failed != nil {
 			logger().Warn("release at the end of a block failed", "key", h.locks[0].Key, "error", failed)
 		}
 	}()
-	if err = work(h.Context(), &T{h}); err == nil || errors.Is(err, ErrLost) {
+	err = work(h.Context(), &T{h})
+	if hasSucceeded = err == nil; hasSucceeded || errors.Is(err, ErrLost) {
 		return err
 	}
 	// A context keeps its first cause, so a cancellation hides a later loss from h.ctx.

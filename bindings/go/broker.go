@@ -25,7 +25,8 @@ type Broker struct {
 	close  sync.Once
 
 	subscribers subscriberList
-	inboxes     sync.Pool // not global, because a channel cannot leave its testing/synctest bubble
+	inboxes     sync.Pool
+	isBubbled   bool // whether the reader runs in a testing/synctest bubble
 }
 
 // Connect creates a client for a comma-separated list of "host:port" addresses. List every node of a cluster.
@@ -51,7 +52,7 @@ func Connect(addresses string, options ...Option) (*Broker, error) {
 		return nil, &Error{Kind: ErrClientCapacity, Transient: true, message: "cannot create a client: " + err.Error()}
 	}
 	handle, failure := native.Open(config)
-	b := &Broker{handle: handle, queue: queue}
+	b := &Broker{handle: handle, queue: queue, isBubbled: inBubble()}
 	if failure != nil {
 		b.Close()
 		return nil, newError(failure)
@@ -67,7 +68,9 @@ func errNotOpened() error { return invalid("the Broker is nil or zero: create it
 // Close fails the pending calls, releases the locks of all tickets, and waits up to 5 s for confirmation.
 //
 // It never releases the lock of a running block; see [Broker.Do] and [Ticket.Enter]. It cancels that context and
-// waits up to 5 s for the block to end, while auto-renewal continues. After that, the lease is left to expire.
+// waits for the block to end, for 5 s or [WithDrainTimeout], while auto-renewal continues. After that, the block gets a
+// loss, and its lease is left to expire. The same applies to the function of an [Elector].
+//
 // Close is idempotent, and fails only for a nil or zero Broker.
 func (b *Broker) Close() error {
 	if !b.isOpened() {

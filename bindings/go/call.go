@@ -23,7 +23,8 @@ func (b *Broker) takeInbox() *inbox {
 	if i, ok := b.inboxes.Get().(*inbox); ok {
 		return i
 	}
-	i := &inbox{result: make(chan native.Result, 1), broker: b}
+	i := &inbox{broker: b}
+	outsideBubble(func() { i.result = make(chan native.Result, 1) })
 	i.put = func(result native.Result) {
 		b.queue.Waking()
 		i.result <- result

@@ -31,6 +31,9 @@ type Elector struct {
 	done chan struct{} // nil before the start; closed after the last term
 }
 
+// termKey marks the contexts of an elector's terms, and those derived from them.
+type termKey struct{ elector *Elector }
+
 // Elector creates a candidate with the arguments of [Broker.Campaign]. Start it with [Elector.Run] or [Elector.Start].
 //
 // Each call of lead is a block like [Broker.Do], and calls never overlap. When lead returns or panics, the elector logs
@@ -97,8 +100,10 @@ func (e *Elector) Run(ctx context.Context) error {
 // Stop cancels the context of lead, waits for lead while the lease is renewed, and resigns. A standby stops
 // immediately. If ctx is done first, the stop continues and the error matches ctx.Err().
 //
-// To stop from within lead, cancel the context of [Elector.Run]. Stop also does not wait when lead itself calls it, but
-// detects that from a stack trace. A second Stop, or one before the start, logs a warning.
+// Stop does not wait if ctx is derived from a context of the term, or if lead itself calls it. With any other context,
+// a goroutine that lead waits for would wait for itself. To end only the current term, use [Ticket.StepDown].
+//
+// A second Stop, or one before the start, logs a warning.
 func (e *Elector) Stop(ctx context.Context) error {
 	if err := e.check(ctx); err != nil {
 		return err
@@ -108,7 +113,7 @@ func (e *Elector) Stop(ctx context.Context) error {
 	e.handle.Stop()
 	done := e.done
 	e.mu.Unlock()
-	if done == nil || e.callback.isCurrent() {
+	if done == nil || ctx.Value(termKey{e}) != nil || e.callback.isCurrent() {
 		return nil
 	}
 	select {
@@ -151,7 +156,7 @@ func (e *Elector) start(ctx context.Context) error {
 	if failure := request.Execute().Failure; failure != nil {
 		return newError(failure)
 	}
-	e.acquisition.parent, e.done = ctx, make(chan struct{})
+	e.acquisition.parent, e.done = context.WithValue(ctx, termKey{e}, true), make(chan struct{})
 	go e.campaign(ctx)
 	return nil
 }
@@ -174,10 +179,10 @@ func (e *Elector) campaign(ctx context.Context) {
 }
 
 func (e *Elector) runTerm(h *holding) {
-	// A goroutine that lead started may still be in a block of its own.
-	defer h.RequestStop()
 	// This fails only if the lease expired or the client closed before the block started.
 	_ = runBlock(h, func(ctx context.Context, ticket *Ticket) error {
+		// A goroutine that lead started may still be in a block of its own.
+		defer h.RequestStop()
 		err := e.lead(ctx, ticket)
 		if err != nil && !errors.Is(err, ctx.Err()) && !errors.Is(err, context.Cause(ctx)) {
 			logger().Error("election function failed; resigning", "name", e.name, "error", err)

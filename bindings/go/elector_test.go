@@ -4,7 +4,9 @@ import (
 	"context"
 	"io"
 	"runtime"
+	"sync"
 	"testing"
+	"time"
 
 	ticketing "github.com/ticketing-lock/ticketing/bindings/go"
 	"github.com/ticketing-lock/ticketing/bindings/go/ticketingtest"
@@ -36,6 +38,45 @@ func TestElectorCampaignsAgainHoweverLeadExits(t *testing.T) {
 		t.Errorf("got %d terms, or a failure was not logged", terms)
 	}
 	expect(t, errorOf(broker.TryAcquire(t.Context(), "election")), nil)
+}
+
+func TestStopWithAContextOfTheTermDoesNotWait(t *testing.T) {
+	t.Parallel()
+	broker := ticketingtest.Start(t).Connect(t)
+	for _, contextOf := range []func(*ticketing.Ticket) context.Context{
+		(*ticketing.Ticket).Context,
+		(*ticketing.Ticket).LossContext,
+		func(ticket *ticketing.Ticket) context.Context { return context.WithoutCancel(ticket.Context()) },
+	} {
+		var elector *ticketing.Elector
+		stopped := make(chan error, 1)
+		elector = must(broker.Elector("election", "value", func(_ context.Context, ticket *ticketing.Ticket) error {
+			ctx, cancel := context.WithTimeout(contextOf(ticket), time.Minute)
+			defer cancel()
+			var subtasks sync.WaitGroup
+			subtasks.Go(func() { stopped <- elector.Stop(ctx) })
+			subtasks.Wait()
+			return nil
+		}, longLease))
+		expect(t, elector.Run(t.Context()), nil)
+		expect(t, <-stopped, nil)
+	}
+}
+
+func TestStepDownEndsOnlyTheTerm(t *testing.T) {
+	t.Parallel()
+	broker := ticketingtest.Start(t).Connect(t)
+	tickets := make(chan *ticketing.Ticket, 3)
+	lead := func(ctx context.Context, ticket *ticketing.Ticket) error {
+		tickets <- ticket
+		return leadUntilStopped(ctx, ticket)
+	}
+	expect(t, must(broker.Elector("election", "value", lead, longLease)).Start(), nil)
+	for range 2 {
+		ticket := <-tickets
+		ticket.StepDown()
+		expect(t, context.Cause(ticket.Context()), context.Canceled)
+	}
 }
 
 func TestStopThatTimesOutKeepsTheLeadership(t *testing.T) {

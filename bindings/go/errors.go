@@ -28,7 +28,7 @@ const (
 	ErrTLS                Kind = "tls"                 // TLS setup failed, or the certificate is untrusted.
 	ErrWrongDomain        Kind = "wrong_domain"        // The server belongs to another fencing domain.
 	ErrInvalidInput       Kind = "invalid_input"       // An argument is invalid. Nothing was sent.
-	ErrClientCapacity     Kind = "client_capacity"     // Too many pending requests, or no free file descriptor.
+	ErrClientCapacity     Kind = "client_capacity"     // Too many pending requests, or no free descriptor or thread.
 	ErrClosed             Kind = "closed"              // The client is closed.
 	ErrUnsupported        Kind = "unsupported"         // The server lacks a required protocol extension.
 	ErrInternal           Kind = "internal"            // The client panicked, which is a bug. The outcome is unknown.
@@ -116,7 +116,8 @@ func (e *Error) Verify(ctx context.Context, timeout time.Duration) (*Ticket, err
 
 // irregularNames are the exceptions to the rule in goName.
 var irregularNames = map[string]string{
-	"expect_domain": "WithExpectDomain", "keep": "Keep", "secret": "WithSecret", "secret_file": "WithSecretFile", "up_to": "upTo",
+	"drain_timeout": "WithDrainTimeout", "expect_domain": "WithExpectDomain", "keep": "Keep", "secret": "WithSecret",
+	"secret_file": "WithSecretFile", "up_to": "upTo",
 }
 
 // goName spells a name of the library in Pascal case. A single word is unchanged, because it can also be an argument,

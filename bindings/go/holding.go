@@ -21,6 +21,7 @@ type holding struct {
 	cancel  context.CancelCauseFunc
 	watch   sync.Once
 	loss    atomic.Pointer[lossSignal] // created on first use
+	timer   atomic.Pointer[time.Timer] // see watchDone
 	ended   atomic.Bool
 	cleanup runtime.Cleanup
 	hasWork bool // whether runBlock passes ctx to a function; set before the ticket is shared
@@ -206,6 +207,9 @@ func (h *holding) end() bool {
 	isFirst := !h.ended.Swap(true)
 	if s := h.loss.Load(); s != nil {
 		s.cancel(nil)
+	}
+	if timer := h.timer.Load(); timer != nil {
+		timer.Stop()
 	}
 	return isFirst
 }

@@ -23,13 +23,14 @@ func TestInvalidConfiguration(t *testing.T) {
 		expect(t, errorOf(ticketing.Connect(addresses)), ticketing.ErrInvalidInput, "address")
 	}
 	for words, option := range map[string]ticketing.Option{
-		"option 0 is nil": nil,
-		"domain":          ticketing.WithExpectDomain("0f"),
-		"max pending":     ticketing.WithMaxPending(-1),
-		"client name":     ticketing.WithClientName("a\x00b"),
-		"missing-secret":  ticketing.WithSecretFile(t.TempDir() + "/missing-secret"),
-		"/use keep":       ticketing.WithSecretFile(t.TempDir() + "/use keep"),
-		"CAFile":          ticketing.WithTLS(ticketing.TLSConfig{CAFile: "ca.pem\x00"}),
+		"option 0 is nil":  nil,
+		"domain":           ticketing.WithExpectDomain("0f"),
+		"max pending":      ticketing.WithMaxPending(-1),
+		"WithDrainTimeout": ticketing.WithDrainTimeout(-time.Second),
+		"client name":      ticketing.WithClientName("a\x00b"),
+		"missing-secret":   ticketing.WithSecretFile(t.TempDir() + "/missing-secret"),
+		"/use keep":        ticketing.WithSecretFile(t.TempDir() + "/use keep"),
+		"CAFile":           ticketing.WithTLS(ticketing.TLSConfig{CAFile: "ca.pem\x00"}),
 	} {
 		expect(t, errorOf(ticketing.Connect(address, option)), ticketing.ErrInvalidInput, words)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"time"
 
 	"github.com/ticketing-lock/ticketing/bindings/go/internal/logging"
 	"github.com/ticketing-lock/ticketing/bindings/go/internal/native"
@@ -14,6 +15,7 @@ var logs logForwarder
 // SetLogger sets the logger of every client in the process. The default, which nil restores, is [slog.Default].
 //
 // A slow handler delays no call and no renewal. Up to 1,024 records wait for it, and further ones are dropped.
+// Closing the last client waits up to 1 s for them.
 func SetLogger(logger *slog.Logger) { logging.Custom.Store(logger) }
 
 func logger() *slog.Logger { return logging.Logger() }
@@ -31,7 +33,9 @@ func (f *logForwarder) retain() (err error) {
 	defer f.mu.Unlock()
 	if f.clients == 0 {
 		forward := func(level slog.Level, message string) { logger().Log(context.Background(), level, message) }
-		if f.queue, err = native.OpenQueue(forward); err != nil {
+		// The queue can outlive this client.
+		outsideBubble(func() { f.queue, err = native.OpenQueue(forward) })
+		if err != nil {
 			return err
 		}
 	}
@@ -44,8 +48,18 @@ func (f *logForwarder) release() {
 	f.clients--
 	queue, isLast := f.queue, f.clients == 0
 	f.mu.Unlock()
-	// Outside the mutex, because this waits for the handler.
-	if isLast {
-		queue.Close()
+	if !isLast {
+		return
+	}
+	// This waits for the handler, which may be blocked.
+	var closed chan struct{}
+	var timeout <-chan time.Time
+	outsideBubble(func() {
+		closed, timeout = make(chan struct{}), time.After(flushTimeout)
+		go func() { queue.Close(); close(closed) }()
+	})
+	select {
+	case <-closed:
+	case <-timeout:
 	}
 }

@@ -86,6 +86,12 @@ func WithClientName(name string) Option {
 	return func(c *config) error { c.ClientName = &name; return rejectNUL("client name", name) }
 }
 
+// WithDrainTimeout sets how long [Broker.Close] waits for running blocks and terms. The default is 5 s, and 0 does not
+// wait. A negative duration is [ErrInvalidInput].
+func WithDrainTimeout(d time.Duration) Option {
+	return func(c *config) error { c.DrainTimeout = &d; return nil }
+}
+
 func newConfig(addresses string, options []Option) (*native.Config, error) {
 	c := &config{Addresses: addresses}
 	for i, option := range options {

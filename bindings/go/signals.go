@@ -2,9 +2,7 @@ package ticketing
 
 import (
 	"context"
-	"fmt"
 	"sync"
-	"time"
 
 	"github.com/ticketing-lock/ticketing/bindings/go/internal/native"
 )
@@ -15,25 +13,6 @@ type lossSignal struct {
 	cancel context.CancelCauseFunc
 	watch  sync.Once
 }
-
-// ticketContext is the context of a ticket. Done and Err read the clock, because the monitor's result is late in a
-// paused or busy process.
-type ticketContext holding
-
-func (c *ticketContext) Deadline() (time.Time, bool) { return c.ctx.Deadline() }
-func (c *ticketContext) Done() <-chan struct{}       { return c.current().Done() }
-func (c *ticketContext) Err() error                  { return c.current().Err() }
-func (c *ticketContext) Value(key any) any           { return c.ctx.Value(key) }
-
-func (c *ticketContext) current() context.Context {
-	if c.ctx.Err() == nil {
-		(*holding)(c).pollSignals()
-	}
-	return c.ctx
-}
-
-// String keeps a formatter from reading fields that other goroutines write.
-func (c *ticketContext) String() string { return fmt.Sprint(c.ctx) }
 
 func (h *holding) Context() context.Context {
 	if h == nil {
@@ -61,25 +40,29 @@ func (h *holding) LossContext() context.Context {
 		_ = h.monitor(&native.Request{Op: native.OpWaitLossOnly})
 	})
 	h.pollLoss()
-	return s.ctx
+	return (*lossContext)(h)
 }
 
 func (h *holding) RequestStop() {
 	if h == nil {
 		return
 	}
-	if h.hasWork {
-		// An earlier signal stays the cause.
-		h.pollSignals()
-	}
+	// An earlier signal stays the cause.
+	h.pollSignals()
 	h.cancel(nil)
+	// This completes the monitor, after which only a running function is certain to keep h reachable.
+	if h.hasWork {
+		h.handle.RequestStop()
+	}
 }
 
 // monitor submits a request that completes with the loss or the release. Until then, the queue keeps h reachable.
 func (h *holding) monitor(request *native.Request) error {
 	request.Ticket = h.handle
+	// A reader outside a bubble must not close its channels. The timer of watchDone does that instead.
+	canCancel := h.broker.isBubbled || !inBubble()
 	_, failure := h.broker.queue.Submit(request, func(result native.Result) {
-		if result.Failure != nil {
+		if result.Failure != nil && canCancel {
 			// First, so that code that wakes on h.ctx cannot mistake a loss for a stop request.
 			h.pollLoss()
 			h.cancel(newError(result.Failure))
@@ -91,15 +74,14 @@ func (h *holding) monitor(request *native.Request) error {
 	return nil
 }
 
-// pollSignals is like pollLoss, but also reports a stop request to the work of a block.
+// pollSignals is like pollLoss, but also reports a stop request.
 func (h *holding) pollSignals() {
-	if !h.hasWork {
-		h.pollLoss()
+	if !h.handle.ShouldStop() {
 		return
 	}
+	h.pollLoss()
 	request := native.Request{Op: native.OpIsLost, Ticket: h.handle}
 	if failure := request.Execute().Failure; failure != nil && failure.Status == statusLost {
-		h.pollLoss()
 		h.cancel(newError(failure))
 	}
 }

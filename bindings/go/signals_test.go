@@ -3,6 +3,7 @@ package ticketing_test
 import (
 	"context"
 	"io"
+	"runtime"
 	"testing"
 	"time"
 
@@ -79,6 +80,36 @@ func TestFirstReadOfABlockContextShowsAnEarlierLoss(t *testing.T) {
 			return nil
 		}), nil)
 		expect(t, context.Cause(saved), ticketing.ErrLost)
+	}
+}
+
+func TestFailureAndEndOfTermSignalAGoroutineInItsOwnBlock(t *testing.T) {
+	t.Parallel()
+	broker := ticketingtest.Start(t).Connect(t, ticketing.WithDrainTimeout(0))
+	for name, exit := range map[string]func() error{
+		"error":  func() error { return io.EOF },
+		"panic":  func() error { panic(io.EOF) },
+		"Goexit": func() error { runtime.Goexit(); return nil },
+		"term":   func() error { return nil },
+	} {
+		tickets := make(chan *ticketing.Ticket, 1)
+		work := func(_ context.Context, ticket *ticketing.Ticket) error {
+			if ticket.Enter() == nil {
+				tickets <- ticket
+			}
+			return exit()
+		}
+		if name == "term" {
+			expect(t, must(broker.Elector(name, "value", work, longLease)).Start(), nil)
+		} else {
+			go func() {
+				defer func() { _ = recover() }()
+				_ = broker.Do(context.Background(), name, work, longLease)
+			}()
+		}
+		ticket := <-tickets
+		eventually(t, name+" signals the goroutine", func() bool { return ticket.Context().Err() != nil })
+		expect(t, errorOf(broker.TryAcquire(t.Context(), name)), ticketing.ErrTimeout)
 	}
 }
 

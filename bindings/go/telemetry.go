@@ -13,7 +13,7 @@ import (
 	"github.com/ticketing-lock/ticketing/bindings/go/internal/native"
 )
 
-// flushTimeout limits the wait for a subscriber's remaining events, because its handler may be blocked.
+// flushTimeout limits the wait for the remaining events or log records, because their handler may be blocked.
 const flushTimeout = time.Second
 
 // maxCompletedCalls is the capacity of the library's event queue.

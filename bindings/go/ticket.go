@@ -65,14 +65,21 @@ func (t *Ticket) Remaining() time.Duration { return t.held().Remaining() }
 // After a loss, [context.Cause] returns an [*Error] that matches [ErrLost] and has a [LossReason]. After a release
 // or detach, the cause is [context.Canceled]. Only inside [Broker.Do] and [Broker.Campaign] is the context derived from
 // the caller's.
+//
+// Its Err and Done methods read the clock, so they never report an expired lock as held. A context derived from it is
+// cancelled by such a check, or else by a timer, which can run later than the work after a process pause.
 func (t *Ticket) Context() context.Context { return t.held().Context() }
 
 // LossContext returns a context that is cancelled by a loss or a release, but not by a stop request. Use it for the
-// work that finishes after [Ticket.Context] is done. Its cause has the same form.
+// work that finishes after [Ticket.Context] is done. It also reads the clock, and its cause has the same form.
 func (t *Ticket) LossContext() context.Context { return t.held().LossContext() }
 
 // RequestStop cancels [Ticket.Context], so that the work finishes. The lock stays held and auto-renewed.
 func (t *Ticket) RequestStop() { t.held().RequestStop() }
+
+// StepDown ends the term of an [Elector] from any goroutine, without waiting. It cancels [Ticket.Context]; once the
+// function has returned, the elector resigns and campaigns again. Any other ticket treats it as [Ticket.RequestStop].
+func (t *Ticket) StepDown() { t.held().RequestStop() }
 
 // Renew extends the lease to lease (1 s to 250 s) from now. It never shortens it, and the token does not change.
 //

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"runtime"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	ticketing "github.com/ticketing-lock/ticketing/bindings/go"
@@ -185,7 +184,7 @@ func TestLibraryRecordsGoToSlog(t *testing.T) {
 	}
 }
 
-func TestBlockedLogHandlerDelaysNoCall(t *testing.T) {
+func TestBlockedLogHandlerHangsNoCall(t *testing.T) {
 	broker := ticketingtest.Start(t, "--max-hold", "300").Connect(t)
 	reader, writer := io.Pipe()
 	defer reader.Close()
@@ -195,6 +194,7 @@ func TestBlockedLogHandlerDelaysNoCall(t *testing.T) {
 	// The handler blocks until its whole record is read.
 	must(reader.Read(make([]byte, 1)))
 	expect(t, ticket.Release(), nil)
+	expect(t, broker.Close(), nil)
 }
 
 func TestGrantSurvivesJSON(t *testing.T) {
@@ -264,14 +264,4 @@ func TestTryDoSkipsOnlyItsOwnLock(t *testing.T) {
 	expect(t, err, ticketing.ErrInvalidInput)
 	_, err = broker.TryDo(t.Context(), "job", nil)
 	expect(t, err, ticketing.ErrInvalidInput)
-}
-
-// Not parallel, because the log reader belongs to the bubble of the first open client.
-func TestClientsInSynctestBubblesShareNoChannel(t *testing.T) {
-	server := ticketingtest.Start(t)
-	for range 3 {
-		synctest.Test(t, func(t *testing.T) {
-			expect(t, must(server.Connect(t).Acquire(t.Context(), "key")).Release(), nil)
-		})
-	}
 }

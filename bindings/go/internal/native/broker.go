@@ -5,6 +5,7 @@ import "C"
 
 import (
 	"runtime"
+	"time"
 	"unsafe"
 )
 
@@ -20,6 +21,7 @@ type Config struct {
 	OnlyConfigured         bool
 	ClientName, SecretFile *string
 	CertFile, KeyFile      *string
+	DrainTimeout           *time.Duration
 }
 
 // Open starts a client.
@@ -66,6 +68,9 @@ func Open(config *Config) (Broker, *Failure) {
 	}
 	if config.ClientName != nil {
 		options.client_name = text(*config.ClientName)
+	}
+	if config.DrainTimeout != nil {
+		options.has_drain_timeout, options.drain_timeout = 1, C.double(config.DrainTimeout.Seconds())
 	}
 	event := execute(&C.ticketing_request{
 		size:           C.sizeof_ticketing_request,

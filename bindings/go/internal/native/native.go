@@ -326,6 +326,18 @@ func (t Ticket) Abandon() {
 	C.ticketing_ticket_abandon(t.c())
 }
 
+// ShouldStop reads the clock, and reports a loss, a stop request or a release.
+func (t Ticket) ShouldStop() bool {
+	defer leave(enter())
+	return C.ticketing_should_stop(t.c()) != 0
+}
+
+// RequestStop signals the ticket's monitors. It does nothing if the ticket was freed.
+func (t Ticket) RequestStop() {
+	defer leave(enter())
+	C.ticketing_request_stop(t.c())
+}
+
 // Grants returns the ticket's count locks, and optionally detaches them. It returns nil if the ticket was freed.
 func (t Ticket) Grants(count int, detach bool) []Grant {
 	defer leave(enter())

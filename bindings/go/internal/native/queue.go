@@ -31,8 +31,8 @@ type Queue struct {
 	file       *os.File
 	log        func(slog.Level, string)
 	reader     sync.WaitGroup
-	pending    sync.WaitGroup
-	waking     atomic.Int64 // goroutines that have a result, but have not resumed yet
+	completed  chan struct{} // closed after the last call of a closed queue
+	waking     atomic.Int64  // goroutines that have a result, but have not resumed yet
 	isBatching atomic.Bool
 
 	mu        sync.Mutex
@@ -49,14 +49,15 @@ func OpenQueue(log func(slog.Level, string)) (*Queue, error) {
 	}
 	var descriptor C.int
 	C.ticketing_queue_fd(handle, &descriptor)
-	// An os.File closes its descriptor, so it needs its own.
-	duplicate, _, errno := syscall.Syscall(syscall.SYS_FCNTL, uintptr(descriptor), syscall.F_DUPFD_CLOEXEC, 0)
+	// An os.File closes its descriptor, so it needs its own. A daemon may still redirect the standard descriptors.
+	const minDescriptor = 3
+	duplicate, _, errno := syscall.Syscall(syscall.SYS_FCNTL, uintptr(descriptor), syscall.F_DUPFD_CLOEXEC, minDescriptor)
 	if errno != 0 {
 		C.ticketing_queue_free(handle)
 		return nil, errno
 	}
 	q := &Queue{handle: handle, file: os.NewFile(duplicate, "ticketing queue"), log: log}
-	q.callbacks = make(map[C.uint64_t]func(Result))
+	q.callbacks, q.completed = make(map[C.uint64_t]func(Result)), make(chan struct{})
 	// A deadline can be set only if the poller has accepted the descriptor.
 	if err := q.file.SetReadDeadline(time.Time{}); err != nil {
 		q.Close()
@@ -116,8 +117,11 @@ func (q *Queue) Resumed() {
 func (q *Queue) Close() {
 	q.mu.Lock()
 	q.closed = true
+	hasPending := len(q.callbacks) > 0
 	q.mu.Unlock()
-	q.pending.Wait()
+	if hasPending {
+		<-q.completed
+	}
 	q.file.Close()
 	q.reader.Wait()
 	C.ticketing_queue_free(q.handle)
@@ -131,7 +135,6 @@ func (q *Queue) register(done func(Result)) (tag C.uint64_t, ok bool) {
 	}
 	q.lastTag++
 	q.callbacks[q.lastTag] = done
-	q.pending.Add(1)
 	return q.lastTag, true
 }
 
@@ -140,7 +143,9 @@ func (q *Queue) unregister(tag C.uint64_t) func(Result) {
 	defer q.mu.Unlock()
 	done := q.callbacks[tag]
 	delete(q.callbacks, tag)
-	q.pending.Done()
+	if q.closed && len(q.callbacks) == 0 {
+		close(q.completed)
+	}
 	return done
 }
 

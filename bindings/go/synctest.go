@@ -1,0 +1,29 @@
+package ticketing
+
+import (
+	"runtime"
+	"sync/atomic"
+	"time"
+)
+
+// inBubble reports whether the caller runs in a testing/synctest bubble, whose fake clock has no monotonic reading.
+// Using a bubble's channel or timer from outside is a fatal error.
+func inBubble() bool {
+	now := time.Now()
+	return now == now.Round(0)
+}
+
+// outsideBubble calls function so that the channels and goroutines that it creates belong to no bubble.
+func outsideBubble(function func()) {
+	if !inBubble() {
+		function()
+		return
+	}
+	// Only cleanups and finalizers are documented to leave a bubble. The atomic orders memory in both directions.
+	var pending atomic.Pointer[func()]
+	pending.Store(&function)
+	runtime.AddCleanup(new(*byte), func(struct{}) { (*pending.Load())(); pending.Store(nil) }, struct{}{})
+	for pending.Load() != nil {
+		runtime.GC()
+	}
+}
