@@ -265,7 +265,7 @@ impl Request {
 ///
 /// Waits for the lock, runs the command, releases the lock, and returns the
 /// command's exit code. The command starts only after a confirmed grant and is
-/// terminated before the lease expires: its process group receives SIGTERM --grace
+/// terminated before the lease expires: its processes receive SIGTERM --grace
 /// before expiry and SIGKILL shortly before expiry. With --keep, the lease is
 /// renewed while the command runs.
 #[derive(Args, Debug)]
@@ -326,14 +326,13 @@ Pass the token to the protected resource, which should reject any token lower
 than the highest it has seen. No lock service can stop a host that paused in the
 middle of a write from completing it a minute later.
 
-The command runs in its own process group. When the command exits, the rest of
-the group is terminated before the lock is released; a daemon that must survive
-has to leave the group (setsid). The group is also killed if ticketing itself is
-killed or stopped. After a forwarded SIGTERM, the lock stays held until the whole
-group has exited.
+When the command exits, its remaining descendants are terminated before the lock
+is released; a daemon that must survive has to leave the session (setsid). They
+are also killed if ticketing itself is killed or stopped. After a forwarded
+SIGTERM, the lock stays held until all of them have exited.
 
-Signals are forwarded, and the command gets the terminal and the standard
-streams. ticketing itself writes only to stderr.
+Signals are forwarded: HUP, USR1 and USR2 only to the command itself. The command
+gets the terminal and the standard streams. ticketing writes only to stderr.
 
 Examples:
   Run one deployment at a time:

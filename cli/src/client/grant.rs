@@ -3,10 +3,10 @@
 use std::convert::Infallible;
 use std::future;
 use std::io::{self, IsTerminal as _};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressFinish};
-use ticketing::{Acquire, AcquireOptions, Ticket, TicketBroker, TicketError};
+use ticketing::{Acquire, AcquireOptions, ErrorKind, Ticket, TicketBroker, TicketError};
 
 use crate::client::held_locks::{HeldLocks, format_keys};
 use crate::client::wait::Wait;
@@ -16,6 +16,7 @@ use crate::output::failure::{Failure, causes};
 /// Shorter waits show no progress.
 const SHOW_AFTER: Duration = Duration::from_millis(500);
 const SHOW_EVERY: Duration = Duration::from_secs(1);
+const SPINNER_FRAMES: u32 = 8;
 
 /// A wait above `LONG_WAIT` warns if no server is usable for this long. A shorter one fails soon enough.
 const CONNECT_WARNING_DELAY: Duration = Duration::from_secs(5);
@@ -23,6 +24,13 @@ const LONG_WAIT: Duration = Duration::from_secs(255);
 
 /// Minimum time to wait for a new leader, even with `--wait 0`. Most failovers are faster.
 const MIN_FAILOVER_WAIT: Duration = Duration::from_secs(1);
+
+/// How long after the wait an attempt is abandoned. The client allows 5 s for a response, and would resolve its
+/// absence for another 5 s, but a leader that can respond needs far less.
+const MAX_OVERRUN: Duration = Duration::from_secs(6);
+
+/// Several locks are acquired one after another, so each further key extends that time.
+const OVERRUN_PER_KEY: Duration = Duration::from_millis(250);
 
 /// Initial backoff after a server rejects the request. Doubles on each retry.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
@@ -36,15 +44,11 @@ pub(crate) async fn wait_for(
     limit: u16,
     wait: &Wait,
 ) -> Result<Ticket, Failure> {
-    let attempt = async || {
+    let attempt = async |deadline| {
         let options = AcquireOptions { wait: wait.left(), ..options };
-        let mut request = broker.acquire_with(key, options).limit(limit).resolve();
-        if let Some(deadline) = wait.deadline() {
-            request = request.deadline(deadline);
-        }
-        acquire(request, key).await
+        acquire(broker.acquire_with(key, options).limit(limit).resolve().deadline(deadline), key).await
     };
-    queue(broker, wait, attempt).await
+    queue(broker, wait, &[key.to_owned()], attempt).await
 }
 
 /// Like [`wait_for`], for one or more locks. A repeated key is acquired once, and `limit` applies only to a
@@ -62,23 +66,21 @@ pub(crate) async fn wait_for_all(
         return wait_for(broker, first, options, limit, wait).await.map(HeldLocks::One);
     }
     let names = format_keys(keys);
-    let attempt = async || {
+    let attempt = async |deadline| {
         let options = AcquireOptions { wait: wait.left(), ..options };
-        let mut request = broker.acquire_all_with(keys, options).resolve();
-        if let Some(deadline) = wait.deadline() {
-            request = request.deadline(deadline);
-        }
+        let request = broker.acquire_all_with(keys, options).resolve().deadline(deadline);
         with_progress(request, async || format!("waiting for {names}")).await.map(HeldLocks::Several)
     };
-    queue(broker, wait, attempt).await
+    queue(broker, wait, keys, attempt).await
 }
 
 async fn queue<T>(
     broker: &TicketBroker,
     wait: &Wait,
-    attempt: impl AsyncFn() -> Result<T, TicketError>,
+    keys: &[String],
+    attempt: impl AsyncFn(Duration) -> Result<T, TicketError>,
 ) -> Result<T, Failure> {
-    let request = retry_while_busy(wait, MIN_FAILOVER_WAIT, attempt);
+    let request = retry_while_busy(wait, MIN_FAILOVER_WAIT, keys, attempt);
     if wait.total > LONG_WAIT { with_outage_warnings(broker, request).await } else { request.await }
 }
 
@@ -109,27 +111,44 @@ async fn warn_of_outages(broker: &TicketBroker) -> Infallible {
 }
 
 /// The client never retries a request that a server rejects as busy, for example during its shutdown. The
-/// user asked for the full wait, so this queues again for the remaining time.
+/// user asked for the full wait, so this queues again for the remaining time. `attempt` receives its deadline.
 pub(crate) async fn retry_while_busy<T>(
     wait: &Wait,
     min_wait: Duration,
-    attempt: impl AsyncFn() -> Result<T, TicketError>,
+    keys: &[String],
+    attempt: impl AsyncFn(Duration) -> Result<T, TicketError>,
 ) -> Result<T, Failure> {
     let has_time_for = |pause| {
         wait.elapsed() + pause < wait.total.max(min_wait) && wait.deadline().is_none_or(|left| pause < left)
     };
     let mut backoff = INITIAL_BACKOFF;
     loop {
-        match attempt().await {
+        let (started, limit) = (Instant::now(), attempt_limit(wait.left().max(min_wait), keys));
+        match attempt(wait.deadline().map_or(limit, |left| left.min(limit))).await {
             Err(error) if error.is_busy() && has_time_for(backoff) => {}
             Err(error) if error.is_timeout() && wait.is_past_deadline() => {
                 return Err(Failure::with_advice(&error, "increase --deadline or retry later"));
+            }
+            Err(error)
+                if matches!(error.kind(), ErrorKind::Timeout | ErrorKind::NotConnected)
+                    && started.elapsed() >= limit =>
+            {
+                return Err(Failure::unanswered(&error, &format_keys(keys)));
             }
             result => return Ok(result?),
         }
         tokio::time::sleep(backoff).await;
         backoff = (backoff * 2).min(MAX_BACKOFF);
     }
+}
+
+/// The longest time for an attempt with this wait, which the server rounds up to a second.
+fn attempt_limit(wait: Duration, keys: &[String]) -> Duration {
+    let wait = Duration::from_secs(wait.as_secs().saturating_add((wait.subsec_nanos() > 0).into()));
+    keys.iter()
+        .skip(1)
+        .fold(wait, |limit, _| limit.saturating_add(OVERRUN_PER_KEY))
+        .saturating_add(MAX_OVERRUN)
 }
 
 /// Makes one acquire attempt and shows its queue position on a terminal.
@@ -160,9 +179,12 @@ async fn show(message: impl AsyncFn() -> String) -> Infallible {
     }
     tokio::time::sleep(SHOW_AFTER).await;
     let line = ProgressBar::new_spinner().with_finish(ProgressFinish::AndClear);
-    line.enable_steady_tick(Duration::from_millis(120));
     loop {
         line.set_message(message().await);
-        tokio::time::sleep(SHOW_EVERY).await;
+        // `enable_steady_tick` starts a thread, and panics at the process limit.
+        for _ in 0..SPINNER_FRAMES {
+            line.tick();
+            tokio::time::sleep(SHOW_EVERY / SPINNER_FRAMES).await;
+        }
     }
 }

@@ -41,12 +41,12 @@ async fn campaign(
     let options = CampaignOptions::default().with_lease(args.lease);
     // An elector never gives up, whereas a limited wait must exit with the cause of its failure.
     if args.wait.is_some() || args.deadline.is_some() {
-        let attempt = async || {
+        let attempt = async |deadline| {
             let mut options = options;
-            (options.wait, options.deadline) = (args.wait.map(|_| wait.left()), wait.deadline());
+            (options.wait, options.deadline) = (args.wait.map(|_| wait.left()), Some(deadline));
             broker.campaign_with(&args.name, &args.value, options).await
         };
-        return grant::retry_while_busy(wait, Duration::ZERO, attempt).await;
+        return grant::retry_while_busy(wait, Duration::ZERO, slice::from_ref(&args.name), attempt).await;
     }
     let elector = match elector {
         Some(elector) => elector,

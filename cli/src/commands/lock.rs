@@ -85,10 +85,13 @@ impl Job<'_> {
             }
             lease.held().export(self.keys, &mut command);
             let outcome = supervisor.run(command, &lease).await;
-            let has_ended = matches!(outcome, Ok(CommandOutcome::Exited(_) | CommandOutcome::Lost));
+            let can_restart = match &outcome {
+                Ok(outcome) => *outcome != CommandOutcome::Alive,
+                Err(failure) => failure.is_shortage,
+            };
             let result = finish(outcome, lease).await;
             let code = result.as_ref().map_or_else(|failure| failure.code.into(), |code| *code);
-            if !self.restart || !has_ended || supervisor.signals().is_stop_requested(code) {
+            if !self.restart || !can_restart || supervisor.signals().is_stop_requested(code) {
                 return result;
             }
             supervisor.reset()?;

@@ -20,6 +20,8 @@ pub(crate) struct Failure {
     owner: Option<u64>,
     token: Option<u64>,
     loss_reason: Option<LossReason>,
+    /// Whether the cause is a shortage of processes, descriptors or memory, which may pass.
+    pub(crate) is_shortage: bool,
 }
 
 impl Failure {
@@ -32,6 +34,7 @@ impl Failure {
             owner: None,
             token: None,
             loss_reason: None,
+            is_shortage: false,
         }
     }
 
@@ -43,6 +46,17 @@ impl Failure {
             owner: error.owner(),
             token: error.token(),
             ..Self::new(error.kind().into(), chain(error) + separator + advice)
+        }
+    }
+
+    /// An acquire of `names` that was abandoned long after its wait, which `error` reports as a missed deadline.
+    pub(crate) fn unanswered(error: &TicketError, names: &str) -> Self {
+        let what = "the request was sent, but its outcome is unknown: timed out waiting for a response";
+        let message = format!("lock {names}: {what}; {}", Exit::Indeterminate.advice());
+        Self {
+            key: error.key().map(str::to_owned),
+            owner: error.owner(),
+            ..Self::new(Exit::Indeterminate, message)
         }
     }
 
@@ -69,6 +83,15 @@ impl Failure {
 
     pub(crate) const fn with_loss_reason(mut self, reason: LossReason) -> Self {
         self.loss_reason = Some(reason);
+        self
+    }
+
+    /// Records whether `cause` is a shortage.
+    #[cfg(unix)]
+    pub(crate) fn with_shortage(mut self, cause: &io::Error) -> Self {
+        use rustix::io::Errno;
+        let errno = Errno::from_io_error(cause);
+        self.is_shortage = matches!(errno, Some(Errno::AGAIN | Errno::MFILE | Errno::NFILE | Errno::NOMEM));
         self
     }
 

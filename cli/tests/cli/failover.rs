@@ -59,6 +59,20 @@ fn multi_lock_wait_survives_a_leader_shutdown() {
     expect_wait_survives_leader(Signal::TERM, "a k");
 }
 
+#[test]
+#[ignore = "slow: waits for a response that never arrives"]
+fn attempt_is_abandoned_if_the_leader_has_no_quorum() {
+    let cluster = Cluster::steady(3, false);
+    let leader = cluster.leader();
+    for follower in (0..3).filter(|&index| index != leader) {
+        silence(cluster.node(follower), Signal::STOP);
+    }
+    let run = ticketing(cluster.node(leader)).run_with(["acquire", "k", "--wait", "0"]).expect(105);
+    // The client's own error, seconds later, would name the server.
+    assert!(run.stderr.contains("unknown: timed out waiting for a response"), "{run:?}");
+    assert!(run.json()["owner"].is_string(), "{run:?}");
+}
+
 /// The holder that an operator looks for is usually hung or dead, so it cannot report its name again.
 #[test]
 fn new_leader_knows_the_holders_client_names() {

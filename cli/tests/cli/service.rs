@@ -9,47 +9,47 @@ use ticketing_test_support::{Raw, Server, Signal, TIMEOUT, wait_for_queue, wait_
 use crate::common::{CommandRunExt as _, Running, first_line, guard_of, shell, state, ticketing, wait_gone};
 
 /// `ticketing` running a shell script in its own directory. Its stderr goes to the file `log`.
-struct Service {
-    running: Running,
-    dir: TempDir,
+pub(crate) struct Service {
+    pub(crate) running: Running,
+    pub(crate) dir: TempDir,
 }
 
 impl Service {
-    fn start(server: &Server, args: &str, script: &str) -> Self {
+    pub(crate) fn start(server: &Server, args: &str, script: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let mut command = shell(server, &format!(r#"exec "$TICKETING" {args} -- sh -c "$0" 2> log"#));
         Self { running: command.arg(script).current_dir(&dir).start(), dir }
     }
 
-    fn line(&self, file: &str) -> String {
+    pub(crate) fn line(&self, file: &str) -> String {
         first_line(&self.dir.path().join(file))
     }
 
     #[track_caller]
-    fn wait_log(&self, text: &str) {
+    pub(crate) fn wait_log(&self, text: &str) {
         let log = || fs::read_to_string(self.dir.path().join("log")).unwrap_or_default();
         wait_until(text, TIMEOUT, || log().contains(text));
     }
 
-    fn pause(&self, signal: Signal) {
+    pub(crate) fn pause(&self, signal: Signal) {
         self.running.signal(signal);
         let pid = self.running.pid().as_raw_pid().to_string();
         wait_until("ticketing stops", TIMEOUT, || state(&pid) == Some('T'));
     }
 
     /// Sends the guard a deadline in the past. The script must have written its PID to `wrapper`.
-    fn fire_guard(&self) {
+    pub(crate) fn fire_guard(&self) {
         let message = format!("{} 0\n", self.line("wrapper"));
         let pipe = format!("/proc/{}/fd/0", guard_of(&self.running));
         wait_until("the guard exits", TIMEOUT, || fs::write(&pipe, &message).is_err());
     }
 }
 
-fn send(pid: &str, signal: Signal) {
+pub(crate) fn send(pid: &str, signal: Signal) {
     kill_process(Pid::from_raw(pid.parse().unwrap()).unwrap(), signal).unwrap();
 }
 
-fn revoke(server: &Server, key: &str) {
+pub(crate) fn revoke(server: &Server, key: &str) {
     let mut operator = ticketing(server);
     operator.env("TICKETING_ADMIN", server.admin_addr().to_string());
     operator.run_with(["release", key, "--force", "--reason", "a test"]).expect(0);
@@ -85,6 +85,25 @@ fn command_drains_for_longer_than_its_lease() {
             }
         }
     });
+}
+
+#[test]
+fn service_behind_a_wrapper_drains_for_every_stop_signal() {
+    let server = Server::start(&[]);
+    // The background job ignores SIGINT and SIGQUIT, and must not prolong the drain.
+    let script = r#"ulimit -c 0; sleep 600 & env --default-signal sh -c '
+        trap "trap \"\" INT QUIT HUP; sleep 1; echo > drained; exit" INT QUIT HUP
+        echo > ready; while [ -e ready ]; do sleep 0.1; done' & wait"#;
+    let stops = [(Signal::INT, 130), (Signal::QUIT, 131), (Signal::HUP, 129)].map(|(signal, code)| {
+        let service = Service::start(&server, &format!("elect k{code} --value v --restart"), script);
+        service.line("ready");
+        service.running.signal(signal);
+        (service, code)
+    });
+    for (service, code) in stops {
+        service.running.finish().expect(code);
+        assert!(service.dir.path().join("drained").exists(), "{code}");
+    }
 }
 
 /// A service behind a wrapper, whose drain never completes. Returns once the wrapper has exited.

@@ -5,24 +5,46 @@ use std::process::Command;
 
 use ticketing_test_support::{Raw, Server, Signal, TIMEOUT, wait_for_queue, wait_until};
 
-use crate::common::{CommandRunExt as _, clean, first_line, shell, state, ticketing};
+use crate::common::{CommandRunExt as _, clean, first_line, shell, state, ticketing, wait_gone};
+use crate::service::Service;
 
 #[test]
 fn signals_reach_the_whole_process_group() {
     let server = Server::start(&[]);
-    for (signal, name) in [
-        (Signal::TERM, "TERM"),
-        (Signal::HUP, "HUP"),
-        (Signal::USR1, "USR1"),
-        (Signal::USR2, "USR2"),
-        (Signal::WINCH, "WINCH"),
-    ] {
+    for (signal, name) in [(Signal::TERM, "TERM"), (Signal::WINCH, "WINCH")] {
         let both = "sh -c \"$1\" inner & sh -c \"$1\" outer; code=$?; wait; exit $code";
         expect_forwarded(&server, signal, name, both, &["inner", "outer"]);
     }
     // A shell starts background jobs with these two signals ignored.
     for (signal, name) in [(Signal::INT, "INT"), (Signal::QUIT, "QUIT")] {
         expect_forwarded(&server, signal, name, "sh -c \"$1\" outer; exit $?", &["outer"]);
+    }
+}
+
+#[test]
+fn reload_signals_reach_only_the_service() {
+    let server = Server::start(&[]);
+    let service = r#"for name in HUP USR1 USR2; do trap "echo > $name" $name; done
+        sh -c 'trap "" TERM; echo > ready; while [ -e ready ]; do sleep 0.01; done' & job=$!
+        trap "" TERM; echo $$ > service; while [ -e ready ] || [ ! -e USR2 ]; do sleep 0.01; done
+        wait $job; echo $? > code"#;
+    for is_wrapped in [false, true] {
+        let script =
+            if is_wrapped { format!("echo $$ > wrapper; ({service}) & wait") } else { service.into() };
+        let service = Service::start(&server, "lock k", &script);
+        service.line("ready");
+        service.line("service");
+        if is_wrapped {
+            service.running.signal(Signal::TERM);
+            wait_gone(&service.line("wrapper"));
+        }
+        for (signal, name) in [(Signal::HUP, "HUP"), (Signal::USR1, "USR1"), (Signal::USR2, "USR2")] {
+            service.running.signal(signal);
+            service.line(name);
+        }
+        fs::remove_file(service.dir.path().join("ready")).unwrap();
+        assert_eq!(service.line("code"), "0");
+        service.running.finish().expect(if is_wrapped { 143 } else { 0 });
     }
 }
 

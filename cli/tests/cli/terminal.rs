@@ -165,6 +165,21 @@ fn ctrl_c_reaches_the_command() {
     session.expect_code(0);
 }
 
+/// The terminal signals only the foreground group, and `timeout` creates another.
+#[test]
+fn ctrl_c_reaches_and_awaits_other_groups() {
+    let (_server, mut session) = setup();
+    let dir = tempfile::tempdir().unwrap();
+    let step = r#"trap 'trap "" INT; sleep 1; echo drained; exit' INT; echo ready; while [ -e step ]; do sleep 0.1; done"#;
+    std::fs::write(dir.path().join("step"), step).unwrap();
+    session.enter(&format!("cd {}", dir.path().display()), "$ ");
+    session.enter("ticketing lock k -- sh -c 'read word; timeout 1h sh step & wait'\n", "ready");
+    session.keys(CTRL_C);
+    session.expect("drained");
+    session.expect("$ ");
+    session.expect_code(130);
+}
+
 #[test]
 fn ctrl_c_aborts_an_enclosing_script() {
     let (_server, mut session) = setup();

@@ -1,27 +1,31 @@
-//! The guard: a watchdog process that kills the command's group when `ticketing` cannot.
+//! The guard: a watchdog process that kills the command's processes when `ticketing` cannot.
 //!
 //! `ticketing lock` terminates its command before the lease expires, unless it is
 //! killed or stopped itself. The command would then keep running without its lock.
-//! The guard reads from a pipe and kills the group if the pipe closes before the
+//! The guard reads from a pipe and kills the processes if the pipe closes before the
 //! guard is dismissed, or if the lease is about to expire. It runs in its own process
 //! group, so terminal signals do not reach it. `PR_SET_PDEATHSIG` is not sufficient: it
-//! signals only the group leader, is cleared on a change of user, and does not fire
+//! signals only the first process, is cleared on a change of user, and does not fire
 //! when the parent is stopped.
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Write as _};
-use std::os::fd::AsFd as _;
-use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+use std::os::fd::{AsFd as _, BorrowedFd};
+use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
+use std::{env, thread};
 
 use nix::sys::signal::SigSet;
 use rustix::event::{PollFd, PollFlags, poll};
-use rustix::io::{Errno, ioctl_fionread};
-use rustix::process::{Pid, Signal, getpid, kill_process_group};
+use rustix::io::{Errno, ioctl_fionbio};
+use rustix::process::{Pid, getpid};
 use rustix::time::{ClockId, Timespec, clock_gettime};
 
+use crate::output;
+use crate::supervise::system::unix::descendants::{Ancestry, Descendants};
 use crate::supervise::system::unix::exec;
+use crate::supervise::system::unix::process_table::{self, Mark, ProcessTable};
 
 /// The argument that starts this program as a guard.
 pub(crate) const ARGUMENT: &str = "__guard";
@@ -31,6 +35,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Smaller lease extensions are not sent to the guard.
 const MIN_EXTENSION: Duration = Duration::from_millis(50);
+
+/// The minimum time between two attempts to replace the guard of a running command.
+const RESTART_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The guard does not adopt orphans, so one scan can miss a process whose parent forks and exits during it.
+const KILL_ROUNDS: u32 = 20;
+const KILL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A point in time on the guard's clock.
 #[derive(Clone, Copy, Debug)]
@@ -45,34 +56,60 @@ impl Deadline {
     }
 }
 
-/// A running guard.
+/// The supervisor's side of the guard.
 #[derive(Debug)]
 pub(crate) struct Guard {
-    process: Child,
-    /// The deadline last sent to the guard.
+    ancestry: Ancestry,
+    /// The latest guard process, which may have exited.
+    process: Option<Child>,
+    /// The latest deadline.
     deadline: Duration,
+    /// The deadline last sent to `process`.
+    sent: Duration,
+    has_fired: bool,
+    restarted: Option<Instant>,
+    has_warned: bool,
 }
 
 impl Guard {
-    /// Spawns the guard process.
-    pub(crate) fn start() -> io::Result<Self> {
-        match Self::spawn(&mut Command::new(std::env::current_exe()?)) {
-            // An upgrade has replaced the file. The link is only a fallback, because it names the process `exe`.
-            Err(error) if cfg!(target_os = "linux") && error.kind() == io::ErrorKind::NotFound => {
-                Self::spawn(Command::new("/proc/self/exe").arg0("ticketing"))
-            }
-            result => result,
+    /// A guard whose process has not started yet.
+    pub(crate) const fn new(ancestry: Ancestry) -> Self {
+        Self {
+            ancestry,
+            process: None,
+            deadline: Duration::ZERO,
+            sent: Duration::ZERO,
+            has_fired: false,
+            restarted: None,
+            has_warned: false,
         }
     }
 
+    /// Starts the guard process unless it is running. A new process is not armed yet.
+    pub(crate) fn start(&mut self) -> io::Result<()> {
+        if self.is_running() {
+            return Ok(());
+        }
+        let process = match self.spawn(&mut Command::new(env::current_exe()?)) {
+            // An upgrade has replaced the file. The link is only a fallback, because it names the process `exe`.
+            Err(error) if cfg!(target_os = "linux") && error.kind() == io::ErrorKind::NotFound => {
+                self.spawn(Command::new("/proc/self/exe").arg0("ticketing"))
+            }
+            result => result,
+        }?;
+        (self.process, self.sent) = (Some(process), Duration::ZERO);
+        Ok(())
+    }
+
     #[allow(unsafe_code, reason = "runs code between fork and exec")]
-    fn spawn(command: &mut Command) -> io::Result<Self> {
+    fn spawn(&self, command: &mut Command) -> io::Result<Child> {
         // A service manager signals every process of a service, and the guard must outlast the command's
         // drain. The mask survives exec, so it also covers the guard's startup.
         // SAFETY: the closure makes only async-signal-safe calls and does not allocate.
         unsafe { command.pre_exec(|| Ok(SigSet::all().thread_block()?)) };
         let process = command
-            .arg(ARGUMENT)
+            .args([ARGUMENT, &self.ancestry.mark.as_raw().to_string()])
+            .args(self.ancestry.adopter.map(|pid| pid.as_raw_pid().to_string()))
             // The guard needs no environment, which may contain secrets.
             .env_clear()
             .process_group(0)
@@ -80,31 +117,44 @@ impl Guard {
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
             .spawn()?;
-        Ok(Self { process, deadline: Duration::ZERO })
+        // A stopped guard must not block the supervisor.
+        process.stdin.iter().try_for_each(|pipe| ioctl_fionbio(pipe, true))?;
+        process.stdout.iter().try_for_each(|pipe| ioctl_fionbio(pipe, true))?;
+        Ok(process)
     }
 
-    /// Replaces a guard that an operator or the OOM killer has killed. The new guard is not armed yet.
-    fn replace_if_killed(&mut self) -> io::Result<()> {
-        let signal = self.process.try_wait()?.and_then(|status| status.signal());
-        if signal == Some(Signal::KILL.as_raw()) && !self.has_fired() {
-            *self = Self::start()?;
+    /// The PID of the latest guard process.
+    pub(crate) fn id(&self) -> Option<Pid> {
+        self.process.as_ref().map(Pid::from_child)
+    }
+
+    /// Reads the guard's stdout, which closes when it exits. Its exit status is reaped with those of orphans.
+    fn is_running(&mut self) -> bool {
+        let Some(report) = self.process.as_ref().and_then(|process| process.stdout.as_ref()) else {
+            return false;
+        };
+        loop {
+            match rustix::io::read(report, &mut [0; 1]) {
+                Ok(0) => return false,
+                Ok(_) => self.has_fired = true,
+                Err(_) => return true,
+            }
         }
-        Ok(())
     }
 
-    /// Arms the guard to kill the command's process group at `deadline`, unless the guard is dismissed
+    /// Arms the guard to kill the command's processes at `deadline`, unless the guard is dismissed
     /// or the deadline is extended first.
     ///
     /// The child sends the message itself before exec, because this process could be killed
     /// immediately after the fork.
     #[allow(unsafe_code, reason = "runs code between fork and exec")]
     pub(crate) fn arm(&mut self, command: &mut Command, Deadline(deadline): Deadline) -> io::Result<()> {
-        self.replace_if_killed()?;
-        self.deadline = deadline;
-        let deadline_ms = self.deadline.as_millis();
-        let pipe =
-            self.process.stdin.as_ref().ok_or(io::ErrorKind::BrokenPipe)?.as_fd().try_clone_to_owned()?;
+        self.start()?;
+        (self.deadline, self.sent) = (deadline, deadline);
+        let (deadline_ms, mark) = (deadline.as_millis(), self.ancestry.mark);
+        let pipe = self.pipe()?.try_clone_to_owned()?;
         let send_message = move || {
+            process_table::set_mark(mark);
             let mut message = [0; 64];
             let mut rest = &mut message[..];
             writeln!(rest, "{} {deadline_ms}", getpid().as_raw_pid())?;
@@ -112,81 +162,141 @@ impl Guard {
             rustix::io::write(&pipe, message.split_at(message.len() - unused).0)?;
             Ok(())
         };
-        // SAFETY: the closure is async-signal-safe. It makes two system calls and formats integers
+        // SAFETY: the closure is async-signal-safe. It makes only system calls and formats integers
         // into a stack buffer.
         unsafe { exec::with_pre_exec(command, send_message) }
     }
 
-    /// Extends the deadline, unless the guard has already fired.
-    pub(crate) fn extend(&mut self, group: Pid, Deadline(deadline): Deadline) -> io::Result<()> {
-        self.replace_if_killed()?;
-        if deadline <= self.deadline + MIN_EXTENSION {
-            return Ok(());
-        }
-        self.deadline = deadline;
-        let pipe = self.process.stdin.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
-        // A single write, because this process could be stopped between two.
-        let sent = pipe.write_all(format!("{} {}\n", group.as_raw_pid(), deadline.as_millis()).as_bytes());
-        if self.has_fired() { Ok(()) } else { sent }
+    fn pipe(&self) -> io::Result<BorrowedFd<'_>> {
+        let pipe = self.process.as_ref().and_then(|process| process.stdin.as_ref());
+        Ok(pipe.ok_or(io::ErrorKind::BrokenPipe)?.as_fd())
     }
 
-    /// Whether the guard has killed the group or is about to.
+    /// Sets a later deadline, which [`maintain`](Self::maintain) sends.
+    pub(crate) fn extend(&mut self, Deadline(deadline): Deadline) {
+        self.deadline = self.deadline.max(deadline);
+    }
+
+    /// Sends the deadline, and replaces a guard that an operator or the OOM killer has killed. `group` is the
+    /// command's own process group, unless it is empty.
+    ///
+    /// A failure is left for the next call. The supervisor still enforces the lease, so the command continues.
+    pub(crate) fn maintain(&mut self, group: Option<Pid>) {
+        let is_running = self.is_running();
+        if self.has_fired || !is_running && !self.restart() || self.deadline <= self.sent + MIN_EXTENSION {
+            return;
+        }
+        // A single write, because this process could be stopped between two.
+        let message = format!("{} {}\n", Pid::as_raw(group), self.deadline.as_millis());
+        if self.pipe().and_then(|pipe| Ok(rustix::io::write(pipe, message.as_bytes())?)).is_ok() {
+            self.sent = self.deadline;
+        } else {
+            // The guard has exited, or has been stopped for so long that the pipe is full.
+            self.dismiss();
+        }
+    }
+
+    /// Returns whether a new guard has started.
+    fn restart(&mut self) -> bool {
+        if self.restarted.is_some_and(|at| at.elapsed() < RESTART_INTERVAL) {
+            return false;
+        }
+        self.restarted = Some(Instant::now());
+        let started = self.start();
+        if let Err(error) = &started
+            && !self.has_warned
+        {
+            output::note(&format!("warning: cannot restart the guard process: {error}; still trying"));
+        }
+        self.has_warned = started.is_err();
+        started.is_ok()
+    }
+
+    /// Whether the guard has killed the command's processes or is about to.
     ///
     /// The guard reports this on its stdout. The deadline does not show it, because an extension can arrive
     /// too late.
-    pub(crate) fn has_fired(&self) -> bool {
-        self.process.stdout.as_ref().is_some_and(|report| ioctl_fionread(report).is_ok_and(|len| len > 0))
+    pub(crate) fn has_fired(&mut self) -> bool {
+        self.is_running();
+        self.has_fired
     }
 
-    /// Terminates the guard once there is nothing left to watch.
-    pub(crate) fn dismiss(mut self) {
-        // The pipe must stay open until the guard has exited.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+    /// Terminates the guard process.
+    pub(crate) fn dismiss(&mut self) {
+        // A guard that has exited may have been reaped, and its PID reused.
+        if self.is_running()
+            && let Some(process) = &mut self.process
+        {
+            // The pipe must stay open until the guard has been killed.
+            let _ = process.kill();
+            let _ = process.wait();
+        }
     }
 }
 
 /// Main function of the guard process.
 pub(crate) fn run() {
+    let mut arguments = env::args_os().skip(2).map(|argument| argument.into_string().unwrap_or_default());
+    // After an upgrade, an earlier release can start this one, without arguments.
+    let mark = arguments.next().and_then(|mark| Mark::from_raw(mark.parse().ok()?));
+    let adopter = arguments.next().and_then(|pid| parse_pid(&pid));
+    let ancestry = Ancestry { mark: mark.unwrap_or_else(Mark::generate), adopter };
+    let mut table = ProcessTable::open();
     // Bypass the buffer of `io::stdin`, which does not expose whether it holds unread data.
     let Ok(pipe) = io::stdin().as_fd().try_clone_to_owned() else { return };
     let mut messages = BufReader::new(File::from(pipe));
     // No message means that the command was never started.
-    let Some((group, mut deadline)) = next_message(&mut messages) else { return };
+    let Some((group, deadline)) = next_message(&mut messages) else { return };
+    let mut descendants = Descendants::new(&mut table, ancestry, group);
+    descendants.set_guard(Some(getpid()));
+    wait_for_deadline(&mut messages, deadline, &mut descendants);
+    // Report first, so that the supervisor never sees the kill without the report.
+    let _ = rustix::io::write(io::stdout(), b"\n");
+    for _ in 0..KILL_ROUNDS {
+        descendants.kill();
+        thread::sleep(KILL_INTERVAL);
+    }
+}
+
+/// Returns when the latest deadline has passed or the supervisor has exited.
+fn wait_for_deadline(messages: &mut BufReader<File>, mut deadline: Duration, descendants: &mut Descendants) {
     loop {
+        descendants.prune();
         let left = deadline.saturating_sub(now());
         let timeout = Timespec::try_from(left.min(POLL_INTERVAL)).unwrap_or_default();
         if messages.buffer().is_empty() {
             match poll(&mut [PollFd::new(messages.get_ref(), PollFlags::IN)], Some(&timeout)) {
                 // Only the latest deadline counts: extensions queue up while this process is delayed.
-                Ok(0) if left.is_zero() => break,
+                Ok(0) if left.is_zero() => return,
                 Ok(0) | Err(Errno::INTR) => continue,
                 Ok(_) => {}
-                Err(_) => break,
+                Err(_) if left.is_zero() => return,
+                // A shortage, which is no reason to kill the command before its deadline.
+                Err(_) => {
+                    thread::sleep(left.min(POLL_INTERVAL));
+                    continue;
+                }
             }
         }
-        match next_message(&mut messages) {
+        match next_message(messages) {
             Some((_, later)) => deadline = later,
-            None => break,
+            None => return,
         }
     }
-    // Report first, so that the supervisor never sees the kill without the report.
-    let _ = rustix::io::write(io::stdout(), b"\n");
-    let _ = kill_process_group(group, Signal::KILL);
 }
 
-/// Returns `None` when the pipe is closed.
-fn next_message(messages: &mut BufReader<File>) -> Option<(Pid, Duration)> {
+/// The command's own process group and the deadline. Returns `None` when the pipe is closed.
+fn next_message(messages: &mut BufReader<File>) -> Option<(Option<Pid>, Duration)> {
     let mut line = String::new();
     messages.read_line(&mut line).ok()?;
-    parse_message(&line)
-}
-
-fn parse_message(line: &str) -> Option<(Pid, Duration)> {
     let (group, deadline_ms) = line.trim_end().split_once(' ')?;
     // Signaling process group 1 is `kill(-1)`, which would kill every process.
-    let group = Pid::from_raw(group.parse().ok()?).filter(|group| *group != Pid::INIT)?;
+    let group = parse_pid(group).filter(|group| *group != Pid::INIT);
     Some((group, Duration::from_millis(deadline_ms.parse().ok()?)))
+}
+
+fn parse_pid(text: &str) -> Option<Pid> {
+    Pid::from_raw(text.parse::<u32>().ok()?.try_into().ok()?)
 }
 
 /// Reads a clock that, like leases, keeps running during system suspend.
@@ -206,7 +316,7 @@ mod tests {
     #[test]
     fn pause_does_not_extend_the_deadline() {
         let lease_expiry = now() + Duration::from_secs(3600);
-        let stop = || std::thread::sleep(Duration::from_millis(10));
+        let stop = || thread::sleep(Duration::from_millis(10));
         let Deadline(deadline) = Deadline::after(|| {
             stop();
             let left = lease_expiry.saturating_sub(now());

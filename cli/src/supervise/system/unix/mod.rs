@@ -1,10 +1,13 @@
 //! Unix process supervision: signals, process groups and terminals.
 
+mod children;
+mod descendants;
 pub(crate) mod exec;
-mod group;
 pub(crate) mod guard;
+mod process_table;
 mod shebang;
 pub(crate) mod signals;
 pub(crate) mod stdout;
+mod stop;
 pub(crate) mod supervise;
 mod terminal;

@@ -13,6 +13,7 @@ use signal_hook::low_level::emulate_default_handler;
 use tokio::signal::unix::{self, SignalKind, signal};
 
 use crate::output::exit;
+use crate::supervise::system::unix::children;
 use crate::supervise::system::unix::terminal::Terminal;
 
 const HANDLED: [Signal; 9] = [
@@ -68,6 +69,7 @@ impl Signals {
             }
             streams.push((handled, signal(SignalKind::from_raw(handled.as_raw()))?));
         }
+        streams.push((Signal::CHILD, signal(SignalKind::child())?));
         Ok(Self { streams, last, received: 0, terminating, reloads: 0 })
     }
 
@@ -78,7 +80,7 @@ impl Signals {
         self.reloads = hangup | bit(Signal::USR1) | bit(Signal::USR2);
     }
 
-    /// Waits for the next signal.
+    /// Waits for the next signal, which includes `SIGCHLD`.
     pub(crate) async fn next(&mut self) -> Signal {
         let signal = poll_fn(|context| {
             self.streams
@@ -104,6 +106,9 @@ impl Signals {
             if signal == Signal::TSTP {
                 // Emulate the default action of Ctrl-Z.
                 let _ = kill_process(getpid(), Signal::STOP);
+            } else if signal == Signal::CHILD {
+                // A daemon that an earlier command started can still leave orphans.
+                children::reap().for_each(drop);
             }
         }
     }
@@ -123,7 +128,12 @@ impl Signals {
         self.is_terminating()
             || self.has_received(Signal::INT)
             || self.has_received(Signal::QUIT)
-            || self.has_received(Signal::HUP) && code == i32::from(exit::of_signal(Signal::HUP.as_raw()))
+            || self.is_hangup(code)
+    }
+
+    /// Whether a forwarded `SIGHUP` caused this exit code.
+    pub(crate) fn is_hangup(&self, code: i32) -> bool {
+        self.has_received(Signal::HUP) && code == i32::from(exit::of_signal(Signal::HUP.as_raw()))
     }
 
     /// Whether the most recent job control signal was `SIGTSTP` rather than `SIGCONT`.
@@ -150,7 +160,7 @@ pub(crate) fn reraise_interrupt(code: i32) {
 
 /// Whether the signal's default action terminates a process.
 fn terminates_by_default(signal: Signal) -> bool {
-    ![Signal::WINCH, Signal::TSTP, Signal::CONT].contains(&signal)
+    ![Signal::WINCH, Signal::TSTP, Signal::CONT, Signal::CHILD].contains(&signal)
 }
 
 const fn bit(signal: Signal) -> u64 {

@@ -11,6 +11,7 @@ use std::fs::File;
 use std::io::{self, IsTerminal as _};
 
 use nix::sys::signal::{SigSet, Signal as MaskedSignal};
+use rustix::io::Errno;
 use rustix::process::{Pid, getpgid, getpgrp, getpid, getsid};
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetpgrp, tcsetattr, tcsetpgrp};
 
@@ -68,6 +69,11 @@ impl Terminal {
         if self.wanted {
             self.lend(group);
         }
+    }
+
+    /// Whether the terminal has been closed, or the leader of its session has exited.
+    pub(crate) fn is_hung_up(&self) -> bool {
+        matches!(tcgetpgrp(&self.tty), Err(Errno::IO | Errno::NOTTY | Errno::NXIO | Errno::BADF))
     }
 
     pub(crate) const fn is_lent(&self) -> bool {

@@ -1,0 +1,186 @@
+//! Finds and signals the command and every descendant that has not called `setsid`.
+//!
+//! One process group does not contain them: `timeout` and shells with job control create their own. A new
+//! session would, but the command would lose the terminal. A scan of this session therefore follows parent
+//! links from the known groups, from the supervisor, which adopts orphans, and from the processes with the
+//! supervisor's mark, which identifies orphans once the supervisor is dead.
+//!
+//! Signals go to whole groups where possible, because a concurrent fork cannot evade those.
+
+use std::collections::{HashMap, HashSet};
+
+use rustix::io::Errno;
+use rustix::process::{Pid, Signal, getpid, getppid, kill_process_group, test_kill_process_group};
+
+use crate::supervise::system::unix::process_table::{self, Mark, Process, ProcessTable};
+
+/// How to recognize the descendants of a supervisor's commands.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Ancestry {
+    pub(crate) mark: Mark,
+    /// The supervisor, if all of its children except the guard descend from a command.
+    pub(crate) adopter: Option<Pid>,
+}
+
+/// The last observation of a group's leader. A different process with its PID shows that the ID was reused.
+#[derive(Clone, Copy, Debug)]
+enum Leader {
+    Present { start_time: Option<u64> },
+    Gone,
+}
+
+impl Leader {
+    fn of(group: Pid) -> Self {
+        if process_table::exists(group) {
+            Self::Present { start_time: process_table::start_time(group) }
+        } else {
+            Self::Gone
+        }
+    }
+
+    /// Observes the leader again. Returns whether the ID still belongs to the same group.
+    fn update(&mut self, group: Pid) -> bool {
+        if test_kill_process_group(group) == Err(Errno::SRCH) {
+            return false;
+        }
+        match (*self, Self::of(group)) {
+            (_, Self::Gone) => {
+                *self = Self::Gone;
+                true
+            }
+            (Self::Gone, Self::Present { .. }) => false,
+            (Self::Present { start_time: before }, Self::Present { start_time: now }) => {
+                before.zip(now).is_none_or(|(before, now)| before == now)
+            }
+        }
+    }
+}
+
+/// The processes of one command.
+#[derive(Debug)]
+pub(crate) struct Descendants<'a> {
+    table: &'a mut ProcessTable,
+    ancestry: Ancestry,
+    guard: Option<Pid>,
+    /// The command's own group, until it is empty.
+    main: Option<Pid>,
+    /// The non-empty groups that belong to the command, including `main`.
+    groups: HashMap<Pid, Leader>,
+}
+
+impl<'a> Descendants<'a> {
+    /// `main` is the command's own process group.
+    pub(crate) fn new(table: &'a mut ProcessTable, ancestry: Ancestry, main: Option<Pid>) -> Self {
+        let groups = main.into_iter().map(|group| (group, Leader::of(group))).collect();
+        Self { table, ancestry, guard: None, main, groups }
+    }
+
+    /// Identifies the supervisor's only child that is not a descendant of the command.
+    pub(crate) const fn set_guard(&mut self, guard: Option<Pid>) {
+        self.guard = guard;
+    }
+
+    /// The command's own process group, unless it is known to be empty.
+    pub(crate) const fn main_group(&self) -> Option<Pid> {
+        self.main
+    }
+
+    /// Forgets empty groups, whose IDs the system can reuse.
+    pub(crate) fn prune(&mut self) {
+        self.groups.retain(|group, leader| leader.update(*group));
+        self.main = self.main.filter(|main| self.groups.contains_key(main));
+    }
+
+    /// Whether every process has exited and was reaped.
+    ///
+    /// A fork cannot hide a process from the supervisor's scan: its topmost ancestor is a child of the
+    /// supervisor, and so stays in the table until the supervisor reaps it.
+    pub(crate) fn is_empty(&mut self) -> bool {
+        self.prune();
+        let is_childless = || self.ancestry.adopter.is_some() && !process_table::has_orphans(self.guard);
+        self.groups.is_empty() && (is_childless() || self.scan().is_empty())
+    }
+
+    /// Lists the processes, including zombies, and records their groups.
+    pub(crate) fn scan(&mut self) -> Vec<Process> {
+        self.prune();
+        // Without groups, only Linux has a starting point.
+        if self.groups.is_empty() && !cfg!(target_os = "linux") {
+            return Vec::new();
+        }
+        let session = self.table.scan();
+        // After the scan, so that the supervisor's PID cannot have been reused during it.
+        let adopter = self.ancestry.adopter.filter(|&pid| pid == getpid() || Some(pid) == getppid());
+        let (mut found, mut others): (Vec<_>, Vec<_>) = session.into_iter().partition(|process| {
+            self.groups.contains_key(&process.group)
+                || process.mark == Some(self.ancestry.mark)
+                || adopter.is_some() && process.parent == adopter && Some(process.pid) != self.guard
+        });
+        let mut known = 0;
+        while known < found.len() {
+            let parents: HashSet<_> = found.iter().skip(known).map(|process| Some(process.pid)).collect();
+            known = found.len();
+            found.extend(others.extract_if(.., |other| parents.contains(&other.parent)));
+        }
+        // A descendant can join a group of unrelated processes, such as that of `ticketing`.
+        let shared: HashSet<_> = others.iter().map(|other| other.group).collect();
+        for process in &found {
+            let group = process.group;
+            let is_ours = process.pid == group || !shared.contains(&group);
+            // Signaling process group 1 is `kill(-1)`, which would reach every process.
+            if is_ours && group != Pid::INIT && !self.groups.contains_key(&group) {
+                let leader = Leader::of(group);
+                if process.is_current() {
+                    self.groups.insert(group, leader);
+                }
+            }
+        }
+        found
+    }
+
+    /// Whether the process belongs to the command of another `ticketing` among the descendants.
+    pub(crate) fn is_nested(&self, process: &Process) -> bool {
+        process.mark.is_some_and(|mark| mark != self.ancestry.mark)
+    }
+
+    /// Sends a signal to the command's own process group.
+    pub(crate) fn signal_main(&mut self, signal: Signal) {
+        self.prune();
+        if let Some(main) = self.main {
+            // Fails if the group is empty or this user may not signal any of its members.
+            let _ = kill_process_group(main, signal);
+        }
+    }
+
+    /// Sends a signal to the groups of these processes, except the command's own.
+    pub(crate) fn signal_others(&mut self, signal: Signal, processes: &[Process]) {
+        let mut signalled: HashSet<_> = self.main.into_iter().collect();
+        for process in processes {
+            let group = process.group;
+            if let Some(leader) = self.groups.get_mut(&group) {
+                if signalled.insert(group) && leader.update(group) {
+                    let _ = kill_process_group(group, signal);
+                }
+            } else {
+                process.signal(signal);
+            }
+        }
+    }
+
+    /// Sends SIGKILL to every process. Repeat it, because a process can create a group during the scan.
+    pub(crate) fn kill(&mut self) {
+        // A scan takes time, and killing first would break the parent links.
+        self.signal_groups(Signal::STOP);
+        let found = self.scan();
+        self.signal_others(Signal::KILL, &found);
+        self.signal_groups(Signal::KILL);
+    }
+
+    fn signal_groups(&mut self, signal: Signal) {
+        for (&group, leader) in &mut self.groups {
+            if leader.update(group) {
+                let _ = kill_process_group(group, signal);
+            }
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! An entry of the process table.
+
+use std::hash::{BuildHasher as _, RandomState};
+
+use nix::errno::Errno;
+use nix::unistd;
+use rustix::process::{Pid, Signal, kill_process};
+
+/// A process or zombie in this session.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Process {
+    pub(crate) pid: Pid,
+    pub(crate) group: Pid,
+    pub(crate) parent: Option<Pid>,
+    pub(crate) mark: Option<Mark>,
+    /// The mask of the signals that the process is known to ignore.
+    pub(super) ignored: u64,
+}
+
+impl Process {
+    /// Returns `None` unless the process is in this session. This needs no descriptor.
+    ///
+    /// It uses nix because rustix cannot represent ID 0, which stands for another PID namespace.
+    pub(super) fn in_session(pid: Pid) -> Option<Self> {
+        let id = Some(unistd::Pid::from_raw(pid.as_raw_pid()));
+        if unistd::getsid(id).ok()? != unistd::getsid(None).ok()? {
+            return None;
+        }
+        let group = Pid::from_raw(unistd::getpgid(id).ok()?.as_raw())?;
+        Some(Self { pid, group, parent: None, mark: None, ignored: 0 })
+    }
+
+    /// Whether the PID is still in the same session and group, which a process that reused it is not.
+    pub(crate) fn is_current(&self) -> bool {
+        Self::in_session(self.pid).is_some_and(|now| now.group == self.group)
+    }
+
+    /// Sends a signal to this process only.
+    pub(crate) fn signal(&self, signal: Signal) {
+        if self.is_current() {
+            // Fails if the process has exited or changed its user.
+            let _ = kill_process(self.pid, signal);
+        }
+    }
+
+    pub(crate) const fn ignores(&self, signal: Signal) -> bool {
+        self.ignored >> (signal.as_raw() - 1) & 1 == 1
+    }
+}
+
+/// Whether any process or zombie has this PID.
+pub(crate) fn exists(pid: Pid) -> bool {
+    unistd::getpgid(Some(unistd::Pid::from_raw(pid.as_raw_pid()))) != Err(Errno::ESRCH)
+}
+
+/// A random number that the descendants of one `ticketing` inherit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Mark(u64);
+
+impl Mark {
+    /// The upper 16 bits of every mark.
+    const PREFIX: u64 = 0x746B;
+
+    pub(crate) fn generate() -> Self {
+        Self(Self::PREFIX << 48 | RandomState::new().hash_one(0_u8) >> 16)
+    }
+
+    pub(crate) fn from_raw(raw: u64) -> Option<Self> {
+        (raw >> 48 == Self::PREFIX).then_some(Self(raw))
+    }
+
+    pub(crate) const fn as_raw(self) -> u64 {
+        self.0
+    }
+}
