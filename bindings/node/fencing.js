@@ -37,11 +37,16 @@ const { hasOrmTransaction, inSqliteTransactionFunction } = require('./lib/compat
 const { Check, schema } = require('./lib/fencing/check.js');
 const errors = require('./lib/fencing/errors.js');
 const { typeError } = require('./lib/input.js');
+const { warn } = require('./lib/warnings.js');
 
 const { FencingError } = errors;
 
 // Always fails, which makes PostgreSQL reject every later statement in the transaction.
 const ABORT = "DO $$ BEGIN RAISE 'ticketing: transaction rejected by the fence'; END $$";
+
+// Within a savepoint, this statement fails with the SQLSTATE below.
+const SAVEPOINT_PROBE = 'SELECT pg_export_snapshot()';
+const ACTIVE_SQL_TRANSACTION = '25001';
 
 /**
  * Checks a ticket against the fence of its lock, in the transaction that `BEGIN` opened on this `pg` client.
@@ -58,7 +63,8 @@ const ABORT = "DO $$ BEGIN RAISE 'ticketing: transaction rejected by the fence';
  *
  * Set `managed` if a query builder or an ORM owns the transaction. A rejection then aborts it instead: every later
  * statement fails until the owner rolls back, fully or to a savepoint. Otherwise, if the caller catches the error and
- * continues, a later write can commit.
+ * continues, a later write can commit. A rejection within a savepoint also emits a process warning, because the outer
+ * transaction is not protected.
  *
  * @param {PgClient} client
  * @param {Claims} ticket
@@ -71,12 +77,25 @@ async function guardPg(client, ticket, options = {}) {
   const execute = async ({ sql, values }) => (await client.query({ text: sql, values, rowMode: 'array' })).rows[0];
   const managed = options.managed ?? hasOrmTransaction(client);
   const reject = (/** @type {Error} */ error) => {
-    if (managed) return client.query(ABORT).catch(() => {});
+    if (managed) return abortPg(client, error);
     const rollback = client.query('ROLLBACK');
     failKnexTransaction(client, 'query', error);
     return rollback;
   };
   await run(check, execute, reject);
+}
+
+/** @type {(client: PgClient, rejection: Error) => Promise<void>} */
+async function abortPg(client, rejection) {
+  const isNested = await client.query(SAVEPOINT_PROBE).then(() => false, ({ code }) => code === ACTIVE_SQL_TRANSACTION);
+  if (isNested) warnOfNestedGuard(rejection);
+  await client.query(ABORT).catch(() => {});
+}
+
+/** @type {(rejection: Error) => void} A program may recover from one item's rejection on purpose, so this is no error. */
+function warnOfNestedGuard(rejection) {
+  const remedy = 'the outer transaction can still commit; call the guard in the outermost transaction';
+  warn('TICKETING_NESTED_GUARD', `a guard was rejected in a savepoint (${rejection.message}): ${remedy}`, rejection);
 }
 
 // A bit in MySQL's server status flags.
@@ -140,7 +159,7 @@ function guardSqlite(database, ticket, options = {}) {
     if (error instanceof FencingError && database.inTransaction) {
       const managed = options.managed ?? inSqliteTransactionFunction(database);
       if (managed && preventCommit(database)) {
-        rollBackFailedKnexCommit(database);
+        rollBackFailedKnexCommit(database, () => warnOfNestedGuard(error));
       } else {
         // SQLite rejects COMMIT and ROLLBACK outside a transaction, which would hide the rejection.
         failKnexTransaction(database, 'prepare', error, () => database.inTransaction || database.exec('BEGIN'));

@@ -235,25 +235,36 @@ class Bridge {
     this.#diagnostics.collect(completed);
     emitCoreWarnings();
     for (const number of completed) {
-      const result = this.core.claim(number);
-      const caller = this.#callers[number];
-      this.#callers[number] = undefined;
-      if (!(caller instanceof Monitor)) this.#pending -= 1;
-      if (result && !Array.isArray(result) && !('code' in result)) {
-        caller.end(undefined, new Handle(number, result));
-        // `await` takes two microtasks to resume from a subclass of Promise.
-        await nextMicrotask;
-        await nextMicrotask;
-        continue;
-      }
-      this.#freeNumbers.push(number);
-      if (Array.isArray(result)) caller.end(undefined, result);
-      else caller.end(result);
+      if (!this.#complete(number)) continue;
+      // `await` takes two microtasks to resume from a subclass of Promise.
+      await nextMicrotask;
+      await nextMicrotask;
     }
     await nextMicrotask;
     this.#isFlushScheduled = false;
     this.#flush();
     this.#checkIdle();
+  }
+
+  /** @type {(number: number) => boolean} Passes its result to a caller, and returns whether that was a grant. */
+  #complete(number) {
+    const caller = this.#callers[number];
+    this.#callers[number] = undefined;
+    if (!(caller instanceof Monitor)) this.#pending -= 1;
+    try {
+      const result = this.core.claim(number);
+      if (result && !Array.isArray(result) && !('code' in result)) {
+        caller.end(undefined, new Handle(number, result));
+        return true;
+      }
+      this.#freeNumbers.push(number);
+      if (Array.isArray(result)) caller.end(undefined, result);
+      else caller.end(result);
+    } catch (error) {
+      // The rest of the batch has left the queue, and would never be delivered.
+      warn('TICKETING_CLIENT', 'cannot deliver the result of a call', error);
+    }
+    return false;
   }
 
   /** @type {(monitor: Monitor, handle: Handle, upTo?: number) => Failure | undefined} */

@@ -211,8 +211,10 @@ class TicketBroker {
   /**
    * Acquires the lock, runs `fn`, and releases the lock however `fn` exits. Settles with the result or error of `fn`.
    *
-   * `signal` aborts when `fn` must stop: the lease is about to expire, the lock is lost, or the client is closing. The
-   * lock is never released while `fn` is running, and a lost lock is left to expire.
+   * `signal` aborts when `fn` must stop: the lease is about to expire, the lock is lost, or the client is closing. If
+   * `fn` fails, it aborts before the release, to stop the work that `fn` started. The lock is never released while `fn`
+   * is running, and a lost lock is left to expire. A returned generator, Observable or stream runs after the release,
+   * and causes a process warning.
    *
    * The release can fail, usually because the lease expired while `fn` was running, in which case another client may
    * have held the lock. That emits a process warning. With `throwOnReleaseError` it throws instead, unless `fn` threw.
@@ -332,8 +334,8 @@ class TicketBroker {
    * or error of `fn`. `value` is what observers see, such as an address: one non-empty line, with at most 160 bytes
    * together with `name`.
    *
-   * The lease is auto-renewed while `fn` runs. `signal` aborts when the leadership is lost, as in `withLock`; an
-   * `elector` then rejoins automatically. Fence the leader's writes with the ticket.
+   * The lease is auto-renewed while `fn` runs. `signal` aborts as in `withLock`, and also before every resignation. After
+   * a loss, an `elector` rejoins automatically. Fence the leader's writes with the ticket.
    *
    * Rejects like `acquire`, and with `TicketUnsupported` if the servers do not support elections.
    *
@@ -370,7 +372,7 @@ class TicketBroker {
   /**
    * Creates an elector for the election `name`; call its `start`. It runs `fn` like `campaign`, and campaigns again,
    * with backoff, after a loss, an outage or a rejection, and after `fn` returns or throws. Errors become process
-   * warnings. `signal` aborts on a loss and on `stop`.
+   * warnings. `signal` aborts on a loss, on `stop` and `Ticket.stepDown`, and at the end of every term.
    *
    * Throws `TypeError` or `TicketInvalidInput` for invalid arguments.
    *
@@ -517,9 +519,9 @@ class TicketBroker {
    * Closes the client gracefully. New acquires are rejected. Pending acquires reject with `TicketClosed`, or with
    * `TicketIndeterminate` if their outcome is unknown. Idempotent.
    *
-   * A running `withLock`, `await using` or `using` block is notified through its signal and has 5 s to finish; after
-   * that, its lease is left to expire. Every other ticket is released, which takes at most 5 s, or 2 s if no server
-   * responds. First detach any lock that must outlive the client.
+   * A running `withLock`, `await using` or `using` block, or an elector's function, is notified through its signal and
+   * has `drainTimeout` to finish; after that, its lease is left to expire. Every other ticket is released, which takes at
+   * most 5 s, or 2 s if no server responds. First detach any lock that must outlive the client.
    */
   close() {
     this.#closed ??= this.#bridge.close();

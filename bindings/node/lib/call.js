@@ -7,6 +7,7 @@
 
 const { fail } = require('./errors.js');
 const { setMaxListeners } = require('./host.js').events;
+const { warn } = require('./warnings.js');
 
 /** A call that can be cancelled, directly or through an `AbortSignal`. It settles one promise. */
 class Call {
@@ -91,7 +92,12 @@ class Call {
 
   markSettled() {
     this.settled = true;
-    this.signal?.removeEventListener('abort', this);
+    try {
+      this.signal?.removeEventListener('abort', this);
+    } catch (error) {
+      // The call must settle even if a custom signal fails.
+      warn('TICKETING_CLIENT', 'removeEventListener of a signal threw', error);
+    }
   }
 }
 

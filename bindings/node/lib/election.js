@@ -74,6 +74,7 @@ class Leader {
 async function elect(bridge, name, value, options = {}) {
   const { values, throwOnReleaseError, signal } = campaignParams(options);
   const handle = await new Call(bridge).run(signal, (core, number) => core.campaign(number, name, value, values));
+  handle.isTerm = true;
   return new Ticket(bridge, name, handle, throwOnReleaseError);
 }
 

@@ -10,14 +10,12 @@
 
 const { TicketTimeout, errorOf } = require('./errors.js');
 const { Holding } = require('./holding.js');
-const { AsyncLocalStorage, timers, types } = require('./host.js');
+const { AsyncLocalStorage, types } = require('./host.js');
 const input = require('./input.js');
 const { campaignParams } = require('./params.js');
 const { Ticket } = require('./ticket.js');
+const { startTimer } = require('./timer.js');
 const { emitCoreWarnings, warn } = require('./warnings.js');
-
-// A longer timer would fire immediately.
-const MAX_TIMER_MS = 2 ** 31 - 1;
 
 /**
  * Campaigns in the background, and runs a function during each term as the leader. Two runs never overlap. A running
@@ -75,7 +73,8 @@ class Elector {
 
   /**
    * Aborts the function's signal, waits for the function while the lease is renewed, and resigns. A standby stops
-   * immediately. Within the function, `stop` does not wait. A second call, or one before `start`, emits a warning.
+   * immediately. Within the function, `stop` does not wait; to end only the current term, use `Ticket.stepDown`. A second
+   * call, or one before `start`, emits a warning.
    *
    * Rejects with `TicketTimeout` after `timeout` seconds (default: no limit). The lease then stays renewed until the
    * function exits.
@@ -100,13 +99,13 @@ class Elector {
     void this.#term?.signal;
     if (this.#term && this.#callerTerm.getStore() === this.#term) return;
     if (!this.#term || secs === undefined) return this.#loop;
-    let timer;
-    const timedOut = new Promise((resolve) => (timer = timers.setTimeout(resolve, Math.min(secs * 1000, MAX_TIMER_MS), true)));
+    let cancelTimer = () => {};
+    const timedOut = new Promise((resolve) => (cancelTimer = startTimer(secs, () => resolve(true))));
     if (await Promise.race([this.#loop, timedOut])) {
       const message = `election ${JSON.stringify(this.#name)} did not stop within ${secs} s; the lease is renewed until its function exits`;
       throw new TicketTimeout(message, { key: this.#name });
     }
-    timers.clearTimeout(timer);
+    cancelTimer();
   }
 
   async #campaign() {
@@ -114,6 +113,7 @@ class Elector {
       try {
         const handle = await this.#bridge.call((core, number) => core.nextTerm(number, this.#candidate), (handle) => handle);
         if (!handle) return;
+        handle.isTerm = true;
         this.#term = new Ticket(this.#bridge, this.#name, handle, false);
         await Holding.hold(this.#term, (ticket, signal) => this.#lead(ticket, signal));
       } catch {

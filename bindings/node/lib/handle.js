@@ -20,6 +20,8 @@ class Handle {
     // The running blocks: a `withLock` callback, and a `using` scope.
     this.hasCallback = false;
     this.hasScope = false;
+    /** Whether the lock is the leadership of an election. */
+    this.isTerm = false;
   }
 
   get hasBlock() {

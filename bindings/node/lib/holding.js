@@ -4,6 +4,7 @@ const { onDisposeRead } = require('./compat/using.js');
 const { TicketNotHeld, errorOf } = require('./errors.js');
 const input = require('./input.js');
 const { Kept } = require('./kept.js');
+const { lazyKind, warnOfLazyResult } = require('./lazy.js');
 const { warn } = require('./warnings.js');
 
 const UNCLONEABLE = Symbol(
@@ -75,7 +76,13 @@ class Holding {
     try {
       ticket.#monitor = upTo === undefined ? bridge.monitor(handle) : bridge.keep(handle, upTo);
       result = await section(ticket, ticket.#monitor.signal);
+      const kind = lazyKind(result);
+      if (kind) warnOfLazyResult(bridge, handle.name, kind);
+      // Such work has not started. A stream may be a response body, which an abort would destroy.
+      if (kind && kind !== 'stream') ticket.stepDown();
     } catch (error) {
+      // Work that the section started, such as another branch of `Promise.all`, may still be running.
+      ticket.stepDown();
       handle.hasCallback = false;
       // The critical section's error takes precedence over a release error.
       await ticket.#exitBlock(false, 'release failed after the critical section threw');
@@ -99,15 +106,29 @@ class Holding {
     return ticket.#bridge.detach(ticket.#handle);
   }
 
+  /**
+   * Reports a loss to a running block, and leaves its lease to expire.
+   *
+   * @internal
+   * @param {Holding} ticket
+   */
+  static letExpire(ticket) {
+    if (ticket.#consumed) return;
+    ticket.#bridge.core.letExpire(ticket.#handle.number);
+    ticket.#pollMonitors();
+  }
+
   /** The fencing domain in which tokens are comparable (32 hexadecimal digits), if the server reported one. */
   get domain() {
     return this.#handle.domain;
   }
 
   /**
-   * Aborts when the protected work must stop: the lease is about to expire, the lock is lost, the client is closing, or
-   * the elector is stopping. Its reason is a `TicketNotHeld` or a `TicketClosed` with a `reason`. It never aborts after
-   * the lock is released. This is the signal that `withLock` passes to its callback.
+   * Aborts when the protected work must stop: the lease is about to expire, the lock is lost, a stop was requested, the
+   * callback of `withLock` failed, or a term ended. Its reason is a `TicketNotHeld` or a `TicketClosed` with a `reason`.
+   * It never aborts after the lock is released. This is the signal that `withLock` passes to its callback.
+   *
+   * `aborted`, `reason` and `throwIfAborted` read the clock, so they are current even while the event loop is blocked.
    *
    * @type {AbortSignal}
    */
@@ -117,14 +138,22 @@ class Holding {
   }
 
   /**
-   * Like `signal`, but ignores the stop requests of `close` and `Elector.stop`, after which a block still holds its lock
-   * and may finish. When this signal aborts, the work must end immediately.
+   * Like `signal`, but ignores the stop requests of `close`, `stepDown` and `Elector.stop`, after which a block still holds
+   * its lock and may finish. When this signal aborts, the work must end immediately.
    *
    * @type {AbortSignal}
    */
   get lossSignal() {
     if (this.#consumed) return this.#lossMonitor?.signal ?? new AbortController().signal;
     return this.#currentSignal((this.#lossMonitor ??= this.#bridge.monitor(this.#handle, true)));
+  }
+
+  /**
+   * Requests a stop: aborts `signal` and returns immediately. The lock stays held and renewed until the block ends. An
+   * elector then resigns and campaigns again. Has no effect after the release.
+   */
+  stepDown() {
+    if (!this.#consumed) this.#requestStop();
   }
 
   /**
@@ -234,8 +263,18 @@ class Holding {
     return monitor.signal;
   }
 
+  #requestStop() {
+    this.#bridge.core.requestStop(this.#handle.number);
+    this.#pollMonitors();
+  }
+
+  #pollMonitors() {
+    for (const monitor of this.#handle.monitors ?? []) monitor.poll();
+  }
+
   #consume() {
     this.#consumed = true;
+    if (this.#handle.isTerm) this.#requestStop();
     const { monitors } = this.#handle;
     if (!monitors?.some((monitor) => monitor.poll())) return;
     // A loss must stay visible on a signal that is first read later.

@@ -12,6 +12,7 @@ const path = process.getBuiltinModule?.('node:path') ?? require('node:path');
 const timers = process.getBuiltinModule?.('node:timers') ?? require('node:timers');
 const { fileURLToPath } = process.getBuiltinModule?.('node:url') ?? require('node:url');
 const { types } = process.getBuiltinModule?.('node:util') ?? require('node:util');
+const vm = process.getBuiltinModule?.('node:vm') ?? require('node:vm');
 
 const { bundleUrl } = require('./compat/bundle.js');
 
@@ -21,4 +22,4 @@ const filename = typeof __filename === 'string' && path.isAbsolute(__filename) ?
 /** Loads a module that a bundler must not include, such as native code. */
 const requireExternal = createRequire(filename);
 
-module.exports = { AsyncLocalStorage, AsyncResource, diagnosticsChannel, events, filename, fs, path, requireExternal, timers, types };
+module.exports = { AsyncLocalStorage, AsyncResource, diagnosticsChannel, events, filename, fs, path, requireExternal, timers, types, vm };

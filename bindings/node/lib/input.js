@@ -37,6 +37,8 @@
  *   also follows a redirect to a leader at another address.
  * @property {string | undefined} [clientName] The name that operators see on this client's locks, truncated to 48
  *   bytes. An empty string sends no name. Default: program and host, such as `payroll.js@db3`.
+ * @property {number | undefined} [drainTimeout] How long `close` waits for running blocks and terms, in seconds. They
+ *   stay renewed meanwhile. At the limit, their loss signals abort and their leases are left to expire. Default: 5.
  * @property {string | Uint8Array | undefined} [token] The former name of `secret`. Set only one of the two.
  */
 
@@ -178,8 +180,9 @@ function count(name, value) {
 
 /** @type {(value: unknown) => object} */
 function settings(value) {
-  const known = ['addrs', 'secret', 'secretFile', 'tls', 'expectDomain', 'maxPending', 'onlyConfigured', 'clientName', 'token'];
-  const { addrs, secret, secretFile, tls: tlsOptions, expectDomain, maxPending, onlyConfigured = false, clientName, token } = options('options', value, known);
+  const known = ['addrs', 'secret', 'secretFile', 'tls', 'expectDomain', 'maxPending', 'onlyConfigured', 'clientName', 'drainTimeout', 'token'];
+  const { addrs, secret, secretFile, tls: tlsOptions, expectDomain, maxPending, onlyConfigured = false, clientName, drainTimeout, token } =
+    options('options', value, known);
   const list = typeof addrs === 'string' ? [addrs] : addrs;
   if (!Array.isArray(list)) throw typeError('addrs', 'a string or an array of strings', addrs);
   return {
@@ -192,6 +195,7 @@ function settings(value) {
     maxPending: maxPending === undefined ? undefined : count('maxPending', maxPending),
     onlyConfigured: flag('onlyConfigured', onlyConfigured),
     clientName: clientName === undefined ? undefined : text('clientName', clientName),
+    drainTimeout: optionalSeconds('drainTimeout', drainTimeout),
   };
 }
 

@@ -36,7 +36,6 @@ class Kept {
    * @type {import('./errors.js').LossReason | undefined}
    */
   get reason() {
-    this.#monitor.poll();
     return this.signal.reason?.reason;
   }
 

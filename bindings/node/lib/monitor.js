@@ -4,11 +4,34 @@
 
 const { errorOf } = require('./errors.js');
 
+// Read now, so that a polyfill cannot replace it with one whose signals have another prototype.
+const { AbortController } = globalThis;
+const plainSignal = Object.getPrototypeOf(new AbortController().signal);
+
+const MONITOR = Symbol('monitor');
+
+// The prototype of a signal whose checks query the core, so that they are correct while the event loop is blocked and
+// right after a pause. It is not a subclass, because some libraries compare the name of a signal's constructor.
+const pollingSignal = Object.create(plainSignal, {
+  aborted: { get: polling((signal) => Reflect.get(plainSignal, 'aborted', signal)), enumerable: true, configurable: true },
+  reason: { get: polling((signal) => Reflect.get(plainSignal, 'reason', signal)), configurable: true },
+  throwIfAborted: { value: polling((signal) => plainSignal.throwIfAborted.call(signal)), writable: true, configurable: true },
+});
+
+/** @type {(check: (signal: AbortSignal) => unknown) => (this: any) => unknown} */
+function polling(check) {
+  return function () {
+    this[MONITOR]?.poll();
+    return check(this);
+  };
+}
+
 /** Converts the core's loss notification to an `AbortSignal`. It has no reference to its ticket. */
 class Monitor {
   #core;
   #controller = new AbortController();
   #hasEnded = false;
+  #isLost = false;
   /** @type {number | undefined} The number of the call that waits for the loss, once it has started. */
   number;
   /** @type {((isLost: boolean) => void) | undefined} */
@@ -18,27 +41,28 @@ class Monitor {
   constructor(core, isLossOnly = false) {
     this.#core = core;
     this.isLossOnly = isLossOnly;
-  }
-
-  /** @type {AbortSignal} */
-  get signal() {
-    return this.#controller.signal;
+    /** @type {AbortSignal & { [MONITOR]?: Monitor | undefined }} */
+    this.signal = Object.setPrototypeOf(this.#controller.signal, pollingSignal);
+    this.signal[MONITOR] = this;
   }
 
   /** Reports a loss that the event loop has not delivered yet. Returns whether the signal has aborted. */
   poll() {
     const loss = !this.#hasEnded && this.number !== undefined && this.#core.loss(this.number);
     if (loss) this.end(loss);
-    return this.#hasEnded && this.signal.aborted;
+    return this.#isLost;
   }
 
   /** @type {(loss?: Failure) => void} Reports a loss, or else a release. Only the first report counts. */
   end(loss) {
     if (this.#hasEnded) return;
     this.#hasEnded = true;
+    this.#isLost = loss !== undefined;
+    // A signal that the program retains must not keep the client alive.
+    this.signal[MONITOR] = undefined;
     // A ticket that the core no longer has is `closed` or `not_held`, and both are also loss reasons.
     if (loss) this.#controller.abort(errorOf({ reason: loss.code, ...loss }));
-    this.onEnd?.(loss !== undefined);
+    this.onEnd?.(this.#isLost);
   }
 }
 

@@ -41,6 +41,8 @@
  * @property {(monitor: number) => Failure | null} loss
  * @property {(ticket: number) => Failure | null} enter
  * @property {(ticket: number) => void} enterIfHeld
+ * @property {(ticket: number) => void} requestStop
+ * @property {(ticket: number) => void} letExpire
  * @property {(ticket: number) => number} remaining
  * @property {(ticket: number) => [key: string, token: bigint, owner: bigint, share: LockShare | null][]} locks
  * @property {(ticket: number) => number[]} detach

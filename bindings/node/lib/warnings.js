@@ -1,21 +1,28 @@
 'use strict';
 
+const { types, vm } = require('./host.js');
 const native = require('./native.js');
+
+/** @type {ErrorConstructor} `emitWarning` rejects the errors of another realm, such as the one in which Jest runs a test. */
+const HostError = vm.runInThisContext('Error');
 
 // A reconnect is routine, and `keep` emits the other warning with its own code.
 const OMITTED = /^(connection failed|keep time of)/;
 
 /**
  * Reports a problem that cannot be returned to a caller as a process warning, which goes to stderr and to
- * `process.on('warning', …)`.
+ * `process.on('warning', …)`. Never throws.
  *
  * @type {(code: string, message: string, cause?: unknown) => void}
  */
 function warn(code, message, cause) {
-  const warning = new Error(message, { cause });
-  // Node.js prints `detail` but not `cause`, and the failure of an elector's function or a subscriber has no other report.
-  const detail = ['TICKETING_ELECTION', 'TICKETING_SUBSCRIBER'].includes(code) && cause instanceof Error ? { detail: cause.stack } : {};
-  process.emitWarning(Object.assign(warning, { name: 'TicketWarning', code }, detail));
+  try {
+    // Node.js prints `detail` but not `cause`, and the failure of an elector's function or a subscriber has no other report.
+    const detail = ['TICKETING_ELECTION', 'TICKETING_SUBSCRIBER'].includes(code) && types.isNativeError(cause) ? { detail: cause.stack } : {};
+    process.emitWarning(Object.assign(new HostError(message, { cause }), { name: 'TicketWarning', code }, detail));
+  } catch {
+    // The program has replaced `emitWarning`. Its failure must not change the outcome of a call.
+  }
 }
 
 /** Emits the warnings that the core has logged for any client. */

@@ -262,6 +262,22 @@ impl Core {
         drop(handle.map(Handle::enter));
     }
 
+    /// Fires the monitors of a ticket that are not loss-only. The lock stays held.
+    #[napi(catch_unwind)]
+    pub fn request_stop(&self, ticket: u32) {
+        if let Ok(handle) = self.slots.handle(ticket) {
+            handle.request_stop();
+        }
+    }
+
+    /// Stops renewing a ticket, whose monitors report a loss.
+    #[napi(catch_unwind)]
+    pub fn let_expire(&self, ticket: u32) {
+        if let Ok(handle) = self.slots.handle(ticket) {
+            handle.let_expire();
+        }
+    }
+
     /// A lower bound on a ticket's remaining lease.
     #[napi(catch_unwind)]
     #[must_use]

@@ -16,6 +16,7 @@ pub struct Settings {
     pub max_pending: Option<u32>,
     pub only_configured: Option<bool>,
     pub client_name: Option<String>,
+    pub drain_timeout: Option<f64>,
 }
 
 /// TLS options.
@@ -42,6 +43,7 @@ impl From<Settings> for Config {
         config.max_pending = settings.max_pending.map(|requests| requests as usize);
         config.only_configured = settings.only_configured.unwrap_or_default();
         config.client_name = settings.client_name;
+        config.drain_timeout = settings.drain_timeout;
         config
     }
 }

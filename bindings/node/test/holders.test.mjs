@@ -86,6 +86,34 @@ test('an elector reports a function that throws, and campaigns again', async (t)
   assert.deepEqual(emitted.map(({ code, cause, detail }) => [code, cause, detail]), [['TICKETING_ELECTION', error, error.stack]]);
 });
 
+test('stepDown signals the term, which keeps its lock until it returns, and the elector campaigns again', async (t) => {
+  const broker = await start(t);
+  const terms = [];
+  const elector = broker.elector('k', 'a', (ticket) => new Promise((finish) => terms.push({ ticket, finish }))).start();
+  const { ticket, finish } = await until('the term', () => terms[0]);
+  ticket.stepDown();
+  assert.deepEqual([ticket.signal.aborted, ticket.lossSignal.aborted, (await broker.leader('k')).token], [true, false, ticket.token]);
+  finish();
+  const next = await until('the next term', () => terms[1]);
+  ticket.stepDown();
+  assert.equal(next.ticket.signal.aborted, false);
+  next.finish();
+  await elector.stop();
+});
+
+test('a host that makes warnings or signals throw loses no result', async (t) => {
+  const source = `
+    process.emitWarning = () => { throw new Error('no warnings allowed'); };
+    const signal = { aborted: false, addEventListener() {}, removeEventListener() { throw new Error('broken signal'); } };
+    const acquires = ['a', 'b', 'c'].map((key) => broker.acquire(key, { signal }));
+    // The core logs a warning, which is emitted by the next delivery.
+    await broker.elector('k', 'a', () => {}).stop();
+    const releasedElsewhere = async ({ key, token }) => broker.release(key, token).then(() => 'done');
+    console.log((await Promise.all(acquires)).length, await broker.withLock('d', releasedElsewhere));
+  `;
+  assert.equal(await output(t, source), '3 done');
+});
+
 test('a stop that times out leaves the function its lock', async (t) => {
   const broker = await start(t);
   let term;
@@ -144,6 +172,7 @@ test('errors spell options as JavaScript does', async (t) => {
   await assert.rejects(broker.acquire('k', { holdAtLeast: 251 }), /invalid holdAtLeast/);
   await assert.rejects(open({ expectDomain: 'not_hex' }), /invalid expectDomain "not_hex"/);
   await assert.rejects(open({ secret: 'a secret of 16+ bytes', secretFile: 'x' }), /secret and secretFile/);
+  await assert.rejects(open({ drainTimeout: -1 }), /drainTimeout must be/);
   await assert.rejects(open({ secretFile: 'no_secret_file' }), /no_secret_file/);
   await assert.rejects(broker.acquire('k', { deadline: -1 }), /deadline must be/);
   await assert.rejects(broker.campaign('k', 'a', { deadline: NaN }, assert.fail), /deadline must be/);

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { Readable } from 'node:stream';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 
@@ -9,6 +10,7 @@ import { transform } from 'esbuild';
 import ts from 'typescript';
 
 import { Ticket, TicketClosed, TicketInsufficientLease, TicketNotHeld, TicketTimeout } from '../index.mjs';
+import { Bridge } from '../lib/bridge.js';
 import { busy, connect, failure, run, start, startServer, until, warnings } from './support.mjs';
 
 test('a grant that ages while the event loop is blocked is released if too little lease remains', async (t) => {
@@ -168,14 +170,14 @@ for (const [name, block] of Object.entries(BLOCKS)) {
 }
 
 test('close lets the lease of a block expire if the block does not end', async (t) => {
-  const broker = await start(t);
+  const broker = await start(t, { drainTimeout: 0.1 });
   const error = await failure(broker.withLock('k', { throwOnReleaseError: true }, () => broker.close()));
   assert.ok(error instanceof TicketClosed, String(error));
   assert.ok((await failure(connect(t, broker.server.addr).tryAcquire('k'))) instanceof TicketTimeout);
 });
 
 test('a read of the dispose method that starts no scope only makes close leave the lease to expire', async (t) => {
-  const broker = await start(t);
+  const broker = await start(t, { drainTimeout: 0.1 });
   const ticket = await broker.acquire('k');
   assert.equal(typeof ticket[Symbol.asyncDispose], 'function');
   await broker.close();
@@ -221,7 +223,59 @@ test('a block that outlives its lost lease reports the reason', async (t) => {
   assert.deepEqual([error.code, error.reason], ['not_held', 'lease_expiring']);
 });
 
-test('the signal of a block never aborts after the block has ended', async (t) => {
+test('a failed block and every term signal their remaining work before the release', async (t) => {
+  const [broker, thrown] = [await start(t), new Error('inside')];
+  const elect = (fn) =>
+    new Promise((resolve) => {
+      const elector = broker.elector('k', 'a', (ticket, signal) => {
+        signal.addEventListener('abort', () => setImmediate(() => resolve(elector.stop())));
+        return fn(ticket, signal);
+      });
+      elector.start();
+    });
+  const campaign = (fn) => broker.campaign('k', 'a', fn);
+  const blocks = [(fn) => broker.withLock('k', fn), (fn) => broker.withLock(['k'], { keep: 60 }, fn), campaign, elect];
+  const terms = [campaign, elect].flatMap((block) => [[block, () => {}], [block, (ticket) => ticket.release()]]);
+  const submitted = t.mock.method(Bridge.prototype, 'release').mock;
+  for (const [block, end] of [...blocks.map((block) => [block, () => Promise.reject(thrown)]), ...terms]) {
+    const seen = [];
+    submitted.resetCalls();
+    await block((ticket, signal) => {
+      signal.addEventListener('abort', () => seen.push([signal.reason.reason, submitted.callCount()]));
+      return end(ticket);
+    }).catch((error) => assert.equal(error, thrown));
+    assert.deepEqual(seen, [['closed', 0]]);
+    await (await broker.tryAcquire('k')).release();
+  }
+});
+
+test('each check of a signal detects a loss while the event loop is blocked', async (t) => {
+  const broker = await start(t);
+  const checks = [(signal) => assert.ok(signal.aborted), (signal) => assert.ok(signal.reason), (signal) => assert.throws(() => signal.throwIfAborted())];
+  const tickets = await Promise.all(checks.map((_, index) => broker.acquire(`${index}`, { lease: 2 })));
+  const signals = tickets.map((ticket) => [ticket.signal, ticket.lossSignal]);
+  busy(2);
+  for (const [index, check] of checks.entries()) signals[index].forEach(check);
+  // Libraries identify a signal in these ways.
+  for (const signal of signals.flat()) assert.ok(signal instanceof AbortSignal && Object.getPrototypeOf(signal).constructor.name === 'AbortSignal');
+});
+
+test('a result that does its work after the release causes one warning, and unstarted work is signalled', async (t) => {
+  const [{ addr }, emitted] = [await startServer(t), warnings(t)];
+  const results = [(function* () {})(), (async function* () {})(), { lift() {}, subscribe() {} }, Readable.from([]), new ReadableStream(), [1]];
+  const aborted = [];
+  for (const result of results) {
+    const broker = connect(t, addr);
+    const signals = [];
+    for (const key of ['a', 'b']) assert.equal(await broker.withLock(key, (_, signal) => signals.push(signal) && result), result);
+    aborted.push(signals[1].aborted);
+  }
+  assert.deepEqual(aborted, [true, true, true, false, false, false]);
+  const lazy = emitted.filter(({ code }) => code === 'TICKETING_LAZY_RESULT').map(({ message }) => message.match(/^lock "a": the returned (\w+)/)[1]);
+  assert.deepEqual(lazy, ['generator', 'generator', 'Observable', 'stream', 'stream']);
+});
+
+test('the signal of a block never aborts after the block has returned', async (t) => {
   const broker = await start(t);
   const signals = await Promise.all([0, 50].map((ms) => broker.withLock(`${ms}`, (_, signal) => sleep(ms, signal))));
   await broker.close();

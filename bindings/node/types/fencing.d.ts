@@ -15,7 +15,8 @@
  *
  * Set `managed` if a query builder or an ORM owns the transaction. A rejection then aborts it instead: every later
  * statement fails until the owner rolls back, fully or to a savepoint. Otherwise, if the caller catches the error and
- * continues, a later write can commit.
+ * continues, a later write can commit. A rejection within a savepoint also emits a process warning, because the outer
+ * transaction is not protected.
  */
 export function guardPg(client: PgClient, ticket: Claims, options?: FenceOptions & {
     managed?: boolean | undefined;

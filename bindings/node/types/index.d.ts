@@ -74,8 +74,10 @@ export class TicketBroker {
     /**
      * Acquires the lock, runs `fn`, and releases the lock however `fn` exits. Settles with the result or error of `fn`.
      *
-     * `signal` aborts when `fn` must stop: the lease is about to expire, the lock is lost, or the client is closing. The
-     * lock is never released while `fn` is running, and a lost lock is left to expire.
+     * `signal` aborts when `fn` must stop: the lease is about to expire, the lock is lost, or the client is closing. If
+     * `fn` fails, it aborts before the release, to stop the work that `fn` started. The lock is never released while `fn`
+     * is running, and a lost lock is left to expire. A returned generator, Observable or stream runs after the release,
+     * and causes a process warning.
      *
      * The release can fail, usually because the lease expired while `fn` was running, in which case another client may
      * have held the lock. That emits a process warning. With `throwOnReleaseError` it throws instead, unless `fn` threw.
@@ -115,8 +117,8 @@ export class TicketBroker {
      * or error of `fn`. `value` is what observers see, such as an address: one non-empty line, with at most 160 bytes
      * together with `name`.
      *
-     * The lease is auto-renewed while `fn` runs. `signal` aborts when the leadership is lost, as in `withLock`; an
-     * `elector` then rejoins automatically. Fence the leader's writes with the ticket.
+     * The lease is auto-renewed while `fn` runs. `signal` aborts as in `withLock`, and also before every resignation. After
+     * a loss, an `elector` rejoins automatically. Fence the leader's writes with the ticket.
      *
      * Rejects like `acquire`, and with `TicketUnsupported` if the servers do not support elections.
      */
@@ -128,7 +130,7 @@ export class TicketBroker {
     /**
      * Creates an elector for the election `name`; call its `start`. It runs `fn` like `campaign`, and campaigns again,
      * with backoff, after a loss, an outage or a rejection, and after `fn` returns or throws. Errors become process
-     * warnings. `signal` aborts on a loss and on `stop`.
+     * warnings. `signal` aborts on a loss, on `stop` and `Ticket.stepDown`, and at the end of every term.
      *
      * Throws `TypeError` or `TicketInvalidInput` for invalid arguments.
      */
@@ -191,9 +193,9 @@ export class TicketBroker {
      * Closes the client gracefully. New acquires are rejected. Pending acquires reject with `TicketClosed`, or with
      * `TicketIndeterminate` if their outcome is unknown. Idempotent.
      *
-     * A running `withLock`, `await using` or `using` block is notified through its signal and has 5 s to finish; after
-     * that, its lease is left to expire. Every other ticket is released, which takes at most 5 s, or 2 s if no server
-     * responds. First detach any lock that must outlive the client.
+     * A running `withLock`, `await using` or `using` block, or an elector's function, is notified through its signal and
+     * has `drainTimeout` to finish; after that, its lease is left to expire. Every other ticket is released, which takes at
+     * most 5 s, or 2 s if no server responds. First detach any lock that must outlive the client.
      */
     close(): Promise<void>;
     /** Calls `close`, for `await using`. */
@@ -248,6 +250,11 @@ export type BrokerOptions = {
      * bytes. An empty string sends no name. Default: program and host, such as `payroll.js@db3`.
      */
     clientName?: string | undefined;
+    /**
+     * How long `close` waits for running blocks and terms, in seconds. They
+     * stay renewed meanwhile. At the limit, their loss signals abort and their leases are left to expire. Default: 5.
+     */
+    drainTimeout?: number | undefined;
     /**
      * The former name of `secret`. Set only one of the two.
      */
@@ -408,16 +415,23 @@ export class Ticket {
     /** The fencing domain in which tokens are comparable (32 hexadecimal digits), if the server reported one. */
     get domain(): string | null;
     /**
-     * Aborts when the protected work must stop: the lease is about to expire, the lock is lost, the client is closing, or
-     * the elector is stopping. Its reason is a `TicketNotHeld` or a `TicketClosed` with a `reason`. It never aborts after
-     * the lock is released. This is the signal that `withLock` passes to its callback.
+     * Aborts when the protected work must stop: the lease is about to expire, the lock is lost, a stop was requested, the
+     * callback of `withLock` failed, or a term ended. Its reason is a `TicketNotHeld` or a `TicketClosed` with a `reason`.
+     * It never aborts after the lock is released. This is the signal that `withLock` passes to its callback.
+     *
+     * `aborted`, `reason` and `throwIfAborted` read the clock, so they are current even while the event loop is blocked.
      */
     get signal(): AbortSignal;
     /**
-     * Like `signal`, but ignores the stop requests of `close` and `Elector.stop`, after which a block still holds its lock
-     * and may finish. When this signal aborts, the work must end immediately.
+     * Like `signal`, but ignores the stop requests of `close`, `stepDown` and `Elector.stop`, after which a block still holds
+     * its lock and may finish. When this signal aborts, the work must end immediately.
      */
     get lossSignal(): AbortSignal;
+    /**
+     * Requests a stop: aborts `signal` and returns immediately. The lock stays held and renewed until the block ends. An
+     * elector then resigns and campaigns again. Has no effect after the release.
+     */
+    stepDown(): void;
     /**
      * Returns a lower bound on the remaining lease time in seconds, or 0 after expiry or release. For multiple locks,
      * this is the shortest lease.
@@ -590,16 +604,23 @@ export class Tickets {
     /** The fencing domain in which tokens are comparable (32 hexadecimal digits), if the server reported one. */
     get domain(): string | null;
     /**
-     * Aborts when the protected work must stop: the lease is about to expire, the lock is lost, the client is closing, or
-     * the elector is stopping. Its reason is a `TicketNotHeld` or a `TicketClosed` with a `reason`. It never aborts after
-     * the lock is released. This is the signal that `withLock` passes to its callback.
+     * Aborts when the protected work must stop: the lease is about to expire, the lock is lost, a stop was requested, the
+     * callback of `withLock` failed, or a term ended. Its reason is a `TicketNotHeld` or a `TicketClosed` with a `reason`.
+     * It never aborts after the lock is released. This is the signal that `withLock` passes to its callback.
+     *
+     * `aborted`, `reason` and `throwIfAborted` read the clock, so they are current even while the event loop is blocked.
      */
     get signal(): AbortSignal;
     /**
-     * Like `signal`, but ignores the stop requests of `close` and `Elector.stop`, after which a block still holds its lock
-     * and may finish. When this signal aborts, the work must end immediately.
+     * Like `signal`, but ignores the stop requests of `close`, `stepDown` and `Elector.stop`, after which a block still holds
+     * its lock and may finish. When this signal aborts, the work must end immediately.
      */
     get lossSignal(): AbortSignal;
+    /**
+     * Requests a stop: aborts `signal` and returns immediately. The lock stays held and renewed until the block ends. An
+     * elector then resigns and campaigns again. Has no effect after the release.
+     */
+    stepDown(): void;
     /**
      * Returns a lower bound on the remaining lease time in seconds, or 0 after expiry or release. For multiple locks,
      * this is the shortest lease.
@@ -729,7 +750,8 @@ export interface Elector {
     start(): this;
     /**
      * Aborts the function's signal, waits for the function while the lease is renewed, and resigns. A standby stops
-     * immediately. Within the function, `stop` does not wait. A second call, or one before `start`, emits a warning.
+     * immediately. Within the function, `stop` does not wait; to end only the current term, use `Ticket.stepDown`. A second
+     * call, or one before `start`, emits a warning.
      *
      * Rejects with `TicketTimeout` after `timeout` seconds (default: no limit). The lease then stays renewed until the
      * function exits.

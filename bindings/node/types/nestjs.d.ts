@@ -2,10 +2,12 @@
 
 import type { AcquireOptions, BrokerOptions, Keeping, Ticket } from './index.js';
 
-/** A global module that provides one `TicketBroker`, and closes it when the application shuts down. */
+/** A global module that provides one `TicketBroker`, and closes it after every other module has shut down. */
 export class TicketingModule {
     /**
      * Configures the client. Invalid options fail the application's startup; an unavailable server does not.
+     *
+     * An explicit `drainTimeout` also bounds how long the shutdown of NestJS waits for a `Locked` method.
      */
     static forRoot(options: BrokerOptions): TicketingDynamicModule;
     /**
@@ -64,7 +66,8 @@ export type LockedOptions = AcquireOptions & Keeping & Skipping;
 export type Skipping = {
     /**
      * Resolves to `undefined` if the lock is held, instead of rejecting with
-     * `TicketTimeout`. `wait` then defaults to 0. Default: `true` for a `Cron` method, otherwise `false`.
+     * `TicketTimeout`. `wait` then defaults to 0. Default: `true` for a `Cron` method, otherwise `false`. A retried or
+     * stalled BullMQ job, as the first argument, is never skipped: it waits for up to 255 s.
      */
     skip?: boolean | undefined;
 };

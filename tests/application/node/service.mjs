@@ -6,16 +6,17 @@ import { report, work } from './work.mjs';
 const broker = new TicketBroker({
   addrs: process.env.TICKETING_SERVERS,
   secretFile: process.env.TICKETING_CLIENT_SECRET_FILE,
+  drainTimeout: 25,
 });
 
 // `work` finishes gracefully once its signal aborts, and immediately once `ticket.lossSignal` does.
-const elector = broker.elector('scheduler', process.env.SERVICE_NAME, { lease: 10 }, work).start();
+broker.elector('scheduler', process.env.SERVICE_NAME, { lease: 10 }, work).start();
 
 async function repeat(key, limit, shutdown) {
   const options = { limit, lease: 10, keep: 3600, wait: 60, resolve: true, signal: shutdown };
   while (!shutdown.aborted) {
     try {
-      await broker.withLock(key, options, (ticket, signal) => work(ticket, AbortSignal.any([signal, shutdown])));
+      await broker.withLock(key, options, work);
     } catch (error) {
       if (error === shutdown.reason) return;
       await report(error);
@@ -25,11 +26,13 @@ async function repeat(key, limit, shutdown) {
 }
 
 const shutdown = new AbortController();
-const loops = [repeat('stock', 1, shutdown.signal), repeat('exports', 3, shutdown.signal)];
+void repeat('stock', 1, shutdown.signal);
+void repeat('exports', 3, shutdown.signal);
 
 // The listener stays installed, so that a second SIGTERM does not interrupt the drain.
 await new Promise((resolve) => process.on('SIGTERM', resolve));
 shutdown.abort();
-// The locks stay renewed until the work has finished. Close last: it waits only 5 s.
-await Promise.all([...loops, elector.stop()]);
+// Signals the work, and renews its locks until it has finished or `drainTimeout` has elapsed.
 await broker.close();
+// Work that hangs would keep the process alive.
+process.exit();

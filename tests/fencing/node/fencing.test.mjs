@@ -465,6 +465,21 @@ for (const [version, kind] of ['knex', 'knex-3.1', 'minified knex'].flatMap((ver
     assert.equal(await buyer(), 'next');
   });
 
+  test(`${kind}: a managed guard in a nested ${version} transaction protects the outer one, or warns`, async (t) => {
+    const { knex, guardStale, buyer } = await fencedKnex(t);
+    const { mock } = t.mock.method(process, 'emitWarning', () => {});
+    const guard = async (trx) => guardStale(await trx.client.acquireConnection(), { managed: true });
+    await assert.rejects(knex.transaction(guard), StaleToken);
+    assert.equal(mock.callCount(), 0);
+    const recover = async (trx) => {
+      await assert.rejects(trx.transaction(guard));
+      await trx('seats').update({ buyer: 'outer' }).catch(() => {});
+    };
+    await knex.transaction(recover);
+    const codes = mock.calls.map(({ arguments: [{ code }] }) => code);
+    assert.deepEqual([await buyer(), codes], kind === 'mariadb' ? ['current', []] : ['outer', ['TICKETING_NESTED_GUARD']]);
+  });
+
   test(`${kind}: a ${version} connection stays usable after a manual transaction is rejected`, async (t) => {
     const { knex, guardStale, buyer } = await fencedKnex(t);
     const expectWritable = async (builder, name) => {

@@ -8,8 +8,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import { Queue } from 'bullmq';
 
-import { Process, connect, repository, startCluster, until } from '../../../bindings/node/test/support.mjs';
+import { Process, connect, startCluster, until } from '../../../bindings/node/test/support.mjs';
 import { example } from './examples.mjs';
+import { startRedis } from './redis.mjs';
 
 const EVERY_SECOND = { '0 * * * *': '* * * * * *' };
 const RUNS_PER_PHASE = 5;
@@ -91,12 +92,11 @@ describe('no firing runs twice and no work overlaps', () => {
   test('node-cron', (t) => deploy(t, 'node-cron.mjs', EVERY_SECOND));
 
   test('BullMQ', async (t) => {
-    const redis = new Process(t, 'python3', [path.join(repository, 'tests/fencing/databases.py'), 'redis'], { stdio: 'pipe' });
-    const [, port] = await redis.line(/"redis": (\d+)/);
-    const queue = new Queue('exports', { connection: { host: '127.0.0.1', port: Number(port) } });
+    const redis = await startRedis(t);
+    const queue = new Queue('exports', { connection: redis.connection });
     const producer = setInterval(() => queue.add('export', { tenant: 'Acme Inc' }), 1000);
     try {
-      await deploy(t, 'bullmq.mjs', { 'port: 6379': `port: ${port}` });
+      await deploy(t, 'bullmq.mjs', { 'port: 6379': `port: ${redis.connection.port}` });
       // Neither contention nor the failover fails a job.
       for (const { failedReason } of await queue.getFailed()) assert.match(failedReason, /stalled/);
     } finally {

@@ -1,13 +1,15 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { writeFile } from 'node:fs/promises';
+import { Readable } from 'node:stream';
 import { test } from 'node:test';
 
 // First, so that it has to load NestJS before the application does.
 import { Locked, TicketingModule, currentTicket } from 'ticketing/nestjs';
-import { Scope } from '@nestjs/common';
+import { Scope, StreamableFile } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Cron, Interval, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
+import { CronTime } from 'cron';
 import { defer } from 'rxjs';
 import { TicketBroker, TicketTimeout, keyFor } from 'ticketing';
 
@@ -58,6 +60,15 @@ test('a result whose work would run after the release is rejected', async (t) =>
   for (const value of [null, [1], { subscribe() {} }]) assert.equal(await jobs.run(value), value);
 });
 
+test('a streamed file causes one warning, unless it has a buffer', async (t) => {
+  const Jobs = service([Locked('k')], (result) => result);
+  const [jobs, emitted] = [(await boot(t, (await startServer(t)).addr, Jobs)).get(Jobs), warnings(t)];
+  for (const [content, count] of [[Buffer.from('complete'), 0], [Readable.from(['a']), 1], [Readable.from(['b']), 1]]) {
+    await jobs.run(new StreamableFile(content));
+    assert.equal(emitted.filter(({ message }) => /Jobs.run: the returned stream/.test(message)).length, count);
+  }
+});
+
 test('a method is auto-renewed for as long as a server allows by default', async (t) => {
   const Jobs = service([Locked('k')]);
   const app = await boot(t, (await startServer(t)).addr, Jobs);
@@ -83,6 +94,28 @@ test('a firing runs once in either decorator order, and jobs that share a key do
       assert.equal(await app.get(Jobs).run(), expected);
     }
   }
+});
+
+test('each firing runs once after setTime', { concurrency: true }, async (t) => {
+  const variants = [[{ name: 'named' }], [{}], [{ waitForCompletion: true }], [{ name: 'held' }, { skip: true, holdAtLeast: 30 }]];
+  const check = async (t, cronOptions, lockOptions) => {
+    const { addr } = await startServer(t);
+    const runs = [];
+    const Jobs = service([Cron(YEARLY, cronOptions), Locked('k', lockOptions)], () => runs.push(Date.now()));
+    const apps = [await boot(t, addr, Jobs), await boot(t, addr, Jobs)];
+    const jobs = apps.flatMap((app) => [...app.get(SchedulerRegistry).getCronJobs().values()]);
+    const firings = new Set();
+    for (const job of jobs) {
+      job.setTime(new CronTime('*/2 * * * * *'));
+      job.addCallback(() => firings.add(Math.floor(job.lastDate() / 2000)));
+    }
+    await until('three firings', () => firings.size >= 3);
+    await Promise.all(jobs.map((job) => job.stop()));
+    await until('their runs', () => runs.length >= firings.size);
+    await Promise.all(apps.map((app) => app.close()));
+    assert.equal(runs.length, firings.size);
+  };
+  await Promise.all(variants.map((variant) => t.test(JSON.stringify(variant), (t) => check(t, ...variant))));
 });
 
 test('if @Cron changes its metadata, startup fails unless the options are explicit', async (t) => {

@@ -64,11 +64,13 @@ function failKnexTransaction(connection, method, rejection, beforeEnd) {
  * fails with or without this function.
  *
  * @param {any} database
+ * @param {() => void} onSavepointRollback Called if Knex rolls back to a savepoint first, which may let the commit succeed.
  */
-function rollBackFailedKnexCommit(database) {
+function rollBackFailedKnexCommit(database, onSavepointRollback) {
   if (!isFromKnex(database)) return;
   const { prepare } = database;
   database.prepare = (/** @type {string} */ sql) => {
+    if (sql.startsWith('ROLLBACK TO ')) onSavepointRollback();
     if (!END.test(sql)) return prepare.call(database, sql);
     database.prepare = prepare;
     const statement = database.prepare(sql);

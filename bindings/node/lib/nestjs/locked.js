@@ -11,7 +11,8 @@
  *
  * @typedef {object} Skipping
  * @property {boolean | undefined} [skip] Resolves to `undefined` if the lock is held, instead of rejecting with
- *   `TicketTimeout`. `wait` then defaults to 0. Default: `true` for a `Cron` method, otherwise `false`.
+ *   `TicketTimeout`. `wait` then defaults to 0. Default: `true` for a `Cron` method, otherwise `false`. A retried or
+ *   stalled BullMQ job, as the first argument, is never skipped: it waits for up to 255 s.
  */
 
 /**
@@ -25,19 +26,25 @@
 /**
  * @import { AcquireOptions, Keeping } from '../params.js'
  * @import { Ticket } from '../ticket.js'
+ * @import { Schedule } from './schedule.js'
  */
 
 const { TicketBroker, keyFor } = require('../broker.js');
-const { firingNamer } = require('../compat/nestjs-schedule.js');
 const { TicketInvalidInput } = require('../errors.js');
 const { claimFiring } = require('../firing.js');
-const { AsyncLocalStorage, types } = require('../host.js');
+const { AsyncLocalStorage } = require('../host.js');
 const input = require('../input.js');
+const { lazyKind, lazyMessage, warnOfLazyResult } = require('../lazy.js');
 const { ACQUIRE_OPTIONS, checkBlock } = require('../params.js');
-const { Inject } = require('./peers.js').loadNest();
+const { Drain, drains } = require('./drain.js');
+const { Inject, StreamableFile } = require('./peers.js').loadNest();
+const { injectSchedulerRegistry, readSchedule } = require('./schedule.js');
 
 // The server's default `--max-hold`.
 const DEFAULT_KEEP = 24 * 3600;
+
+// Outlasts the longest lease and minimum hold, in seconds.
+const RETRY_WAIT = 255;
 
 const tickets = new AsyncLocalStorage();
 
@@ -69,20 +76,30 @@ function Locked(key, options = {}) {
     Object.defineProperty(prototype, injection, {
       set(broker) {
         const job = `${this.constructor.name}.${String(name)}`;
-        const firing = labelled(label, () => firingNamer(this[name], job, { ...lockOptions, skip }));
-        Object.defineProperty(this, state, { value: { broker, firing }, configurable: true });
+        const schedule = labelled(label, () => readSchedule(this[name], job, { ...lockOptions, skip }));
+        Object.defineProperty(this, state, { value: { broker, schedule, drain: drains.get(broker) ?? new Drain() }, configurable: true });
       },
     });
+    injectSchedulerRegistry(prototype);
 
-    /** @type {(this: any, ...args: unknown[]) => Promise<unknown>} */
+    /** @type {(this: any, ...args: any[]) => Promise<unknown>} */
     const locked = async function (...args) {
       if (!this?.[state]) throw new TypeError(`@Locked ${label}: call it on an instance that NestJS created from a class provider`);
-      const { broker, firing } = this[state];
+      /** @type {{ broker: TicketBroker, schedule?: Schedule, drain: Drain }} */
+      const { broker, schedule, drain } = this[state];
       const lockKey = typeof key === 'string' ? key : keyFor(input.text(`@Locked ${label}: the result of key`, key(...args)));
-      if (firing && !(await claimFiring(broker, `${lockKey}:${firing()}`))) return undefined;
-      const run = async (/** @type {Ticket} */ ticket) => rejectLazy(label, await tickets.run(ticket, () => method.apply(this, args)));
-      if (skip ?? firing) return (await broker.tryWithLock(lockKey, lockOptions, run)).value;
-      return await broker.withLock(lockKey, lockOptions, run);
+      const firing = schedule?.currentFiring(this);
+      const options = firing ? { ...lockOptions, holdAtLeast: firing.holdAtLeast } : lockOptions;
+      return await drain.run(label, async (call) => {
+        if (firing && !(await claimFiring(broker, `${lockKey}:${firing.name}`))) return undefined;
+        const run = async (/** @type {Ticket} */ ticket) => {
+          call.enter(ticket);
+          return checkResult(method, label, await tickets.run(ticket, () => method.apply(this, args)));
+        };
+        if (!(skip ?? firing)) return await broker.withLock(lockKey, options, run);
+        if (!isRetry(args[0])) return (await broker.tryWithLock(lockKey, options, run)).value;
+        return await broker.withLock(lockKey, { ...options, wait: Math.max(options.wait ?? 0, RETRY_WAIT) }, run);
+      });
     };
     descriptor.value = copyMetadata(method, locked);
   };
@@ -115,12 +132,25 @@ function validate(key, options, method) {
   return { ...others, keep, resolve, skip };
 }
 
-/** @type {(label: string, result: any) => unknown} NestJS subscribes to an Observable after the method has returned it. */
-function rejectLazy(label, result) {
-  const isObservable = typeof result?.lift === 'function' && typeof result.subscribe === 'function';
-  if (!isObservable && !types.isGeneratorObject(result)) return result;
-  const remedy = isObservable ? 'return lastValueFrom(observable)' : 'iterate over the generator in the method';
-  throw new TypeError(`@Locked ${label}: the result would do its work after the release; ${remedy}`);
+/**
+ * Whether this is a later attempt of a BullMQ job. An earlier attempt may still hold the lock, through `holdAtLeast` or
+ * the lease of a crashed worker, and a skip would record the job as completed.
+ *
+ * @param {any} job
+ */
+function isRetry(job) {
+  return job?.attemptsStarted > 1;
+}
+
+/** @type {(method: Function, label: string, result: any) => unknown} NestJS consumes a result after the method has returned it. */
+function checkResult(method, label, result) {
+  const kind = lazyKind(result);
+  if (kind && kind !== 'stream') throw new TypeError(lazyMessage(`@Locked ${label}`, kind));
+  // A file that was created from a buffer is complete.
+  if (StreamableFile && result instanceof StreamableFile && result.getStream().readableLength !== result.getHeaders().length) {
+    warnOfLazyResult(method, `@Locked ${label}`, 'stream');
+  }
+  return result;
 }
 
 /** @type {<T>(label: string, check: () => T) => T} Adds the method's name to a startup error. */

@@ -21,22 +21,49 @@ const { TicketBroker } = require('../broker.js');
 const { TicketClosed } = require('../errors.js');
 const input = require('../input.js');
 const { warn } = require('../warnings.js');
-const { Inject } = require('./peers.js').loadNest();
+const { Drain, drains } = require('./drain.js');
+const { loadNest, loadNestCore } = require('./peers.js');
 
-/** A global module that provides one `TicketBroker`, and closes it when the application shuts down. */
+const { Inject, Optional } = loadNest();
+
+/** Starts the drain before any other shutdown hook waits for a locked method. */
+class DrainModule {
+  #broker;
+
+  /** @param {TicketBroker} broker */
+  constructor(broker) {
+    this.#broker = broker;
+  }
+
+  onModuleDestroy() {
+    drains.get(this.#broker)?.start();
+  }
+}
+
+/** A global module that provides one `TicketBroker`, and closes it after every other module has shut down. */
 class TicketingModule {
   #broker;
 
   /**
    * @internal
    * @param {TicketBroker} broker
+   * @param {Map<string, { metatype: unknown, distance: number }>} [modules] The `ModulesContainer`.
    */
-  constructor(broker) {
+  constructor(broker, modules) {
     this.#broker = broker;
+    if (!modules) warn('TICKETING_CLIENT', 'TicketingModule cannot load @nestjs/core to order its shutdown; import it before all other modules');
+    // Modules shut down by ascending distance. All global ones have the same, so their import order would decide whether
+    // the client closes under a BullMQ worker or another consumer that is still running.
+    for (const module of modules?.values() ?? []) {
+      if (module.metatype === DrainModule) module.distance = -Infinity;
+      if (module.metatype === TicketingModule) module.distance = Infinity;
+    }
   }
 
   /**
    * Configures the client. Invalid options fail the application's startup; an unavailable server does not.
+   *
+   * An explicit `drainTimeout` also bounds how long the shutdown of NestJS waits for a `Locked` method.
    *
    * @param {BrokerOptions} options
    */
@@ -54,9 +81,14 @@ class TicketingModule {
     input.options('forRootAsync options', options, ['useFactory', 'inject', 'imports']);
     const { useFactory, inject = [], imports = [] } = options;
     if (typeof useFactory !== 'function') throw input.typeError('useFactory', 'a function', useFactory);
-    const create = async (/** @type {unknown[]} */ ...dependencies) => new TicketBroker(await useFactory(...dependencies));
+    const create = async (/** @type {unknown[]} */ ...dependencies) => {
+      const brokerOptions = await useFactory(...dependencies);
+      const broker = new TicketBroker(brokerOptions);
+      drains.set(broker, new Drain(brokerOptions.drainTimeout));
+      return broker;
+    };
     const providers = [{ provide: TicketBroker, useFactory: create, inject }];
-    return { module: TicketingModule, global: true, imports, providers, exports: [TicketBroker] };
+    return { module: TicketingModule, global: true, imports: [...imports, DrainModule], providers, exports: [TicketBroker] };
   }
 
   /**
@@ -80,6 +112,9 @@ class TicketingModule {
   }
 }
 
+Inject(TicketBroker)(DrainModule, undefined, 0);
 Inject(TicketBroker)(TicketingModule, undefined, 0);
+Inject(loadNestCore()?.ModulesContainer ?? 'ModulesContainer')(TicketingModule, undefined, 1);
+Optional()(TicketingModule, undefined, 1);
 
 module.exports = { TicketingModule };

@@ -4,13 +4,26 @@
 
 const { filename, requireExternal } = require('../host.js');
 
-/** @returns {{ Inject(token: unknown): (target: object, property?: symbol, index?: number) => void }} */
+/**
+ * @typedef {(target: object, property?: symbol, index?: number) => void} Decorator
+ * @returns {{ Inject(token: unknown): Decorator, Optional(): Decorator, StreamableFile: any }}
+ */
 function loadNest() {
   try {
     // @ts-ignore: not installed for the type check
     return require('@nestjs/common');
   } catch {
     return loadFromApplication('@nestjs/common');
+  }
+}
+
+/** @returns {any} `undefined` if this package cannot resolve it. */
+function loadNestCore() {
+  try {
+    // @ts-ignore: not installed for the type check
+    return require('@nestjs/core');
+  } catch {
+    return loadIfInstalled('@nestjs/core');
   }
 }
 
@@ -30,11 +43,16 @@ function loadSchedule() {
     // @ts-ignore: not installed for the type check
     return require('@nestjs/schedule');
   } catch {
-    try {
-      return loadFromApplication('@nestjs/schedule');
-    } catch {
-      return undefined;
-    }
+    return loadIfInstalled('@nestjs/schedule');
+  }
+}
+
+/** @type {(name: string) => any} */
+function loadIfInstalled(name) {
+  try {
+    return loadFromApplication(name);
+  } catch {
+    return undefined;
   }
 }
 
@@ -48,4 +66,4 @@ function loadFromApplication(name) {
   }
 }
 
-module.exports = { loadCron, loadNest, loadSchedule };
+module.exports = { loadCron, loadNest, loadNestCore, loadSchedule };
