@@ -1,6 +1,7 @@
 package ticketinggocron
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,7 +61,7 @@ func (j jobTracker) Lock(context.Context, string) (lock gocron.Lock, err error) 
 
 // Run campaigns until ctx is done. It then admits no more jobs, waits for the running ones while the lease is renewed,
 // resigns, and returns ctx.Err(). With [gocron.WithDistributedElector], that wait continues in the background, so that
-// the caller can shut down the scheduler.
+// the caller can shut down the scheduler. The wait also ends if the lock is lost, so closing the client limits it.
 //
 // After a loss or a transient error, Run logs a warning and campaigns again. It returns any other error, such as
 // [ticketing.ErrClosed] or [ticketing.ErrUnsupported].
@@ -93,13 +94,24 @@ func (e *Elector) lead(ctx context.Context, ticket *ticketing.Ticket, finish fun
 	e.setTerm(t)
 	<-ticket.Context().Done()
 	e.setTerm(nil)
+	// After a loss, the jobs must still delay the next term, but not a shutdown.
+	loss := ticket.LossContext()
+	waiting, end := context.WithCancel(ctx)
+	defer end()
+	defer context.AfterFunc(loss, func() {
+		if cause := context.Cause(loss); errors.Is(cause, ticketing.ErrClosed) {
+			finish(cmp.Or(ctx.Err(), cause))
+		} else if <-waiting.Done(); ctx.Err() != nil {
+			finish(ctx.Err())
+		}
+	})()
 	t.jobs.Wait()
 	e.waitForAdmitted(ctx, ticket, finish)
 }
 
 // Ticket returns the lock of the current term, or [ErrNotLeader]. gocron cannot interrupt a job when the leadership is
 // lost, so call this once at the start of the job, and use the ticket's context and fencing token. Do not release the
-// ticket.
+// ticket; [ticketing.Ticket.StepDown] passes the leadership on once the running jobs have returned.
 func (e *Elector) Ticket() (ticket *ticketing.Ticket, err error) {
 	err = e.withTerm(func(t *term) { ticket = t.ticket })
 	return ticket, err
@@ -118,8 +130,7 @@ func (e *Elector) withTerm(use func(*term)) error {
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	// After a process pause, a job can be due before the loss has cancelled the context. LossContext reads the clock.
-	if e.term == nil || e.term.ticket.LossContext().Err() != nil || e.term.ticket.Context().Err() != nil {
+	if e.term == nil || e.term.ticket.Context().Err() != nil {
 		return ErrNotLeader
 	}
 	use(e.term)

@@ -167,16 +167,49 @@ func TestLeadershipLastsUntilTheJobsHaveReturned(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	rival := make(chan error, 100)
-	expect(t, scheduleOnLeader(ctx, broker, "host", func(ctx context.Context) error {
+	expect(t, runOnLeader(t, ctx, broker, func(ticket *ticketing.Ticket) {
 		stop()
-		<-ctx.Done()
+		<-ticket.Context().Done()
 		_, err := broker.Acquire(t.Context(), "billing", ticketing.Wait(time.Second))
 		rival <- err
-		return nil
 	}), context.Canceled)
 	expect(t, receive(t, rival), ticketing.ErrTimeout)
 	_, err := broker.TryAcquire(t.Context(), "billing")
 	must(t, err)
+}
+
+// runOnLeader calls Run for a scheduler with one frequent job.
+func runOnLeader(t *testing.T, ctx context.Context, broker *ticketing.Broker, job func(*ticketing.Ticket)) error {
+	elector := ticketinggocron.NewElector(broker, "billing", "host")
+	scheduler, err := gocron.NewScheduler(elector.SchedulerOption())
+	must(t, err)
+	t.Cleanup(func() { _ = scheduler.Shutdown() })
+	_, err = scheduler.NewJob(gocron.DurationJob(10*time.Millisecond), gocron.NewTask(func() {
+		if ticket, err := elector.Ticket(); err == nil {
+			job(ticket)
+		}
+	}), gocron.WithSingletonMode(gocron.LimitModeReschedule))
+	must(t, err)
+	scheduler.Start()
+	result := make(chan error, 1)
+	go func() { result <- elector.Run(ctx) }()
+	return receive(t, result)
+}
+
+func TestHungJobBlocksRunOnlyWhileTheLockIsHeld(t *testing.T) {
+	t.Parallel()
+	for _, cause := range []error{context.Canceled, ticketing.ErrClosed} {
+		broker := ticketingtest.Start(t).Connect(t, ticketing.WithDrainTimeout(0))
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		expect(t, runOnLeader(t, ctx, broker, func(ticket *ticketing.Ticket) {
+			if cause == context.Canceled {
+				stop()
+			}
+			broker.Close()
+			<-t.Context().Done()
+		}), cause)
+	}
 }
 
 func TestDistributedElectorResignsOnlyAfterItsJobs(t *testing.T) {

@@ -14,10 +14,11 @@ import (
 
 func schedule(broker *ticketing.Broker, report func(context.Context) error) (gocron.Scheduler, error) {
 	locker := ticketinggocron.NewLocker(broker, "billing:", 30*time.Second)
-	scheduler, err := gocron.NewScheduler(gocron.WithDistributedLocker(locker), gocron.WithStopTimeout(time.Hour))
+	scheduler, err := gocron.NewScheduler(gocron.WithDistributedLocker(locker), gocron.WithStopTimeout(20*time.Second))
 	if err != nil {
 		return nil, err
 	}
+	locker.HoldUntilNextRun(scheduler)
 	_, err = scheduler.NewJob(
 		gocron.CronJob("0 * * * *", false),
 		gocron.NewTask(func() error { return report(locker.Ticket("report").Context()) }),
@@ -44,7 +45,14 @@ func scheduleOnLeader(ctx context.Context, broker *ticketing.Broker, host string
 		return err
 	}
 	scheduler.Start()
-	return elector.Run(ctx)
+	failed := make(chan error, 1)
+	go func() { failed <- elector.Run(ctx) }()
+	select {
+	case err := <-failed:
+		return err
+	case <-ctx.Done():
+		return ctx.Err() // Shutdown, and then the client's Close, wait for running jobs
+	}
 }
 
 func TestDocumentedElector(t *testing.T) {

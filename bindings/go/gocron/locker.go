@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
@@ -22,6 +23,10 @@ type Locker struct {
 	options []ticketing.AcquireOption
 	// The ticket of each job that is running in this process, by name. It is nil during the acquire.
 	running sync.Map
+
+	scheduler atomic.Pointer[gocron.Scheduler] // see HoldUntilNextRun
+	minHold   time.Duration
+	claims    sync.Map // the ticket of each job's latest claim, by name
 }
 
 var _ gocron.Locker = (*Locker)(nil)
@@ -41,12 +46,13 @@ func NewLocker(broker *ticketing.Broker, prefix string, minHold time.Duration, o
 		// gocron cannot verify an indeterminate acquire, whose lock would make every host skip the run.
 		ticketing.Resolve(),
 	}
-	return &Locker{broker: broker, prefix: prefix, options: append(defaults, options...)}
+	return &Locker{broker: broker, prefix: prefix, minHold: minHold, options: append(defaults, options...)}
 }
 
 // Lock tries once to acquire the lock of a job. It fails with [ticketing.ErrTimeout] if the job is running, here or on
-// another host, or is within its minimum hold. gocron skips the run after any error, and reports the error only to a
-// [gocron.AfterLockError] listener, so Lock logs every error except ErrTimeout and a cancellation.
+// another host, is within its minimum hold, or has already run; see [Locker.HoldUntilNextRun]. gocron skips the run
+// after any error, and reports the error only to a [gocron.AfterLockError] listener, so Lock logs every error except
+// ErrTimeout and a cancellation.
 func (l *Locker) Lock(ctx context.Context, job string) (_ gocron.Lock, err error) {
 	defer func() {
 		if err != nil && !errors.Is(err, ticketing.ErrTimeout) && !errors.Is(err, context.Canceled) {
@@ -60,10 +66,13 @@ func (l *Locker) Lock(ctx context.Context, job string) (_ gocron.Lock, err error
 	if _, isRunning := l.running.LoadOrStore(job, nil); isRunning {
 		return nil, fmt.Errorf("%w: job %q is still running in this process", ticketing.ErrTimeout, job)
 	}
-	ticket, err := l.broker.TryAcquire(ctx, ticketing.KeyFor(l.prefix+job), l.options...)
-	if err == nil {
-		err = ticket.Enter()
-	}
+	ticket, err := l.withClaim(ctx, job, func() (*ticketing.Ticket, error) {
+		ticket, err := l.broker.TryAcquire(ctx, ticketing.KeyFor(l.prefix+job), l.options...)
+		if err != nil {
+			return nil, err
+		}
+		return ticket, ticket.Enter()
+	})
 	if err != nil {
 		l.running.Delete(job)
 		return nil, err
@@ -74,14 +83,19 @@ func (l *Locker) Lock(ctx context.Context, job string) (_ gocron.Lock, err error
 	return unlocker(func() error {
 		unregister()
 		defer l.running.CompareAndDelete(job, ticket)
-		return ticket.Exit()
+		err := ticket.Exit()
+		if err != nil {
+			// gocron discards this error.
+			logging.Logger().Warn("release at the end of a job failed", "job", job, "error", err)
+		}
+		return err
 	}), nil
 }
 
 // Ticket returns the lock of a job that is running in this process, or nil. gocron cannot interrupt a job whose lock
 // is lost, so call this from the job, and use the ticket's context and fencing token. Do not release the ticket.
-// Its context is also cancelled when the scheduler stops. The lock stays held until the job returns or the client
-// is closed, so set [gocron.WithStopTimeout] above the longest run, and close the client after Shutdown.
+// Its context is also cancelled when the scheduler stops. The lock stays held until the job returns or
+// [ticketing.Broker.Close] stops waiting for it, so close the client after Shutdown.
 func (l *Locker) Ticket(job string) *ticketing.Ticket {
 	if l == nil {
 		return nil
