@@ -42,13 +42,43 @@ func NewLocker(broker *ticketing.Broker, name string, options ...ticketing.Acqui
 	return &Locker{broker: broker, key: ticketing.KeyFor(name), options: append(defaults, options...), slot: make(chan struct{}, 1)}
 }
 
-type cancelKey struct{}
+// migrationContext is the context of [CancelOnLoss]. Like that of a ticket, it reads the clock.
+type migrationContext struct {
+	context.Context
+	cancel context.CancelCauseFunc
+	ticket atomic.Pointer[ticketing.Ticket] // the latest lock
+}
+
+// migrationKey finds the migrationContext among the ancestors of a context.
+type migrationKey struct{}
+
+func (c *migrationContext) Done() <-chan struct{} { c.poll(); return c.Context.Done() }
+func (c *migrationContext) Err() error            { c.poll(); return c.Context.Err() }
+
+func (c *migrationContext) Value(key any) any {
+	if key == (migrationKey{}) {
+		return c
+	}
+	return c.Context.Value(key)
+}
+
+func (c *migrationContext) poll() {
+	if ticket := c.ticket.Load(); ticket != nil {
+		c.cancelIfLost(ticket)
+	}
+}
+
+func (c *migrationContext) cancelIfLost(ticket *ticketing.Ticket) {
+	if err := loss(ticket.Context()); err != nil {
+		c.cancel(err)
+	}
+}
 
 // CancelOnLoss returns a context to pass to a goose provider. It is cancelled if the provider's [Locker] loses its
 // lock, which stops the migration. Call cancel when the provider has returned.
 func CancelOnLoss(parent context.Context) (ctx context.Context, cancel context.CancelFunc) {
 	ctx, cancelCause := context.WithCancelCause(parent)
-	return context.WithValue(ctx, cancelKey{}, cancelCause), func() { cancelCause(nil) }
+	return &migrationContext{Context: ctx, cancel: cancelCause}, func() { cancelCause(nil) }
 }
 
 // Lock waits for the lock like [ticketing.Broker.Acquire]. It does not use the database.
@@ -72,12 +102,9 @@ func (l *Locker) Lock(ctx context.Context, _ *sql.DB) error {
 		<-l.slot
 		return err
 	}
-	if cancel, ok := ctx.Value(cancelKey{}).(context.CancelCauseFunc); ok {
-		context.AfterFunc(ticket.Context(), func() {
-			if err := loss(ticket.Context()); err != nil {
-				cancel(err)
-			}
-		})
+	if migration, ok := ctx.Value(migrationKey{}).(*migrationContext); ok {
+		migration.ticket.Store(ticket)
+		context.AfterFunc(ticket.Context(), func() { migration.cancelIfLost(ticket) })
 	}
 	l.ticket.Store(ticket)
 	return nil
@@ -98,8 +125,8 @@ func (l *Locker) Unlock(context.Context, *sql.DB) error {
 }
 
 func loss(ctx context.Context) error {
-	if cause := context.Cause(ctx); errors.Is(cause, ticketing.ErrLost) {
-		return cause
+	if ctx.Err() != nil && errors.Is(context.Cause(ctx), ticketing.ErrLost) {
+		return context.Cause(ctx)
 	}
 	return nil
 }

@@ -5,8 +5,11 @@ import (
 	"database/sql"
 	"errors"
 	"path/filepath"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/fstest"
+	"testing/synctest"
 	"time"
 
 	_ "github.com/mattn/go-sqlite3"
@@ -155,4 +158,38 @@ func TestLostResponseDoesNotFailTheMigration(t *testing.T) {
 	locker := ticketinggoose.NewLocker(broker, name, ticketing.Wait(0))
 	must(t, locker.Lock(t.Context(), nil))
 	must(t, locker.Unlock(t.Context(), nil))
+}
+
+// In a bubble, no signal arrives in the background while the fake clock stands still.
+func TestContextOfAMigrationReadsTheClock(t *testing.T) {
+	broker := ticketingtest.Start(t).Connect(t, ticketing.WithDrainTimeout(0))
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := ticketinggoose.CancelOnLoss(t.Context())
+		defer cancel()
+		must(t, ticketinggoose.NewLocker(broker, name).Lock(ctx, nil))
+		must(t, broker.Close())
+		expect(t, context.Cause(ctx), ticketing.ErrLost)
+	})
+}
+
+func TestFiveHostsRunAMigrationOnce(t *testing.T) {
+	server, db := ticketingtest.Start(t), openDatabase(t)
+	var runs atomic.Int64
+	// Without a transaction, the database does not serialize the hosts.
+	up := &goose.GoFunc{RunDB: func(context.Context, *sql.DB) error { runs.Add(1); return nil }}
+	var hosts sync.WaitGroup
+	for range 5 {
+		locker := ticketinggoose.NewLocker(server.Connect(t), name)
+		provider, err := goose.NewProvider(goose.DialectSQLite3, db, nil,
+			goose.WithLocker(locker), goose.WithGoMigrations(goose.NewGoMigration(1, up, nil)))
+		must(t, err)
+		hosts.Go(func() {
+			if _, err := provider.Up(t.Context()); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	if hosts.Wait(); runs.Load() != 1 {
+		t.Errorf("got %d runs, want 1", runs.Load())
+	}
 }
