@@ -7,7 +7,7 @@ updates:
     groups:
       cargo: { update-types: [minor, patch] }
   - package-ecosystem: gomod
-    directories: ["/bindings/go/**", "/tests/application/*", /bench/compare/go, /examples/seat-sale/shops/go]
+    directories: ["/bindings/go/**", "/tests/application/*", "/tests/lifecycle/go/*", /bench/compare/go, /examples/seat-sale/shops/go]
     schedule: { interval: monthly }
     groups:
       gomod: { update-types: [minor, patch] }

@@ -15,11 +15,13 @@ const ADAPTERS: [&str; 3] = ["bindings/go/gocron", "bindings/go/goose", "binding
 const LINEARIZABILITY: &str = "bindings/go/linearizability";
 
 /// Modules that other suites run.
-const OTHER_MODULES: [&str; 4] = [
+const OTHER_MODULES: [&str; 6] = [
     "bindings/go/fencing/drivertest",
     "examples/seat-sale/shops/go",
     "bench/compare/go",
     "tests/application/gocron",
+    "tests/lifecycle/go/gocron",
+    "tests/lifecycle/go/goose",
 ];
 
 /// The oldest Go that builds [`STATICCHECK`].
@@ -76,7 +78,7 @@ pub(crate) fn test() -> Result<()> {
 
 /// Runs the linters, and the tests that build programs outside the clone.
 pub(crate) fn check() -> Result<()> {
-    [SDK, "tests/application/go"].into_iter().chain(ADAPTERS).try_for_each(lint)?;
+    [SDK, "tests/application/go", "tests/lifecycle/go"].into_iter().chain(ADAPTERS).try_for_each(lint)?;
     cargo::run(&mut command(SDK, &["test", "-count=1", "./internal/installation"])?)
 }
 
