@@ -6,7 +6,6 @@ import (
 	"log"
 	"os"
 	"os/signal"
-	"sync"
 	"syscall"
 	"time"
 
@@ -17,24 +16,22 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
 	secret := ticketing.WithSecretFile(os.Getenv("TICKETING_CLIENT_SECRET_FILE"))
-	broker, err := ticketing.Connect(os.Getenv("TICKETING_SERVERS"), secret)
+	broker, err := ticketing.Connect(os.Getenv("TICKETING_SERVERS"), secret, ticketing.WithDrainTimeout(25*time.Second))
 	if err != nil {
 		log.Fatal(err)
 	}
+	// Close waits for running work, which keeps its lock until it returns or the drain timeout elapses.
 	defer broker.Close()
 	elector, err := broker.Elector("scheduler", os.Getenv("SERVICE_NAME"), work)
 	if err != nil {
 		log.Fatal(err)
 	}
-
-	// Cancelling ctx withdraws the waiters and signals running work, which keeps its lock until it returns.
-	var group sync.WaitGroup
-	group.Go(func() { serve(ctx, broker, "stock", 1) })
-	group.Go(func() { serve(ctx, broker, "exports", 3) })
-	if err := elector.Run(ctx); ctx.Err() == nil {
-		report(err)
+	if err := elector.Start(); err != nil {
+		log.Fatal(err)
 	}
-	group.Wait()
+	go serve(ctx, broker, "stock", 1)
+	go serve(ctx, broker, "exports", 3)
+	<-ctx.Done()
 }
 
 func serve(ctx context.Context, broker *ticketing.Broker, key string, limit int) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"os"
 	"os/signal"
-	"sync"
 	"syscall"
 	"time"
 
@@ -19,12 +18,11 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	secret := ticketing.WithSecretFile(os.Getenv("TICKETING_CLIENT_SECRET_FILE"))
-	broker := must(ticketing.Connect(os.Getenv("TICKETING_SERVERS"), secret))
+	broker := must(ticketing.Connect(os.Getenv("TICKETING_SERVERS"), secret, ticketing.WithDrainTimeout(25*time.Second)))
 	defer broker.Close()
 
-	var group sync.WaitGroup
 	for key, limit := range map[string]int{"stock": 1, "exports": 3} {
-		group.Go(func() {
+		go func() {
 			for ctx.Err() == nil {
 				request, cancel := newRequest(ctx)
 				err := broker.Do(request, key, work, ticketing.Limit(limit), ticketing.Resolve(),
@@ -34,12 +32,14 @@ func main() {
 					report(err)
 				}
 			}
-		})
+		}()
 	}
-	for ctx.Err() == nil {
-		schedule(ctx, broker)
-	}
-	group.Wait()
+	go func() {
+		for ctx.Err() == nil {
+			schedule(ctx, broker)
+		}
+	}()
+	<-ctx.Done()
 }
 
 // schedule resigns after one run of the job, because the test passes the leadership on.
