@@ -26,7 +26,8 @@ pub(crate) fn quick(report: &mut Report) {
     });
     report.step_if("oxlint", node::require(), || run("npx", &["--yes", OXLINT, "--deny-warnings"]));
     report.step_if("rubocop", tools::require(&["rubocop"]), || {
-        run("rubocop", &["--lint", "--cache=false", "bindings/uniffi/ruby", "tests/application/ruby"])
+        let sources = ["bindings/uniffi/ruby", "tests/application/ruby", "tests/lifecycle/ruby"];
+        run("rubocop", &[&["--lint", "--cache=false"][..], &sources].concat())
     });
     report.step_if("links", python::require(), || {
         let flags = ["--offline", "--include-fragments", "--no-progress", "--extensions", "md"];
