@@ -8,7 +8,7 @@ use ticketing_protocol::handshake::Domain;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
-use crate::broker::{BrokerRef, Directory, Shared, run_tasks};
+use crate::broker::{BrokerRef, Directory, Shared, flush_at_exit, run_tasks};
 use crate::client::TicketBroker;
 use crate::config::address::Address;
 use crate::config::client_name;
@@ -16,11 +16,12 @@ use crate::config::credential_file::read_secret;
 use crate::config::identity::{BadIdentity, Identity};
 use crate::config::options::{Secret, TlsOptions};
 use crate::config::tls::{BadTls, Tls};
-use crate::connection::{Config, Credential};
+use crate::connection::{Config, Credential, Sources};
 use crate::lock::release::compensate;
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::input::Invalid;
 use crate::state::quota::Quotas;
+use crate::system::background::shared_runtime;
 use crate::system::environment::Environment;
 use crate::types::message::Message;
 
@@ -58,6 +59,7 @@ pub struct Builder {
     client_name: Option<String>,
     drain_timeout: Duration,
     environment: Environment,
+    is_threadless: bool,
 }
 
 impl Default for Builder {
@@ -74,6 +76,7 @@ impl Default for Builder {
             client_name: None,
             drain_timeout: DRAIN_TIMEOUT,
             environment: Environment::SYSTEM,
+            is_threadless: false,
         }
     }
 }
@@ -112,7 +115,7 @@ impl Builder {
     /// Adds a server address as `host:port`.
     ///
     /// IPv6 addresses need brackets, and the default port is 5225. Host names are resolved on every
-    /// connection attempt. A comma-separated list is also accepted: `"locks-1:5225, locks-2:5225"`.
+    /// connection attempt; if that is slow or fails, the previous result is used. A comma-separated list is also accepted: `"locks-1:5225, locks-2:5225"`.
     pub fn address(mut self, address: impl AsRef<str>) -> Self {
         self.addresses.push(address.as_ref().to_owned());
         self
@@ -213,20 +216,47 @@ impl Builder {
     #[doc(hidden)]
     pub fn environment(mut self, environment: Environment) -> Self {
         self.environment = environment;
+        self.threadless()
+    }
+
+    /// Runs all tasks on the current runtime, as a simulation requires. Not part of the stable API.
+    #[doc(hidden)]
+    pub fn threadless(mut self) -> Self {
+        self.is_threadless = true;
         self
     }
 
-    /// Starts the client's tasks on the current tokio runtime. Returns immediately and connects in the
-    /// background.
+    /// Starts the client. Returns immediately and connects in the background.
+    ///
+    /// The current tokio runtime reads and writes the connections. Renewal, timers and reconnects run on a
+    /// background thread that all clients share. It takes over the connections if a renewal is overdue, so a
+    /// blocked runtime delays requests but keeps its locks.
     ///
     /// # Errors
     /// - `InvalidInput`: a setting is invalid, or there is no current runtime.
     /// - `Tls`: a certificate, key or server name is invalid.
+    /// - `ClientCapacity`: the process has no free thread or descriptor.
     ///
     /// # Panics
     /// Tokio panics if the runtime has timers or I/O disabled. Build it with `enable_all`, as
     /// `#[tokio::main]` does.
     pub fn build(self) -> Result<TicketBroker, TicketError> {
+        let is_threadless = self.is_threadless;
+        let settings = self.load(None)?;
+        let current = Handle::try_current().map_err(|_| Invalid::NoRuntime)?;
+        if settings.config.environment.connect.is_none() {
+            assert_runtime_drivers();
+        }
+        if is_threadless {
+            return Ok(settings.start(current, None));
+        }
+        let broker = settings.start(shared_runtime().map_err(Cause::NoThread)?, Some(current));
+        flush_at_exit(&broker.shared());
+        Ok(broker)
+    }
+
+    /// Validates the settings and reads the files. A forked child passes the sources of its `parent`.
+    pub(crate) fn load(self, parent: Option<&Sources>) -> Result<Settings, TicketError> {
         let mut addresses = Vec::new();
         for address in self.addresses.iter().flat_map(|text| Address::list(text)) {
             let address = address.map_err(Invalid::Address)?;
@@ -254,28 +284,51 @@ impl Builder {
             _ => {}
         }
         let environment = self.environment;
+        let sources = match parent {
+            Some(parent) => parent.inherit(load_tls(self.tls, &addresses).ok()),
+            None => Sources::new(
+                load_secret(secret, self.secret_file)?,
+                load_identity(self.tls.as_ref()).map_err(BadTls::Identity).map_err(Cause::BadTls)?,
+                load_tls(self.tls, &addresses).map_err(Cause::BadTls)?,
+            ),
+        };
         let config = Config {
-            secret: load_secret(secret, self.secret_file)?,
-            identity: load_identity(self.tls.as_ref()).map_err(BadTls::Identity).map_err(Cause::BadTls)?,
-            tls: load_tls(self.tls, &addresses).map_err(Cause::BadTls)?,
+            sources,
             expected_domain: self.domain,
             client_name: self.client_name.unwrap_or_else(|| client_name::default_name().to_owned()),
             drain_timeout: self.drain_timeout,
             first_owner: (environment.random)(),
             environment,
         };
-        let runtime = Handle::try_current().map_err(|_| Invalid::NoRuntime)?;
-        if environment.connect.is_none() {
-            assert_runtime_drivers();
-        }
+        Ok(Settings {
+            config,
+            addresses,
+            max_pending: self.max_pending,
+            only_configured: self.only_configured,
+        })
+    }
+}
+
+/// Validated settings.
+pub(crate) struct Settings {
+    config: Config,
+    addresses: Vec<Address>,
+    max_pending: usize,
+    only_configured: bool,
+}
+
+impl Settings {
+    /// Starts the client's tasks on `runtime`. They lend the sessions to the `caller`'s runtime, if there is one.
+    pub(crate) fn start(self, runtime: Handle, caller: Option<Handle>) -> TicketBroker {
+        let Self { config, addresses, max_pending, only_configured } = self;
         let (compensations, jobs) = mpsc::unbounded_channel();
         let directory =
-            Directory::new(addresses.iter().map(|address| Arc::clone(&address.text)), self.only_configured);
-        let quotas = Quotas::new(self.max_pending, compensations, environment.now);
-        let shared = Arc::new(Shared::new(runtime.clone(), config, directory, quotas));
+            Directory::new(addresses.iter().map(|address| Arc::clone(&address.text)), only_configured);
+        let quotas = Quotas::new(max_pending, compensations, config.environment.now);
+        let shared = Arc::new(Shared::new(runtime, caller, config, directory, quotas));
         let releases = compensate(Arc::clone(&shared), jobs);
-        runtime.spawn((environment.task)(Box::pin(run_tasks(Arc::clone(&shared), addresses, releases))));
-        Ok(TicketBroker(Arc::new(BrokerRef(shared))))
+        shared.spawn(run_tasks(Arc::clone(&shared), addresses, releases));
+        TicketBroker(Arc::new(BrokerRef(shared)))
     }
 }
 

@@ -27,7 +27,7 @@ use crate::types::key_status::{KeyStatus, Leader};
 
 /// The client. It acquires and releases locks, and manages its own connections.
 ///
-/// Cheap to clone; clones share one client. Its tasks run on the runtime where it was built. They exit on
+/// Cheap to clone; clones share one client. Its background tasks exit on
 /// [`close`](TicketBroker::close), or when the last clone, ticket and acquire are dropped.
 ///
 /// ```

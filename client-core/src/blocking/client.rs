@@ -309,8 +309,7 @@ impl Builder {
     /// Starts the client's thread. Returns immediately and connects in the background.
     ///
     /// # Errors
-    /// See the async [`Builder::build`](crate::Builder::build). Also `InvalidInput` if the thread cannot be
-    /// started.
+    /// See the async [`Builder::build`](crate::Builder::build).
     pub fn build(self) -> Result<TicketBroker, TicketError> {
         Embedded::start(self.0).map(TicketBroker)
     }

@@ -31,7 +31,7 @@ impl Leadership {
         Kept(self.0.monitor())
     }
 
-    /// Blocks until the leadership is lost, and returns why. See [`Leadership::lost`](crate::Leadership::lost).
+    /// Blocks until a stop request or a loss, and returns why. See [`Leadership::lost`](crate::Leadership::lost).
     #[must_use]
     pub fn lost(&self) -> crate::types::loss_reason::LossReason {
         block_on(self.0.lost())

@@ -1,11 +1,11 @@
 //! An elector that runs its function on a thread.
 
+use std::sync::mpsc;
 use std::{future, thread};
 
 use super::monitor::Kept;
 use crate::lock::grant::PortableGrant;
-use crate::operation::error::TicketError;
-use crate::operation::input::Invalid;
+use crate::operation::error::{Cause, TicketError};
 use crate::system::threads::block_on;
 
 /// The blocking counterpart of the async [`Elector`](crate::Elector). Dropping it requests a stop.
@@ -21,15 +21,19 @@ impl Elector {
     /// Starts a thread that campaigns, and calls `lead` for each term.
     ///
     /// # Errors
-    /// - `InvalidInput`: the elector was already started or stopped, or the thread cannot be started.
+    /// - `InvalidInput`: the elector was already started or stopped.
+    /// - `ClientCapacity`: the thread cannot be started. The call can be repeated.
     /// - `Closed`: the client is closed.
     pub fn start(&self, mut lead: impl FnMut(Term) + Send + 'static) -> Result<(), TicketError> {
-        let terms = self.0.background(move |term| {
+        // The thread comes first, because an elector can be started only once.
+        let (sender, terms) = mpsc::channel();
+        let thread = thread::Builder::new().name("ticketing-elector".to_owned());
+        thread.spawn(move || terms.recv().map(block_on)).map_err(Cause::NoThread)?;
+        let _ = sender.send(self.0.background(move |term| {
             lead(Term(term));
             future::ready(())
-        })?;
-        let thread = thread::Builder::new().name("ticketing-elector".to_owned());
-        thread.spawn(|| block_on(terms)).map(drop).map_err(|error| Invalid::NoThread(error).into())
+        })?);
+        Ok(())
     }
 
     /// Signals the function, waits for it, and resigns. See [`Elector::stop`](crate::Elector::stop).
@@ -72,6 +76,11 @@ impl Term {
     #[must_use]
     pub fn monitor(&self) -> Kept {
         Kept(self.0.monitor())
+    }
+
+    /// Ends the term without waiting. See [`Term::step_down`](crate::Term::step_down).
+    pub fn step_down(&self) {
+        self.0.step_down();
     }
 
     /// Whether a stop was requested or the leadership is lost.

@@ -1,8 +1,8 @@
 //! The synchronous client. It mirrors the async API, and each call blocks its thread.
 //!
 //! Each client has one background thread with a small runtime for its connections. Calls are polled on the
-//! calling thread, so any number of threads can call concurrently. A call inside an async runtime does not
-//! panic, but it blocks that runtime: use the async client there.
+//! calling thread, so any number of threads can call concurrently. A call inside an async runtime
+//! works, but blocks a thread of that runtime: use the async client there.
 //!
 //! ```
 //! # let server = ticketing_test_support::Server::start(&[]);

@@ -16,6 +16,7 @@ use super::request::{Operation, Request, acquired, done, elected, position};
 use super::telemetry::Subscription;
 use super::unbounded;
 use super::watch::Watch;
+use crate::connection::Sources;
 use crate::election::candidate::Candidate;
 use crate::election::leadership::campaign;
 use crate::election::observe::observe;
@@ -36,6 +37,8 @@ pub struct Client(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     builder: Builder,
+    /// For a forked child, which may have dropped its privileges.
+    sources: Sources,
     /// The client of the process that opened it, which a request can use without the mutex.
     original: Core,
     state: Mutex<State>,
@@ -57,9 +60,10 @@ impl Client {
     /// See [`Embedded::start`].
     pub fn open(config: Config) -> Result<Self, ErrorInfo> {
         let builder = config.into_builder()?;
-        let original = start(&builder)?;
+        let original = start(&builder, None)?;
+        let sources = original.get().ok_or_else(ErrorInfo::forked)?.broker().shared().config.sources.clone();
         let state = Mutex::new(State { core: Arc::clone(&original), is_closed: false });
-        Ok(Self(Arc::new(Inner { builder, original, state })))
+        Ok(Self(Arc::new(Inner { builder, sources, original, state })))
     }
 
     /// Acquires a lock; see [`TicketBroker::acquire`]. The result is [`Output::Acquired`].
@@ -298,7 +302,7 @@ impl Client {
         let mut state = self.with_state(|state| state.clone());
         if state.core.get().is_none() && !state.is_closed {
             // If several threads get here, the clients of all but the first are dropped unused.
-            let fresh = start(&self.0.builder)?;
+            let fresh = start(&self.0.builder, Some(&self.0.sources))?;
             state = self.with_state(|state| {
                 if state.core.get().is_none() && !state.is_closed {
                     state.core = Arc::clone(&fresh);
@@ -323,8 +327,8 @@ impl Client {
     }
 }
 
-fn start(builder: &Builder) -> Result<Core, ErrorInfo> {
+fn start(builder: &Builder, parent: Option<&Sources>) -> Result<Core, ErrorInfo> {
     // The handlers must be installed before the first socket exists.
     let _ = fork_generation();
-    Ok(Arc::new(Padded(ForkGuard::new(Embedded::start(builder.clone())?))))
+    Ok(Arc::new(Padded(ForkGuard::new(Embedded::start_from(builder.clone(), parent)?))))
 }

@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 #[cfg(unix)]
-use std::io::{self, PipeReader, PipeWriter, Read as _, Write as _};
+use std::io::{self, PipeReader, PipeWriter};
 #[cfg(unix)]
 use std::os::fd::{AsRawFd as _, RawFd};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -68,6 +68,7 @@ struct State {
 
 enum Signal {
     None,
+    /// Accessed through rustix, because the C library's `read` and `write` are cancellation points.
     #[cfg(unix)]
     Pipe(PipeReader, PipeWriter),
     Callback(ForkGuard<Box<dyn Fn() + Send + Sync>>),
@@ -98,7 +99,7 @@ impl Queue {
     /// The process has no free descriptors.
     #[cfg(unix)]
     pub fn with_descriptor() -> io::Result<Self> {
-        let (reader, writer) = io::pipe()?;
+        let (reader, writer) = crate::system::descriptors::above_standard(io::pipe)?;
         rustix::io::ioctl_fionbio(&reader, true)?;
         rustix::io::ioctl_fionbio(&writer, true)?;
         Ok(Self::with(Signal::Pipe(reader, writer)))
@@ -136,8 +137,8 @@ impl Queue {
         // Under the mutex, so that the wake-up for the next event comes later.
         #[cfg(unix)]
         if let (Signal::Pipe(reader, _), true) = (&self.0.signal, state.events.is_empty()) {
-            let (mut reader, mut bytes) = (reader, [0; 64]);
-            while reader.read(&mut bytes).is_ok_and(|count| count == bytes.len()) {}
+            let mut bytes = [0; 64];
+            while rustix::io::read(reader, &mut bytes).is_ok_and(|count| count == bytes.len()) {}
         }
         events
     }
@@ -234,7 +235,7 @@ impl Inner {
             Signal::None => {}
             // The write fails only if the pipe is full, and then it is already readable.
             #[cfg(unix)]
-            Signal::Pipe(_, writer) => drop((&*writer).write(&[1])),
+            Signal::Pipe(_, writer) => _ = rustix::io::write(writer, &[1]),
             Signal::Callback(wake) => wake.get().into_iter().for_each(|wake| wake()),
         }
     }

@@ -153,11 +153,11 @@ impl From<ErrorInfo> for Request {
 
 impl Request {
     pub(super) fn new(create: impl FnOnce() -> Result<(Core, Operation), ErrorInfo>) -> Self {
-        match create() {
-            Ok(request) if request.0.get().is_some() => Self(Ok(request)),
-            Ok(_) => ErrorInfo::forked().into(),
-            Err(error) => error.into(),
-        }
+        let checked = create().and_then(|request| {
+            request.0.get().ok_or_else(ErrorInfo::forked)?.check_thread().map_err(TicketError::from)?;
+            Ok(request)
+        });
+        Self(checked.map_err(Err))
     }
 
     /// Creates a request that has nothing to do.
@@ -194,26 +194,22 @@ impl Request {
             /// Detects the destruction of this thread's thread-local storage.
             static STORAGE: Box<()> = Box::new(());
         }
-        let (core, operation) = match self.0 {
-            // The client thread may not have started the acquire yet.
-            Ok((_, Operation::Position(..))) => {
+        match self.0 {
+            // A position's acquire may not have started yet. And C's `exit` destroys that storage, which futures
+            // need, before it runs `atexit` handlers, where many programs release their locks.
+            Ok((_, ref operation))
+                if matches!(operation, Operation::Position(..)) || STORAGE.try_with(|_| ()).is_err() =>
+            {
                 let call = self.submit();
                 let _ = call.wait(None);
-                return call.claim();
+                call.claim()
             }
-            Ok(request) => request,
-            Err(outcome) => return outcome,
-        };
-        let run = || {
-            let embedded = core.get().ok_or_else(ErrorInfo::forked)?;
-            block_on(operation.start(&core, embedded.broker(), false, |outcome| outcome).0)
-        };
-        if STORAGE.try_with(|_| ()).is_ok() {
-            return claim(run());
+            Ok((core, operation)) => {
+                let embedded = core.get().ok_or_else(ErrorInfo::forked)?;
+                claim(block_on(operation.start(&core, embedded.broker(), false, |outcome| outcome).0))
+            }
+            Err(outcome) => outcome,
         }
-        // C's `exit` destroys that storage before it runs `atexit` handlers, where many programs release
-        // their locks. Futures need it, so another thread polls them.
-        claim(thread::scope(|scope| scope.spawn(run).join()).map_err(|_| ErrorInfo::panicked())?)
     }
 
     /// Starts the request. Requests start in the order of submission.

@@ -12,7 +12,7 @@ use super::cluster_matcher::{ClusterMatcher, match_cluster};
 use super::connection::{Connection, ConnectionStatus};
 use super::diagnosis::{explanation, refusal};
 use super::hints::{Hint, is_named, is_wanted, unknown_server};
-use super::leader::{candidates, has_address, has_unconfirmed_leader, leadership, leads};
+use super::leader::{candidates, has_address, has_plain_redirect, has_unconfirmed_leader, leadership, leads};
 use super::members::Members;
 use crate::connection::{Command, SessionHandle};
 use crate::session::{LeaderNotice, Leadership, MemberList, Urgency};
@@ -42,6 +42,8 @@ pub(crate) struct Route {
     pub(crate) leads: bool,
     /// Whether a server names another leader, which has not confirmed that.
     pub(super) is_disputed: bool,
+    /// Whether no session is eligible, and a version 1 server's notice may be the reason.
+    pub(super) is_misled: bool,
     /// Set if every connection fails with a configuration error.
     pub(crate) refusal: Option<Arc<At<ConnectionError>>>,
     /// The best explanation of why no session is available.
@@ -173,6 +175,13 @@ impl Directory {
         let mut state = self.lock();
         self.apply_notice(&mut state, handle.connection, notice);
         self.publish(&mut state, Some(handle.connection)).unwrap_or_default()
+    }
+
+    /// Forgets which other servers the version 1 servers have named.
+    pub(super) fn discard_plain_notices(&self) {
+        let mut state = self.lock();
+        state.connections.iter_mut().filter(|one| has_plain_redirect(one)).for_each(|one| one.notice = None);
+        self.publish(&mut state, None);
     }
 
     /// Records a session's latest member list.
@@ -400,6 +409,12 @@ impl State {
         if changed {
             self.leader = Some(named.clone());
         }
+        // The redirect is newer than whatever that server has said.
+        if matches!(notice, LeaderNotice::Moved(_)) {
+            let stale =
+                self.connections.iter_mut().filter(|one| has_address(one, named) && has_plain_redirect(one));
+            stale.for_each(|one| one.notice = None);
+        }
         let at = self.notices;
         if let Some(connection) = self.connection(connection) {
             connection.notice = Some((notice, at));
@@ -419,6 +434,7 @@ impl State {
         };
         let error = explanation(connections, *only_configured, self.error.as_ref());
         let is_disputed = has_unconfirmed_leader(connections);
-        Route { phase: *phase, handles, leads, is_disputed, refusal, error }
+        let is_misled = handles.is_empty() && connections.iter().any(has_plain_redirect);
+        Route { phase: *phase, handles, leads, is_disputed, is_misled, refusal, error }
     }
 }

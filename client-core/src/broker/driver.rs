@@ -12,10 +12,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, Sleep};
+use tokio::time::Sleep;
 
 use super::directory::Phase;
 use super::shared::Shared;
@@ -36,22 +36,35 @@ const BATCH: usize = 512;
 const MAX_SLEEP: Duration = Duration::from_secs(15);
 
 /// A socket whose bytes count as sent once it accepts them.
-pub(crate) trait Socket: AsyncRead + AsyncWrite + Unpin {
+pub(crate) trait Socket: AsyncRead + AsyncWrite + Unpin + Send + 'static {
     /// Whether a failed write may have sent some bytes.
     const FAILED_WRITE_MAY_LEAK: bool;
+
+    /// Registers the socket with the current runtime.
+    fn move_here(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 impl Socket for TcpSocket {
     const FAILED_WRITE_MAY_LEAK: bool = false;
+
+    fn move_here(&mut self) -> io::Result<()> {
+        Self::move_here(self)
+    }
 }
 
 impl Socket for Box<dyn ByteStream> {
     const FAILED_WRITE_MAY_LEAK: bool = false;
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Socket for tokio_rustls::client::TlsStream<S> {
+impl Socket for tokio_rustls::client::TlsStream<TcpSocket> {
     // It encrypts and sends within one call, and reports only the failure.
     const FAILED_WRITE_MAY_LEAK: bool = true;
+
+    fn move_here(&mut self) -> io::Result<()> {
+        self.get_mut().0.move_here()
+    }
 }
 
 /// Drives one session until it closes, completes every pending request, and resolves to the reason.
@@ -121,7 +134,7 @@ impl<S: Socket> Driver<S> {
             unflushed: false,
             timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
             timer_at: 0,
-            multi_threaded: Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread,
+            multi_threaded: is_multi_threaded(),
             write_deferred: false,
             is_stalled: false,
             is_silent: false,
@@ -129,6 +142,12 @@ impl<S: Socket> Driver<S> {
             silence: watch::Sender::new(false),
             finished: false,
         }))
+    }
+
+    /// Prepares to be polled on the current runtime. The timer stays on the client's.
+    pub(super) fn move_here(&mut self) -> io::Result<()> {
+        self.multi_threaded = is_multi_threaded();
+        self.socket.move_here()
     }
 
     /// Runs until no more progress is possible.
@@ -192,9 +211,9 @@ impl<S: Socket> Driver<S> {
     }
 
     /// Closes the stream gracefully.
-    pub(crate) async fn shut_down(&mut self) {
+    pub(super) fn poll_shutdown(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         // The stream is finished whether or not this succeeds.
-        let _ = self.socket.shutdown().await;
+        Pin::new(&mut self.socket).poll_shutdown(cx).map(drop)
     }
 
     fn read(&mut self, cx: &mut Context<'_>, now: u64) -> Result<bool, ConnectionError> {
@@ -298,11 +317,15 @@ impl<S: Socket> Driver<S> {
         let next = self.session.next_deadline();
         if next < self.timer_at || self.timer.is_elapsed() {
             let pause = Duration::from_nanos(next.saturating_sub(self.shared.now())).min(MAX_SLEEP);
-            self.timer.as_mut().reset(Instant::now() + pause);
+            self.timer.as_mut().reset(self.shared.timers.after(pause));
             self.timer_at = next;
         }
         self.timer.as_mut().poll(cx).is_ready()
     }
+}
+
+fn is_multi_threaded() -> bool {
+    Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread
 }
 
 /// Publishes a new member list, and ends the leases of the client's locks that were revoked.

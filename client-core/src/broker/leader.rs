@@ -9,6 +9,8 @@
 
 use std::sync::Arc;
 
+use ticketing_protocol::Extensions;
+
 use super::connection::Connection;
 use crate::connection::SessionHandle;
 use crate::session::{LeaderNotice, Leadership};
@@ -59,6 +61,17 @@ pub(super) fn votes(connections: &[Connection]) -> impl Iterator<Item = (&Connec
 pub(super) fn claims_leadership(connection: &Connection) -> bool {
     let notice = connection.notice.as_ref().filter(|_| connection.handle.is_some());
     matches!(notice, Some((LeaderNotice::Leader(named), _)) if **named == *name(connection))
+}
+
+/// Whether an open session without extensions has a notice that names another server. Version 1 does not require
+/// a server to update it.
+pub(super) fn has_plain_redirect(connection: &Connection) -> bool {
+    let names_another = |(notice, _): &(LeaderNotice, u64)| {
+        let (LeaderNotice::Leader(named) | LeaderNotice::Moved(named)) = notice;
+        !named.is_empty() && **named != *name(connection)
+    };
+    connection.handle.as_ref().is_some_and(|handle| !handle.server_info.extensions.has(Extensions::FIRST))
+        && connection.notice.as_ref().is_some_and(names_another)
 }
 
 /// The winner among the servers that claim leadership.

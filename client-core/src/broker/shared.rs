@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
+use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
 use super::affinity::{Affinity, Lane};
@@ -32,6 +33,10 @@ pub(crate) struct Shared {
     /// Has a strong reference for each request that keeps the sessions probed.
     pub(super) overdue_requests: Mutex<Weak<()>>,
     runtime: Handle,
+    /// The application's runtime, to which sessions are [lent](super::loan).
+    pub(super) caller: Option<Handle>,
+    /// Takes the sessions back from that runtime.
+    pub(super) reclaim: Notify,
     pub(super) timers: Padded<Timers>,
     pub(crate) quotas: Arc<Quotas>,
     next_owner: Padded<AtomicU64>,
@@ -55,7 +60,13 @@ pub(crate) enum NoSession {
 }
 
 impl Shared {
-    pub(crate) fn new(runtime: Handle, config: Config, directory: Directory, quotas: Quotas) -> Self {
+    pub(crate) fn new(
+        runtime: Handle,
+        caller: Option<Handle>,
+        config: Config,
+        directory: Directory,
+        quotas: Quotas,
+    ) -> Self {
         Self {
             next_owner: Padded(AtomicU64::new(config.first_owner)),
             is_closing: AtomicBool::new(false),
@@ -69,6 +80,8 @@ impl Shared {
             config,
             timers: Padded(Timers::new(runtime.clone())),
             runtime,
+            caller,
+            reclaim: Notify::new(),
             quotas: Arc::new(quotas),
             rotation: Padded::default(),
         }
@@ -126,10 +139,17 @@ impl Shared {
         Some(Arc::clone(handle))
     }
 
+    /// The number of releases that have not completed.
+    pub(super) fn pending_releases(&self) -> usize {
+        [QuotaClass::Late, QuotaClass::Release, QuotaClass::Dropped]
+            .map(|it| self.quotas.pending(it))
+            .iter()
+            .sum()
+    }
+
     /// Whether a renewal, release or reattach is pending without a responsive leader.
     pub(super) fn is_at_risk(&self) -> bool {
-        let classes = [QuotaClass::Renewal, QuotaClass::Release, QuotaClass::Dropped, QuotaClass::Late];
-        let is_pending = classes.into_iter().any(|class| self.quotas.pending(class) > 0);
+        let is_pending = self.quotas.pending(QuotaClass::Renewal) + self.pending_releases() > 0;
         (is_pending || Arc::strong_count(&self.recovery.0) > 1) && !self.has_leader()
     }
 

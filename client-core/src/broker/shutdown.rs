@@ -11,7 +11,7 @@ use super::directory::Phase;
 use super::hints::Hint;
 use super::shared::Shared;
 use super::supervise::supervise;
-use super::watchdog::probe_while_leaderless;
+use super::watchdog::{expire_notices, probe_while_leaderless};
 use crate::config::address::Address;
 use crate::session::Urgency;
 use crate::state::held_locks::Hold;
@@ -24,7 +24,7 @@ const RELEASES_DRAIN: Duration = Duration::from_millis(4750);
 
 /// Stop waiting if no release completes for this long, so that a close takes under 2 s when no server
 /// responds.
-const STALL_TIMEOUT: Duration = Duration::from_millis(1750);
+pub(super) const STALL_TIMEOUT: Duration = Duration::from_millis(1750);
 
 /// How long to wait for cancelled waiters to leave their queues.
 const ACQUIRES_DRAIN: Duration = Duration::from_secs(1);
@@ -61,6 +61,7 @@ async fn run_until_stopped(
         tasks.spawn(task(Box::pin(supervised)));
     }
     tasks.spawn(task(Box::pin(releases)));
+    tasks.spawn(task(Box::pin(expire_notices(Arc::clone(&shared)))));
     tasks.spawn(task(Box::pin(probe_while_leaderless(Arc::clone(&shared)))));
 
     // The leader can move to a hinted address during the drain.
@@ -107,10 +108,7 @@ async fn drain(shared: &Shared) {
     let (mut releases, mut changed) = (0, started);
     let mut has_probed = false;
     loop {
-        let now = [QuotaClass::Late, QuotaClass::Release, QuotaClass::Dropped]
-            .map(|class| shared.quotas.pending(class))
-            .iter()
-            .sum();
+        let now = shared.pending_releases();
         if releases != now || is_between_leaders(shared) {
             (releases, changed) = (now, Instant::now());
         }

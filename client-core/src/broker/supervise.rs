@@ -1,8 +1,10 @@
 //! The reconnect loop of one connection.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use ticketing_protocol::handshake::Domain;
 use tokio::sync::mpsc;
@@ -13,6 +15,7 @@ use super::balancer::{Search, is_settled};
 use super::dial::{Dialled, Dialler};
 use super::directory::Phase;
 use super::driver::{Driver, Socket};
+use super::loan::Loan;
 use super::shared::Shared;
 use crate::config::address::Address;
 use crate::connection::{Command, SessionHandle, Stream};
@@ -46,10 +49,19 @@ pub(super) async fn supervise(
     address: Address,
     domain: Option<Domain>,
 ) {
+    let dialler = Dialler { shared, connection, address, domain };
+    // The application's log subscriber runs in this task too.
+    while AssertUnwindSafe(reconnect(&dialler)).catch_unwind().await.is_err() {
+        tokio::time::sleep(HEALTHY_AFTER).await;
+        tracing::error!(address = %dialler.address.text, "connection task panicked; restarting it");
+    }
+}
+
+async fn reconnect(dialler: &Dialler) {
+    let Dialler { ref shared, connection, ref address, .. } = *dialler;
     let random = shared.config.environment.random;
     let mut backoff = Backoff::new(random);
     let mut failures = 0_u32;
-    let dialler = Dialler { shared: Arc::clone(&shared), connection, address: address.clone(), domain };
     let mut next = Next::Backoff;
     let search = &mut Search::default();
     // Behind a load balancer or NAT, it is normal that an advertised address is unreachable.
@@ -76,9 +88,9 @@ pub(super) async fn supervise(
             Ok(Dialled { stream, server_info, first }) => {
                 let (handle, queue) = SessionHandle::new(connection, Arc::clone(&address.text), server_info);
                 match stream {
-                    Stream::Plain(socket) => serve(socket, &first, handle, queue, &dialler, search).await,
-                    Stream::Tls(socket) => serve(*socket, &first, handle, queue, &dialler, search).await,
-                    Stream::Simulated(socket) => serve(socket, &first, handle, queue, &dialler, search).await,
+                    Stream::Plain(socket) => serve(socket, &first, handle, queue, dialler, search).await,
+                    Stream::Tls(socket) => serve(*socket, &first, handle, queue, dialler, search).await,
+                    Stream::Simulated(socket) => serve(socket, &first, handle, queue, dialler, search).await,
                 }
             }
         };
@@ -107,7 +119,7 @@ pub(super) async fn supervise(
             biased;
             () = shared.reached(Phase::Stopping) => return,
             () = backoff.next().wait_with(is_urgent) => {}
-            () = named_leader(&shared, connection) => {}
+            () = named_leader(shared, connection) => {}
         }
         if shared.directory.forget(connection) {
             return;
@@ -136,35 +148,37 @@ async fn serve<S: Socket>(
     search: &mut Search,
 ) -> Result<Option<(Arc<At<ConnectionError>>, Next)>, ConnectionError> {
     let opened = Driver::open(socket, first, Arc::clone(&handle), queue, Arc::clone(&dialler.shared))?;
-    let Some(mut driver) = opened else { return Ok(None) };
+    let Some(driver) = opened else { return Ok(None) };
     tracing::debug!(address = %handle.address, greeting = ?handle.server_info, "session open");
     let replacement = dialler.replacement(driver.watch_silence());
     // Polled only when their own wakers fire, not for every request.
     let mut replacement = FuturesUnordered::from_iter([replacement]);
+    let loan = Loan::new(driver);
+    let is_idle = || loan.lock().driver.is_idle();
+    let mut closed = std::pin::pin!(loan.run(&dialler.shared));
     let (why, next) = loop {
         let mut attempt = FuturesUnordered::from_iter([search.next_attempt(&dialler.shared, &handle)]);
         tokio::select! {
             biased;
-            why = &mut driver => break (why, Next::Backoff),
+            why = &mut closed => break (why, Next::Backoff),
             Some(Some(next)) = replacement.next() => {
-                return Ok(Some((driver.finish(ConnectionError::Replaced), Next::Replacement(next.into()))));
+                return Ok(Some((loan.finish(ConnectionError::Replaced), Next::Replacement(next.into()))));
             }
             _ = attempt.next() => {}
         }
-        if !driver.is_idle()
-            && let Ok(why) = timeout(RETIRE_TIMEOUT, &mut driver).await
+        if !is_idle()
+            && let Ok(why) = timeout(RETIRE_TIMEOUT, &mut closed).await
         {
             break (why, Next::Redial);
         }
         // This server may have been elected in the meantime.
         if !is_settled(&dialler.shared.directory.route(), &handle) {
-            let what =
-                if driver.is_idle() { ConnectionError::Retired } else { ConnectionError::LeaderChanged };
-            break (driver.finish(what), Next::Redial);
+            let what = if is_idle() { ConnectionError::Retired } else { ConnectionError::LeaderChanged };
+            break (loan.finish(what), Next::Redial);
         }
     };
     // All requests are complete, so a graceful close is best effort.
-    let _ = timeout(SHUTDOWN_TIMEOUT, driver.shut_down()).await;
+    let _ = timeout(SHUTDOWN_TIMEOUT, loan.shut_down()).await;
     Ok(if matches!(why.what, ConnectionError::Stopped) { None } else { Some((why, next)) })
 }
 

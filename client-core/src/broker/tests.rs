@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::driver::{Driver, Socket};
 use super::{Directory, Shared};
-use crate::connection::{Caller, Command, Config, Credential, Response, ServerInfo, SessionHandle};
+use crate::connection::{Caller, Command, Config, Credential, Response, ServerInfo, SessionHandle, Sources};
 use crate::session::{Kind, LeaderNotice, Outcome, Reply as _, Request, UnansweredReason};
 use crate::state::quota::{QuotaClass, Quotas};
 use crate::system::clock::SECOND;
@@ -71,10 +71,12 @@ fn shared() -> Arc<Shared> {
 fn shared_with(addresses: &[&str]) -> Arc<Shared> {
     let environment = Environment::SYSTEM;
     let config = Config {
-        drain_timeout: Duration::from_secs(5),
-        secret: Credential::fixed(Vec::new()),
-        tls: Credential::fixed(None),
-        identity: Credential::fixed(None),
+        drain_timeout: std::time::Duration::from_secs(5),
+        sources: Sources::new(
+            Credential::fixed(Vec::new()),
+            Credential::fixed(None),
+            Credential::fixed(None),
+        ),
         expected_domain: None,
         client_name: String::new(),
         first_owner: 0,
@@ -84,6 +86,7 @@ fn shared_with(addresses: &[&str]) -> Arc<Shared> {
     let (compensations, _) = mpsc::unbounded_channel();
     Arc::new(Shared::new(
         tokio::runtime::Handle::current(),
+        None,
         config,
         directory,
         Quotas::new(100, compensations, environment.now),

@@ -26,6 +26,12 @@ impl Timers {
         Self { runtime, is_stopped: RwLock::new(false) }
     }
 
+    /// The time after `duration` on the runtime's clock. The current runtime may have a paused one.
+    pub(super) fn after(&self, duration: Duration) -> Instant {
+        let _runtime = self.runtime.enter();
+        Instant::now() + duration
+    }
+
     /// Sleeps for `duration`. Never completes after [`Timers::stop`].
     pub(super) async fn sleep(&self, duration: Duration) {
         let mut sleep = pin!({

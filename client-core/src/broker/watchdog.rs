@@ -15,6 +15,9 @@ use crate::session::Urgency;
 /// A leadership transfer completes in less time, and so causes no probe.
 const FIRST_PROBE_DELAY: Duration = Duration::from_millis(300);
 
+/// How long a leader that a version 1 server has named may stay unavailable. This covers a connection attempt.
+const NOTICE_TIMEOUT: Duration = Duration::from_millis(500);
+
 /// The time between probes while a response is overdue.
 const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -32,6 +35,8 @@ impl Probing {
             let (client, requests) = (Arc::clone(shared), current.clone());
             shared.spawn(async move {
                 while requests.strong_count() > 0 && client.directory.route().phase <= Phase::Draining {
+                    // The cause may be the caller's runtime.
+                    client.reclaim.notify_waiters();
                     client.directory.probe(Urgency::Urgent);
                     client.pause(PROBE_INTERVAL).await;
                 }
@@ -39,6 +44,18 @@ impl Probing {
             request
         });
         Self { _request: request }
+    }
+}
+
+/// Discards the notices of version 1 servers while they leave no session to use, so that requests continue
+/// round-robin. Such a server need not report a new leader. Runs until the client stops.
+pub(super) async fn expire_notices(shared: Arc<Shared>) {
+    let mut routes = shared.directory.watch();
+    let is_stopping = |route: &Route| route.phase >= Phase::Stopping;
+    while routes.wait_for(|it| it.is_misled || is_stopping(it)).await.is_ok_and(|it| !is_stopping(&it)) {
+        if timeout(NOTICE_TIMEOUT, routes.wait_for(|it| !it.is_misled || is_stopping(it))).await.is_err() {
+            shared.directory.discard_plain_notices();
+        }
     }
 }
 

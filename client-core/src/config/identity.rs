@@ -8,12 +8,17 @@ use rustls::sign::CertifiedKey;
 use ticketing_inputs::{BadPem, certificates, private_key};
 
 use crate::config::credential_file::read;
+use crate::system::environment::crypto_provider;
 
 /// Why a client certificate is unusable.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BadIdentity {
     #[error("a client certificate requires both a certificate file and a key file")]
     Incomplete,
+    #[error(
+        "no TLS provider: call `install_default` on a rustls provider first, or enable the feature `ring`"
+    )]
+    NoProvider,
     #[error("cannot read client {0} file {1}")]
     File(&'static str, PathBuf, #[source] io::Error),
     #[error("the private key in {key} does not match the first certificate in {cert}")]
@@ -38,8 +43,7 @@ impl Identity {
     /// Reads two PEM files. The key is checked against the certificate, because a rotation replaces one first.
     pub(crate) fn read(cert: &Path, key: &Path) -> Result<Self, BadIdentity> {
         let (chain, private) = (parse("certificate", cert, certificates)?, parse("key", key, private_key)?);
-        #[allow(deprecated)] // Cargo.toml explains the choice of `ring`.
-        let provider = rustls::crypto::ring::default_provider();
+        let provider = crypto_provider().ok_or(BadIdentity::NoProvider)?;
         match CertifiedKey::from_der(chain, private, &provider) {
             Ok(pair) => Ok(Self(Arc::new(pair))),
             Err(rustls::Error::InconsistentKeys(_)) => {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::sign::SingleCertAndKey;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
@@ -20,6 +20,7 @@ use tokio_rustls::client::TlsStream;
 use crate::config::credential_file::read;
 use crate::config::identity::{BadIdentity, Identity};
 use crate::config::options::TlsOptions;
+use crate::system::environment::crypto_provider;
 
 /// An invalid TLS configuration.
 #[derive(Debug, thiserror::Error)]
@@ -133,8 +134,7 @@ impl Tls {
                 name(host)?;
             }
         }
-        #[allow(deprecated)] // Since rustls 0.23.48. Cargo.toml explains the choice of `ring`.
-        let provider = Arc::new(ring::default_provider());
+        let provider = crypto_provider().ok_or(BadIdentity::NoProvider).map_err(BadTls::Identity)?;
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .map_err(BadTls::Setup)?;

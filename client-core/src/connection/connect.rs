@@ -15,6 +15,7 @@ use tokio_rustls::client::TlsStream;
 use super::credential::Credential;
 use super::handshake::{ServerInfo, handshake};
 use super::race::first_success;
+use super::resolver::{Resolved, Resolver};
 use super::socket::TcpSocket;
 use crate::config::address::Address;
 use crate::config::identity::Identity;
@@ -28,9 +29,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Settings shared by all connections of a client.
 #[derive(Debug)]
 pub(crate) struct Config {
-    pub(crate) secret: Arc<Credential<Vec<u8>>>,
-    pub(crate) tls: Arc<Credential<Option<Tls>>>,
-    pub(crate) identity: Arc<Credential<Option<Identity>>>,
+    pub(crate) sources: Sources,
     pub(crate) expected_domain: Option<Domain>,
     /// The name reported to servers; empty for none.
     pub(crate) client_name: String,
@@ -42,7 +41,35 @@ pub(crate) struct Config {
     pub(crate) environment: Environment,
 }
 
-impl Config {
+/// What a client has read from files and name servers. A forked child may no longer be able to read it.
+#[derive(Clone, Debug)]
+pub(crate) struct Sources {
+    secret: Arc<Credential<Vec<u8>>>,
+    tls: Arc<Credential<Option<Tls>>>,
+    identity: Arc<Credential<Option<Identity>>>,
+    resolver: Resolver,
+}
+
+impl Sources {
+    pub(crate) fn new(
+        secret: Arc<Credential<Vec<u8>>>,
+        identity: Arc<Credential<Option<Identity>>>,
+        tls: Arc<Credential<Option<Tls>>>,
+    ) -> Self {
+        Self { secret, tls, identity, resolver: Resolver::default() }
+    }
+
+    /// The sources of a forked child. `tls` is a new configuration, if one could be loaded: the parent's has a
+    /// session cache, whose mutex may be locked.
+    pub(crate) fn inherit(&self, tls: Option<Arc<Credential<Option<Tls>>>>) -> Self {
+        Self {
+            secret: self.secret.inherit(),
+            tls: tls.unwrap_or_else(|| self.tls.inherit()),
+            identity: self.identity.inherit(),
+            resolver: self.resolver.inherit(),
+        }
+    }
+
     /// Reads the credential files again.
     pub(crate) async fn reload(&self) {
         tokio::join!(self.secret.reload(), self.tls.reload(), self.identity.reload());
@@ -68,8 +95,8 @@ pub(crate) async fn connect(
     expected: Option<Domain>,
     stage: &watch::Sender<Stage>,
 ) -> Result<(Stream, ServerInfo, Vec<u8>), ConnectionError> {
-    let (mut secret, mut tls) = (config.secret.candidate(), config.tls.candidate());
-    let mut identity = config.identity.candidate();
+    let (mut secret, mut tls) = (config.sources.secret.candidate(), config.sources.tls.candidate());
+    let mut identity = config.sources.identity.candidate();
     loop {
         let credentials = (&*secret.value, tls.value.as_ref(), identity.value.as_ref());
         match connect_with(config, credentials, address, expected, stage).await {
@@ -80,7 +107,7 @@ pub(crate) async fn connect(
                 ConnectionError::NoCredential(_)
                 | ConnectionError::CertificateRejected(_)
                 | ConnectionError::ClosedBefore(Stage::Greeting),
-            ) if identity.fall_back() => secret = config.secret.candidate(),
+            ) if identity.fall_back() => secret = config.sources.secret.candidate(),
             Err(ConnectionError::Tls(_)) if tls.fall_back() => {}
             Err(error) => return Err(error),
             Ok(connected) => {
@@ -131,8 +158,13 @@ async fn connect_with(
             let (server_info, rest) = handshake(&mut stream, credentials, expected, stage).await?;
             return Ok((Stream::Simulated(stream), server_info, rest));
         }
-        let resolved = tokio::net::lookup_host((&*address.host, address.port)).await;
-        first_success(resolved.map_err(ConnectionError::Resolve)?.map(attempt)).await
+        let Resolved { addresses, error } = config.sources.resolver.resolve(address).await;
+        match (first_success(addresses.into_iter().map(attempt)).await, error) {
+            (Err(ConnectionError::NoAddress | ConnectionError::Connect(_)), Some(error)) => {
+                Err(ConnectionError::Resolve(error))
+            }
+            (outcome, _) => outcome,
+        }
     };
     let now = config.environment.now;
     let started = now();

@@ -2,12 +2,14 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use crate::system::background::offload;
+use crate::system::fork::without_fork;
 use crate::types::connection_error::chain;
 
 /// How long a connection attempt waits for a file. The result of a slower read applies to the next attempt.
@@ -21,11 +23,12 @@ pub(crate) struct Credential<T> {
 
 struct Source<T> {
     path: PathBuf,
-    load: Box<dyn Fn() -> Result<T, String> + Send + Sync>,
+    load: Arc<dyn Fn() -> Result<T, String> + Send + Sync>,
     /// One read at a time, so that a hung file system occupies only one thread.
     reader: Arc<Semaphore>,
 }
 
+#[derive(Clone)]
 struct Versions<T> {
     latest: T,
     /// The value of the last successful handshake, or else the initial one. A truncated file can be
@@ -47,7 +50,7 @@ impl<T: Clone + PartialEq + Send + 'static> Credential<T> {
         load: impl Fn() -> Result<T, E> + Send + Sync + 'static,
     ) -> Result<Arc<Self>, E> {
         let value = load()?;
-        let load = Box::new(move || load().map_err(|error| chain(&error)));
+        let load = Arc::new(move || load().map_err(|error| chain(&error)));
         let are_rereadable = paths.iter().all(|path| is_rereadable(path));
         let path = paths.into_iter().next().filter(|_| are_rereadable);
         Ok(Self::new(value, path.map(|path| Source { path, load, reader: Arc::new(Semaphore::new(1)) })))
@@ -58,7 +61,19 @@ impl<T: Clone + PartialEq + Send + 'static> Credential<T> {
         Arc::new(Self { source, versions })
     }
 
-    /// Reads the file again, on a blocking thread.
+    /// The credential of a forked child. It keeps these values if it has dropped the privileges to read the file.
+    pub(super) fn inherit(&self) -> Arc<Self> {
+        let source = self.source.as_ref().map(|Source { path, load, .. }| Source {
+            path: path.clone(),
+            load: Arc::clone(load),
+            reader: Arc::new(Semaphore::new(1)),
+        });
+        let child = Self { source, versions: Mutex::new(self.versions(|versions| versions.clone())) };
+        child.read();
+        Arc::new(child)
+    }
+
+    /// Reads the file again, on another thread. If none can be started, the previous contents stay in use.
     pub(super) async fn reload(self: &Arc<Self>) {
         let Some(source) = &self.source else { return };
         let read = async {
@@ -67,7 +82,7 @@ impl<T: Clone + PartialEq + Send + 'static> Credential<T> {
                 this.read();
                 drop(permit);
             };
-            tokio::task::spawn_blocking(read).await
+            offload(read).ok()?.await.ok()
         };
         if timeout(READ_TIMEOUT, read).await.is_err() {
             tracing::debug!(path = %source.path.display(), "credential file is slow to read");
@@ -77,12 +92,9 @@ impl<T: Clone + PartialEq + Send + 'static> Credential<T> {
     fn read(&self) {
         let Some(source) = &self.source else { return };
         match (source.load)() {
-            Ok(value) => {
-                let mut versions = self.versions();
-                (versions.latest, versions.error) = (value, None);
-            }
+            Ok(value) => self.versions(|versions| (versions.latest, versions.error) = (value, None)),
             Err(reason) => {
-                let previous = self.versions().error.replace(reason.clone());
+                let previous = self.versions(|versions| versions.error.replace(reason.clone()));
                 if previous.as_ref() != Some(&reason) {
                     let path = source.path.display();
                     tracing::warn!(%path, reason, "cannot reload credential file; using its previous contents");
@@ -93,13 +105,13 @@ impl<T: Clone + PartialEq + Send + 'static> Credential<T> {
 
     /// Selects the values for one connection attempt.
     pub(super) fn candidate(&self) -> Candidate<'_, T> {
-        let Versions { latest, accepted, .. } = &*self.versions();
-        let fallback = (accepted != latest).then(|| accepted.clone());
-        Candidate { credential: self, value: latest.clone(), fallback, has_fallen_back: false }
+        let Versions { latest, accepted, .. } = self.versions(|versions| versions.clone());
+        let fallback = (accepted != latest).then_some(accepted);
+        Candidate { credential: self, value: latest, fallback, has_fallen_back: false }
     }
 
-    fn versions(&self) -> MutexGuard<'_, Versions<T>> {
-        self.versions.lock().unwrap_or_else(PoisonError::into_inner)
+    fn versions<R>(&self, work: impl FnOnce(&mut Versions<T>) -> R) -> R {
+        without_fork(|| work(&mut self.versions.lock().unwrap_or_else(PoisonError::into_inner)))
     }
 }
 
@@ -128,7 +140,7 @@ impl<T: Clone + PartialEq + Send + 'static> Candidate<'_, T> {
     /// Records a successful handshake.
     pub(super) fn accept(self) {
         if !self.has_fallen_back {
-            self.credential.versions().accepted = self.value;
+            self.credential.versions(|versions| versions.accepted = self.value);
         } else if let Some(Source { path, .. }) = &self.credential.source {
             let path = path.display();
             tracing::warn!(%path, "credential file does not match the server; using its previous contents");

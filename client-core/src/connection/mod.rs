@@ -5,6 +5,7 @@ mod credential;
 mod handshake;
 mod race;
 mod reply;
+mod resolver;
 mod socket;
 
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use tokio::sync::mpsc;
 
 use crate::session::{Leadership, Request, Urgency};
 
-pub(crate) use connect::{Config, Stream, connect};
+pub(crate) use connect::{Config, Sources, Stream, connect};
 pub(crate) use credential::Credential;
 pub(crate) use handshake::ServerInfo;
 pub(crate) use reply::{Caller, Claim, GrantGuard, Response, Unanswered};

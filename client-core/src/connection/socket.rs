@@ -15,6 +15,7 @@ use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
+use crate::system::descriptors::above_standard;
 #[cfg(unix)]
 use crate::system::fork::CloseInChild;
 use crate::system::fork::without_fork;
@@ -29,26 +30,37 @@ const TCP_USER_TIMEOUT: Duration = Duration::from_secs(10);
 /// A socket that never uses `writev`: the default `poll_write_vectored` writes only the first buffer.
 #[derive(Debug)]
 pub(crate) struct TcpSocket {
-    /// Declared first, so that it is dropped while the descriptor is still open.
     #[cfg(unix)]
-    _registration: CloseInChild,
-    stream: TcpStream,
+    registration: Option<CloseInChild>,
+    /// `None` after a failed [move](Self::move_here).
+    stream: Option<TcpStream>,
 }
 
 impl TcpSocket {
     /// Connects by hand, because tokio would own the descriptor during the attempt, and close it while it is
     /// still registered.
     pub(super) async fn connect(address: SocketAddr) -> io::Result<Self> {
-        let socket = without_fork(|| Self::start_connect(address))?;
-        socket.stream.writable().await?;
-        match socket.stream.take_error()? {
+        let mut socket = without_fork(|| Self::start_connect(address))?;
+        let stream = socket.stream()?;
+        stream.writable().await?;
+        match stream.take_error()? {
             Some(error) => Err(error),
-            None => tune(&socket.stream).map(|()| socket),
+            None => tune(&stream).map(|()| socket),
         }
     }
 
+    /// Registers the socket with the current runtime instead of the previous one, which may have shut down.
+    pub(crate) fn move_here(&mut self) -> io::Result<()> {
+        self.stream = self.stream.take().map(|stream| TcpStream::from_std(stream.into_std()?)).transpose()?;
+        Ok(())
+    }
+
+    fn stream(&mut self) -> io::Result<Pin<&mut TcpStream>> {
+        self.stream.as_mut().map(Pin::new).ok_or_else(|| io::ErrorKind::NotConnected.into())
+    }
+
     fn start_connect(address: SocketAddr) -> io::Result<Self> {
-        let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+        let socket = above_standard(|| Socket::new(Domain::for_address(address), Type::STREAM, None))?;
         socket.set_nonblocking(true)?;
         match socket.connect(&address.into()) {
             #[cfg(unix)]
@@ -59,9 +71,19 @@ impl TcpSocket {
         let stream = TcpStream::from_std(socket.into())?;
         Ok(Self {
             #[cfg(unix)]
-            _registration: CloseInChild::register(&stream),
-            stream,
+            registration: Some(CloseInChild::register(&stream)),
+            stream: Some(stream),
         })
+    }
+}
+
+#[cfg(unix)]
+impl Drop for TcpSocket {
+    /// Unregisters the descriptor while it is still open, and does not close another file that has its number.
+    fn drop(&mut self) {
+        if self.registration.take().is_some_and(|it| !it.is_unchanged()) {
+            std::mem::forget(self.stream.take());
+        }
     }
 }
 
@@ -84,21 +106,21 @@ impl AsyncRead for TcpSocket {
         cx: &mut Context<'_>,
         to: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, to)
+        self.stream()?.poll_read(cx, to)
     }
 }
 
 impl AsyncWrite for TcpSocket {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, bytes)
+        self.stream()?.poll_write(cx, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
+        self.stream()?.poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
+        self.stream()?.poll_shutdown(cx)
     }
 }
 

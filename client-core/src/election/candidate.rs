@@ -108,6 +108,10 @@ impl Candidate {
         self.stopped.initialized() || self.broker_ref.0.is_closing()
     }
 
+    pub(crate) fn is_waiting_for_first_term(&self) -> bool {
+        !self.is_stopped() && matches!(*self.state(), State { is_started: true, term: None })
+    }
+
     /// The fencing token of the current term, until it is lost or has ended.
     pub(crate) fn token(&self) -> Option<u64> {
         self.term().filter(|(_, kept)| !kept.loss_only().should_stop()).map(|(token, _)| token)

@@ -1,5 +1,6 @@
 //! Runs a function whenever this process is the leader of an election.
 
+use std::io::Write as _;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
@@ -82,8 +83,9 @@ impl Elector {
 
     /// Signals the function, waits for it while the lease is renewed, and resigns. A standby stops immediately.
     ///
-    /// The stop continues if this future is dropped. Inside the function, it returns without waiting. It logs a
-    /// warning if the elector was not started or is already stopped.
+    /// The stop continues if this future is dropped. Inside the function, it returns without waiting. A task that
+    /// the function waits for must call [`request_stop`](Self::request_stop) or [`Term::step_down`] instead. It logs
+    /// a warning if the elector was not started or is already stopped.
     pub async fn stop(&self) {
         self.candidate.stop();
         if !CURRENT.try_with(|current| Arc::ptr_eq(current, &self.candidate)).unwrap_or(false) {
@@ -142,6 +144,16 @@ impl Elector {
 
 impl Drop for Elector {
     fn drop(&mut self) {
+        // The result of `broker.elector(..)?.start(..)?`, which no lint detects.
+        if self.candidate.is_waiting_for_first_term() && !std::thread::panicking() {
+            let (name, message) =
+                (self.candidate.name(), "elector was dropped, which stops it; keep it until `stop`");
+            if tracing::enabled!(tracing::Level::WARN) {
+                tracing::warn!(name, "{message}");
+            } else {
+                let _ = writeln!(std::io::stderr(), "ticketing: {name:?}: {message}");
+            }
+        }
         self.request_stop();
     }
 }
@@ -187,6 +199,12 @@ impl Term {
     #[must_use]
     pub fn monitor(&self) -> Kept {
         self.leadership.monitor()
+    }
+
+    /// Requests a stop of this term, and returns immediately. Any task may call it. Once the function has returned,
+    /// the elector resigns and campaigns again.
+    pub fn step_down(&self) {
+        self.monitor().request_stop();
     }
 
     /// Whether a stop was requested or the leadership is lost.

@@ -34,7 +34,7 @@ const OUTAGE_WARNING_DELAY: Duration = Duration::from_secs(3);
 /// The leadership of an election. Created by [`TicketBroker::campaign`](crate::TicketBroker::campaign).
 ///
 /// It is a [running section](Ticket::enter) under an auto-renewed lease. Do the leader's work until
-/// [`lost`](Leadership::lost) returns, and fence its writes with the [`token`](Leadership::token). Dropping it
+/// [`stopping`](Leadership::stopping) returns, and fence its writes with the [`token`](Leadership::token). Dropping it
 /// resigns in the background.
 #[derive(Debug)]
 #[must_use = "dropping the leadership resigns immediately"]
@@ -66,8 +66,15 @@ impl Leadership {
         self.kept.clone()
     }
 
-    /// Waits until the leadership is lost, and returns why. Unless it was revoked, this is before a successor
-    /// can be elected; see [`Kept::lost`].
+    /// Waits for a stop request or a loss, like [`Term::stopping`](crate::Term::stopping).
+    pub async fn stopping(&self) {
+        self.kept.lost().await;
+    }
+
+    /// Like [`stopping`](Self::stopping), and returns the reason, which is `Closed` for a stop request. Unless the
+    /// leadership was revoked, this is before a successor can be elected; see [`Kept::lost`].
+    ///
+    /// Unlike [`Term::lost`](crate::Term::lost), this includes stop requests. [`Kept::loss_only`] does not.
     pub async fn lost(&self) -> LossReason {
         self.kept.lost().await;
         self.kept.expected_loss_reason()

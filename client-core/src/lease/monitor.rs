@@ -6,7 +6,6 @@
 use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::{Either, FutureExt as _};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
@@ -15,6 +14,8 @@ use tokio::sync::SetOnce;
 use crate::broker::{Phase, Shared};
 use crate::lease::timing::{CLOCK_CHECK_INTERVAL, Lease, loss_notice};
 use crate::state::lease_state::LeaseState;
+use crate::system::clock::nanos;
+use crate::system::threads::yield_now;
 use crate::types::loss_reason::LossReason;
 
 /// A handle that reports the loss of a lock. See [`Ticket::keep`](crate::Ticket::keep) and
@@ -57,7 +58,8 @@ type Signal = SetOnce<Option<LossReason>>;
 struct Monitor {
     shared: Arc<Shared>,
     leases: Vec<Arc<LeaseState>>,
-    notice: Duration,
+    /// In nanoseconds.
+    notice: u64,
     stop_or_loss: Signal,
     loss: Signal,
     /// Set once the ticket no longer owns the lock, also after a loss.
@@ -80,14 +82,14 @@ impl Kept {
             if self.should_stop() {
                 break;
             }
-            let expiry = self.monitor.earliest().map_or(u64::MAX, |lease| lease.expiry());
-            let delay = shared.left(expiry).saturating_sub(*notice).min(CLOCK_CHECK_INTERVAL);
+            let loss_time = self.monitor.earliest().map_or(u64::MAX, |lease| lease.loss_time(*notice));
+            let delay = shared.left(loss_time).min(CLOCK_CHECK_INTERVAL);
             tokio::select! {
                 biased;
                 _ = self.signal().wait() => {}
                 () = shared.reached(if is_open { Phase::Draining } else { Phase::Stopping }) => {}
                 () = changed => {}
-                () = shared.pause(delay) => tokio::task::yield_now().await,
+                () = shared.pause(delay) => yield_now().await,
             }
         }
         self.is_lost()
@@ -172,7 +174,8 @@ impl Monitor {
         // A close releases an idle ticket immediately, and renews a running section until its sessions close.
         if is_closing && !self.is_entered() {
             self.fire(Some(LossReason::Closed));
-        } else if let Some(lease) = self.earliest().filter(|it| self.shared.left(it.expiry()) <= self.notice)
+        } else if let Some(lease) =
+            self.earliest().filter(|it| it.loss_time(self.notice) <= self.shared.now())
         {
             let reason = self.obstacle(lease);
             // Before any waiter wakes, so that the section's exit knows of the loss.
@@ -233,7 +236,7 @@ impl MonitorGuard {
         let monitor = Monitor {
             shared: Arc::clone(shared),
             leases: leases.iter().map(|lease| Arc::clone(&lease.state)).collect(),
-            notice: loss_notice(lease_secs),
+            notice: nanos(loss_notice(lease_secs)),
             stop_or_loss: SetOnce::new(),
             loss: SetOnce::new(),
             ended: SetOnce::new(),

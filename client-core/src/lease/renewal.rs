@@ -20,6 +20,9 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Delay after an attempt that reached no leader. The lock may be lost soon, so there must be no long gap.
 const UNCONFIRMED_RETRY_DELAY: Duration = Duration::from_millis(100);
 
+/// The time for a first renewal that starts close to the expiry, or half of the remaining lease if that is shorter.
+const MAX_GRACE: Duration = Duration::from_secs(1);
+
 /// The most by which the server's expiry exceeds the client's estimate: 0.5% of the longest wait and lease.
 const MAX_UNCERTAINTY_SECS: u8 = 3;
 
@@ -101,7 +104,12 @@ impl Monitors {
             Some((after, secs)) if now.saturating_sub(started) >= nanos(after) => secs.max(lease_secs),
             _ => lease_secs,
         };
-        leases.iter().for_each(|lease| lease.state.set_obstacle(LossReason::RenewalUnconfirmed));
+        for lease in &leases {
+            lease.state.set_obstacle(LossReason::RenewalUnconfirmed);
+            if !up_to.is_zero() {
+                lease.state.set_grace(started.saturating_add(nanos((lease.left() / 2).min(MAX_GRACE))));
+            }
+        }
         // A holder that is finishing after a stop request still needs its lock.
         let monitor = kept.loss_only();
         shared.spawn(async move {

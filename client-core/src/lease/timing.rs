@@ -15,6 +15,7 @@ use crate::state::held_locks::Lock;
 use crate::state::lease_state::LeaseState;
 use crate::state::quota::{Permit, QuotaClass, RELEASE_TIMEOUT};
 use crate::system::clock::MILLISECOND;
+use crate::system::threads::yield_now;
 use crate::types::loss_reason::LossReason;
 
 /// The largest drift margin: 0.5% of the longest lease.
@@ -59,7 +60,7 @@ impl LeaseState {
             tokio::select! {
                 biased;
                 () = changed => {}
-                () = shared.pause(left.min(CLOCK_CHECK_INTERVAL)) => tokio::task::yield_now().await,
+                () = shared.pause(left.min(CLOCK_CHECK_INTERVAL)) => yield_now().await,
             }
         }
     }

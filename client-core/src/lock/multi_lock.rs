@@ -210,7 +210,7 @@ async fn acquire(
     if let Some((_fresh, earlier)) = tickets.split_last() {
         let leases: Vec<_> = earlier.iter().map(Ticket::lease).collect();
         let renewals = join_all(leases.iter().map(|lease| lease.renew_unbounded(lease_secs)));
-        let renewed = broker_ref.0.within(deadline(), renewals).await.ok_or(Cause::Deadline)?;
+        let renewed = broker_ref.0.within(deadline(), renewals).await.ok_or(Cause::DeadlineUnanswered)?;
         for (ticket, renewed) in earlier.iter().zip(renewed) {
             // After any other error the previous expiry stands, and the lease check below decides.
             if renewed.is_err_and(|error| error.is_not_held()) {

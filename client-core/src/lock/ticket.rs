@@ -319,8 +319,7 @@ impl Ticket {
 
     /// Auto-renews the lease until the ticket is released, detached or dropped, or `up_to` has elapsed.
     ///
-    /// The lease is renewed whenever a third of it has elapsed. Renewal runs on the client's runtime, which
-    /// must not be blocked; see [`build_dedicated`](crate::Builder::build_dedicated).
+    /// The lease is renewed whenever a third of it has elapsed. Renewal runs on a background thread.
     ///
     /// If the lock is about to be lost anyway, the returned handle reports it
     /// in advance. The time limit is reported no earlier than `up_to`, and the lease expires a few seconds
@@ -346,8 +345,8 @@ impl Ticket {
     /// is released, detached or dropped. The returned handle reports when the work must stop: the lease is
     /// about to expire, or the client is closing.
     ///
-    /// [`close`](crate::TicketBroker::close) never releases the lock of a running section. It waits up to 5 s
-    /// for the section, while auto-renewal continues, and then lets the lease expire.
+    /// [`close`](crate::TicketBroker::close) never releases the lock of a running section. It waits up to the
+    /// [drain timeout](crate::Builder::drain_timeout) for the section, while auto-renewal continues, and then lets the lease expire.
     ///
     /// Dropping the ticket, as a cancelled task does, releases the lock and signals the handle. Work on another
     /// thread should therefore own the ticket.

@@ -80,6 +80,8 @@ pub(crate) enum Cause {
     Timeout,
     #[error("the deadline passed before a grant arrived; the acquire was cancelled")]
     Deadline,
+    #[error("the deadline passed without a response from a server; the acquire was cancelled")]
+    DeadlineUnanswered,
     // The protocol's `B` frame carries no reason.
     #[error("the server rejected the request as busy; retry later")]
     Busy,
@@ -150,6 +152,17 @@ pub(crate) enum Cause {
     Invalid(Invalid),
     #[error("too many pending requests: the client limit is {0}")]
     ClientCapacity(usize),
+    #[error("cannot start a client thread: {0}")]
+    NoThread(std::io::Error),
+    #[error(
+        "the client thread has not started in 5 s: the process is overloaded, or the call comes from a library's \
+         constructor, which blocks new threads"
+    )]
+    ThreadBlocked,
+    #[error(
+        "the client thread has failed, probably because the program closed its descriptors; open a new client"
+    )]
+    ThreadFailed,
     #[error("client is closed")]
     Closed,
     #[error("server does not support protocol extension 1, which this call requires")]
@@ -201,9 +214,10 @@ impl Cause {
             | Self::PositionLost
             | Self::WaitNotExtended
             | Self::NotRenewed => ErrorKind::Busy,
-            Self::NotConnected(_) | Self::RenewalUnconfirmed(_) | Self::DeclarationUnconfirmed(_) => {
-                ErrorKind::NotConnected
-            }
+            Self::NotConnected(_)
+            | Self::DeadlineUnanswered
+            | Self::RenewalUnconfirmed(_)
+            | Self::DeclarationUnconfirmed(_) => ErrorKind::NotConnected,
             Self::Indeterminate { .. } => ErrorKind::Indeterminate,
             Self::InsufficientLease { .. } | Self::RevokedOnArrival => ErrorKind::InsufficientLease,
             Self::NotHeld | Self::Lost(_) => ErrorKind::NotHeld,
@@ -212,8 +226,8 @@ impl Cause {
             Self::Refused(error) => error.what.configuration().unwrap_or(ErrorKind::NotConnected),
             Self::BadTls(_) => ErrorKind::Tls,
             Self::Invalid(_) => ErrorKind::InvalidInput,
-            Self::ClientCapacity(_) => ErrorKind::ClientCapacity,
-            Self::Closed => ErrorKind::Closed,
+            Self::ClientCapacity(_) | Self::NoThread(_) | Self::ThreadBlocked => ErrorKind::ClientCapacity,
+            Self::Closed | Self::ThreadFailed => ErrorKind::Closed,
             Self::Unsupported
             | Self::RenewalUnsupported
             | Self::SharesUnsupported

@@ -43,8 +43,6 @@ pub(crate) enum Invalid {
     MaxPending,
     #[error("the async client must be built inside a tokio runtime (the blocking client has its own)")]
     NoRuntime,
-    #[error("cannot start the client thread: {0}")]
-    NoThread(std::io::Error),
     #[error("only an indeterminate acquire can be verified, but the error kind is {0}")]
     NotIndeterminate(ErrorKind),
     #[error("acquire was already verified and its ticket returned")]

@@ -1,6 +1,7 @@
 //! The client thread, on which [`bridge`](crate::bridge) and [`blocking`](crate::blocking) are built.
 
 mod batch;
+mod health;
 mod intake;
 mod tasks;
 
@@ -8,23 +9,25 @@ use std::future::Future;
 use std::marker::PhantomData;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle, ThreadId};
 
 use futures_util::FutureExt as _;
 use tokio::task::AbortHandle;
 
 pub use self::batch::after_batch;
+use self::health::Health;
 use self::intake::Intake;
 pub(crate) use self::intake::WakePolicy;
 pub(crate) use self::tasks::TaskId;
 use self::tasks::Tasks;
-use crate::broker::{Phase, Shared};
+use crate::broker::{Phase, Shared, flush_at_exit};
 use crate::builder::Builder;
 use crate::client::TicketBroker;
-use crate::operation::error::TicketError;
-use crate::operation::input::Invalid;
-use crate::system::threads::without_signals;
+use crate::connection::Sources;
+use crate::operation::error::{Cause, TicketError};
+use crate::system::background::{self, ThreadRuntime};
+use crate::system::threads::WakeBatch;
 
 /// A client whose connections and submissions run on a dedicated thread.
 ///
@@ -42,6 +45,7 @@ pub(crate) struct BrokerThread {
     id: ThreadId,
     thread: Mutex<Option<JoinHandle<()>>>,
     process: u32,
+    health: Arc<Health>,
     /// The number of in-flight submissions.
     pub(crate) in_flight: Arc<AtomicUsize>,
     intake: Arc<Intake<Job>>,
@@ -61,12 +65,9 @@ pub struct Here {
 #[derive(Clone, Debug)]
 pub struct Begun(AbortHandle);
 
-/// The startup result that the thread reports.
-type Started = Result<TicketBroker, TicketError>;
-
 impl Builder {
-    /// Like [`build`](Self::build), but runs the client's tasks on a dedicated thread, so that renewal continues
-    /// while the caller's runtime is blocked.
+    /// Like [`build`](Self::build), but the client has its own thread, which also reads and writes the
+    /// connections. It needs no current runtime, and its waiters stay queued while the caller's is blocked.
     ///
     /// # Errors
     /// See [`Embedded::start`].
@@ -79,23 +80,41 @@ impl Embedded {
     /// Starts the client thread. Returns immediately and connects in the background.
     ///
     /// # Errors
-    /// The errors of [`Builder::build`], or `InvalidInput` if the thread cannot be started.
+    /// The errors of [`Builder::build`].
     pub fn start(builder: Builder) -> Result<Self, TicketError> {
-        let (report, started) = mpsc::channel();
-        let in_flight = Arc::new(AtomicUsize::new(0));
-        let intake = Arc::new(Intake::new());
-        let (submissions, jobs) = (Arc::clone(&in_flight), Arc::clone(&intake));
-        let main =
-            move || run(builder, &report, &Here { tasks: Arc::default(), in_flight: submissions }, &jobs);
-        let thread = thread::Builder::new().name("ticketing".to_owned());
-        let thread = without_signals(|| thread.spawn(main)).map_err(Invalid::NoThread)?;
-        // The thread reports its startup result before doing anything else.
-        let gone = |_| Invalid::NoThread(std::io::ErrorKind::BrokenPipe.into());
-        let broker = started.recv().map_err(gone)??;
+        Self::start_from(builder, None).inspect(|embedded| flush_at_exit(&embedded.broker.shared()))
+    }
+
+    /// Does not wait for the thread, which cannot run while the caller is in a constructor under `dlopen`.
+    pub(crate) fn start_from(builder: Builder, parent: Option<&Sources>) -> Result<Self, TicketError> {
+        // First, so that a shortage of descriptors is not reported as an unreadable file.
+        let runtime = ThreadRuntime::new().map_err(Cause::NoThread)?;
+        let broker = builder.load(parent)?.start(runtime.handle(), None);
+        let (in_flight, intake, health) = (Arc::default(), Arc::new(Intake::new()), Arc::<Health>::default());
+        let (shared, submissions, jobs) = (broker.shared(), Arc::clone(&in_flight), Arc::clone(&intake));
+        let status = Arc::clone(&health);
+        let main = move || {
+            let here = Here { tasks: Arc::default(), in_flight: submissions };
+            if panic::catch_unwind(AssertUnwindSafe(|| runtime.run(run(&shared, &status, &here, &jobs))))
+                .is_err()
+            {
+                status.set_failed();
+                shared.announce_close();
+                jobs.close(drop);
+                here.tasks.clear();
+            }
+        };
+        let thread = background::spawn(main).map_err(Cause::NoThread)?;
         let id = thread.thread().id();
         let (thread, process) = (Mutex::new(Some(thread)), std::process::id());
-        let thread = BrokerThread { id, thread, process, in_flight, intake };
+        let thread = BrokerThread { id, thread, process, health, in_flight, intake };
         Ok(Self { broker, thread: Arc::new(thread) })
+    }
+
+    /// Waits briefly for the thread to start, and fails if it cannot serve a request.
+    #[inline]
+    pub(crate) fn check_thread(&self) -> Result<(), Cause> {
+        self.thread.health.check()
     }
 
     /// The client. Its futures may be polled on any thread; the client thread performs their IO.
@@ -165,8 +184,11 @@ impl Embedded {
         if self.is_inherited() {
             return;
         }
-        self.broker.start_close();
-        if self.is_own_thread() {
+        let health = self.check_thread();
+        if !matches!(health, Err(Cause::ThreadFailed)) {
+            self.broker.start_close();
+        }
+        if health.is_err() || self.is_own_thread() {
             return;
         }
         // A second caller blocks on the mutex, and so also waits for the thread to exit. No future is
@@ -227,38 +249,26 @@ where
 /// complete on the first poll, unless they do not belong to the client.
 const LAST_POLLS: usize = 64;
 
-/// The main function of the client thread.
-fn run(builder: Builder, report: &mpsc::Sender<Started>, here: &Here, intake: &Intake<Job>) {
-    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(error) => {
-            let _ = report.send(Err(Invalid::NoThread(error).into()));
-            return;
+/// The main future of the client thread.
+async fn run(shared: &Shared, health: &Health, here: &Here, intake: &Intake<Job>) {
+    // A thread-local destructor is registered under the loader's lock, which a library's destructor holds while
+    // it waits for this thread to exit.
+    drop(WakeBatch::begin());
+    tracing::dispatcher::get_default(|_| ());
+    health.set_running();
+    tokio::spawn(Arc::clone(&here.tasks).serve());
+    tokio::select! {
+        () = shared.reached(Phase::Done) => {}
+        () = intake.serve(|job| here.run(job)) => {}
+    }
+    intake.close(|job| here.run(job));
+    for _ in 0..LAST_POLLS {
+        if here.in_flight.load(Ordering::Acquire) == 0 && here.tasks.is_empty() {
+            break;
         }
-    };
-    runtime.block_on(async {
-        tokio::spawn(Arc::clone(&here.tasks).serve());
-        let built = builder.build();
-        let shared: Option<Arc<Shared>> = built.as_ref().ok().map(TicketBroker::shared);
-        // If the caller is gone, the client is dropped, which shuts it down.
-        let _ = report.send(built);
-        if let Some(shared) = shared {
-            tokio::select! {
-                () = shared.reached(Phase::Done) => {}
-                () = intake.serve(|job| here.run(job)) => {}
-            }
-        }
-        intake.close(|job| here.run(job));
-        for _ in 0..LAST_POLLS {
-            if here.in_flight.load(Ordering::Acquire) == 0 && here.tasks.is_empty() {
-                break;
-            }
-            tokio::task::yield_now().await;
-        }
-        here.tasks.clear();
-    });
-    // A pending DNS lookup must not keep the thread alive.
-    runtime.shutdown_background();
+        tokio::task::yield_now().await;
+    }
+    here.tasks.clear();
 }
 
 /// Invokes the callback exactly once, whether the task completes or is dropped.

@@ -21,9 +21,10 @@ use std::sync::Arc;
 
 use ticketing_protocol::Extensions;
 use ticketing_protocol::frame::ResponseDecoder;
+use ticketing_protocol::limits::FRAME_TIMEOUT;
 use ticketing_timers::Timers;
 
-use crate::system::clock::MILLISECOND;
+use crate::system::clock::{MILLISECOND, nanos};
 use crate::types::connection_error::{At, ConnectionError};
 use keepalive::Keepalive;
 pub(crate) use keepalive::Urgency;
@@ -46,6 +47,8 @@ const OVERDUE_AFTER: u64 = 400 * MILLISECOND;
 #[derive(Debug)]
 pub(crate) struct Session<R> {
     decoder: ResponseDecoder,
+    /// When the partly received frame must be complete, or `u64::MAX`.
+    frame_deadline: u64,
     state: SessionState<R>,
 }
 
@@ -70,7 +73,7 @@ impl<R: Reply> Session<R> {
             members: MemberFrames::default(),
             revoked: Vec::new(),
         };
-        Self { decoder: ResponseDecoder::with(extensions), state }
+        Self { decoder: ResponseDecoder::with(extensions), frame_deadline: u64::MAX, state }
     }
 
     /// Enables acknowledgement of each `L`.
@@ -205,16 +208,22 @@ impl<R: Reply> Session<R> {
     /// # Errors
     /// A fatal error; the session must be closed.
     pub(crate) fn read(&mut self, now: u64, bytes: &[u8]) -> Result<(), ConnectionError> {
-        let Self { decoder, state } = self;
+        let Self { decoder, frame_deadline, state } = self;
         let first = !decoder.is_mid_frame() && bytes.first() == Some(&b'\n');
         state.after_rejection = false;
         // Frames after a fatal one are ignored.
         let mut outcome = Ok(());
         let read = decoder.feed(bytes, |frame| {
+            *frame_deadline = u64::MAX;
             if outcome.is_ok() {
                 outcome = state.handle_frame(frame);
             }
         });
+        if decoder.is_mid_frame() {
+            *frame_deadline = now.saturating_add(nanos(FRAME_TIMEOUT)).min(*frame_deadline);
+        } else {
+            *frame_deadline = u64::MAX;
+        }
         // Detect a keep-alive after a frame: no text field starts with LF, and only M, L and Z may be empty.
         let last = !decoder.is_mid_frame() && bytes.ends_with(b"\n\n");
         state.keepalive.on_read(now, first || last);
@@ -235,6 +244,9 @@ impl<R: Reply> Session<R> {
             self.state.redirect_outstanding(now);
             self.state.keepalive.pending(now, self.state.outstanding > 0);
         }
+        if self.frame_deadline <= now {
+            return Err(ConnectionError::FrameTimeout);
+        }
         self.state.keepalive.check(now)
     }
 
@@ -242,7 +254,10 @@ impl<R: Reply> Session<R> {
     pub(crate) fn next_deadline(&self) -> u64 {
         let state = &self.state;
         let timers = state.timers.next_deadline().unwrap_or(u64::MAX);
-        timers.min(state.keepalive.next_deadline()).min(state.redirects.next_deadline())
+        timers
+            .min(self.frame_deadline)
+            .min(state.keepalive.next_deadline())
+            .min(state.redirects.next_deadline())
     }
 
     /// Takes the server's latest leader notice, if there is a new one.

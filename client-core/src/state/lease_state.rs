@@ -15,6 +15,8 @@ pub(crate) struct LeaseState {
     /// The holder's estimate of the expiry, in nanoseconds on the client's clock. Renewals only extend it.
     /// 0 means not held and is final, so a delayed response cannot revive the lock.
     expiry: AtomicU64,
+    /// No loss is predicted before this time, so that a late auto-renewal gets its attempt.
+    grace_until: AtomicU64,
     is_entered: AtomicBool,
     is_stop_requested: AtomicBool,
     changed: Notify,
@@ -37,6 +39,7 @@ impl LeaseState {
         let (is_entered, is_stop_requested, changed, recorder) = Default::default();
         Arc::new(Self {
             expiry: AtomicU64::new(expiry),
+            grace_until: AtomicU64::new(0),
             is_entered,
             is_stop_requested,
             changed,
@@ -87,6 +90,16 @@ impl LeaseState {
 
     pub(crate) fn expiry(&self) -> u64 {
         self.expiry.load(Ordering::Acquire)
+    }
+
+    /// When the loss is reported: `notice` nanoseconds before the expiry, or at the end of a grace period.
+    pub(crate) fn loss_time(&self, notice: u64) -> u64 {
+        let expiry = self.expiry();
+        expiry.saturating_sub(notice).max(self.grace_until.load(Ordering::Acquire)).min(expiry)
+    }
+
+    pub(crate) fn set_grace(&self, until: u64) {
+        self.grace_until.store(until, Ordering::Release);
     }
 
     /// Why the lease will be lost unless it is extended again.

@@ -6,7 +6,9 @@
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 
+use rustls::crypto::CryptoProvider;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::system::clock;
@@ -43,8 +45,17 @@ impl Environment {
 /// Prefers the TLS provider's source, which calls the kernel directly. With a statically linked glibc, `rand`
 /// reads `/dev/urandom`, and panics if that is missing.
 fn random() -> u64 {
-    #[allow(deprecated)] // Cargo.toml explains the choice of `ring`.
-    let source = rustls::crypto::ring::default_provider().secure_random;
     let mut bytes = [0; 8];
-    source.fill(&mut bytes).map_or_else(|_| rand::random(), |()| u64::from_ne_bytes(bytes))
+    let is_filled = crypto_provider().is_some_and(|provider| provider.secure_random.fill(&mut bytes).is_ok());
+    if is_filled { u64::from_ne_bytes(bytes) } else { rand::random() }
+}
+
+/// The TLS provider: `ring`, or without that feature, the one that the application has installed.
+#[allow(clippy::unnecessary_wraps, reason = "it depends on the feature")]
+pub(crate) fn crypto_provider() -> Option<Arc<CryptoProvider>> {
+    #[cfg(feature = "ring")]
+    #[allow(deprecated)] // Since rustls 0.23.48. Cargo.toml explains the choice of `ring`.
+    return Some(Arc::new(rustls::crypto::ring::default_provider()));
+    #[cfg(not(feature = "ring"))]
+    CryptoProvider::get_default().cloned()
 }

@@ -8,6 +8,7 @@
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{PoisonError, RwLock};
 
+use crate::system::clock;
 use crate::system::padded::Padded;
 
 /// The number of forks between the process that loaded this library and the current one.
@@ -17,6 +18,10 @@ const SHARDS: usize = 16;
 
 /// All are held for writing while the process forks. A thread reads only its own, which stays in its cache.
 static BARRIER: [Padded<RwLock<()>>; SHARDS] = [const { Padded(RwLock::new(())) }; SHARDS];
+
+/// The number of name lookups in progress, and the time at which the latest one started.
+static LOOKUPS: AtomicUsize = AtomicUsize::new(0);
+static LOOKUP_STARTED_AT: AtomicU64 = AtomicU64::new(0);
 
 /// Returns a number that is greater in a forked child than in its parent. It costs no system call.
 #[must_use]
@@ -36,6 +41,18 @@ pub fn without_fork<T>(work: impl FnOnce() -> T) -> T {
     let shard = &BARRIER[SHARD.try_with(|shard| *shard).unwrap_or(0)];
     let _barrier = shard.read().unwrap_or_else(PoisonError::into_inner);
     work()
+}
+
+/// Calls the C library's resolver, whose mutexes would stay locked in a child. A fork waits for the call, unless
+/// that has taken over a second: it is then waiting for a name server, and holds no mutex.
+pub(crate) fn delaying_fork<T>(lookup: impl FnOnce() -> T) -> T {
+    without_fork(|| {
+        LOOKUP_STARTED_AT.store(clock::now(), Ordering::Release);
+        LOOKUPS.fetch_add(1, Ordering::AcqRel);
+    });
+    let result = lookup();
+    LOOKUPS.fetch_sub(1, Ordering::AcqRel);
+    result
 }
 
 /// A value that belongs to the process that created it. In a forked child it is inaccessible, and is leaked
@@ -87,24 +104,41 @@ mod unix {
     use std::sync::atomic::Ordering;
     use std::sync::{Mutex, MutexGuard, Once, PoisonError, RwLockWriteGuard};
 
-    use super::{BARRIER, GENERATION, SHARDS, without_fork};
+    use super::{BARRIER, GENERATION, LOOKUP_STARTED_AT, LOOKUPS, SHARDS, without_fork};
+    use crate::system::clock::{self, SECOND};
+    use crate::system::descriptors::FileId;
 
     /// The sockets of all clients. Accessed only under the barrier.
-    static SOCKETS: Mutex<Vec<RawFd>> = Mutex::new(Vec::new());
+    static SOCKETS: Mutex<Vec<Socket>> = Mutex::new(Vec::new());
 
     thread_local! {
         static FORKING: Cell<Option<[RwLockWriteGuard<'static, ()>; SHARDS]>> = const { Cell::new(None) };
     }
 
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    struct Socket(RawFd, Option<FileId>);
+
+    impl Socket {
+        fn is_unchanged(self) -> bool {
+            FileId::of(self.0) == self.1
+        }
+    }
+
     /// Registers a socket to be closed in a forked child. Drop it before the socket.
     #[derive(Debug)]
-    pub(crate) struct CloseInChild(RawFd);
+    pub(crate) struct CloseInChild(Socket);
 
     impl CloseInChild {
         /// Call this in the same [`without_fork`] that creates the socket.
         pub(crate) fn register(socket: &impl AsRawFd) -> Self {
-            sockets().push(socket.as_raw_fd());
-            Self(socket.as_raw_fd())
+            let socket = Socket(socket.as_raw_fd(), FileId::of(socket.as_raw_fd()));
+            sockets().push(socket);
+            Self(socket)
+        }
+
+        /// Whether the descriptor is still the socket. A daemon may have closed it, and reused the number.
+        pub(crate) fn is_unchanged(&self) -> bool {
+            self.0.is_unchanged()
         }
     }
 
@@ -119,7 +153,7 @@ mod unix {
         }
     }
 
-    fn sockets() -> MutexGuard<'static, Vec<RawFd>> {
+    fn sockets() -> MutexGuard<'static, Vec<Socket>> {
         SOCKETS.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -127,12 +161,20 @@ mod unix {
     pub(super) fn watch_forks() {
         static INSTALL: Once = Once::new();
         // SAFETY: the handlers do not unwind, and the child's only touches atomics, mutexes that the barrier
-        // keeps unlocked, and `close`. The call fails only without memory, which would abort anyway.
+        // keeps unlocked, `fstat` and `close`. The call fails only without memory, which would abort anyway.
         INSTALL.call_once(|| _ = unsafe { libc::pthread_atfork(Some(prepare), Some(resume), Some(child)) });
     }
 
     extern "C" fn prepare() {
         let barrier = BARRIER.each_ref().map(|shard| shard.write().unwrap_or_else(PoisonError::into_inner));
+        let until = LOOKUP_STARTED_AT.load(Ordering::Acquire) + SECOND;
+        while LOOKUPS.load(Ordering::Acquire) > 0 && clock::now() < until {
+            // The C library's sleeps and its `close` are cancellation points, which must not unwind through Rust.
+            let _ = rustix::event::poll(
+                &mut [],
+                Some(&rustix::event::Timespec { tv_sec: 0, tv_nsec: 1_000_000 }),
+            );
+        }
         let _ = FORKING.try_with(|forking| forking.set(Some(barrier)));
     }
 
@@ -142,9 +184,10 @@ mod unix {
 
     extern "C" fn child() {
         GENERATION.fetch_add(1, Ordering::AcqRel);
-        for socket in sockets().drain(..) {
+        LOOKUPS.store(0, Ordering::Release);
+        for Socket(socket, _) in sockets().drain(..).filter(|socket| socket.is_unchanged()) {
             // SAFETY: the socket is open, and its owner is a task that never runs or drops in this process.
-            unsafe { libc::close(socket) };
+            unsafe { rustix::io::close(socket) };
         }
         resume();
     }

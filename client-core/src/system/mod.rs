@@ -1,6 +1,8 @@
-//! Operating system services: the clock, threads and fork handling.
+//! Operating system services: the clock, threads, descriptors and fork handling.
 
+pub(crate) mod background;
 pub(crate) mod clock;
+pub(crate) mod descriptors;
 pub(crate) mod environment;
 pub(crate) mod fork;
 pub(crate) mod padded;

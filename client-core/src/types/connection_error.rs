@@ -67,6 +67,8 @@ pub(crate) enum ConnectionError {
     Unsolicited(&'static str),
     #[error("no data received for 6 s while requests were pending")]
     ReadTimeout,
+    #[error("a frame was still incomplete 5 s after its first byte")]
+    FrameTimeout,
     #[error("the leader changed and this server left requests unanswered")]
     LeaderChanged,
     #[error("idle connection did not respond to a probe")]
@@ -194,6 +196,7 @@ impl ConnectionError {
             | Self::Malformed(_)
             | Self::Unsolicited(_)
             | Self::ReadTimeout
+            | Self::FrameTimeout
             | Self::ProbeTimeout
             | Self::Replaced
             | Self::LeaderChanged

@@ -68,3 +68,18 @@ fn calls_in_an_async_context_block_without_panicking() {
     });
     eventually("the connections close", || server.counts().connections == 0);
 }
+
+#[test]
+fn calls_in_a_task_outlast_its_budget() {
+    let server = LockServer::start();
+    let broker = TicketBroker::connect([&server.address]).unwrap();
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
+    let task = runtime.spawn(async move {
+        let acquire = |lease| broker.acquire("k", secs(60), lease).unwrap();
+        (0..200).for_each(|_| acquire(secs(60)).release().unwrap());
+        assert!(acquire(secs(2)).keep(Duration::ZERO).unwrap().lost());
+    });
+    let runtime = std::mem::ManuallyDrop::new(runtime);
+    eventually("the task completes", || task.is_finished());
+    runtime.block_on(task).unwrap();
+}

@@ -259,7 +259,7 @@ fn runtime_shutdown_completes_every_pending_call() {
     let server = LockServer::start();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let (broker, held) = runtime.block_on(async {
-        let broker = TicketBroker::connect([&server.address]).unwrap();
+        let broker = TicketBroker::builder().address(&server.address).threadless().build().unwrap();
         let held = broker.acquire("k", secs(60), secs(200)).await.unwrap();
         (broker, held)
     });
@@ -288,7 +288,8 @@ fn runtime_shutdown_fails_calls_that_wait_for_a_session() {
     let other = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     for has_run_tasks in [false, true] {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        let broker = runtime.block_on(async { TicketBroker::connect([&address]).unwrap() });
+        let broker = runtime
+            .block_on(async { TicketBroker::builder().address(&address).threadless().build().unwrap() });
         if has_run_tasks {
             runtime.block_on(tokio::task::yield_now());
         }

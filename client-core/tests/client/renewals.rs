@@ -222,3 +222,14 @@ async fn a_lock_that_another_client_releases_is_lost_as_not_held() {
     assert!(timed(kept.lost()).await.0);
     assert_eq!(kept.loss_reason(), Some(LossReason::NotHeld));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_late_keep_renews_before_it_reports_a_loss() {
+    let server = LockServer::simulated(Behaviour::default());
+    let (_broker, ticket) = held(&server).await;
+    tokio::time::sleep(millis(2700)).await;
+    let kept = ticket.keep(secs(3600)).unwrap();
+    assert!(!kept.is_lost());
+    tokio::time::sleep(secs(10)).await;
+    assert!(!kept.is_lost() && ticket.remaining() > secs(1), "{ticket:?}");
+}

@@ -232,7 +232,7 @@ impl Acquire {
     /// Cancels the acquire `after` its first poll, even if the server is unresponsive. Unlike the wait, which
     /// still applies, this is not rounded up to a second.
     ///
-    /// The acquire then fails with `Timeout`, or `NotConnected` if it found no connection, and a late grant is
+    /// The acquire then fails with `Timeout`, or `NotConnected` if no server is responding, and a late grant is
     /// released. With a deadline of 0, nothing is sent. It fails with `InvalidInput` if it has already started.
     pub fn deadline(self, after: Duration) -> Self {
         self.configure("deadline", |this| {
@@ -385,10 +385,7 @@ impl Acquire {
 
     fn poll_outcome(&mut self, cx: &mut Context<'_>) -> Poll<Result<Ticket, Cause>> {
         if self.deadline.as_mut().is_some_and(|timer| timer.as_mut().poll(cx).is_ready()) {
-            let is_unsent = self.leave_backlog();
-            self.cancel();
-            let why = self.broker_ref.0.directory.route().error.clone();
-            return Poll::Ready(Err(if is_unsent { Cause::NotConnected(why) } else { Cause::Deadline }));
+            return Poll::Ready(Err(self.cancel_at_deadline()));
         }
         // Matching on the outcome would copy the ticket twice.
         if !self.params.resolve {
@@ -399,6 +396,22 @@ impl Acquire {
                 Err(cause) => self.recover(cause)?,
                 outcome => return Poll::Ready(outcome),
             }
+        }
+    }
+
+    /// A `Timeout` means that the key is held, so it must not hide an outage.
+    fn cancel_at_deadline(&mut self) -> Cause {
+        let is_unsent = self.leave_backlog();
+        let is_unanswered = self.params.wait_secs == 0
+            || matches!(self.step, Step::Wait(_) | Step::Verify(..))
+            || self.handle.as_ref().is_some_and(|handle| handle.is_stalled());
+        self.cancel();
+        if is_unsent {
+            Cause::NotConnected(self.broker_ref.0.directory.route().error.clone())
+        } else if is_unanswered {
+            Cause::DeadlineUnanswered
+        } else {
+            Cause::Deadline
         }
     }
 

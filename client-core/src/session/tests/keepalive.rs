@@ -328,3 +328,18 @@ fn empty_outbox_clears_the_write_timeout() {
     rig.session.write_idle();
     rig.advance(10 * SEC).unwrap();
 }
+
+#[test]
+fn a_frame_must_be_complete_5_seconds_after_its_first_byte() {
+    let mut rig = Rig::new(false);
+    // Each frame has its own limit, and further bytes do not extend it.
+    for bytes in [&b"La"[..], b":1\nLb", b":1\n", b"\n", b"Lc"] {
+        rig.session.read(rig.now, bytes).unwrap();
+        rig.advance(4 * SEC).unwrap();
+    }
+    rig.session.read(rig.now, b":").unwrap();
+    rig.write_all();
+    assert!(rig.session.next_deadline() <= rig.now + SEC);
+    rig.advance(SEC - 1).unwrap();
+    assert!(matches!(rig.advance(1), Err(ConnectionError::FrameTimeout)));
+}

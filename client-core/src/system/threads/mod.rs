@@ -54,7 +54,8 @@ const YIELDS_BEFORE_PARK: usize = 8;
 /// # Ok::<(), ticketing::TicketError>(())
 /// ```
 pub fn block_on<F: Future>(future: F) -> F::Output {
-    let mut future = pin!(future);
+    // Inside a tokio task, the exhausted budget would never be refilled.
+    let mut future = pin!(tokio::task::unconstrained(future));
     let waiter = Arc::new(Waiter { woken: AtomicBool::new(false), parker: Parker::current() });
     let waker = Waker::from(Arc::clone(&waiter));
     let mut context = Context::from_waker(&waker);
@@ -64,6 +65,19 @@ pub fn block_on<F: Future>(future: F) -> F::Output {
             Poll::Pending => waiter.wait(),
         }
     }
+}
+
+/// Lets other tasks run. Tokio's `yield_now` defers the wake-up to its worker, which [`block_on`] may be blocking.
+pub(crate) async fn yield_now() {
+    let mut has_yielded = false;
+    std::future::poll_fn(|context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 /// A thread that is blocked on one future.

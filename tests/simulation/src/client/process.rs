@@ -21,6 +21,7 @@ impl Client {
                 .addresses(seeds.into_iter().map(|slot| address(slot, CLIENT_PORT).to_string()))
                 // The default name depends on the real machine.
                 .client_name("simulation")
+                .threadless()
                 .build()
                 .expect("valid settings");
             with(number, |ctx, client| {

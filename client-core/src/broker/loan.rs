@@ -1,0 +1,143 @@
+//! Lends a session to the caller's runtime, and takes it back while that runtime is blocked or gone.
+//!
+//! All other tasks of an async client run on the client's own thread, so that a busy program keeps its locks. With
+//! the sessions there too, every request would cost two more wake-ups of a thread.
+
+use std::future::{Future, poll_fn};
+use std::pin::{Pin, pin};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+
+use super::directory::Phase;
+use super::driver::{Driver, Socket};
+use super::shared::Shared;
+use crate::types::connection_error::{At, ConnectionError};
+
+/// How long a reclaimed session stays on the client's thread, at least.
+const RECLAIM_TIME: Duration = Duration::from_secs(1);
+
+/// Why a session has closed.
+type Why = Arc<At<ConnectionError>>;
+
+/// A driver that either runtime can poll.
+pub(super) struct Loan<S>(Arc<Mutex<State<S>>>);
+
+pub(super) struct State<S> {
+    pub(super) driver: Driver<S>,
+    /// Counts the moves. Only the task of the latest one may poll, because a poll takes over the wakers.
+    moves: u64,
+    /// The move for which the socket is registered.
+    registered: u64,
+    closed: Option<Why>,
+}
+
+impl<S: Socket> Loan<S> {
+    pub(super) fn new(driver: Driver<S>) -> Self {
+        Self(Arc::new(Mutex::new(State { driver, moves: 0, registered: 0, closed: None })))
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, State<S>> {
+        lock(&self.0)
+    }
+
+    /// Drives the session until it closes.
+    pub(super) async fn run(&self, shared: &Shared) -> Why {
+        let Some(caller) = &shared.caller else { return self.drive(0).await };
+        let mut closing = pin!(shared.reached(Phase::Draining));
+        let mut here = 0;
+        let mut delay = Duration::ZERO;
+        loop {
+            tokio::select! {
+                biased;
+                why = self.drive(here) => return why,
+                () = &mut closing => return self.drive(here).await,
+                () = responds(caller, delay) => {}
+            }
+            let reclaimed = shared.reclaim.notified();
+            let mut task = caller.spawn(drive(Arc::downgrade(&self.0), self.next_move()));
+            let is_closing = tokio::select! {
+                biased;
+                // The session has closed, or the runtime has shut down.
+                _ = &mut task => false,
+                () = reclaimed => false,
+                () = &mut closing => true,
+            };
+            (here, delay) = (self.next_move(), RECLAIM_TIME);
+            task.abort();
+            if is_closing {
+                return self.drive(here).await;
+            }
+        }
+    }
+
+    /// Closes the session from the client's thread, unless it has closed already.
+    pub(super) fn finish(&self, what: ConnectionError) -> Why {
+        let State { driver, moves, closed, .. } = &mut *self.lock();
+        *moves += 1;
+        Arc::clone(closed.get_or_insert_with(|| driver.finish(what)))
+    }
+
+    /// Closes the stream gracefully.
+    pub(super) async fn shut_down(&self) {
+        let here = self.next_move();
+        poll_fn(|cx| {
+            let mut state = self.lock();
+            if state.register(here).is_ok() { state.driver.poll_shutdown(cx) } else { Poll::Ready(()) }
+        })
+        .await;
+    }
+
+    fn drive(&self, number: u64) -> impl Future<Output = Why> {
+        poll_fn(move |cx| self.lock().poll(number, cx))
+    }
+
+    fn next_move(&self) -> u64 {
+        let mut state = self.lock();
+        state.moves += 1;
+        state.moves
+    }
+}
+
+impl<S: Socket> State<S> {
+    fn poll(&mut self, number: u64, cx: &mut Context<'_>) -> Poll<Why> {
+        if self.closed.is_none() && number == self.moves {
+            self.closed = match self.register(number) {
+                Ok(()) => Some(std::task::ready!(Pin::new(&mut self.driver).poll(cx))),
+                Err(error) => Some(self.driver.finish(ConnectionError::Io(error))),
+            };
+        }
+        self.closed.clone().map_or(Poll::Pending, Poll::Ready)
+    }
+
+    fn register(&mut self, number: u64) -> std::io::Result<()> {
+        if std::mem::replace(&mut self.registered, number) == number {
+            Ok(())
+        } else {
+            self.driver.move_here()
+        }
+    }
+}
+
+/// The task on the caller's runtime. It does not own the session, because it may never be polled again.
+fn drive<S: Socket>(state: Weak<Mutex<State<S>>>, number: u64) -> impl Future<Output = ()> {
+    poll_fn(move |cx| {
+        state.upgrade().map_or(Poll::Ready(()), |state| lock(&state).poll(number, cx).map(drop))
+    })
+}
+
+/// Completes once the runtime runs a task after `delay`, and never if it has shut down.
+async fn responds(runtime: &Handle, delay: Duration) {
+    if !delay.is_zero() {
+        tokio::time::sleep(delay).await;
+    }
+    if runtime.spawn(async {}).await.is_err() {
+        std::future::pending::<()>().await;
+    }
+}
+
+fn lock<S>(state: &Mutex<State<S>>) -> MutexGuard<'_, State<S>> {
+    state.lock().unwrap_or_else(PoisonError::into_inner)
+}

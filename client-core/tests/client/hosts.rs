@@ -1,0 +1,74 @@
+//! The async client in a program whose runtime is blocked or gone. `tests/lifecycle` has the events of all SDKs.
+
+use std::process::Command;
+
+use ticketing::{TicketBroker, blocking};
+use tokio::runtime::{Builder, Runtime};
+
+use crate::common::lock_server::LockServer;
+use crate::common::{secs, soon, wait_until};
+
+fn runtime() -> Runtime {
+    Builder::new_current_thread().enable_all().build().unwrap()
+}
+
+#[test]
+fn a_blocked_runtime_keeps_its_lock() {
+    let server = LockServer::start();
+    let rival = blocking::TicketBroker::connect([&server.address]).unwrap();
+    runtime().block_on(async {
+        let broker = TicketBroker::connect([&server.address]).unwrap();
+        let ticket = broker.acquire("k", secs(60), secs(4)).await.unwrap();
+        let kept = ticket.keep(secs(3600)).unwrap();
+        // Lets the runtime borrow the sessions.
+        broker.try_acquire("k", secs(1)).await.unwrap_err();
+        assert!(rival.acquire("k", secs(5), secs(1)).unwrap_err().is_timeout());
+        assert!(!kept.is_lost());
+        ticket.release().await.unwrap();
+    });
+}
+
+#[test]
+fn a_client_outlives_its_runtime() {
+    let (server, first) = (LockServer::start(), runtime());
+    let (broker, held) = first.block_on(async {
+        let broker = TicketBroker::connect([&server.address]).unwrap();
+        let held = broker.acquire("k", secs(60), secs(200)).await.unwrap();
+        (broker, held)
+    });
+    let mut waiting = broker.acquire("k", secs(60), secs(200));
+    first.block_on(async {
+        tokio::select! {
+            _ = &mut waiting => panic!("the lock is held"),
+            () = wait_until("the acquire is queued", || server.counts().waiting == 1) => {}
+        }
+    });
+    drop(first);
+    runtime().block_on(async {
+        soon("the release", held.release()).await.unwrap();
+        soon("the waiter", waiting).await.unwrap().release().await.unwrap();
+    });
+}
+
+#[test]
+fn returning_from_main_releases_a_ticket() {
+    if let Ok(address) = std::env::var("EXITING_CLIENT_ADDRESS") {
+        return exit_with_tickets(&address);
+    }
+    let server = LockServer::start();
+    for round in 1..=5 {
+        let mut program = Command::new(std::env::current_exe().unwrap());
+        program.args(["--exact", "hosts::returning_from_main_releases_a_ticket"]);
+        assert!(program.env("EXITING_CLIENT_ADDRESS", &server.address).output().unwrap().status.success());
+        runtime().block_on(wait_until("both releases", || server.counts().released == 2 * round));
+    }
+}
+
+fn exit_with_tickets(address: &str) {
+    let _ticket =
+        blocking::TicketBroker::connect([address]).unwrap().acquire("a", secs(60), secs(200)).unwrap();
+    runtime().block_on(async {
+        let _ticket =
+            TicketBroker::connect([address]).unwrap().acquire("b", secs(60), secs(200)).await.unwrap();
+    });
+}
