@@ -20,6 +20,7 @@ mod go;
 mod instructions;
 mod java;
 mod languages;
+mod lifecycle;
 mod lint;
 mod manual;
 mod nextest;
@@ -75,6 +76,8 @@ enum Task {
     Suite(Suite),
     /// Run a service in every language against one cluster, with injected faults (see tests/application).
     Application(application::Options),
+    /// Run every SDK through the tables of endings and host events (see tests/lifecycle).
+    Lifecycle(lifecycle::Options),
     /// Upgrade clusters and data directories of each earlier release, which is built from the git history.
     Upgrade,
     /// Sell the seats of an event under injected faults, then audit the sale (see examples/seat-sale).
@@ -154,6 +157,7 @@ fn main() -> Result<ExitCode> {
         Task::Dist(options) => return dist::run(&options),
         Task::Suite(suite) => suite.prepare_and_run()?,
         Task::Application(options) => application::prepare_and_run(&options)?,
+        Task::Lifecycle(options) => lifecycle::prepare_and_run(&options)?,
         Task::Upgrade => compatibility::upgrade()?,
         Task::Demo(options) => demo::run(&options)?,
         Task::WaitingRoom { args } => waiting_room::run(&args)?,

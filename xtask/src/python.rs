@@ -71,9 +71,14 @@ pub(crate) fn require_frameworks() -> Result<()> {
 pub(crate) fn test_frameworks() -> Result<()> {
     cargo::build_all(&[])?;
     prepare()?;
-    Venv::new(TEST_VENV)?.install(&format!("{PACKAGE}/{FRAMEWORK_TESTS}/requirements.txt"))?;
+    install_frameworks()?;
     // The five deployment tests mostly wait. `loadgroup` deals out tests singly, so that they run concurrently.
     cargo::run(pytest()?.args([FRAMEWORK_TESTS, "--numprocesses", "5", "--dist", "loadgroup"]))
+}
+
+/// Adds the frameworks to the environment of [`prepare`].
+pub(crate) fn install_frameworks() -> Result<()> {
+    Venv::new(TEST_VENV)?.install(&format!("{PACKAGE}/{FRAMEWORK_TESTS}/requirements.txt"))
 }
 
 /// Runs the fencing tests that an older Python skips, with the same wheel.

@@ -9,8 +9,8 @@ use anyhow::{Result, ensure};
 use crate::report::Report;
 use crate::suite::{self, Suite};
 use crate::{
-    application, cargo, compatibility, conformance, deploy, dist, docs, instructions, java, lint, manual,
-    nextest, paths, python, simulation, tools,
+    application, cargo, compatibility, conformance, deploy, dist, docs, instructions, java, lifecycle, lint,
+    manual, nextest, paths, python, simulation, tools,
 };
 
 /// How much is tested. Each tier includes the previous one.
@@ -67,6 +67,7 @@ fn ci(report: &mut Report) {
         conformance::check(&languages.collect::<Vec<_>>())
     });
     application(report, "application", None);
+    report.step_if("lifecycle", lifecycle::require(), || lifecycle::test(false));
     chaos(report, "chaos-smoke", &["ip", "nft"], &smoke());
     report.step("simulation", || simulation::test("simulation", &["--skip", simulation::LONG_TEST]));
 }
@@ -85,6 +86,7 @@ fn remaining(report: &mut Report) {
     report.step_if("new-jdk", java::require_new_jdk(), java::test_on_new_jdk);
     report.step_if("new-python", python::require().and(python::NEW.require()), python::test_on_new_python);
     report.step_if("python-frameworks", python::require_frameworks(), python::test_frameworks);
+    report.step_if("lifecycle-all", lifecycle::require(), || lifecycle::test(true));
     report.step_if("upgrade", compatibility::require(), compatibility::upgrade);
     report.step_if("semver", compatibility::require(), compatibility::semver);
     report.step("rustdoc", lint::rustdoc);

@@ -2,12 +2,11 @@
 
 mod work;
 
-use std::env;
 use std::time::Duration;
+use std::{env, process};
 
-use ticketing::{CampaignOptions, Ticket, TicketBroker, TicketError};
+use ticketing::{CampaignOptions, TicketBroker, TicketError};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
 const WAIT: Duration = Duration::from_secs(60);
@@ -19,50 +18,42 @@ async fn main() -> anyhow::Result<()> {
     let broker = TicketBroker::builder()
         .address(env::var("TICKETING_SERVERS")?)
         .secret_file(env::var("TICKETING_CLIENT_SECRET_FILE")?)
-        .build_dedicated()?;
+        .drain_timeout(Duration::from_secs(25))
+        .build()?;
 
     let elector = broker.elector("scheduler", &env::var("SERVICE_NAME")?, CampaignOptions::default())?;
     elector.start(|term| async {
-        let job = move || work::run(term.ticket(), &term.monitor().loss_only(), || term.should_stop());
-        let _ = spawn_blocking(job).await;
+        let _ = spawn_blocking(move || work::run(term.ticket(), &term.monitor())).await;
     })?;
+    tokio::spawn(serve(broker.clone(), "stock", 1));
+    tokio::spawn(serve(broker.clone(), "exports", 3));
 
-    let (stop, stopping) = watch::channel(false);
-    let shutdown = async {
-        sigterm.recv().await;
-        stop.send_replace(true);
-        elector.stop().await;
-    };
-    tokio::join!(
-        shutdown,
-        serve(&broker, "stock", 1, stopping.clone()),
-        serve(&broker, "exports", 3, stopping)
-    );
+    sigterm.recv().await;
     broker.close().await;
-    Ok(())
+    // Returning would wait for a thread that hangs.
+    process::exit(0)
 }
 
-async fn serve(broker: &TicketBroker, key: &str, limit: u16, mut stopping: watch::Receiver<bool>) {
+async fn serve(broker: TicketBroker, key: &str, limit: u16) {
     loop {
-        // A stop cancels the wait, but not the work.
-        let acquired = tokio::select! {
-            biased;
-            _ = stopping.wait_for(|&stop| stop) => return,
-            acquired = broker.acquire(key, WAIT, LEASE).limit(limit).resolve() => acquired,
-        };
-        if let Err(error) = async { hold(acquired?, stopping.clone()).await }.await {
-            work::report(&error);
-            tokio::time::sleep(Duration::from_millis(200)).await;
+        match run_once(&broker, key, limit).await {
+            Ok(()) => {}
+            Err(error) if error.is_closed() => return,
+            Err(error) => {
+                work::report(&error);
+                tokio::time::sleep(Duration::from_millis(200)).await;
+            }
         }
     }
 }
 
-async fn hold(ticket: Ticket, stopping: watch::Receiver<bool>) -> Result<(), TicketError> {
+async fn run_once(broker: &TicketBroker, key: &str, limit: u16) -> Result<(), TicketError> {
+    let ticket = broker.acquire(key, WAIT, LEASE).limit(limit).resolve().await?;
     ticket.keep(Duration::from_secs(3600))?;
-    let loss = ticket.enter()?.loss_only();
+    let signal = ticket.enter()?;
     // The thread owns the ticket, so cancelling this task cannot release the lock under it.
     let job = spawn_blocking(move || {
-        work::run(&ticket, &loss, || *stopping.borrow());
+        work::run(&ticket, &signal);
         ticket
     });
     match job.await {

@@ -8,16 +8,16 @@ use anyhow::{Result, ensure};
 use ticketing::{Kept, Ticket, TicketError};
 
 /// Works until the store ends the work or the lock is lost.
-pub(crate) fn run(ticket: &Ticket, loss: &Kept, is_stopping: impl Fn() -> bool) {
+pub(crate) fn run(ticket: &Ticket, signal: &Kept) {
     with_store(|store, name| {
         let (key, token) = (ticket.key(), ticket.token());
         store.call(&format!("start {name} {key} {token} {} {}", ticket.generation(), ticket.slot()))?;
         loop {
-            if let Some(reason) = loss.loss_reason() {
+            if let Some(reason) = signal.loss_only().loss_reason() {
                 store.call(&format!("lost {}", reason.as_str()))?;
                 break;
             }
-            if store.call(if is_stopping() { "step stopping" } else { "step running" })? == "done" {
+            if store.call(if signal.should_stop() { "step stopping" } else { "step running" })? == "done" {
                 break;
             }
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 use std::{fmt, thread};
 
 use clap::ValueEnum;
-use rustix::process::{Resource, Rlimit, Signal, getrlimit, prlimit};
+use rustix::process::{Resource, Rlimit, Signal, getrlimit, kill_process, prlimit};
 use serde::Deserialize;
 
 use crate::cell::Cell;
@@ -85,7 +85,7 @@ impl Case {
             }
             Self::Exit => assert_eq!(cell.wait_exit().code(), Some(3), "the exit status"),
             Self::Sigterm | Self::Hang => {
-                cell.signal(Signal::TERM);
+                kill_process(cell.pid(), Signal::TERM).unwrap();
                 cell.wait_exit();
             }
             _ => _ = cell.wait_event("done"),
@@ -102,9 +102,9 @@ impl Case {
     fn disturb(self, cell: &mut Cell) {
         match self {
             Self::Pause => {
-                cell.signal(Signal::STOP);
+                kill_process(cell.client_pid(), Signal::STOP).unwrap();
                 cell.wait_grant();
-                cell.signal(Signal::CONT);
+                kill_process(cell.client_pid(), Signal::CONT).unwrap();
                 return notice_loss(cell);
             }
             Self::Busy => {
@@ -130,10 +130,10 @@ impl Case {
             }
             Self::Descriptors => {
                 let limit = Rlimit { current: Some(3), ..getrlimit(Resource::Nofile) };
-                let original = prlimit(Some(cell.pid()), Resource::Nofile, limit).unwrap();
+                let original = prlimit(Some(cell.client_pid()), Resource::Nofile, limit).unwrap();
                 cell.link.cut();
                 thread::sleep(SHORTAGE);
-                prlimit(Some(cell.pid()), Resource::Nofile, original).unwrap();
+                prlimit(Some(cell.client_pid()), Resource::Nofile, original).unwrap();
             }
             _ => cell.link.cut(),
         }

@@ -10,7 +10,7 @@ use std::sync::{Arc, LazyLock, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use rustix::process::{Pid, Signal, kill_process_group};
 use ticketing::blocking::TicketBroker;
 use ticketing_chaos::{Location, Proxy};
 use ticketing_test_support::{Server, free_addr};
@@ -106,12 +106,15 @@ impl<'a> Cell<'a> {
         if is_set { fs::write(path, "") } else { fs::remove_file(path) }.unwrap();
     }
 
+    /// The main process, which leads the subject's process group.
     pub(crate) fn pid(&self) -> Pid {
         Pid::from_child(&self.process)
     }
 
-    pub(crate) fn signal(&self, signal: Signal) {
-        kill_process(self.pid(), signal).unwrap();
+    /// The process that contains the client.
+    pub(crate) fn client_pid(&self) -> Pid {
+        let declared = fs::read_to_string(self.directory.join("report.pid"));
+        declared.map_or_else(|_| self.pid(), |text| Pid::from_raw(text.trim().parse().unwrap()).unwrap())
     }
 
     fn exit_status(&mut self) -> Option<ExitStatus> {
