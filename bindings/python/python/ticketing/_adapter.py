@@ -5,6 +5,7 @@ from __future__ import annotations
 import importlib.util
 import re
 import string
+import threading
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
@@ -29,6 +30,11 @@ def check_broker(option: str, broker: object) -> TicketBroker:
     if not isinstance(broker, TicketBroker):
         raise TypeError(f"{option} must be the result of ticketing.connect(…), not {type(broker).__name__}")
     return broker
+
+
+def has_other_threads() -> bool:
+    """Whether threads, such as those of a pool, would go on working after `SystemExit` or `KeyboardInterrupt`."""
+    return any(not thread.daemon and thread is not threading.current_thread() for thread in threading.enumerate())
 
 
 class _KeyFormatter(string.Formatter):

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import signal
 from pathlib import Path
+from urllib.request import urlopen
 
+import pytest
 from project import Project
-from support import TIMEOUT, Server, is_free
+from support import TIMEOUT, Server, eventually, is_free, join, on_threads
 from ticketing import TicketBroker
 
 
@@ -18,20 +20,166 @@ def test_second_command_is_skipped(server: Server, tmp_path: Path) -> None:
             assert command.process.wait(TIMEOUT) == status
 
 
-def test_sigterm_releases_the_lock_of_a_mixin(server: Server, broker: TicketBroker, tmp_path: Path) -> None:
+def test_sigterm_stops_a_waiting_and_a_running_mixin(server: Server, broker: TicketBroker, tmp_path: Path) -> None:
     with Project(tmp_path, server.address) as project:
-        (tmp_path / "shop/management/commands/console.py").write_text("""if True:
+        project.write("shop/management/commands/console.py", """
+            import multiprocessing, os, time, ticketing
             from django.core.management.commands import shell
-            from .digest import LockedCommand, broker
-            class Command(LockedCommand, shell.Command):
-                lock_broker, lock_key, lock_lease = broker, "console:{verbosity}", 250
+            from ticketing.django import LockedCommand
+
+            class Console(shell.Command):
+                def handle(self, **options):
+                    # The exit of the pool sends SIGTERM to its worker.
+                    with multiprocessing.get_context("fork").Pool(1) as pool:
+                        pool.apply_async(time.sleep, [600])
+                        print("running")
+                        self.ticket.wait_for_stop_sync()
+                    print("lost:", self.ticket.loss_only.is_lost())
+
+            class Command(LockedCommand, Console):
+                lock_broker = ticketing.connect(os.environ["TICKETING_SERVERS"], drain_timeout=600)
+                lock_key, lock_lease, lock_wait = "console:{verbosity}", 250, 600
         """)
-        command = project.start("-m", "django", "console", "-c", "import time; print('running'); time.sleep(600)")
-        command.find("running")
-        assert not is_free(broker, "console:1")
-        command.process.terminate()
-        assert command.process.wait(TIMEOUT) == 128 + signal.SIGTERM
+        running = project.start("manage.py", "console")
+        running.find("running")
+        waiting = project.start("manage.py", "console")
+        eventually(lambda: server.waiting() == 1)
+        for command in waiting, running:
+            assert not is_free(broker, "console:1")
+            command.process.terminate()
+            assert command.process.wait(TIMEOUT) == 128 + signal.SIGTERM
+        assert waiting.output() == "" and "lost: False" in running.output()
         assert is_free(broker, "console:1")
+
+
+@pytest.mark.parametrize(("ending", "drain_secs"), [(signal.SIGTERM, 1), (signal.SIGINT, 600)])
+def test_interrupted_pool_does_not_outlive_the_lock(
+    server: Server, broker: TicketBroker, tmp_path: Path, ending: signal.Signals, drain_secs: int
+) -> None:
+    with Project(tmp_path, server.address) as project:
+        project.write("shop/management/commands/mail.py", f"""
+            import os, signal, time, ticketing
+            from concurrent.futures import ThreadPoolExecutor
+            from ticketing.django import LockedCommand
+
+            # A shell starts its background jobs with SIGINT ignored.
+            signal.signal(signal.SIGINT, signal.default_int_handler)
+
+            def send(is_last):
+                time.sleep(0.2)
+                if not is_last:
+                    print("sent")
+
+            class Command(LockedCommand):
+                lock_broker = ticketing.connect(os.environ["TICKETING_SERVERS"], drain_timeout={drain_secs})
+                lock_key, lock_lease = "mail", 5
+
+                def handle(self, **options):
+                    with ThreadPoolExecutor(4) as pool:
+                        # Python 3.11 forgets a thread whose join was interrupted, and may exit during its last item.
+                        for number in range(100):
+                            pool.submit(send, number >= 90)
+        """)
+        command = project.start("manage.py", "mail")
+        command.find("sent")
+        command.process.send_signal(ending)
+        with broker.lock("mail", wait=TIMEOUT):
+            sent = command.output().count("sent")
+            assert command.process.wait(TIMEOUT) in (128 + ending, -ending)
+            assert command.output().count("sent") == sent
+
+
+def test_exit_does_not_renew_for_a_hung_thread(server: Server, broker: TicketBroker, tmp_path: Path) -> None:
+    with Project(tmp_path, server.address) as project:
+        project.write("shop/management/commands/digest.py", """
+            import sys, threading, time
+            def handle(self, **options):
+                threading.Thread(target=lambda: (print("lost:", self.ticket.loss_only.lost_sync()), time.sleep(600))).start()
+                sys.exit(3)
+            Command.handle, Command.lock_lease, Command.lock_hold_at_least = handle, 5, None
+        """)
+        project.start("manage.py", "digest").find("lost: True")
+        eventually(lambda: is_free(broker, "digest"))
+
+
+def test_concurrent_requests_and_commands_lose_no_deposit(server: Server, tmp_path: Path) -> None:
+    with Project(tmp_path, server.address) as project:
+        project.use_postgresql()
+        project.write("mysite/urls.py", """
+            from django.http import HttpResponse
+            from locks import broker
+            from shop.views import deposit
+
+            def unsafe(request):
+                with broker.lock("other"):
+                    return HttpResponse()
+
+            urlpatterns += [path("deposit/<int:account_id>", deposit), path("unsafe", unsafe)]
+        """)
+        project.write("shop/management/commands/deposit.py", """
+            import time
+            from django.db import transaction
+            from shop.models import Account
+            from .digest import LockedCommand, broker
+
+            class Command(LockedCommand):
+                lock_broker, lock_key, lock_wait = broker, "account:1", 60
+
+                @transaction.atomic
+                def handle(self, **options):
+                    account = Account.objects.get()
+                    time.sleep(0.5)
+                    account.balance += 100
+                    account.save()
+        """)
+        site = project.start("-m", "gunicorn", "mysite.wsgi", "--bind=127.0.0.1:0", "--workers=2", "--threads=3")
+        url = site.find(r"http://127\.0\.0\.1:\d+")[0]
+        commands = [project.start("manage.py", "deposit") for _ in range(3)]
+        join(on_threads(6, lambda _: [urlopen(f"{url}/deposit/1").close() for _ in range(10)]))
+        assert [command.process.wait(TIMEOUT) for command in commands] == [0] * 3
+        assert project.balance() == 360
+        assert "TicketWarning" not in site.output()
+        urlopen(f"{url}/unsafe").close()
+        site.find(r"urls.py:\d+: TicketWarning: .*non_atomic_requests")
+
+
+def test_every_release_inside_a_transaction_warns(server: Server, tmp_path: Path) -> None:
+    with Project(tmp_path, server.address) as project:
+        project.run(f"""
+            import django, pytest, ticketing, warnings
+            from django.db import transaction
+            from django.test import TestCase
+            from locks import broker
+            from tasks import export
+            with warnings.catch_warnings(record=True):
+                from tooz import coordination
+
+            django.setup()
+            coordinator = coordination.get_coordinator("ticketing://{server.address}", b"member")
+            coordinator.start()
+            tooz_lock = coordinator.get_lock(b"key")
+            sections = [
+                broker.lock("key")(lambda ticket: None),
+                broker.lock(["a", "b"])(lambda tickets: None),
+                broker.try_lock("key")(lambda ticket: None),
+                lambda: broker.acquire_sync("key").release_sync(),
+                lambda: tooz_lock.acquire() and tooz_lock.release(),
+                lambda: export("acme"),
+            ]
+            warnings.simplefilter("error", ticketing.TicketWarning)
+            for section in sections:
+                with transaction.atomic(), pytest.warns(ticketing.TicketWarning, match="outside atomic"):
+                    section()
+            with broker.acquire_sync("key") as ticket, transaction.atomic(), ticket:
+                pass
+            with transaction.atomic():
+                transaction.on_commit(broker.acquire_sync("key").release_sync)
+            TestCase.setUpClass()
+            for section in sections:
+                section()
+            coordinator.stop()
+            broker.close_sync()
+        """)
 
 
 def test_misuse_names_the_remedy(server: Server, tmp_path: Path) -> None:
