@@ -62,7 +62,8 @@ def celery() -> None:
         work(task.request.ticket, firing, job, copy)
 
     for job, options in {**jobs, "limit": {"limit": 2}}.items():
-        app.task(name=job, bind=True)(locked(periodic.broker, "{job}", lease=10, countdown=1, **options)(run))
+        decorate: Any = locked(periodic.broker, "{job}", lease=10, countdown=1, **options)
+        app.task(name=job, bind=True)(decorate(run))
         # Three entries contend for each lock.
         for copy in range(3):
             args = BeatLazyFunc(lambda: periodic.firing), job, copy

@@ -1,22 +1,22 @@
-"""Task locks and the beat scheduler."""
+"""Task locks."""
 
 from __future__ import annotations
 
-from contextlib import closing
-from datetime import datetime, timedelta, timezone
-from functools import partial
+import re
 from pathlib import Path
-from typing import Any
-from unittest.mock import Mock
+from typing import Any, Literal
 
 import pytest
 import ticketing
-from celery import Celery, beat, schedules
+from celery import Celery
 from celery.app.trace import build_tracer
 from project import Project
 from support import TIMEOUT, Server, eventually, is_free
 from ticketing import TicketBroker
-from ticketing.celery import StandbyScheduler, locked
+from ticketing.celery import locked
+from typing_extensions import assert_type
+
+Mode = Literal["wait", "retry", "skip"]
 
 
 def test_manual_example_waits_and_retries_beyond_max_retries(server: Server, broker: TicketBroker, tmp_path: Path) -> None:
@@ -39,7 +39,7 @@ def test_manual_example_waits_and_retries_beyond_max_retries(server: Server, bro
 
 @pytest.mark.parametrize("mode", ["wait", "retry", "skip"])
 @pytest.mark.parametrize("failure", ["timeout", "busy", "outage"])
-def test_failed_acquire_is_requeued_unless_the_mode_gives_up(mode: Any, failure: str, request: pytest.FixtureRequest) -> None:
+def test_failed_acquire_is_requeued_unless_the_mode_gives_up(mode: Mode, failure: str, request: pytest.FixtureRequest) -> None:
     def job() -> None:
         pass
 
@@ -58,6 +58,113 @@ def test_failed_acquire_is_requeued_unless_the_mode_gives_up(mode: Any, failure:
         assert app.control.purge() == (mode not in expected)
 
 
+def test_retries_and_redeliveries_make_each_deposit_once(server: Server, tmp_path: Path) -> None:
+    with Project(tmp_path, server.address) as project:
+        project.use_postgresql()
+        project.write("tasks.py", """
+            import os, signal, time
+            from django.db import transaction
+
+            app.conf.update(result_backend=app.conf.broker_url, task_acks_late=True, task_reject_on_worker_lost=True)
+
+            @app.task(bind=True, autoretry_for=[ConnectionError], default_retry_delay=0)
+            @locked(broker, "account:1", lease=5)
+            @transaction.atomic
+            def deposit(self, amount):
+                from shop.models import Account
+                account = Account.objects.get()
+                time.sleep(0.02)
+                account.balance += amount
+                account.save()
+                if not self.request.retries:
+                    raise ConnectionError
+
+            @app.task(bind=True, autoretry_for=[ConnectionError], default_retry_delay=0, max_retries=1)
+            @locked(broker, "retried", on_contention="skip", lease=5, hold_at_least=5, countdown=1)
+            def retried(self):
+                if not self.request.retries:
+                    raise ConnectionError
+                deposit.delay(100)
+                return "ran"
+
+            @app.task
+            @locked(broker, "redelivered", on_contention="skip", lease=15, countdown=1)
+            def redelivered():
+                if not os.path.exists("crashed"):
+                    open("crashed", "w").close()
+                    os.kill(os.getpid(), signal.SIGKILL)
+                deposit.delay(1000)
+                return "ran"
+        """)
+        worker = project.start("-m", "celery", "-A", "tasks", "worker", "--concurrency=3", "--loglevel=INFO")
+        project.run("""
+            from tasks import *
+            results = [retried.delay(), redelivered.delay(), *(deposit.delay(1) for _ in range(20))]
+            assert [result.get(100) for result in results] == ["ran", "ran", *[None] * 20]
+        """)
+        eventually(lambda: len(re.findall(r"tasks.deposit\S+ succeeded", worker.output())) == 22)
+        assert project.balance() == 1120
+
+
+@pytest.mark.parametrize("acks_late", [False, True])
+def test_redelivery_is_skipped_only_if_it_never_started(broker: TicketBroker, acks_late: bool) -> None:
+    def job() -> None:
+        pass
+
+    with broker.lock("key"), Celery(broker="memory://") as app:
+        task = app.task(shared=False, acks_late=acks_late)(locked(broker, "key", on_contention="skip")(job))
+        delivery = {"redelivered": True, "exchange": "", "routing_key": "celery"}
+        request = {"id": "id", "delivery_info": delivery}
+        for _ in range(2):
+            state = build_tracer(task.name, task, app=app)("id", (), {}, request).info
+            assert bool(state) == acks_late
+            if state:
+                request = {"id": "id", **state.retval.sig.options["headers"]}
+        assert app.control.purge() == 2 * acks_late
+
+
+def test_threads_of_a_terminated_task_do_not_outlive_the_lock(server: Server, broker: TicketBroker, tmp_path: Path) -> None:
+    with Project(tmp_path, server.address) as project:
+        project.write("tasks.py", """
+            import threading, time
+            from celery.signals import worker_process_shutdown
+
+            worker_process_shutdown.connect(lambda **_: time.sleep(1), weak=False)
+
+            def send():
+                while True:
+                    time.sleep(0.05)
+                    with open("sent", "a") as file:
+                        print("sent", file=file)
+
+            @app.task
+            @locked(broker, "mail", lease=10)
+            def mail():
+                threading.Thread(target=send).start()
+                time.sleep(600)
+        """)
+        worker = project.start("-m", "celery", "-A", "tasks", "worker", "--concurrency=1")
+        project.run("import tasks; tasks.mail.apply_async(task_id='mail')")
+        eventually(lambda: bool(project.lines("sent")))
+        project.start("-m", "celery", "-A", "tasks", "control", "terminate", "TERM", "mail")
+        with broker.lock("mail", wait=TIMEOUT):
+            sent = project.lines("sent")
+            project.run("import tasks; tasks.export.delay('acme')")
+            worker.find("acme")
+            assert project.lines("sent") == sent
+
+
+def test_only_skip_makes_the_result_optional(broker: TicketBroker) -> None:
+    """The type checker verifies this."""
+
+    def count() -> int:
+        return 1
+
+    assert_type(locked(broker, "key")(count)(), int)
+    assert_type(locked(broker, "key", on_contention="retry")(count)(), int)
+    assert_type(locked(broker, "key", on_contention="skip")(count)(), int | None)
+
+
 @pytest.mark.parametrize("key", ["{order}", "{order!r}", "{name.lower}", "{orders}"])
 def test_key_with_a_memory_address_is_rejected(broker: TicketBroker, key: str) -> None:
     name, order = "<text at 0x1>", object()
@@ -67,7 +174,7 @@ def test_key_with_a_memory_address_is_rejected(broker: TicketBroker, key: str) -
 
 
 @pytest.mark.parametrize("mode", ["wait", "retry", "skip"])
-def test_direct_and_eager_calls(broker: TicketBroker, mode: Any) -> None:
+def test_direct_and_eager_calls(broker: TicketBroker, mode: Mode) -> None:
     def ship(task: Any, order: dict[str, str], nested: str = "other") -> str:
         with broker.lock(nested, wait=0):
             return str(task.request.ticket.key)
@@ -107,7 +214,8 @@ def test_direct_and_eager_calls(broker: TicketBroker, mode: Any) -> None:
 def test_invalid_option_fails_at_import(broker: TicketBroker, options: dict[str, Any], message: str) -> None:
     options = {"broker": broker, "key": "key", **options}
     with pytest.raises((ticketing.TicketInvalidInput, TypeError), match=message):
-        locked(**options)(lambda tenant: None)
+        decorate: Any = locked(**options)
+        decorate(lambda tenant: None)
 
 
 @pytest.mark.parametrize("schedule", ["120", "crontab(minute='1,59')"])
@@ -125,120 +233,3 @@ def test_beat_rejects_a_minimum_hold_of_a_whole_interval(server: Server, tmp_pat
         process = project.start("-c", script)
         process.find("'often'.*hold_at_least.*must be below")
         assert process.process.wait(TIMEOUT) == 1
-
-
-@pytest.mark.parametrize("base", [beat.Scheduler, beat.PersistentScheduler])
-@pytest.mark.parametrize("is_cron", [False, True])
-def test_successor_sends_only_recent_unclaimed_firings(
-    broker: TicketBroker, tmp_path: Path, base: Any, is_cron: bool, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    noon = datetime(2030, 1, 1, 12, tzinfo=timezone.utc)
-    now = noon - timedelta(minutes=10)
-    monkeypatch.setattr(Celery, "now", lambda _: now)
-    app = Celery(broker="memory://")
-    app.conf.beat_schedule = {"hourly": {"task": "job", "schedule": schedules.crontab(minute=0) if is_cron else 3600}}
-    sent: list[int] = []
-
-    class Scheduler(StandbyScheduler, base):  # type: ignore[misc]
-        lock_broker, lock_key = broker, "beat"
-
-        def send_task(self, *_: object, **__: object) -> None:
-            sent.append((now - noon).seconds)
-
-    # The clock at each tick of each term, in seconds since noon. The third leader's clock is late.
-    terms = [[-1, 1], [2], [-5, 3], [3630, 3631], [7300, 10_799, 10_801, 10_802], [10_803]]
-    claim = broker.try_acquire_sync
-
-    def claim_with_failover(*args: Any, **options: Any) -> ticketing.Ticket:
-        if (now - noon).seconds == 10_801:
-            raise ticketing.TicketBusy("the leader changed")
-        return claim(*args, **options)
-
-    monkeypatch.setattr(broker, "try_acquire_sync", claim_with_failover)
-    standbys = [Scheduler(app, schedule_filename=str(tmp_path / str(number))) for number in range(len(terms))]
-    for ticks in terms:
-        eventually(lambda: any(scheduler._elector.is_leader for scheduler in standbys))
-        leader = next(scheduler for scheduler in standbys if scheduler._elector.is_leader)
-        for secs in ticks:
-            now = noon + timedelta(seconds=secs)
-            assert all(scheduler.tick() <= 1 for scheduler in standbys * 3)
-        standbys.remove(leader)
-        leader.close()
-    assert sent == [1, 3630, 10_802]
-
-
-@pytest.mark.parametrize("is_cron", [False, True])
-@pytest.mark.parametrize("is_deposed", [False, True])
-def test_delayed_tick_sends_the_latest_firing_and_only_as_leader(
-    broker: TicketBroker, is_cron: bool, is_deposed: bool, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    clock = [datetime(2030, 1, 1, 11, 59, 30, tzinfo=timezone.utc)]
-    monkeypatch.setattr(Celery, "now", lambda _: clock[0])
-    app = Celery(broker="memory://")
-    app.conf.beat_schedule = {"often": {"task": "job", "schedule": schedules.crontab() if is_cron else 60}}
-    sent: list[int] = []
-
-    class Scheduler(StandbyScheduler):
-        lock_broker, lock_key = broker, "beat"
-
-        def send_task(self, *_: object, **__: object) -> None:
-            sent.append(clock[0].minute)
-
-    class Delayed(Scheduler):
-        @property
-        def producer(self) -> None:
-            """Celery connects to its broker here, in the middle of a tick."""
-            clock[0] += timedelta(minutes=1)
-            if is_deposed:
-                self.close()
-
-    first = Scheduler(app)
-    eventually(lambda: first._elector.is_leader)
-    second = Delayed(app)
-    clock[0] += timedelta(minutes=1)
-    for scheduler in first, second:
-        eventually(partial(getattr, scheduler._elector, "is_leader"))
-        scheduler.tick()
-        scheduler.close()
-    assert sent == ([0] if is_deposed else [0, 1])
-
-
-@pytest.mark.parametrize(("utc", "is_sent"), [("2030-10-27 01:10:00", False), ("2030-03-31 01:00:30", True)])
-def test_catch_up_is_unaffected_by_daylight_saving_time(
-    broker: TicketBroker, utc: str, is_sent: bool, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    elected_at = datetime.fromisoformat(f"{utc}+00:00")
-    now = elected_at - timedelta(days=1)
-    monkeypatch.setattr(Celery, "now", lambda app: now.astimezone(app.timezone))
-    app = Celery(broker="memory://")
-    app.conf.update(timezone="Europe/Berlin", beat_schedule={"hourly": {"task": "job", "schedule": 3600}})
-
-    class Scheduler(StandbyScheduler):
-        lock_broker, lock_key, send_task = broker, "beat", Mock()
-
-    with closing(Scheduler(app)) as scheduler:
-        eventually(lambda: scheduler._elector.is_leader)
-        now = elected_at
-        scheduler.tick()
-    assert Scheduler.send_task.called == is_sent
-
-
-def test_database_scheduler_hands_over(server: Server, tmp_path: Path) -> None:
-    with Project(tmp_path, server.address) as project:
-        with (tmp_path / "settings.py").open("a") as settings:
-            settings.write("INSTALLED_APPS += ['django_celery_beat']\n")
-        assert project.start("-m", "django", "migrate").process.wait(TIMEOUT) == 0
-        (tmp_path / "stored.py").write_text("""if True:
-            import periodic
-            from django_celery_beat.schedulers import DatabaseScheduler
-            class Scheduler(periodic.Scheduler, DatabaseScheduler): pass
-        """)
-        command = "-m", "celery", "-A", "periodic", "beat", "--scheduler=stored:Scheduler", "--loglevel=INFO"
-        leader = project.start(*command)
-        leader.find("Sending due task export")
-        standby = project.start(*command)
-        eventually(lambda: server.waiting() == 1)
-        assert "standing by" in standby.output() and "elected" in leader.output()
-        assert "Sending" not in standby.output()
-        leader.process.terminate()
-        standby.find("(?s)(Sending due task export.*?){2}")

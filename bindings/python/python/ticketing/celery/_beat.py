@@ -13,11 +13,13 @@ from __future__ import annotations
 import contextlib
 import os
 import socket
+import time
 from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING, Any
 
 from celery import schedules
 from celery.utils.time import maybe_make_aware
+from kombu.exceptions import EncodeError
 
 from .._adapter import check_broker
 from .._broker import DEFAULT_CAMPAIGN_LEASE, TicketBroker
@@ -35,6 +37,7 @@ if TYPE_CHECKING:
         def populate_heap(self) -> None: ...
         def is_due(self, entry: Any) -> tuple[bool, float]: ...
         def apply_entry(self, entry: Any, producer: Any = None) -> None: ...
+        def apply_async(self, entry: Any, producer: Any = None, advance: bool = True) -> Any: ...
         def close(self) -> None: ...
 else:
     from celery.beat import Scheduler
@@ -46,10 +49,16 @@ CATCH_UP = timedelta(seconds=60)
 CLAIM_SECS = 250
 #: Beat sleeps between ticks, and cannot be woken on election.
 MAX_TICK_SECS = 1.0
+#: A leader without a tick for this long steps down. Far below `CATCH_UP`, so that its successor misses nothing.
+STALL_SECS = 20.0
+#: After a successful send, the message broker is assumed to be reachable for this long.
+REACHABLE_SECS = 1.0
 
 
 class StandbyScheduler(Scheduler):
     """Sends tasks only while it is the elected leader. It also works as a mixin, before another scheduler class.
+
+    A leader steps down if it cannot reach Celery's message broker, or if a tick takes 20 s.
 
     Interval entries fire at multiples of their interval since the Unix epoch. Invalid attributes
     raise `TicketInvalidInput` or `TypeError` when beat starts.
@@ -72,6 +81,9 @@ class StandbyScheduler(Scheduler):
         self._running = contextlib.ExitStack()
         self._term_token: int | None = None
         self._elected_at = EPOCH
+        self._leadership: Leadership | None = None
+        self._ticked_at = time.monotonic()
+        self._reachable_until = self._ticked_at
         super().__init__(*args, **kwargs)
         # A lazy instance only describes itself for the banner.
         if not kwargs.get("lazy"):
@@ -80,10 +92,16 @@ class StandbyScheduler(Scheduler):
 
     def tick(self, *args: Any, **kwargs: Any) -> float:
         """Sends a due task if this process is the leader. Returns the seconds until the next tick."""
+        self._ticked_at = time.monotonic()
         token = self._elector.token
         if token is None:
             return min(float(self.max_interval), MAX_TICK_SECS)
         if token != self._term_token:
+            try:
+                self._reload()
+            except Exception as error:
+                self._step_down("cannot read the schedule", error)
+                return MAX_TICK_SECS
             self._term_token, self._elected_at = token, self._utc_now()
             self.populate_heap()
         delay_secs = super().tick(*args, **kwargs)
@@ -94,7 +112,9 @@ class StandbyScheduler(Scheduler):
         for entry in self.schedule.values():
             has_claims = _interval(entry) or isinstance(entry.schedule, schedules.crontab)
             oldest = self._elected_at - CATCH_UP if has_claims else self._elected_at
-            entry.last_run_at = max(maybe_make_aware(entry.last_run_at), oldest)
+            # Until such an entry has run, `last_run_at` is the start of beat, which can be just after a firing.
+            is_unknown = has_claims and not entry.total_run_count and entry.name in self.app.conf.beat_schedule
+            entry.last_run_at = oldest if is_unknown else max(maybe_make_aware(entry.last_run_at), oldest)
             if interval := _interval(entry):
                 entry.last_run_at = _floor(entry.last_run_at, interval)
         super().populate_heap(*args, **kwargs)
@@ -111,6 +131,13 @@ class StandbyScheduler(Scheduler):
     def apply_entry(self, entry: Any, producer: Any = None) -> None:
         """Sends the task, unless an earlier leader has claimed this firing."""
         try:
+            # Before the claim, which would stop a successor from sending the firing.
+            self._check_message_broker()
+        except Exception as error:
+            self._leave_due(entry)
+            self._step_down("cannot reach the message broker", error)
+            return
+        try:
             # Celery connects to its broker within a tick, which can take longer than a successor's claim lasts.
             if self._elector.token != self._term_token:
                 raise TicketNotHeld("this scheduler is no longer the leader")
@@ -121,11 +148,24 @@ class StandbyScheduler(Scheduler):
             logger.debug("firing was already sent entry=%r", entry.name)
         except TicketError as error:
             logger.warning("cannot claim firing entry=%r error=%s", entry.name, error)
-            # The firing stays due, and the next tick catches up as it does after an election.
-            self.schedule.get(entry.name, entry).last_run_at = entry.last_run_at
-            self._term_token = None
+            self._leave_due(entry)
         else:
+            if _is_one_off(entry):
+                # It stays due after its claim has expired, unless the run is recorded.
+                self.sync()
             super().apply_entry(entry, producer)
+
+    def apply_async(self, *args: Any, **kwargs: Any) -> Any:
+        """Sends a task, and steps down if that fails, unless the entry is invalid."""
+        try:
+            result = super().apply_async(*args, **kwargs)
+        except Exception as error:
+            # Celery wraps the cause. An invalid entry would fail on every leader.
+            if not isinstance(error.__context__, (EncodeError, LookupError, TypeError, ValueError)):
+                self._step_down("cannot send a task", error)
+            raise
+        self._reachable_until = time.monotonic() + REACHABLE_SECS
+        return result
 
     def close(self) -> None:
         """Resigns. On SIGTERM, beat calls this twice."""
@@ -134,8 +174,48 @@ class StandbyScheduler(Scheduler):
 
     def _lead(self, leadership: Leadership) -> None:
         logger.info("beat was elected name=%r", self.lock_key)
-        leadership.wait_for_stop_sync()
+        self._leadership = leadership
+        while not leadership.wait_for_stop_sync(MAX_TICK_SECS):
+            # A tick can block for minutes, because Celery retries and Redis has no socket timeout by default.
+            if (stalled_secs := time.monotonic() - self._ticked_at) > STALL_SECS and self._has_standby():
+                logger.warning("beat is stepping down: stalled name=%r stalled_secs=%d", self.lock_key, stalled_secs)
+                break
         logger.info("beat is no longer the leader name=%r", self.lock_key)
+
+    def _has_standby(self) -> bool:
+        """Without one, a slow leader is better than none."""
+        try:
+            return self._broker.status_sync(self.lock_key).waiters > 0
+        except TicketError:
+            return False
+
+    def _step_down(self, cause: str, error: Exception) -> None:
+        logger.warning("beat is stepping down: %s name=%r error=%s", cause, self.lock_key, error)
+        self._term_token = None
+        if self._leadership:
+            self._leadership.step_down()
+
+    def _reload(self) -> None:
+        """Reads the runs of earlier leaders, which django-celery-beat saves without a change notification."""
+        if read := getattr(self, "all_as_schedule", None):
+            self.sync()
+            entries, schedule = read(), self.schedule
+            schedule.clear()
+            schedule.update(entries)
+
+    def _check_message_broker(self) -> None:
+        """Raises unless a new connection succeeds. The open one does not show that its peer has gone."""
+        if time.monotonic() >= self._reachable_until:
+            with self.connection.clone() as connection:
+                connection.ensure_connection(max_retries=len(connection.alt), interval_start=0, interval_step=0)
+
+    def _leave_due(self, entry: Any) -> None:
+        """Undoes `reserve`. The next tick as the leader catches up, as it does after an election."""
+        if model := getattr(entry, "model", None):
+            # First, because reading the schedule can save the model.
+            model.last_run_at, model.total_run_count = entry.last_run_at, model.total_run_count - 1
+        self.schedule.get(entry.name, entry).last_run_at = entry.last_run_at
+        self._term_token = None
 
     def _utc_now(self) -> datetime:
         """Arithmetic in the application's time zone is an hour off when daylight saving time changes."""
@@ -143,7 +223,7 @@ class StandbyScheduler(Scheduler):
         return now.astimezone(timezone.utc)
 
     def _firing(self, entry: Any) -> datetime | None:
-        """The scheduled time of a due entry, if all processes agree on it."""
+        """The time that identifies the firing of a due entry, if all processes agree on it."""
         if interval := _interval(entry):
             return _floor(self.app.now(), interval)
         if isinstance(entry.schedule, schedules.crontab):
@@ -152,7 +232,13 @@ class StandbyScheduler(Scheduler):
             if start + delta > now:
                 start, delta, _ = entry.schedule.remaining_delta(entry.last_run_at)
             return _floor(start + delta, timedelta(minutes=1))
-        return None
+        # Unlike the clocked time, this differs if an operator enables the task again.
+        return entry.model.date_changed if _is_one_off(entry) else None
+
+
+def _is_one_off(entry: Any) -> bool:
+    """Only the entries of django-celery-beat have a model."""
+    return hasattr(entry, "model") and getattr(entry.model, "one_off", False)
 
 
 def _interval(entry: Any) -> timedelta | None:
@@ -160,6 +246,6 @@ def _interval(entry: Any) -> timedelta | None:
     return entry.schedule.run_every if type(entry.schedule) is schedules.schedule else None
 
 
-def _floor(time: datetime, interval: timedelta) -> datetime:
-    elapsed: timedelta = maybe_make_aware(time) - EPOCH
+def _floor(moment: datetime, interval: timedelta) -> datetime:
+    elapsed: timedelta = maybe_make_aware(moment) - EPOCH
     return EPOCH + elapsed // interval * interval

@@ -10,12 +10,12 @@ import functools
 import inspect
 import itertools
 from collections.abc import Callable
-from typing import Any, Literal, NoReturn, ParamSpec, TypeVar
+from typing import Any, Literal, NoReturn, ParamSpec, TypeVar, overload
 
 from celery import current_task, schedules, signals
 from celery.exceptions import Retry
 
-from .._adapter import KEEP_SECS, LEASE_SECS, KeyTemplate, check_broker
+from .._adapter import KEEP_SECS, LEASE_SECS, KeyTemplate, check_broker, has_other_threads
 from .._broker import DEFAULT_WAIT, TicketBroker
 from .._errors import TicketError, TicketInvalidInput, TicketTimeout
 from .._indeterminate import TicketIndeterminate
@@ -27,6 +27,39 @@ from .._types import Seconds
 
 P = ParamSpec("P")
 R = TypeVar("R")
+
+#: Marks a message that `_requeue` sent, which loses the `redelivered` flag of the original.
+REQUEUED_HEADER = "ticketing_requeued"
+
+
+@overload
+def locked(
+    broker: TicketBroker,
+    key: str,
+    *,
+    on_contention: Literal["wait", "retry"] = ...,
+    limit: int | None = ...,
+    wait: Seconds | None = ...,
+    lease: Seconds = ...,
+    keep: Seconds = ...,
+    hold_at_least: Seconds | None = ...,
+    countdown: Seconds = ...,
+) -> Callable[[Callable[P, R]], Callable[P, R]]: ...
+
+
+@overload
+def locked(
+    broker: TicketBroker,
+    key: str,
+    *,
+    on_contention: Literal["wait", "retry", "skip"],
+    limit: int | None = ...,
+    wait: Seconds | None = ...,
+    lease: Seconds = ...,
+    keep: Seconds = ...,
+    hold_at_least: Seconds | None = ...,
+    countdown: Seconds = ...,
+) -> Callable[[Callable[P, R]], Callable[P, R | None]]: ...
 
 
 def locked(
@@ -49,7 +82,8 @@ def locked(
     - `wait`: raises `TicketTimeout`. `wait` defaults to 30 s here, and to 0 otherwise.
     - `retry`: sends the task again with `countdown`. This does not count against `max_retries`.
       An eager or direct call has no queue, and raises the error.
-    - `skip`: returns `None`.
+    - `skip`: returns `None`. A retry or a redelivery is handled as by `retry`, because the
+      holder may be the task's own failed attempt.
 
     If an outage or a leader change fails the acquire, `wait` and `retry` send the task again, and `skip` raises.
 
@@ -81,17 +115,24 @@ def locked(
                     ticket = stack.enter_context(lock(template.render(call.arguments)))
                 except TicketError as error:
                     is_contention = isinstance(error, TicketTimeout)
-                    if on_contention == "skip" and is_contention:
+                    mode = "retry" if on_contention == "skip" and _is_later_attempt(task) else on_contention
+                    if mode == "skip" and is_contention:
                         logger.info("task skipped: lock is held task=%s key=%r", function.__qualname__, error.key)
                         return None
                     # A "skip" task that ran later could repeat the work of the holder.
-                    requeues = on_contention == "retry" or (on_contention == "wait" and not is_contention)
+                    requeues = mode == "retry" or (mode == "wait" and not is_contention)
                     if requeues and (error.transient or isinstance(error, TicketIndeterminate)):
                         _requeue(task, error, countdown_secs)
                     raise
                 if task:
                     task.request.ticket = ticket
-                return function(*args, **kwargs)
+                try:
+                    return function(*args, **kwargs)
+                except SystemExit:
+                    # Celery terminates a pool process this way, and its threads work until it has exited.
+                    if task and not task.request.called_directly and has_other_threads():
+                        ticket._handle.let_expire()
+                    raise
 
         # Celery checks the arguments of `delay` against the signature, without following `__wrapped__`.
         vars(run)["__signature__"] = signature
@@ -118,11 +159,22 @@ def _running_task(function: Callable[..., object]) -> Any:
     return task if task and inspect.unwrap(task.run) is inspect.unwrap(function) else None
 
 
+def _is_later_attempt(task: Any) -> bool:
+    """Whether an earlier attempt of this request may have started."""
+    if not task:
+        return False
+    request = task.request
+    # Without `acks_late`, only messages that never started are redelivered.
+    is_redelivered = task.acks_late and (request.delivery_info or {}).get("redelivered")
+    return bool(request.retries or is_redelivered or (request.headers or {}).get(REQUEUED_HEADER))
+
+
 def _requeue(task: Any, error: TicketError, countdown_secs: float) -> NoReturn:
     """`Task.retry` would spend the task's `max_retries` on contention, and then drop the work."""
     if not task or task.request.called_directly or task.request.is_eager:
         raise error
     signature = task.signature_from_request(countdown=countdown_secs, retries=task.request.retries)
+    signature.options["headers"][REQUEUED_HEADER] = True
     signature.apply_async()
     raise Retry(exc=error, when=countdown_secs, sig=signature)
 
