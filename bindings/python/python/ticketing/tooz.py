@@ -9,7 +9,7 @@ from typing import Any, NoReturn
 from urllib.parse import parse_qs
 
 from ._adapter import KEEP_SECS, LEASE_SECS, require
-from ._broker import TicketBroker
+from ._broker import DEFAULT_DRAIN_TIMEOUT, TicketBroker
 from ._errors import TicketBusy, TicketError, TicketNotConnected, TicketNotHeld, TicketReleaseUnconfirmed, TicketTimeout
 from ._indeterminate import TicketIndeterminate
 from ._keys import key_for
@@ -25,7 +25,7 @@ __all__ = ["TicketingDriver", "TicketingLock"]
 
 _MAX_WAIT_SECS = 24 * 3600
 _TLS_FILES = ("ca_file", "cert_file", "key_file")
-_OPTIONS = (*_TLS_FILES, "lock_timeout", "secret_file", "timeout", "tls")
+_OPTIONS = (*_TLS_FILES, "drain_timeout", "lock_timeout", "secret_file", "timeout", "tls")
 #: `get_lock(name).acquire()` must hold the lock although the caller keeps no reference.
 _held: set[TicketingLock] = set()
 
@@ -40,7 +40,7 @@ def _tooz_errors(context: str) -> Generator[None, None, None]:
 
 
 class TicketingLock(locking.Lock):
-    """An auto-renewed lock, which threads can share. Only shared acquires are re-entrant. Errors are `ToozError`."""
+    """An auto-renewed lock, which threads can share. A thread's shared acquires are re-entrant. Errors are `ToozError`."""
 
     def __init__(self, driver: TicketingDriver, name: bytes) -> None:
         super().__init__(name)
@@ -61,10 +61,12 @@ class TicketingLock(locking.Lock):
         timeout = timeout if blocking else 0
         with _tooz_errors("acquire failed"):
             with self._mutex:
-                # A second share would queue behind a writer that waits for the first.
-                if shared and (ticket := self.ticket) and ticket.limit > 1 and not ticket.should_stop():
-                    self._add_hold(ticket)
-                    return True
+                # This thread's second share would queue behind a writer that waits for the first.
+                # Other threads must queue, or overlapping readers would starve the writer.
+                for _, ticket in self._own_holds()[-1:]:
+                    if shared and ticket.limit > 1 and not ticket.should_stop():
+                        self._add_hold(ticket)
+                        return True
             try:
                 ticket = self._driver.broker.acquire_sync(
                     key_for(self.name),
@@ -97,6 +99,14 @@ class TicketingLock(locking.Lock):
             hold[1].__exit__(None, None, None)
             return not hold[1].loss_only.is_lost()
         return False
+
+    def __exit__(self, exc_type: object, exc_val: BaseException | None, exc_tb: object) -> None:
+        """Releases the lock. After a failure, it first signals the threads that watch the ticket."""
+        tickets = [ticket for _, ticket in self._own_holds()]
+        # An enclosing share may catch the exception and continue.
+        if exc_val is not None and tickets and tickets.count(tickets[-1]) == 1:
+            tickets[-1]._request_stop()
+        self.release()
 
     def is_still_owner(self) -> bool:
         """Returns whether the lock is acquired and not lost."""
@@ -138,9 +148,10 @@ class TicketingDriver(coordination.CoordinationDriver):
             raise tooz.ToozError(f"tls must be true or false, not {tls!r}")
         files = {name: options[name] for name in _TLS_FILES if name in options}
         self._tls = TlsOptions(**files) if files else tls == "true"
-        with _tooz_errors("lock_timeout and timeout must be seconds"):
+        with _tooz_errors("lock_timeout, timeout and drain_timeout must be seconds"):
             self._lease_secs = float(options.get("lock_timeout", LEASE_SECS))
             self._timeout_secs = float(options.get("timeout", 10))
+            self._drain_secs = float(options.get("drain_timeout", DEFAULT_DRAIN_TIMEOUT))
 
     @property
     def broker(self) -> TicketBroker:
@@ -155,7 +166,8 @@ class TicketingDriver(coordination.CoordinationDriver):
 
     def _start(self) -> None:
         with _tooz_errors("start failed"), contextlib.ExitStack() as on_failure:
-            broker = TicketBroker(self._addresses, secret_file=self._options.get("secret_file"), tls=self._tls)
+            secret_file = self._options.get("secret_file")
+            broker = TicketBroker(self._addresses, secret_file=secret_file, tls=self._tls, drain_timeout=self._drain_secs)
             on_failure.enter_context(broker)
             with _tooz_errors("lock_timeout"):
                 broker.lock("any", lease=self._lease_secs)._validate()

@@ -60,6 +60,32 @@ def test_second_share_does_not_queue_behind_a_writer(server: Server) -> None:
     coordinator.stop()
 
 
+def test_reader_on_another_thread_queues_behind_a_writer(server: Server) -> None:
+    coordinator = start(server.address)
+    lock = coordinator.get_lock(b"key")
+    with ThreadPoolExecutor(1) as writer, ThreadPoolExecutor(1) as reader:
+        with lock(shared=True):
+            assert reader.submit(lambda: lock.acquire(False, shared=True) and lock.release()).result()
+            written = writer.submit(lock.acquire, TIMEOUT)
+            eventually(lambda: server.waiting() == 1)
+            assert not reader.submit(lock.acquire, False, shared=True).result()
+        assert written.result() and writer.submit(lock.release).result()
+    coordinator.stop()
+
+
+def test_failure_signals_the_ticket_unless_an_outer_share_continues(server: Server) -> None:
+    coordinator = start(server.address)
+    lock = coordinator.get_lock(b"key")
+    with pytest.raises(KeyError), lock(shared=True):
+        ticket = lock.ticket
+        with pytest.raises(OSError), lock(shared=True):
+            raise OSError
+        assert not ticket.should_stop()
+        raise KeyError
+    assert ticket.loss_reason == "closed"
+    coordinator.stop()
+
+
 def test_thread_that_lost_the_lock_does_not_release_its_successor(server: Server) -> None:
     coordinator = start(server.address)
     lock = coordinator.get_lock(b"key")
@@ -92,6 +118,7 @@ def test_secret_and_tls(tmp_path: Path, request: pytest.FixtureRequest) -> None:
         ("{}?tls=maybe", "true or false"),
         ("{}?lock_timeout=300", "lock_timeout.*250"),
         ("{}?timeout=soon", "must be seconds"),
+        ("{}?drain_timeout=-1", "start failed.*drain_timeout"),
         (":hunter2@{}", "secret_file"),
     ],
 )
