@@ -8,9 +8,6 @@ import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Executor;
-import java.util.concurrent.ForkJoinPool;
-import java.util.concurrent.ForkJoinWorkerThread;
-import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.BiFunction;
 import java.util.function.Function;
@@ -23,15 +20,10 @@ import org.jspecify.annotations.Nullable;
  * which rechecks the lease. Callers wait in Java and outside monitors, so they do not pin virtual threads.
  */
 final class Call<T extends @Nullable Object> {
-    /** Not the common pool, where unrelated work could delay a grant. */
-    static final Executor DEFAULT_EXECUTOR = newPool();
-
-    /** Holders that work in dependent stages can occupy every thread of the default executor. */
-    private static final Executor SIGNAL_EXECUTOR = newPool();
-
     private static final AtomicLong NEXT_TAG = new AtomicLong();
     private static final Map<Long, Runnable> PENDING = new ConcurrentHashMap<>();
-    private static final Poller READER = new Poller("ticketing-completions", () -> !PENDING.isEmpty(), Call::poll);
+
+    static final Poller READER = new Poller("ticketing-completions", () -> !PENDING.isEmpty(), Call::poll);
 
     private final Context context;
     private final BiFunction<Reply, Context, T> decoder;
@@ -45,11 +37,6 @@ final class Call<T extends @Nullable Object> {
     record Context(Executor executor, Duration keep) {
         <T extends @Nullable Object> Call<T> call(BiFunction<Reply, Context, T> decoder, @Nullable Object... request) {
             return new Call<>(this, decoder, request);
-        }
-
-        /** Returns the context of a stop or loss notification. */
-        Context forSignals() {
-            return executor == DEFAULT_EXECUTOR ? new Context(SIGNAL_EXECUTOR, keep) : this;
         }
 
         /** Creates a call that has no result. */
@@ -115,7 +102,13 @@ final class Call<T extends @Nullable Object> {
 
     CompletableFuture<T> submit() {
         CompletableFuture<T> future = new CompletableFuture<>();
-        return deliverAfter(startFor(future), future);
+        return deliverAfter(startFor(future), future, DeliveryPool.RESULTS);
+    }
+
+    /** Submits a call whose result is a stop request or a loss, which busy threads must not delay. */
+    CompletableFuture<T> submitSignal() {
+        CompletableFuture<T> future = new CompletableFuture<>();
+        return deliverAfter(startFor(future), future, DeliveryPool.SIGNALS);
     }
 
     /** Submits a call whose result can be an auto-renewed lock, for a future that the application gets. */
@@ -125,7 +118,7 @@ final class Call<T extends @Nullable Object> {
         if (isAutoRenewed()) {
             future.trackReceipt();
         }
-        return deliverAfter(completed, future);
+        return deliverAfter(completed, future, DeliveryPool.RESULTS);
     }
 
     private boolean isAutoRenewed() {
@@ -139,17 +132,9 @@ final class Call<T extends @Nullable Object> {
         return completed;
     }
 
-    private <F extends CompletableFuture<T>> F deliverAfter(CompletableFuture<?> completed, F future) {
-        Thread caller = Thread.currentThread();
-        ClassLoader loader = caller.getContextClassLoader();
-        Executor executor = task -> {
-            Thread dispatcher = Thread.currentThread() == caller ? null : Thread.currentThread();
-            try {
-                context.executor.execute(() -> deliver(task, loader, dispatcher));
-            } catch (RejectedExecutionException rejected) {
-                DEFAULT_EXECUTOR.execute(() -> deliver(task, loader, null));
-            }
-        };
+    private <F extends CompletableFuture<T>> F deliverAfter(
+            CompletableFuture<?> completed, F future, DeliveryPool pool) {
+        Executor executor = pool.forCaller(context.executor);
         completed.thenRun(() -> executor.execute(() -> complete(future, executor)));
         return future;
     }
@@ -168,26 +153,6 @@ final class Call<T extends @Nullable Object> {
         } catch (RuntimeException | Error error) {
             PENDING.remove(tag);
             throw error;
-        }
-    }
-
-    private static void deliver(Runnable task, @Nullable ClassLoader loader, @Nullable Thread dispatcher) {
-        if (Thread.currentThread() == dispatcher) {
-            // The executor runs tasks in the caller. A stage that blocks would deadlock the reader or the JDK's timer.
-            DEFAULT_EXECUTOR.execute(() -> deliver(task, loader, null));
-        } else {
-            // The shared threads have the system class loader, which cannot see into a Spring Boot jar or a WAR.
-            Thread thread = Thread.currentThread();
-            ClassLoader previous = thread.getContextClassLoader();
-            boolean isShared = thread instanceof ForkJoinWorkerThread worker
-                    && (worker.getPool() == DEFAULT_EXECUTOR || worker.getPool() == SIGNAL_EXECUTOR);
-            if (isShared) {
-                thread.setContextClassLoader(loader);
-            }
-            task.run();
-            if (isShared) {
-                thread.setContextClassLoader(previous);
-            }
         }
     }
 
@@ -248,11 +213,6 @@ final class Call<T extends @Nullable Object> {
 
     private static @Nullable Object unwrap(@Nullable Object result) {
         return result instanceof Optional<?> optional ? optional.orElse(null) : result;
-    }
-
-    private static Executor newPool() {
-        int threads = Math.max(4, Runtime.getRuntime().availableProcessors());
-        return new ForkJoinPool(threads, ForkJoinPool.defaultForkJoinWorkerThreadFactory, null, true);
     }
 
     private static boolean poll() {

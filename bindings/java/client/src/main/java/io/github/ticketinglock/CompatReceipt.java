@@ -22,14 +22,15 @@ final class CompatReceipt<T> {
     // A dead stage cannot simply cancel the acquire, because a caller may poll with timeouts and read the result later.
     //
     // `allOf` and `anyOf` call no method of the future, and leave no trace on a completed future. So a result that
-    // nothing awaits is withheld from the future until a method needs it, or a poll finds a new dependent.
+    // nothing awaits is withheld from the future until a method needs it, or a poll finds a new dependent. If
+    // neither happens, the future fails without ever having succeeded.
 
     /** If false, nothing is inferred, so a lock stays held until it is closed or its auto-renewal ends. */
     static final boolean SUPPORTS_JDK = supports(CompletableFuture::new);
 
     private static final long MAX_POLL_MILLIS = 16;
 
-    /** The time to read a result that was withheld for a whole lease, for callers of Java 19's {@code state()}. */
+    /** The time after the first lease during which the result can still be read. */
     private static final Duration READ_TIME = Duration.ofSeconds(1);
 
     final CompletableFuture<@Nullable Void> done;
@@ -179,12 +180,22 @@ final class CompatReceipt<T> {
         if (hasStage) {
             future.publish();
         } else {
-            timeout.start(lease.plus(READ_TIME));
-            poll(1, System.nanoTime() + lease.toNanos(), executor);
+            withhold(lease, executor);
         }
         timeout.armed.complete(null);
         reportWithheld();
         return true;
+    }
+
+    private void withhold(Duration lease, Executor executor) {
+        try {
+            timeout.start(lease.plus(READ_TIME));
+            poll(1, executor);
+        } catch (OutOfMemoryError noTimerThread) {
+            // Nothing can be inferred without the JDK's timer.
+            receive(false);
+            future.publish();
+        }
     }
 
     private void reportWithheld() {
@@ -193,19 +204,17 @@ final class CompatReceipt<T> {
         }
     }
 
-    private void poll(long delayMillis, long deadline, Executor executor) {
+    private void poll(long delayMillis, Executor executor) {
         CompletableFuture.delayedExecutor(delayMillis, TimeUnit.MILLISECONDS, Runnable::run)
                 .execute(() -> {
                     if (!isWithheld()) {
                         return;
                     }
-                    if (hasUnknownDependent()) {
+                    if (hasUnknownDependent() || timeout.isReceived.isDone()) {
                         receive(false);
-                    }
-                    if (timeout.isReceived.isDone() || System.nanoTime() - deadline >= 0) {
                         executor.execute(future::publish);
                     } else {
-                        poll(Math.min(2 * delayMillis, MAX_POLL_MILLIS), deadline, executor);
+                        poll(Math.min(2 * delayMillis, MAX_POLL_MILLIS), executor);
                     }
                 });
     }
@@ -226,7 +235,6 @@ final class CompatReceipt<T> {
             pinned.thenRun(handle::pin);
             timeout.isReceived.thenAccept(received -> {
                 if (!received) {
-                    future.publish();
                     fail();
                     handle.abandon();
                 }
@@ -265,7 +273,13 @@ final class CompatReceipt<T> {
         }
     }
 
+    /** The relays fail first, so that none passes the result on. */
     private void fail() {
+        List<CompatReceipt<T>> pending;
+        synchronized (timeout) {
+            pending = List.copyOf(relays);
+        }
+        pending.forEach(CompatReceipt::fail);
         String message = "lock \"" + offeredKey + "\": released because no code received it within its lease";
         future.obtrudeException(new TicketException(Kind.INSUFFICIENT_LEASE, message, offeredKey));
     }

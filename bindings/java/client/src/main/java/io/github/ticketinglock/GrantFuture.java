@@ -24,8 +24,8 @@ import org.jspecify.annotations.Nullable;
  *
  * <p>{@code allOf} and {@code anyOf} also keep the lock, as does a stage that waits for its other input. If a later
  * stage of a chain has timed out, or the chain started from another future, the lease is left to expire once the
- * unused ticket is garbage-collected. Poll with {@link #isDone}: until the future is used in another way,
- * {@code state()} can lag by one lease.
+ * unused ticket is garbage-collected. Poll with {@link #isDone}: {@code state()} does not receive the lock, and reports
+ * {@code RUNNING} until the future is used in another way or fails.
  *
  * <p>These rules infer the caller's intent, and exist for compatibility. Prefer {@link Locks#withLockAsync}, which does
  * not need them. Otherwise call {@link LockHandle#enter} before the work, and close the ticket on every path.

@@ -38,7 +38,7 @@ final class Latch implements ForkJoinPool.ManagedBlocker {
         try {
             // The pool may need a spare thread for the task that releases the lock.
             ForkJoinPool.managedBlock(this);
-        } catch (RejectedExecutionException noSpareThread) {
+        } catch (RejectedExecutionException | OutOfMemoryError noSpareThread) {
             block();
         }
         return isReleasable();

@@ -49,7 +49,7 @@ public final class LeaderWatch implements Iterable<Optional<Leader>>, AutoClosea
             throw new InterruptedException();
         }
         // This thread may be the only one of the client's executor.
-        CompletableFuture<Optional<Leader>> result = submit(Call.DEFAULT_EXECUTOR);
+        CompletableFuture<Optional<Leader>> result = submit(DeliveryPool.RESULTS);
         try {
             Latch.of(result, Latch.FOREVER).await();
             return result.get();

@@ -2,12 +2,13 @@ package io.github.ticketinglock;
 
 import static java.util.Objects.requireNonNull;
 
-import java.lang.System.Logger.Level;
 import java.lang.ref.Reference;
 import java.time.Duration;
 import java.util.List;
+import java.util.Set;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicBoolean;
 import org.jspecify.annotations.Nullable;
 
@@ -25,6 +26,10 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
     private final List<Grant> grants;
     private final Call.Context context;
     private final AtomicBoolean hasScope = new AtomicBoolean();
+    /** The pending futures of {@link #onLoss}. */
+    private final Set<CompletableFuture<TicketException>> stopSignals = ConcurrentHashMap.newKeySet();
+
+    private volatile boolean isStopRequested;
     private volatile @Nullable Runnable onFirstUse;
     private volatile boolean isRenewedByDefault;
 
@@ -51,7 +56,7 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
         String key = grants.get(0).key();
         handle = new NativeRef(id, () -> {
             if (Native.call("let_expire", id).flag()) {
-                Log.LOGGER.log(Level.WARNING, "ticket was garbage-collected without being closed key=" + key);
+                Log.warn("ticket was garbage-collected without being closed key=" + key, null);
             }
         });
     }
@@ -121,9 +126,13 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
         return shouldStop();
     }
 
-    /** Signals every thread that watches this handle to stop. The locks stay held and renewed until {@link #close}. */
+    /**
+     * Signals every thread that watches this handle to stop. The locks stay held and renewed until {@link #close},
+     * which completes any pending {@link #onLoss} future on its own thread before it releases them.
+     */
     public void requestStop() {
         Native.call("request_stop", handle);
+        isStopRequested = true;
     }
 
     /**
@@ -150,14 +159,16 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
      * the locks are released or detached first, and fails with {@code NOT_HELD} if they already were.
      */
     public CompletableFuture<TicketException> onLoss() {
-        return context.forSignals().call(this::readLoss, "lost", identity()).submit();
+        CompletableFuture<TicketException> signal =
+                context.call(this::readLoss, "lost", identity()).submitSignal();
+        stopSignals.add(signal);
+        signal.whenComplete((loss, error) -> stopSignals.remove(signal));
+        return signal;
     }
 
     /** Like {@link #onLoss}, but ignores stop requests, so that work that is finishing can still detect a loss. */
     public CompletableFuture<TicketException> lossOnly() {
-        return context.forSignals()
-                .call(this::readLoss, "loss_only", identity())
-                .submit();
+        return context.call(this::readLoss, "loss_only", identity()).submitSignal();
     }
 
     /**
@@ -257,7 +268,7 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
     void close(boolean throwIfNotHeld) {
         try {
             if (handle.disown()) {
-                context.run("exit", identity()).join();
+                exitCall().join();
             } else if (throwIfNotHeld) {
                 checkHeld();
             }
@@ -270,7 +281,7 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
     }
 
     static void logFailedRelease(Throwable error) {
-        Log.LOGGER.log(Level.WARNING, "release failed at the end of a block: " + error.getMessage());
+        Log.warn("release failed at the end of a block: " + error.getMessage(), null);
     }
 
     /** Keeps this handle reachable through a pending call, so that the collector cannot stop its auto-renewal. */
@@ -295,6 +306,12 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
         }
     }
 
+    /** Signals a loss and stops auto-renewal. Returns false if the locks were already released or detached. */
+    boolean letExpire() {
+        handle.disown();
+        return Native.call("let_expire", handle).flag();
+    }
+
     /** For {@link CompatReceipt}. Concurrent first uses can each run the action. */
     void onFirstUse(Runnable action) {
         onFirstUse = action;
@@ -305,7 +322,19 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
     }
 
     private CompletableFuture<@Nullable Void> exitAsync() {
-        return handle.disown() ? context.run("exit", identity()).submit() : CompletableFuture.completedFuture(null);
+        return handle.disown() ? exitCall().submit() : CompletableFuture.completedFuture(null);
+    }
+
+    /** Delivers a stop request first: an executor could otherwise deliver it after the next holder has started. */
+    private Call<@Nullable Void> exitCall() {
+        if (isStopRequested && !stopSignals.isEmpty()) {
+            try {
+                checkHeld();
+            } catch (TicketException stop) {
+                stopSignals.forEach(signal -> signal.complete(stop));
+            }
+        }
+        return context.run("exit", identity());
     }
 
     private void markUsed() {

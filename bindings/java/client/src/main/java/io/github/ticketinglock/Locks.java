@@ -2,23 +2,22 @@ package io.github.ticketinglock;
 
 import static java.util.Objects.requireNonNull;
 
-import java.lang.System.Logger.Level;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.Future;
 import org.jspecify.annotations.Nullable;
 
 /**
  * Runs a callback while a lock is held. The lock is not reentrant. Closing the ticket in the callback has no effect.
- * As in {@link LockHandle#close}, a loss or a failed release is logged when the callback has ended.
+ * As in {@link LockHandle#close}, a loss or a failed release is logged when the callback has ended. If the callback
+ * fails, its ticket gets a {@linkplain Ticket#requestStop stop request} before the release.
  */
 public final class Locks {
     // As members of TicketBroker, these methods would shadow the Kotlin SDK's suspending extensions of the same names.
 
-    /** The class names of the blocks that have been logged for returning a future. */
+    /** The class names of the blocks that have been logged for a deferred result. */
     private static final Set<String> WARNED = ConcurrentHashMap.newKeySet();
 
     private Locks() {}
@@ -71,7 +70,8 @@ public final class Locks {
 
     /**
      * Waits for the lock, runs the block on this thread, releases the lock, and returns the block's result.
-     * The lock does not cover a future that the block returns, which logs a warning: use {@link #withLockAsync}.
+     * The lock does not cover a future, stream or publisher that the block returns. Such a result causes a stop request
+     * and a warning: use {@link #withLockAsync}, or consume it in the block.
      *
      * @throws TicketException if the {@linkplain TicketBroker#acquire(String, AcquireOptions) acquire} failed
      */
@@ -94,7 +94,8 @@ public final class Locks {
      * promptly, because it normally starts on the client's {@linkplain TicketBroker.Builder#executor executor}.
      *
      * <p>Cancelling the result, also with {@code orTimeout}, leaves the queue. Once the block has started, it only
-     * {@linkplain Ticket#requestStop requests a stop}.
+     * {@linkplain Ticket#requestStop requests a stop}. If the block's own stage fails, times out or is cancelled, the
+     * lock is released right after a stop request.
      */
     public static <T extends @Nullable Object> CompletableFuture<T> withLockAsync(
             TicketBroker broker, String key, AcquireOptions options, Block<? extends CompletionStage<T>, ?> block) {
@@ -113,21 +114,26 @@ public final class Locks {
     private static <T extends @Nullable Object, E extends Exception> T run(Ticket ticket, Block<T, E> block) throws E {
         LockHandle.Scope scope = enter(ticket);
         try (scope) {
-            T result = block.run(ticket);
-            // Holding the lock for the future would block a future, or a dependent stage, that acquires the same lock.
-            String name = block.getClass().getName();
-            if (mayBePending(result) && WARNED.add(name)) {
-                String message = "lock is released before the returned future completes; use Locks.withLockAsync";
-                Log.LOGGER.log(Level.WARNING, message + " block=" + name + " key=" + ticket.key());
+            try {
+                T result = block.run(ticket);
+                // Holding the lock for a future would block one that acquires the same lock.
+                if (DeferredResults.mayBePending(result)) {
+                    ticket.requestStop();
+                    warnOnce(block.getClass().getName(), ticket.key());
+                }
+                return result;
+            } catch (Throwable error) {
+                ticket.requestStop();
+                throw error;
             }
-            return result;
         }
     }
 
-    /** Other stages are not polled: {@code isDone} throws for a minimal stage, and receives a GrantFuture's lock. */
-    private static boolean mayBePending(@Nullable Object result) {
-        boolean isOtherStage = result instanceof CompletionStage && result.getClass() != CompletableFuture.class;
-        return isOtherStage || result instanceof Future<?> future && !future.isDone();
+    private static void warnOnce(String block, String key) {
+        if (WARNED.add(block)) {
+            String message = "lock is released before the returned future or stream completes; use Locks.withLockAsync";
+            Log.warn(message + " block=" + block + " key=" + key, null);
+        }
     }
 
     private static <T extends @Nullable Object> void start(
@@ -144,12 +150,17 @@ public final class Locks {
         } catch (Exception | Error error) {
             work = CompletableFuture.failedFuture(error);
         }
-        work.whenComplete((value, error) -> scope.closeAsync().handle((released, failure) -> {
-            if (failure != null) {
-                LockHandle.logFailedRelease(failure);
+        work.whenComplete((value, error) -> {
+            if (error != null) {
+                ticket.requestStop();
             }
-            return error == null ? result.complete(value) : result.completeExceptionally(error);
-        }));
+            scope.closeAsync().handle((released, failure) -> {
+                if (failure != null) {
+                    LockHandle.logFailedRelease(failure);
+                }
+                return error == null ? result.complete(value) : result.completeExceptionally(error);
+            });
+        });
     }
 
     private static LockHandle.Scope enter(Ticket ticket) {

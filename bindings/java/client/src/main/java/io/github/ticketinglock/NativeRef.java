@@ -3,10 +3,11 @@ package io.github.ticketinglock;
 import java.lang.ref.Cleaner;
 import java.lang.ref.Reference;
 import java.util.concurrent.atomic.AtomicBoolean;
+import org.jspecify.annotations.Nullable;
 
 /** The ID of an object in the native library. IDs are never reused, so a stale one causes an error and not a crash. */
 final class NativeRef {
-    private static final Cleaner CLEANER = Cleaner.create();
+    private static volatile @Nullable Cleaner cleaner;
 
     final long id;
     private final AtomicBoolean isOwned;
@@ -17,7 +18,7 @@ final class NativeRef {
         AtomicBoolean isOwned = new AtomicBoolean(true);
         this.id = id;
         this.isOwned = isOwned;
-        cleanable = CLEANER.register(this, () -> {
+        cleanable = cleaner().register(this, () -> {
             if (isOwned.getAndSet(false)) {
                 cleanup.run();
             }
@@ -34,5 +35,22 @@ final class NativeRef {
         cleanable.clean();
         Reference.reachabilityFence(this);
         return wasOwned;
+    }
+
+    private static Cleaner cleaner() {
+        Cleaner existing = cleaner;
+        return existing != null ? existing : startCleaner();
+    }
+
+    /** Not in a static initializer, whose failure would be permanent. */
+    private static synchronized Cleaner startCleaner() {
+        try {
+            if (cleaner == null) {
+                cleaner = Cleaner.create();
+            }
+            return cleaner;
+        } catch (OutOfMemoryError error) {
+            throw Threads.shortage("Cleaner", error);
+        }
     }
 }

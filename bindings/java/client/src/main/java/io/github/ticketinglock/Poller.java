@@ -1,49 +1,59 @@
 package io.github.ticketinglock;
 
-import java.util.concurrent.atomic.AtomicReference;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.BooleanSupplier;
-import org.jspecify.annotations.Nullable;
 
-/** A daemon thread that drains a native queue. It exits when unneeded, so that its class loader can be collected. */
+/**
+ * A daemon thread that drains a queue. It runs while any client is open, so that an open client needs no new thread.
+ * It then exits when it has no work, so that its class loader can be collected.
+ */
 final class Poller {
+    static final AtomicInteger OPEN_CLIENTS = new AtomicInteger();
+
     private final String name;
-    private final BooleanSupplier isNeeded;
+    private final BooleanSupplier hasWork;
     private final BooleanSupplier poll;
-    private final AtomicReference<@Nullable Thread> running = new AtomicReference<>();
+    private volatile boolean isRunning;
 
     /** {@code poll} handles a batch of events, and returns false if none arrived before its timeout. */
-    Poller(String name, BooleanSupplier isNeeded, BooleanSupplier poll) {
+    Poller(String name, BooleanSupplier hasWork, BooleanSupplier poll) {
         this.name = name;
-        this.isNeeded = isNeeded;
+        this.hasWork = hasWork;
         this.poll = poll;
     }
 
-    /** Must be called after {@code isNeeded} becomes true. */
+    /** Must be called after a client was counted, or {@code hasWork} became true. */
     void ensureRunning() {
-        if (running.get() != null) {
-            return;
+        if (!isRunning) {
+            start();
         }
-        Thread thread = new Thread(null, this::run, name, 0, false);
-        thread.setDaemon(true);
-        if (running.compareAndSet(null, thread)) {
-            try {
-                thread.start();
-            } catch (OutOfMemoryError error) {
-                running.set(null);
-                throw error;
-            }
+    }
+
+    private synchronized void start() {
+        if (!isRunning) {
+            Threads.startDaemon(name, this::run);
+            isRunning = true;
         }
     }
 
     private void run() {
+        while (pollOnce() || continues()) {}
+    }
+
+    private boolean pollOnce() {
         try {
-            while (poll.getAsBoolean() || isNeeded.getAsBoolean()) {}
-        } finally {
-            running.set(null);
-            // A caller may have relied on this thread just before that, or `poll` may have thrown.
-            if (isNeeded.getAsBoolean()) {
-                ensureRunning();
-            }
+            return poll.getAsBoolean();
+        } catch (Throwable error) {
+            Log.warn("background thread failed; retrying", error);
+            Threads.pause();
+            return false;
         }
+    }
+
+    private synchronized boolean continues() {
+        // Cleared first, so that a concurrent caller either is seen here or starts another thread.
+        isRunning = false;
+        isRunning = OPEN_CLIENTS.get() > 0 || hasWork.getAsBoolean();
+        return isRunning;
     }
 }

@@ -22,9 +22,14 @@ public final class Subscription implements AutoCloseable {
         this.subscriber = requireNonNull(subscriber, "subscriber");
         this.traceParent = requireNonNull(traceParent, "traceParent");
         id = Native.call("subscribe", client).number();
-        Thread thread = new Thread(null, this::read, "ticketing-events", 0, false);
-        thread.setDaemon(true);
-        thread.start();
+        try {
+            Threads.startDaemon("ticketing-events", this::read);
+        } catch (TicketException noThread) {
+            Native.call("unsubscribe", id);
+            // Reading the last events frees the subscription.
+            Native.call("events", id);
+            throw noThread;
+        }
     }
 
     /** Returns a future that completes after the last event was delivered. */
@@ -60,6 +65,9 @@ public final class Subscription implements AutoCloseable {
                 reply = Native.call("events", id);
                 reply.list(LockEvent::new).forEach(this::deliver);
             } while (!reply.flag());
+        } catch (RuntimeException | Error error) {
+            Log.warn("telemetry subscription failed and was closed", error);
+            Native.call("unsubscribe", id);
         } finally {
             done.complete(null);
         }
@@ -75,6 +83,6 @@ public final class Subscription implements AutoCloseable {
 
     /** A broken subscriber fails for every lock, which would flood the log. */
     private void report(Throwable error) {
-        Log.LOGGER.log(hasWarned.getAndSet(true) ? Level.DEBUG : Level.WARNING, "telemetry subscriber failed", error);
+        Log.write(hasWarned.getAndSet(true) ? Level.DEBUG : Level.WARNING, "telemetry subscriber failed", error);
     }
 }

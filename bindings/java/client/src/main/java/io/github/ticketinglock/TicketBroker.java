@@ -32,15 +32,25 @@ import org.jspecify.annotations.Nullable;
 public final class TicketBroker implements AutoCloseable {
     private final NativeRef client;
     private final Call.Context context;
+    private final @Nullable Duration drainTimeout;
     private final List<Subscription> subscriptions = new CopyOnWriteArrayList<>();
 
-    private TicketBroker(long id, Executor executor) {
-        client = new NativeRef(id, () -> {
+    private TicketBroker(long id, Executor executor, @Nullable Duration drainTimeout) {
+        Poller.OPEN_CLIENTS.incrementAndGet();
+        Runnable free = () -> {
             Native.call("free", id);
-            Log.unsubscribe();
-        });
+            Poller.OPEN_CLIENTS.decrementAndGet();
+        };
+        try {
+            List.of(Call.READER, Log.READER, DeliveryPool.RESULTS.standby, DeliveryPool.SIGNALS.standby)
+                    .forEach(Poller::ensureRunning);
+            client = new NativeRef(id, free);
+        } catch (RuntimeException | Error error) {
+            free.run();
+            throw error;
+        }
         context = new Call.Context(executor, Duration.ZERO);
-        Log.subscribe();
+        this.drainTimeout = drainTimeout;
     }
 
     /** Creates a client with the default settings. See {@link #builder}. */
@@ -212,7 +222,7 @@ public final class TicketBroker implements AutoCloseable {
         requireNonNull(task, "task");
         long id =
                 Native.call("elector", client, candidate(name, value, options)).number();
-        return new Elector(client, id, context, name, task);
+        return new Elector(client, id, context, name, task, drainTimeout);
     }
 
     /** Returns the leader of an election, or empty if there is none. The errors are those of {@link #status}. */
@@ -262,7 +272,7 @@ public final class TicketBroker implements AutoCloseable {
     /**
      * Subscribes to telemetry events. A subscriber that throws or blocks affects no lock and no other subscriber.
      *
-     * @throws TicketException {@code CLOSED}
+     * @throws TicketException {@code CLOSED}, or {@code CLIENT_CAPACITY} if its thread cannot be started
      */
     public Subscription subscribe(Consumer<LockEvent> subscriber) {
         return subscribe(subscriber, () -> null);
@@ -398,7 +408,7 @@ public final class TicketBroker implements AutoCloseable {
         private boolean onlyConfigured;
         private @Nullable String clientName;
         private @Nullable Duration drainTimeout;
-        private Executor executor = Call.DEFAULT_EXECUTOR;
+        private Executor executor = DeliveryPool.RESULTS;
 
         private Builder(List<String> addresses) {
             this.addresses = addresses;
@@ -478,15 +488,18 @@ public final class TicketBroker implements AutoCloseable {
         }
 
         /**
-         * Sets how long {@link TicketBroker#close} waits for running blocks and terms. While the JVM shuts down, this
-         * also limits {@link Elector#stop()}. Must not be negative. Default: 5 s.
+         * Sets how long {@link TicketBroker#close} waits for running blocks and terms. Must not be negative.
+         * Default: 5 s. If it is set, it also limits {@link Elector#stop()} while the JVM shuts down.
          */
         public Builder drainTimeout(Duration timeout) {
             drainTimeout = requireNonNull(timeout, "timeout");
             return this;
         }
 
-        /** Sets the executor that completes futures. Default: a small pool of daemon threads that clients share. */
+        /**
+         * Sets the executor that completes futures. Default: a small pool of daemon threads that clients share. The SDK
+         * uses its own thread for a task that the executor rejects, and for a signal that it delays by over 100 ms.
+         */
         public Builder executor(Executor executor) {
             this.executor = requireNonNull(executor, "executor");
             return this;
@@ -495,14 +508,16 @@ public final class TicketBroker implements AutoCloseable {
         /**
          * Creates the client, without waiting for a connection.
          *
-         * @throws TicketException {@code INVALID_INPUT} or {@code TLS} for an invalid setting
+         * @throws TicketException {@code INVALID_INPUT} or {@code TLS} for an invalid setting, or
+         *     {@code CLIENT_CAPACITY} if the process is out of threads or descriptors
          * @throws UnsatisfiedLinkError if the native library cannot be loaded
          */
         public TicketBroker build() {
             @Nullable Object[] general = {addresses, secret, expectDomain, maxPending, onlyConfigured, clientName};
             @Nullable Object[] transport = {tls, caFile, caPem, serverName, acceptAnyCertificate, certFile, keyFile};
-            long id = Native.call("open", general, secretFile, transport, drainTimeout).number();
-            return new TicketBroker(id, executor);
+            long id = Native.call("open", general, secretFile, transport, drainTimeout)
+                    .number();
+            return new TicketBroker(id, executor, drainTimeout);
         }
     }
 }

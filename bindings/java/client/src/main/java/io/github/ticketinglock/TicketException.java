@@ -37,7 +37,7 @@ public final class TicketException extends RuntimeException {
         WRONG_DOMAIN(false),
         /** An argument is invalid. Nothing was sent. */
         INVALID_INPUT(false),
-        /** The client has too many pending requests. Nothing was sent. */
+        /** The client has too many pending requests, or is out of threads or descriptors. Nothing was sent. */
         CLIENT_CAPACITY(true),
         /** The client is closed. */
         CLOSED(false),
@@ -172,7 +172,7 @@ public final class TicketException extends RuntimeException {
     }
 
     private Call<Optional<Ticket>> verifyCall(Duration timeout) {
-        Call.Context origin = context != null ? context : new Call.Context(Call.DEFAULT_EXECUTOR, Duration.ZERO);
+        Call.Context origin = context != null ? context : new Call.Context(DeliveryPool.RESULTS, Duration.ZERO);
         return origin.call(Ticket::readOptional, "verify", unresolved, requireNonNull(timeout, "timeout"));
     }
 }

@@ -12,11 +12,16 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import io.github.ticketinglock.TicketException.Kind;
 import io.github.ticketinglock.junit.TicketingExtension;
 import java.time.Duration;
+import java.util.List;
 import java.util.OptionalLong;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.logging.Logger;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 
@@ -38,6 +43,62 @@ class ElectorTest {
         elector.get().start().onStopped().get();
         assertEquals(2, runs.get());
         assertTrue(isFree(broker, "e"));
+    }
+
+    @Test
+    void everyTermEndsWithASignal(TicketBroker broker) throws Exception {
+        List<CompletableFuture<TicketException>> signals = new CopyOnWriteArrayList<>();
+        try (Elector elector = broker.elector("e", "a", leadership -> {
+            signals.add(leadership.onLoss());
+            if (signals.size() == 1) {
+                throw new IllegalStateException("thrown by the test");
+            }
+        })) {
+            elector.start();
+            until("a failed and a normal term", () -> signals.size() >= 2);
+        }
+        signals.forEach(it -> assertEquals(Kind.CLOSED, it.getNow(null).kind()));
+    }
+
+    @Test
+    void stopDoesNotWaitInAThreadThatTheCurrentTermStarted(TicketBroker broker) throws Exception {
+        ExecutorService earlier = Executors.newSingleThreadExecutor();
+        ExecutorService current = Executors.newSingleThreadExecutor();
+        AtomicInteger runs = new AtomicInteger();
+        AtomicReference<Elector> elector = new AtomicReference<>();
+        CompletableFuture<Void> checked = new CompletableFuture<>();
+        Runnable waits = () -> assertFails(Kind.TIMEOUT, () -> elector.get().stop(Duration.ZERO));
+        elector.set(broker.elector("e", "a", leadership -> {
+            if (runs.incrementAndGet() == 1) {
+                earlier.execute(leadership::stepDown);
+                leadership.awaitStop(TIMEOUT);
+            } else {
+                earlier.submit(waits).get();
+                current.submit(elector.get()::close).get();
+                checked.complete(null);
+            }
+        }));
+        elector.get().start().onStopped().get();
+        assertTrue(checked.isDone());
+        List.of(earlier, current).forEach(ExecutorService::shutdown);
+    }
+
+    @Test
+    void aBrokenLoggerDoesNotEndTheElector(TicketBroker broker) throws Exception {
+        Logger logger = Logger.getLogger("io.github.ticketinglock");
+        logger.setFilter(record -> {
+            throw new NoClassDefFoundError("thrown by the test");
+        });
+        AtomicInteger runs = new AtomicInteger();
+        try (Elector elector = broker.elector("e", "a", leadership -> {
+            throw new IllegalStateException("run " + runs.incrementAndGet());
+        })) {
+            CompletableFuture<Void> stopped = elector.start().onStopped();
+            until("the second run", () -> runs.get() >= 2 || stopped.isDone());
+            assertFalse(stopped.isDone());
+        } finally {
+            logger.setFilter(null);
+        }
     }
 
     @Test

@@ -263,6 +263,29 @@ class GrantFutureTest {
     }
 
     @Test
+    void aLateAllOfSucceedsOnlyIfItKeepsTheLock(TicketBroker broker) throws Exception {
+        AcquireOptions options = KEPT.withLease(Duration.ofSeconds(1));
+        List<CompletableFuture<Ticket>> members = new ArrayList<>();
+        for (int i = 0; i < 24; i++) {
+            AcquireFuture future = broker.acquireAsync("k" + i, options);
+            members.add(i % 2 == 0 ? future : future.copy());
+        }
+        AcquireFuture unread = broker.acquireAsync("unread", options);
+        // The attachments span the first lease, the time to read the result, and the release.
+        List<CompletableFuture<Boolean>> successes = new ArrayList<>();
+        for (CompletableFuture<Ticket> member : members) {
+            Thread.sleep(100);
+            successes.add(CompletableFuture.allOf(member).handle((result, error) -> error == null));
+        }
+        until("the end of the unread lock", unread::isCompletedExceptionally);
+        for (int i = 0; i < members.size(); i++) {
+            if (successes.get(i).get()) {
+                members.get(i).get().close();
+            }
+        }
+    }
+
+    @Test
     void asyncStageGetsTheUnwrappedError(TicketBroker broker) throws Exception {
         try (Ticket held = broker.acquire("k", LONG)) {
             AcquireFuture future = broker.acquireAsync(held.key(), KEPT);

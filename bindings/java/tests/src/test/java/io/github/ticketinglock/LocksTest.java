@@ -14,15 +14,21 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.ticketinglock.TicketException.Kind;
+import io.github.ticketinglock.junit.TestServer;
 import io.github.ticketinglock.junit.TicketingExtension;
 import java.io.IOException;
 import java.lang.ref.WeakReference;
 import java.time.Duration;
 import java.util.List;
+import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.SubmissionPublisher;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import java.util.logging.Logger;
+import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 
@@ -80,6 +86,45 @@ class LocksTest {
         assertEquals(
                 List.of("stage", "same"),
                 logs.stream().map(it -> it.split("key=")[1]).toList());
+    }
+
+    @Test
+    void workThatOutlivesItsBlockIsSignalledBeforeTheRelease(TestServer server) throws Exception {
+        // The signal must not depend on the executor.
+        try (TicketBroker broker =
+                TicketBroker.builder(server.address()).executor(task -> {}).build()) {
+            List<Locks.Block<?, Exception>> endings = List.of(
+                    it -> requireNonNull(null),
+                    it -> new CompletableFuture<>(),
+                    it -> IntStream.range(0, 1),
+                    it -> new SubmissionPublisher<>());
+            for (var ending : endings) {
+                CompletableFuture<CompletableFuture<TicketException>> signal = new CompletableFuture<>();
+                try {
+                    Locks.withLock(broker, "k", ticket -> {
+                        signal.complete(ticket.onLoss());
+                        return ending.run(ticket);
+                    });
+                } catch (NullPointerException thrownByTheTest) {
+                    assertEquals(endings.get(0), ending);
+                }
+                assertEquals(Kind.CLOSED, signal.get().getNow(null).kind());
+            }
+            assertThrows(
+                    CancellationException.class,
+                    Locks.withLock(broker, "k", it -> List.of(it.onLoss())).get(0)::get);
+        }
+    }
+
+    @Test
+    void aStageThatTimesOutSignalsItsWork(TicketBroker broker) throws Exception {
+        CompletableFuture<CompletableFuture<TicketException>> signal = new CompletableFuture<>();
+        CompletableFuture<Object> result = Locks.withLockAsync(broker, "k", KEPT, ticket -> {
+            signal.complete(ticket.onLoss());
+            return new CompletableFuture<>().orTimeout(1, TimeUnit.MILLISECONDS);
+        });
+        failure(TimeoutException.class, result);
+        assertEquals(Kind.CLOSED, signal.get().getNow(null).kind());
     }
 
     @Test

@@ -22,9 +22,11 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
@@ -61,6 +63,43 @@ class ProcessTest {
         assertEquals("", runJava(JAVA_HOME, options, Exit.class, server.address(), how));
     }
 
+    /** Each task calls {@code System.exit}, while a shutdown hook waits for its elector in another way. */
+    static final class ExitInTasks {
+        public static void main(String[] args) throws Exception {
+            TicketBroker broker = TicketBroker.builder(args[0])
+                    .drainTimeout(Duration.ofMillis(100))
+                    .build();
+            CompletableFuture<Void> exit = new CompletableFuture<>();
+            for (String how : List.of("stop", "close", "stopAsync", "earlier")) {
+                CompletableFuture<Ticket> term = new CompletableFuture<>();
+                Elector elector = broker.elector(how, "a", leadership -> {
+                    term.complete(leadership);
+                    exit.join();
+                    System.exit(0);
+                });
+                elector.start();
+                CompletableFuture<TicketException> loss = term.get().lossOnly();
+                Future<?> earlier = how.equals("earlier") ? elector.stopAsync() : null;
+                Runtime.getRuntime().addShutdownHook(new Thread(new FutureTask<>(() -> {
+                    switch (how) {
+                        case "stop" -> elector.stop();
+                        case "close" -> elector.close();
+                        case "stopAsync" -> elector.stopAsync().get();
+                        default -> earlier.get();
+                    }
+                    return System.out.printf("lost %s%n", loss.get().lossReason());
+                })));
+            }
+            exit.complete(null);
+        }
+    }
+
+    @Test
+    void aShutdownHookDoesNotWaitForeverForAnElector(TestServer server) throws Exception {
+        String output = runJava(JAVA_HOME, List.of(), ExitInTasks.class, server.address());
+        assertEquals(4, output.lines().filter("lost LEASE_EXPIRING"::equals).count(), output);
+    }
+
     @Test
     void killedServerFailsEveryCall(TestServer server, TicketBroker broker) throws Exception {
         Ticket held = broker.acquire("k", LONG);
@@ -76,6 +115,9 @@ class ProcessTest {
 
         server.close();
         calls.add(new Background<>(() -> broker.getLock("k").tryLock()));
+        AcquireOptions brief = LONG.withDeadline(Duration.ofMillis(200));
+        calls.add(new Background<>(() -> Locks.tryWithLock(broker, "k", brief, Ticket::token)));
+        calls.add(broker.tryAcquireAsync("k", brief));
         calls.add(broker.acquireAllAsync(List.of("a", "b"), options));
         calls.add(held.renewAsync(TIMEOUT));
         calls.add(held.releaseAsync());

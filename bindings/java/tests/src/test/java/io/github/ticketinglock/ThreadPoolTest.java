@@ -11,7 +11,9 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.ticketinglock.Support.Background;
 import io.github.ticketinglock.TicketException.Kind;
+import io.github.ticketinglock.junit.TestServer;
 import io.github.ticketinglock.junit.TicketingExtension;
+import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.Callable;
@@ -86,6 +88,16 @@ class ThreadPoolTest {
                     .get();
         }
         assertEquals(List.of(application, application), List.of(seen.take(), seen.take()));
+    }
+
+    @Test
+    void aBusyExecutorDoesNotWithholdALoss(TestServer server) throws Exception {
+        try (TicketBroker broker = TicketBroker.builder(server.address())
+                        .executor(task -> {})
+                        .build();
+                Ticket ticket = broker.acquire("k", LONG.withLease(Duration.ofSeconds(2)))) {
+            CompletableFuture.allOf(ticket.onLoss(), ticket.lossOnly()).get();
+        }
     }
 
     @Test

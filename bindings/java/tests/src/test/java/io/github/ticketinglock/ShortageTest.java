@@ -1,0 +1,94 @@
+package io.github.ticketinglock;
+
+import static io.github.ticketinglock.Support.JAVA_HOME;
+import static io.github.ticketinglock.Support.LONG;
+import static io.github.ticketinglock.Support.assertFails;
+import static io.github.ticketinglock.Support.runJava;
+import static io.github.ticketinglock.Support.until;
+import static java.util.concurrent.CompletableFuture.completedFuture;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
+import io.github.ticketinglock.TicketException.Kind;
+import io.github.ticketinglock.junit.TestServer;
+import io.github.ticketinglock.junit.TicketingExtension;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ForkJoinTask;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.condition.EnabledOnOs;
+import org.junit.jupiter.api.condition.OS;
+import org.junit.jupiter.api.extension.ExtendWith;
+
+/** The Java layer in a process that cannot start a thread. */
+@ExtendWith(TicketingExtension.class)
+@EnabledOnOs(value = OS.LINUX, disabledReason = "requires prlimit")
+class ShortageTest {
+
+    /** Thread limits do not apply to root. Instead, each stack needs 1 GiB of a limited address space. */
+    static final class NoThreads {
+        public static void main(String[] args) throws Exception {
+            TicketBroker.keyFor("loads the library");
+            startShortage();
+            assertFails(Kind.CLIENT_CAPACITY, () -> TicketBroker.connect(args[0]));
+            limitAddressSpace("unlimited");
+
+            try (TicketBroker broker = TicketBroker.connect(args[0])) {
+                until("a connection", () -> broker.connections().get(0).open());
+                CountDownLatch elected = new CountDownLatch(1);
+                Elector elector = broker.elector("e", "a", leadership -> elected.countDown());
+                startShortage();
+                assertFails(Kind.CLIENT_CAPACITY, elector::start);
+                assertFails(Kind.CLIENT_CAPACITY, () -> broker.subscribe(event -> {}));
+                useEveryKindOfCall(broker);
+
+                limitAddressSpace("unlimited");
+                useEveryKindOfCall(broker);
+                until(
+                        "a worker of the pool",
+                        () -> Locks.withLockAsync(
+                                        broker, "k", LONG, it -> completedFuture(ForkJoinTask.inForkJoinPool()))
+                                .get());
+                elector.start();
+                elected.await();
+                elector.stop();
+            }
+        }
+
+        private static void useEveryKindOfCall(TicketBroker broker) throws Exception {
+            try (Ticket ticket = broker.acquire("k", LONG)) {
+                CompletableFuture<TicketException> signal = ticket.onLoss();
+                ticket.requestStop();
+                signal.get();
+            }
+            AcquireFuture acquire = broker.acquireAsync("k", LONG.withKeep(Duration.ofHours(1)));
+            acquire.whenDone().get();
+            acquire.get().closeAsync().get();
+        }
+
+        private static void startShortage() throws Exception {
+            String size = Files.readAllLines(Path.of("/proc/self/status")).stream()
+                    .filter(line -> line.startsWith("VmSize:"))
+                    .findFirst()
+                    .orElseThrow();
+            limitAddressSpace(Long.toString((Long.parseLong(size.replaceAll("\\D", "")) << 10) + (768 << 20)));
+        }
+
+        private static void limitAddressSpace(String bytes) throws Exception {
+            String pid = Long.toString(ProcessHandle.current().pid());
+            assertEquals(
+                    0,
+                    new ProcessBuilder("prlimit", "--pid", pid, "--as=" + bytes + ":")
+                            .start()
+                            .waitFor());
+        }
+    }
+
+    @Test
+    void anOpenClientNeedsNoNewThreadAndOtherCallsCanBeRepeated(TestServer server) throws Exception {
+        runJava(JAVA_HOME, List.of("-Xss1g"), NoThreads.class, server.address());
+    }
+}
