@@ -6,9 +6,11 @@ import io.github.ticketinglock.Leader
 import io.github.ticketinglock.Ticket
 import io.github.ticketinglock.TicketBroker
 import io.github.ticketinglock.TicketException
+import kotlin.coroutines.CoroutineContext
 import kotlin.jvm.optionals.getOrNull
 import kotlinx.coroutines.CoroutineScope
 import kotlinx.coroutines.NonCancellable
+import kotlinx.coroutines.ThreadContextElement
 import kotlinx.coroutines.currentCoroutineContext
 import kotlinx.coroutines.ensureActive
 import kotlinx.coroutines.flow.Flow
@@ -19,7 +21,8 @@ import kotlinx.coroutines.withContext
 
 /**
  * Waits to become the leader of the election [name], publishes [value], runs [block], and resigns once the block and
- * its children have completed. The lease is auto-renewed. As in [withLock], a loss cancels the block.
+ * its children have completed. The lease is auto-renewed. As in [withLock], a loss cancels the block. The ticket is
+ * [signalled][Ticket.onLoss] before the resignation.
  *
  * @throws TicketException if the campaign failed, or with a [reason][TicketException.lossReason] after a loss
  */
@@ -28,11 +31,12 @@ public suspend fun <T> TicketBroker.campaign(
     value: String,
     options: CampaignOptions = CampaignOptions.defaults(),
     block: suspend CoroutineScope.(Ticket) -> T,
-): T = campaignAsync(name, value, options).withLock(block)
+): T = campaignAsync(name, value, options).withTerm(block)
 
 /**
  * Creates an [Elector] that runs [block] in each term, on the elector's thread. A stop request or a loss cancels the
- * block, and the elector resigns once the block and its children have completed.
+ * block, and the elector resigns once the block and its children have completed. [Ticket.stepDown] ends only the
+ * current term. [Elector.stop] does not wait when the block or one of its children calls it.
  *
  * @throws TicketException `INVALID_INPUT`, also if the options have a wait or a deadline
  */
@@ -44,12 +48,23 @@ public fun TicketBroker.coroutineElector(
 ): Elector =
     elector(name, value, options) { leadership ->
         try {
-            runBlocking { withSignals(leadership, block) }
+            runBlocking(Subtask(leadership)) { withSignals(leadership, block) }
         } catch (error: TicketException) {
             // The term's own signal is not a failure of the block.
             if (error.lossReason() == null || error.key() != name || error.suppressed.isNotEmpty()) throw error
         }
     }
+
+/** Identifies the coroutines of a term to its elector, on any dispatcher. */
+private class Subtask(private val leadership: Ticket) : ThreadContextElement<AutoCloseable> {
+    companion object Key : CoroutineContext.Key<Subtask>
+
+    override val key: CoroutineContext.Key<Subtask> = Key
+
+    override fun updateThreadContext(context: CoroutineContext): AutoCloseable = Elector.enterSubtask(leadership)
+
+    override fun restoreThreadContext(context: CoroutineContext, oldState: AutoCloseable) = oldState.close()
+}
 
 /**
  * Starts the elector, and suspends until it has stopped. Cancellation stops it, and completes after it has resigned.

@@ -9,8 +9,12 @@ import io.github.ticketinglock.TicketException
 import io.github.ticketinglock.Tickets
 import java.util.Optional
 import java.util.concurrent.CompletableFuture
+import java.util.concurrent.CompletionStage
 import java.util.concurrent.ConcurrentHashMap
+import java.util.concurrent.Flow.Publisher
+import java.util.concurrent.Future
 import java.util.concurrent.atomic.AtomicBoolean
+import java.util.stream.BaseStream
 import kotlin.coroutines.Continuation
 import kotlin.coroutines.startCoroutine
 import kotlin.jvm.optionals.getOrNull
@@ -24,6 +28,7 @@ import kotlinx.coroutines.awaitCancellation
 import kotlinx.coroutines.coroutineScope
 import kotlinx.coroutines.currentCoroutineContext
 import kotlinx.coroutines.ensureActive
+import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.future.await
 import kotlinx.coroutines.job
 import kotlinx.coroutines.launch
@@ -38,8 +43,9 @@ private val logger = System.getLogger("io.github.ticketinglock")
  * lock is not reentrant. Closing the ticket in the block has no effect; [LockHandle.release] releases it early.
  *
  * Cancellation while waiting leaves the queue. If the lock is lost, the block is cancelled and the lease is left to
- * expire. A failed release does not undo the work, so it is only logged. Cancellation of the block also
- * [signals][LockHandle.shouldStop] the threads that watch its ticket.
+ * expire. A failed release does not undo the work, so it is only logged. Cancellation or failure of the block also
+ * [signals][LockHandle.shouldStop] the threads that watch its ticket, before the release. So does returning work that
+ * the lock cannot cover, such as a `Flow` or a `Job` of another scope, which also logs a warning.
  *
  * @throws TicketException if the acquire failed, or with a [reason][TicketException.lossReason] if the lock was lost
  */
@@ -104,7 +110,15 @@ private suspend fun <R> CompletableFuture<R>.awaitOrAbandon(locksOf: (R) -> Lock
         throw cancellation
     }
 
-private suspend fun <H : LockHandle, T> hold(locks: H, block: suspend CoroutineScope.(H) -> T): T {
+/** Runs [block] with the result of this call. The end of a term signals even after a normal return. */
+internal suspend fun <T> CompletableFuture<Ticket>.withTerm(block: suspend CoroutineScope.(Ticket) -> T): T =
+    hold(awaitOrAbandon { it }, block, isTerm = true)
+
+private suspend fun <H : LockHandle, T> hold(
+    locks: H,
+    block: suspend CoroutineScope.(H) -> T,
+    isTerm: Boolean = false,
+): T {
     val scope =
         try {
             locks.enterScope()
@@ -113,13 +127,39 @@ private suspend fun <H : LockHandle, T> hold(locks: H, block: suspend CoroutineS
             throw error
         }
     try {
-        return withSignals(locks, block)
+        return withSignals(locks, block).also {
+            if (mayBePending(it)) signalDeferredWork(locks, block) else if (isTerm) locks.requestStop()
+        }
+    } catch (error: Throwable) {
+        locks.requestStop()
+        throw error
     } finally {
         try {
             withContext(NonCancellable) { scope.closeAsync().await() }
         } catch (error: TicketException) {
             logger.log(System.Logger.Level.WARNING, "release failed at the end of a block: ${error.message}")
         }
+    }
+}
+
+/** Other stages are not polled: `isDone` throws for a minimal stage, and receives the lock of a [GrantFuture]. */
+private fun mayBePending(result: Any?): Boolean =
+    when (result) {
+        is Job -> !result.isCompleted
+        is CompletionStage<*> -> result.javaClass != CompletableFuture::class.java || !(result as Future<*>).isDone
+        is Future<*> -> !result.isDone
+        else -> result is Flow<*> || result is Sequence<*> || result is BaseStream<*, *> || result is Publisher<*>
+    }
+
+/** The class names of the blocks that have been logged for a deferred result. */
+private val warned = ConcurrentHashMap.newKeySet<String>()
+
+private fun signalDeferredWork(locks: LockHandle, block: Any) {
+    locks.requestStop()
+    val name = block.javaClass.name
+    if (warned.add(name)) {
+        val message = "lock is released before the returned job, flow or future completes; await it in the block"
+        logger.log(System.Logger.Level.WARNING, "$message block=$name key=${locks.grants()[0].key()}")
     }
 }
 
@@ -145,10 +185,22 @@ internal suspend fun <H : LockHandle, T> withSignals(locks: H, block: suspend Co
                     isRunning.set(false)
                 }
             }
+                .also { locks.throwIfLost() }
         } finally {
             watcher.cancel()
         }
     }
+
+/** Reads the clock: after a pause, a block can finish before another thread has cancelled it. */
+private fun LockHandle.throwIfLost() {
+    if (lossReason() == null) return
+    try {
+        checkHeld()
+    } catch (error: TicketException) {
+        // There is no reason if the block released or detached the locks itself.
+        if (error.lossReason() != null) throw error
+    }
+}
 
 /**
  * Runs [action] as soon as this job fails or is cancelled. `invokeOnCompletion` would wait for the job's children, and

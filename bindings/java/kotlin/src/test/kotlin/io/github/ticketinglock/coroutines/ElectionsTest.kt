@@ -1,14 +1,17 @@
 package io.github.ticketinglock.coroutines
 
+import io.github.ticketinglock.Elector
 import io.github.ticketinglock.TicketBroker
 import io.github.ticketinglock.TicketException
 import io.github.ticketinglock.TicketException.Kind
 import io.github.ticketinglock.TicketException.LossReason
 import io.github.ticketinglock.junit.TicketingExtension
+import java.util.concurrent.Executors
 import kotlin.time.Duration.Companion.seconds
 import kotlinx.coroutines.CompletableDeferred
 import kotlinx.coroutines.CoroutineStart
 import kotlinx.coroutines.NonCancellable
+import kotlinx.coroutines.asCoroutineDispatcher
 import kotlinx.coroutines.async
 import kotlinx.coroutines.awaitCancellation
 import kotlinx.coroutines.flow.first
@@ -79,6 +82,18 @@ class ElectionsTest {
         finish.complete(Unit)
         service.join()
         assertEquals(1L to 0L, whileFinishing to broker.status("e").holders())
+    }
+
+    @Test
+    fun `stop does not wait in a child of the block`(broker: TicketBroker) = runBlocking {
+        Executors.newSingleThreadExecutor().asCoroutineDispatcher().use { other ->
+            // The thread exists before the term, so only the coroutine context identifies the child.
+            withContext(other) {}
+            lateinit var elector: Elector
+            elector = broker.coroutineElector("e", "a") { launch(other) { elector.stop() } }
+            elector.runUntilStopped()
+        }
+        assertEquals(0L, broker.status("e").holders())
     }
 
     @Test

@@ -7,7 +7,10 @@ import io.github.ticketinglock.TicketException.Kind
 import io.github.ticketinglock.TicketException.LossReason
 import io.github.ticketinglock.junit.TestServer
 import io.github.ticketinglock.junit.TicketingExtension
+import java.util.concurrent.CompletableFuture
+import java.util.concurrent.Executor
 import java.util.concurrent.Future
+import java.util.concurrent.atomic.AtomicBoolean
 import java.util.concurrent.atomic.AtomicInteger
 import kotlin.random.Random
 import kotlin.time.Duration.Companion.hours
@@ -19,12 +22,14 @@ import kotlinx.coroutines.CoroutineStart
 import kotlinx.coroutines.Dispatchers
 import kotlinx.coroutines.Job
 import kotlinx.coroutines.NonCancellable
+import kotlinx.coroutines.asExecutor
 import kotlinx.coroutines.async
 import kotlinx.coroutines.awaitCancellation
 import kotlinx.coroutines.cancel
 import kotlinx.coroutines.cancelAndJoin
 import kotlinx.coroutines.coroutineScope
 import kotlinx.coroutines.delay
+import kotlinx.coroutines.flow.flowOf
 import kotlinx.coroutines.isActive
 import kotlinx.coroutines.job
 import kotlinx.coroutines.launch
@@ -269,19 +274,48 @@ class LocksTest {
     }
 
     @Test
-    fun `a block that returns or throws requests no stop`(broker: TicketBroker) = runBlocking {
-        for (fails in listOf(false, true)) {
-            lateinit var signal: Future<*>
+    fun `a block that returns requests no stop`(broker: TicketBroker) = runBlocking {
+        lateinit var signal: Future<*>
+        broker.withLock("a", LONG) {
+            signal = it.onLoss()
+            launch {}.apply { join() }
+        }
+        assertThrows<CancellationException> { signal.get() }
+        Unit
+    }
+
+    @Test
+    fun `work that outlives its block or term is signalled before the release`(broker: TicketBroker) = runBlocking {
+        val signals = mutableListOf<CompletableFuture<TicketException>>()
+        for (ending in listOf<() -> Any>({ error("thrown by the test") }, { Job() }, { flowOf(1) })) {
             runCatching {
                 broker.withLock("a", LONG) {
-                    signal = it.onLoss()
-                    launch {}.join()
-                    check(!fails)
+                    signals += it.onLoss()
+                    ending()
                 }
             }
-            assertThrows<CancellationException> { signal.get() }
         }
+        broker.campaign("e", "a") { signals += it.onLoss() }
+        assertEquals(List(4) { Kind.CLOSED }, signals.map { it.getNow(null).kind() })
     }
+
+    @Test
+    fun `a block that returns before its cancellation arrives still reports the loss`(server: TestServer) =
+        runBlocking {
+            // The executor delivers the grant and the release, but delays the signal.
+            val isPaused = AtomicBoolean()
+            val executor = Executor { if (!isPaused.getAndSet(false)) Dispatchers.Default.asExecutor().execute(it) }
+            TicketBroker.builder(server.address()).executor(executor).build().use { broker ->
+                val loss =
+                    assertThrows<TicketException> {
+                        broker.withLock("a", acquireOptions(lease = 2.seconds)) {
+                            isPaused.set(true)
+                            while (isPaused.get()) Thread.sleep(1)
+                        }
+                    }
+                assertEquals(LossReason.LEASE_EXPIRING, loss.lossReason())
+            }
+        }
 
     @Test
     fun `an invalid option is reported by its name`(broker: TicketBroker) = runBlocking {
