@@ -8,7 +8,8 @@ const { errorOf } = require('./errors.js');
 const { AbortController } = globalThis;
 const plainSignal = Object.getPrototypeOf(new AbortController().signal);
 
-const MONITOR = Symbol('monitor');
+/** @type {WeakMap<AbortSignal, Monitor>} Each signal has its own hidden class, which makes a new property much slower. */
+const monitors = new WeakMap();
 
 // The prototype of a signal whose checks query the core, so that they are correct while the event loop is blocked and
 // right after a pause. It is not a subclass, because some libraries compare the name of a signal's constructor.
@@ -21,7 +22,7 @@ const pollingSignal = Object.create(plainSignal, {
 /** @type {(check: (signal: AbortSignal) => unknown) => (this: any) => unknown} */
 function polling(check) {
   return function () {
-    this[MONITOR]?.poll();
+    monitors.get(this)?.poll();
     return check(this);
   };
 }
@@ -41,9 +42,9 @@ class Monitor {
   constructor(core, isLossOnly = false) {
     this.#core = core;
     this.isLossOnly = isLossOnly;
-    /** @type {AbortSignal & { [MONITOR]?: Monitor | undefined }} */
+    /** @type {AbortSignal} */
     this.signal = Object.setPrototypeOf(this.#controller.signal, pollingSignal);
-    this.signal[MONITOR] = this;
+    monitors.set(this.signal, this);
   }
 
   /** Reports a loss that the event loop has not delivered yet. Returns whether the signal has aborted. */
@@ -59,7 +60,7 @@ class Monitor {
     this.#hasEnded = true;
     this.#isLost = loss !== undefined;
     // A signal that the program retains must not keep the client alive.
-    this.signal[MONITOR] = undefined;
+    monitors.delete(this.signal);
     // A ticket that the core no longer has is `closed` or `not_held`, and both are also loss reasons.
     if (loss) this.#controller.abort(errorOf({ reason: loss.code, ...loss }));
     this.onEnd?.(this.#isLost);
