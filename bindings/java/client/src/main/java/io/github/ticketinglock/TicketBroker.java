@@ -42,8 +42,10 @@ public final class TicketBroker implements AutoCloseable {
             Poller.OPEN_CLIENTS.decrementAndGet();
         };
         try {
-            List.of(Call.READER, Log.READER, DeliveryPool.RESULTS.standby, DeliveryPool.SIGNALS.standby)
-                    .forEach(Poller::ensureRunning);
+            Log.start();
+            Call.READER.ensureRunning();
+            DeliveryPool.RESULTS.standby.ensureRunning();
+            DeliveryPool.SIGNALS.standby.ensureRunning();
             client = new NativeRef(id, free);
         } catch (RuntimeException | Error error) {
             free.run();

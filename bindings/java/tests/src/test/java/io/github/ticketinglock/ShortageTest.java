@@ -7,13 +7,20 @@ import static io.github.ticketinglock.Support.runJava;
 import static io.github.ticketinglock.Support.until;
 import static java.util.concurrent.CompletableFuture.completedFuture;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.ticketinglock.TicketException.Kind;
 import io.github.ticketinglock.junit.TestServer;
 import io.github.ticketinglock.junit.TicketingExtension;
+import java.io.FileInputStream;
+import java.io.FileNotFoundException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.time.ZoneId;
+import java.time.ZonedDateTime;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
@@ -23,7 +30,7 @@ import org.junit.jupiter.api.condition.EnabledOnOs;
 import org.junit.jupiter.api.condition.OS;
 import org.junit.jupiter.api.extension.ExtendWith;
 
-/** The Java layer in a process that cannot start a thread. */
+/** The Java layer in a process that cannot start a thread or open a file. */
 @ExtendWith(TicketingExtension.class)
 @EnabledOnOs(value = OS.LINUX, disabledReason = "requires prlimit")
 class ShortageTest {
@@ -34,7 +41,7 @@ class ShortageTest {
             TicketBroker.keyFor("loads the library");
             startShortage();
             assertFails(Kind.CLIENT_CAPACITY, () -> TicketBroker.connect(args[0]));
-            limitAddressSpace("unlimited");
+            limit("as", "unlimited");
 
             try (TicketBroker broker = TicketBroker.connect(args[0])) {
                 until("a connection", () -> broker.connections().get(0).open());
@@ -45,7 +52,7 @@ class ShortageTest {
                 assertFails(Kind.CLIENT_CAPACITY, () -> broker.subscribe(event -> {}));
                 useEveryKindOfCall(broker);
 
-                limitAddressSpace("unlimited");
+                limit("as", "unlimited");
                 useEveryKindOfCall(broker);
                 until(
                         "a worker of the pool",
@@ -74,21 +81,43 @@ class ShortageTest {
                     .filter(line -> line.startsWith("VmSize:"))
                     .findFirst()
                     .orElseThrow();
-            limitAddressSpace(Long.toString((Long.parseLong(size.replaceAll("\\D", "")) << 10) + (768 << 20)));
-        }
-
-        private static void limitAddressSpace(String bytes) throws Exception {
-            String pid = Long.toString(ProcessHandle.current().pid());
-            assertEquals(
-                    0,
-                    new ProcessBuilder("prlimit", "--pid", pid, "--as=" + bytes + ":")
-                            .start()
-                            .waitFor());
+            limit("as", Long.toString((Long.parseLong(size.replaceAll("\\D", "")) << 10) + (768 << 20)));
         }
     }
 
     @Test
     void anOpenClientNeedsNoNewThreadAndOtherCallsCanBeRepeated(TestServer server) throws Exception {
         runJava(JAVA_HOME, List.of("-Xss1g"), NoThreads.class, server.address());
+    }
+
+    /** The JDK's logger loads the time zones for its first message, and a failure to load them is permanent. */
+    static final class NoDescriptors {
+        public static void main(String[] args) throws Exception {
+            try (TicketBroker broker = TicketBroker.connect(args[0])) {
+                Locks.withLock(broker, "k", Ticket::token);
+                limit("nofile", "100");
+                List<FileInputStream> files = new ArrayList<>();
+                assertThrows(FileNotFoundException.class, () -> {
+                    while (files.add(new FileInputStream("/dev/null"))) {}
+                });
+                Locks.withLock(broker, "k", ticket -> new CompletableFuture<>());
+                for (FileInputStream file : files) {
+                    file.close();
+                }
+                ZonedDateTime.now().withZoneSameInstant(ZoneId.of("Europe/Paris"));
+            }
+        }
+    }
+
+    @Test
+    void aWarningWithoutDescriptorsIsLoggedAndDoesNotBreakTheHost(TestServer server) throws Exception {
+        String output = runJava(JAVA_HOME, List.of(), NoDescriptors.class, server.address());
+        assertTrue(output.contains("lock is released before"), output);
+    }
+
+    private static void limit(String resource, String value) throws Exception {
+        String pid = Long.toString(ProcessHandle.current().pid());
+        Process prlimit = new ProcessBuilder("prlimit", "--pid", pid, "--" + resource + "=" + value + ":").start();
+        assertEquals(0, prlimit.waitFor());
     }
 }
