@@ -121,7 +121,7 @@
                         </execution>
                     </executions>
                 </plugin>
-                <!-- Writes target/classpath for the services of the application test. -->
+                <!-- Writes target/classpath for the application and lifecycle tests. -->
                 <plugin>
                     <artifactId>maven-dependency-plugin</artifactId>
                     <version>3.8.1</version>
@@ -186,6 +186,12 @@
             <modules>
                 <module>../../tests/application/java</module>
                 <module>../../tests/application/kotlin</module>
+            </modules>
+        </profile>
+        <profile>
+            <id>lifecycle</id>
+            <modules>
+                <module>../../tests/lifecycle/jvm</module>
             </modules>
         </profile>
         <!-- Adds source and Javadoc jars. -->

@@ -42,7 +42,8 @@ pub(crate) fn prepare() -> Result<()> {
 
 /// Checks the formatting of every module.
 pub(crate) fn check() -> Result<()> {
-    cargo::run(maven()?.args(["--quiet", "spotless:check", "-Pfencing,spring,seat-sale,compare,application"]))
+    let profiles = "-Pfencing,spring,seat-sale,compare,application,lifecycle";
+    cargo::run(maven()?.args(["--quiet", "spotless:check", profiles]))
 }
 
 /// Runs the tests against the jar, with the native library in it. A lifecycle phase would recompile Kotlin while
