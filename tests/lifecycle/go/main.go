@@ -28,7 +28,7 @@ func main() {
 	case "term":
 		term(broker)
 	case "child":
-		reportOutcome("child", broker.Do(ctx, worker.Key+".child", nothing))
+		reportOutcome("child", broker.Do(ctx, worker.Key+".child", nothing, ticketing.Resolve()))
 		return
 	}
 	<-ctx.Done()
