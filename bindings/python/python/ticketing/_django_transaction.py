@@ -5,27 +5,36 @@ Delaying the release until the commit would deadlock a transaction that locks on
 
 from __future__ import annotations
 
+import functools
 import warnings
+from typing import Any
 
 from ._errors import TicketWarning
 from ._ticketing import Handle
 
 
-def open_transaction() -> str | None:
-    """Returns the alias of a database on which this thread is inside `atomic()`. Requires Django."""
+@functools.cache
+def _django() -> tuple[Any, Any, Any]:
+    """Cached, because the check runs on each release."""
     from django.conf import settings
     from django.db import connections, transaction
 
+    return settings, connections, transaction.atomic
+
+
+def open_transaction() -> str | None:
+    """Returns the alias of a database on which this thread is inside `atomic()`. Requires Django."""
+    settings, connections, atomic = _django()
     if not settings.configured:
         return None
     for connection in connections.all(initialized_only=True):
         if connection.in_atomic_block:
             try:
                 # A durable block rejects every enclosing transaction, except that of a `TestCase`.
-                with transaction.atomic(connection.alias, savepoint=False, durable=True):
+                with atomic(connection.alias, savepoint=False, durable=True):
                     pass
             except RuntimeError:
-                return connection.alias
+                return str(connection.alias)
     return None
 
 
