@@ -3,6 +3,9 @@
 use std::cell::OnceCell;
 use std::time::{Duration, Instant};
 
+/// A close can take 5 s, and the exit is due 7 s after the wait.
+const OVERDUE_AFTER: Duration = Duration::from_secs(2);
+
 /// `--wait` and `--deadline`, counted from their first use, so that a slow startup does not consume them.
 #[derive(Debug)]
 pub(crate) struct Wait {
@@ -32,5 +35,10 @@ impl Wait {
 
     pub(crate) fn is_past_deadline(&self) -> bool {
         self.deadline() == Some(Duration::ZERO)
+    }
+
+    /// Whether no time is left for a graceful close after a failure.
+    pub(crate) fn is_overdue(&self) -> bool {
+        self.is_past_deadline() || self.elapsed() >= self.total.saturating_add(OVERDUE_AFTER)
     }
 }

@@ -32,7 +32,7 @@ pub(crate) fn acquire(args: &Acquire, connection: &Connection, format: Format) -
             Ok(ticket) => print_grant(ticket, args.token_only, format).await,
             Err(failure) => Err(failure),
         };
-        interrupt::close(&broker, &mut signals, result.is_err() && wait.is_past_deadline()).await;
+        interrupt::close(&broker, &mut signals, result.is_err() && wait.is_overdue()).await;
         result
     })
 }

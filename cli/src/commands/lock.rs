@@ -66,8 +66,8 @@ impl Job<'_> {
                 supervisor.signals().ignore_reloads();
             }
             let result = self.supervise(command, &mut supervisor, async || acquire(&broker).await).await;
-            let missed_deadline = result.is_err() && self.wait.is_past_deadline();
-            interrupt::close(&broker, &mut supervisor.dismiss(), missed_deadline).await;
+            let is_overdue = result.is_err() && self.wait.is_overdue();
+            interrupt::close(&broker, &mut supervisor.dismiss(), is_overdue).await;
             result
         })
     }

@@ -26,11 +26,11 @@ pub(crate) async fn wait<T>(
     }
 }
 
-/// Closes the client, which may still have requests to cancel. A missed deadline or a termination signal
+/// Closes the client, which may still have requests to cancel. An overdue wait or a termination signal
 /// shortens this. A signal does not skip it, because stopping a service often delivers two.
-pub(crate) async fn close(broker: &TicketBroker, signals: &mut Signals, missed_deadline: bool) {
+pub(crate) async fn close(broker: &TicketBroker, signals: &mut Signals, is_overdue: bool) {
     let give_up = async {
-        if !missed_deadline {
+        if !is_overdue {
             signals.next_termination().await;
         }
         tokio::time::sleep(SHORT_CLOSE_TIMEOUT).await;

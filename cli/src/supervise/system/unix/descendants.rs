@@ -44,13 +44,13 @@ impl Leader {
             return false;
         }
         match (*self, Self::of(group)) {
-            (_, Self::Gone) => {
-                *self = Self::Gone;
-                true
-            }
             (Self::Gone, Self::Present { .. }) => false,
-            (Self::Present { start_time: before }, Self::Present { start_time: now }) => {
-                before.zip(now).is_none_or(|(before, now)| before == now)
+            (Self::Present { start_time: Some(before) }, Self::Present { start_time: now }) => {
+                now.is_none_or(|now| now == before)
+            }
+            (_, now) => {
+                *self = now;
+                true
             }
         }
     }
@@ -71,7 +71,8 @@ pub(crate) struct Descendants<'a> {
 impl<'a> Descendants<'a> {
     /// `main` is the command's own process group.
     pub(crate) fn new(table: &'a mut ProcessTable, ancestry: Ancestry, main: Option<Pid>) -> Self {
-        let groups = main.into_iter().map(|group| (group, Leader::of(group))).collect();
+        // The start time is read later, which spares a short command the cost.
+        let groups = main.into_iter().map(|group| (group, Leader::Present { start_time: None })).collect();
         Self { table, ancestry, guard: None, main, groups }
     }
 

@@ -39,6 +39,10 @@ const MIN_EXTENSION: Duration = Duration::from_millis(50);
 /// The minimum time between two attempts to replace the guard of a running command.
 const RESTART_INTERVAL: Duration = Duration::from_millis(100);
 
+/// With this little time left, the guard looks for process groups in advance. On a busy host, a scan takes
+/// longer than the margin between the deadline and lease expiry.
+const SCAN_AHEAD: Duration = Duration::from_secs(1);
+
 /// The guard does not adopt orphans, so one scan can miss a process whose parent forks and exits during it.
 const KILL_ROUNDS: u32 = 20;
 const KILL_INTERVAL: Duration = Duration::from_millis(10);
@@ -260,15 +264,23 @@ pub(crate) fn run() {
 
 /// Returns when the latest deadline has passed or the supervisor has exited.
 fn wait_for_deadline(messages: &mut BufReader<File>, mut deadline: Duration, descendants: &mut Descendants) {
+    let mut scan_time = Duration::ZERO;
     loop {
-        descendants.prune();
+        let started = now();
+        if (scan_time * 2..SCAN_AHEAD).contains(&deadline.saturating_sub(started)) && started < deadline {
+            descendants.scan();
+            scan_time = now().saturating_sub(started);
+        }
         let left = deadline.saturating_sub(now());
         let timeout = Timespec::try_from(left.min(POLL_INTERVAL)).unwrap_or_default();
         if messages.buffer().is_empty() {
             match poll(&mut [PollFd::new(messages.get_ref(), PollFlags::IN)], Some(&timeout)) {
                 // Only the latest deadline counts: extensions queue up while this process is delayed.
                 Ok(0) if left.is_zero() => return,
-                Ok(0) | Err(Errno::INTR) => continue,
+                Ok(0) | Err(Errno::INTR) => {
+                    descendants.prune();
+                    continue;
+                }
                 Ok(_) => {}
                 Err(_) if left.is_zero() => return,
                 // A shortage, which is no reason to kill the command before its deadline.

@@ -96,6 +96,7 @@ impl Supervisor {
             stop: None,
             idle_since: None,
             was_interrupted: false,
+            is_finished: false,
         };
         let result = running.wait().await.map(|code| code.filter(|&code| !running.was_killed_by_guard(code)));
         running.clean_up(result).await
@@ -123,6 +124,8 @@ struct RunningCommand<'a> {
     idle_since: Option<Instant>,
     /// Whether Ctrl-C killed the command while it had the terminal, so that no other process received it.
     was_interrupted: bool,
+    /// Whether no process remains, which is final.
+    is_finished: bool,
 }
 
 impl<'a> RunningCommand<'a> {
@@ -184,9 +187,12 @@ impl<'a> RunningCommand<'a> {
     }
 
     fn is_empty(&mut self) -> bool {
-        // Reap first: zombies count as processes.
-        self.main.reap();
-        self.descendants().is_empty()
+        if !self.is_finished {
+            // Reap first: zombies count as processes.
+            self.main.reap();
+            self.is_finished = self.descendants().is_empty();
+        }
+        self.is_finished
     }
 
     /// Whether to wait for the remaining processes after the first has exited with `code`. A wrapper such as

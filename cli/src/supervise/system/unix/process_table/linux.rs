@@ -4,6 +4,7 @@
 //! also works during a shortage of descriptors.
 
 use std::path::Path;
+use std::sync::LazyLock;
 use std::{fs, io, ptr};
 
 use nix::libc;
@@ -19,13 +20,18 @@ const PARENT: usize = 4;
 const START_TIME: usize = 22;
 const IGNORED_SIGNALS: usize = 33;
 
+/// Whether `/proc` is mounted, and uses the PIDs of this namespace.
+static IS_PROC_USABLE: LazyLock<bool> = LazyLock::new(|| {
+    fs::read_link("/proc/self").is_ok_and(|link| link == Path::new(&getpid().as_raw_pid().to_string()))
+});
+
 /// The open `/proc`, if it is available.
 #[derive(Debug)]
 pub(crate) struct ProcessTable(Option<Dir>);
 
 impl ProcessTable {
     pub(crate) fn open() -> Self {
-        let file = is_proc_usable().then(|| fs::File::open("/proc").ok()).flatten();
+        let file = IS_PROC_USABLE.then(|| fs::File::open("/proc").ok()).flatten();
         Self(file.and_then(|file| Dir::new(file).ok()))
     }
 
@@ -41,11 +47,6 @@ impl ProcessTable {
             .filter_map(|entry| Pid::from_raw(entry.file_name().to_str().ok()?.parse().ok()?));
         pids.filter_map(Process::in_session).map(describe).collect()
     }
-}
-
-/// Whether `/proc` is mounted, and uses the PIDs of this namespace.
-fn is_proc_usable() -> bool {
-    fs::read_link("/proc/self").is_ok_and(|link| link == Path::new(&getpid().as_raw_pid().to_string()))
 }
 
 fn describe(process: Process) -> Process {
@@ -71,7 +72,7 @@ fn read_stat<const N: usize>(pid: Pid, numbers: [usize; N]) -> Option<[u64; N]> 
 
 /// The time at which the process started, which distinguishes it from others with the same PID.
 pub(crate) fn start_time(pid: Pid) -> Option<u64> {
-    is_proc_usable().then(|| read_stat(pid, [START_TIME]))?.map(|[ticks]| ticks)
+    IS_PROC_USABLE.then(|| read_stat(pid, [START_TIME]))?.map(|[ticks]| ticks)
 }
 
 /// Marks this process and its future descendants. Async-signal-safe.
