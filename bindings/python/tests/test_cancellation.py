@@ -415,3 +415,20 @@ def test_grants_to_tasks_that_their_batch_cancels_are_released(broker: ticketing
         eventually(lambda: all(is_free(broker, key) for key in keys))
 
     asyncio.run(main())
+
+
+async def test_waiters_in_sync_dependencies_do_not_starve_the_holder(broker: ticketing.TicketBroker) -> None:
+    @contextlib.contextmanager
+    def dependency(key: str) -> Iterator[None]:
+        with broker.lock(key, wait=10):
+            yield
+
+    async def request(*keys: str) -> None:
+        async with contextlib.AsyncExitStack() as stack:
+            for key in keys:
+                await stack.enter_async_context(contextmanager_in_threadpool(dependency(key)))
+            await run_in_threadpool(int)
+
+    anyio.to_thread.current_default_thread_limiter().total_tokens = 2
+    await asyncio.gather(*(request("k") for _ in range(6)))
+    await asyncio.gather(*(request(f"own:{number}", "k") for number in range(6)))

@@ -15,7 +15,9 @@ from support import Server, eventually, is_free, python, stdout_of
 def test_async_work_does_not_start_if_anyio_threads_cannot_be_tracked(server: Server, change: str) -> None:
     script = f"""
         import asyncio, logging, sys, pytest, ticketing
-        import anyio._backends._asyncio as backend
+        import anyio, anyio._backends._asyncio as backend
+        # AnyIO caches its backend, so it still works after the change.
+        anyio.run(asyncio.sleep, 0)
         {change}
 
         async def lead(leadership):
@@ -40,6 +42,25 @@ def test_async_work_does_not_start_if_anyio_threads_cannot_be_tracked(server: Se
         asyncio.run(main())
     """
     assert stdout_of(python(script, server.address)) == ""
+
+
+@pytest.mark.parametrize(
+    "change",
+    ["import anyio; sys.modules['anyio._backends._asyncio'] = None", "sys.modules['anyio'] = unittest.mock.Mock()"],
+    ids=["no backend", "mock"],
+)
+def test_unusable_anyio_does_not_affect_blocks(server: Server, change: str) -> None:
+    script = f"""
+        import asyncio, sys, unittest.mock, ticketing
+        {change}
+
+        async def main():
+            async with ticketing.TicketBroker(sys.argv[1]) as broker, broker.lock("k"):
+                pass
+
+        asyncio.run(main())
+    """
+    stdout_of(python(script, server.address))
 
 
 def test_worker_without_an_exit_hook_keeps_its_lock(server: Server, broker: ticketing.TicketBroker) -> None:

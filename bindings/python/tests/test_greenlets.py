@@ -141,3 +141,149 @@ def test_gevent_native_apis(server: Server) -> None:
     broker.close_sync()
     """
     stdout_of(python(body, server.address, prelude=GEVENT))
+
+
+def test_elector_survives_timeouts(server: Server, patched: str) -> None:
+    """One expires in the function, and another after it has returned."""
+    body = """
+    Timeout = (sys.modules.get("gevent") or sys.modules["eventlet"]).Timeout
+    logging.disable()
+    terms = []
+
+    def lead(leadership):
+        terms.append(leadership)
+        if len(terms) == 1:
+            with Timeout(0.01):
+                time.sleep(40)
+        elif len(terms) == 2:
+            Timeout(0.05).__enter__()
+
+    with ticketing.connect(sys.argv[1]) as broker, broker.elector("k", "a", lead):
+        while len(terms) < 3:
+            time.sleep(0.01)
+    """
+    stdout_of(python(body, server.address, prelude=patched))
+
+
+def test_log_and_telemetry_survive_timeouts(server: Server) -> None:
+    body = """
+    import gevent
+    from ticketing._telemetry import Subscriber
+    records, events = [], []
+
+    def time_out(calls):
+        calls.append(None)
+        if len(calls) == 1:
+            raise gevent.Timeout
+
+    logging.getLogger("ticketing").addHandler(type("H", (logging.Handler,), {"emit": lambda *_: time_out(records)})())
+    with ticketing.connect(sys.argv[1]) as broker:
+        while len(records) < 2:
+            broker.elector("k", "a", print).stop_sync()
+            time.sleep(0.01)
+        Subscriber(broker._client, lambda _: time_out(events), str)
+        while len(events) < 2:
+            broker.acquire_sync("k").release_sync()
+    """
+    stdout_of(python(body, server.address, prelude=GEVENT))
+
+
+def test_exit_hook_lets_greenlets_finish(server: Server, patched: str) -> None:
+    body = """
+    import warnings
+    warnings.simplefilter("ignore", ResourceWarning)
+
+    def lead(leadership):
+        leadership.wait_for_stop_sync()
+        time.sleep(0.05)
+        print("lost" if leadership.loss_only.is_lost() else "finished")
+
+    elector = ticketing.connect(sys.argv[1], drain_timeout=20).elector("k", "a", lead, lease=250)
+    elector.start()
+    while not elector.is_leader:
+        time.sleep(0.01)
+    """
+    assert stdout_of(python(body, server.address, prelude=patched)) == "finished\n"
+    assert server.held() == 0
+
+
+def test_signal_handler_can_exit_from_the_electors_greenlet(server: Server) -> None:
+    body = """
+    import signal
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(3))
+    with ticketing.connect(sys.argv[1]) as broker:
+        broker.elector("k", "a", lambda _: signal.raise_signal(signal.SIGTERM)).start()
+        time.sleep(40)
+    """
+    assert python(body, server.address, prelude=GEVENT).returncode == 3
+
+
+def test_stop_does_not_wait_in_a_greenlet_of_the_function(server: Server) -> None:
+    body = """
+    import gevent
+    stopped = threading.Event()
+
+    def lead(_):
+        gevent.spawn(run, lambda: elector.stop_sync(20)).get()
+        stopped.set()
+
+    with ticketing.connect(sys.argv[1]) as broker:
+        with (elector := broker.elector("k", "a", lead)):
+            stopped.wait()
+    """
+    stdout_of(python(body, server.address, prelude=GEVENT))
+
+
+@pytest.mark.parametrize(
+    "start",
+    [
+        "broker.elector('k', 'a', step).start()",
+        "gevent.spawn(broker.lock('k')(step))",
+        "gevent.spawn(share, broker.acquire_sync('k'))",
+    ],
+)
+def test_forked_child_does_not_continue_a_step(server: Server, start: str) -> None:
+    """The holder is ready to run at the fork. The greenlet that forks, and one that has left its block, continue."""
+    body = f"""
+    import gevent, gevent.event, subprocess
+    broker = ticketing.connect(sys.argv[1])
+    parent, checked, resume = os.getpid(), gevent.event.Event(), gevent.event.Event()
+
+    def step(ticket):
+        try:
+            checked.set()
+            while not resume.is_set():
+                gevent.sleep(0)
+            os.write(1, b"write " if os.getpid() == parent else b"overlap ")
+            ticket.wait_for_stop_sync()
+        finally:
+            if os.getpid() != parent:
+                os.write(1, b"killed ")
+
+    def share(ticket):
+        with ticket:
+            step(ticket)
+
+    def leave(ticket):
+        with ticket:
+            pass
+        resume.wait()
+        return "alive"
+
+    def fork():
+        with broker.lock("forker") as ticket:
+            bystander = gevent.spawn(leave, ticket)
+            gevent.sleep(0)
+            subprocess.run([sys.executable, "-S", "-c", ""])
+            if (child := os.fork()) == 0:
+                resume.set()
+                os._exit(7 if bystander.get() == "alive" else 1)
+            assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 7
+
+    {start}
+    checked.wait()
+    gevent.spawn(fork).get()
+    resume.set()
+    broker.close_sync()
+    """
+    assert stdout_of(python(body, server.address, prelude=GEVENT)) == "killed write "

@@ -13,7 +13,15 @@ from opentelemetry.sdk.metrics.export import InMemoryMetricReader
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
-from opentelemetry.trace import INVALID_SPAN_CONTEXT, NonRecordingSpan, SpanKind, StatusCode, use_span
+from opentelemetry.trace import (
+    INVALID_SPAN_CONTEXT,
+    NonRecordingSpan,
+    SpanContext,
+    SpanKind,
+    StatusCode,
+    TraceFlags,
+    use_span,
+)
 from support import TIMEOUT, Server, block, eventually, python, stdout_of
 from ticketing import TicketBroker
 from ticketing.opentelemetry import instrument, uninstrument
@@ -72,6 +80,14 @@ def test_every_kind_of_acquire_has_a_span_under_its_caller(broker: TicketBroker)
     exclusive = dict.fromkeys(["plain", "decorated", "async", "task"], "exclusive")
     assert modes == {**exclusive, "read": "shared", "a b": "multi", "leader": "election"}
     assert spans[0].attributes["ticketing.token"] == str(ticket.token)
+
+
+@pytest.mark.parametrize("is_remote", [False, True])
+def test_parent_keeps_its_origin(broker: TicketBroker, is_remote: bool) -> None:
+    sdk = Sdk(broker)
+    with use_span(NonRecordingSpan(SpanContext(1, 2, is_remote, TraceFlags(TraceFlags.SAMPLED)))):
+        broker.acquire_sync("k").release_sync()
+    assert sdk.spans(1)[0].parent.is_remote == is_remote
 
 
 def test_metrics_have_no_keys_and_contention_is_no_error(server: Server, broker: TicketBroker, key: str) -> None:

@@ -31,23 +31,26 @@ async def serve(broker: ticketing.TicketBroker, key: str, limit: int) -> None:
 @asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
     servers, secret_file = os.environ["TICKETING_SERVERS"], os.environ["TICKETING_CLIENT_SECRET_FILE"]
-    async with ticketing.TicketBroker(servers, secret_file=secret_file) as broker:
+    # Closing signals the running work, and waits for it for up to 25 s.
+    async with ticketing.TicketBroker(servers, secret_file=secret_file, drain_timeout=25) as broker:
         app.state.broker = broker
-        async with broker.elector("scheduler", os.environ["SERVICE_NAME"], work):
-            tasks = [asyncio.create_task(serve(broker, *lock)) for lock in [("stock", 1), ("exports", 3)]]
-            # After a second Ctrl-C, uvicorn cancels the lifespan. The wait for `to_thread` jobs must still run.
-            with suppress(asyncio.CancelledError):
-                yield
-            for task in tasks:
-                task.cancel()
-        await asyncio.wait(tasks)
-        # Waits for `to_thread` jobs, but not for AnyIO's threads. Closing gives a running block only 5 s.
-        await asyncio.get_running_loop().shutdown_default_executor()
+        broker.elector("scheduler", os.environ["SERVICE_NAME"], work).start()
+        tasks = [asyncio.create_task(serve(broker, *lock)) for lock in [("stock", 1), ("exports", 3)]]
+        # After a second Ctrl-C, uvicorn cancels the lifespan.
+        with suppress(asyncio.CancelledError):
+            yield
+        for task in tasks:
+            task.cancel()
+
+
+def exit_soon(*_: object) -> None:
+    signal.alarm(2)  # Python would wait forever for a hung thread.
+    sys.exit(0)
 
 
 app = FastAPI(lifespan=lifespan)
 
 if __name__ == "__main__":
     # uvicorn raises the signal again after its graceful shutdown.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
-    uvicorn.run(app, host="127.0.0.1", port=int(os.environ["PORT"]))
+    signal.signal(signal.SIGTERM, exit_soon)
+    uvicorn.run(app, host="127.0.0.1", port=int(os.environ["PORT"]), timeout_graceful_shutdown=2)

@@ -2,7 +2,8 @@
 
 import os
 import signal
-from concurrent.futures import CancelledError, ThreadPoolExecutor
+import threading
+from concurrent.futures import CancelledError
 
 import ticketing
 from work import report, work
@@ -26,14 +27,12 @@ def main() -> None:
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: shutdown.set())
     servers, secret_file = os.environ["TICKETING_SERVERS"], os.environ["TICKETING_CLIENT_SECRET_FILE"]
-    # Exits in reverse order: the elector and the threads finish before the client closes.
-    with (
-        ticketing.TicketBroker(servers, secret_file=secret_file) as broker,
-        ThreadPoolExecutor() as threads,
-        broker.elector("scheduler", os.environ["SERVICE_NAME"], work),
-    ):
-        threads.submit(serve, broker, "stock", 1)
-        threads.submit(serve, broker, "exports", 3)
+    # Closing signals the running work, and waits for it for up to 25 s.
+    with ticketing.TicketBroker(servers, secret_file=secret_file, drain_timeout=25) as broker:
+        broker.elector("scheduler", os.environ["SERVICE_NAME"], work).start()
+        for key, limit in [("stock", 1), ("exports", 3)]:
+            # A daemon, because Python would wait forever for any other hung thread.
+            threading.Thread(target=serve, args=(broker, key, limit), daemon=True).start()
         shutdown.wait()
 
 

@@ -25,6 +25,7 @@ from ._ticket import Ticket, Tickets
 from ._ticketing import Client, to_secs
 from ._try_lock import SkippableLock, TryLock
 from ._types import ConnectionStatus, KeyStatus, Leader, Options, Seconds, TlsOptions
+from ._workers import try_track_anyio_workers
 
 DEFAULT_WAIT = 30
 DEFAULT_LEASE = 60
@@ -54,8 +55,8 @@ class TicketBroker:
       string sends no name.
     - `drain_timeout`: how long `close` and the interpreter's exit wait for running blocks and terms.
 
-    Raises `TicketInvalidInput` for invalid settings, and `TicketTlsError` for
-    unusable certificates or server names.
+    Raises `TicketInvalidInput` for invalid settings, `TicketTlsError` for unusable certificates
+    or server names, and `TicketClientCapacity` if the process has no free thread or descriptor.
 
     >>> import asyncio, ticketing
     >>> async def main() -> None:
@@ -87,10 +88,13 @@ class TicketBroker:
             raise TicketClosed("cannot create a client during interpreter shutdown")
         secrets = _bytes("secret", secret), _bytes("token", token), _path("secret_file", secret_file)
         self._drain_secs = to_secs("drain_timeout", drain_timeout)
-        settings = expect_domain, max_pending, only_configured, client_name, self._drain_secs
-        self._client = Client(self._addresses, *secrets, _tls(tls), *settings)
+        self._client = Client(
+            self._addresses, *secrets, _tls(tls), expect_domain, max_pending, only_configured, client_name, self._drain_secs
+        )
         self._closed = False
         clients[id(self._client)] = self._client
+        # A block that starts in an AnyIO job would be too late to track that job.
+        try_track_anyio_workers()
 
     def acquire(
         self,

@@ -39,13 +39,20 @@ async def run(create: Callable[..., Request], *args: Any, on_submit: Callable[[C
             mailbox.pending.pop(tag, None)
 
 
+def hub_mailbox(hub: object) -> Mailbox:
+    """Returns the mailbox of a greenlet hub in this process."""
+    mailboxes = current_process().mailboxes
+    return mailboxes.get(hub) or mailboxes.setdefault(hub, Mailbox())
+
+
 def submit_sync(create: Callable[..., Request], *args: Any) -> tuple[Call, concurrent.futures.Future[None] | None]:
     """Starts a request for `wait`. The future is `None` unless the caller is a greenlet."""
-    process, hub = current_process(), running_hub()
+    current_process()
+    hub = running_hub()
     request = observed(create, args)
     if hub is None:
         return request.submit(), None
-    mailbox = process.mailboxes.get(hub) or process.mailboxes.setdefault(hub, Mailbox())
+    mailbox = hub_mailbox(hub)
     future: concurrent.futures.Future[None] = concurrent.futures.Future()
     call, _ = mailbox.submit(request, future)
     mailbox.serve_greenlets()

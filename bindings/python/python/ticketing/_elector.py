@@ -11,14 +11,16 @@ import threading
 from collections.abc import Callable
 from typing import Any
 
-from ._calls import run, submit_sync, wait
+from ._calls import hub_mailbox, run, submit_sync, wait
 from ._canceller import Canceller
 from ._election import Leadership
-from ._errors import TicketError, TicketTimeout
+from ._errors import TicketClientCapacity, TicketError, TicketTimeout
+from ._greenlets import forward_exit, is_spawned_by, patched_gevent, running_hub, start_thread
 from ._log import logger
-from ._loop import running_loop
+from ._loop import loop_mailbox, running_loop
+from ._misuse import is_generator_function, result_checker
 from ._process import current_process
-from ._ticketing import Client, to_secs
+from ._ticketing import Client, fork_generation, to_secs
 from ._types import Options, Seconds
 from ._workers import track_anyio_workers
 
@@ -31,8 +33,9 @@ class Elector:
 
     An `async def` runs in a task, which a stop request or a loss cancels. Any other function
     runs on a daemon thread, and must return when `Leadership.should_stop` is true. When the
-    function returns or raises, the elector resigns and campaigns again. Exceptions are logged.
-    Two calls never overlap, nor do their `asyncio.to_thread` workers.
+    function returns or raises, the elector signals any remaining work, resigns and campaigns again.
+    Exceptions are logged. Two calls never overlap, nor do their `asyncio.to_thread` workers.
+    To end a term from within, call `Leadership.step_down`.
 
     `async with` and `with` call `start` and `stop`. A started elector is not garbage-collected.
 
@@ -47,15 +50,19 @@ class Elector:
     def __init__(
         self, client: Client, name: str, value: str, function: Callable[[Leadership], Any], options: Options
     ) -> None:
-        if not callable(function) or inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        if not callable(function) or is_generator_function(function):
             raise TypeError(f"function must be a `def` or an `async def` without `yield`, not {function!r}")
-        self._process = current_process()
+        # In a forked child, this subscribes to the log before the client starts.
+        current_process()
+        self._generation = fork_generation()
         # Referenced so that the client is closed at interpreter exit.
         self._client = client
         self._candidate = client.elector(name, value, options)
         self._name = name
         self._function: Callable[[Leadership], Any] = function
+        self._check_result = result_checker(function)
         self._task: asyncio.Task[None] | None = None
+        self._greenlet: object = None
         self._term: Leadership | None = None
         self._function_task: asyncio.Task[None] | None = None
         #: Running from `start` until the last term has ended.
@@ -75,30 +82,36 @@ class Elector:
         """Starts to campaign, and returns immediately. An `async def` runs on the current event loop.
 
         Raises `TicketInvalidInput` if the elector was already started or stopped, `TicketClosed`,
-        and `RuntimeError` if the function needs an event loop and none is running.
+        and `RuntimeError` if the function needs an event loop and none is running. After
+        `TicketClientCapacity` (no free thread or descriptor), the call can be repeated.
         """
         is_async = any(map(inspect.iscoroutinefunction, (self._function, type(self._function).__call__)))
         if is_async and running_loop() is None:
             raise RuntimeError(f"{self!r} has an async function: call `start` from a coroutine")
-        self._candidate.start()
-        self._activity.set_running_or_notify_cancel()
+        # The mailbox and the thread come first: an elector starts only once, and must not depend on a later allocation.
         if is_async:
+            loop_mailbox(asyncio.get_running_loop())
+            self._mark_started()
             self._task = asyncio.create_task(self._run(), name="ticketing-elector")
             self._task.add_done_callback(self._finish)
             return
+        if (hub := running_hub()) is not None:
+            hub_mailbox(hub)
+        has_started, outcome = False, concurrent.futures.Future[bool]()
         try:
-            # Not `start_thread`: the function's child processes would inherit its blocked signals.
-            threading.Thread(target=self._run_sync, name="ticketing-elector", daemon=True).start()
-        except RuntimeError:
-            self._finish()
-            raise
+            # The function's child processes would inherit blocked signals.
+            start_thread("ticketing-elector", lambda: self._run_sync(outcome), blocks_signals=False)
+            self._mark_started()
+            has_started = True
+        finally:
+            outcome.set_result(has_started)
 
     async def stop(self, timeout: Seconds | None = None) -> None:
         """Signals the function, waits for it while the lease is renewed, and resigns. A standby stops immediately.
 
         Raises `TicketTimeout` if the function is still running after `timeout`. The stop then
-        continues in the background, as it does if this call is cancelled. Inside the function,
-        it does not wait. A second call, or one before `start`, logs a warning.
+        continues in the background, as it does if this call is cancelled. It does not wait inside the function,
+        or in its tasks and gevent greenlets. A second call, or one before `start`, logs a warning.
         """
         timeout_secs = None if timeout is None else to_secs("timeout", timeout)
         self._request_stop()
@@ -129,6 +142,10 @@ class Elector:
     def __repr__(self) -> str:
         return f"<Elector name={self._name!r}>"
 
+    def _mark_started(self) -> None:
+        self._candidate.start()
+        self._activity.set_running_or_notify_cancel()
+
     async def _run(self) -> None:
         while not self._candidate.is_stopped():
             with contextlib.suppress(TicketError):
@@ -138,7 +155,7 @@ class Elector:
     async def _run_term(self, leadership: Leadership) -> None:
         try:
             track_anyio_workers()
-        except RuntimeError:
+        except (RuntimeError, TicketClientCapacity):
             # `async with` would raise it too, without resigning.
             self._log_failure()
             await leadership.release()
@@ -150,37 +167,58 @@ class Elector:
             Canceller(task, leadership)
             await asyncio.gather(task, return_exceptions=True)
             if leadership._running_workers():
-                leadership._request_stop()
                 await leadership._join_workers()
 
     async def _call(self, leadership: Leadership) -> None:
         try:
-            await self._function(leadership)
-        except Exception:
+            self._check_result(await self._function(leadership))
+        except (asyncio.CancelledError, GeneratorExit, KeyboardInterrupt, SystemExit):
+            raise
+        except BaseException:
             self._log_failure()
+        finally:
+            # Here, because an exit stops the loop, possibly for good.
+            leadership._signal_end()
 
-    def _run_sync(self) -> None:
+    def _run_sync(self, has_started: concurrent.futures.Future[bool]) -> None:
+        if not has_started.result():
+            return
+        if (gevent := patched_gevent()) is not None:
+            self._greenlet = gevent.getcurrent()
         try:
             while not self._candidate.is_stopped():
-                with contextlib.suppress(TicketError):
-                    # Unlike `run_sync`, this claims the grant with the GIL, so a hung interpreter is not renewed.
-                    if handle := wait(*submit_sync(self._candidate.next_term)):
-                        with Leadership(handle) as leadership:
-                            self._start_term(leadership)
-                            self._call_sync(leadership)
+                try:
+                    with contextlib.suppress(TicketError):
+                        self._run_term_sync()
+                except BaseException as error:
+                    # Such as a `gevent.Timeout` that the function left running.
+                    self._log_failure()
+                    forward_exit(error)
         finally:
             self._finish()
+
+    def _run_term_sync(self) -> None:
+        # Unlike `run_sync`, this claims the grant with the GIL, so a hung interpreter is not renewed.
+        if handle := wait(*submit_sync(self._candidate.next_term)):
+            with Leadership(handle) as leadership:
+                self._start_term(leadership)
+                self._call_sync(leadership)
+                leadership._signal_end()
 
     def _call_sync(self, leadership: Leadership) -> None:
         try:
             if inspect.iscoroutine(result := self._function(leadership)):
                 result.close()
                 raise TypeError("the function returned a coroutine: pass an `async def`, or a `functools.partial` of one")
-        except (Exception, SystemExit, asyncio.CancelledError):
+            self._check_result(result)
+        except BaseException as error:
             self._log_failure()
+            forward_exit(error)
 
     def _log_failure(self) -> None:
-        logger.exception("election function failed; resigning name=%r", self._name)
+        # A forked child kills its copy of the greenlet.
+        if self._generation == fork_generation():
+            logger.exception("election function failed; resigning name=%r", self._name)
 
     def _start_term(self, leadership: Leadership) -> None:
         self._term = leadership
@@ -203,8 +241,8 @@ class Elector:
 
     def _should_join(self) -> bool:
         """Whether the elector is still active, and can finish while the caller waits."""
-        is_in_function = self._term is not None and _current.get() is self._term
-        if is_in_function or self._process is not current_process():
+        is_in_function = self._term is not None and _current.get() is self._term or is_spawned_by(self._greenlet)
+        if is_in_function or self._generation != fork_generation():
             return False
         return self._activity.running() and not (self._task and self._task.get_loop().is_closed())
 

@@ -140,7 +140,7 @@ class TicketInvalidInput(TicketError, ValueError):
 
 
 class TicketClientCapacity(TicketError):
-    """The client has too many pending requests. Nothing was sent."""
+    """The client has too many pending requests, or the process has no free thread or descriptor. Nothing was sent."""
 
     kind = "client_capacity"
 

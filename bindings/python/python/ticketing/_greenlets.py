@@ -15,13 +15,15 @@ import threading
 from collections.abc import Callable
 from typing import Any
 
+from ._shortage import reporting_shortage
+
 
 def running_hub() -> object | None:
     """Returns this thread's greenlet hub, or `None` if `threading` is not patched.
 
     Also returns `None` inside the hub, where signal handlers may run, because the hub cannot yield.
     """
-    if (gevent := _gevent()) is not None:
+    if (gevent := patched_gevent()) is not None:
         hub = gevent.get_hub()
         return None if gevent.getcurrent() is hub else hub
     if (eventlet := _eventlet()) is not None:
@@ -30,10 +32,12 @@ def running_hub() -> object | None:
     return None
 
 
-def start_thread(name: str, function: Callable[[], object]) -> None:
-    """Runs a function in a new daemon thread or greenlet."""
+def start_thread(name: str, function: Callable[[], object], *, blocks_signals: bool = True) -> None:
+    """Runs a function in a new daemon thread or greenlet. Raises `TicketClientCapacity` at the thread limit."""
     if running_hub() is None:
-        _start_without_signals(threading.Thread(target=function, name=name, daemon=True))
+        start = _start_without_signals if blocks_signals else threading.Thread.start
+        with reporting_shortage(f"start the thread {name}"):
+            start(threading.Thread(target=function, name=name, daemon=True))
     else:
         # Avoid `Thread`: greenlets survive a fork, but `threading` forgets their thread objects.
         _thread.start_new_thread(function, ())
@@ -42,10 +46,18 @@ def start_thread(name: str, function: Callable[[], object]) -> None:
 def start_thread_soon(name: str, function: Callable[[], object]) -> None:
     """Like `start_thread`, but does not wait for the thread to run. That takes two GIL handoffs: 10 ms under load.
 
-    The new thread inherits the signal mask of the caller.
+    The new thread inherits the signal mask of the caller. At the thread limit, an existing thread calls the function.
     """
+
+    def start_or_call(start: Callable[..., object], *args: object) -> None:
+        try:
+            start(*args)
+        except RuntimeError:
+            function()
+
     if running_hub() is None:
-        _thread.start_new_thread(threading.Thread(target=function, name=name, daemon=True).start, ())
+        thread = threading.Thread(target=function, name=name, daemon=True)
+        start_or_call(_thread.start_new_thread, start_or_call, (thread.start,))
     else:
         start_thread(name, function)
 
@@ -67,7 +79,7 @@ def wait_readable(descriptor: int, *, is_daemon: bool = False) -> None:
 
     With `is_daemon`, the wait does not keep `gevent.wait()` from returning.
     """
-    if is_daemon and (gevent := _gevent()) is not None:
+    if is_daemon and (gevent := patched_gevent()) is not None:
         hub = gevent.get_hub()
         watcher = hub.loop.io(descriptor, 1, ref=False)
         try:
@@ -78,7 +90,26 @@ def wait_readable(descriptor: int, *, is_daemon: bool = False) -> None:
         select.select([descriptor], [], [])
 
 
-def _gevent() -> Any:
+def forward_exit(error: BaseException) -> None:
+    """Passes a `KeyboardInterrupt` or `SystemExit` on to gevent's main greenlet, without ending the current one.
+
+    A signal handler raises in whichever greenlet is running, but its exception is meant for the program.
+    """
+    if isinstance(error, (KeyboardInterrupt, SystemExit)) and (gevent := patched_gevent()) is not None:
+        gevent.kill(gevent.get_hub().parent, error)
+
+
+def is_spawned_by(ancestor: object) -> bool:
+    """Whether the current greenlet descends from a gevent greenlet. Unlike a task, it inherits no context."""
+    current = None if ancestor is None else sys.modules["gevent"].getcurrent()
+    while current is not None and (spawner := getattr(current, "spawning_greenlet", None)):
+        if (current := spawner()) is ancestor:
+            return True
+    return False
+
+
+def patched_gevent() -> Any:
+    """Returns the `gevent` module if it has patched `threading`, and otherwise `None`."""
     monkey = sys.modules.get("gevent.monkey")
     return sys.modules["gevent"] if monkey and monkey.is_module_patched("threading") else None
 

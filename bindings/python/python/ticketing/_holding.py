@@ -6,6 +6,7 @@ import asyncio
 import copy
 import functools
 import inspect
+import sys
 import threading
 import warnings
 import weakref
@@ -14,17 +15,19 @@ from typing import Any, ClassVar, NoReturn, TypeVar
 
 from ._calls import on_completion, run, run_sync
 from ._compat import call_site, is_discarded
+from ._django_transaction import warn_if_uncommitted
 from ._errors import TicketError, TicketInsufficientLease, TicketInvalidInput, TicketNotHeld
 from ._grant import Grant
+from ._inherited import enter_block, leave_block
 from ._keys import describe_keys
 from ._log import logger
-from ._loop import running_loop
-from ._loss import Kept, LossCallback, StopSource
+from ._loop import call_without_self_cancellation, loop_mailbox, running_loop
+from ._loss import Kept, LossCallback, StopSource, call_before_release
 from ._misuse import warn_discarded
 from ._process import current_process
 from ._ticketing import Handle, Monitor
 from ._types import Seconds
-from ._workers import WorkerOwner, after_all, track_workers
+from ._workers import WorkerOwner, after_all
 
 H = TypeVar("H", bound="TicketBase")
 
@@ -105,6 +108,12 @@ class TicketBase(WorkerOwner, StopSource):
         if not self.should_stop():
             self._handle.request_stop()
 
+    def _signal_end(self) -> None:
+        """Signals the work that outlives a failed block or a term. The release must follow, not precede it."""
+        self._request_stop()
+        if self._on_lost and self._handle.is_owned() and not current_process().is_exiting:
+            call_before_release(self._on_lost)
+
     @property
     def domain(self) -> str | None:
         """The fencing domain (32 hexadecimal digits) in which tokens are comparable, if the server reported one."""
@@ -176,7 +185,10 @@ class TicketBase(WorkerOwner, StopSource):
         """Calls `callback` once when `is_lost` becomes true, unless the ticket is released or dropped by then.
 
         It runs on the current event loop if that loop is still running, and otherwise on its
-        own thread. Exceptions from it are logged.
+        own thread. Exceptions from it are logged. A failed block and the end of an elector's term
+        call it before the release, and wait for it for up to 1 s.
+
+        Raises `TicketClientCapacity` if the process has no free thread or descriptor.
         """
         _check_callback(callback)
         if self._handle.is_owned():
@@ -214,6 +226,8 @@ class TicketBase(WorkerOwner, StopSource):
     def release_sync(self) -> None:
         """Blocking variant of `release`."""
         run_sync(self._handle.release)
+        if "django.db" in sys.modules:
+            warn_if_uncommitted(self._handle, stacklevel=3)
 
     def _detach(self) -> list[Grant]:
         self._use()
@@ -227,13 +241,15 @@ class TicketBase(WorkerOwner, StopSource):
             self._watch_abandoned_workers()
         if self._block_thread == threading.get_ident():
             self._block_depth += 1
+        enter_block(self)
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         self._exit_sync(error, self._leave_block())
 
     async def __aenter__(self: H) -> H:
-        track_workers(asyncio.get_running_loop())
+        # Tracks the loop's jobs, and keeps a descriptor shortage from failing the exit.
+        loop_mailbox(asyncio.get_running_loop())
         self._own_workers()
         return self.__enter__()
 
@@ -256,19 +272,34 @@ class TicketBase(WorkerOwner, StopSource):
         return self._handle.is_owned()
 
     def _exit_sync(self, error: BaseException | None, is_outermost: bool) -> None:
+        leave_block(self)
         # A generator can exit on another thread, where its `with ticket` does not look like the outermost block.
-        if self._end_block(error, self._own_abandoned_workers() or is_outermost):
-            try:
-                run_sync(self._handle.exit)
-            except TicketError as failure:
-                self._report_release_failure(failure, error)
+        is_outermost = self._own_abandoned_workers() or is_outermost
+        try:
+            if error is not None and is_outermost:
+                self._signal_end()
+        finally:
+            if self._end_block(error, is_outermost):
+                try:
+                    run_sync(self._handle.exit)
+                except TicketError as failure:
+                    self._report_release_failure(failure, error)
+                if error is None and "django.db" in sys.modules:
+                    warn_if_uncommitted(self._handle, stacklevel=4)
 
     async def _exit(self, error: BaseException | None, is_outermost: bool) -> None:
-        if self._end_block(error, is_outermost):
-            try:
-                await run(self._handle.exit)
-            except TicketError as failure:
-                self._report_release_failure(failure, error)
+        try:
+            if error is not None and is_outermost:
+                self._request_stop()
+                if self._on_lost:
+                    # `on_lost=task.cancel` must not replace the block's exception.
+                    await call_without_self_cancellation(self._signal_end)
+        finally:
+            if self._end_block(error, is_outermost):
+                try:
+                    await run(self._handle.exit)
+                except TicketError as failure:
+                    self._report_release_failure(failure, error)
 
     def _stop_workers(self, error: BaseException | None) -> bool:
         """Signals the threads of an interrupted block. Returns whether its last worker will release the lock.
@@ -279,7 +310,7 @@ class TicketBase(WorkerOwner, StopSource):
         # A job that a successful block leaves running, without having cancelled it, is background work.
         list_running = functools.partial(self._running_workers, only_abandoned=error is None)
         workers = list_running()
-        if workers or not isinstance(error, (Exception, type(None))):
+        if workers:
             self._request_stop()
         if not workers or self.loss_only.is_lost():
             return False

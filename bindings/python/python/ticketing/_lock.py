@@ -15,8 +15,9 @@ from ._canceller import Canceller
 from ._compat import call_site, guess_ticket_index, is_discarded
 from ._errors import TicketNotHeld
 from ._holding import TicketBase
+from ._inherited import enter_block
 from ._keys import describe_keys, to_key
-from ._misuse import LOCK_USAGE, warn_discarded, warn_in_loop
+from ._misuse import LOCK_USAGE, is_generator_function, result_checker, warn_discarded, warn_in_loop
 from ._stop import StopEvent
 from ._ticket import Ticket, Tickets
 from ._ticketing import Client, Handle, Request, check_acquire, to_secs
@@ -103,6 +104,8 @@ class LockBase(Generic[H, A]):
                 ticket._own_workers()
                 if ticket._renewal is not None:
                     self._canceller = Canceller(asyncio.current_task(), ticket)
+            else:
+                enter_block(ticket)
         except BaseException:
             handle.abandon()
             raise
@@ -177,7 +180,7 @@ class LockBase(Generic[H, A]):
 
     def __call__(self, function: Callable[..., Any], /) -> Callable[..., Any]:
         self._origin = None
-        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        if is_generator_function(function):
             raise TypeError(
                 f"{function!r} is a generator function: its body would run after the release; use `with` inside it"
             )
@@ -186,12 +189,15 @@ class LockBase(Generic[H, A]):
                 raise TypeError(f"place the lock decorator below @{outer.__name__}, directly above the function")
         signature = _signature_of(function)
         ticket_index = guess_ticket_index(*signature.parameters) if signature else 0
+        check_result = result_checker(function)
         wrapper: Callable[..., Any]
         if inspect.iscoroutinefunction(function):
 
             async def locked_async(*args: Any, **kwargs: Any) -> Any:
                 async with self.__copy__() as ticket:
-                    return await function(*args[:ticket_index], ticket, *args[ticket_index:], **kwargs)
+                    result = await function(*args[:ticket_index], ticket, *args[ticket_index:], **kwargs)
+                    check_result(result)
+                    return result
 
             wrapper = locked_async
         else:
@@ -202,12 +208,7 @@ class LockBase(Generic[H, A]):
                 ticket = self._acquire_sync()
                 try:
                     result = function(*args[:ticket_index], ticket, *args[ticket_index:], **kwargs)
-                    if inspect.iscoroutine(result):
-                        result.close()
-                        raise TypeError(
-                            f"{function!r} returned a coroutine, which would run after the release: "
-                            "decorate an `async def`"
-                        )
+                    check_result(result)
                 except BaseException as error:
                     ticket._exit_sync(error, is_outermost=True)
                     raise
@@ -245,9 +246,9 @@ class Lock(LockBase[Ticket, Options]):
     In a method, use `with`: the decorator recognizes `self`, `cls` and a bound `task` only by their names.
 
     Acquiring raises the same errors as `TicketBroker.acquire`. The lock is released on
-    block exit, and the block's result or exception is preserved. A failed release (the
-    lease had expired, or no response arrived) is logged as a warning. With
-    `raise_on_release_error=True` it is raised, unless the block itself raised.
+    block exit, and the block's result or exception is preserved. An exception first causes a stop request,
+    for work that the block has started. A failed release (the lease had expired, or no response arrived)
+    is logged as a warning. With `raise_on_release_error=True` it is raised, unless the block itself raised.
 
     Check `ticket.should_stop()` between steps. It reports a stop request, after which the work
     may finish, and a loss, after which it must end. `ticket.loss_only` distinguishes them.

@@ -5,13 +5,13 @@ A background thread calls the handlers, so a slow handler delays only other hand
 
 from __future__ import annotations
 
-import contextlib
 import logging
 import os
 import threading
 from functools import partial
 
-from ._greenlets import running_hub, start_thread, wait_readable
+from ._greenlets import forward_exit, running_hub, start_thread, wait_readable
+from ._shortage import reporting_shortage
 from ._ticketing import LogQueue, install_fork_gate, set_python_forking
 
 logger = logging.getLogger("ticketing")
@@ -28,16 +28,17 @@ class LogForwarder:
 
     def __init__(self) -> None:
         self._has_thread = running_hub() is None
-        self._queue = LogQueue(self._has_thread)
+        with reporting_shortage("open a file descriptor"):
+            self._queue = LogQueue(self._has_thread)
         self._finished = threading.Event()
 
     def start(self) -> None:
         start_thread("ticketing-log", self._forward)
 
-    def stop(self) -> None:
-        """Forwards the remaining events, for at most a second."""
+    def stop(self, timeout_secs: float) -> None:
+        """Forwards the remaining events, and waits for that for at most `timeout_secs`."""
         self._queue.finish()
-        self._finished.wait(1)
+        self._finished.wait(timeout_secs)
 
     def _forward(self) -> None:
         # A greenlet survives a fork, and then finds the parent's queue closed.
@@ -47,7 +48,9 @@ class LogForwarder:
             else:
                 wait_readable(self._queue.fileno(), is_daemon=True)
             if (record := self._queue.pop()) and (logger.hasHandlers() or record[1].startswith(ALWAYS_LOGGED)):
-                # A failing handler must not stop forwarding, and there is no caller to report it to.
-                with contextlib.suppress(Exception):
+                try:
                     logger.log(record[0], "%s", record[1])
+                except BaseException as error:
+                    # A failing handler must not stop forwarding, and there is no caller to report it to.
+                    forward_exit(error)
         self._finished.set()

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import sys
 import weakref
+from collections.abc import Callable
 
 from ._mailbox import Mailbox
 from ._process import current_process
@@ -15,6 +18,25 @@ def running_loop() -> asyncio.AbstractEventLoop | None:
         return asyncio.get_running_loop()
     except RuntimeError:
         return None
+
+
+async def call_without_self_cancellation(function: Callable[[], object]) -> None:
+    """Calls `function`, and absorbs its cancellation of the current task."""
+    task = asyncio.current_task() if running_loop() else None
+    if task is None:
+        function()
+        return
+    if sys.version_info >= (3, 11):
+        initial_cancels = task.cancelling()
+        function()
+        if task.cancelling() == initial_cancels:
+            return
+        while task.cancelling() > initial_cancels:
+            task.uncancel()
+    else:
+        function()
+    with contextlib.suppress(asyncio.CancelledError):
+        await asyncio.sleep(0)
 
 
 def loop_mailbox(loop: asyncio.AbstractEventLoop) -> Mailbox:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 import concurrent.futures
 import contextlib
 import contextvars
 import threading
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Sequence
 
 from ._calls import run, submit_sync, wait
 from ._errors import TicketClosed, TicketForked, TicketNotHeld
@@ -17,6 +17,9 @@ from ._loop import running_loop
 from ._process import current_process
 from ._ticketing import Handle, Monitor, to_secs
 from ._types import Seconds
+
+#: How long a release waits for the `on_lost` callbacks that run on other threads.
+CALLBACK_WAIT_SECS = 1
 
 
 class LossSource:
@@ -50,14 +53,14 @@ class LossSource:
         - `renewal_unconfirmed`: the server was unreachable, or this process was paused
         - `not_held`: the server no longer has this grant
         - `revoked`: an operator released the lock by force
-        - `closed`: the client was closed, the block was cancelled, or its elector was stopped
+        - `closed`: the client was closed, the block failed or was cancelled, or its term is ending
         - `forked`: this is a forked child, and the lock belongs to the parent
         """
         try:
             loss = self._get_monitor().loss()
         except (TicketForked, TicketNotHeld) as error:
             return "forked" if isinstance(error, TicketForked) else self._unmonitored_loss()
-        return loss[0] if loss else None
+        return loss[0] if loss else self._unmonitored_loss()
 
     async def lost(self) -> bool:
         """Waits until the lock is lost (`True`) or released normally (`False`)."""
@@ -157,6 +160,7 @@ class LossCallback:
         self._function = function
         self._handle = handle
         self._once = threading.Lock()
+        self._finished = threading.Event()
         self._loop = running_loop()
         self._context = contextvars.copy_context()
 
@@ -170,7 +174,7 @@ class LossCallback:
 
     def call_if_on_loop(self) -> None:
         """Calls it early, because the cancellation could otherwise end the block before the notification arrives."""
-        if self._loop is asyncio.get_running_loop():
+        if self._loop is not None and self._loop is running_loop():
             self.call()
 
     def start_thread(self) -> None:
@@ -181,12 +185,26 @@ class LossCallback:
     def call(self) -> None:
         try:
             if self._handle.is_owned() and self._once.acquire(blocking=False):
-                self._context.run(self._function)
+                try:
+                    self._context.run(self._function)
+                finally:
+                    self._finished.set()
         except BaseException as error:
             if not isinstance(error, Exception) and running_loop() is not None:
                 # Let it stop the loop, as it would from any other callback. On a thread it is only logged.
                 raise
             logger.exception("lock %r was lost, and its on_lost callback failed", self._handle.key())
+
+
+def call_before_release(callbacks: Sequence[LossCallback]) -> None:
+    """Runs the callbacks of a signalled lock that is about to be released, which would drop them."""
+    deadline = time.monotonic() + CALLBACK_WAIT_SECS
+    for callback in callbacks:
+        callback.call_if_on_loop()
+        if not callback._once.locked():
+            callback.schedule()
+    for callback in callbacks:
+        callback._finished.wait(max(deadline - time.monotonic(), 0))
 
 
 class _LoopCall:

@@ -8,6 +8,7 @@ import itertools
 import select
 
 from ._greenlets import start_thread, wait_readable
+from ._shortage import reporting_shortage
 from ._ticketing import Call, Queue, Request
 
 
@@ -15,7 +16,8 @@ class Mailbox:
     """A completion queue, and a future for each of its pending calls."""
 
     def __init__(self) -> None:
-        self.queue = Queue()
+        with reporting_shortage("open a file descriptor"):
+            self.queue = Queue()
         self.pending: dict[int, asyncio.Future[None] | concurrent.futures.Future[None]] = {}
         self.has_reader = False
         self._tags = itertools.count()
@@ -38,10 +40,13 @@ class Mailbox:
         """Delivers from a greenlet, until no call is pending or the process has forked."""
 
         def serve() -> None:
-            while self.pending and not self.queue.is_closed():
-                wait_readable(self.queue.fileno())
-                self.deliver()
-            self.has_reader = False
+            try:
+                while self.pending and not self.queue.is_closed():
+                    wait_readable(self.queue.fileno())
+                    self.deliver()
+            finally:
+                # A signal handler can raise in this greenlet, and the shutdown that follows needs a reader.
+                self.has_reader = False
 
         if not self.has_reader:
             self.has_reader = True

@@ -2,7 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
+import concurrent.futures
+import contextlib
+import inspect
+import types
 import warnings
+from collections.abc import Callable
+from typing import Any
 
 from ._errors import TicketWarning
 from ._keys import describe_keys
@@ -10,6 +17,39 @@ from ._loop import running_loop
 
 #: The call that a warning recommends, as a format string for the keys.
 LOCK_USAGE = "lock({!r})"
+
+_GENERATORS = types.GeneratorType, types.AsyncGeneratorType
+_FUTURES = asyncio.Future, concurrent.futures.Future
+_CONTEXT_MANAGERS = contextlib.AbstractContextManager, contextlib.AbstractAsyncContextManager
+
+
+def is_generator_function(function: object) -> bool:
+    return inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function)
+
+
+def result_checker(function: Callable[..., object]) -> Callable[[Any], None]:
+    """Returns a check for a result of `function` whose code would run after the release.
+
+    It raises `TypeError` if that code is the function's own. Any other generator or future may not need the lock,
+    so it only causes a warning.
+    """
+    hidden = (*_GENERATORS, *_CONTEXT_MANAGERS) if is_generator_function(inspect.unwrap(function)) else ()
+
+    def check(result: Any) -> None:
+        # `isinstance` would evaluate a lazy object.
+        kind: Any = type(result)
+        if kind is types.CoroutineType:
+            result.close()
+            remedy = "await it in an `async def`"
+            raise TypeError(f"{function!r} returned a coroutine, which would run after the release: {remedy}")
+        if hidden and issubclass(kind, hidden):
+            raise TypeError(f"{function!r} wraps a generator, which would run after the release: use `with` inside it")
+        if kind in _GENERATORS or issubclass(kind, _FUTURES) and not result.done():
+            remedy = "finish it before returning, or use `with`"
+            message = f"{function!r} returned a {kind.__name__}, which runs after the release: {remedy}"
+            warnings.warn(message, TicketWarning, stacklevel=3)
+
+    return check
 
 
 def warn_discarded(keys: object, consequence: str, usage: str = LOCK_USAGE) -> None:

@@ -12,10 +12,13 @@ import threading
 import weakref
 
 from ._compat import at_worker_exit
-from ._greenlets import start_thread
+from ._greenlets import running_hub, start_thread
 from ._log import LogForwarder
 from ._mailbox import Mailbox
 from ._ticketing import Client, fork_generation
+
+#: How often the exit hook checks a close while other greenlets run.
+POLL_SECS = 0.01
 
 
 class Process:
@@ -50,12 +53,13 @@ def current_process() -> Process:
     generation = fork_generation()
     if generation not in processes:
         created = Process()
+        # First, so that the next call tries again after a shortage.
+        created.log.start()
         # Several threads can get here, and an inherited mutex might be locked.
-        if processes.setdefault(generation, created) is created:
-            created.log.start()
-            multiprocessing = sys.modules.get("multiprocessing")
-            if multiprocessing and multiprocessing.parent_process():
-                at_worker_exit(_exit_worker)
+        if processes.setdefault(generation, created) is not created:
+            created.log.stop(0)
+        elif (multiprocessing := sys.modules.get("multiprocessing")) and multiprocessing.parent_process():
+            at_worker_exit(_exit_worker)
     return processes[generation]
 
 
@@ -67,8 +71,11 @@ def _close_clients() -> None:
     process.is_exiting = True
     # Close concurrently, so that the timeouts for unresponsive servers overlap.
     for call in [client.close().submit() for reference in clients.valuerefs() if (client := reference())]:
+        # Greenlets must run to end their blocks. Unlike a mailbox, polling needs no descriptor.
+        while running_hub() is not None and not call.is_complete():
+            threading.Event().wait(POLL_SECS)
         call.wait(False, None)
-    process.log.stop()
+    process.log.stop(1)
 
 
 def _exit_worker() -> None:

@@ -10,9 +10,10 @@ import weakref
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-from ._errors import TicketClosed
-from ._greenlets import running_hub, start_thread, wait_readable
+from ._errors import TicketClientCapacity, TicketClosed
+from ._greenlets import forward_exit, running_hub, start_thread, wait_readable
 from ._log import logger
+from ._shortage import reporting_shortage
 from ._ticketing import Client, Request, Subscription, fork_generation
 
 #: How long a close or an exit waits for the remaining events to be delivered.
@@ -56,8 +57,14 @@ class Subscriber:
             return
         with self._mutexes.setdefault(generation, threading.RLock()), contextlib.suppress(TicketClosed):
             if generation not in self._readers and (client := self.client()):
-                reader = self._readers[generation] = client.subscribe(), concurrent.futures.Future[None]()
-                start_thread("ticketing-telemetry", lambda: self._read(generation, *reader))
+                with reporting_shortage("open a file descriptor"):
+                    reader = self._readers[generation] = client.subscribe(), concurrent.futures.Future[None]()
+                try:
+                    start_thread("ticketing-telemetry", lambda: self._read(generation, *reader))
+                except TicketClientCapacity:
+                    # The next request tries again.
+                    self._readers.pop(generation)[0].close()
+                    raise
 
     def stop(self) -> list[concurrent.futures.Future[None]]:
         """Unsubscribes, and returns the pending delivery, if any."""
@@ -89,7 +96,8 @@ class Subscriber:
     def _notify(self, event: Event) -> None:
         try:
             self._deliver(event)
-        except Exception:
+        except BaseException as error:
+            forward_exit(error)
             self.log_failure()
 
     def log_failure(self) -> None:

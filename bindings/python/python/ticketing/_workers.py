@@ -12,7 +12,6 @@ the task's context, so the block cannot register there. Instead, the task passes
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import contextvars
 import functools
 import socket
@@ -23,6 +22,8 @@ from concurrent.futures import CancelledError, Executor, Future
 from typing import Any
 
 from ._compat import wrap_anyio_threads
+from ._errors import TicketClientCapacity
+from ._holder_threads import limiter_for_job, record_block
 from ._ticketing import Handle
 
 #: The tickets of the enclosing async blocks. Weak, because copies of a context can outlive the blocks.
@@ -59,9 +60,8 @@ class WorkerOwner:
 
     def _watch_abandoned_workers(self) -> None:
         """Called when a sync block starts."""
-        # Most sync blocks never use AnyIO, so an unknown version must not fail them.
-        with contextlib.suppress(RuntimeError):
-            track_anyio_workers()
+        try_track_anyio_workers()
+        record_block(self._handle)
         self._abandoned_before = _abandoned.get()
 
     def _own_abandoned_workers(self) -> bool:
@@ -128,9 +128,23 @@ def track_workers(loop: asyncio.AbstractEventLoop) -> None:
 
 
 def track_anyio_workers() -> None:
-    """Wraps AnyIO's thread pool if the program has imported AnyIO. Raises `RuntimeError` if that is impossible."""
+    """Wraps AnyIO's thread pool if the program has imported a usable AnyIO.
+
+    Raises `RuntimeError` for an unknown version, and `TicketClientCapacity`.
+    """
     if sys.modules.get("anyio"):
-        _wrap_anyio_once()
+        try:  # noqa: SIM105 (`suppress` would slow down every block)
+            _wrap_anyio_once()
+        except ImportError:
+            pass
+
+
+def try_track_anyio_workers() -> None:
+    """For sync code. Most of it never uses AnyIO, so an unknown version must not fail it."""
+    try:  # noqa: SIM105
+        track_anyio_workers()
+    except (RuntimeError, TicketClientCapacity):
+        pass
 
 
 @functools.cache
@@ -144,6 +158,8 @@ def _tracking(original: Callable[..., Any]) -> Callable[..., Any]:
         awaited = asyncio.get_running_loop().create_future()
         for owner in _current_owners():
             owner._add_worker(job, awaited)
+        if (limiter := limiter_for_job()) is not None and options.get("limiter") is None:
+            options["limiter"] = limiter
 
         def run_job(*arguments: object) -> object:
             return _run_job(job, func, arguments)

@@ -12,6 +12,7 @@ from ._ticketing import VERSION
 require("opentelemetry")
 
 from opentelemetry import metrics, trace  # noqa: E402
+from opentelemetry.context import Context  # noqa: E402
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator  # noqa: E402
 
 __all__ = ["instrument", "uninstrument"]
@@ -45,7 +46,21 @@ def uninstrument(broker: TicketBroker) -> None:
 def _capture_context() -> str:
     headers: dict[str, str] = {}
     _PROPAGATOR.inject(headers)
-    return f"{headers['traceparent']} {headers.get('tracestate', '')}" if headers else ""
+    if not headers:
+        return ""
+    origin = "remote" if trace.get_current_span().get_span_context().is_remote else "local"
+    return f"{origin} {headers['traceparent']} {headers.get('tracestate', '')}"
+
+
+def _restore_context(captured: str) -> Context:
+    if not captured:
+        return Context()
+    origin, traceparent, tracestate = captured.split(" ", 2)
+    extracted = _PROPAGATOR.extract({"traceparent": traceparent, "tracestate": tracestate})
+    # The propagator marks every span as remote, which samplers and backends treat as a service boundary.
+    span = trace.get_current_span(extracted).get_span_context()
+    parent = trace.SpanContext(span.trace_id, span.span_id, origin == "remote", span.trace_flags, span.trace_state)
+    return trace.set_span_in_context(trace.NonRecordingSpan(parent), extracted)
 
 
 class _Recorder:
@@ -80,8 +95,7 @@ class _Recorder:
                 pass
 
     def _record_acquire(self, event: Event, labels: dict[str, str]) -> None:
-        traceparent, _, tracestate = event.context.partition(" ")
-        parent = _PROPAGATOR.extract({"traceparent": traceparent, "tracestate": tracestate})
+        parent = _restore_context(event.context)
         self._wait.record(event.duration_secs, labels, parent)
         attributes = {**labels, "ticketing.key": " ".join(event.keys)}
         if event.outcome == "acquired":

@@ -1,0 +1,60 @@
+"""Ends the blocks that a forked child inherits under gevent.
+
+A fork copies one thread, but every greenlet. A copy that was suspended between its check of the lock and its write
+would repeat that write in the child, without the lock.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+import weakref
+from typing import Any
+
+from ._greenlets import patched_gevent
+from ._loop import running_loop
+
+#: The greenlets that are inside a sync block, by its ticket.
+blocks: weakref.WeakKeyDictionary[object, list[weakref.ref[Any]]] = weakref.WeakKeyDictionary()
+
+
+def enter_block(ticket: object) -> None:
+    if (gevent := patched_gevent()) is not None and running_loop() is None:
+        blocks.setdefault(ticket, []).append(weakref.ref(gevent.getcurrent()))
+
+
+def leave_block(ticket: object) -> None:
+    if (gevent := patched_gevent()) is not None and (greenlets := blocks.get(ticket)):
+        current = weakref.ref(gevent.getcurrent())
+        # A generator can exit on another greenlet.
+        greenlets.remove(current if current in greenlets else greenlets[-1])
+
+
+def _kill_inherited() -> None:
+    """Kills them when the child first yields to its hub.
+
+    Any earlier, their cleanup code would also run in a child that only calls `exec`. A scheduled kill would be too
+    late for a greenlet that was ready to run at the fork.
+    """
+    if not blocks:
+        return
+    greenlet, hub = sys.modules["greenlet"], sys.modules["gevent"].get_hub()
+    holders: set[Any] = {reference() for greenlets in blocks.values() for reference in greenlets}
+    blocks.clear()
+    # This spares other threads, and the main greenlet, whose end would end the child.
+    inherited = [it for it in holders - {None, greenlet.getcurrent()} if it.parent is hub]
+
+    def on_switch(event: str, args: tuple[object, object]) -> None:
+        if previous is not None:
+            previous(event, args)
+        if args[1] is hub:
+            if greenlet.gettrace() is on_switch:
+                greenlet.settrace(previous)
+            while inherited:
+                inherited.pop().throw()
+
+    if inherited:
+        previous = greenlet.settrace(on_switch)
+
+
+os.register_at_fork(after_in_child=_kill_inherited)
