@@ -5,9 +5,7 @@ import io.github.ticketinglock.TicketBroker;
 import io.github.ticketinglock.TicketException;
 import java.nio.file.Path;
 import java.time.Duration;
-import java.util.concurrent.ExecutorService;
-import java.util.concurrent.Executors;
-import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.LockSupport;
 
 /** A service that does elected, exclusive and limited work until SIGTERM. */
 final class Service {
@@ -19,9 +17,9 @@ final class Service {
 
     private final TicketBroker broker = TicketBroker.builder(System.getenv("TICKETING_SERVERS"))
             .secretFile(Path.of(System.getenv("TICKETING_CLIENT_SECRET_FILE")))
+            .drainTimeout(Duration.ofSeconds(25))
             .build();
     private final Elector elector = broker.elector("scheduler", System.getenv("SERVICE_NAME"), Work::work);
-    private final ExecutorService workers = Executors.newFixedThreadPool(2);
 
     public static void main(String[] args) {
         new Service().start();
@@ -30,33 +28,28 @@ final class Service {
     private void start() {
         Runtime.getRuntime().addShutdownHook(new Thread(this::stop));
         elector.start();
-        workers.execute(() -> serve("stock", OPTIONS));
-        workers.execute(() -> serve("exports", OPTIONS.withLimit(3)));
+        new Thread(() -> serve("stock", OPTIONS)).start();
+        new Thread(() -> serve("exports", OPTIONS.withLimit(3))).start();
     }
 
     private void serve(String key, AcquireOptions options) {
-        try {
-            while (!workers.isShutdown()) {
-                try (Ticket ticket = broker.acquire(key, options)) {
-                    Work.work(ticket);
-                } catch (TicketException error) {
-                    Work.report(error);
-                    Thread.sleep(200);
+        while (true) {
+            try (Ticket ticket = broker.acquire(key, options)) {
+                Work.work(ticket);
+            } catch (InterruptedException stopping) {
+                return;
+            } catch (TicketException error) {
+                if (error.kind() == TicketException.Kind.CLOSED) {
+                    return;
                 }
+                Work.report(error);
+                LockSupport.parkNanos(Duration.ofMillis(200).toNanos());
             }
-        } catch (InterruptedException stopping) {
-            // The acquire has left the queue.
         }
     }
 
     private void stop() {
-        workers.shutdownNow(); // interrupts waiters and running work
-        try (broker) {
-            elector.stop();
-            workers.awaitTermination(Long.MAX_VALUE, TimeUnit.DAYS);
-        } catch (InterruptedException error) {
-            throw new IllegalStateException(error);
-        }
-        Runtime.getRuntime().halt(0); // instead of 143; omit this if there are other shutdown hooks
+        broker.close(); // withdraws waiters, signals running work, and waits for it up to the drain timeout
+        Runtime.getRuntime().halt(0); // instead of 143; omit this if there are other hooks or exit statuses
     }
 }

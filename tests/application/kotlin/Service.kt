@@ -5,12 +5,17 @@ import kotlin.concurrent.thread
 import kotlin.io.path.Path
 import kotlin.time.Duration.Companion.hours
 import kotlin.time.Duration.Companion.seconds
+import kotlin.time.toJavaDuration
 import kotlinx.coroutines.*
 
 /** A service that does elected, exclusive and limited work until SIGTERM. */
 fun main() {
     val secret = Path(System.getenv("TICKETING_CLIENT_SECRET_FILE"))
-    val broker = TicketBroker.builder(System.getenv("TICKETING_SERVERS")).secretFile(secret).build()
+    val broker =
+        TicketBroker.builder(System.getenv("TICKETING_SERVERS"))
+            .secretFile(secret)
+            .drainTimeout(25.seconds.toJavaDuration())
+            .build()
     val elector = broker.coroutineElector("scheduler", System.getenv("SERVICE_NAME")) { work(it) }
     val service =
         CoroutineScope(Dispatchers.Default).launch(start = CoroutineStart.LAZY) {
@@ -21,10 +26,9 @@ fun main() {
     val shutdown =
         thread(start = false) {
             val status = if (service.isCancelled) 1 else 0
-            // Withdraws waiters, cancels running blocks, and waits for them while their locks are renewed.
-            runBlocking { service.cancelAndJoin() }
-            broker.close()
-            Runtime.getRuntime().halt(status) // instead of 143; omit this if there are other shutdown hooks
+            service.cancel() // withdraws waiters, and cancels running blocks
+            broker.close() // waits for those blocks up to the drain timeout, while their locks are renewed
+            Runtime.getRuntime().halt(status) // instead of 143; omit this if there are other hooks or exit statuses
         }
     Runtime.getRuntime().addShutdownHook(shutdown)
     runBlocking { service.join() }
