@@ -216,7 +216,7 @@ fn pthread_cancel_is_deferred_until_a_call_returns() {
 }
 
 #[test]
-fn elector_and_warnings_survive_a_shortage_of_threads() {
+fn elector_warnings_and_exit_survive_a_shortage_of_threads() {
     let server = Server::start(&[]);
     let (status, printed) = Program::new("shortage.c").run_unchecked(&[&server.addr().to_string()]);
     assert!(status.success() && printed.contains("more than once"), "{status}: {printed}");

@@ -2,6 +2,8 @@
  * A thread with a pending cancellation passes through every kind of call, and is cancelled afterwards.
  * Usage: cancelled ADDRESS
  */
+#include <sys/wait.h>
+
 #include "check.h"
 
 static const char *address;
@@ -60,6 +62,19 @@ static void use_queue(ticketing_broker broker)
     OK(ticketing_queue_free(queue));
 }
 
+/* The child inherits the pending cancellation, and the library closes its sockets there. */
+static void fork_child(void)
+{
+    int status, state;
+    pid_t child = fork();
+    if (child == 0) {
+        _exit(0);
+    }
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
+    CHECK(waitpid(child, &status, 0) == child && status == 0);
+    pthread_setcancelstate(state, &state);
+}
+
 static void wait_for_stop(void *unused, ticketing_ticket ticket)
 {
     (void)unused;
@@ -85,6 +100,7 @@ static void *call_while_cancelled(void *unused)
     CHECK(ticketing_should_stop(ticket));
     OK(ticketing_ticket_exit(ticket));
     use_queue(broker);
+    fork_child();
     OK(ticketing_elector_open(broker, "c", 1, "v", 1, NULL, &elector));
     OK(ticketing_elector_start(elector, wait_for_stop, NULL));
     OK(ticketing_elector_stop(elector, 60));

@@ -1,5 +1,5 @@
 /*
- * An elector while the process cannot start a thread.
+ * An elector, a warning and an atexit handler while the process cannot start a thread.
  * Usage: shortage ADDRESS
  */
 #define _GNU_SOURCE
@@ -9,6 +9,7 @@
 #include "check.h"
 
 static _Atomic int is_short;
+static ticketing_broker broker;
 
 /* Replaces the C library's function, because a limit on processes does not apply to root. */
 int pthread_create(pthread_t *thread, const pthread_attr_t *attributes, void *(*start)(void *), void *argument)
@@ -23,11 +24,20 @@ static void lead(void *started, ticketing_ticket ticket)
     ticketing_wait_stop(ticket, 60);
 }
 
+static void cleanup(void)
+{
+    ticketing_ticket ticket;
+    OK(ticketing_acquire(broker, "k", 1, NULL, &ticket));
+    OK(ticketing_release(ticket));
+    OK(ticketing_broker_free(broker));
+}
+
 int main(int argc, char **argv)
 {
     completion started = COMPLETION_INIT;
-    ticketing_broker broker = open_broker(argc - 1, argv + 1);
     ticketing_elector elector;
+    broker = open_broker(argc - 1, argv + 1);
+    atexit(cleanup);
     alarm(120);
     OK(ticketing_elector_open(broker, "e", 1, "v", 1, NULL, &elector));
     is_short = 1;
@@ -41,5 +51,5 @@ int main(int argc, char **argv)
     OK(ticketing_elector_stop(elector, 60));
     OK(ticketing_elector_stop(elector, 60));
     OK(ticketing_elector_free(elector));
-    return ticketing_broker_free(broker);
+    return 0;
 }
