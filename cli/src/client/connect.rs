@@ -24,6 +24,12 @@ impl Connection {
         self.broker_in([])
     }
 
+    /// Like [`broker`](Self::broker), without the client's background thread and its wait at exit, which would
+    /// delay a signal or `--deadline`. The caller must not block its runtime, and must close the client.
+    pub(crate) fn threadless_broker(&self) -> Result<TicketBroker, Failure> {
+        self.finish(TicketBroker::builder().addresses(&self.servers).threadless(), self.expected_domain()?)
+    }
+
     /// Like [`broker`](Self::broker), and rejects servers outside the fencing domain of some grants.
     pub(crate) fn broker_in(
         &self,

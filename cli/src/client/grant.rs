@@ -11,6 +11,7 @@ use ticketing::{Acquire, AcquireOptions, ErrorKind, Ticket, TicketBroker, Ticket
 use crate::client::held_locks::{HeldLocks, format_keys};
 use crate::client::wait::Wait;
 use crate::output;
+use crate::output::exit::Exit;
 use crate::output::failure::{Failure, causes};
 
 /// Shorter waits show no progress.
@@ -80,7 +81,7 @@ async fn queue<T>(
     keys: &[String],
     attempt: impl AsyncFn(Duration) -> Result<T, TicketError>,
 ) -> Result<T, Failure> {
-    let request = retry_while_busy(wait, MIN_FAILOVER_WAIT, keys, attempt);
+    let request = retry_while_busy(broker, wait, MIN_FAILOVER_WAIT, keys, attempt);
     if wait.total > LONG_WAIT { with_outage_warnings(broker, request).await } else { request.await }
 }
 
@@ -113,6 +114,7 @@ async fn warn_of_outages(broker: &TicketBroker) -> Infallible {
 /// The client never retries a request that a server rejects as busy, for example during its shutdown. The
 /// user asked for the full wait, so this queues again for the remaining time. `attempt` receives its deadline.
 pub(crate) async fn retry_while_busy<T>(
+    broker: &TicketBroker,
     wait: &Wait,
     min_wait: Duration,
     keys: &[String],
@@ -124,10 +126,28 @@ pub(crate) async fn retry_while_busy<T>(
     let mut backoff = INITIAL_BACKOFF;
     loop {
         let (started, limit) = (Instant::now(), attempt_limit(wait.left().max(min_wait), keys));
-        match attempt(wait.deadline().map_or(limit, |left| left.min(limit))).await {
+        let mut was_connected = false;
+        let watch_connection = async {
+            if let Some(left) = wait.deadline() {
+                was_connected = broker.wait_ready(left).await.is_ok();
+            }
+            future::pending::<Infallible>().await
+        };
+        let result = tokio::select! {
+            biased;
+            never = watch_connection => match never {},
+            result = attempt(wait.deadline().map_or(limit, |left| left.min(limit))) => result,
+        };
+        // A server that stops responding during a wait is a timeout. Without a wait, that would mean "held".
+        let is_timeout = |error: &TicketError| {
+            error.is_timeout()
+                || error.kind() == ErrorKind::NotConnected && was_connected && !wait.total.is_zero()
+        };
+        match result {
             Err(error) if error.is_busy() && has_time_for(backoff) => {}
-            Err(error) if error.is_timeout() && wait.is_past_deadline() => {
-                return Err(Failure::with_advice(&error, "increase --deadline or retry later"));
+            Err(error) if is_timeout(&error) && wait.is_past_deadline() => {
+                return Err(Failure::with_advice(&error, "increase --deadline or retry later")
+                    .with_exit(Exit::Timeout));
             }
             Err(error)
                 if matches!(error.kind(), ErrorKind::Timeout | ErrorKind::NotConnected)

@@ -46,7 +46,8 @@ async fn campaign(
             (options.wait, options.deadline) = (args.wait.map(|_| wait.left()), Some(deadline));
             broker.campaign_with(&args.name, &args.value, options).await
         };
-        return grant::retry_while_busy(wait, Duration::ZERO, slice::from_ref(&args.name), attempt).await;
+        return grant::retry_while_busy(broker, wait, Duration::ZERO, slice::from_ref(&args.name), attempt)
+            .await;
     }
     let elector = match elector {
         Some(elector) => elector,

@@ -59,7 +59,7 @@ impl Job<'_> {
         // Report a mistyped command before waiting for the lock.
         let command = exec::find(self.command)?;
         runtime()?.block_on(async {
-            let broker = connection.broker()?;
+            let broker = connection.threadless_broker()?;
             let mut supervisor = Supervisor::start()?;
             #[cfg(unix)]
             if self.restart {

@@ -74,6 +74,11 @@ impl Failure {
         }
     }
 
+    /// Replaces the exit code and its name.
+    pub(crate) fn with_exit(self, exit: Exit) -> Self {
+        Self { code: exit.code(), kind: exit.name(), ..self }
+    }
+
     /// Attaches the lock's key and token.
     pub(crate) fn with_lock(mut self, key: &str, token: u64) -> Self {
         self.key = Some(key.to_owned());

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ticketing_test_support::{Raw, Server, Signal, wait_for_queue};
 
-use crate::common::{CommandRunExt as _, at, ticketing, unused_addr};
+use crate::common::{CommandRunExt as _, Fault, at, faulty_server, ticketing, unused_addr};
 
 /// Each would wait for longer than the test's timeout.
 fn commands(deadline: &str) -> [Vec<&str>; 5] {
@@ -33,6 +33,14 @@ fn deadline_ends_the_wait_for_a_frozen_server_and_leaves_nothing_held() {
     server.signal(Signal::CONT);
     holder.release_held("k", token);
     ticketing(&server).run_with("lock a k --wait 15 --deadline 1000w -- true".split(' ')).expect(0);
+}
+
+/// A cron job treats 102 as "another host runs it".
+#[test]
+fn unanswered_attempt_without_a_wait_is_not_a_timeout() {
+    at(faulty_server(Fault::StaySilent))
+        .run_with("lock k --wait 0 --deadline 1 -- true".split(' '))
+        .expect(104);
 }
 
 #[test]
