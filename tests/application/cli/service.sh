@@ -3,25 +3,28 @@
 set -u
 work=$(dirname "$0")/work.sh
 
-# Waiters leave their queues. Running commands finish under a renewed lease.
+# Waiters leave their queues. Running commands get $1 seconds to finish under a renewed lease.
 stop() {
     trap '' TERM
     for job in $(jobs -p); do kill "$job" 2>/dev/null; done
-    wait
+    deadline=$((SECONDS + $1))
+    while [[ $(jobs -pr) ]] && ((SECONDS < deadline)); do sleep 0.1; done
+    # If ticketing is killed, its watchdog kills the command, and the lease expires.
+    for job in $(jobs -pr); do kill -KILL "$job"; done
     exit 0
 }
 
 repeat() {
-    trap stop TERM
+    trap 'stop 25' TERM
     while true; do
         # In the background, because bash defers traps during a foreground command.
-        ticketing lock "$@" --wait 60 --lease 10 --keep 1h --loss-signal USR1 -- "$work" &
+        ticketing "$@" --loss-signal USR1 -- "$work" &
         wait $! || { "$work" report $?; sleep 0.5; }
     done
 }
 
-trap stop TERM
-ticketing elect scheduler --value "$SERVICE_NAME" --restart --loss-signal USR1 -- "$work" &
-repeat stock &
-repeat exports --limit 3 &
+trap 'stop 28' TERM
+repeat elect scheduler --value "$SERVICE_NAME" --restart &
+repeat lock stock --wait 60 --lease 10 --keep 1h &
+repeat lock exports --limit 3 --wait 60 --lease 10 --keep 1h &
 wait
