@@ -20,6 +20,8 @@ import org.jspecify.annotations.Nullable;
  * update of that token and the write are then atomic. Clients in all languages can share one fence table.
  */
 public final class Fencing {
+    private static final String DEFAULT_TABLE = "ticketing_fence";
+
     private Fencing() {}
 
     /**
@@ -70,6 +72,11 @@ public final class Fencing {
         List<Grant> claims = TicketBroker.copy(grants, "grants");
         boolean inTransaction = !requireNonNull(connection, "connection").getAutoCommit();
         String database = connection.getMetaData().getDatabaseProductName().toLowerCase(Locale.ROOT);
+        String fence = table == null ? DEFAULT_TABLE : table;
+        FencingException deadlock = inTransaction ? SpringGuards.findDeadlock(connection, fence, claims) : null;
+        if (deadlock != null) {
+            throw reject(connection, deadlock);
+        }
         // The first row of each statement, or null if it failed.
         List<@Nullable List<@Nullable String>> responses = new ArrayList<>();
         List<SQLException> failures = new ArrayList<>();
@@ -78,6 +85,7 @@ public final class Fencing {
             Reply step = Native.call("fence_step", database, table, claims, inTransaction, errors, responses);
             switch (step.text()) {
                 case "accept" -> {
+                    SpringGuards.record(connection, fence, claims);
                     return;
                 }
                 case "execute" -> {
@@ -91,10 +99,7 @@ public final class Fencing {
                 }
                 case "reject" -> {
                     FencingException rejection = new FencingException(step);
-                    if (inTransaction && !SpringTransactions.preventCommit(connection, rejection)) {
-                        rollBack(connection, rejection);
-                    }
-                    throw rejection;
+                    throw inTransaction ? reject(connection, rejection) : rejection;
                 }
                 default -> throw failures.get(0);
             }
@@ -127,6 +132,13 @@ public final class Fencing {
                 return row;
             }
         }
+    }
+
+    private static FencingException reject(Connection connection, FencingException rejection) {
+        if (!SpringTransactions.preventCommit(connection, rejection)) {
+            rollBack(connection, rejection);
+        }
+        return rejection;
     }
 
     /** A container-managed connection forbids the rollback. Its container rolls back when it sees the rejection. */

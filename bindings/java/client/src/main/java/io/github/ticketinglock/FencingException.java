@@ -19,7 +19,10 @@ public final class FencingException extends RuntimeException {
         STALE_TOKEN,
         /** The token and the fence have different fencing domains, so they cannot be compared. */
         FOREIGN_DOMAIN,
-        /** The fence table is missing or read-only, or cannot durably store every key and token. */
+        /**
+         * The fence table is missing or read-only, or cannot durably store every key and token. Or another Spring
+         * transaction of this thread has locked the fence.
+         */
         UNUSABLE_FENCE,
         /** The connection is in auto-commit mode. */
         NO_TRANSACTION

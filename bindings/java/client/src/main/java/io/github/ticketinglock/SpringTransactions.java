@@ -1,11 +1,15 @@
 package io.github.ticketinglock;
 
+import java.lang.ref.WeakReference;
 import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.Method;
 import java.lang.reflect.Proxy;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.util.Collection;
 import java.util.Map;
+import java.util.function.BiConsumer;
+import org.jspecify.annotations.Nullable;
 
 /**
  * Reports a rejection to the Spring transaction that owns a connection. After a plain JDBC rollback, Spring would
@@ -15,6 +19,9 @@ import java.util.Map;
  */
 final class SpringTransactions {
     private static final String SYNCHRONIZATION = "org.springframework.transaction.support.TransactionSynchronization";
+
+    /** The last class loader without Spring. A failed class lookup is too slow for every guard. */
+    private static volatile @Nullable WeakReference<@Nullable ClassLoader> withoutSpring;
 
     private final Class<?> managerType;
     private final Class<?> synchronizationType;
@@ -42,10 +49,57 @@ final class SpringTransactions {
         }
     }
 
+    /**
+     * Passes the method name and argument of each synchronization callback to {@code listener}.
+     *
+     * @return false unless the connection takes part in this thread's Spring transaction
+     */
+    static boolean observe(Connection connection, BiConsumer<String, @Nullable Object> listener) {
+        ClassLoader loader = Thread.currentThread().getContextClassLoader();
+        WeakReference<@Nullable ClassLoader> known = withoutSpring;
+        if (known != null && known.refersTo(loader)) {
+            return false;
+        }
+        try {
+            SpringTransactions spring = new SpringTransactions();
+            boolean isManaged = spring.isTransactionActive() && spring.manages(connection);
+            if (isManaged) {
+                spring.synchronize(listener);
+            }
+            return isManaged;
+        } catch (ClassNotFoundException springIsAbsent) {
+            withoutSpring = new WeakReference<>(loader);
+            return false;
+        } catch (ReflectiveOperationException | SQLException | RuntimeException unobservable) {
+            return false;
+        }
+    }
+
+    /** Returns whether both objects are, or wrap, the same connection. */
+    static boolean isSame(Connection a, Connection b) throws SQLException {
+        return a == b || target(a) == target(b);
+    }
+
+    private boolean manages(Connection connection) throws ReflectiveOperationException, SQLException {
+        for (Object resource : resources()) {
+            if (holds(resource, connection)) {
+                return true;
+            }
+        }
+        return false;
+    }
+
+    private Collection<?> resources() throws ReflectiveOperationException {
+        return ((Map<?, ?>) managerType.getMethod("getResourceMap").invoke(null)).values();
+    }
+
+    private boolean isTransactionActive() throws ReflectiveOperationException {
+        return (boolean) managerType.getMethod("isActualTransactionActive").invoke(null);
+    }
+
     private boolean reject(Connection connection, FencingException rejection)
             throws ReflectiveOperationException, SQLException {
-        Method getResourceMap = managerType.getMethod("getResourceMap");
-        for (Object resource : ((Map<?, ?>) getResourceMap.invoke(null)).values()) {
+        for (Object resource : resources()) {
             if (!holds(resource, connection)) {
                 continue;
             }
@@ -54,7 +108,7 @@ final class SpringTransactions {
             if (CompatSpring.isJdbcTransaction(holderType, resource)) {
                 return true;
             }
-            if ((boolean) managerType.getMethod("isActualTransactionActive").invoke(null)) {
+            if (isTransactionActive()) {
                 throwBeforeCommit(rejection);
             }
         }
@@ -67,7 +121,7 @@ final class SpringTransactions {
             return false;
         }
         Connection held = (Connection) holderType.getMethod("getConnection").invoke(resource);
-        return held == connection || target(held) == target(connection);
+        return isSame(held, connection);
     }
 
     /** Spring's proxies unwrap to themselves, but their metadata refers to the pool's connection. */
@@ -77,15 +131,25 @@ final class SpringTransactions {
 
     /** Every transaction manager, including that of JPA, rolls back if a synchronization throws. */
     private void throwBeforeCommit(FencingException rejection) throws ReflectiveOperationException {
+        synchronize((method, argument) -> {
+            if (method.equals("beforeCommit")) {
+                throw rejection;
+            }
+        });
+    }
+
+    private void synchronize(BiConsumer<String, @Nullable Object> listener) throws ReflectiveOperationException {
         InvocationHandler handler = (proxy, method, arguments) -> switch (method.getName()) {
-            case "beforeCommit" -> throw rejection;
             case "equals" -> proxy == arguments[0];
-            case "hashCode", "toString" -> method.invoke(rejection);
-            default -> InvocationHandler.invokeDefault(proxy, method, arguments);
+            case "hashCode", "toString" -> method.invoke(listener);
+            default -> {
+                listener.accept(method.getName(), arguments == null ? null : arguments[0]);
+                yield InvocationHandler.invokeDefault(proxy, method, arguments);
+            }
         };
         Class<?>[] interfaces = {synchronizationType};
-        Object veto = Proxy.newProxyInstance(synchronizationType.getClassLoader(), interfaces, handler);
-        managerType.getMethod("registerSynchronization", synchronizationType).invoke(null, veto);
+        Object callbacks = Proxy.newProxyInstance(synchronizationType.getClassLoader(), interfaces, handler);
+        managerType.getMethod("registerSynchronization", synchronizationType).invoke(null, callbacks);
     }
 
     /** In a servlet container, the SDK can be in a shared class loader that does not see the application's Spring. */

@@ -1,5 +1,6 @@
 package io.github.ticketinglock.fencing;
 
+import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -37,6 +38,7 @@ import org.springframework.orm.jpa.LocalContainerEntityManagerFactoryBean;
 import org.springframework.orm.jpa.SharedEntityManagerCreator;
 import org.springframework.orm.jpa.vendor.HibernateJpaVendorAdapter;
 import org.springframework.transaction.UnexpectedRollbackException;
+import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
 
@@ -48,6 +50,7 @@ import org.springframework.transaction.support.TransactionTemplate;
 @Timeout(120)
 class SpringFencingTest {
     private static final List<Grant> STALE = List.of(new Grant("a", 8, 1, "0".repeat(32), Duration.ZERO));
+    private static final List<Grant> CURRENT = List.of(new Grant("a", 9, 1, "0".repeat(32), Duration.ZERO));
 
     @Parameter
     Driver driver;
@@ -60,6 +63,8 @@ class SpringFencingTest {
     void createDatabase(@TempDir Path directory) throws SQLException {
         pool.setJdbcUrl(driver.createDatabase(directory));
         pool.setMaximumPoolSize(2);
+        // A timeout cannot interrupt a deadlocked statement.
+        pool.addDataSourceProperty("socketTimeout", driver == Driver.POSTGRESQL ? "60" : "60000");
         jdbc.execute(Fencing.schema(driver.database));
         jdbc.update("INSERT INTO ticketing_fence VALUES ('a', ?, 9)", "0".repeat(32));
         jdbc.execute("CREATE TABLE notes (note varchar(40))");
@@ -127,8 +132,7 @@ class SpringFencingTest {
     @Test
     void aRejectionRollsBackOnlyTheInnerTransaction() {
         for (int propagation : new int[] {PROPAGATION_NESTED, PROPAGATION_REQUIRES_NEW}) {
-            TransactionTemplate inner = new TransactionTemplate(transaction.getTransactionManager());
-            inner.setPropagationBehavior(propagation);
+            TransactionTemplate inner = template(propagation);
             transaction.executeWithoutResult(status -> {
                 write("outer");
                 assertThrows(FencingException.class, () -> inner.executeWithoutResult(nested -> guard()));
@@ -148,6 +152,49 @@ class SpringFencingTest {
     }
 
     @Test
+    void aGuardThatWouldWaitForItsOwnThreadIsRejected() {
+        TransactionTemplate inner = template(PROPAGATION_REQUIRES_NEW);
+        transaction.executeWithoutResult(status -> {
+            guard(CURRENT);
+            guard(CURRENT);
+            template(PROPAGATION_NESTED).executeWithoutResult(nested -> nested.setRollbackOnly());
+            FencingException error =
+                    assertThrows(FencingException.class, () -> inner.executeWithoutResult(it -> guard(CURRENT)));
+            assertTrue(error.getMessage().contains("REQUIRES_NEW"), error.getMessage());
+            assertThrows(UnexpectedRollbackException.class, () -> writeAround(inner, () -> guard(CURRENT)));
+            write("outer");
+        });
+        assertEquals(List.of("outer"), notes());
+    }
+
+    @Test
+    void aNewTransactionCanGuardAFenceThatItsThreadHasNotLocked() {
+        jdbc.execute(Fencing.schema(driver.database, "other_fence"));
+        TransactionTemplate inner = template(PROPAGATION_REQUIRES_NEW);
+        transaction.executeWithoutResult(status -> {
+            inner.executeWithoutResult(it -> guard(CURRENT));
+            guard(CURRENT);
+            inner.executeWithoutResult(it -> guard(List.of(new Grant("b", 9, 1, "0".repeat(32), Duration.ZERO))));
+            Executable otherTable =
+                    () -> inner.executeWithoutResult(it -> jdbc.execute((ConnectionCallback<Void>) connection -> {
+                        Fencing.guard(connection, CURRENT, "other_fence");
+                        return null;
+                    }));
+            if (driver == Driver.POSTGRESQL) {
+                assertThrows(FencingException.class, otherTable, "the tables share an advisory lock");
+            } else {
+                assertDoesNotThrow(otherTable);
+            }
+            TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+                @Override
+                public void afterCommit() {
+                    inner.executeWithoutResult(it -> guard(CURRENT));
+                }
+            });
+        });
+    }
+
+    @Test
     void aReadOnlyTransactionIsReported() {
         transaction.setReadOnly(true);
         FencingException error =
@@ -164,9 +211,19 @@ class SpringFencingTest {
         });
     }
 
+    private TransactionTemplate template(int propagation) {
+        TransactionTemplate template = new TransactionTemplate(transaction.getTransactionManager());
+        template.setPropagationBehavior(propagation);
+        return template;
+    }
+
     private void guard() {
+        guard(STALE);
+    }
+
+    private void guard(List<Grant> grants) {
         jdbc.execute((ConnectionCallback<Void>) connection -> {
-            Fencing.guard(connection, STALE);
+            Fencing.guard(connection, grants);
             return null;
         });
     }
