@@ -21,7 +21,10 @@
         <spring.version>7.0.1</spring.version>
         <micrometer.version>1.16.0</micrometer.version>
         <micrometer-tracing.version>1.6.0</micrometer-tracing.version>
+        <hibernate.version>7.1.8.Final</hibernate.version>
+        <jpa.version>3.2.0</jpa.version>
         <other-health-api>spring-boot-actuator</other-health-api>
+        <excluded-tests>bank/**</excluded-tests>
     </properties>
 
     <dependencies>
@@ -68,6 +71,36 @@
             <artifactId>spring-tx</artifactId>
             <version>${spring.version}</version>
             <optional>true</optional>
+        </dependency>
+        <dependency>
+            <groupId>org.springframework</groupId>
+            <artifactId>spring-web</artifactId>
+            <version>${spring.version}</version>
+            <optional>true</optional>
+        </dependency>
+        <dependency>
+            <groupId>org.springframework</groupId>
+            <artifactId>spring-orm</artifactId>
+            <version>${spring.version}</version>
+            <optional>true</optional>
+        </dependency>
+        <dependency>
+            <groupId>jakarta.persistence</groupId>
+            <artifactId>jakarta.persistence-api</artifactId>
+            <version>${jpa.version}</version>
+            <optional>true</optional>
+        </dependency>
+        <dependency>
+            <groupId>org.hibernate.orm</groupId>
+            <artifactId>hibernate-core</artifactId>
+            <version>${hibernate.version}</version>
+            <optional>true</optional>
+            <exclusions>
+                <exclusion>
+                    <groupId>*</groupId>
+                    <artifactId>*</artifactId>
+                </exclusion>
+            </exclusions>
         </dependency>
         <!-- The health API moved in Spring Boot 4, so the starter is compiled against both. -->
         <dependency>
@@ -215,6 +248,9 @@
                                 <root>${project.basedir}/src/test/java</root>
                                 <root>${project.basedir}/../tests/src/test/java/faults</root>
                             </compileSourceRoots>
+                            <testExcludes>
+                                <exclude>${excluded-tests}</exclude>
+                            </testExcludes>
                         </configuration>
                     </execution>
                 </executions>
@@ -229,6 +265,63 @@
     </build>
 
     <profiles>
+        <!-- The tests in Spring Boot's default project. A build without tests omits their large dependencies. -->
+        <profile>
+            <id>default-project</id>
+            <activation>
+                <property>
+                    <name>!skipTests</name>
+                </property>
+            </activation>
+            <properties>
+                <excluded-tests>none</excluded-tests>
+            </properties>
+            <dependencies>
+                <dependency>
+                    <groupId>org.springframework.boot</groupId>
+                    <artifactId>spring-boot-starter-web</artifactId>
+                    <version>${spring-boot.version}</version>
+                    <scope>test</scope>
+                    <exclusions>
+                        <exclusion>
+                            <groupId>org.springframework.boot</groupId>
+                            <artifactId>spring-boot-starter-logging</artifactId>
+                        </exclusion>
+                    </exclusions>
+                </dependency>
+                <dependency>
+                    <groupId>org.springframework.boot</groupId>
+                    <artifactId>spring-boot-starter-data-jpa</artifactId>
+                    <version>${spring-boot.version}</version>
+                    <scope>test</scope>
+                    <exclusions>
+                        <exclusion>
+                            <groupId>org.springframework.boot</groupId>
+                            <artifactId>spring-boot-starter-logging</artifactId>
+                        </exclusion>
+                    </exclusions>
+                </dependency>
+                <dependency>
+                    <groupId>org.springframework.retry</groupId>
+                    <artifactId>spring-retry</artifactId>
+                    <version>2.0.12</version>
+                    <scope>test</scope>
+                </dependency>
+                <dependency>
+                    <groupId>org.jetbrains.kotlinx</groupId>
+                    <artifactId>kotlinx-coroutines-core-jvm</artifactId>
+                    <version>1.8.1</version>
+                    <scope>test</scope>
+                </dependency>
+                <!-- With its own dependencies. -->
+                <dependency>
+                    <groupId>org.hibernate.orm</groupId>
+                    <artifactId>hibernate-core</artifactId>
+                    <version>${hibernate.version}</version>
+                    <optional>true</optional>
+                </dependency>
+            </dependencies>
+        </profile>
         <!-- For `surefire:test` only: one jar serves both releases, so it is tested as compiled for Spring Boot 4. -->
         <profile>
             <id>spring-boot-3</id>
@@ -239,6 +332,8 @@
                 <spring.version>6.2.11</spring.version>
                 <micrometer.version>1.15.4</micrometer.version>
                 <micrometer-tracing.version>1.5.4</micrometer-tracing.version>
+                <hibernate.version>6.6.29.Final</hibernate.version>
+                <jpa.version>3.1.0</jpa.version>
                 <other-health-api>spring-boot-health</other-health-api>
             </properties>
         </profile>

@@ -37,6 +37,8 @@ final class ClientCloser implements MergedBeanDefinitionPostProcessor, PriorityO
 
     @Override
     public void destroy() {
+        // The clients drain concurrently, so that their timeouts do not add up.
+        clients.forEach(TicketBroker::closeAsync);
         clients.forEach(TicketBroker::close);
     }
 

@@ -7,28 +7,36 @@ import org.springframework.util.Assert;
 
 /** Gives a {@link Locked} method its fencing token and loss signal. */
 public final class CurrentLock {
-    private static final ThreadLocal<@Nullable Ticket> TICKET = new ThreadLocal<>();
+    private static final ThreadLocal<Boolean> IS_DISABLED = ThreadLocal.withInitial(() -> false);
 
     private CurrentLock() {}
 
     /**
      * Returns the ticket of this thread's innermost {@code @Locked} method. Closing it has no effect.
      *
-     * @throws IllegalStateException if there is none
+     * @throws IllegalStateException if there is none, or if {@code ticketing.enabled} is false
      */
     public static Ticket ticket() {
-        Ticket ticket = TICKET.get();
-        Assert.state(ticket != null, "no @Locked method is running on this thread: call the method from another bean");
-        return ticket;
+        LockedCall call = LockedCall.current();
+        if (call != null) {
+            return call.ticket();
+        }
+        Assert.state(
+                !IS_DISABLED.get(),
+                "ticketing.enabled is false, so this @Locked method has no ticket: enable the starter, and set"
+                        + " ticketing.servers to the address of a TestServer");
+        throw new IllegalStateException(
+                "no @Locked method is running on this thread: call the method from another bean");
     }
 
-    static @Nullable Object proceedWith(Ticket ticket, MethodInvocation call) throws Throwable {
-        Ticket outer = TICKET.get();
-        TICKET.set(ticket);
+    /** The advice of a disabled starter. */
+    static @Nullable Object proceedWithoutLock(MethodInvocation call) throws Throwable {
+        boolean outer = IS_DISABLED.get();
+        IS_DISABLED.set(true);
         try {
             return call.proceed();
         } finally {
-            TICKET.set(outer);
+            IS_DISABLED.set(outer);
         }
     }
 }

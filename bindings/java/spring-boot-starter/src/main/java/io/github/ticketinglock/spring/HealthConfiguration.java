@@ -4,7 +4,6 @@ import io.github.ticketinglock.TicketBroker;
 import io.github.ticketinglock.TicketException;
 import java.time.Duration;
 import java.util.LinkedHashMap;
-import java.util.List;
 import java.util.Map;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
@@ -16,7 +15,7 @@ import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 
 /**
- * An Actuator health indicator that is up while every client has a usable connection. It sends no request.
+ * An Actuator health indicator that is up if every client has a usable connection within 5 s. It sends no request.
  *
  * <p>It is opt-in, because a probe of the overall health would fail on every instance during a lock outage.
  */
@@ -29,8 +28,9 @@ class HealthConfiguration {
         @Bean
         @ConditionalOnMissingBean(name = "ticketingHealthIndicator")
         HealthIndicator ticketingHealthIndicator(ObjectProvider<TicketBroker> clients) {
+            Probe probe = new Probe(clients);
             return () -> {
-                Report report = Report.of(clients.stream().toList());
+                Report report = probe.check();
                 return Health.status(report.status())
                         .withDetails(report.details())
                         .build();
@@ -45,8 +45,9 @@ class HealthConfiguration {
         @ConditionalOnMissingBean(name = "ticketingHealthIndicator")
         org.springframework.boot.actuate.health.HealthIndicator ticketingHealthIndicator(
                 ObjectProvider<TicketBroker> clients) {
+            Probe probe = new Probe(clients);
             return () -> {
-                Report report = Report.of(clients.stream().toList());
+                Report report = probe.check();
                 return org.springframework.boot.actuate.health.Health.status(report.status())
                         .withDetails(report.details())
                         .build();
@@ -54,22 +55,44 @@ class HealthConfiguration {
         }
     }
 
-    record Report(String status, Map<String, Object> details) {
-        static Report of(List<TicketBroker> clients) {
-            Map<String, String> servers = new LinkedHashMap<>();
+    record Report(String status, Map<String, Object> details) {}
+
+    static final class Probe {
+        /** Covers a reconnect or a leader change, which requests also wait for. */
+        private static final Duration RECONNECT_TIMEOUT = Duration.ofSeconds(5);
+
+        private final ObjectProvider<TicketBroker> clients;
+
+        /** During an outage, checks return immediately. */
+        private volatile boolean isDown;
+
+        Probe(ObjectProvider<TicketBroker> clients) {
+            this.clients = clients;
+        }
+
+        Report check() {
             try {
                 for (TicketBroker client : clients) {
-                    client.connections()
-                            .forEach(it -> servers.put(it.address(), it.open() ? "connected" : "disconnected"));
-                    client.waitReady(Duration.ZERO);
+                    client.waitReady(isDown ? Duration.ZERO : RECONNECT_TIMEOUT);
                 }
-                return new Report("UP", Map.of("servers", servers));
+                isDown = false;
+                return new Report("UP", Map.of("servers", servers()));
             } catch (TicketException error) {
+                isDown = true;
+                Map<String, String> servers = error.kind() == TicketException.Kind.CLOSED ? Map.of() : servers();
                 return new Report("DOWN", Map.of("servers", servers, "error", error.getMessage()));
             } catch (InterruptedException interrupted) {
                 Thread.currentThread().interrupt();
                 return new Report("UNKNOWN", Map.of());
             }
+        }
+
+        private Map<String, String> servers() {
+            Map<String, String> servers = new LinkedHashMap<>();
+            for (TicketBroker client : clients) {
+                client.connections().forEach(it -> servers.put(it.address(), it.open() ? "connected" : "disconnected"));
+            }
+            return servers;
         }
     }
 }

@@ -1,16 +1,22 @@
 package io.github.ticketinglock.spring;
 
+import static java.util.Objects.requireNonNull;
+
+import io.github.ticketinglock.TicketBroker;
 import org.aopalliance.intercept.MethodInterceptor;
+import org.jspecify.annotations.Nullable;
 import org.springframework.aop.Advisor;
 import org.springframework.aop.config.AopConfigUtils;
 import org.springframework.aop.support.DefaultPointcutAdvisor;
 import org.springframework.aop.support.annotation.AnnotationMatchingPointcut;
 import org.springframework.beans.factory.BeanFactory;
+import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.beans.factory.support.BeanDefinitionRegistry;
 import org.springframework.beans.factory.support.BeanDefinitionRegistryPostProcessor;
 import org.springframework.beans.factory.support.RootBeanDefinition;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Import;
@@ -18,16 +24,23 @@ import org.springframework.context.annotation.ImportBeanDefinitionRegistrar;
 import org.springframework.context.annotation.Role;
 import org.springframework.core.Ordered;
 import org.springframework.core.type.AnnotationMetadata;
+import org.springframework.transaction.TransactionExecution;
+import org.springframework.transaction.TransactionExecutionListener;
 
 /** Enables {@link Locked}. */
 @Configuration(proxyBeanMethods = false)
 @Import(LockedConfiguration.ProxyRegistrar.class)
 class LockedConfiguration {
-    private static final AnnotationMatchingPointcut POINTCUT = new AnnotationMatchingPointcut(null, Locked.class, true);
+    static final AnnotationMatchingPointcut POINTCUT = new AnnotationMatchingPointcut(null, Locked.class, true);
 
     @Bean
     static LockedMethods ticketingLockedMethods(ConfigurableListableBeanFactory beans) {
         return new LockedMethods(beans);
+    }
+
+    @Bean
+    static LateFirings ticketingLateFirings(LockedMethods methods, ObjectProvider<TicketBroker> broker) {
+        return new LateFirings(methods, broker);
     }
 
     @Bean
@@ -55,7 +68,25 @@ class LockedConfiguration {
     @SuppressWarnings("serial")
     static final class CommitGuard extends DefaultPointcutAdvisor {
         CommitGuard() {
-            super(POINTCUT, (MethodInterceptor) LockedInterceptor::guardCommit);
+            super(POINTCUT, (MethodInterceptor)
+                    call -> requireNonNull(LockedCall.current()).start(call));
+        }
+    }
+
+    /** Observes transactions further inside a method. Spring Boot adds such a listener to its transaction manager. */
+    @Configuration(proxyBeanMethods = false)
+    @ConditionalOnClass(TransactionExecutionListener.class)
+    static class CommitConfiguration {
+        @Bean
+        TransactionExecutionListener ticketingCommitListener() {
+            return new TransactionExecutionListener() {
+                @Override
+                public void afterCommit(TransactionExecution transaction, @Nullable Throwable failure) {
+                    if (failure == null && !transaction.isReadOnly() && !transaction.isNested()) {
+                        LockedCall.recordCommit();
+                    }
+                }
+            };
         }
     }
 

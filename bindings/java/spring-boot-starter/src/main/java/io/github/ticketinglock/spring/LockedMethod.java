@@ -3,45 +3,47 @@ package io.github.ticketinglock.spring;
 import static java.util.Objects.requireNonNull;
 
 import io.github.ticketinglock.AcquireOptions;
+import io.github.ticketinglock.TicketBroker;
+import java.lang.System.Logger;
+import java.lang.System.Logger.Level;
 import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
 import java.time.Duration;
 import java.time.temporal.ChronoUnit;
 import java.util.Optional;
 import java.util.Set;
-import java.util.concurrent.CompletionStage;
-import java.util.concurrent.Flow;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Future;
 import java.util.function.UnaryOperator;
-import java.util.stream.BaseStream;
 import org.jspecify.annotations.Nullable;
 import org.springframework.beans.factory.config.ConfigurableBeanFactory;
 import org.springframework.beans.factory.config.EmbeddedValueResolver;
 import org.springframework.boot.convert.DurationStyle;
 import org.springframework.core.KotlinDetector;
-import org.springframework.core.ReactiveAdapterRegistry;
+import org.springframework.core.ResolvableType;
 import org.springframework.core.annotation.AnnotatedElementUtils;
 import org.springframework.core.env.Environment;
 import org.springframework.scheduling.annotation.Async;
 import org.springframework.scheduling.annotation.Scheduled;
 import org.springframework.util.Assert;
+import org.springframework.util.ClassUtils;
 
-/** The validated attributes of a {@link Locked} method. {@code maxWait} is null if contention skips the call. */
-record LockedMethod(
-        KeyTemplate key, AcquireOptions options, @Nullable Duration maxWait) {
+/** The validated attributes of a {@link Locked} method. */
+final class LockedMethod {
+    static final Logger LOGGER = System.getLogger(Locked.class.getName());
+
     private static final Duration DEFAULT_WAIT = Duration.ofSeconds(30);
 
-    /** Results that do their work when the caller or Spring MVC consumes them. Some libraries can be absent. */
-    private static final Set<String> LAZY_TYPES = Set.of(
-            "java.util.concurrent.Callable",
-            "kotlin.sequences.Sequence",
-            "kotlinx.coroutines.Deferred",
-            "kotlinx.coroutines.flow.Flow",
-            "org.springframework.web.context.request.async.DeferredResult",
-            "org.springframework.web.context.request.async.WebAsyncTask",
-            "org.springframework.web.servlet.mvc.method.annotation.StreamingResponseBody");
+    private final Set<String> warnings = ConcurrentHashMap.newKeySet();
+    private final Method method;
+    private final String keyPrefix;
+    private final KeyTemplate template;
+    private final AcquireOptions options;
+    private final @Nullable Duration maxWait;
+    private final Duration hold;
+    private final boolean isScheduled;
 
-    static LockedMethod of(Method method, ConfigurableBeanFactory beans) {
+    LockedMethod(Method method, ConfigurableBeanFactory beans) {
         TicketingProperties properties = beans.getBean(TicketingProperties.class);
         UnaryOperator<String> resolver = beans.getBean(Environment.class)::resolveRequiredPlaceholders;
         Locked locked = requireNonNull(AnnotatedElementUtils.findMergedAnnotation(method, Locked.class));
@@ -51,7 +53,7 @@ record LockedMethod(
         Assert.isTrue(!skips || locked.maxWait().isEmpty(), "skipIfHeld and @Scheduled never wait: remove maxWait");
 
         Duration wait = duration("maxWait", resolver.apply(locked.maxWait()), DEFAULT_WAIT);
-        Duration hold = duration("holdAtLeast", resolver.apply(locked.holdAtLeast()), Duration.ZERO);
+        hold = duration("holdAtLeast", resolver.apply(locked.holdAtLeast()), Duration.ZERO);
         Duration lease = duration("lease", resolver.apply(locked.lease()), properties.lease());
         AcquireOptions options = AcquireOptions.defaults()
                 .withLease(lease)
@@ -71,7 +73,52 @@ record LockedMethod(
             // An attempt that a failover delays must not outlast the hold of the instance that ran this firing.
             options = options.withDeadline(hold.dividedBy(2));
         }
-        return new LockedMethod(new KeyTemplate(resolver.apply(locked.value()), method), options, skips ? null : wait);
+        this.method = method;
+        this.options = options;
+        keyPrefix = properties.keyPrefix();
+        template = new KeyTemplate(resolver.apply(locked.value()), method);
+        maxWait = skips ? null : wait;
+        isScheduled = !schedules.isEmpty();
+    }
+
+    String key(@Nullable Object[] arguments) {
+        return TicketBroker.keyFor(keyPrefix + template.evaluate(arguments));
+    }
+
+    AcquireOptions options() {
+        return options;
+    }
+
+    /** Returns null if contention skips the call. */
+    @Nullable
+    Duration maxWait() {
+        return maxWait;
+    }
+
+    Duration hold() {
+        return hold;
+    }
+
+    boolean isScheduled() {
+        return isScheduled;
+    }
+
+    /** Returns whether the result is the future of an {@code @Async} method. */
+    boolean isAwaited() {
+        return Future.class.isAssignableFrom(method.getReturnType());
+    }
+
+    /** Returns the result of a skipped call. */
+    @Nullable
+    Object skip(String key) {
+        LOGGER.log(Level.DEBUG, () -> "call skipped: lock not acquired key=" + key);
+        return method.getReturnType() == Optional.class ? Optional.empty() : null;
+    }
+
+    void warnOnce(String message) {
+        if (warnings.add(message)) {
+            LOGGER.log(Level.WARNING, "@Locked: " + message + " method=" + ClassUtils.getQualifiedMethodName(method));
+        }
     }
 
     private static void checkSignature(Method method, boolean skips) {
@@ -81,19 +128,12 @@ record LockedMethod(
         Class<?> type = method.getReturnType();
         boolean isAsync = AnnotatedElementUtils.hasAnnotation(method, Async.class)
                 || AnnotatedElementUtils.hasAnnotation(method.getDeclaringClass(), Async.class);
-        boolean returnsEarly = Future.class.isAssignableFrom(type)
-                ? !isAsync
-                : CompletionStage.class.isAssignableFrom(type)
-                        || Flow.Publisher.class.isAssignableFrom(type)
-                        || KotlinDetector.isSuspendingFunction(method)
-                        || ReactiveAdapterRegistry.getSharedInstance().getAdapter(type) != null;
-        Assert.isTrue(
-                !returnsEarly,
-                "the method returns before its work ends: use Locks.withLockAsync, or withLock in Kotlin");
-        Assert.isTrue(
-                !BaseStream.class.isAssignableFrom(type) && !LAZY_TYPES.contains(type.getName()),
-                () -> "a " + type.getSimpleName()
-                        + " is evaluated after the release: compute the result in the method");
+        Assert.isTrue(!KotlinDetector.isSuspendingFunction(method), LazyResults.RETURNS_EARLY);
+        ResolvableType result = ResolvableType.forMethodReturnType(method);
+        LazyResults.check(
+                isAsync && Future.class.isAssignableFrom(type)
+                        ? result.as(Future.class).getGeneric()
+                        : result);
         Assert.isTrue(
                 !skips || type == void.class || type == Optional.class,
                 "a skipped call has no result: return void or Optional");

@@ -3,6 +3,7 @@ package io.github.ticketinglock.spring;
 import io.github.ticketinglock.TicketException;
 import java.lang.reflect.Method;
 import java.lang.reflect.Proxy;
+import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
@@ -38,11 +39,15 @@ final class LockedMethods implements BeanPostProcessor {
         return bean;
     }
 
+    List<LockedMethod> scheduled() {
+        return methods.values().stream().filter(LockedMethod::isScheduled).toList();
+    }
+
     LockedMethod get(Method method) {
         // Not computeIfAbsent: parsing can create beans, which calls this method again.
         if (!methods.containsKey(method)) {
             try {
-                methods.put(method, LockedMethod.of(method, beans));
+                methods.putIfAbsent(method, new LockedMethod(method, beans));
             } catch (IllegalArgumentException | TicketException error) {
                 String name = ClassUtils.getQualifiedMethodName(method);
                 throw new IllegalStateException("invalid @Locked on " + name + ": " + error.getMessage(), error);

@@ -6,18 +6,27 @@ import io.github.ticketinglock.micrometer.TicketingMetrics;
 import io.github.ticketinglock.micrometer.TicketingTracing;
 import io.micrometer.core.instrument.MeterRegistry;
 import io.micrometer.tracing.Tracer;
+import java.lang.System.Logger.Level;
+import java.time.Duration;
+import java.util.List;
+import java.util.Set;
+import java.util.stream.Stream;
 import net.javacrumbs.shedlock.core.LockProvider;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.SmartInitializingSingleton;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnProperty;
+import org.springframework.boot.autoconfigure.context.LifecycleProperties;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
+import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.boot.ssl.SslBundles;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Import;
+import org.springframework.core.env.Environment;
 import org.springframework.integration.support.locks.LockRegistry;
 
 /** Defines a client, and an adapter for each framework on the class path. The application can replace each bean. */
@@ -37,11 +46,35 @@ public final class TicketingAutoConfiguration {
     @ConditionalOnMissingBean
     TicketBroker ticketBroker(
             TicketingProperties properties,
+            Environment environment,
             ObjectProvider<SslBundles> bundles,
             ObjectProvider<TicketBrokerCustomizer> customizers) {
         TicketBroker.Builder builder = properties.builder(bundles::getObject);
+        Duration shutdownTimeout = Binder.get(environment)
+                .bindOrCreate("spring.lifecycle", LifecycleProperties.class)
+                .getTimeoutPerShutdownPhase();
+        builder.drainTimeout(shutdownTimeout.isNegative() ? Duration.ZERO : shutdownTimeout);
         customizers.orderedStream().forEach(it -> it.customize(builder));
         return builder.build();
+    }
+
+    /** The client cannot apply the prefix: its keys would differ from those of running instances and other programs. */
+    @Bean
+    static SmartInitializingSingleton ticketingKeyPrefixCheck(
+            TicketingProperties properties, ConfigurableListableBeanFactory beans) {
+        Set<String> adapters = Set.of("ticketingLockProvider", "ticketingLockRegistry");
+        return () -> {
+            List<String> users = Stream.of(beans.getBeanNamesForType(TicketBroker.class))
+                    .flatMap(client -> Stream.of(beans.getDependentBeans(client)))
+                    .filter(name -> !adapters.contains(name))
+                    .toList();
+            if (!properties.keyPrefix().isEmpty() && !users.isEmpty()) {
+                String message = "ticketing.key-prefix does not apply to an injected TicketBroker: use the key"
+                        + " TicketBroker.keyFor(prefix + name) to exclude a @Locked method";
+                System.getLogger(TicketingAutoConfiguration.class.getName())
+                        .log(Level.WARNING, message + " beans=" + users);
+            }
+        };
     }
 
     @Configuration(proxyBeanMethods = false)

@@ -4,8 +4,14 @@ import static java.util.Objects.requireNonNull;
 
 import io.github.ticketinglock.AcquireOptions;
 import io.github.ticketinglock.FencedLock;
+import io.github.ticketinglock.Ticket;
 import io.github.ticketinglock.TicketBroker;
+import java.time.Duration;
+import java.util.concurrent.TimeoutException;
+import org.jspecify.annotations.Nullable;
 import org.springframework.integration.support.locks.ExpirableLockRegistry;
+import org.springframework.integration.util.CheckedCallable;
+import org.springframework.integration.util.CheckedRunnable;
 import org.springframework.util.Assert;
 
 /** A Spring Integration registry of {@linkplain FencedLock reentrant FIFO locks with fencing tokens}. */
@@ -37,7 +43,55 @@ public final class TicketingLockRegistry implements ExpirableLockRegistry<Fenced
         return broker.getLock(TicketBroker.keyFor(keyPrefix + name), options);
     }
 
+    /** If the work fails, it gets a {@linkplain Ticket#requestStop stop request} before the release. */
+    @Override
+    public <T extends @Nullable Object, E extends Throwable> T executeLocked(Object name, CheckedCallable<T, E> work)
+            throws E, InterruptedException {
+        return ExpirableLockRegistry.super.executeLocked(name, signalFailure(name, work));
+    }
+
+    /** If the work fails, it gets a {@linkplain Ticket#requestStop stop request} before the release. */
+    @Override
+    public <T extends @Nullable Object, E extends Throwable> T executeLocked(
+            Object name, Duration wait, CheckedCallable<T, E> work) throws E, InterruptedException, TimeoutException {
+        return ExpirableLockRegistry.super.executeLocked(name, wait, signalFailure(name, work));
+    }
+
+    /** If the work fails, it gets a {@linkplain Ticket#requestStop stop request} before the release. */
+    @Override
+    public <E extends Throwable> void executeLocked(Object name, CheckedRunnable<E> work)
+            throws E, InterruptedException {
+        executeLocked(name, callable(work));
+    }
+
+    /** If the work fails, it gets a {@linkplain Ticket#requestStop stop request} before the release. */
+    @Override
+    public <E extends Throwable> void executeLocked(Object name, Duration wait, CheckedRunnable<E> work)
+            throws E, InterruptedException, TimeoutException {
+        executeLocked(name, wait, callable(work));
+    }
+
     /** Has no effect, because the registry stores nothing for a lock that is not held. */
     @Override
     public void expireUnusedOlderThan(long age) {}
+
+    private static <E extends Throwable> CheckedCallable<@Nullable Object, E> callable(CheckedRunnable<E> work) {
+        return () -> {
+            work.run();
+            return null;
+        };
+    }
+
+    private <T extends @Nullable Object, E extends Throwable> CheckedCallable<T, E> signalFailure(
+            Object name, CheckedCallable<T, E> work) {
+        return () -> {
+            Ticket ticket = obtain(name).ticket();
+            try {
+                return work.call();
+            } catch (Throwable failure) {
+                Holds.signalIfLast(broker, ticket);
+                throw failure;
+            }
+        };
+    }
 }

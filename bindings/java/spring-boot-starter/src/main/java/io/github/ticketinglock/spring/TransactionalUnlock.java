@@ -1,19 +1,20 @@
 package io.github.ticketinglock.spring;
 
 import io.github.ticketinglock.Ticket;
+import java.util.function.Consumer;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** Holds a lock until its transaction completes. After an earlier release, the next holder would read stale rows. */
-record TransactionalUnlock(Ticket ticket, Runnable unlock) implements TransactionSynchronization {
-    /** Returns false if this thread has no transaction. */
-    static boolean defer(Ticket ticket, Runnable unlock) {
-        boolean isOpen = TransactionSynchronizationManager.isActualTransactionActive()
+record TransactionalUnlock(Ticket ticket, Consumer<Boolean> unlock) implements TransactionSynchronization {
+    static boolean isTransactionOpen() {
+        return TransactionSynchronizationManager.isActualTransactionActive()
                 && TransactionSynchronizationManager.isSynchronizationActive();
-        if (isOpen) {
-            TransactionSynchronizationManager.registerSynchronization(new TransactionalUnlock(ticket, unlock));
-        }
-        return isOpen;
+    }
+
+    /** Requires an open transaction. {@code unlock} receives whether it has committed. */
+    static void defer(Ticket ticket, Consumer<Boolean> unlock) {
+        TransactionSynchronizationManager.registerSynchronization(new TransactionalUnlock(ticket, unlock));
     }
 
     /** Rolls back after a loss. After a stop request, the lock is still held. */
@@ -25,7 +26,14 @@ record TransactionalUnlock(Ticket ticket, Runnable unlock) implements Transactio
     }
 
     @Override
+    public void afterCommit() {
+        if (!TransactionSynchronizationManager.isCurrentTransactionReadOnly()) {
+            LockedCall.recordCommit();
+        }
+    }
+
+    @Override
     public void afterCompletion(int status) {
-        unlock.run();
+        unlock.accept(status == STATUS_COMMITTED);
     }
 }

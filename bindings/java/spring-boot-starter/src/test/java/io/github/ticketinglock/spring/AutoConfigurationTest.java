@@ -4,6 +4,9 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.awaitility.Awaitility.await;
 
+import faults.FaultyProxy;
+import io.github.ticketinglock.AcquireOptions;
+import io.github.ticketinglock.Ticket;
 import io.github.ticketinglock.TicketBroker;
 import io.github.ticketinglock.TicketException;
 import io.github.ticketinglock.junit.TestServer;
@@ -18,6 +21,7 @@ import java.util.Base64;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.Callable;
+import java.util.concurrent.Future;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.LockProvider;
 import net.javacrumbs.shedlock.core.SimpleLock;
@@ -152,6 +156,34 @@ class AutoConfigurationTest {
     }
 
     @Test
+    void theShutdownTimeoutOfSpringIsTheDrainTimeout(TestServer server) {
+        long[] closedAt = {0};
+        Ticket[] hung = new Ticket[1];
+        // Above the client's default, so that the assertion can be a lower bound.
+        runner(server, "spring.lifecycle.timeout-per-shutdown-phase=7s").run(context -> {
+            hung[0] = context.getBean(TicketBroker.class).acquire("a");
+            closedAt[0] = System.nanoTime();
+        });
+        assertThat(Duration.ofNanos(System.nanoTime() - closedAt[0])).isGreaterThanOrEqualTo(Duration.ofSeconds(7));
+        assertThat(hung[0].lossReason()).isNotNull();
+    }
+
+    record ClientUser(TicketBroker broker) {}
+
+    @Test
+    void aKeyPrefixThatMissesAnInjectedClientIsLogged(TestServer server) {
+        try (Warnings warnings = new Warnings()) {
+            runner(server).withBean(ClientUser.class).run(context -> {});
+            runner(server, "ticketing.key-prefix=shop:").run(context -> {});
+            assertThat(warnings.messages()).isEmpty();
+            runner(server, "ticketing.key-prefix=shop:")
+                    .withBean("orders", ClientUser.class)
+                    .run(context -> {});
+            assertThat(warnings.messages()).singleElement().asString().contains("key-prefix", "[orders]");
+        }
+    }
+
+    @Test
     void theStarterCanBeDisabled() {
         RUNNER.withPropertyValues("ticketing.enabled=false")
                 .run(context -> assertThat(context).doesNotHaveBean(TicketBroker.class));
@@ -201,6 +233,25 @@ class AutoConfigurationTest {
             server.close();
             await().forever().until(report, it -> it.startsWith("DOWN") && it.contains("error="));
         });
+    }
+
+    @Test
+    void healthIsUpDuringAReconnect(TestServer server) throws IOException {
+        Expression health = new SpelExpressionParser().parseExpression("health().toString()");
+        try (FaultyProxy proxy = new FaultyProxy(server.address())) {
+            RUNNER.withPropertyValues(
+                            "ticketing.servers=" + proxy.address(), "management.health.ticketing.enabled=true")
+                    .run(context -> {
+                        TicketBroker broker = context.getBean(TicketBroker.class);
+                        broker.waitReady(Duration.ofSeconds(60));
+                        Future<?> request = broker.acquireAsync(
+                                FaultyProxy.CUT, AcquireOptions.defaults().withResolve(true));
+                        while (!request.isDone()) {
+                            assertThat(health.getValue(context.getBean("ticketingHealthIndicator"), String.class))
+                                    .startsWith("UP");
+                        }
+                    });
+        }
     }
 
     @ParameterizedTest

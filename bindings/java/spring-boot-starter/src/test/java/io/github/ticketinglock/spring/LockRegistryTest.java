@@ -1,14 +1,19 @@
 package io.github.ticketinglock.spring;
 
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatIOException;
 import static org.assertj.core.api.Assertions.assertThatIllegalArgumentException;
 import static org.awaitility.Awaitility.await;
 
 import io.github.ticketinglock.AcquireFuture;
 import io.github.ticketinglock.AcquireOptions;
 import io.github.ticketinglock.TicketBroker;
+import io.github.ticketinglock.TicketException;
 import io.github.ticketinglock.junit.TicketingExtension;
+import java.io.IOException;
 import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.concurrent.ArrayBlockingQueue;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
@@ -19,6 +24,7 @@ import org.junit.jupiter.api.extension.ExtendWith;
 import org.springframework.integration.leader.Context;
 import org.springframework.integration.leader.DefaultCandidate;
 import org.springframework.integration.support.leader.LockRegistryLeaderInitiator;
+import org.springframework.integration.util.CheckedRunnable;
 
 @ExtendWith(TicketingExtension.class)
 @Timeout(120)
@@ -42,6 +48,19 @@ class LockRegistryTest {
                 .isFalse();
         registry.obtain("any name").unlock();
         broker.tryAcquire(TicketBroker.keyFor("any name"), LONG).orElseThrow().release();
+    }
+
+    @Test
+    void failedWorkIsSignalledBeforeTheRelease(TicketBroker broker) {
+        TicketingLockRegistry registry = new TicketingLockRegistry(broker, "", LONG);
+        List<CompletableFuture<TicketException>> signals = new ArrayList<>();
+        CheckedRunnable<IOException> work = () -> {
+            signals.add(registry.obtain("a").ticket().onLoss());
+            throw new IOException();
+        };
+        assertThatIOException().isThrownBy(() -> registry.executeLocked("a", work));
+        assertThatIOException().isThrownBy(() -> registry.executeLocked("a", Duration.ofSeconds(60), work));
+        assertThat(signals).hasSize(2).allMatch(it -> it.join().lossReason() == TicketException.LossReason.CLOSED);
     }
 
     @Test

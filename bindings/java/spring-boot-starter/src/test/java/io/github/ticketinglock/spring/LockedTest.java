@@ -8,11 +8,15 @@ import static org.awaitility.Awaitility.await;
 import io.github.ticketinglock.Locks;
 import io.github.ticketinglock.Ticket;
 import io.github.ticketinglock.TicketBroker;
+import io.github.ticketinglock.TicketException;
+import io.github.ticketinglock.TicketException.LossReason;
 import io.github.ticketinglock.junit.TestServer;
 import io.github.ticketinglock.junit.TicketingExtension;
 import java.io.IOException;
 import java.lang.annotation.Retention;
 import java.lang.annotation.RetentionPolicy;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CancellationException;
@@ -21,6 +25,9 @@ import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.extension.ExtendWith;
+import org.springframework.boot.autoconfigure.AutoConfigurations;
+import org.springframework.boot.autoconfigure.aop.AopAutoConfiguration;
+import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.scheduling.annotation.Async;
 import org.springframework.scheduling.annotation.EnableAsync;
 import org.springframework.scheduling.annotation.Scheduled;
@@ -41,6 +48,11 @@ class LockedTest {
         @Locked(value = "optional", skipIfHeld = true, limit = 2)
         <T> Optional<T> attempt(Callable<T> work) throws Exception {
             return Optional.of(work.call());
+        }
+
+        @Locked(value = "minimum", holdAtLeast = "1s")
+        void fail() throws IOException {
+            throw new IOException();
         }
 
         @Async
@@ -81,6 +93,57 @@ class LockedTest {
             assertThatThrownBy(() -> service.run(new Order(new byte[1]), () -> 1))
                     .hasMessageContaining("use its ID");
         });
+    }
+
+    @Test
+    void onlyTheFailureOfTheOutermostCallSignalsTheWork(TestServer server) {
+        runner(server).withBean(Service.class).run(context -> {
+            Service service = context.getBean(Service.class);
+            List<CompletableFuture<TicketException>> signals = new ArrayList<>();
+            Callable<Object> failure = () -> {
+                signals.add(CurrentLock.ticket().onLoss());
+                throw new IOException();
+            };
+            service.run(new Order(1), () -> {
+                assertThatThrownBy(() -> service.run(new Order(1), failure)).isInstanceOf(IOException.class);
+                return assertThat(CurrentLock.ticket().shouldStop()).isFalse();
+            });
+            assertThatThrownBy(signals.remove(0)::join).isInstanceOf(CancellationException.class);
+
+            assertThatThrownBy(() -> service.run(new Order(1), failure)).isInstanceOf(IOException.class);
+            assertThatThrownBy(service.start(() -> {
+                        signals.add(CurrentLock.ticket().onLoss());
+                        return CompletableFuture.failedFuture(new IOException());
+                    })::join)
+                    .hasRootCauseInstanceOf(IOException.class);
+            assertThat(signals).hasSize(2).allMatch(it -> it.join().lossReason() == LossReason.CLOSED);
+        });
+    }
+
+    @Test
+    void aFailedCallEndsItsMinimumHoldOnTime(TestServer server, TicketBroker other) {
+        runner(server, "ticketing.lease=250").withBean(Service.class).run(context -> {
+            assertThatThrownBy(context.getBean(Service.class)::fail).isInstanceOf(IOException.class);
+            other.acquire("minimum").release();
+        });
+    }
+
+    @Test
+    void aDisabledStarterIsNamedAsTheReasonForAMissingTicket() {
+        new ApplicationContextRunner()
+                .withConfiguration(AutoConfigurations.of(
+                        TicketingAutoConfiguration.class,
+                        TicketingDisabledAutoConfiguration.class,
+                        AopAutoConfiguration.class))
+                .withPropertyValues("ticketing.enabled=false")
+                .withBean(Service.class)
+                .run(context -> {
+                    Service service = context.getBean(Service.class);
+                    assertThat(service.run(new Order(1), () -> 1)).isOne();
+                    assertThatThrownBy(() -> service.run(new Order(1), CurrentLock::ticket))
+                            .hasMessageContaining("ticketing.enabled is false");
+                    assertThatThrownBy(CurrentLock::ticket).hasMessageContaining("no @Locked method");
+                });
     }
 
     @Test
@@ -267,6 +330,15 @@ class LockedTest {
         @Fails("compute the result in the method")
         @Locked("a")
         abstract Callable<?> deferred();
+
+        @Fails("compute the result in the method")
+        @Locked("a")
+        abstract Optional<Stream<?>> wrapped();
+
+        @Fails("compute the result in the method")
+        @Async
+        @Locked("a")
+        abstract CompletableFuture<Stream<?>> awaited();
 
         @Fails("return void or Optional")
         @Locked(value = "a", skipIfHeld = true)

@@ -133,13 +133,30 @@ class LockedTransactionTest {
     void aTransactionReentersItsLockAndReleasesItAtRollback(TestServer server, TicketBroker other) {
         application(server, DefaultOrder.class).run(context -> {
             Account account = context.getBean(Account.class);
+            CompletableFuture<TicketException> signal = new CompletableFuture<>();
             assertThatThrownBy(() -> account.inTransaction(() -> {
                         assertThat(account.deposit()).isSameAs(account.deposit());
+                        account.deposit().onLoss().thenAccept(signal::complete);
                         assertThat(other.status("account").holders()).isOne();
                         throw new IllegalStateException("injected");
                     }))
                     .hasMessage("injected");
             assertThat(other.status("account").holders()).isZero();
+            assertThat(signal.get().lossReason()).isEqualTo(TicketException.LossReason.CLOSED);
+        });
+    }
+
+    @Test
+    void onlyAnAcquireInsideATransactionIsLogged(TestServer server) {
+        application(server, DefaultOrder.class).run(context -> {
+            Account account = context.getBean(Account.class);
+            try (Warnings warnings = new Warnings()) {
+                account.inLockedTransaction(account::deposit);
+                assertThat(warnings.messages()).isEmpty();
+                account.inTransaction(account::deposit);
+                account.inTransaction(account::deposit);
+                assertThat(warnings.messages()).singleElement().asString().contains("inside a transaction", "deposit");
+            }
         });
     }
 

@@ -37,6 +37,7 @@ class PackagedApplicationTest {
         ProcessBuilder builder = new ProcessBuilder(
                 java, "-XX:TieredStopAtLevel=1", "-jar", executableJar().toString());
         builder.environment().put("TICKETING_SERVERS", server.address());
+        builder.environment().put("SPRING_MAIN_WEBAPPLICATIONTYPE", "none");
         Process application =
                 builder.redirectErrorStream(true).redirectOutput(log.toFile()).start();
         try {

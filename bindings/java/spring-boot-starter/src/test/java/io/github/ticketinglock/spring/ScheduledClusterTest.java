@@ -29,8 +29,9 @@ class ScheduledClusterTest {
     private static final int FIRINGS = 30;
 
     /** The replicas have none of the starter's optional dependencies. */
-    private static final Pattern OPTIONAL = Pattern.compile(
-            "spring-(tx|jdbc|integration|boot-health|boot-actuator)|shedlock|micrometer-(core|tracing)");
+    private static final Pattern OPTIONAL =
+            Pattern.compile("spring-(tx|jdbc|orm|web|integration|boot-health|boot-actuator)"
+                    + "|shedlock|micrometer-(core|tracing)|hibernate|persistence");
 
     private final Map<Long, ProcessHandle> replicas = new HashMap<>();
     private final List<Process> processes = new ArrayList<>();

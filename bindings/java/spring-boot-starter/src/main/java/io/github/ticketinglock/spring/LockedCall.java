@@ -1,0 +1,258 @@
+package io.github.ticketinglock.spring;
+
+import static java.util.Objects.requireNonNull;
+
+import io.github.ticketinglock.FencedLock;
+import io.github.ticketinglock.Ticket;
+import io.github.ticketinglock.TicketBroker;
+import io.github.ticketinglock.TicketException;
+import io.github.ticketinglock.TicketException.Kind;
+import java.lang.System.Logger.Level;
+import java.util.List;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
+import org.aopalliance.intercept.MethodInvocation;
+import org.jspecify.annotations.Nullable;
+import org.springframework.util.ClassUtils;
+
+/**
+ * One call of a {@link Locked} method, on one thread. {@link #run} is the advice outside the method's own transaction,
+ * and {@link #start} is the advice inside it.
+ */
+final class LockedCall {
+    private static final boolean HAS_TRANSACTIONS = isPresent("org.springframework.transaction.TransactionManager");
+    private static final boolean HAS_JPA =
+            isPresent("org.springframework.orm.jpa.EntityManagerHolder") && isPresent("jakarta.persistence.Entity");
+    private static final ThreadLocal<@Nullable LockedCall> CURRENT = new ThreadLocal<>();
+
+    private final @Nullable LockedCall outer = CURRENT.get();
+    private final long calledAt = System.nanoTime();
+    private final LockedMethod method;
+    private final TicketBroker broker;
+    private final String key;
+    private final FencedLock lock;
+    private final ConnectionWaiters waiters;
+    private final boolean isReentry;
+
+    /** Null while this call has no hold. */
+    private @Nullable Ticket ticket;
+
+    private boolean isProvisional;
+    private boolean hasStarted;
+
+    /** False if the call can have left work running. */
+    private boolean hasSucceeded;
+
+    private boolean hasCommitted;
+
+    LockedCall(LockedMethod method, TicketBroker broker, String key, ConnectionWaiters waiters) {
+        this.method = method;
+        this.broker = broker;
+        this.key = key;
+        this.waiters = waiters;
+        lock = broker.getLock(key, method.options());
+        isReentry = Holds.count(broker, key) > 0;
+    }
+
+    /** Returns this thread's innermost call. */
+    static @Nullable LockedCall current() {
+        return CURRENT.get();
+    }
+
+    /** Records that a transaction has committed writes during this thread's calls. */
+    static void recordCommit() {
+        for (LockedCall call = current(); call != null; call = call.outer) {
+            call.hasCommitted = true;
+        }
+    }
+
+    Ticket ticket() {
+        return requireNonNull(ticket, "the lock is not held");
+    }
+
+    @Nullable
+    Object run(MethodInvocation call) throws Throwable {
+        boolean inTransaction = HAS_TRANSACTIONS && TransactionalUnlock.isTransactionOpen();
+        if (!(inTransaction ? waiters.await(this::acquire) : acquireWithoutConnection())) {
+            return method.skip(key);
+        }
+        if (inTransaction) {
+            TransactionalUnlock.defer(ticket(), this::unlockAfterTransaction);
+        } else if (!isReentry && !method.isScheduled()) {
+            // A firing that yielded its lock could run on another instance too.
+            isProvisional = true;
+            waiters.offer(ticket());
+        }
+        if (inTransaction && !isReentry) {
+            method.warnOnce("lock acquired inside a transaction, which can have read stale rows and occupies a"
+                    + " connection while it waits: put @Locked on the method that begins the transaction");
+        }
+
+        AutoCloseable exit = inTransaction ? null : this::unlock;
+        CURRENT.set(this);
+        try (exit) {
+            Object result = call.proceed();
+            if (method.isAwaited()) {
+                // The @Async interceptor would wait for the future after the release.
+                hasSucceeded = !(result instanceof Future<?> work) || await(work);
+            } else if (LazyResults.isLazy(result)) {
+                method.warnOnce("the result is evaluated after the release: compute it in the method");
+            } else {
+                hasSucceeded = true;
+            }
+            return result;
+        } finally {
+            CURRENT.set(outer);
+        }
+    }
+
+    @Nullable
+    Object start(MethodInvocation call) throws Throwable {
+        // Retry advice can repeat this.
+        if (!hasStarted) {
+            List<OpenSession> sessions = isReentry ? List.of() : sessions();
+            sessions.forEach(OpenSession::connect);
+            if (!claim() && !waiters.await(this::acquire)) {
+                return method.skip(key);
+            }
+            protect();
+            for (OpenSession session : sessions) {
+                if (!session.refresh(call.getArguments())) {
+                    method.warnOnce("cannot refresh every entity that was read before the grant: set"
+                            + " spring.jpa.open-in-view=false, or read entities only inside the method");
+                }
+            }
+            hasStarted = true;
+        }
+        if (HAS_TRANSACTIONS && TransactionalUnlock.isTransactionOpen()) {
+            // The method's own transaction must not commit after a loss.
+            TransactionalUnlock.defer(ticket(), isCommitted -> {});
+        }
+        return call.proceed();
+    }
+
+    /** An open-in-view request keeps its connection between transactions, so it returns that before it queues. */
+    private boolean acquireWithoutConnection() {
+        List<OpenSession> idle = isReentry || method.maxWait() == null
+                ? List.of()
+                : sessions().stream().filter(OpenSession::hasIdleConnection).toList();
+        if (!idle.isEmpty()) {
+            try {
+                if (tryLock(0)) {
+                    return true;
+                }
+            } catch (TicketException error) {
+                if (error.kind() != Kind.NOT_CONNECTED) {
+                    throw error;
+                }
+            }
+            idle.forEach(OpenSession::disconnect);
+        }
+        return acquire();
+    }
+
+    /** Returns false if the call is skipped. */
+    private boolean acquire() {
+        if (method.maxWait() == null) {
+            return record(lock.tryLock());
+        }
+        long left = TimeUnit.NANOSECONDS.convert(method.maxWait()) - (System.nanoTime() - calledAt);
+        if (!(method.maxWait().isZero() ? record(lock.tryLock()) : tryLock(left))) {
+            throw new TicketException(
+                    Kind.TIMEOUT, "lock \"" + key + "\": not acquired within maxWait " + method.maxWait(), key);
+        }
+        return true;
+    }
+
+    private boolean tryLock(long nanos) {
+        try {
+            return record(lock.tryLock(nanos, TimeUnit.NANOSECONDS));
+        } catch (InterruptedException interrupted) {
+            // The method may not declare this exception.
+            Thread.currentThread().interrupt();
+            throw new CancellationException("lock \"" + key + "\": interrupted while waiting");
+        }
+    }
+
+    private boolean record(boolean isLocked) {
+        ticket = isLocked ? lock.ticket() : null;
+        return isLocked;
+    }
+
+    /** Makes a provisional grant final. Returns false if this call has no hold, because the grant was yielded. */
+    private boolean claim() {
+        if (isProvisional && !waiters.claim(ticket())) {
+            ticket = null;
+            try {
+                lock.unlock();
+            } catch (TicketException abandoned) {
+                // The hold has ended, and no work depends on it.
+            }
+        }
+        isProvisional = false;
+        return ticket != null;
+    }
+
+    /** With a scope, only the last unlock closes the ticket, and not a try-with-resources in the method. */
+    private void protect() {
+        try {
+            ticket().enterScope();
+        } catch (IllegalStateException reentered) {
+            // An outer call has protected it.
+        }
+    }
+
+    /** Returns whether the work succeeded. An interrupt does not stop it, and so must not release the lock. */
+    private boolean await(Future<?> work) {
+        try {
+            work.get();
+            return true;
+        } catch (InterruptedException interrupted) {
+            ticket().requestStop();
+            boolean isSuccess = await(work);
+            Thread.currentThread().interrupt();
+            return isSuccess;
+        } catch (ExecutionException | CancellationException failed) {
+            // The future reports this to the caller.
+            return false;
+        }
+    }
+
+    private void unlockAfterTransaction(boolean isCommitted) {
+        hasSucceeded &= isCommitted;
+        hasCommitted |= isCommitted;
+        unlock();
+    }
+
+    private void unlock() {
+        if (!claim()) {
+            return;
+        }
+        if (!hasSucceeded) {
+            Holds.signalIfLast(broker, ticket());
+        }
+        try {
+            // `isHeldByCurrentThread` ends the holds of a lost lock.
+            if (lock.getHoldCount() == 0) {
+                ticket().checkHeld();
+            }
+            lock.unlock();
+        } catch (TicketException error) {
+            // A rollback after a loss throws the same error, so the caller would repeat the committed work.
+            if (!hasCommitted) {
+                throw error;
+            }
+            LockedMethod.LOGGER.log(Level.WARNING, "release failed after a commit: " + error.getMessage());
+        }
+    }
+
+    private static List<OpenSession> sessions() {
+        return HAS_JPA ? OpenSessions.ofThread() : List.of();
+    }
+
+    static boolean isPresent(String type) {
+        return ClassUtils.isPresent(type, Locked.class.getClassLoader());
+    }
+}

@@ -1,0 +1,21 @@
+package io.github.ticketinglock.spring;
+
+import org.jspecify.annotations.Nullable;
+
+/** A JPA persistence context that is bound to this thread, by open-in-view or by a transaction. */
+@FunctionalInterface
+interface OpenSession {
+    /** Updates the entities that were read before the grant. Returns false if one of them can still be stale. */
+    boolean refresh(@Nullable Object[] arguments);
+
+    /** Returns whether the session has a connection that it does not use. Only valid outside a transaction. */
+    default boolean hasIdleConnection() {
+        return false;
+    }
+
+    /** Returns an idle connection to the pool. The session obtains another one when it needs one. */
+    default void disconnect() {}
+
+    /** Obtains the connection that {@link #refresh} needs, which can block. */
+    default void connect() {}
+}
