@@ -1,5 +1,4 @@
 import io.github.ticketinglock.AcquireOptions;
-import io.github.ticketinglock.Elector;
 import io.github.ticketinglock.Ticket;
 import io.github.ticketinglock.TicketBroker;
 import io.github.ticketinglock.TicketException;
@@ -21,33 +20,22 @@ final class Service {
 
     public static void main(String[] args) {
         SpringApplication.getShutdownHandlers().add(() -> Runtime.getRuntime().halt(0)); // instead of 143
-        ApplicationContext context = SpringApplication.run(Service.class);
+        ApplicationContext context =
+                SpringApplication.run(Service.class, "--spring.lifecycle.timeout-per-shutdown-phase=25s");
         TicketBroker broker = context.getBean(TicketBroker.class);
         ThreadPoolTaskScheduler scheduler = context.getBean(ThreadPoolTaskScheduler.class);
-        scheduler.submit(() -> elect(broker));
+        broker.elector("scheduler", System.getenv("SERVICE_NAME"), Work::work).start();
         scheduler.scheduleWithFixedDelay(() -> runJob(broker, "stock", 1), Duration.ofMillis(10));
         scheduler.scheduleWithFixedDelay(() -> runJob(broker, "exports", 3), Duration.ofMillis(10));
     }
 
-    /** Interrupts and awaits its tasks when it is destroyed. Spring does not know that they use the client. */
+    /** Interrupts its tasks without waiting. The client closes afterwards, and drains them and the elector. */
     @Bean
     ThreadPoolTaskScheduler taskScheduler() {
         ThreadPoolTaskScheduler scheduler = new ThreadPoolTaskScheduler();
-        scheduler.setPoolSize(3);
+        scheduler.setPoolSize(2);
         scheduler.setAcceptTasksAfterContextClose(true);
-        scheduler.setAwaitTerminationSeconds(3600);
         return scheduler;
-    }
-
-    private static Void elect(TicketBroker broker) throws InterruptedException {
-        Elector elector = broker.elector("scheduler", System.getenv("SERVICE_NAME"), Work::work);
-        elector.start();
-        try {
-            Thread.sleep(Long.MAX_VALUE);
-        } catch (InterruptedException stopping) {
-            elector.stop();
-        }
-        return null;
     }
 
     private static void runJob(TicketBroker broker, String key, int limit) {
