@@ -63,7 +63,7 @@ impl Dialler {
     /// An attempt that starts during an outage can hang long after it, but a shorter timeout would exclude slow
     /// servers. So while a lock or a queue position is at risk, short attempts race the first one.
     pub(super) async fn redial(&self) -> Result<Dialled, ConnectionError> {
-        self.shared.config.sources.reload().await;
+        self.shared.config.reload().await;
         let hedge = async {
             let mut next = Instant::now() + HEDGE_INTERVAL;
             loop {

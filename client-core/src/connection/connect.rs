@@ -69,10 +69,18 @@ impl Sources {
             resolver: self.resolver.inherit(),
         }
     }
+}
 
+impl Config {
     /// Reads the credential files again.
     pub(crate) async fn reload(&self) {
-        tokio::join!(self.secret.reload(), self.tls.reload(), self.identity.reload());
+        let Sources { secret, tls, identity, .. } = &self.sources;
+        if self.environment.connect.is_some() {
+            // Virtual time would not wait for a thread. A simulated transport has no TLS.
+            secret.read();
+        } else {
+            tokio::join!(secret.reload(), tls.reload(), identity.reload());
+        }
     }
 }
 

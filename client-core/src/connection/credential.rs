@@ -89,7 +89,7 @@ impl<T: Clone + PartialEq + Send + 'static> Credential<T> {
         }
     }
 
-    fn read(&self) {
+    pub(super) fn read(&self) {
         let Some(source) = &self.source else { return };
         match (source.load)() {
             Ok(value) => self.versions(|versions| (versions.latest, versions.error) = (value, None)),
