@@ -219,7 +219,7 @@ impl Builder {
         self.threadless()
     }
 
-    /// Runs all tasks on the current runtime, as a simulation requires. Not part of the stable API.
+    /// Runs all tasks on the current runtime, as a simulation requires, and adds no exit hook. Not part of the stable API.
     #[doc(hidden)]
     pub fn threadless(mut self) -> Self {
         self.is_threadless = true;

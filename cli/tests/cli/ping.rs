@@ -91,7 +91,7 @@ fn ping_names_an_unreachable_leader() {
     let (follower, leader) = (listener.local_addr().unwrap(), unused_addr());
     let serve = move |mut stream: std::net::TcpStream| {
         let (own_address, nonce, mut greeting) = (follower.to_string(), &"A".repeat(22), Vec::new());
-        Greeting { domain: None, node: Some(2), own_address: Some(&own_address), extension: false, nonce }
+        Greeting { domain: None, node: Some(2), own_address: Some(&own_address), extension: true, nonce }
             .encode(&mut greeting);
         stream.write_all(&greeting)?;
         BufReader::new(&stream).read_line(&mut String::new())?;
