@@ -78,7 +78,7 @@ public final class AcquireOptions {
 
     /**
      * Cancels the acquire exactly this long after the call, even if the server is unresponsive. It then fails with
-     * {@code TIMEOUT}, or {@code NOT_CONNECTED} if it found no connection. The wait still applies. Default: none.
+     * {@code TIMEOUT}, or {@code NOT_CONNECTED} if no server is responding. The wait still applies. Default: none.
      */
     public AcquireOptions withDeadline(Duration deadline) {
         return with("deadline", requireNonNull(deadline, "deadline"));

@@ -23,7 +23,7 @@ final class Call<T extends @Nullable Object> {
     private static final AtomicLong NEXT_TAG = new AtomicLong();
     private static final Map<Long, Runnable> PENDING = new ConcurrentHashMap<>();
 
-    static final Poller READER = new Poller("ticketing-completions", () -> !PENDING.isEmpty(), Call::poll);
+    static final Poller READER = new Poller("ticketing-completions", Call::hasPending, Call::poll);
 
     private final Context context;
     private final BiFunction<Reply, Context, T> decoder;
@@ -60,6 +60,10 @@ final class Call<T extends @Nullable Object> {
         recoveredKind = kind;
         fallback = result;
         return this;
+    }
+
+    static boolean hasPending() {
+        return !PENDING.isEmpty();
     }
 
     long id() {

@@ -61,17 +61,23 @@ public final class FencedLock implements Lock {
         tryLock(Long.MAX_VALUE, TimeUnit.NANOSECONDS);
     }
 
-    /** Also returns false if the response misses the options' {@linkplain AcquireOptions#withDeadline deadline}. */
+    /**
+     * Returns false if the lock is held.
+     *
+     * @throws TicketException {@code NOT_CONNECTED} if there is no connection, or the response misses the options'
+     *     {@linkplain AcquireOptions#withDeadline deadline}
+     */
     @Override
     public boolean tryLock() {
         return reenter() || enter(attempt(options.deadline()).join());
     }
 
     /**
-     * Returns false when the timeout elapses, even if the server is unresponsive. A timeout below 100 ms allows up to
+     * Returns false when the timeout elapses, without waiting for the server. A timeout below 100 ms allows up to
      * 500 ms for the first response, so that it can acquire a free lock.
      *
-     * @throws TicketException {@code NOT_CONNECTED} instead of returning false, if there is no connection
+     * @throws TicketException {@code NOT_CONNECTED} instead of returning false, if there is no connection or that
+     *     first response does not arrive
      */
     @Override
     public boolean tryLock(long time, TimeUnit unit) throws InterruptedException {

@@ -204,7 +204,7 @@ class FencedLockTest {
                 assertFalse(lock.tryLock(200, TimeUnit.MILLISECONDS));
                 return System.nanoTime() - start < TimeUnit.MILLISECONDS.toNanos(400);
             });
-            assertFalse(lock.tryLock(0, TimeUnit.MILLISECONDS));
+            assertFails(Kind.NOT_CONNECTED, () -> lock.tryLock(0, TimeUnit.MILLISECONDS));
             Background<Boolean> waiter = new Background<>(() -> {
                 while (!lock.tryLock(200, TimeUnit.MILLISECONDS)) {}
                 return true;

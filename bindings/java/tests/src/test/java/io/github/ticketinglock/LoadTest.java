@@ -90,10 +90,7 @@ class LoadTest {
             }
         }
         until("the descriptors are closed", () -> count("fd") <= descriptors);
-        until(
-                "no call is pending, so the reader exits",
-                () -> Thread.getAllStackTraces().keySet().stream()
-                        .noneMatch(thread -> thread.getName().equals("ticketing-completions")));
+        until("no call is pending", () -> !Call.hasPending());
     }
 
     /** Counts the threads ({@code task}) or descriptors ({@code fd}) of this process, including native ones. */
