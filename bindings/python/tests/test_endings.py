@@ -178,8 +178,9 @@ def wrapped(function: Callable[..., Any]) -> Callable[..., Any]:
 
 @pytest.mark.parametrize("function", [wrapped(rows), wrapped(async_rows), session])
 def test_decorator_rejects_a_wrapped_generator(broker: ticketing.TicketBroker, function: Callable[..., Any]) -> None:
+    locked: Callable[[], object] = broker.lock("k")(function)
     with pytest.raises(TypeError, match="wraps a generator"):
-        broker.lock("k")(function)()
+        locked()
     assert is_free(broker, "k")
 
 

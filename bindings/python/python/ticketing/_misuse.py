@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
-import contextlib
 import inspect
 import types
 import warnings
 from collections.abc import Callable
-from typing import Any
+from typing import Any, cast
 
 from ._errors import TicketWarning
 from ._keys import describe_keys
@@ -20,7 +19,6 @@ LOCK_USAGE = "lock({!r})"
 
 _GENERATORS = types.GeneratorType, types.AsyncGeneratorType
 _FUTURES = asyncio.Future, concurrent.futures.Future
-_CONTEXT_MANAGERS = contextlib.AbstractContextManager, contextlib.AbstractAsyncContextManager
 
 
 def is_generator_function(function: object) -> bool:
@@ -33,16 +31,16 @@ def result_checker(function: Callable[..., object]) -> Callable[[Any], None]:
     It raises `TypeError` if that code is the function's own. Any other generator or future may not need the lock,
     so it only causes a warning.
     """
-    hidden = (*_GENERATORS, *_CONTEXT_MANAGERS) if is_generator_function(inspect.unwrap(function)) else ()
+    wraps_generator = is_generator_function(inspect.unwrap(function))
 
     def check(result: Any) -> None:
         # `isinstance` would evaluate a lazy object.
-        kind: Any = type(result)
+        kind = type(cast("object", result))
         if kind is types.CoroutineType:
             result.close()
             remedy = "await it in an `async def`"
             raise TypeError(f"{function!r} returned a coroutine, which would run after the release: {remedy}")
-        if hidden and issubclass(kind, hidden):
+        if wraps_generator and (kind in _GENERATORS or hasattr(kind, "__enter__") or hasattr(kind, "__aenter__")):
             raise TypeError(f"{function!r} wraps a generator, which would run after the release: use `with` inside it")
         if kind in _GENERATORS or issubclass(kind, _FUTURES) and not result.done():
             remedy = "finish it before returning, or use `with`"
