@@ -1,6 +1,7 @@
 """A block or a term under asyncio."""
 
 import asyncio
+import concurrent.futures.thread  # noqa: F401 (asyncio imports it lazily, possibly after privileges were dropped)
 import os
 import signal
 import sys
@@ -46,7 +47,7 @@ async def run_block(host: Host) -> None:
     except (Exception, asyncio.CancelledError) as error:
         report(f"result error {error!r}")
     try:
-        async with (open_client() if CASE == "subtask" else host.broker).lock(f"{KEY}.again"):
+        async with (open_client() if CASE == "subtask" else host.broker).lock(f"{KEY}.again", resolve=True):
             pass
         report("again ok")
     except Exception as error:

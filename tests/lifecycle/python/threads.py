@@ -46,7 +46,7 @@ def run_block(host: Host, stop: ticketing.StopEvent) -> None:
     except Exception as error:
         report(f"result error {error!r}")
     try:
-        with (open_client() if CASE == "subtask" else host.broker).lock(f"{KEY}.again"):
+        with (open_client() if CASE == "subtask" else host.broker).lock(f"{KEY}.again", resolve=True):
             pass
         report("again ok")
     except Exception as error:
