@@ -3,6 +3,7 @@ package io.github.ticketinglock.spring;
 import java.util.List;
 import java.util.Optional;
 import java.util.Set;
+import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.Flow;
@@ -21,7 +22,6 @@ final class LazyResults {
 
     /** Results that do their work when the caller or Spring MVC consumes them. Some libraries can be absent. */
     private static final Set<String> LAZY_TYPES = Set.of(
-            "java.util.concurrent.Callable",
             "java.util.stream.BaseStream",
             "kotlin.sequences.Sequence",
             "kotlinx.coroutines.Job",
@@ -37,7 +37,7 @@ final class LazyResults {
     private static final ClassValue<Boolean> IS_DEFERRED = new ClassValue<>() {
         @Override
         protected Boolean computeValue(Class<?> type) {
-            return isAsynchronous(type) || isLazyType(type);
+            return isAsynchronous(type) || isLazyType(type) || Callable.class.isAssignableFrom(type);
         }
     };
 
@@ -47,8 +47,9 @@ final class LazyResults {
     static void check(ResolvableType result) {
         Class<?> type = result.toClass();
         Assert.isTrue(!isAsynchronous(type), RETURNS_EARLY);
+        // An application's own Callable can be a task that the method only claims, so it just causes a warning.
         Assert.isTrue(
-                !isLazyType(type),
+                !isLazyType(type) && type != Callable.class,
                 () -> "a " + type.getSimpleName()
                         + " is evaluated after the release: compute the result in the method");
         if (type == Optional.class) {

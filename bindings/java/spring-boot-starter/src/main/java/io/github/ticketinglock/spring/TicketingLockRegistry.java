@@ -35,7 +35,8 @@ public final class TicketingLockRegistry implements ExpirableLockRegistry<Fenced
     /**
      * Returns the lock with this name, without acquiring it.
      *
-     * @throws IllegalArgumentException unless the name is a string, because {@code toString} can differ between processes
+     * @throws IllegalArgumentException unless the name is a string, because {@code toString} can differ between
+     *     processes
      */
     @Override
     public FencedLock obtain(Object name) {

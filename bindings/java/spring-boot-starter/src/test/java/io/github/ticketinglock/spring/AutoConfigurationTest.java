@@ -4,8 +4,6 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.awaitility.Awaitility.await;
 
-import faults.FaultyProxy;
-import io.github.ticketinglock.AcquireOptions;
 import io.github.ticketinglock.Ticket;
 import io.github.ticketinglock.TicketBroker;
 import io.github.ticketinglock.TicketException;
@@ -21,7 +19,6 @@ import java.util.Base64;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.Callable;
-import java.util.concurrent.Future;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.LockProvider;
 import net.javacrumbs.shedlock.core.SimpleLock;
@@ -230,28 +227,13 @@ class AutoConfigurationTest {
         runner(server, "management.health.ticketing.enabled=true").run(context -> {
             Callable<String> report = () -> health.getValue(context.getBean("ticketingHealthIndicator"), String.class);
             await().forever().until(report, it -> it.startsWith("UP") && it.contains(server.address() + "=connected"));
+            long lostAt = System.nanoTime();
             server.close();
             await().forever().until(report, it -> it.startsWith("DOWN") && it.contains("error="));
+            assertThat(Duration.ofNanos(System.nanoTime() - lostAt))
+                    .as("the time that a rolling restart has to reconnect")
+                    .isGreaterThanOrEqualTo(Duration.ofSeconds(5));
         });
-    }
-
-    @Test
-    void healthIsUpDuringAReconnect(TestServer server) throws IOException {
-        Expression health = new SpelExpressionParser().parseExpression("health().toString()");
-        try (FaultyProxy proxy = new FaultyProxy(server.address())) {
-            RUNNER.withPropertyValues(
-                            "ticketing.servers=" + proxy.address(), "management.health.ticketing.enabled=true")
-                    .run(context -> {
-                        TicketBroker broker = context.getBean(TicketBroker.class);
-                        broker.waitReady(Duration.ofSeconds(60));
-                        Future<?> request = broker.acquireAsync(
-                                FaultyProxy.CUT, AcquireOptions.defaults().withResolve(true));
-                        while (!request.isDone()) {
-                            assertThat(health.getValue(context.getBean("ticketingHealthIndicator"), String.class))
-                                    .startsWith("UP");
-                        }
-                    });
-        }
     }
 
     @ParameterizedTest
