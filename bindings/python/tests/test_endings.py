@@ -69,6 +69,13 @@ def test_failed_block_still_reports_an_unobserved_loss(broker: ticketing.TicketB
     assert ticket.loss_only.is_lost()
 
 
+def test_signal_of_a_successful_block_is_final(broker: ticketing.TicketBroker) -> None:
+    with broker.lock("k") as ticket:
+        assert not ticket.is_lost()
+        broker.release_sync("k", ticket.token)
+    assert not ticket.is_lost()
+
+
 @pytest.mark.parametrize("ending", ["failure", "cancellation"])
 async def test_untracked_thread_is_signalled(broker: ticketing.TicketBroker, ending: str) -> None:
     tickets: list[ticketing.Ticket] = []

@@ -332,7 +332,8 @@ class TicketBase(WorkerOwner, StopSource):
 
     def _report_release_failure(self, failure: TicketError, error: BaseException | None) -> None:
         """Reports a failed release on block exit, without masking an exception from the block."""
-        if isinstance(failure, TicketNotHeld):
+        # A monitor has already reported a release to its waiters, unless a failure made it report a stop request.
+        if isinstance(failure, TicketNotHeld) and (error is not None or not (self._renewal or self._section)):
             self._exit_loss = failure.loss_reason or "not_held"
         if error is not None:
             logger.warning("release failed while %s was propagating: %s", type(error).__name__, failure)
