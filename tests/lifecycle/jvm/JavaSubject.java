@@ -17,7 +17,7 @@ final class JavaSubject {
         } else {
             Host.reportOutcome("result", args[0].equals("block") ? JavaSubject::block : JavaSubject::asyncBlock);
             TicketBroker broker = Host.is("subtask") ? Host.connect() : BROKER;
-            Host.reportOutcome("again", () -> Locks.withLock(broker, Host.KEY + ".again", Ticket::token));
+            Host.reportOutcome("again", () -> Locks.withLock(broker, Host.KEY + ".again", Host.OPTIONS, Ticket::token));
         }
         Thread.currentThread().join();
     }

@@ -33,7 +33,7 @@ fun main(args: Array<String>) {
     if (!isTerm) {
         Host.reportOutcome("result") { runBlocking { service.await() } }
         val next = if (Host.`is`("subtask")) Host.connect() else broker
-        Host.reportOutcome("again") { runBlocking { next.withLock("${Host.KEY}.again") {} } }
+        Host.reportOutcome("again") { runBlocking { next.withLock("${Host.KEY}.again", Host.OPTIONS) {} } }
     }
     Thread.currentThread().join()
 }
