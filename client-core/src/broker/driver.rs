@@ -44,6 +44,11 @@ pub(crate) trait Socket: AsyncRead + AsyncWrite + Unpin + Send + 'static {
     fn move_here(&mut self) -> io::Result<()> {
         Ok(())
     }
+
+    /// Whether input has arrived, even if the runtime has not noticed it yet.
+    fn has_input(&self) -> bool {
+        false
+    }
 }
 
 impl Socket for TcpSocket {
@@ -51,6 +56,10 @@ impl Socket for TcpSocket {
 
     fn move_here(&mut self) -> io::Result<()> {
         Self::move_here(self)
+    }
+
+    fn has_input(&self) -> bool {
+        Self::has_input(self)
     }
 }
 
@@ -64,6 +73,10 @@ impl Socket for tokio_rustls::client::TlsStream<TcpSocket> {
 
     fn move_here(&mut self) -> io::Result<()> {
         self.get_mut().0.move_here()
+    }
+
+    fn has_input(&self) -> bool {
+        self.get_ref().0.has_input()
     }
 }
 
@@ -155,6 +168,11 @@ impl<S: Socket> Driver<S> {
         loop {
             let now = self.shared.now();
             let mut progress = self.read(cx, now)?;
+            // After the runtime was blocked, the timer can fire before the socket is reported as readable. That
+            // report wakes this task again, and the input prevents a false timeout.
+            if !progress && now >= self.timer_at && self.socket.has_input() {
+                return Ok(());
+            }
             progress |= self.take_commands(cx, now)?;
             if self.defer_write(cx) {
                 return Ok(());

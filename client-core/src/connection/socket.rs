@@ -6,6 +6,7 @@
 //! a batch of requests almost always fits in one record.
 
 use std::io;
+use std::mem::MaybeUninit;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -53,6 +54,12 @@ impl TcpSocket {
     pub(crate) fn move_here(&mut self) -> io::Result<()> {
         self.stream = self.stream.take().map(|stream| TcpStream::from_std(stream.into_std()?)).transpose()?;
         Ok(())
+    }
+
+    /// Whether the kernel has unread bytes.
+    pub(crate) fn has_input(&self) -> bool {
+        let peek = |stream| SockRef::from(stream).peek(&mut [MaybeUninit::uninit()]);
+        self.stream.as_ref().is_some_and(|stream| peek(stream).is_ok_and(|count| count > 0))
     }
 
     fn stream(&mut self) -> io::Result<Pin<&mut TcpStream>> {

@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use ticketing::{TicketBroker, blocking};
+use ticketing_test_support::Server;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::common::lock_server::LockServer;
@@ -25,6 +26,23 @@ fn a_blocked_runtime_keeps_its_lock() {
         assert!(rival.acquire("k", secs(5), secs(1)).unwrap_err().is_timeout());
         assert!(!kept.is_lost());
         ticket.release().await.unwrap();
+    });
+}
+
+#[test]
+#[ignore = "slow: blocks the runtime for longer than the 6 s read timeout"]
+fn a_response_that_arrived_while_the_runtime_was_blocked_prevents_a_timeout() {
+    let server = Server::start(&[]);
+    runtime().block_on(async {
+        let broker = TicketBroker::connect([server.addr().to_string()]).unwrap();
+        broker.wait_ready(secs(60)).await.unwrap();
+        // Lets the runtime borrow the sessions.
+        tokio::time::sleep(secs(1)).await;
+        let block = async {
+            tokio::task::yield_now().await;
+            std::thread::sleep(secs(7));
+        };
+        tokio::join!(broker.try_acquire("k", secs(200)), block).0.unwrap().release().await.unwrap();
     });
 }
 
