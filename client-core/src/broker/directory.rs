@@ -12,7 +12,9 @@ use super::cluster_matcher::{ClusterMatcher, match_cluster};
 use super::connection::{Connection, ConnectionStatus};
 use super::diagnosis::{explanation, refusal};
 use super::hints::{Hint, is_named, is_wanted, unknown_server};
-use super::leader::{candidates, has_address, has_plain_redirect, has_unconfirmed_leader, leadership, leads};
+use super::leader::{
+    candidates, has_address, has_dead_redirect, has_plain_redirect, has_unconfirmed_leader, leadership, leads,
+};
 use super::members::Members;
 use crate::connection::{Command, SessionHandle};
 use crate::session::{LeaderNotice, Leadership, MemberList, Urgency};
@@ -42,7 +44,7 @@ pub(crate) struct Route {
     pub(crate) leads: bool,
     /// Whether a server names another leader, which has not confirmed that.
     pub(super) is_disputed: bool,
-    /// Whether no session is eligible, and a version 1 server's notice may be the reason.
+    /// Whether a version 1 server's notice excludes its session, and offers no usable leader instead.
     pub(super) is_misled: bool,
     /// Set if every connection fails with a configuration error.
     pub(crate) refusal: Option<Arc<At<ConnectionError>>>,
@@ -434,7 +436,8 @@ impl State {
         };
         let error = explanation(connections, *only_configured, self.error.as_ref());
         let is_disputed = has_unconfirmed_leader(connections);
-        let is_misled = handles.is_empty() && connections.iter().any(has_plain_redirect);
+        let is_misled = handles.is_empty() && connections.iter().any(has_plain_redirect)
+            || !leads && has_dead_redirect(connections);
         Route { phase: *phase, handles, leads, is_disputed, is_misled, refusal, error }
     }
 }

@@ -63,15 +63,25 @@ pub(super) fn claims_leadership(connection: &Connection) -> bool {
     matches!(notice, Some((LeaderNotice::Leader(named), _)) if **named == *name(connection))
 }
 
-/// Whether an open session without extensions has a notice that names another server. Version 1 does not require
-/// a server to update it.
+/// The other server that the notice of an open session without extensions names. Version 1 does not require a
+/// server to update it.
+fn plain_redirect(connection: &Connection) -> Option<&str> {
+    let ((notice, _), handle) = connection.notice.as_ref().zip(connection.handle.as_ref())?;
+    let (LeaderNotice::Leader(named) | LeaderNotice::Moved(named)) = notice;
+    let is_plain = !handle.server_info.extensions.has(Extensions::FIRST);
+    (is_plain && !named.is_empty() && **named != *name(connection)).then_some(named)
+}
+
 pub(super) fn has_plain_redirect(connection: &Connection) -> bool {
-    let names_another = |(notice, _): &(LeaderNotice, u64)| {
-        let (LeaderNotice::Leader(named) | LeaderNotice::Moved(named)) = notice;
-        !named.is_empty() && **named != *name(connection)
-    };
-    connection.handle.as_ref().is_some_and(|handle| !handle.server_info.extensions.has(Extensions::FIRST))
-        && connection.notice.as_ref().is_some_and(names_another)
+    plain_redirect(connection).is_some()
+}
+
+/// Whether such a notice names a known server that has no open session. Its sender may be the new leader.
+pub(super) fn has_dead_redirect(connections: &[Connection]) -> bool {
+    connections.iter().filter_map(plain_redirect).any(|named| {
+        let known = || connections.iter().filter(|one| has_address(one, named));
+        known().next().is_some() && known().all(|one| one.handle.is_none())
+    })
 }
 
 /// The winner among the servers that claim leadership.

@@ -47,7 +47,7 @@ impl Probing {
     }
 }
 
-/// Discards the notices of version 1 servers while they leave no session to use, so that requests continue
+/// Discards the notices of version 1 servers while they name no usable leader, so that requests continue
 /// round-robin. Such a server need not report a new leader. Runs until the client stops.
 pub(super) async fn expire_notices(shared: Arc<Shared>) {
     let mut routes = shared.directory.watch();

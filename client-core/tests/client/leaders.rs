@@ -207,3 +207,20 @@ async fn a_redirected_release_is_sent_to_the_leader() {
     // Nothing is pending, although the server that redirected the release is still connected.
     assert_took(timed(broker.close()).await.1, secs(0));
 }
+
+/// The third server has sent no notice, so it remains eligible.
+#[tokio::test(start_paused = true)]
+async fn a_version_1_server_that_named_a_dead_leader_gets_requests_again() {
+    let (second, third) = (Scripted::listen(), Scripted::listen());
+    let broker = connect([UNREACHABLE, &second.address, &third.address]);
+    let (mut elected, _follower) = (second.accept(&Intro::base()).await, third.accept(&Intro::base()).await);
+    broker.wait_ready(secs(60)).await.unwrap();
+    elected.send_raw(format!("M{UNREACHABLE}\n").as_bytes()).await;
+    wait_until("the redirect", || broker.connections()[1].leads == Some(false)).await;
+    tokio::time::sleep(secs(1)).await;
+    for _ in 0..2 {
+        tokio::spawn(broker.try_acquire("k", secs(30)));
+        tokio::time::sleep(millis(10)).await;
+    }
+    elected.next_acquire().await;
+}
