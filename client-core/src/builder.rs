@@ -22,6 +22,7 @@ use crate::operation::error::{Cause, TicketError};
 use crate::operation::input::Invalid;
 use crate::state::quota::Quotas;
 use crate::system::background::shared_runtime;
+use crate::system::descriptors::check_free;
 use crate::system::environment::Environment;
 use crate::types::message::Message;
 
@@ -115,7 +116,8 @@ impl Builder {
     /// Adds a server address as `host:port`.
     ///
     /// IPv6 addresses need brackets, and the default port is 5225. Host names are resolved on every
-    /// connection attempt; if that is slow or fails, the previous result is used. A comma-separated list is also accepted: `"locks-1:5225, locks-2:5225"`.
+    /// connection attempt; if that is slow or fails, the previous result is used. A comma-separated list is
+    /// also accepted: `"locks-1:5225, locks-2:5225"`.
     pub fn address(mut self, address: impl AsRef<str>) -> Self {
         self.addresses.push(address.as_ref().to_owned());
         self
@@ -286,11 +288,9 @@ impl Builder {
         let environment = self.environment;
         let sources = match parent {
             Some(parent) => parent.inherit(load_tls(self.tls, &addresses).ok()),
-            None => Sources::new(
-                load_secret(secret, self.secret_file)?,
-                load_identity(self.tls.as_ref()).map_err(BadTls::Identity).map_err(Cause::BadTls)?,
-                load_tls(self.tls, &addresses).map_err(Cause::BadTls)?,
-            ),
+            // The system's certificate verifier does not report why it found no certificates.
+            None => load_sources(secret, self.secret_file, self.tls, &addresses)
+                .map_err(|cause| check_free(1).map_or_else(Cause::NoDescriptor, |()| cause))?,
         };
         let config = Config {
             sources,
@@ -330,6 +330,19 @@ impl Settings {
         shared.spawn(run_tasks(Arc::clone(&shared), addresses, releases));
         TicketBroker(Arc::new(BrokerRef(shared)))
     }
+}
+
+fn load_sources(
+    secret: Secret,
+    secret_file: Option<PathBuf>,
+    tls: Option<TlsOptions>,
+    addresses: &[Address],
+) -> Result<Sources, Cause> {
+    Ok(Sources::new(
+        load_secret(secret, secret_file).map_err(Cause::Invalid)?,
+        load_identity(tls.as_ref()).map_err(BadTls::Identity).map_err(Cause::BadTls)?,
+        load_tls(tls, addresses).map_err(Cause::BadTls)?,
+    ))
 }
 
 fn load_secret(secret: Secret, file: Option<PathBuf>) -> Result<Arc<Credential<Vec<u8>>>, Invalid> {

@@ -216,10 +216,56 @@ fn pthread_cancel_is_deferred_until_a_call_returns() {
 }
 
 #[test]
-fn elector_warnings_and_exit_survive_a_shortage_of_threads() {
+fn open_elector_warnings_and_exit_survive_a_shortage_of_threads() {
     let server = Server::start(&[]);
     let (status, printed) = Program::new("shortage.c").run_unchecked(&[&server.addr().to_string()]);
     assert!(status.success() && printed.contains("more than once"), "{status}: {printed}");
+}
+
+fn run_descriptors(case: &str) {
+    let server = Server::start(&[]);
+    Program::new("descriptors.c").run(&[case, &server.addr().to_string()]);
+}
+
+#[test]
+fn descriptor_limit_is_reported_as_client_capacity() {
+    run_descriptors("limit");
+}
+
+#[test]
+fn standard_descriptor_that_another_thread_closes_is_not_taken() {
+    run_descriptors("standard");
+}
+
+#[test]
+fn fork_keeps_files_that_replaced_the_clients_descriptors() {
+    run_descriptors("reopened");
+}
+
+#[test]
+fn fork_that_waits_for_a_lookup_does_not_block_requests() {
+    let server = Server::start(&[]);
+    Program::new("slow_lookup.c").run(&[&server.addr().to_string()]);
+}
+
+#[test]
+fn forked_child_connects_without_reading_the_secret_file() {
+    const SECRET: &str = "a-secret-that-only-the-parent-has-read";
+    let (server, file) = (Server::builder().secret(SECRET).start(), tempfile::NamedTempFile::new().unwrap());
+    std::fs::write(&file, SECRET).unwrap();
+    Program::new("unreadable_secret.c").run(&[file.path().to_str().unwrap(), &server.addr().to_string()]);
+}
+
+#[test]
+#[cfg(target_env = "gnu")]
+#[ignore = "slow: waits 5 s for the client thread"]
+fn request_in_a_plugins_constructor_fails_instead_of_hanging() {
+    let (server, directory) = (Server::start(&[]), tempfile::tempdir().unwrap());
+    let plugin = directory.path().join("plugin.so");
+    let mut gcc = Command::new("gcc");
+    gcc.args(["-shared", "-fPIC", "-DPLUGIN", "-I"]).arg(tool::include());
+    assert_success(gcc.arg(tool::tests().join("constructor.c")).arg("-o").arg(&plugin));
+    Program::new("constructor.c").run(&[plugin.to_str().unwrap(), &server.addr().to_string()]);
 }
 
 #[test]

@@ -1,5 +1,5 @@
 /*
- * An elector, a warning and an atexit handler while the process cannot start a thread.
+ * A new client, an elector, a warning and an atexit handler while the process cannot start a thread.
  * Usage: shortage ADDRESS
  */
 #define _GNU_SOURCE
@@ -36,6 +36,12 @@ int main(int argc, char **argv)
 {
     completion started = COMPLETION_INIT;
     ticketing_elector elector;
+    ticketing_broker_options options = TICKETING_BROKER_OPTIONS_INIT;
+    options.addresses = (const char *const *)argv + 1;
+    options.address_count = 1;
+    is_short = 1;
+    EXPECT(TICKETING_CLIENT_CAPACITY, ticketing_broker_open(&options, &broker));
+    is_short = 0;
     broker = open_broker(argc - 1, argv + 1);
     atexit(cleanup);
     alarm(120);

@@ -154,6 +154,8 @@ pub(crate) enum Cause {
     ClientCapacity(usize),
     #[error("cannot start a client thread: {0}")]
     NoThread(std::io::Error),
+    #[error("cannot read the credential files: {0}")]
+    NoDescriptor(std::io::Error),
     #[error(
         "the client thread has not started in 5 s: the process is overloaded, or the call comes from a library's \
          constructor, which blocks new threads"
@@ -226,7 +228,9 @@ impl Cause {
             Self::Refused(error) => error.what.configuration().unwrap_or(ErrorKind::NotConnected),
             Self::BadTls(_) => ErrorKind::Tls,
             Self::Invalid(_) => ErrorKind::InvalidInput,
-            Self::ClientCapacity(_) | Self::NoThread(_) | Self::ThreadBlocked => ErrorKind::ClientCapacity,
+            Self::ClientCapacity(_) | Self::NoThread(_) | Self::NoDescriptor(_) | Self::ThreadBlocked => {
+                ErrorKind::ClientCapacity
+            }
             Self::Closed | Self::ThreadFailed => ErrorKind::Closed,
             Self::Unsupported
             | Self::RenewalUnsupported

@@ -87,7 +87,6 @@ impl Embedded {
 
     /// Does not wait for the thread, which cannot run while the caller is in a constructor under `dlopen`.
     pub(crate) fn start_from(builder: Builder, parent: Option<&Sources>) -> Result<Self, TicketError> {
-        // First, so that a shortage of descriptors is not reported as an unreadable file.
         let runtime = ThreadRuntime::new().map_err(Cause::NoThread)?;
         let broker = builder.load(parent)?.start(runtime.handle(), None);
         let (in_flight, intake, health) = (Arc::default(), Arc::new(Intake::new()), Arc::<Health>::default());

@@ -7,7 +7,7 @@ use std::{future, io, mem, process};
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::oneshot;
 
-use super::descriptors::above_standard;
+use super::descriptors::{above_standard, check_free};
 use super::threads::without_signals;
 
 /// Starts a thread.
@@ -32,8 +32,12 @@ pub(crate) struct ThreadRuntime {
 
 impl ThreadRuntime {
     pub(crate) fn new() -> io::Result<Self> {
-        let runtime = above_standard(|| tokio::runtime::Builder::new_current_thread().enable_all().build())?;
-        Ok(Self { handle: runtime.handle().clone(), runtime: Some(runtime) })
+        above_standard(|| {
+            // If the program enables tokio's `signal` feature, a failure to open the fourth or fifth is a panic.
+            check_free(5)?;
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            Ok(Self { handle: runtime.handle().clone(), runtime: Some(runtime) })
+        })
     }
 
     pub(crate) fn handle(&self) -> Handle {

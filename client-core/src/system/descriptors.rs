@@ -1,18 +1,45 @@
-//! Descriptors in a process that manages its own, as a daemon does.
+//! Descriptors in a process that manages its own, as a daemon does, or has none left.
+
+use std::io;
 
 /// Calls `create` such that its descriptors are not 0, 1 or 2. If those are closed, the program is likely to
 /// redirect them later, which would replace a connection.
 #[cfg(unix)]
-pub(crate) fn above_standard<T>(create: impl FnOnce() -> T) -> T {
-    // Closed again afterwards, because the program may expect its next `open` to return them.
-    let closed = (0..=2).filter(|&descriptor| FileId::of(descriptor).is_none()).count();
-    let _placeholders: Vec<_> = (0..closed).map(|_| std::fs::File::open("/")).collect();
-    create()
+pub(crate) fn above_standard<T>(create: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    const MAX_RETRIES: u32 = 16;
+    let standard = || [0, 1, 2].map(FileId::of);
+    let mut retries = 0;
+    loop {
+        // Closed again afterwards, because the program may expect its next `open` to return them.
+        let closed = standard().into_iter().filter(Option::is_none);
+        let _placeholders: Vec<_> = closed.map(|_| std::fs::File::open("/")).collect();
+        let before = standard();
+        let created = create()?;
+        // Another thread, such as that of a name lookup, can have held one of the numbers and closed it meanwhile.
+        if standard() == before || retries == MAX_RETRIES {
+            return Ok(created);
+        }
+        retries += 1;
+    }
 }
 
 #[cfg(not(unix))]
-pub(crate) fn above_standard<T>(create: impl FnOnce() -> T) -> T {
+pub(crate) fn above_standard<T>(create: impl Fn() -> io::Result<T>) -> io::Result<T> {
     create()
+}
+
+/// Fails if the process cannot open `count` more descriptors.
+pub(crate) fn check_free(count: usize) -> io::Result<()> {
+    let files: io::Result<Vec<_>> = (0..count).map(|_| std::fs::File::open("/")).collect();
+    files.err().filter(is_shortage).map_or(Ok(()), Err)
+}
+
+fn is_shortage(error: &io::Error) -> bool {
+    #[cfg(unix)]
+    const CODES: &[i32] = &[libc::EMFILE, libc::ENFILE];
+    #[cfg(not(unix))]
+    const CODES: &[i32] = &[];
+    error.raw_os_error().is_some_and(|code| CODES.contains(&code))
 }
 
 /// Identifies the file behind a descriptor, whose number the program may have closed and reused.

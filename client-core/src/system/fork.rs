@@ -19,6 +19,9 @@ const SHARDS: usize = 16;
 /// All are held for writing while the process forks. A thread reads only its own, which stays in its cache.
 static BARRIER: [Padded<RwLock<()>>; SHARDS] = [const { Padded(RwLock::new(())) }; SHARDS];
 
+/// Held for writing from the start of a fork, so that no lookup starts while the fork waits for earlier ones.
+static LOOKUP_BARRIER: RwLock<()> = RwLock::new(());
+
 /// The number of name lookups in progress, and the time at which the latest one started.
 static LOOKUPS: AtomicUsize = AtomicUsize::new(0);
 static LOOKUP_STARTED_AT: AtomicU64 = AtomicU64::new(0);
@@ -46,10 +49,10 @@ pub fn without_fork<T>(work: impl FnOnce() -> T) -> T {
 /// Calls the C library's resolver, whose mutexes would stay locked in a child. A fork waits for the call, unless
 /// that has taken over a second: it is then waiting for a name server, and holds no mutex.
 pub(crate) fn delaying_fork<T>(lookup: impl FnOnce() -> T) -> T {
-    without_fork(|| {
-        LOOKUP_STARTED_AT.store(clock::now(), Ordering::Release);
-        LOOKUPS.fetch_add(1, Ordering::AcqRel);
-    });
+    let barrier = LOOKUP_BARRIER.read().unwrap_or_else(PoisonError::into_inner);
+    LOOKUP_STARTED_AT.store(clock::now(), Ordering::Release);
+    LOOKUPS.fetch_add(1, Ordering::AcqRel);
+    drop(barrier);
     let result = lookup();
     LOOKUPS.fetch_sub(1, Ordering::AcqRel);
     result
@@ -104,15 +107,17 @@ mod unix {
     use std::sync::atomic::Ordering;
     use std::sync::{Mutex, MutexGuard, Once, PoisonError, RwLockWriteGuard};
 
-    use super::{BARRIER, GENERATION, LOOKUP_STARTED_AT, LOOKUPS, SHARDS, without_fork};
+    use super::{BARRIER, GENERATION, LOOKUP_BARRIER, LOOKUP_STARTED_AT, LOOKUPS, SHARDS, without_fork};
     use crate::system::clock::{self, SECOND};
     use crate::system::descriptors::FileId;
 
     /// The sockets of all clients. Accessed only under the barrier.
     static SOCKETS: Mutex<Vec<Socket>> = Mutex::new(Vec::new());
 
+    type Locked = RwLockWriteGuard<'static, ()>;
+
     thread_local! {
-        static FORKING: Cell<Option<[RwLockWriteGuard<'static, ()>; SHARDS]>> = const { Cell::new(None) };
+        static FORKING: Cell<Option<(Locked, [Locked; SHARDS])>> = const { Cell::new(None) };
     }
 
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -166,7 +171,7 @@ mod unix {
     }
 
     extern "C" fn prepare() {
-        let barrier = BARRIER.each_ref().map(|shard| shard.write().unwrap_or_else(PoisonError::into_inner));
+        let lookups = LOOKUP_BARRIER.write().unwrap_or_else(PoisonError::into_inner);
         let until = LOOKUP_STARTED_AT.load(Ordering::Acquire) + SECOND;
         while LOOKUPS.load(Ordering::Acquire) > 0 && clock::now() < until {
             // The C library's sleeps and its `close` are cancellation points, which must not unwind through Rust.
@@ -175,7 +180,9 @@ mod unix {
                 Some(&rustix::event::Timespec { tv_sec: 0, tv_nsec: 1_000_000 }),
             );
         }
-        let _ = FORKING.try_with(|forking| forking.set(Some(barrier)));
+        // Only after that wait, because this blocks requests and renewals.
+        let barrier = BARRIER.each_ref().map(|shard| shard.write().unwrap_or_else(PoisonError::into_inner));
+        let _ = FORKING.try_with(|forking| forking.set(Some((lookups, barrier))));
     }
 
     extern "C" fn resume() {
