@@ -107,20 +107,23 @@ def test_retries_and_redeliveries_make_each_deposit_once(server: Server, tmp_pat
 
 
 @pytest.mark.parametrize("acks_late", [False, True])
-def test_redelivery_is_skipped_only_if_it_never_started(broker: TicketBroker, acks_late: bool) -> None:
+def test_redelivery_is_skipped_if_it_never_started_or_the_holder_is_alive(broker: TicketBroker, acks_late: bool) -> None:
+    """Redis redelivers a task that outlasts its visibility timeout, so each further run would cause another."""
+
     def job() -> None:
         pass
 
     with broker.lock("key"), Celery(broker="memory://") as app:
-        task = app.task(shared=False, acks_late=acks_late)(locked(broker, "key", on_contention="skip")(job))
+        task = app.task(shared=False, acks_late=acks_late)(locked(broker, "key", on_contention="skip", lease=10)(job))
+        app.control.purge()
         delivery = {"redelivered": True, "exchange": "", "routing_key": "celery"}
         request = {"id": "id", "delivery_info": delivery}
-        for _ in range(2):
-            state = build_tracer(task.name, task, app=app)("id", (), {}, request).info
-            assert bool(state) == acks_late
-            if state:
-                request = {"id": "id", **state.retval.sig.options["headers"]}
-        assert app.control.purge() == 2 * acks_late
+        for _ in range(10):
+            if not (state := build_tracer(task.name, task, app=app)("id", (), {}, request).info):
+                break
+            request = {"id": "id", **state.retval.sig.options["headers"]}
+        # Four countdowns of 5 s are two leases.
+        assert app.control.purge() == 4 * acks_late
 
 
 def test_threads_of_a_terminated_task_do_not_outlive_the_lock(server: Server, broker: TicketBroker, tmp_path: Path) -> None:

@@ -28,8 +28,8 @@ from .._types import Seconds
 P = ParamSpec("P")
 R = TypeVar("R")
 
-#: Marks a message that `_requeue` sent, which loses the `redelivered` flag of the original.
-REQUEUED_HEADER = "ticketing_requeued"
+#: How long a redelivered "skip" task has found its lock held. A message that is sent again loses the `redelivered` flag.
+CONTENDED_HEADER = "ticketing_contended_secs"
 
 
 @overload
@@ -83,7 +83,8 @@ def locked(
     - `retry`: sends the task again with `countdown`. This does not count against `max_retries`.
       An eager or direct call has no queue, and raises the error.
     - `skip`: returns `None`. A retry or a redelivery is handled as by `retry`, because the
-      holder may be the task's own failed attempt.
+      holder may be the task's own failed attempt. A redelivery is skipped after twice the `lease`
+      or `hold_at_least`, which only a running holder outlasts.
 
     If an outage or a leader change fails the acquire, `wait` and `retry` send the task again, and `skip` raises.
 
@@ -96,6 +97,9 @@ def locked(
     if wait is None:
         wait = DEFAULT_WAIT if on_contention == "wait" else 0
     countdown_secs = to_secs("countdown", countdown)
+    attempt_secs = to_secs("wait", wait) + countdown_secs
+    # The lock of a crashed attempt has expired by then, even if a failover has extended it.
+    expiry_secs = 2 * max(to_secs("lease", lease), to_secs("hold_at_least", hold_at_least or 0))
 
     def lock(key: str) -> Lock:
         return broker.lock(key, wait, lease, limit=limit, keep=keep, hold_at_least=hold_at_least, resolve=True)
@@ -115,14 +119,20 @@ def locked(
                     ticket = stack.enter_context(lock(template.render(call.arguments)))
                 except TicketError as error:
                     is_contention = isinstance(error, TicketTimeout)
-                    mode = "retry" if on_contention == "skip" and _is_later_attempt(task) else on_contention
+                    mode, headers = on_contention, {}
+                    if mode == "skip" and task:
+                        if task.request.retries:
+                            mode = "retry"
+                        elif (secs := _contended_secs(task)) is not None and (secs < expiry_secs or not is_contention):
+                            # Bounded, because Redis also redelivers a task that outlasts its visibility timeout.
+                            mode, headers = "retry", {CONTENDED_HEADER: secs + attempt_secs if is_contention else 0}
                     if mode == "skip" and is_contention:
                         logger.info("task skipped: lock is held task=%s key=%r", function.__qualname__, error.key)
                         return None
                     # A "skip" task that ran later could repeat the work of the holder.
                     requeues = mode == "retry" or (mode == "wait" and not is_contention)
                     if requeues and (error.transient or isinstance(error, TicketIndeterminate)):
-                        _requeue(task, error, countdown_secs)
+                        _requeue(task, error, countdown_secs, headers)
                     raise
                 if task:
                     task.request.ticket = ticket
@@ -159,22 +169,21 @@ def _running_task(function: Callable[..., object]) -> Any:
     return task if task and inspect.unwrap(task.run) is inspect.unwrap(function) else None
 
 
-def _is_later_attempt(task: Any) -> bool:
-    """Whether an earlier attempt of this request may have started."""
-    if not task:
-        return False
-    request = task.request
+def _contended_secs(task: Any) -> float | None:
+    """Returns `None` unless this request is a redelivery of an attempt that may have started."""
     # Without `acks_late`, only messages that never started are redelivered.
-    is_redelivered = task.acks_late and (request.delivery_info or {}).get("redelivered")
-    return bool(request.retries or is_redelivered or (request.headers or {}).get(REQUEUED_HEADER))
+    if task.acks_late and (task.request.delivery_info or {}).get("redelivered"):
+        return 0
+    secs: float | None = (task.request.headers or {}).get(CONTENDED_HEADER)
+    return secs
 
 
-def _requeue(task: Any, error: TicketError, countdown_secs: float) -> NoReturn:
+def _requeue(task: Any, error: TicketError, countdown_secs: float, headers: dict[str, float]) -> NoReturn:
     """`Task.retry` would spend the task's `max_retries` on contention, and then drop the work."""
     if not task or task.request.called_directly or task.request.is_eager:
         raise error
     signature = task.signature_from_request(countdown=countdown_secs, retries=task.request.retries)
-    signature.options["headers"][REQUEUED_HEADER] = True
+    signature.options["headers"] = (signature.options.get("headers") or {}) | headers
     signature.apply_async()
     raise Retry(exc=error, when=countdown_secs, sig=signature)
 
