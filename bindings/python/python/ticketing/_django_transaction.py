@@ -14,18 +14,20 @@ from ._ticketing import Handle
 
 
 @functools.cache
-def _django() -> tuple[Any, Any, Any]:
+def _django() -> tuple[bool, Any, Any, Any]:
     """Cached, because the check runs on each release."""
+    from django import VERSION
     from django.conf import settings
     from django.db import connections, transaction
 
-    return settings, connections, transaction.atomic
+    # A program that uses no adapter can have any version. `initialized_only` requires 4.1.
+    return VERSION[:2] >= (4, 1), settings, connections, transaction.atomic
 
 
 def open_transaction() -> str | None:
     """Returns the alias of a database on which this thread is inside `atomic()`. Requires Django."""
-    settings, connections, atomic = _django()
-    if not settings.configured:
+    is_supported, settings, connections, atomic = _django()
+    if not (is_supported and settings.configured):
         return None
     for connection in connections.all(initialized_only=True):
         if connection.in_atomic_block:

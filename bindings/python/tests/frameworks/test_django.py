@@ -182,6 +182,19 @@ def test_every_release_inside_a_transaction_warns(server: Server, tmp_path: Path
         """)
 
 
+def test_plain_lock_works_in_an_old_django(server: Server, tmp_path: Path) -> None:
+    with Project(tmp_path, server.address) as project:
+        project.run("""
+            import django, django.db
+            from locks import broker
+
+            django.setup()
+            django.VERSION, django.db.connections.all = (4, 0, 10, "final", 0), lambda: []
+            with broker.lock("key"):
+                broker.acquire_sync("other").release_sync()
+        """)
+
+
 def test_misuse_names_the_remedy(server: Server, tmp_path: Path) -> None:
     with Project(tmp_path, server.address) as project:
         project.run("""
