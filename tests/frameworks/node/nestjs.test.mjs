@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
+import { EventEmitter, once } from 'node:events';
 import { writeFile } from 'node:fs/promises';
 import { Readable } from 'node:stream';
 import { test } from 'node:test';
@@ -11,7 +11,7 @@ import { NestFactory } from '@nestjs/core';
 import { Cron, Interval, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
 import { CronTime } from 'cron';
 import { defer } from 'rxjs';
-import { TicketBroker, TicketTimeout, keyFor } from 'ticketing';
+import { TicketBroker, TicketClosed, TicketTimeout, keyFor } from 'ticketing';
 
 import { connect, startServer, temporary, until, warnings } from '../../../bindings/node/test/support.mjs';
 
@@ -118,6 +118,22 @@ test('each firing runs once after setTime', { concurrency: true }, async (t) => 
   await Promise.all(variants.map((variant) => t.test(JSON.stringify(variant), (t) => check(t, ...variant))));
 });
 
+test('a job without a name keeps its schedule while another job runs', async (t) => {
+  const { addr } = await startServer(t);
+  let runs = 0;
+  const Jobs = service([Cron(YEARLY, { waitForCompletion: true }), Locked('k')], () => (runs += 1));
+  const other = new EventEmitter();
+  const Other = service([Cron('0 0 1 2 *', { waitForCompletion: true })], () => once(other, 'finish'));
+  const apps = [await boot(t, addr, Jobs, Other), await boot(t, addr, Jobs, Other)];
+  const [first, second] = apps.map((app) => [...app.get(SchedulerRegistry).getCronJobs().values()]);
+  // Both jobs fire in the same millisecond, in one replica only.
+  const running = first[1].fireOnTick();
+  for (const [job] of [first, second]) await job.fireOnTick();
+  other.emit('finish');
+  await running;
+  assert.equal(runs, 1);
+});
+
 test('if @Cron changes its metadata, startup fails unless the options are explicit', async (t) => {
   const { addr } = await startServer(t);
   const { defineMetadata } = Reflect;
@@ -144,6 +160,19 @@ test('shutdown aborts a running method and releases its lock when it returns', a
   await until('the method', () => aborted !== undefined);
   await Promise.all([app.close(), running]);
   assert.equal((await connect(t, addr).status('k')).holders, 0);
+});
+
+test('the client closes last, also if NestJS runs shutdown hooks in the order of startup, as version 10 does', async (t) => {
+  const Jobs = service([Locked('k')]);
+  let result;
+  Jobs.prototype.onApplicationShutdown = async function () {
+    result = await this.run().catch((error) => error);
+  };
+  const app = await boot(t, (await startServer(t)).addr, Jobs);
+  app.getModulesToTriggerHooksOn().reverse();
+  await app.close();
+  assert.equal(result, 'ran');
+  await assert.rejects(app.get(Jobs).run(), TicketClosed);
 });
 
 test('forRootAsync injects other providers', async (t) => {

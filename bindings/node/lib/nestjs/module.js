@@ -26,17 +26,40 @@ const { loadNest, loadNestCore } = require('./peers.js');
 
 const { Inject, Optional } = loadNest();
 
-/** Starts the drain before any other shutdown hook waits for a locked method. */
+/** @type {WeakMap<TicketBroker, Set<object>>} The modules below that have not shut down yet, for each client. */
+const openModules = new WeakMap();
+
+/** @type {(broker: TicketBroker, module: object) => void} */
+function addModule(broker, module) {
+  openModules.set(broker, (openModules.get(broker) ?? new Set()).add(module));
+}
+
+/** @type {(broker: TicketBroker, module: object) => Promise<void> | undefined} The last module closes the client. */
+function removeModule(broker, module) {
+  const modules = openModules.get(broker);
+  modules?.delete(module);
+  return modules?.size ? undefined : broker.close();
+}
+
+/**
+ * Has the same shutdown hooks as `TicketingModule`, at the other end of the order, which NestJS reversed in version 11.
+ * The first of the two starts the drain before any other hook waits for a locked method, and the last closes the client.
+ */
 class DrainModule {
   #broker;
 
   /** @param {TicketBroker} broker */
   constructor(broker) {
     this.#broker = broker;
+    addModule(broker, this);
   }
 
   onModuleDestroy() {
     drains.get(this.#broker)?.start();
+  }
+
+  onApplicationShutdown() {
+    return removeModule(this.#broker, this);
   }
 }
 
@@ -51,12 +74,14 @@ class TicketingModule {
    */
   constructor(broker, modules) {
     this.#broker = broker;
+    addModule(broker, this);
     if (!modules) warn('TICKETING_CLIENT', 'TicketingModule cannot load @nestjs/core to order its shutdown; import it before all other modules');
-    // Modules shut down by ascending distance. All global ones have the same, so their import order would decide whether
-    // the client closes under a BullMQ worker or another consumer that is still running.
+    // Hooks are ordered by distance. All global modules have the same, so their import order would decide whether the
+    // client closes under a BullMQ worker or another consumer that is still running. NestJS documents no way to order
+    // them. If `distance` disappears or becomes read-only, `Reflect.set` has no effect and the import order applies.
     for (const module of modules?.values() ?? []) {
-      if (module.metatype === DrainModule) module.distance = -Infinity;
-      if (module.metatype === TicketingModule) module.distance = Infinity;
+      if (module.metatype === DrainModule) Reflect.set(module, 'distance', -Infinity);
+      if (module.metatype === TicketingModule) Reflect.set(module, 'distance', Infinity);
     }
   }
 
@@ -102,13 +127,18 @@ class TicketingModule {
     });
   }
 
+  /** @internal */
+  onModuleDestroy() {
+    drains.get(this.#broker)?.start();
+  }
+
   /**
    * During the earlier hooks, schedules still fire and requests are still served.
    *
    * @internal
    */
   onApplicationShutdown() {
-    return this.#broker.close();
+    return removeModule(this.#broker, this);
   }
 }
 

@@ -92,7 +92,7 @@ class Schedule {
     return time.source === this.#declared.source ? next : `${next}:${time.source}`;
   }
 
-  /** @type {(registry: any) => any} Returns the method's `CronJob`, if the scheduler has one. */
+  /** @type {(registry: any) => any} Returns the method's `CronJob`, or `undefined` to use the declared schedule. */
   #findJob(registry) {
     const { name, waitForCompletion = false } = this.#options;
     /** @type {Map<string, any>} */
@@ -100,6 +100,8 @@ class Schedule {
     if (name) return jobs.get(name);
     // A job without a name has a random key. It is the one that has just fired.
     const running = [...jobs.values()].filter((job) => job.isCallbackRunning && !job.name && job.waitForCompletion === waitForCompletion);
+    // Several can be running, and can have fired in the same millisecond. One with the declared schedule is equivalent.
+    if (running.some((job) => job.cronTime.source === this.#declared.source)) return undefined;
     return running.sort((a, b) => a.lastDate() - b.lastDate()).at(-1);
   }
 
