@@ -55,6 +55,15 @@ class ElectorsTest < Minitest::Test
     elector.running { assert_equal :ok, Timeout.timeout(Support::TIMEOUT_SECS) { stopped.pop } }
   end
 
+  def test_stop_does_not_wait_in_an_elector_that_the_term_started
+    broker = connect
+    stopped = Queue.new
+    outer = broker.elector('outer', 'a') do |ticket|
+      broker.elector('inner', 'a') { stopped << (ticket.should_stop? || outer.stop(20)) }.running { ticket.wait_for_stop }
+    end
+    capture_io { outer.running { assert_nil Timeout.timeout(Support::TIMEOUT_SECS) { stopped.pop } } }
+  end
+
   def test_a_killed_thread_is_reported
     program = ruby(<<~RUBY)
       broker.elector('k', 'a') { Thread.exit }.start

@@ -9,14 +9,27 @@ module Ticketing
     # Seconds that a term gets to finish at process exit before its client is closed. Other threads may still need
     # the client in their +ensure+ clauses.
     EXIT_GRACE = 1
-    private_constant :EXIT_GRACE
+
+    # The threads of one term. A thread inherits the group of the thread that starts it.
+    class Term < ThreadGroup
+      # +outer+ is the group in which the elector was started, which may be a term of another elector.
+      def initialize(outer)
+        super()
+        @outer = outer
+      end
+
+      def within?(term)
+        equal?(term) || (@outer.is_a?(Term) && @outer.within?(term))
+      end
+    end
+    private_constant :EXIT_GRACE, :Term
 
     def initialize(broker, native, name, block) # :nodoc:
       @broker = broker
       @native = native
       @name = name
       @block = block
-      @thread = @group = nil
+      @thread = @term = @outer_group = nil
     end
 
     # Starts to campaign, and returns the elector.
@@ -73,13 +86,19 @@ module Ticketing
     private
 
     def join(timeout)
-      return if @thread.nil? || @thread == Thread.current || @group == Thread.current.group || @thread.join(timeout)
+      return if @thread.nil? || @thread == Thread.current || within_term? || @thread.join(timeout)
 
       message = "election #{@name.inspect} did not stop within #{timeout} s; the lease is renewed until its block exits"
       raise Timeout.new(message, key: @name)
     end
 
+    def within_term?
+      group = Thread.current.group
+      group.is_a?(Term) && group.within?(@term)
+    end
+
     def campaign
+      @outer_group = Thread.current.group
       # An +ensure+ clause that raises turns a kill into an exception, which must not start another term.
       run_term until @native.is_stopped || killed?
     rescue SystemExit => e
@@ -127,9 +146,8 @@ module Ticketing
       report('the block raised; resigning', failure) if failure
     end
 
-    # A thread inherits the group of the thread that starts it.
     def join_new_group
-      @group = ThreadGroup.new.add(Thread.current)
+      @term = Term.new(@outer_group).add(Thread.current)
     rescue ThreadError
       # The program has enclosed or frozen the current group.
     end
