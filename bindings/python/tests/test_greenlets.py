@@ -287,3 +287,35 @@ def test_forked_child_does_not_continue_a_step(server: Server, start: str) -> No
     broker.close_sync()
     """
     assert stdout_of(python(body, server.address, prelude=GEVENT)) == "killed write "
+
+
+def test_forked_child_kills_only_the_holders_that_resume(server: Server) -> None:
+    """The cleanup code of a holder that stays suspended could undo the parent's work."""
+    body = """
+    import gevent, gevent.event
+    broker = ticketing.connect(sys.argv[1])
+    events, started, ended = [gevent.event.Event() for _ in range(3)], [], []
+
+    def hold(number):
+        with broker.lock(f"k{number}"):
+            try:
+                started.append(number)
+                events[number].wait()
+                ended.append("write")
+            finally:
+                ended.append(number)
+
+    holders = [gevent.spawn(hold, number) for number in range(3)]
+    while len(started) < 3:
+        time.sleep(0.01)
+    if (child := os.fork()) == 0:
+        for number in range(2):
+            events[number].set()
+            holders[number].join()
+        print(ended, flush=True)
+        os._exit(0)
+    os.waitpid(child, 0)
+    gevent.killall(holders)
+    broker.close_sync()
+    """
+    assert stdout_of(python(body, server.address, prelude=GEVENT)) == "[0, 1]\n"

@@ -31,10 +31,10 @@ def leave_block(ticket: object) -> None:
 
 
 def _kill_inherited() -> None:
-    """Kills them when the child first yields to its hub.
+    """Kills each of them at the moment when it would resume.
 
-    Any earlier, their cleanup code would also run in a child that only calls `exec`. A scheduled kill would be too
-    late for a greenlet that was ready to run at the fork.
+    A kill runs cleanup code, such as a rollback on a shared connection, which a child that never resumes the greenlet
+    must not run. A scheduled kill would be too late for a greenlet that was ready to run at the fork.
     """
     if not blocks:
         return
@@ -42,16 +42,21 @@ def _kill_inherited() -> None:
     holders: set[Any] = {reference() for greenlets in blocks.values() for reference in greenlets}
     blocks.clear()
     # This spares other threads, and the main greenlet, whose end would end the child.
-    inherited = [it for it in holders - {None, greenlet.getcurrent()} if it.parent is hub]
+    inherited = {it for it in holders - {None, greenlet.getcurrent()} if it.parent is hub}
+    resumed: list[Any] = []
 
     def on_switch(event: str, args: tuple[object, object]) -> None:
         if previous is not None:
             previous(event, args)
-        if args[1] is hub:
-            if greenlet.gettrace() is on_switch:
-                greenlet.settrace(previous)
-            while inherited:
-                inherited.pop().throw()
+        if (target := args[1]) in inherited:
+            inherited.remove(target)
+            resumed.append(target)
+            # The hub kills it, because an exception in this function removes it as the tracer.
+            hub.switch()
+        elif target is hub and resumed:
+            tracer = greenlet.gettrace()
+            resumed.pop().throw()
+            greenlet.settrace(previous if tracer is on_switch and not inherited else tracer)
 
     if inherited:
         previous = greenlet.settrace(on_switch)
