@@ -6,8 +6,10 @@ import asyncio
 import concurrent.futures
 import contextlib
 import functools
+import io
+import sys
 import threading
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from typing import Any
 
 import pytest
@@ -50,6 +52,20 @@ async def test_failed_async_block_signals_first_and_keeps_its_error(broker: tick
             raise KeyError
     await asyncio.sleep(0)
     assert calls == [True] and ticket.is_lost() and not ticket.loss_only.is_lost() and is_free(broker, "k")
+
+
+@pytest.mark.skipif(sys.version_info < (3, 11), reason="cancellations are not counted")
+async def test_failed_async_block_does_not_swallow_a_cancellation(broker: ticketing.TicketBroker) -> None:
+    async def fail() -> None:
+        async with broker.lock("k") as ticket:
+            ticket.on_lost(task.cancel)
+            asyncio.get_running_loop().call_soon(task.cancel)
+            raise KeyError
+
+    task = asyncio.create_task(fail())
+    await asyncio.gather(task, return_exceptions=True)
+    assert task.cancelled()
+    await eventually_async(lambda: is_free(broker, "k"))
 
 
 def test_hung_callback_does_not_hold_the_lock(broker: ticketing.TicketBroker, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -175,6 +191,11 @@ async def async_rows(_: object) -> AsyncIterator[int]:
     yield 1
 
 
+@contextlib.asynccontextmanager
+async def async_session(_: object) -> AsyncIterator[None]:
+    yield
+
+
 def wrapped(function: Callable[..., Any]) -> Callable[..., Any]:
     @functools.wraps(function)
     def wrapper(ticket: object) -> Any:
@@ -183,7 +204,7 @@ def wrapped(function: Callable[..., Any]) -> Callable[..., Any]:
     return wrapper
 
 
-@pytest.mark.parametrize("function", [wrapped(rows), wrapped(async_rows), session])
+@pytest.mark.parametrize("function", [wrapped(rows), wrapped(async_rows), session, async_session])
 def test_decorator_rejects_a_wrapped_generator(broker: ticketing.TicketBroker, function: Callable[..., Any]) -> None:
     locked: Callable[[], object] = broker.lock("k")(function)
     with pytest.raises(TypeError, match="wraps a generator"):
@@ -191,13 +212,13 @@ def test_decorator_rejects_a_wrapped_generator(broker: ticketing.TicketBroker, f
     assert is_free(broker, "k")
 
 
-async def test_decorator_rejects_a_returned_coroutine(broker: ticketing.TicketBroker) -> None:
+async def test_async_function_can_return_a_coroutine_with_a_warning(broker: ticketing.TicketBroker) -> None:
     @broker.lock("k")
-    async def forgets_await(_: ticketing.Ticket) -> object:
-        return asyncio.sleep(0)
+    async def prepare(_: ticketing.Ticket) -> Awaitable[str]:
+        return asyncio.sleep(0, "sent")
 
-    with pytest.raises(TypeError, match="returned a coroutine"):
-        await forgets_await()
+    with pytest.warns(ticketing.TicketWarning, match="coroutine, which runs after the release"):
+        assert await (await prepare()) == "sent"
 
 
 @pytest.mark.parametrize("create", [rows, async_rows, lambda _: concurrent.futures.Future(), lambda _: asyncio.Future()])
@@ -218,10 +239,15 @@ def test_decorator_accepts_finished_results(broker: ticketing.TicketBroker) -> N
     def to_list(ticket: ticketing.Ticket) -> list[int]:
         return list(rows(ticket))
 
+    @functools.wraps(rows)
+    def to_file(ticket: ticketing.Ticket) -> io.BytesIO:
+        return io.BytesIO(bytes(rows(ticket)))
+
     finished = concurrent.futures.Future[int]()
     finished.set_result(1)
     assert broker.lock("k")(lambda _: finished)() is finished
     assert broker.lock("k")(to_list)() == [1]
+    assert broker.lock("k")(to_file)().read() == b"\1"
 
 
 def test_elector_reports_a_wrapped_generator(broker: ticketing.TicketBroker, caplog: pytest.LogCaptureFixture) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import sys
 import weakref
 from collections.abc import Callable
@@ -35,8 +34,12 @@ async def call_without_self_cancellation(function: Callable[[], object]) -> None
             task.uncancel()
     else:
         function()
-    with contextlib.suppress(asyncio.CancelledError):
+    try:
         await asyncio.sleep(0)
+    except asyncio.CancelledError:
+        # Another task can cancel this one meanwhile.
+        if sys.version_info >= (3, 11) and task.cancelling() > initial_cancels:
+            raise
 
 
 def loop_mailbox(loop: asyncio.AbstractEventLoop) -> Mailbox:

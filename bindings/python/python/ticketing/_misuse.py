@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import contextlib
 import inspect
 import types
 import warnings
@@ -18,6 +19,9 @@ from ._loop import running_loop
 LOCK_USAGE = "lock({!r})"
 
 _GENERATORS = types.GeneratorType, types.AsyncGeneratorType
+#: The public base classes of what `contextmanager` and `asynccontextmanager` create.
+_GENERATOR_CONTEXTS = contextlib.ContextDecorator, contextlib.AsyncContextDecorator
+_LAZY = *_GENERATORS, types.CoroutineType
 _FUTURES = asyncio.Future, concurrent.futures.Future
 
 
@@ -28,21 +32,22 @@ def is_generator_function(function: object) -> bool:
 def result_checker(function: Callable[..., object]) -> Callable[[Any], None]:
     """Returns a check for a result of `function` whose code would run after the release.
 
-    It raises `TypeError` if that code is the function's own. Any other generator or future may not need the lock,
-    so it only causes a warning.
+    It raises `TypeError` if that code is the function's own. Any other generator, coroutine or future may not need
+    the lock, so it only causes a warning.
     """
+    is_async = inspect.iscoroutinefunction(function)
     wraps_generator = is_generator_function(inspect.unwrap(function))
 
     def check(result: Any) -> None:
         # `isinstance` would evaluate a lazy object.
         kind = type(cast("object", result))
-        if kind is types.CoroutineType:
+        if kind is types.CoroutineType and not is_async:
             result.close()
             remedy = "await it in an `async def`"
             raise TypeError(f"{function!r} returned a coroutine, which would run after the release: {remedy}")
-        if wraps_generator and (kind in _GENERATORS or hasattr(kind, "__enter__") or hasattr(kind, "__aenter__")):
+        if wraps_generator and (kind in _GENERATORS or issubclass(kind, _GENERATOR_CONTEXTS)):
             raise TypeError(f"{function!r} wraps a generator, which would run after the release: use `with` inside it")
-        if kind in _GENERATORS or issubclass(kind, _FUTURES) and not result.done():
+        if kind in _LAZY or issubclass(kind, _FUTURES) and not result.done():
             remedy = "finish it before returning, or use `with`"
             message = f"{function!r} returned a {kind.__name__}, which runs after the release: {remedy}"
             warnings.warn(message, TicketWarning, stacklevel=3)
