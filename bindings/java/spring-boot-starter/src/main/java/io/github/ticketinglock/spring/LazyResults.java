@@ -14,6 +14,7 @@ import org.springframework.core.ReactiveAdapterRegistry;
 import org.springframework.core.ResolvableType;
 import org.springframework.http.HttpEntity;
 import org.springframework.util.Assert;
+import org.springframework.util.ClassUtils;
 
 /** Recognizes results whose work runs after the method has returned, and therefore after the release. */
 final class LazyResults {
@@ -32,7 +33,8 @@ final class LazyResults {
             "org.springframework.web.servlet.mvc.method.annotation.ResponseBodyEmitter",
             "org.springframework.web.servlet.mvc.method.annotation.StreamingResponseBody");
 
-    private static final boolean HAS_WEB = LockedCall.isPresent("org.springframework.http.HttpEntity");
+    private static final boolean HAS_WEB =
+            ClassUtils.isPresent("org.springframework.http.HttpEntity", Locked.class.getClassLoader());
 
     private static final ClassValue<Boolean> IS_DEFERRED = new ClassValue<>() {
         @Override

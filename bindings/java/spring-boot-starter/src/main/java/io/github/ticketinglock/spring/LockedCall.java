@@ -79,7 +79,7 @@ final class LockedCall {
             return method.skip(key);
         }
         if (inTransaction) {
-            TransactionalUnlock.defer(ticket(), this::unlockAfterTransaction);
+            TransactionalUnlock.defer(ticket(), LockedCall::recordCommit, this::unlockAfterTransaction);
         } else if (!isReentry && !method.isScheduled()) {
             // A firing that yielded its lock could run on another instance too.
             isProvisional = true;
@@ -128,7 +128,7 @@ final class LockedCall {
         }
         if (HAS_TRANSACTIONS && TransactionalUnlock.isTransactionOpen()) {
             // The method's own transaction must not commit after a loss.
-            TransactionalUnlock.defer(ticket(), isCommitted -> {});
+            TransactionalUnlock.defer(ticket(), LockedCall::recordCommit, isCommitted -> {});
         }
         return call.proceed();
     }
@@ -252,7 +252,7 @@ final class LockedCall {
         return HAS_JPA ? OpenSessions.ofThread() : List.of();
     }
 
-    static boolean isPresent(String type) {
+    private static boolean isPresent(String type) {
         return ClassUtils.isPresent(type, Locked.class.getClassLoader());
     }
 }

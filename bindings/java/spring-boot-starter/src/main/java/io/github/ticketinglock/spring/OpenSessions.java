@@ -5,10 +5,12 @@ import java.util.ArrayList;
 import java.util.List;
 import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.util.ClassUtils;
 
 /** Finds the persistence contexts of this thread. Requires JPA on the class path. */
 final class OpenSessions {
-    private static final boolean HAS_HIBERNATE = LockedCall.isPresent("org.hibernate.Session");
+    private static final boolean HAS_HIBERNATE =
+            ClassUtils.isPresent("org.hibernate.Session", Locked.class.getClassLoader());
 
     /** JPA itself cannot list the entities of a persistence context. */
     private static final OpenSession OTHER_PROVIDER = arguments -> false;

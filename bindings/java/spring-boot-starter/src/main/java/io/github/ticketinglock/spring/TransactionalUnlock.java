@@ -6,15 +6,19 @@ import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** Holds a lock until its transaction completes. After an earlier release, the next holder would read stale rows. */
-record TransactionalUnlock(Ticket ticket, Consumer<Boolean> unlock) implements TransactionSynchronization {
+record TransactionalUnlock(Ticket ticket, Runnable onWrite, Consumer<Boolean> unlock)
+        implements TransactionSynchronization {
     static boolean isTransactionOpen() {
         return TransactionSynchronizationManager.isActualTransactionActive()
                 && TransactionSynchronizationManager.isSynchronizationActive();
     }
 
-    /** Requires an open transaction. {@code unlock} receives whether it has committed. */
-    static void defer(Ticket ticket, Consumer<Boolean> unlock) {
-        TransactionSynchronizationManager.registerSynchronization(new TransactionalUnlock(ticket, unlock));
+    /**
+     * Requires an open transaction. {@code onWrite} runs after its commit, unless it is read-only. {@code unlock}
+     * always runs, and receives whether it has committed.
+     */
+    static void defer(Ticket ticket, Runnable onWrite, Consumer<Boolean> unlock) {
+        TransactionSynchronizationManager.registerSynchronization(new TransactionalUnlock(ticket, onWrite, unlock));
     }
 
     /** Rolls back after a loss. After a stop request, the lock is still held. */
@@ -28,7 +32,7 @@ record TransactionalUnlock(Ticket ticket, Consumer<Boolean> unlock) implements T
     @Override
     public void afterCommit() {
         if (!TransactionSynchronizationManager.isCurrentTransactionReadOnly()) {
-            LockedCall.recordCommit();
+            onWrite.run();
         }
     }
 
