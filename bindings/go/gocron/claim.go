@@ -10,8 +10,12 @@ import (
 	ticketing "github.com/ticketing-lock/ticketing/bindings/go"
 )
 
-// maxClaim is shorter than the default auto-renewal, so that a claim is released instead of lost.
-const maxClaim = 23 * time.Hour
+const (
+	// maxClaim is shorter than the default auto-renewal, so that a claim is released instead of lost.
+	maxClaim = 23 * time.Hour
+	// maxRuns limits the search for the next run, because a scheduler's fake clock can be years behind.
+	maxRuns = 1 << 12
+)
 
 // HoldUntilNextRun makes the host that runs a job claim it until shortly before its next run in scheduler, for at most
 // 23 h. Call it on every host, before the scheduler starts.
@@ -67,7 +71,7 @@ func untilNextRun(scheduler gocron.Scheduler, name string, margin time.Duration)
 	delay, from := maxClaim, time.Now().Add(margin)
 	for _, job := range scheduler.Jobs() {
 		// The list starts with the runs that are queued.
-		for count := 2; job.Name() == name; count *= 2 {
+		for count := 2; job.Name() == name && count <= maxRuns; count *= 2 {
 			runs, _ := job.NextRuns(count)
 			if next := slices.IndexFunc(runs, from.Before); next >= 0 {
 				delay = min(delay, runs[next].Sub(from))
