@@ -34,7 +34,7 @@ pub(crate) fn quick(report: &mut Report) {
         cargo::run(python::tool("lychee")?.args(flags).args([".", ".github"]))
     });
     report.step_if("shellcheck", tools::require(&["shellcheck"]), || {
-        let script = "shellcheck .ci/run tests/manual/*.sh tests/application/cli/*.sh tests/lifecycle/cli/*.sh \
+        let script = "shellcheck .ci/run tests/manual/*.sh tests/application/cli/*.sh tests/lifecycle/*/*.sh \
                       bindings/go/scripts/*.sh deploy/*/*.sh deploy/debian/post* deploy/debian/prerm";
         run("sh", &["-c", script])
     });

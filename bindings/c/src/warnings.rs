@@ -66,10 +66,9 @@ impl Log {
     }
 
     fn drain(&self) -> impl Iterator<Item = String> {
-        self.queue.get().into_iter().flat_map(|queue| queue.drain(usize::MAX)).filter_map(|event| match event
-        {
-            Event::Log { message, .. } if !is_disabled() => Some(format!("ticketing: {message}\n")),
-            _ => None,
+        self.queue.get().into_iter().flat_map(|queue| queue.drain(usize::MAX)).filter_map(|event| {
+            let Event::Log { message, .. } = event else { return None };
+            (!is_disabled()).then(|| format!("ticketing: {message}\n"))
         })
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! `cargo xtask lifecycle` prepares the SDKs and runs this program. See the README.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "a test")]
+#![allow(clippy::wildcard_enum_match_arm, reason = "most cases share their steps")]
 
 mod case;
 mod cell;

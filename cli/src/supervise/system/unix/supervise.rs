@@ -375,6 +375,7 @@ const fn to_signal(signal: LossSignal) -> Signal {
     }
 }
 
+#[expect(clippy::needless_pass_by_value, reason = "an argument of `map_err`")]
 fn guard_error(error: io::Error) -> Failure {
     Failure::system("cannot start the guard process", &error).with_shortage(&error)
 }
