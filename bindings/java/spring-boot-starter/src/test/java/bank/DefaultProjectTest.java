@@ -13,6 +13,7 @@ import io.github.ticketinglock.junit.TestServer;
 import io.github.ticketinglock.junit.TicketingExtension;
 import io.github.ticketinglock.spring.CurrentLock;
 import io.github.ticketinglock.spring.Warnings;
+import jakarta.persistence.EntityManager;
 import java.net.URI;
 import java.net.http.HttpClient;
 import java.net.http.HttpRequest;
@@ -114,7 +115,6 @@ class DefaultProjectTest {
             Account account = find();
             account.note = "before";
             Card card = account.cards.get(0);
-            card.label = "before";
             write("UPDATE account SET balance = 10 WHERE id = ?");
             write("UPDATE card SET spent = 10, version = 1 WHERE account_id = ?");
             bank.update(id, account, it -> {
@@ -125,8 +125,7 @@ class DefaultProjectTest {
         });
         assertThat(read("SELECT CONCAT_WS(' ', balance, note, city) FROM account WHERE id = ?"))
                 .containsExactly("11 before Bergen");
-        assertThat(read("SELECT CONCAT_WS(' ', spent, label) FROM card WHERE account_id = ?"))
-                .containsExactlyInAnyOrder("11 before", "10");
+        assertThat(read("SELECT spent FROM card WHERE account_id = ?")).containsExactlyInAnyOrder("11", "10");
     }
 
     @Test
@@ -138,6 +137,18 @@ class DefaultProjectTest {
             bank.update(id, account, it -> it.balance = it.cards.size());
         });
         assertThat(find().balance).isOne();
+    }
+
+    @Test
+    void aRefreshKeepsAnEmbeddedObjectThatIsUnchanged() {
+        request(() -> {
+            Account.Address address = find().address;
+            write("UPDATE account SET balance = 10 WHERE id = ?");
+            bank.deposit(id);
+            bank.inTransaction(() -> address.city = "Bergen");
+        });
+        assertThat(read("SELECT CONCAT_WS(' ', balance, city) FROM account WHERE id = ?"))
+                .containsExactly("11 Bergen");
     }
 
     @Test
@@ -176,11 +187,16 @@ class DefaultProjectTest {
         assertThat(find().address.city).isEqualTo("Bergen");
     }
 
-    @Test
-    void aRefreshDoesNotConcealAVersionConflict() {
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void aRefreshDoesNotConcealAVersionConflict(boolean isSameAttribute) {
         request(() -> {
             Card card = find().cards.get(0);
-            card.spent = 1;
+            if (isSameAttribute) {
+                card.spent = 1;
+            } else {
+                card.label = "unused";
+            }
             write("UPDATE card SET spent = 10, version = 1 WHERE account_id = ?");
             assertThatThrownBy(() -> bank.deposit(id)).isInstanceOf(OptimisticLockingFailureException.class);
         });
@@ -195,6 +211,46 @@ class DefaultProjectTest {
             write("DELETE FROM account WHERE id = ?");
             bank.withLock(id, () -> assertThat(accounts.findById(id)).isEmpty());
         });
+    }
+
+    @Test
+    void aRefreshDoesNotUndoAPendingRemoval() {
+        EntityManager entities = context.getBean(EntityManager.class);
+        request(() -> {
+            find();
+            write("UPDATE account SET note = 'other' WHERE id = ?");
+            bank.inTransaction(() -> {
+                entities.remove(entities.find(Card.class, firstCard()));
+                bank.deposit(id);
+            });
+        });
+        assertThat(read("SELECT id FROM card WHERE account_id = ?")).hasSize(1);
+    }
+
+    @Test
+    void aDeletedEntityStaysManagedInACollectionThatTheCallerChanged() {
+        request(() -> {
+            find().cards.add(new Card());
+            jdbc.update("DELETE FROM card WHERE id = ?", firstCard());
+            bank.update(id, null, unused -> {});
+        });
+        assertThat(read("SELECT id FROM card WHERE account_id = ?")).hasSize(2);
+    }
+
+    @Test
+    void aDeletedEntityDoesNotDetachOneThatStillExists() {
+        long cardId = firstCard();
+        request(() -> {
+            Card card = find().cards.stream()
+                    .filter(it -> it.id == cardId)
+                    .findAny()
+                    .orElseThrow();
+            write("UPDATE card SET account_id = NULL WHERE account_id = ?");
+            write("DELETE FROM account WHERE id = ?");
+            bank.update(id, card, it -> it.spent++);
+        });
+        assertThat(jdbc.queryForObject("SELECT spent FROM card WHERE id = ?", Long.class, cardId))
+                .isOne();
     }
 
     @Test
@@ -254,6 +310,10 @@ class DefaultProjectTest {
 
     private Account find() {
         return accounts.findById(id).orElseThrow();
+    }
+
+    private long firstCard() {
+        return jdbc.queryForObject("SELECT MIN(id) FROM card WHERE account_id = ?", Long.class, id);
     }
 
     /** Commits on another connection, as the previous holder would. */

@@ -2,20 +2,24 @@ package io.github.ticketinglock.spring;
 
 import static org.hibernate.bytecode.enhance.spi.LazyPropertyInitializer.UNFETCHED_PROPERTY;
 
+import java.util.ArrayList;
 import java.util.Collection;
 import java.util.Collections;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.function.Function;
 import java.util.stream.Collectors;
+import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import org.hibernate.CacheMode;
 import org.hibernate.Hibernate;
 import org.hibernate.Session;
 import org.hibernate.collection.spi.PersistentCollection;
+import org.hibernate.engine.spi.CascadingActions;
 import org.hibernate.engine.spi.EntityEntry;
 import org.hibernate.engine.spi.SelfDirtinessTracker;
 import org.hibernate.event.spi.EventSource;
@@ -36,14 +40,20 @@ final class EntityRefresh {
     private static final int MAX_ENTITIES = 256;
 
     private final EventSource session;
-    private final Set<Object> arguments = Collections.newSetFromMap(new IdentityHashMap<>());
-    private final Set<Object> ownersOfDirtyCollections = Collections.newSetFromMap(new IdentityHashMap<>());
+    private final Set<Object> arguments = identitySet();
+    private final Set<Object> ownersOfDirtyCollections = identitySet();
+
+    /** The classes of the entities that the caller has removed, but not flushed. */
+    private final Set<Class<?>> removedTypes = new HashSet<>();
+
+    /** The unused entities whose rows another holder has deleted. */
+    private final Map<Object, EntityPersister> deleted = new IdentityHashMap<>();
 
     EntityRefresh(EventSource session, @Nullable Object[] arguments) {
         this.session = session;
         for (Object argument : arguments) {
             if (argument != null) {
-                this.arguments.add(Hibernate.isInitialized(argument) ? Hibernate.unproxy(argument) : argument);
+                this.arguments.add(unproxy(argument));
             }
         }
         session.getPersistenceContext()
@@ -60,12 +70,15 @@ final class EntityRefresh {
 
     /** Returns false if an entity can still be stale. */
     boolean run() {
-        List<Map.Entry<Object, EntityEntry>> entities = Stream.of(
-                        session.getPersistenceContext().reentrantSafeEntityEntries())
-                .filter(it -> it.getValue().isExistsInDatabase()
-                        && !it.getValue().getStatus().isDeletedOrGone()
-                        && it.getValue().getPersister().isMutable())
-                .toList();
+        List<Map.Entry<Object, EntityEntry>> entities = new ArrayList<>();
+        for (Map.Entry<Object, EntityEntry> it : session.getPersistenceContext().reentrantSafeEntityEntries()) {
+            EntityEntry entry = it.getValue();
+            if (entry.getStatus().isDeletedOrGone()) {
+                removedTypes.add(it.getKey().getClass());
+            } else if (entry.isExistsInDatabase() && entry.getPersister().isMutable()) {
+                entities.add(it);
+            }
+        }
         boolean isSmall = entities.size() <= MAX_ENTITIES;
         boolean isCurrent = isSmall;
         try (Session reader = session.sessionWithOptions().connection().openSession()) {
@@ -77,7 +90,31 @@ final class EntityRefresh {
                 }
             }
         }
-        return isCurrent;
+        // A stale entity can still refer to a deleted one, and its flush would fail if that were detached.
+        return isCurrent && detachDeleted();
+    }
+
+    /** Returns false if a cascade would also detach an entity that exists, and so drop the changes to it. */
+    private boolean detachDeleted() {
+        boolean isSafe = deleted.entrySet().stream()
+                .flatMap(it -> detachedWith(it.getKey(), it.getValue()))
+                .allMatch(deleted::containsKey);
+        if (isSafe) {
+            deleted.keySet().forEach(session::detach);
+        }
+        return isSafe;
+    }
+
+    private Stream<Object> detachedWith(Object entity, EntityPersister persister) {
+        Object[] values = persister.getValues(entity);
+        return IntStream.range(0, values.length)
+                .filter(i -> persister.getPropertyCascadeStyles()[i].doCascade(CascadingActions.EVICT))
+                .filter(i -> target(persister.getPropertyTypes()[i]).isEntityType())
+                .mapToObj(i -> values[i])
+                .filter(it -> it != null && it != UNFETCHED_PROPERTY && Hibernate.isInitialized(it))
+                .map(it -> it instanceof Map<?, ?> map ? map.values() : it)
+                .flatMap(it -> it instanceof Collection<?> elements ? elements.stream() : Stream.of(it))
+                .map(EntityRefresh::unproxy);
     }
 
     /** Returns false if the entity is stale, and a refresh would drop a change or conceal a conflict. */
@@ -89,13 +126,17 @@ final class EntityRefresh {
         Object[] loaded = entry.getLoadedState() == null ? current : entry.getLoadedState();
 
         Map<Integer, @Nullable Object> changes = new HashMap<>();
+        boolean isEnhanced = entity instanceof SelfDirtinessTracker;
         boolean isRefreshable = !ownersOfDirtyCollections.contains(entity);
         for (int i = 0; i < types.length; i++) {
             if (!isSame(types[i], loaded[i], current[i])) {
                 changes.put(i, current[i]);
-                // An enhanced entity would not track the restored value.
-                isRefreshable &= !types[i].isCollectionType() && !(entity instanceof SelfDirtinessTracker);
+                // An enhanced entity would not track the restored value. A change to an old version must fail.
+                isRefreshable &= !types[i].isCollectionType() && !isEnhanced && !persister.isVersioned();
             }
+            // A refresh loads the collection, and a cascade from that would persist a removed element again.
+            isRefreshable &= !(types[i].isCollectionType()
+                    && removedTypes.stream().anyMatch(target(types[i]).getReturnedClass()::isAssignableFrom));
             // A refresh replaces these objects, so the method's changes to its argument would be dropped.
             boolean isReplaced = types[i].isCollectionType() || types[i].isComponentType();
             isRefreshable &= !(isReplaced && arguments.contains(current[i]));
@@ -106,11 +147,12 @@ final class EntityRefresh {
             // A change to a managed entity fails at the flush, whereas one to a detached entity is dropped.
             boolean isUnused = isRefreshable && changes.isEmpty() && !arguments.contains(entity);
             if (isUnused) {
-                session.detach(entity);
+                deleted.put(entity, persister);
             }
             return isUnused;
         }
         Object[] stored = persister.getValues(Hibernate.unproxy(row));
+        Map<Integer, @Nullable Object> kept = new HashMap<>(changes);
         boolean isStale = false;
         for (int i = 0; i < types.length; i++) {
             boolean isUnchanged = types[i] instanceof CollectionType type
@@ -118,12 +160,29 @@ final class EntityRefresh {
                     : isSame(types[i], loaded[i], stored[i]);
             isStale |= !isUnchanged;
             isRefreshable &= isUnchanged || !changes.containsKey(i);
+            if (isUnchanged && !isEnhanced && types[i].isMutable() && !types[i].isAssociationType()) {
+                // The caller can still change an embedded object or another mutable value through its own reference.
+                kept.put(i, current[i]);
+            }
         }
         if (isStale && isRefreshable) {
             session.refresh(persister.getEntityName(), entity, new WithoutCascade(entity));
-            changes.forEach((index, value) -> persister.setValue(entity, index, value));
+            kept.forEach((index, value) -> persister.setValue(entity, index, value));
         }
         return !isStale || isRefreshable;
+    }
+
+    /** Returns the element type of a collection, and any other type itself. */
+    private Type target(Type type) {
+        return type instanceof CollectionType collection ? collection.getElementType(session.getFactory()) : type;
+    }
+
+    private static Object unproxy(Object value) {
+        return Hibernate.isInitialized(value) ? Hibernate.unproxy(value) : value;
+    }
+
+    private static Set<Object> identitySet() {
+        return Collections.newSetFromMap(new IdentityHashMap<>());
     }
 
     private boolean isSame(Type type, @Nullable Object a, @Nullable Object b) {
@@ -135,10 +194,9 @@ final class EntityRefresh {
         if (!(loaded instanceof PersistentCollection<?> collection) || !collection.wasInitialized()) {
             return true;
         }
-        Function<Object, Object> identity =
-                type.getElementType(session.getFactory()).isEntityType()
-                        ? session.getFactory().getPersistenceUnitUtil()::getIdentifier
-                        : Function.identity();
+        Function<Object, Object> identity = target(type).isEntityType()
+                ? session.getFactory().getPersistenceUnitUtil()::getIdentifier
+                : Function.identity();
         return contents(loaded, identity).equals(contents(stored, identity));
     }
 
