@@ -4,10 +4,14 @@ import static org.assertj.core.api.Assertions.assertThat;
 
 import io.github.ticketinglock.junit.TestServer;
 import io.github.ticketinglock.junit.TicketingExtension;
+import io.github.ticketinglock.spring.CurrentLock;
 import io.github.ticketinglock.spring.Locked;
 import io.github.ticketinglock.spring.TicketingAutoConfiguration;
 import io.github.ticketinglock.spring.Warnings;
+import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import kotlinx.coroutines.CompletableJob;
 import kotlinx.coroutines.Job;
@@ -61,6 +65,18 @@ class ResultTypesTest {
     }
 
     static class Untyped {
+        private CompletableFuture<?> signal;
+
+        CompletableFuture<?> signal() {
+            return signal;
+        }
+
+        @Locked("a")
+        Object any(Object result) {
+            signal = CurrentLock.ticket().onLoss();
+            return result;
+        }
+
         @Locked("a")
         ResponseEntity<?> respond(Object body) {
             return ResponseEntity.ok(body);
@@ -77,6 +93,28 @@ class ResultTypesTest {
     void aDeclaredTypeFailsTheStartup(Class<?> type) {
         runner.withBean(type)
                 .run(context -> assertThat(context).getFailure().hasMessageContaining("after the release"));
+    }
+
+    @Test
+    void anUnreadableListDoesNotFailTheCall() {
+        List<Object> list = new ArrayList<>();
+        List<Object> staleView = list.subList(0, 0);
+        list.add("text");
+        runner.withBean(Untyped.class)
+                .run(context -> assertThat(context.getBean(Untyped.class).any(staleView) == staleView)
+                        .isTrue());
+    }
+
+    @Test
+    void aFutureIsFoundInAnyContainer() {
+        CompletableFuture<?> work = new CompletableFuture<>();
+        runner.withBean(Untyped.class).run(context -> {
+            Untyped bean = context.getBean(Untyped.class);
+            for (Object result : List.of(Set.of(work), Map.of("key", work), new Object[] {work})) {
+                bean.any(result);
+                assertThat(bean.signal().getNow(null)).isNotNull();
+            }
+        });
     }
 
     @Test

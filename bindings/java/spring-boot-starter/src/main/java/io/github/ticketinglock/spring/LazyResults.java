@@ -1,6 +1,7 @@
 package io.github.ticketinglock.spring;
 
-import java.util.List;
+import java.util.Collection;
+import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.Callable;
@@ -61,20 +62,37 @@ final class LazyResults {
         }
     }
 
-    /** Checks a value whose declared type does not show this. The first element represents a list. */
+    /** Checks a value whose declared type does not show this. The first element represents a container. */
     static boolean isLazy(@Nullable Object result) {
         if (result instanceof Optional<?> optional) {
             return isLazy(optional.orElse(null));
         } else if (HAS_WEB && result instanceof HttpEntity<?> response) {
             return isLazy(response.getBody());
         }
-        // Reading a list from outside the JDK, such as that of an entity, could load it.
-        boolean isPlain = result != null && result.getClass().getModule() == List.class.getModule();
-        Object value = isPlain && result instanceof List<?> list && !list.isEmpty() ? list.get(0) : result;
+        Object value = firstElementOrSelf(result);
         // A subclass is not polled, because `isDone` receives the lock of a GrantFuture.
         boolean isDone =
                 value instanceof Future<?> future && value.getClass() == CompletableFuture.class && future.isDone();
         return value != null && !isDone && IS_DEFERRED.get(value.getClass());
+    }
+
+    private static @Nullable Object firstElementOrSelf(@Nullable Object result) {
+        if (result instanceof Object[] array) {
+            return array.length == 0 ? null : array[0];
+        }
+        // Reading a collection from outside the JDK, such as that of an entity, could load it.
+        if (result == null || result.getClass().getModule() != Collection.class.getModule()) {
+            return result;
+        }
+        try {
+            Object elements = result instanceof Map<?, ?> map ? map.values() : result;
+            return elements instanceof Collection<?> all && !all.isEmpty()
+                    ? all.iterator().next()
+                    : result;
+        } catch (RuntimeException unreadable) {
+            // Another thread changed it, or it is a view of a detached entity's collection. The call has succeeded.
+            return null;
+        }
     }
 
     private static boolean isAsynchronous(Class<?> type) {
