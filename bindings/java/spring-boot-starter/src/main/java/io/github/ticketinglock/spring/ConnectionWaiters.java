@@ -15,7 +15,7 @@ import java.util.function.BooleanSupplier;
  *
  * <p>A transaction cannot return its connection, so the holder yields. Its grant is provisional until its transaction
  * has begun. If that is slow while such callers wait, the grant is abandoned, and the holder queues again once it has a
- * connection. No application code has run by then. Keys are not compared, because the cycle can span instances.
+ * connection. The method has not started by then. Keys are not compared, because the cycle can span instances.
  */
 final class ConnectionWaiters {
     private static final long BEGIN_TIMEOUT_NANOS = TimeUnit.MILLISECONDS.toNanos(100);

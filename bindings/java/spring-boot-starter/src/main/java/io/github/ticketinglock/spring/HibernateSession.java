@@ -15,7 +15,7 @@ record HibernateSession(EventSource session) implements OpenSession {
     @Override
     public boolean refresh(@Nullable Object[] arguments) {
         try {
-            return isEmpty() || new EntityRefresh(session, arguments).run();
+            return !needsConnection() || new EntityRefresh(session, arguments).run();
         } catch (LinkageError unsupportedRelease) {
             return false;
         }
@@ -35,13 +35,14 @@ record HibernateSession(EventSource session) implements OpenSession {
 
     @Override
     public void connect() {
-        if (!isEmpty()) {
+        if (needsConnection()) {
             connection().getPhysicalConnection();
         }
     }
 
-    private boolean isEmpty() {
-        return session.getStatistics().getEntityCount() == 0;
+    @Override
+    public boolean needsConnection() {
+        return session.getStatistics().getEntityCount() > 0;
     }
 
     private LogicalConnectionImplementor connection() {

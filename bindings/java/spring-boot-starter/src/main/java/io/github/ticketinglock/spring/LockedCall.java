@@ -22,7 +22,7 @@ import org.springframework.util.ClassUtils;
  * and {@link #start} is the advice inside it.
  */
 final class LockedCall {
-    private static final boolean HAS_TRANSACTIONS = isPresent("org.springframework.transaction.TransactionManager");
+    static final boolean HAS_TRANSACTIONS = isPresent("org.springframework.transaction.TransactionManager");
     private static final boolean HAS_JPA =
             isPresent("org.springframework.orm.jpa.EntityManagerHolder") && isPresent("jakarta.persistence.Entity");
     private static final ThreadLocal<@Nullable LockedCall> CURRENT = new ThreadLocal<>();
@@ -72,6 +72,10 @@ final class LockedCall {
         return requireNonNull(ticket, "the lock is not held");
     }
 
+    boolean hasStarted() {
+        return hasStarted;
+    }
+
     @Nullable
     Object run(MethodInvocation call) throws Throwable {
         boolean inTransaction = HAS_TRANSACTIONS && TransactionalUnlock.isTransactionOpen();
@@ -80,7 +84,7 @@ final class LockedCall {
         }
         if (inTransaction) {
             TransactionalUnlock.defer(ticket(), LockedCall::recordCommit, this::unlockAfterTransaction);
-        } else if (!isReentry && !method.isScheduled()) {
+        } else if (!isReentry && !method.isScheduled() && mayNeedConnection()) {
             // A firing that yielded its lock could run on another instance too.
             isProvisional = true;
             waiters.offer(ticket());
@@ -131,6 +135,11 @@ final class LockedCall {
             TransactionalUnlock.defer(ticket(), LockedCall::recordCommit, isCommitted -> {});
         }
         return call.proceed();
+    }
+
+    /** Returns whether the call can wait for a pooled connection before the method starts. */
+    private boolean mayNeedConnection() {
+        return method.isTransactional() || sessions().stream().anyMatch(OpenSession::needsConnection);
     }
 
     /** An open-in-view request keeps its connection between transactions, so it returns that before it queues. */

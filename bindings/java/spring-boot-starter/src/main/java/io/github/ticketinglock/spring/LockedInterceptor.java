@@ -35,9 +35,7 @@ final class LockedInterceptor implements MethodInterceptor {
         LockedMethod locked = methods.get()
                 .get(AnnotatedElementUtils.hasAnnotation(method, Locked.class) ? method : call.getMethod());
         String key = locked.key(call.getArguments());
-        if (locked.isScheduled() && firings.get().wasHeldSinceDue(locked)) {
-            return locked.skip(key);
-        }
-        return new LockedCall(locked, broker.get(), key, waiters).run(call);
+        LockedCall lockedCall = new LockedCall(locked, broker.get(), key, waiters);
+        return locked.isScheduled() ? firings.get().run(locked, key, lockedCall, call) : lockedCall.run(call);
     }
 }

@@ -42,6 +42,7 @@ final class LockedMethod {
     private final @Nullable Duration maxWait;
     private final Duration hold;
     private final boolean isScheduled;
+    private final boolean isTransactional;
 
     LockedMethod(Method method, ConfigurableBeanFactory beans) {
         TicketingProperties properties = beans.getBean(TicketingProperties.class);
@@ -79,6 +80,7 @@ final class LockedMethod {
         template = new KeyTemplate(resolver.apply(locked.value()), method);
         maxWait = skips ? null : wait;
         isScheduled = !schedules.isEmpty();
+        isTransactional = LockedCall.HAS_TRANSACTIONS && TransactionalUnlock.isTransactional(method);
     }
 
     String key(@Nullable Object[] arguments) {
@@ -101,6 +103,10 @@ final class LockedMethod {
 
     boolean isScheduled() {
         return isScheduled;
+    }
+
+    boolean isTransactional() {
+        return isTransactional;
     }
 
     /** Returns whether the result is the future of an {@code @Async} method. */

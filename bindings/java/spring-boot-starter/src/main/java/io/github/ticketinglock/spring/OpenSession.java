@@ -16,6 +16,11 @@ interface OpenSession {
     /** Returns an idle connection to the pool. The session obtains another one when it needs one. */
     default void disconnect() {}
 
+    /** Returns whether {@link #refresh} reads from the database. */
+    default boolean needsConnection() {
+        return false;
+    }
+
     /** Obtains the connection that {@link #refresh} needs, which can block. */
     default void connect() {}
 }

@@ -1,7 +1,9 @@
 package io.github.ticketinglock.spring;
 
 import io.github.ticketinglock.Ticket;
+import java.lang.reflect.Method;
 import java.util.function.Consumer;
+import org.springframework.transaction.annotation.AnnotationTransactionAttributeSource;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
@@ -11,6 +13,10 @@ record TransactionalUnlock(Ticket ticket, Runnable onWrite, Consumer<Boolean> un
     static boolean isTransactionOpen() {
         return TransactionSynchronizationManager.isActualTransactionActive()
                 && TransactionSynchronizationManager.isSynchronizationActive();
+    }
+
+    static boolean isTransactional(Method method) {
+        return new AnnotationTransactionAttributeSource(false).getTransactionAttribute(method, null) != null;
     }
 
     /**

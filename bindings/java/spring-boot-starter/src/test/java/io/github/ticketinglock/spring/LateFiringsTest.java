@@ -14,6 +14,7 @@ import java.time.ZoneOffset;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -60,6 +61,31 @@ class LateFiringsTest {
         }
     }
 
+    /** Two jobs that exclude each other. The first to start outlasts its minimum hold. */
+    static class SharedLock {
+        private final AtomicInteger runs = new AtomicInteger();
+
+        @Scheduled(cron = "@midnight", zone = "UTC")
+        @Locked(value = "database", holdAtLeast = "1s")
+        void export() throws InterruptedException {
+            work();
+        }
+
+        @Scheduled(cron = "@midnight", zone = "UTC")
+        @Locked(value = "database", holdAtLeast = "1s")
+        void compact() throws InterruptedException {
+            work();
+        }
+
+        int runs() {
+            return runs.get();
+        }
+
+        private void work() throws InterruptedException {
+            Thread.sleep(runs.incrementAndGet() == 1 ? 1500 : 0);
+        }
+    }
+
     static class Qualified {
         final CompletableFuture<String> thread = new CompletableFuture<>();
 
@@ -101,6 +127,18 @@ class LateFiringsTest {
                     runOverdueFirings(last);
                     assertThat(runs).hasSize(1);
                 }));
+    }
+
+    @Test
+    void aFiringRunsAfterAJobOfThisInstanceThatHeldTheSameLock(TestServer server) {
+        instance(server, slowJob).withBean(SharedLock.class).run(context -> {
+            context.getBean(TicketBroker.class).waitReady(Duration.ofMinutes(1));
+            endSlowJob();
+            SharedLock jobs = context.getBean(SharedLock.class);
+            await().forever().until(() -> jobs.runs() > 0);
+            runOverdueFirings(context);
+            assertThat(jobs.runs()).isEqualTo(2);
+        });
     }
 
     @Test

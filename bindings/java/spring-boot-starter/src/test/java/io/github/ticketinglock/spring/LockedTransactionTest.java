@@ -13,6 +13,7 @@ import io.github.ticketinglock.junit.TicketingExtension;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
 import java.util.stream.Stream;
@@ -25,6 +26,12 @@ import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.autoconfigure.AutoConfigureAfter;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.cache.CacheManager;
+import org.springframework.cache.annotation.Cacheable;
+import org.springframework.cache.annotation.EnableCaching;
+import org.springframework.cache.concurrent.ConcurrentMapCache;
+import org.springframework.cache.support.SimpleCacheManager;
+import org.springframework.context.annotation.Bean;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.embedded.EmbeddedDatabase;
@@ -77,6 +84,12 @@ class LockedTransactionTest {
             work.run();
         }
 
+        @Cacheable("tokens")
+        @Locked("report")
+        public long token() {
+            return CurrentLock.ticket().token();
+        }
+
         @Transactional
         public void inTransaction(Runnable work) {
             work.run();
@@ -89,6 +102,25 @@ class LockedTransactionTest {
 
     @EnableTransactionManagement(order = 0)
     static class TransactionFirst {}
+
+    @EnableCaching
+    static class SlowCache {
+        final List<Long> tokens = new CopyOnWriteArrayList<>();
+
+        @Bean
+        CacheManager caches() {
+            SimpleCacheManager caches = new SimpleCacheManager();
+            caches.setCaches(List.of(new ConcurrentMapCache("tokens") {
+                @Override
+                protected Object lookup(Object key) {
+                    tokens.add(CurrentLock.ticket().token());
+                    await().pollDelay(Duration.ofMillis(400)).until(() -> true);
+                    return null;
+                }
+            }));
+            return caches;
+        }
+    }
 
     @AfterEach
     void closeDatabase() {
@@ -126,6 +158,23 @@ class LockedTransactionTest {
                     gate.release();
                     updates.forEach(CompletableFuture::join);
                     assertThat(account.balance()).isEqualTo(UPDATES);
+                });
+    }
+
+    @Test
+    void aMethodThatNeedsNoConnectionDoesNotYieldItsLock(TestServer server, TicketBroker other) {
+        application(server, DefaultOrder.class)
+                .withUserConfiguration(SlowCache.class)
+                .run(context -> {
+                    Account account = context.getBean(Account.class);
+                    Ticket gate = other.acquire("account");
+                    CompletableFuture<Void> waiter =
+                            CompletableFuture.runAsync(() -> account.inTransaction(account::deposit));
+                    await().forever().until(() -> other.waiters("account") == 1);
+                    long token = account.token();
+                    gate.release();
+                    waiter.join();
+                    assertThat(context.getBean(SlowCache.class).tokens).containsExactly(token);
                 });
     }
 
