@@ -186,12 +186,14 @@
             <modules>
                 <module>../../tests/application/java</module>
                 <module>../../tests/application/kotlin</module>
+                <module>../../tests/application/spring</module>
             </modules>
         </profile>
         <profile>
             <id>lifecycle</id>
             <modules>
                 <module>../../tests/lifecycle/jvm</module>
+                <module>../../tests/lifecycle/spring</module>
             </modules>
         </profile>
         <!-- Adds source and Javadoc jars. -->
