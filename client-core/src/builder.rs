@@ -21,7 +21,7 @@ use crate::lock::release::compensate;
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::input::Invalid;
 use crate::state::quota::Quotas;
-use crate::system::background::shared_runtime;
+use crate::system::background::BackgroundThread;
 use crate::system::descriptors::check_free;
 use crate::system::environment::Environment;
 use crate::types::message::Message;
@@ -231,7 +231,7 @@ impl Builder {
     /// Starts the client. Returns immediately and connects in the background.
     ///
     /// The current tokio runtime reads and writes the connections. Renewal, timers and reconnects run on a
-    /// background thread that all clients share. It takes over the connections if a renewal is overdue, so a
+    /// background thread. It takes over the connections if a renewal is overdue, so a
     /// blocked runtime delays requests but keeps its locks.
     ///
     /// # Errors
@@ -252,7 +252,8 @@ impl Builder {
         if is_threadless {
             return Ok(settings.start(current, None));
         }
-        let broker = settings.start(shared_runtime().map_err(Cause::NoThread)?, Some(current));
+        let thread = BackgroundThread::of_caller().map_err(Cause::NoThread)?;
+        let broker = settings.start(thread.runtime.clone(), Some((current, thread)));
         flush_at_exit(&broker.shared());
         Ok(broker)
     }
@@ -319,7 +320,11 @@ pub(crate) struct Settings {
 
 impl Settings {
     /// Starts the client's tasks on `runtime`. They lend the sessions to the `caller`'s runtime, if there is one.
-    pub(crate) fn start(self, runtime: Handle, caller: Option<Handle>) -> TicketBroker {
+    pub(crate) fn start(
+        self,
+        runtime: Handle,
+        caller: Option<(Handle, Arc<BackgroundThread>)>,
+    ) -> TicketBroker {
         let Self { config, addresses, max_pending, only_configured } = self;
         let (compensations, jobs) = mpsc::unbounded_channel();
         let directory =

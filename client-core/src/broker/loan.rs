@@ -45,7 +45,7 @@ impl<S: Socket> Loan<S> {
 
     /// Drives the session until it closes.
     pub(super) async fn run(&self, shared: &Shared) -> Why {
-        let Some(caller) = &shared.caller else { return self.drive(0).await };
+        let Some((caller, _)) = &shared.caller else { return self.drive(0).await };
         let mut closing = pin!(shared.reached(Phase::Draining));
         let mut here = 0;
         let mut delay = Duration::ZERO;

@@ -17,6 +17,7 @@ use super::timers::Timers;
 use crate::connection::{Config, SessionHandle};
 use crate::state::held_locks::HeldLocks;
 use crate::state::quota::{QuotaClass, Quotas};
+use crate::system::background::BackgroundThread;
 use crate::system::padded::Padded;
 use crate::telemetry::Subscribers;
 use crate::types::connection_error::{At, ConnectionError};
@@ -33,8 +34,8 @@ pub(crate) struct Shared {
     /// Has a strong reference for each request that keeps the sessions probed.
     pub(super) overdue_requests: Mutex<Weak<()>>,
     runtime: Handle,
-    /// The application's runtime, to which sessions are [lent](super::loan).
-    pub(super) caller: Option<Handle>,
+    /// The application's runtime, to which sessions are [lent](super::loan), and the thread that lends them.
+    pub(super) caller: Option<(Handle, Arc<BackgroundThread>)>,
     /// Takes the sessions back from that runtime.
     pub(super) reclaim: Notify,
     pub(super) timers: Padded<Timers>,
@@ -62,7 +63,7 @@ pub(crate) enum NoSession {
 impl Shared {
     pub(crate) fn new(
         runtime: Handle,
-        caller: Option<Handle>,
+        caller: Option<(Handle, Arc<BackgroundThread>)>,
         config: Config,
         directory: Directory,
         quotas: Quotas,

@@ -1,8 +1,9 @@
 //! The client's own threads. They never receive the program's signals, and a failure to start one is an error.
 
-use std::sync::{Mutex, PoisonError};
+use std::cell::Cell;
+use std::sync::{Arc, Weak};
 use std::thread::{self, JoinHandle};
-use std::{future, io, mem, process};
+use std::{io, mem, process};
 
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::oneshot;
@@ -63,17 +64,31 @@ impl Drop for ThreadRuntime {
     }
 }
 
-/// The runtime that all async clients of this process share. Its thread never exits.
-pub(crate) fn shared_runtime() -> io::Result<Handle> {
-    static SHARED: Mutex<Option<(u32, Handle)>> = Mutex::new(None);
-    let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some((_, handle)) = shared.as_ref().filter(|(owner, _)| *owner == process::id()) {
-        return Ok(handle.clone());
+/// A thread with a runtime, which exits when this is dropped.
+#[derive(Debug)]
+pub(crate) struct BackgroundThread {
+    pub(crate) runtime: Handle,
+    process: u32,
+    _stop: oneshot::Sender<()>,
+}
+
+impl BackgroundThread {
+    /// The thread of the async clients that the calling thread creates. One for the whole process would not inherit
+    /// each caller's network namespace and priority, and one for each client would not suit a load generator.
+    pub(crate) fn of_caller() -> io::Result<Arc<Self>> {
+        thread_local! {
+            static CURRENT: Cell<Weak<BackgroundThread>> = const { Cell::new(Weak::new()) };
+        }
+        let current = CURRENT.try_with(Cell::take).unwrap_or_default().upgrade();
+        // A forked child has no such thread.
+        let thread = current.filter(|it| it.process == process::id()).map_or_else(Self::start, Ok)?;
+        let _ = CURRENT.try_with(|current| current.set(Arc::downgrade(&thread)));
+        Ok(thread)
     }
-    let runtime = ThreadRuntime::new()?;
-    let handle = runtime.handle();
-    spawn(|| runtime.run(future::pending()))?;
-    // Any previous runtime belongs to the parent process.
-    mem::forget(shared.replace((process::id(), handle.clone())));
-    Ok(handle)
+
+    fn start() -> io::Result<Arc<Self>> {
+        let (runtime, (stop, stopped)) = (ThreadRuntime::new()?, oneshot::channel());
+        let thread = Self { runtime: runtime.handle(), process: process::id(), _stop: stop };
+        spawn(|| runtime.run(async { _ = stopped.await })).map(|_| Arc::new(thread))
+    }
 }
