@@ -84,8 +84,8 @@ final class LockedCall {
         }
         if (inTransaction) {
             TransactionalUnlock.defer(ticket(), LockedCall::recordCommit, this::unlockAfterTransaction);
-        } else if (!isReentry && !method.isScheduled() && mayNeedConnection()) {
-            // A firing that yielded its lock could run on another instance too.
+        } else if (!isReentry && method.queues() && mayNeedConnection()) {
+            // A single attempt could find its own yielded grant, and a firing could run on another instance too.
             isProvisional = true;
             waiters.offer(ticket());
         }

@@ -97,6 +97,10 @@ final class LockedMethod {
         return maxWait;
     }
 
+    boolean queues() {
+        return maxWait != null && !maxWait.isZero();
+    }
+
     Duration hold() {
         return hold;
     }

@@ -12,6 +12,7 @@ import io.github.ticketinglock.junit.TestServer;
 import io.github.ticketinglock.junit.TicketingExtension;
 import java.time.Duration;
 import java.util.List;
+import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.TimeUnit;
@@ -91,6 +92,13 @@ class LockedTransactionTest {
         }
 
         @Transactional
+        @Cacheable("tokens")
+        @Locked(value = "report", skipIfHeld = true)
+        public Optional<Long> tokenIfFree() {
+            return Optional.of(CurrentLock.ticket().token());
+        }
+
+        @Transactional
         public void inTransaction(Runnable work) {
             work.run();
         }
@@ -161,8 +169,9 @@ class LockedTransactionTest {
                 });
     }
 
-    @Test
-    void aMethodThatNeedsNoConnectionDoesNotYieldItsLock(TestServer server, TicketBroker other) {
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void aMethodThatCannotQueueOrNeedsNoConnectionKeepsItsGrant(boolean skips, TestServer server, TicketBroker other) {
         application(server, DefaultOrder.class)
                 .withUserConfiguration(SlowCache.class)
                 .run(context -> {
@@ -171,7 +180,7 @@ class LockedTransactionTest {
                     CompletableFuture<Void> waiter =
                             CompletableFuture.runAsync(() -> account.inTransaction(account::deposit));
                     await().forever().until(() -> other.waiters("account") == 1);
-                    long token = account.token();
+                    long token = skips ? account.tokenIfFree().orElseThrow() : account.token();
                     gate.release();
                     waiter.join();
                     assertThat(context.getBean(SlowCache.class).tokens).containsExactly(token);
