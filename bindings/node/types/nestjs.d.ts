@@ -7,7 +7,8 @@ export class TicketingModule {
     /**
      * Configures the client. Invalid options fail the application's startup; an unavailable server does not.
      *
-     * An explicit `drainTimeout` also bounds how long the shutdown of NestJS waits for a `Locked` method.
+     * An explicit `drainTimeout` also signals the `Locked` methods that the shutdown of NestJS waits for, and bounds that
+     * wait. Without one, they run to completion.
      */
     static forRoot(options: BrokerOptions): TicketingDynamicModule;
     /**
@@ -56,7 +57,8 @@ export type TicketingAsyncOptions = {
 export function Locked(key: string | ((...args: any[]) => string), options?: LockedOptions): AsyncMethodDecorator;
 
 /**
- * Options for `Locked`: those of `withLock`, except that `keep` defaults to a day and `resolve` to `true`.
+ * Options for `Locked`: those of `withLock`, except that `keep` defaults to a day and `resolve` to `true`. If the
+ * first argument is a BullMQ job, `wait` defaults to 30 s more than the lease, and at most 255 s.
  */
 export type LockedOptions = AcquireOptions & Keeping & Skipping;
 

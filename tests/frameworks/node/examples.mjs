@@ -10,7 +10,7 @@ import { Process, repository, temporary } from '../../../bindings/node/test/supp
 export async function example(t, name, replacements = {}) {
   const page = await readFile(path.join(repository, 'docs', 'node-frameworks.md'), 'utf8');
   const blocks = new Map([...page.matchAll(/^```\w+\n(?:\/\/ )?(.*)\n([^]*?)^```/gm)].map(([, file, source]) => [file, source]));
-  assert.deepEqual([...blocks.keys()], ['nestjs.mts', 'node-cron.mjs', 'bullmq.mjs', 'opentelemetry.mjs']);
+  assert.deepEqual([...blocks.keys()], ['nestjs.mts', 'nestjs-bullmq.mts', 'node-cron.mjs', 'bullmq.mjs', 'opentelemetry.mjs']);
   let source = blocks.get(name);
   for (const [from, to] of Object.entries(replacements)) {
     assert.ok(source.includes(from), `${name} does not contain ${from}`);

@@ -9,6 +9,7 @@ import { Controller, Module, Post } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { ScheduleModule } from '@nestjs/schedule';
 import { Queue } from 'bullmq';
+import { TicketBroker } from 'ticketing';
 import { Locked, TicketingModule, currentTicket } from 'ticketing/nestjs';
 
 import { connect, startServer, until } from '../../../bindings/node/test/support.mjs';
@@ -80,6 +81,38 @@ for (const isTicketingFirst of [true, false]) {
       assert.deepEqual([balance, (await queue.getFailed()).map(({ failedReason }) => failedReason)], [100, []]);
     }));
 }
+
+test('without a drainTimeout, a long job is not signalled at shutdown', { concurrency: true }, async (t) => {
+  const check = (t, isTicketingFirst) =>
+    deploy(t, async ({ queue, startReplica }) => {
+      let closed;
+      const work = () => {
+        closed = app.close();
+        // Outlasts the default `drainTimeout` of the client.
+        return sleep(6000, undefined, { signal: currentTicket().signal });
+      };
+      const app = await startReplica(work, { isTicketingFirst });
+      await queue.add('export', {});
+      await settled(queue, 1);
+      await closed;
+      assert.equal(await queue.getCompletedCount(), 1);
+    });
+  await Promise.all([true, false].map((isFirst) => t.test(`TicketingModule ${isFirst ? 'first' : 'last'}`, (t) => check(t, isFirst))));
+});
+
+test("the default wait of a job outlasts a crashed holder's lease, and that of a request is unchanged", (t) =>
+  deploy(t, async ({ queue, startReplica }) => {
+    const cases = [[{}, 90], [{ lease: 120 }, 150], [{ lease: 10, holdAtLeast: 40 }, 70], [{ lease: 250 }, 255], [{ wait: 5 }, 5], [{ skip: true }, 0]];
+    for (const [index, [lockOptions, expected]] of cases.entries()) {
+      const app = await startReplica(() => {}, { lockOptions });
+      const { mock } = t.mock.method(app.get(TicketBroker), 'withLock', async () => {});
+      await queue.add('deposit', {});
+      await settled(queue, index + 1);
+      await fetch(await app.getUrl(), { method: 'POST', headers: { connection: 'close' } });
+      await app.close();
+      assert.deepEqual(mock.calls.map((call) => call.arguments[1].wait), [expected, lockOptions.skip ? 0 : lockOptions.wait]);
+    }
+  }));
 
 test('requests that wait for the lock at shutdown are served', (t) =>
   deploy(t, async ({ startReplica, observer }) => {

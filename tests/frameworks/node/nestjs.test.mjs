@@ -13,7 +13,7 @@ import { CronTime } from 'cron';
 import { defer } from 'rxjs';
 import { TicketBroker, TicketClosed, TicketTimeout, keyFor } from 'ticketing';
 
-import { connect, startServer, temporary, until, warnings } from '../../../bindings/node/test/support.mjs';
+import { connect, failures, startServer, temporary, until, warnings } from '../../../bindings/node/test/support.mjs';
 
 const YEARLY = '0 0 1 1 *';
 
@@ -160,6 +160,27 @@ test('shutdown aborts a running method and releases its lock when it returns', a
   await until('the method', () => aborted !== undefined);
   await Promise.all([app.close(), running]);
   assert.equal((await connect(t, addr).status('k')).holders, 0);
+});
+
+test('the error at the drainTimeout says whether the method started', async (t) => {
+  const { addr } = await startServer(t);
+  let [starts, outcomes] = [0];
+  const Jobs = service([Locked('k')], () => {
+    starts += 1;
+    return once(currentTicket().lossSignal, 'abort');
+  });
+  Jobs.prototype.beforeApplicationShutdown = () => outcomes;
+  const module = { module: class App {}, imports: [TicketingModule.forRoot({ addrs: addr, drainTimeout: 0.2 })], providers: [Jobs] };
+  const app = await NestFactory.createApplicationContext(module, { logger: false, abortOnError: false });
+  t.after(() => app.close());
+  const running = app.get(Jobs).run();
+  await until('the method', () => starts === 1);
+  outcomes = failures([running, app.get(Jobs).run()]);
+  await app.close();
+  const [holder, waiter] = await outcomes;
+  assert.match(String(holder), /TicketClosed: @Locked Jobs.run did not finish/);
+  assert.match(String(waiter), /TicketClosed: @Locked Jobs.run did not start/);
+  assert.equal(starts, 1);
 });
 
 test('the client closes last, also if NestJS runs shutdown hooks in the order of startup, as version 10 does', async (t) => {

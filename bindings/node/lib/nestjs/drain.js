@@ -1,7 +1,8 @@
 'use strict';
 
 // NestJS waits without a limit for requests, BullMQ jobs and `waitForCompletion` schedules, and the client must stay
-// open until it has. This module signals the locked methods during that wait, and bounds it.
+// open until it has. With an explicit `drainTimeout`, this module signals the locked methods during that wait, and
+// bounds it. Without one, a signal would only fail work that NestJS lets finish.
 
 /** @import { Ticket } from '../ticket.js' */
 
@@ -78,8 +79,9 @@ class LockedCall {
 
   /** @param {number | undefined} timeout */
   startTimers(timeout) {
-    this.#cancellations.push(startTimer(Math.min(GRACE_SECS, (timeout ?? Infinity) / 2), () => this.#requestStop()));
-    if (timeout !== undefined) this.#cancellations.push(startTimer(timeout, () => this.#abandon(timeout)));
+    if (timeout === undefined) return;
+    this.#cancellations.push(startTimer(Math.min(GRACE_SECS, timeout / 2), () => this.#requestStop()));
+    this.#cancellations.push(startTimer(timeout, () => this.#abandon(timeout)));
   }
 
   cancelTimers() {
@@ -93,7 +95,8 @@ class LockedCall {
 
   /** @param {number} timeout */
   #abandon(timeout) {
-    this.#timeoutError = new TicketClosed(`@Locked ${this.#label} did not finish within the drainTimeout of ${timeout} s`);
+    const outcome = this.#ticket ? 'did not finish within' : 'did not start: it was still waiting for its lock at';
+    this.#timeoutError = new TicketClosed(`@Locked ${this.#label} ${outcome} the drainTimeout of ${timeout} s`);
     if (this.#ticket) Holding.letExpire(this.#ticket);
     this.#reject(this.#timeoutError);
   }

@@ -1,7 +1,8 @@
 'use strict';
 
 /**
- * Options for `Locked`: those of `withLock`, except that `keep` defaults to a day and `resolve` to `true`.
+ * Options for `Locked`: those of `withLock`, except that `keep` defaults to a day and `resolve` to `true`. If the
+ * first argument is a BullMQ job, `wait` defaults to 30 s more than the lease, and at most 255 s.
  *
  * @typedef {AcquireOptions & Keeping & Skipping} LockedOptions
  */
@@ -45,6 +46,10 @@ const DEFAULT_KEEP = 24 * 3600;
 
 // Outlasts the longest lease and minimum hold, in seconds.
 const RETRY_WAIT = 255;
+
+// The defaults of `withLock`, in seconds.
+const DEFAULT_LEASE = 60;
+const DEFAULT_WAIT = 30;
 
 const tickets = new AsyncLocalStorage();
 
@@ -96,7 +101,7 @@ function Locked(key, options = {}) {
           call.enter(ticket);
           return checkResult(method, label, await tickets.run(ticket, () => method.apply(this, args)));
         };
-        if (!(skip ?? firing)) return await broker.withLock(lockKey, options, run);
+        if (!(skip ?? firing)) return await broker.withLock(lockKey, isJob(args[0]) ? withJobWait(options) : options, run);
         if (!isRetry(args[0])) return (await broker.tryWithLock(lockKey, options, run)).value;
         return await broker.withLock(lockKey, { ...options, wait: Math.max(options.wait ?? 0, RETRY_WAIT) }, run);
       });
@@ -130,6 +135,22 @@ function validate(key, options, method) {
   if (skip !== undefined) input.flag('skip', skip);
   checkBlock({ ...others, keep, resolve }, method);
   return { ...others, keep, resolve, skip };
+}
+
+/** @type {(job: any) => boolean} Whether this is a running BullMQ job. */
+function isJob(job) {
+  return job?.attemptsStarted > 0;
+}
+
+/**
+ * Makes the default wait outlast the lease of a crashed holder. BullMQ attempts a job once by default, so a timeout
+ * would fail it permanently.
+ *
+ * @param {AcquireOptions & Keeping} options
+ */
+function withJobWait(options) {
+  const lease = Math.max(options.lease ?? DEFAULT_LEASE, options.holdAtLeast ?? 0);
+  return { ...options, wait: options.wait ?? Math.min(lease + DEFAULT_WAIT, RETRY_WAIT) };
 }
 
 /**

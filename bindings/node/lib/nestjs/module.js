@@ -88,7 +88,8 @@ class TicketingModule {
   /**
    * Configures the client. Invalid options fail the application's startup; an unavailable server does not.
    *
-   * An explicit `drainTimeout` also bounds how long the shutdown of NestJS waits for a `Locked` method.
+   * An explicit `drainTimeout` also signals the `Locked` methods that the shutdown of NestJS waits for, and bounds that
+   * wait. Without one, they run to completion.
    *
    * @param {BrokerOptions} options
    */
