@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import atexit
 import contextlib
-import functools
 import os
 import signal
 import sys
@@ -17,6 +16,8 @@ from ._adapter import KEEP_SECS, LEASE_SECS, KeyTemplate, check_broker, has_othe
 from ._broker import TicketBroker
 from ._django_transaction import open_transaction
 from ._errors import TicketError, TicketTimeout
+from ._log import logger
+from ._signals import SignalWatcher
 from ._stop import StopEvent
 from ._ticket import Ticket
 from ._types import Seconds
@@ -28,6 +29,8 @@ from django.core.management.base import BaseCommand, CommandError  # noqa: E402
 __all__ = ["LockedCommand"]
 
 _TERMINATED = 128 + signal.SIGTERM
+#: How long the main thread may unwind after the drain timeout.
+_UNWIND_SECS = 1
 
 
 class LockedCommand(BaseCommand):
@@ -49,7 +52,7 @@ class LockedCommand(BaseCommand):
     #: The held lock, while `handle` runs.
     ticket: Ticket
     #: `None` in `call_command`. The name is mangled, because subclasses have private names of their own.
-    __stop: StopEvent | None = None
+    __shutdown: _Shutdown | None = None
 
     def execute(self, *args: Any, **options: Any) -> Any:
         """Runs the command with the lock, from the command line or `call_command`."""
@@ -60,6 +63,7 @@ class LockedCommand(BaseCommand):
                 f"{name} would release its lock before the transaction on {alias!r} commits: "
                 "call it outside atomic(), or from transaction.on_commit()"
             )
+        shutdown = self.__shutdown
         with contextlib.ExitStack() as stack:
             try:
                 lock = broker.lock(
@@ -70,56 +74,101 @@ class LockedCommand(BaseCommand):
                     limit=self.lock_limit,
                     hold_at_least=self.lock_hold_at_least,
                     resolve=True,
-                    stop=self.__stop,
+                    stop=shutdown.stop if shutdown else None,
                 )
                 self.ticket = stack.enter_context(lock)
             except TicketTimeout as error:
                 raise CommandError(f"skipped: lock {error.key!r} is held", returncode=os.EX_TEMPFAIL) from error
             except TicketError as error:
                 raise CommandError(f"{name} cannot acquire its lock: {error}") from error
+            if shutdown:
+                shutdown.ticket = self.ticket
             try:
                 return super().execute(*args, **options)
             except (KeyboardInterrupt, SystemExit):
-                if self.__stop and has_other_threads():
+                if shutdown and has_other_threads():
                     # The interpreter waits for these threads, and then runs its exit hooks.
                     atexit.register(stack.pop_all().close)
-                    _drain(broker, self.ticket._request_stop, self.ticket._handle.let_expire)
+                    if not _call_later(broker._drain_secs, self.ticket._handle.let_expire):
+                        self.ticket._handle.let_expire()
+                    self.ticket._request_stop()
                 raise
 
     def run_from_argv(self, argv: list[str]) -> None:
-        """Runs the command as a process. An unhandled SIGTERM is a stop request, and the exit status is then 143.
+        """Runs the command as a process. Unless the program handles them, SIGTERM and Ctrl-C are stop requests.
 
-        If the command has not ended within the client's `drain_timeout`, the process exits and the lease expires.
+        After SIGTERM the exit status is 143. If the command has not ended within the client's `drain_timeout`, the
+        lease is left to expire, and the process exits within another second.
         """
-        self.__stop = stop = StopEvent()
-        with contextlib.ExitStack() as stack:
-            if threading.current_thread() is threading.main_thread() and signal.getsignal(signal.SIGTERM) is signal.SIG_DFL:
-                signal.signal(signal.SIGTERM, functools.partial(self.__on_sigterm, stop, os.getpid()))
-                stack.callback(signal.signal, signal.SIGTERM, signal.SIG_DFL)
+        self.__shutdown = shutdown = _Shutdown(self)
+        with shutdown.signals:
             try:
                 super().run_from_argv(argv)
             except CancelledError:
-                if not stop.is_set():
+                if not shutdown.is_terminated:
                     raise
-        if stop.is_set():
+        if shutdown.is_terminated:
             sys.exit(_TERMINATED)
 
-    def __on_sigterm(self, stop: StopEvent, pid: int, *_: object) -> None:
-        signal.signal(signal.SIGTERM, signal.SIG_DFL)
-        if os.getpid() != pid or self.lock_broker is None:
-            # A forked worker inherits this handler, and `Pool.terminate` expects it to exit.
-            signal.raise_signal(signal.SIGTERM)
-            return
-        # Closing the client instead would release the command's other tickets while it still works.
-        _drain(self.lock_broker, stop.set, functools.partial(os._exit, _TERMINATED))
+
+class _Shutdown:
+    """Stops a command on a signal. Closing the client instead would release its other tickets while it still works."""
+
+    def __init__(self, command: LockedCommand) -> None:
+        self.stop = StopEvent()
+        self.signals = SignalWatcher(self._request_stop, self._interrupt)
+        self.ticket: Ticket | None = None
+        self.is_terminated = False
+        self._command = command
+        #: Acquired for the first SIGTERM, which both the handler and the watcher thread report.
+        self._draining = threading.Lock()
+        self._must_unwind = False
+
+    def _request_stop(self, number: int) -> None:
+        if number == signal.SIGTERM:
+            self.is_terminated = True
+            if self._draining.acquire(blocking=False):
+                broker = self._command.lock_broker
+                drain_secs = broker._drain_secs if isinstance(broker, TicketBroker) else 0
+                if not _call_later(drain_secs, lambda: self._force_exit(f"drain_timeout of {drain_secs:g} s elapsed")):
+                    self._force_exit("cannot start a thread for drain_timeout")
+        self.stop.set()
+
+    def _interrupt(self, number: int) -> None:
+        if number == signal.SIGINT:
+            raise KeyboardInterrupt
+        if self._must_unwind:
+            self._must_unwind = False
+            if has_other_threads():
+                # Unwinding would release the command's other locks while these threads still work.
+                _exit()
+            sys.exit(_TERMINATED)
+
+    def _force_exit(self, cause: str) -> None:
+        """Unwinds the main thread first, because `subprocess.run` then kills its child, which would outlive the lock."""
+        unwind_secs: float = _UNWIND_SECS
+        if self.ticket is not None and (remaining_secs := self.ticket.remaining()):
+            unwind_secs = min(unwind_secs, remaining_secs / 2)
+            self.ticket._handle.let_expire()
+        # Before the log call, which may block.
+        is_bounded = _call_later(unwind_secs, _exit)
+        logger.error("forcing exit after SIGTERM: %s command=%s", cause, type(self._command).__module__)
+        if not is_bounded or not self.signals.handles(signal.SIGTERM):
+            _exit()
+        self._must_unwind = True
+        os.kill(os.getpid(), signal.SIGTERM)
 
 
-def _drain(broker: TicketBroker, request_stop: Callable[[], object], give_up: Callable[[], object]) -> None:
-    """Requests a stop, and calls `give_up` if the process is still running after the drain timeout."""
-    timer = threading.Timer(min(broker._drain_secs, threading.TIMEOUT_MAX), give_up)
+def _exit() -> None:
+    os._exit(_TERMINATED)
+
+
+def _call_later(delay_secs: float, function: Callable[[], object]) -> bool:
+    """Calls `function` if the process is still running after the delay. Returns `False` at the thread limit."""
+    timer = threading.Timer(min(delay_secs, threading.TIMEOUT_MAX), function)
     timer.daemon = True
     try:
         timer.start()
     except RuntimeError:
-        give_up()
-    request_stop()
+        return False
+    return True

@@ -58,6 +58,31 @@ def test_failed_acquire_is_requeued_unless_the_mode_gives_up(mode: Mode, failure
         assert app.control.purge() == (mode not in expected)
 
 
+@pytest.mark.parametrize("mode", ["wait", "retry", "skip"])
+@pytest.mark.parametrize("kind", ["auth", "wrong_domain", "closed"])
+def test_misconfigured_worker_drops_no_task(
+    mode: Mode, kind: str, tmp_path: Path, request: pytest.FixtureRequest, caplog: pytest.LogCaptureFixture
+) -> None:
+    def job() -> None:
+        pass
+
+    secret = "a secret that only this test knows"
+    (tmp_path / "secret").write_text(secret)
+    server = Server("--client-secret-file", str(tmp_path / "secret"))
+    request.addfinalizer(server.stop)
+    faults: dict[str, Any] = {"auth": {"secret": secret.upper()}, "wrong_domain": {"expect_domain": "1" * 32}}
+    options: dict[str, Any] = {"secret": secret, **faults.get(kind, {})}
+    with ticketing.connect(server.address, **options) as broker, Celery(broker="memory://") as app:
+        task = app.task(shared=False)(locked(broker, "key", on_contention=mode)(job))
+        if kind == "closed":
+            broker.close_sync()
+        app.control.purge()
+        assert build_tracer(task.name, task, app=app)("id", (), {}, {"id": "id"}).info.state == "RETRY"
+        assert app.control.purge() == 1
+        assert re.search(f"ERROR.*task not started.*kind={kind}", caplog.text)
+        assert task.apply().result.kind == kind
+
+
 def test_retries_and_redeliveries_make_each_deposit_once(server: Server, tmp_path: Path) -> None:
     with Project(tmp_path, server.address) as project:
         project.use_postgresql()

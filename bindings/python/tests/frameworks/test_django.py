@@ -2,14 +2,40 @@
 
 from __future__ import annotations
 
+import os
 import signal
 from pathlib import Path
+from textwrap import dedent, indent
 from urllib.request import urlopen
 
 import pytest
 from project import Project
-from support import TIMEOUT, Server, eventually, is_free, join, on_threads
+from support import TIMEOUT, Process, Server, eventually, is_free, join, on_threads
 from ticketing import TicketBroker
+
+
+def start_command(project: Project, body: str, drain_secs: int = 1, setup: str = "") -> Process:
+    """Starts a command that runs `body` with the lock `job`. `setup` runs at import."""
+    project.write("shop/management/commands/job.py", f"""
+        import os, signal, sqlite3, subprocess, threading, time, ticketing
+        from concurrent.futures import ThreadPoolExecutor
+        from ticketing.django import LockedCommand
+
+        # A shell starts its background jobs with SIGINT ignored.
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+
+        def block_in_c():
+            holder = sqlite3.connect("blocked", isolation_level=None)
+            holder.execute("BEGIN EXCLUSIVE")
+            sqlite3.connect("blocked", timeout=600).execute("BEGIN EXCLUSIVE")
+
+        class Command(LockedCommand):
+            lock_broker = ticketing.connect(os.environ["TICKETING_SERVERS"], drain_timeout={drain_secs})
+            lock_key, lock_lease = "job", 250
+    """)
+    project.write("shop/management/commands/job.py", "def handle(self, **options):\n" + indent(dedent(body), "    "))
+    project.write("shop/management/commands/job.py", "Command.handle = handle\n" + dedent(setup))
+    return project.start("manage.py", "job")
 
 
 def test_second_command_is_skipped(server: Server, tmp_path: Path) -> None:
@@ -87,6 +113,112 @@ def test_interrupted_pool_does_not_outlive_the_lock(
             sent = command.output().count("sent")
             assert command.process.wait(TIMEOUT) in (128 + ending, -ending)
             assert command.output().count("sent") == sent
+
+
+def test_signals_reach_a_command_that_is_blocked_in_c(server: Server, tmp_path: Path) -> None:
+    with Project(tmp_path, server.address) as project:
+        command = start_command(project, """
+            def report():
+                time.sleep(0.5)
+                print("blocked")
+                self.ticket.wait_for_stop_sync()
+                print("stopping")
+                while True:
+                    print("woken by", *os.read(reader, 1))
+            threading.Thread(target=report, daemon=True).start()
+            block_in_c()
+        """, setup="""
+            reader, writer = os.pipe()
+            os.set_blocking(writer, False)
+            signal.set_wakeup_fd(writer)
+        """)
+        command.find("blocked")
+        command.process.send_signal(signal.SIGINT)
+        command.find(f"stopping\nwoken by {signal.SIGINT:d}")
+        command.process.terminate()
+        assert command.process.wait(TIMEOUT) == 128 + signal.SIGTERM
+        command.find(f"woken by {signal.SIGTERM:d}")
+        command.find("forcing exit after SIGTERM: drain_timeout of 1 s elapsed command=shop.management.commands.job")
+
+
+def test_signals_for_a_child_or_another_handler_do_not_stop_the_command(server: Server, tmp_path: Path) -> None:
+    with Project(tmp_path, server.address) as project:
+        command = start_command(project, """
+            for _ in range(20):
+                if not (child := os.fork()):
+                    time.sleep(600)
+                os.kill(child, signal.SIGTERM)
+                assert os.waitpid(child, 0)[1] == signal.SIGTERM
+            signal.signal(signal.SIGTERM, lambda *_: None)
+            signal.raise_signal(signal.SIGTERM)
+            assert not self.ticket.wait_for_stop_sync(0.5)
+        """, setup="""
+            import atexit
+            reader, writer = os.pipe()
+            os.set_blocking(writer, False)
+            signal.set_wakeup_fd(writer)
+            atexit.register(lambda: print("restored:", signal.set_wakeup_fd(-1) == writer))
+        """)
+        assert command.process.wait(TIMEOUT) == 0
+        command.find("restored: True")
+
+
+def test_forced_exit_kills_the_child_and_does_not_release(server: Server, broker: TicketBroker, tmp_path: Path) -> None:
+    with Project(tmp_path, server.address) as project:
+        command = start_command(project, """
+            try:
+                subprocess.run(["sh", "-c", "sleep 0.2; echo child $$; exec sleep 60"])
+            finally:
+                print("lost:", self.ticket.loss_only.is_lost())
+        """)
+        child = int(command.find(r"child (\d+)")[0])
+        command.process.terminate()
+        assert command.process.wait(TIMEOUT) == 128 + signal.SIGTERM
+        command.find("(?s)forcing exit.*lost: True")
+        with pytest.raises(ProcessLookupError):
+            os.kill(child, 0)
+        assert not is_free(broker, "job")
+
+
+def test_forced_exit_does_not_release_another_lock_of_a_pool(server: Server, broker: TicketBroker, tmp_path: Path) -> None:
+    with Project(tmp_path, server.address) as project:
+        command = start_command(project, """
+            with self.lock_broker.lock("inner", lease=250), ThreadPoolExecutor() as pool:
+                pool.submit(lambda: (print("running"), time.sleep(600)))
+        """)
+        command.find("running")
+        command.process.terminate()
+        assert command.process.wait(TIMEOUT) == 128 + signal.SIGTERM
+        assert not is_free(broker, "inner")
+
+
+def test_stop_request_precedes_keyboard_interrupt(server: Server, broker: TicketBroker, tmp_path: Path) -> None:
+    with Project(tmp_path, server.address) as project:
+        command = start_command(project, """
+            with ThreadPoolExecutor() as pool:
+                pool.submit(self.ticket.wait_for_stop_sync)
+                try:
+                    signal.raise_signal(signal.SIGINT)
+                finally:
+                    print("should stop:", self.ticket.should_stop())
+        """, drain_secs=600)
+        assert command.find(r"should stop: (\w+)") == ["True"]
+        assert command.process.wait(TIMEOUT) == -signal.SIGINT
+        assert is_free(broker, "job")
+
+
+def test_recipe_times_out_before_gunicorn_kills_the_worker(server: Server, tmp_path: Path) -> None:
+    with Project(tmp_path, server.address) as project:
+        project.run("""
+            import django, pytest, transactions
+            from gunicorn.config import Config
+            from unittest.mock import Mock
+
+            transactions.broker = Mock(lock=Mock(side_effect=TimeoutError))
+            with pytest.raises(TimeoutError), transactions.locked_transaction("key"):
+                pass
+            assert transactions.broker.lock.call_args.kwargs["wait"] <= Config().timeout / 2
+        """)
 
 
 def test_exit_does_not_renew_for_a_hung_thread(server: Server, broker: TicketBroker, tmp_path: Path) -> None:

@@ -17,7 +17,16 @@ from celery.exceptions import Retry
 
 from .._adapter import KEEP_SECS, LEASE_SECS, KeyTemplate, check_broker, has_other_threads
 from .._broker import DEFAULT_WAIT, TicketBroker
-from .._errors import TicketError, TicketInvalidInput, TicketTimeout
+from .._errors import (
+    TicketAuthError,
+    TicketClosed,
+    TicketError,
+    TicketInvalidInput,
+    TicketTimeout,
+    TicketTlsError,
+    TicketUnsupported,
+    TicketWrongDomain,
+)
 from .._indeterminate import TicketIndeterminate
 from .._keys import key_for
 from .._lock import Lock, _signature_of
@@ -30,6 +39,8 @@ R = TypeVar("R")
 
 #: How long a redelivered "skip" task has found its lock held. A message that is sent again loses the `redelivered` flag.
 CONTENDED_HEADER = "ticketing_contended_secs"
+#: Faults of the worker's client, not of the task. Such a worker would otherwise fail the whole queue within seconds.
+WORKER_ERRORS = TicketAuthError, TicketClosed, TicketTlsError, TicketUnsupported, TicketWrongDomain
 
 
 @overload
@@ -87,6 +98,7 @@ def locked(
       or `hold_at_least`, which only a running holder outlasts.
 
     If an outage or a leader change fails the acquire, `wait` and `retry` send the task again, and `skip` raises.
+    If the worker's client is misconfigured or closed, every mode logs an error and sends the task again.
 
     The other options are those of `TicketBroker.lock`. An invalid one raises `TicketInvalidInput`
     or `TypeError` at import time.
@@ -129,6 +141,9 @@ def locked(
                     if mode == "skip" and is_contention:
                         logger.info("task skipped: lock is held task=%s key=%r", function.__qualname__, error.key)
                         return None
+                    if isinstance(error, WORKER_ERRORS):
+                        logger.error("task not started: %s task=%s kind=%s", error, function.__qualname__, error.kind)
+                        _requeue(task, error, countdown_secs, headers)
                     # A "skip" task that ran later could repeat the work of the holder.
                     requeues = mode == "retry" or (mode == "wait" and not is_contention)
                     if requeues and (error.transient or isinstance(error, TicketIndeterminate)):
