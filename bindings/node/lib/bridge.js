@@ -284,11 +284,8 @@ class Bridge {
   /** @param {Handle} handle */
   #untrack(handle) {
     tickets.unregister(handle);
-    if (handle.monitors === undefined) return;
-    for (const monitor of handle.monitors) {
-      monitor.poll();
-      monitor.end();
-    }
+    // The ticket has just polled them for a loss.
+    for (const monitor of handle.monitors ?? []) monitor.end();
   }
 
   #checkOpen() {

@@ -268,15 +268,17 @@ class Holding {
     this.#pollMonitors();
   }
 
+  /** Returns whether any signal has aborted. */
   #pollMonitors() {
-    for (const monitor of this.#handle.monitors ?? []) monitor.poll();
+    let isAborted = false;
+    for (const monitor of this.#handle.monitors ?? []) isAborted = monitor.poll() || isAborted;
+    return isAborted;
   }
 
   #consume() {
     this.#consumed = true;
     if (this.#handle.isTerm) this.#requestStop();
-    const { monitors } = this.#handle;
-    if (!monitors?.some((monitor) => monitor.poll())) return;
+    if (!this.#pollMonitors()) return;
     // A loss must stay visible on a signal that is first read later.
     this.#currentSignal((this.#monitor ??= this.#bridge.monitor(this.#handle)));
     this.#currentSignal((this.#lossMonitor ??= this.#bridge.monitor(this.#handle, true)));
