@@ -110,7 +110,7 @@ impl Case {
             Self::Busy => {
                 self.outlast_lease(cell);
                 cell.link.refuse(true);
-                cell.link.silence();
+                cell.link.cut();
                 cell.wait_grant();
                 notice_loss(cell);
                 return cell.link.refuse(false);
