@@ -1,5 +1,6 @@
 //! Client configuration and startup.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +17,7 @@ use crate::config::credential_file::read_secret;
 use crate::config::identity::{BadIdentity, Identity};
 use crate::config::options::{Secret, TlsOptions};
 use crate::config::tls::{BadTls, Tls};
+use crate::config::variables::Variables;
 use crate::connection::{Config, Credential, Sources};
 use crate::lock::release::compensate;
 use crate::operation::error::{Cause, TicketError};
@@ -110,9 +112,54 @@ impl TicketBroker {
     pub fn connect<A: AsRef<str>>(addresses: impl IntoIterator<Item = A>) -> Result<Self, TicketError> {
         Self::builder().addresses(addresses).build()
     }
+
+    /// Creates a client from the `TICKETING_*` environment variables. Returns immediately and connects in the
+    /// background.
+    ///
+    /// # Errors
+    /// See [`Builder::from_env`] and [`Builder::build`].
+    pub fn from_env() -> Result<Self, TicketError> {
+        Builder::from_env()?.build()
+    }
 }
 
 impl Builder {
+    /// Returns a builder with the settings of these environment variables:
+    ///
+    /// | Variable | Setting |
+    /// |---|---|
+    /// | `TICKETING_SERVERS` | The addresses, separated by commas. Required. |
+    /// | `TICKETING_CLIENT_SECRET_FILE`, or else `TICKETING_CLIENT_SECRET` | The client secret |
+    /// | `TICKETING_TLS` | `1` enables TLS, as does each of the next four. |
+    /// | `TICKETING_TLS_CA`, `TICKETING_TLS_NAME` | The CA file, and the name that the certificate must match |
+    /// | `TICKETING_TLS_CLIENT_CERT`, `TICKETING_TLS_CLIENT_KEY` | The client certificate |
+    /// | `TICKETING_EXPECT_DOMAIN` | The only fencing domain to accept |
+    /// | `TICKETING_CLIENT_NAME` | The name that operators see. Empty for none. |
+    ///
+    /// # Errors
+    /// `InvalidInput`: a variable is missing, empty, invalid or misspelled. The message names it.
+    pub fn from_env() -> Result<Self, TicketError> {
+        Self::from_variables(std::env::vars_os())
+    }
+
+    /// Like [`from_env`](Self::from_env), for the CLI, whose flags override variables. Not part of the stable API.
+    #[doc(hidden)]
+    pub fn from_variables(
+        variables: impl IntoIterator<Item = (OsString, OsString)>,
+    ) -> Result<Self, TicketError> {
+        let Variables { servers, secret, secret_file, tls, domain, client_name } =
+            Variables::parse(variables).map_err(|problem| Invalid::Named(problem.into()))?;
+        Ok(Self {
+            addresses: vec![servers],
+            secret,
+            secret_file,
+            tls,
+            domain,
+            client_name,
+            ..Self::default()
+        })
+    }
+
     /// Adds a server address as `host:port`.
     ///
     /// IPv6 addresses need brackets, and the default port is 5225. Host names are resolved on every

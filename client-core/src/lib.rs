@@ -70,6 +70,7 @@ mod election;
 mod client;
 
 mod builder;
+mod hold;
 
 pub mod fencing;
 mod runtime;
@@ -87,7 +88,7 @@ pub use client::TicketBroker;
 #[doc(hidden)]
 pub use compat::Token;
 pub use compat::{ExtendedGrant, Grant, embed};
-pub use config::options::{AcquireOptions, CampaignOptions, Secret, TlsOptions};
+pub use config::options::{AcquireOptions, CampaignOptions, HoldOptions, Secret, TlsOptions};
 pub use election::elector::{Elector, Term};
 pub use election::leadership::Leadership;
 pub use election::observe::Watch;
@@ -95,6 +96,7 @@ pub use lease::monitor::Kept;
 #[doc(hidden)]
 pub use lease::renewal::RenewalPlan;
 pub use lock::acquire::Acquire;
+pub use lock::block::Block;
 pub use lock::grant::PortableGrant;
 pub use lock::multi_lock::{AcquireAll, Tickets};
 pub use lock::placement::{Place, Placement};

@@ -23,7 +23,7 @@ use crate::types::key_status::{KeyStatus, Leader};
 /// Cheap to clone; clones share one client. Its thread exits on [`close`](TicketBroker::close), or within
 /// seconds after the last clone and ticket are dropped.
 #[derive(Clone, Debug)]
-pub struct TicketBroker(Embedded);
+pub struct TicketBroker(pub(super) Embedded);
 
 impl TicketBroker {
     /// Returns a builder for a client.
@@ -38,6 +38,14 @@ impl TicketBroker {
     /// See [`Builder::build`].
     pub fn connect<A: AsRef<str>>(addresses: impl IntoIterator<Item = A>) -> Result<Self, TicketError> {
         Self::builder().addresses(addresses).build()
+    }
+
+    /// Creates a client from the `TICKETING_*` environment variables.
+    ///
+    /// # Errors
+    /// See [`crate::Builder::from_env`] and [`Builder::build`].
+    pub fn from_env() -> Result<Self, TicketError> {
+        Builder::from_env()?.build()
     }
 
     /// Waits up to `wait` in the queue of `key`, then holds the lock for at most `lease`.
@@ -254,6 +262,14 @@ impl TicketBroker {
 pub struct Builder(pub(crate) crate::builder::Builder);
 
 impl Builder {
+    /// Returns a builder with the settings of the `TICKETING_*` environment variables.
+    ///
+    /// # Errors
+    /// See [`crate::Builder::from_env`].
+    pub fn from_env() -> Result<Self, TicketError> {
+        crate::builder::Builder::from_env().map(Self)
+    }
+
     /// Adds a server address. See [`Builder::address`](crate::Builder::address).
     pub fn address(self, address: impl AsRef<str>) -> Self {
         Self(self.0.address(address))

@@ -21,6 +21,7 @@ mod acquire;
 mod client;
 mod election;
 mod elector;
+mod hold;
 mod monitor;
 mod ticket;
 
@@ -28,5 +29,6 @@ pub use self::acquire::{Acquire, AcquireAll, Placement, Verdict};
 pub use self::client::{Builder, TicketBroker};
 pub use self::election::{Leadership, Watch};
 pub use self::elector::{Elector, Term};
+pub use self::hold::Block;
 pub use self::monitor::Kept;
 pub use self::ticket::{Ticket, Tickets};

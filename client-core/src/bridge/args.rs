@@ -1,5 +1,6 @@
 //! Settings and arguments as a binding receives them, and their validation.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -8,8 +9,11 @@ use ticketing_protocol::limits::{LEASE_SECS, UNLIMITED_HOLDERS};
 use super::error::ErrorInfo;
 use super::options::{OptionSource, OptionType, options};
 use crate::config::options::AcquirePolicy;
-use crate::operation::input::{AcquireParams, Invalid, check_key, check_limit, check_min_hold, secs};
-use crate::{AcquireOptions, Builder, CampaignOptions, Domain, Secret, TicketError, TlsOptions};
+use crate::config::variables::Variables;
+use crate::operation::input::{
+    AcquireParams, Invalid, check_key, check_limit, check_min_hold, lease_for_min_hold, secs,
+};
+use crate::{AcquireOptions, Builder, CampaignOptions, Domain, HoldOptions, Secret, TicketError, TlsOptions};
 
 /// Client settings. See the methods of [`Builder`] with the same names.
 #[derive(Clone, Debug, Default)]
@@ -56,6 +60,27 @@ pub struct TlsConfig {
 }
 
 impl Config {
+    /// Reads the settings from the environment of the binding's runtime; see [`Builder::from_env`]. Only the
+    /// variables that start with `TICKETING_` matter.
+    ///
+    /// # Errors
+    /// `InvalidInput`, which names the variable.
+    pub fn from_env<K: Into<OsString>, V: Into<OsString>>(
+        environment: impl IntoIterator<Item = (K, V)>,
+    ) -> Result<Self, ErrorInfo> {
+        let Variables { servers, secret, secret_file, tls, domain, client_name } =
+            Variables::parse(environment).map_err(ErrorInfo::invalid)?;
+        let tls = tls.map(|TlsOptions { ca_file, server_name, cert_file, key_file, .. }| TlsConfig {
+            ca_file,
+            server_name,
+            cert_file,
+            key_file,
+            ..TlsConfig::default()
+        });
+        let (addresses, expect_domain) = (vec![servers], domain.as_ref().map(Domain::to_string));
+        Ok(Self { addresses, secret, secret_file, tls, expect_domain, client_name, ..Self::default() })
+    }
+
     pub(super) fn into_builder(self) -> Result<Builder, ErrorInfo> {
         let builder = Builder::default().addresses(self.addresses).only_configured(self.only_configured);
         let mut builder = builder.secret(self.secret).legacy_secret(self.legacy_secret);
@@ -89,10 +114,14 @@ impl Config {
 options! {
     /// The arguments of an acquire, in seconds. See [`AcquireOptions`].
     pub struct AcquireArgs {
+        /// Selects the preset of [`hold`](crate::TicketBroker::hold): its default wait and lease, resolution,
+        /// auto-renewal from [`enter`](super::Handle::enter), and an [`exit`](super::Handle::exit) that fails if,
+        /// and only if, the lock was lost.
+        hold: bool = false, Flag;
         /// The maximum time in the queue.
-        wait: f64 = AcquireOptions::DEFAULT.wait.as_secs_f64(), Seconds;
+        wait: f64 = if hold { HoldOptions::WAIT } else { AcquireOptions::DEFAULT.wait }.as_secs_f64(), Seconds;
         /// The lease TTL.
-        lease: f64 = AcquireOptions::DEFAULT.lease.as_secs_f64(), Seconds;
+        lease: f64 = if hold { HoldOptions::LEASE } else { AcquireOptions::DEFAULT.lease }.as_secs_f64(), Seconds;
         /// The lease time that must remain when the grant is claimed. 0 accepts any unexpired lease.
         min_remaining: f64 = 0.0, Seconds;
         /// The [minimum hold](crate::Ticket::hold_at_least), or 0. A shorter `lease` is raised to it.
@@ -110,6 +139,14 @@ options! {
 }
 
 impl AcquireArgs {
+    /// The arguments of a `hold` with no options.
+    pub const HOLD: Self = Self {
+        hold: true,
+        wait: HoldOptions::WAIT.as_secs_f64(),
+        lease: HoldOptions::LEASE.as_secs_f64(),
+        ..Self::DEFAULT
+    };
+
     /// Creates the arguments of an exclusive acquire. They are validated by the request.
     #[must_use]
     pub const fn new(wait: f64, lease: f64, min_remaining: f64, hold_at_least: f64) -> Self {
@@ -141,7 +178,7 @@ impl AcquireArgs {
 
     pub(super) fn check_policy(self) -> Result<AcquirePolicy, ErrorInfo> {
         let deadline = self.deadline.map(|deadline| seconds("deadline", deadline)).transpose()?;
-        Ok(AcquirePolicy { resolve: self.resolve, deadline })
+        Ok(AcquirePolicy { resolve: self.resolve, deadline, is_hold: self.hold })
     }
 
     /// Returns the options and the minimum hold.
@@ -149,9 +186,7 @@ impl AcquireArgs {
         let (wait, lease) = (seconds("wait", self.wait)?, seconds("lease", self.lease)?);
         let min_remaining = Some(seconds("min_remaining", self.min_remaining)?);
         let min_hold = seconds("hold_at_least", self.hold_at_least)?;
-        check_min_hold(min_hold).map_err(TicketError::from)?;
-        // A lease of 0 stays invalid.
-        let lease = if lease.is_zero() { lease } else { lease.max(min_hold) };
+        let lease = lease_for_min_hold(lease, min_hold).map_err(TicketError::from)?;
         Ok((AcquireOptions { wait, lease, min_remaining }, min_hold))
     }
 }

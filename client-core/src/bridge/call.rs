@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::error::{Core, ErrorInfo};
 use super::handle::Handle;
 use super::watch::Step;
-use crate::runtime::TaskId;
+use crate::runtime::{Job, TaskId, WakePolicy};
 use crate::system::fork::ForkGuard;
 use crate::{KeyStatus, Place, Placement};
 
@@ -94,6 +94,8 @@ struct State {
     is_cancelled: bool,
     outcome: Option<Outcome>,
     task: Option<TaskId>,
+    /// A job that the client thread has not received yet.
+    parked: Option<Job>,
     /// For a single-key acquire: its key and, while it is pending, its queue position handle.
     acquire: Option<(String, Option<Placement>)>,
     target: Target,
@@ -142,8 +144,35 @@ impl Call {
         let (outcome, task) = (state.outcome.take(), state.task.take());
         drop(state);
         abandon(outcome);
+        self.unpark();
         if let (Some(task), Some(embedded)) = (task, self.core().and_then(|core| core.get())) {
             embedded.run(move |here| here.tasks.cancel(task));
+        }
+    }
+
+    /// Withdraws the wait of a [monitor](super::Monitor::lost) whose signal is not near, and returns whether it did.
+    /// Its queue or callback then receives no completion, which saves a wake-up at the end of a short block.
+    #[must_use]
+    pub fn withdraw(&self) -> bool {
+        let Some(mut state) = self.state().filter(|state| state.parked.is_some()) else { return false };
+        state.is_cancelled = true;
+        let unused = (state.parked.take(), std::mem::take(&mut state.target));
+        drop(state);
+        drop(unused);
+        true
+    }
+
+    pub(super) fn park(&self, job: Job) {
+        if let Some(mut state) = self.state() {
+            state.parked = Some(job);
+        }
+    }
+
+    pub(super) fn unpark(&self) {
+        let job = self.state().and_then(|mut state| state.parked.take());
+        if let (Some(job), Some(embedded)) = (job, self.core().and_then(|core| core.get())) {
+            // Dropping a rejected job completes its call.
+            drop(embedded.try_run(job, WakePolicy::Now));
         }
     }
 

@@ -96,9 +96,7 @@ impl Client {
             let (options, min_hold) = args.check()?;
             let policy = args.check_policy()?;
             if args.check_limit()? > 1 {
-                return Err(ErrorInfo::of_invalid(Invalid::named(
-                    "a multi-lock acquire is exclusive: omit `shared` and `limit`",
-                )));
+                return Err(ErrorInfo::of_invalid(Invalid::shared_multi_lock()));
             }
             Ok(Operation::other(move |core, broker| {
                 let core = Arc::clone(core);

@@ -1,7 +1,7 @@
 //! Held locks, shared between threads, and their loss notification.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use super::args::seconds;
@@ -25,6 +25,9 @@ struct Shared {
     set: Box<[LockInfo]>,
     is_adopted: bool,
     is_elected: bool,
+    is_hold: bool,
+    /// The loss for which the locks were left to expire.
+    loss: OnceLock<LossReason>,
     /// The number of running blocks.
     blocks: AtomicUsize,
     domain: Option<Domain>,
@@ -83,6 +86,8 @@ impl Handle {
             },
             is_adopted: matches!(origin, Origin::Adopted),
             is_elected: matches!(origin, Origin::Elected),
+            is_hold: locks.tickets().iter().any(Ticket::is_hold),
+            loss: OnceLock::new(),
             blocks: AtomicUsize::new(0),
             domain: locks.domain(),
             locks: ForkGuard::new(Mutex::new(Some(Box::new(locks)))),
@@ -112,6 +117,12 @@ impl Handle {
     #[must_use]
     pub fn domain(&self) -> Option<Domain> {
         self.0.domain
+    }
+
+    /// Whether the locks were acquired with the preset of [`hold`](super::AcquireArgs::hold).
+    #[must_use]
+    pub fn is_hold(&self) -> bool {
+        self.0.is_hold
     }
 
     /// Whether this process is still responsible for the release.
@@ -163,13 +174,16 @@ impl Handle {
     }
 
     /// Starts a block that holds the locks; see [`Ticket::enter`]. End it with [`exit`](Self::exit).
-    /// Blocks can nest or overlap, and only the last exit releases the locks.
+    /// Blocks can nest or overlap, and only the last exit releases the locks. The first block of a `hold` starts its
+    /// auto-renewal, which [`keep`](Self::keep) can limit.
     ///
     /// # Errors
     /// As for [`check`](Self::check), but any unexpired lease passes.
     pub fn enter(&self) -> Result<(), ErrorInfo> {
-        self.0.blocks.fetch_add(1, Ordering::AcqRel);
-        self.require(Ticket::start_section).inspect_err(|_| _ = self.0.blocks.fetch_sub(1, Ordering::AcqRel))
+        let is_first = self.0.blocks.fetch_add(1, Ordering::AcqRel) == 0;
+        self.require(Ticket::start_section)
+            .inspect_err(|_| _ = self.0.blocks.fetch_sub(1, Ordering::AcqRel))?;
+        if is_first && self.is_hold() { self.with(|locks| drop(locks.start_hold())) } else { Ok(()) }
     }
 
     /// Whether a block has been entered and has not exited.
@@ -254,6 +268,8 @@ impl Handle {
     pub fn let_expire(&self) {
         if let Some(locks) = self.take_if_owned() {
             locks.end_monitors(Some(LossReason::LeaseExpiring));
+            let loss = locks.tickets().iter().find_map(|ticket| ticket.lease().state.declared_loss());
+            let _ = self.0.loss.set(loss.unwrap_or(LossReason::LeaseExpiring));
             drop(locks.into_grants());
         }
     }
@@ -308,12 +324,13 @@ impl Handle {
     }
 
     fn not_owned(&self) -> ErrorInfo {
-        error(
-            self.locks(),
-            ErrorKind::NotHeld,
-            &Message::new(": the ticket was already released or detached"),
-            None,
-        )
+        let loss = self.0.loss.get().copied();
+        let suffix = match loss {
+            None => Message::new(": the ticket was already released or detached"),
+            Some(LossReason::LeaseExpiring) => Message::new(" was lost: its lease was left to expire"),
+            Some(reason) => Message::new(" was lost: ").append(&reason.message()),
+        };
+        error(self.locks(), ErrorKind::NotHeld, &suffix, loss)
     }
 
     fn monitor_of(&self, kept: Kept) -> Monitor {

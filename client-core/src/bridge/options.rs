@@ -43,7 +43,7 @@ pub trait OptionSource {
     fn flag(&mut self, name: &'static str) -> Result<Option<bool>, Self::Error>;
 }
 
-/// Declares a struct of options with its defaults, its table and its reader.
+/// Declares a struct of options with its defaults, its table and its reader. A default can depend on an earlier option.
 macro_rules! options {
     (
         $(#[$about:meta])*
@@ -59,7 +59,10 @@ macro_rules! options {
         }
 
         impl $args {
-            const DEFAULT: Self = Self { $($name: $default,)* };
+            const DEFAULT: Self = {
+                $(let $name: $field = $default;)*
+                Self { $($name,)* }
+            };
 
             /// The name and the type of each option.
             pub const OPTIONS: &'static [(&'static str, OptionType)] =
@@ -70,9 +73,8 @@ macro_rules! options {
             /// # Errors
             /// The first error of the source.
             pub fn read<S: OptionSource>(source: &mut S) -> Result<Self, S::Error> {
-                Ok(Self {
-                    $($name: options!(@$kind source, stringify!($name))?.map_or(Self::DEFAULT.$name, Into::into),)*
-                })
+                $(let $name: $field = options!(@$kind source, stringify!($name))?.map_or($default, Into::into);)*
+                Ok(Self { $($name,)* })
             }
         }
 

@@ -238,7 +238,7 @@ impl Request {
         let embedded = core.get().ok_or_else(ErrorInfo::forked)?;
         let call = Call::new(Some(Arc::clone(&core)), Target::Callback(Box::new(callback)));
         created(&call);
-        let job = Job::new(&call, operation);
+        let Some(job) = Job::new(&call, operation).unless_parked(&call) else { return Ok(()) };
         embedded.try_run(Box::new(|here| job.start(here)), WakePolicy::Now).map_err(|rejected| {
             drop(call.take_target());
             drop(rejected);
@@ -261,8 +261,8 @@ impl Request {
         match self.0 {
             Ok((core, operation)) => {
                 let call = Call::new(Some(core), target);
-                let job = Job::new(&call, operation);
-                (call, Some(job))
+                let job = Job::new(&call, operation).unless_parked(&call);
+                (call, job)
             }
             Err(outcome) => {
                 let call = Call::new(None, target);
@@ -350,6 +350,19 @@ impl Job {
         Self { operation, completion: Completion { call: Some(call.clone()), if_closed } }
     }
 
+    /// Parks the wait of a monitor in its call, until the signal is near.
+    fn unless_parked(self, call: &Call) -> Option<Self> {
+        let Operation::Lost(monitor) = &self.operation else { return Some(self) };
+        // Once the client is closing, the caller handles a thread that has exited.
+        let Some(kept) = monitor.kept.get().filter(|kept| !kept.shared().is_closing()).cloned() else {
+            return Some(self);
+        };
+        call.park(Box::new(|here| self.start(here)));
+        let call = call.clone();
+        kept.before_signal(Box::new(move || call.unpark()));
+        None
+    }
+
     fn core(&self) -> Option<&Core> {
         self.completion.call.as_ref()?.core()
     }
@@ -410,7 +423,9 @@ impl Handle {
     /// Releases the locks; see [`Ticket::release`]. The handle stops owning them
     /// immediately, and dropping the request releases them in the background.
     pub fn release(&self) -> Request {
-        Request::new(|| Ok((Arc::clone(self.core()), Operation::Release(self.take()?))))
+        // A `hold` never reports success after a loss, however it ends.
+        let operation = if self.is_hold() { Operation::Exit } else { Operation::Release };
+        Request::new(|| Ok((Arc::clone(self.core()), operation(self.take()?))))
     }
 
     /// Ends a block. Like [`release`](Self::release), except that lost locks are left to expire; see
@@ -424,7 +439,8 @@ impl Handle {
 }
 
 impl Monitor {
-    /// Waits for [`Output::Lost`], or for [`Output::Done`] if the locks are released first.
+    /// Waits for [`Output::Lost`], or for [`Output::Done`] if the locks are released first. The request reaches
+    /// the client thread only when one of these is near, and can be [withdrawn](Call::withdraw) until then.
     pub fn lost(&self) -> Request {
         Request::new(|| Ok((Arc::clone(&self.core), Operation::Lost(self.clone()))))
     }

@@ -42,6 +42,8 @@ pub(crate) struct Shared {
     pub(crate) quotas: Arc<Quotas>,
     next_owner: Padded<AtomicU64>,
     is_closing: AtomicBool,
+    /// Whether a task will look for [deferred jobs](crate::lease::deferral).
+    pub(crate) is_sweeping: AtomicBool,
     pub(super) rotation: Padded<Rotation>,
 }
 
@@ -71,6 +73,7 @@ impl Shared {
         Self {
             next_owner: Padded(AtomicU64::new(config.first_owner)),
             is_closing: AtomicBool::new(false),
+            is_sweeping: AtomicBool::new(false),
             held: Arc::clone(&directory.held),
             subscribers: Subscribers::new(config.environment.now),
             affinity: Affinity::new(),

@@ -88,6 +88,7 @@ async fn run_until_stopped(
 /// Releases the locks of idle tickets, and gives running critical sections time to release their own.
 async fn release_held_locks(shared: &Shared) {
     let (started, now) = (Instant::now(), shared.now());
+    shared.held.start_deferred();
     let idle = shared.held.close(|hold| !hold.is_running).into_iter();
     shared.quotas.release_all(idle.filter(|hold| hold.not_before <= now).map(|hold| hold.lock));
     while !shared.held.is_empty() && started.elapsed() < shared.config.drain_timeout {
@@ -144,5 +145,6 @@ impl Drop for Done {
     fn drop(&mut self) {
         self.0.close(Phase::Done);
         self.0.timers.stop();
+        self.0.held.start_deferred();
     }
 }

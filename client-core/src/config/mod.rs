@@ -6,3 +6,4 @@ pub(crate) mod credential_file;
 pub(crate) mod identity;
 pub(crate) mod options;
 pub(crate) mod tls;
+pub(crate) mod variables;

@@ -4,6 +4,8 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use ticketing_protocol::limits::UNLIMITED_HOLDERS;
+
 /// Options for an acquire. Use struct update syntax to override the defaults.
 ///
 /// ```
@@ -44,6 +46,84 @@ impl Default for AcquireOptions {
 pub(crate) struct AcquirePolicy {
     pub(crate) resolve: bool,
     pub(crate) deadline: Option<Duration>,
+    /// The acquire starts a [`hold`](crate::TicketBroker::hold), which implies `resolve`.
+    pub(crate) is_hold: bool,
+}
+
+/// Options for a [`hold`](crate::TicketBroker::hold_with).
+///
+/// ```
+/// use std::time::Duration;
+/// use ticketing::HoldOptions;
+///
+/// let nightly = HoldOptions::default().with_hold_at_least(Duration::from_secs(30));
+/// let build = HoldOptions::default().with_limit(4).with_wait(Duration::from_secs(3600));
+/// # let _ = (nightly, build);
+/// ```
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[must_use]
+pub struct HoldOptions {
+    pub(crate) wait: Option<Duration>,
+    pub(crate) lease: Duration,
+    pub(crate) keep: Option<Duration>,
+    pub(crate) deadline: Option<Duration>,
+    pub(crate) hold_at_least: Duration,
+    pub(crate) limit: u16,
+}
+
+impl Default for HoldOptions {
+    fn default() -> Self {
+        let (lease, hold_at_least) = (Self::LEASE, Duration::ZERO);
+        Self { wait: None, lease, keep: None, deadline: None, hold_at_least, limit: 1 }
+    }
+}
+
+impl HoldOptions {
+    /// Outlasts the lease of a crashed holder.
+    pub(crate) const WAIT: Duration = Duration::from_secs(60);
+    /// Survives an outage of 15 s, whenever that starts.
+    pub(crate) const LEASE: Duration = Duration::from_secs(30);
+
+    /// Sets how long to wait for the lock, up to 24 hours. Default: 60 s, or 0 for `try_hold`.
+    pub const fn with_wait(mut self, wait: Duration) -> Self {
+        self.wait = Some(wait);
+        self
+    }
+
+    /// Sets the auto-renewed lease, 1 s to 250 s. A crashed holder is replaced within this time. Default: 30 s.
+    pub const fn with_lease(mut self, lease: Duration) -> Self {
+        self.lease = lease;
+        self
+    }
+
+    /// Limits auto-renewal, like [`Ticket::keep`](crate::Ticket::keep). Default: the server's `--max-hold`.
+    pub const fn with_keep(mut self, up_to: Duration) -> Self {
+        self.keep = Some(up_to);
+        self
+    }
+
+    /// Cancels the acquire at an exact time, like [`Acquire::deadline`](crate::Acquire::deadline).
+    pub const fn with_deadline(mut self, after: Duration) -> Self {
+        self.deadline = Some(after);
+        self
+    }
+
+    /// Sets a [minimum hold](crate::Ticket::hold_at_least) of at most 250 s. A shorter lease is raised to it.
+    pub const fn with_hold_at_least(mut self, duration: Duration) -> Self {
+        self.hold_at_least = duration;
+        self
+    }
+
+    /// Makes the key a semaphore with up to `limit` holders; see [`Acquire::limit`](crate::Acquire::limit).
+    pub const fn with_limit(mut self, limit: u16) -> Self {
+        self.limit = limit;
+        self
+    }
+
+    /// Requests a shared (read) lock; see [`Acquire::shared`](crate::Acquire::shared).
+    pub const fn shared(self) -> Self {
+        self.with_limit(UNLIMITED_HOLDERS)
+    }
 }
 
 /// Options for a [campaign](crate::TicketBroker::campaign_with).

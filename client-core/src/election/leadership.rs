@@ -159,7 +159,10 @@ async fn queue_until_elected(
         let wait_secs = whole_secs(shared.left(until)).unwrap_or(u32::MAX);
         let acquire =
             Acquire::with_params(Arc::clone(broker_ref), name, Ok(AcquireParams { wait_secs, ..params }));
-        let result = match acquire.with_policy(AcquirePolicy { resolve: false, deadline: deadline() }).await {
+        let result = match acquire
+            .with_policy(AcquirePolicy { deadline: deadline(), ..AcquirePolicy::default() })
+            .await
+        {
             Ok(ticket) => {
                 let published = shared.within(deadline(), publish(ticket, value)).await;
                 published.unwrap_or_else(|| Err(Cause::Deadline.for_key(&name.into())))

@@ -7,6 +7,7 @@ use ticketing_protocol::limits::{MAX_KEY_BYTES, UNLIMITED_HOLDERS};
 
 use super::dialect::Dialect;
 use super::rejection::InvalidInput;
+use crate::lock::block::Block;
 use crate::lock::claimed_shares;
 use crate::{Leadership, PortableGrant, Share, Term, Ticket, Tickets, key_for};
 
@@ -166,6 +167,12 @@ impl<'a, T: Into<Claim<'a>>> FromIterator<T> for Claims {
 impl<'a, T: Into<Claim<'a>>> From<T> for Claims {
     fn from(claim: T) -> Self {
         Self::from_iter([claim])
+    }
+}
+
+impl From<&Block> for Claims {
+    fn from(block: &Block) -> Self {
+        block.tickets().iter().collect()
     }
 }
 

@@ -12,8 +12,9 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::SetOnce;
 
 use crate::broker::{Phase, Shared};
+use crate::lease::deferral::defer;
 use crate::lease::timing::{CLOCK_CHECK_INTERVAL, Lease, loss_notice};
-use crate::state::lease_state::LeaseState;
+use crate::state::lease_state::{DeferredJob, LeaseState};
 use crate::system::clock::nanos;
 use crate::system::threads::yield_now;
 use crate::types::loss_reason::LossReason;
@@ -141,6 +142,20 @@ impl Kept {
         self.monitor.leases.iter().for_each(|lease| lease.request_stop());
     }
 
+    /// Runs `job` before [`lost`](Kept::lost) would return.
+    pub(crate) fn before_signal(&self, job: DeferredJob) {
+        let Monitor { shared, leases, notice, .. } = &**self.monitor;
+        match leases.as_slice() {
+            [lease] => defer(shared, lease, (shared.now(), lease.loss_time(*notice)), job),
+            _ => job(),
+        }
+    }
+
+    /// Whether a loss or the release was reported. It does not read the clock.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.monitor.loss.initialized()
+    }
+
     /// Waits until the ticket no longer owns the lock.
     pub(crate) async fn ended(&self) {
         self.monitor.ended.wait().await;
@@ -204,7 +219,9 @@ impl Monitor {
     /// Fires both signals. The first outcome of each stands.
     fn fire(&self, outcome: Option<LossReason>) {
         let _ = self.stop_or_loss.set(outcome);
-        let _ = self.loss.set(outcome);
+        if self.loss.set(outcome).is_ok() {
+            self.leases.iter().for_each(|lease| lease.start_deferred());
+        }
     }
 
     fn is_entered(&self) -> bool {

@@ -7,6 +7,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use ticketing_protocol::Extensions;
 
 use crate::broker::{Phase, Shared};
+use crate::lease::deferral::defer;
 use crate::lease::monitor::{Kept, MonitorGuard};
 use crate::lease::timing::{CLOCK_CHECK_INTERVAL, Lease, MAX_DRIFT_MARGIN, loss_notice, usable};
 use crate::operation::error::Cause;
@@ -84,7 +85,7 @@ impl Monitors {
         shared: &Arc<Shared>,
         leases: Vec<Lease>,
         lease_secs: u8,
-        RenewalPlan { up_to, margin, later_lease }: RenewalPlan,
+        plan: RenewalPlan,
         warning: Option<String>,
     ) -> Result<Kept, Cause> {
         let monitor = MonitorGuard::new(shared, &leases, lease_secs, warning);
@@ -97,24 +98,67 @@ impl Monitors {
         if let (Some(warning), Some(first)) = (kept.warning(), leases.first()) {
             tracing::warn!(key = &*first.key, "{warning}");
         }
-        let started = shared.now();
-        let until = started.saturating_add(nanos(up_to.saturating_add(margin.max(loss_notice(lease_secs)))));
-        let lease_at = move |now: u64| match later_lease {
-            // A shorter lease could be renewed only after the monitor has reported its loss.
-            Some((after, secs)) if now.saturating_sub(started) >= nanos(after) => secs.max(lease_secs),
-            _ => lease_secs,
-        };
-        for lease in &leases {
-            lease.state.set_obstacle(LossReason::RenewalUnconfirmed);
-            if !up_to.is_zero() {
-                lease.state.set_grace(started.saturating_add(nanos((lease.left() / 2).min(MAX_GRACE))));
-            }
+        leases.iter().for_each(|lease| lease.state.set_kept());
+        renew(shared, leases, lease_secs, Some(plan), &kept);
+        Ok(kept)
+    }
+
+    /// Renews the leases of a `hold` until its section ends, or until [`keep`](Self::keep) supersedes this.
+    pub(crate) fn start_hold(&self, shared: &Arc<Shared>, leases: Vec<Lease>, lease_secs: u8) -> Kept {
+        let kept = self.section(shared, &leases, lease_secs);
+        if self.renewal.get().is_none() {
+            renew(shared, leases, lease_secs, None, &kept);
         }
-        // A holder that is finishing after a stop request still needs its lock.
-        let monitor = kept.loss_only();
-        shared.spawn(async move {
-            let renew = |lease| renew_until(lease, lease_at, until, |it| lease.state.set_obstacle(it));
-            let mut renewals: FuturesUnordered<_> = leases.iter().map(renew).collect();
+        kept
+    }
+}
+
+/// Renews the leases until `monitor` reports a loss or the release. A `hold` has no `plan`.
+fn renew(
+    shared: &Arc<Shared>,
+    leases: Vec<Lease>,
+    lease_secs: u8,
+    plan: Option<RenewalPlan>,
+    monitor: &Kept,
+) {
+    let Some(first) = leases.first().map(|lease| Arc::clone(&lease.state)) else { return };
+    let RenewalPlan { up_to, margin, later_lease } = plan.unwrap_or_else(|| Duration::MAX.into());
+    let (started, is_hold) = (shared.now(), plan.is_none());
+    let until = started.saturating_add(nanos(up_to.saturating_add(margin.max(loss_notice(lease_secs)))));
+    let lease_at = move |now: u64| match later_lease {
+        // A shorter lease could be renewed only after the monitor has reported its loss.
+        Some((after, secs)) if now.saturating_sub(started) >= nanos(after) => secs.max(lease_secs),
+        _ => lease_secs,
+    };
+    let mut due = u64::MAX;
+    for lease in &leases {
+        let expiry = lease.state.expiry();
+        lease.state.set_obstacle(if expiry < until {
+            LossReason::RenewalUnconfirmed
+        } else {
+            LossReason::TimeLimit
+        });
+        if !up_to.is_zero() {
+            let grace = (expiry.saturating_sub(started) / 2).min(nanos(MAX_GRACE));
+            lease.state.set_grace(started.saturating_add(grace));
+        }
+        due = due.min(expiry.saturating_sub(nanos(renewal_threshold(lease_at(u64::MAX)))));
+    }
+    // A holder that is finishing after a stop request still needs its lock.
+    let monitor = monitor.loss_only();
+    let start = move || {
+        if monitor.has_ended() {
+            return;
+        }
+        let client = monitor.clone();
+        client.shared().spawn(async move {
+            let mut renewals = FuturesUnordered::new();
+            for lease in &leases {
+                let is_current = move || !(is_hold && lease.state.is_kept());
+                let report = move |obstacle| _ = is_current().then(|| lease.state.set_obstacle(obstacle));
+                let until = move || if is_current() { until } else { 0 };
+                renewals.push(renew_until(lease, lease_at, until, report));
+            }
             tokio::select! {
                 biased;
                 _ = monitor.lost() => {}
@@ -122,8 +166,13 @@ impl Monitors {
                 _ = renewals.next() => { let _ = monitor.loss_reason(); }
             }
         });
-        Ok(kept)
-    }
+    };
+    defer(shared, &first, (started, due), Box::new(start));
+}
+
+/// The remaining time at which a lease is renewed.
+fn renewal_threshold(lease_secs: u8) -> Duration {
+    Duration::from_secs(lease_secs.into()) / 3 * 2
 }
 
 /// Fails if `up_to` needs renewals and the server does not support them, so that the caller does not start
@@ -154,24 +203,29 @@ pub(crate) async fn hold(lease: Lease, lease_secs: u8) {
         // spin.
         () = lease.shared.reached(Phase::Draining) => std::future::pending().await,
         () = lease.state.near_expiry(&lease.shared, Duration::ZERO) => {}
-        () = renew_until(&lease, |_| lease_secs, u64::MAX, drop) => {}
+        () = renew_until(&lease, |_| lease_secs, || u64::MAX, drop) => {}
     }
 }
 
 /// Renews the lease whenever a third of it has elapsed, until its expiry reaches `until`. `lease_at` returns
 /// the lease in seconds for a time. Reports what currently prevents an extension. Returns if the lock is no
 /// longer held.
-async fn renew_until(lease: &Lease, lease_at: impl Fn(u64) -> u8, until: u64, report: impl Fn(LossReason)) {
+async fn renew_until(
+    lease: &Lease,
+    lease_at: impl Fn(u64) -> u8,
+    until: impl Fn() -> u64,
+    report: impl Fn(LossReason),
+) {
     let mut extra_secs = 0;
-    while lease.state.expiry() < until {
+    while lease.state.expiry() < until() {
         let lease_secs = lease_at(lease.shared.now());
         let duration = Duration::from_secs(lease_secs.into());
-        let early = lease.left().saturating_sub(duration / 3 * 2);
+        let early = lease.left().saturating_sub(renewal_threshold(lease_secs));
         if !early.is_zero() {
             lease.shared.pause(early.min(CLOCK_CHECK_INTERVAL)).await;
             continue;
         }
-        let needed_secs = until.saturating_sub(lease.shared.now()).div_ceil(usable(1));
+        let needed_secs = until().saturating_sub(lease.shared.now()).div_ceil(usable(1));
         let secs = u8::try_from(needed_secs).unwrap_or(u8::MAX).saturating_add(extra_secs);
         let secs = secs.clamp(1, lease_secs);
         let previous_expiry = lease.state.expiry();
@@ -194,7 +248,7 @@ async fn renew_until(lease: &Lease, lease_at: impl Fn(u64) -> u8, until: u64, re
         report(obstacle);
         if !is_rejected && lease.state.expiry() == previous_expiry {
             lease.shared.pause(UNCONFIRMED_RETRY_DELAY).await;
-        } else if lease.state.expiry() < until {
+        } else if lease.state.expiry() < until() {
             lease.shared.pause((duration / 10).min(MAX_RETRY_DELAY)).await;
         }
     }

@@ -88,6 +88,12 @@ impl Lease {
         self.renew_with(self.shared.quotas.admit_unbounded(QuotaClass::Renewal), lease_secs).await
     }
 
+    /// Checks that the server still has the grant, for a `hold` that ends without a release. The shortest
+    /// renewal does that, and does not prolong a lease that the holder may rely on.
+    pub(crate) async fn confirm(self, permit: Permit) -> Result<(), TicketError> {
+        self.request(permit, 1).await.map_err(|cause| cause.for_token(&self.key, self.token))
+    }
+
     pub(crate) fn left(&self) -> Duration {
         self.shared.left(self.state.expiry())
     }

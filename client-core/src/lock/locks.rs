@@ -73,6 +73,14 @@ impl Locks {
         }
     }
 
+    pub(crate) fn first(&self) -> &Ticket {
+        match &self.0 {
+            Held::One(ticket) => ticket,
+            #[expect(clippy::indexing_slicing, reason = "a multi-lock acquire rejects an empty list")]
+            Held::All(tickets) => &tickets.each()[0],
+        }
+    }
+
     /// The fencing domain, within which tokens are comparable, if the server reported one.
     #[must_use]
     pub fn domain(&self) -> Option<Domain> {
@@ -157,6 +165,13 @@ impl Locks {
         match &self.0 {
             Held::One(ticket) => ticket.monitors.end(outcome),
             Held::All(tickets) => tickets.monitors.end(outcome),
+        }
+    }
+
+    pub(crate) fn start_hold(&self) -> Kept {
+        match &self.0 {
+            Held::One(ticket) => ticket.start_hold(),
+            Held::All(tickets) => tickets.start_hold(),
         }
     }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod acquire;
 pub(crate) mod adopt;
+pub(crate) mod block;
 pub(crate) mod claimed_shares;
 pub(crate) mod grant;
 pub(crate) mod locks;

@@ -264,6 +264,11 @@ impl Tickets {
         self.monitors.section(&self.broker_ref.0, &leases, self.lease_secs)
     }
 
+    pub(crate) fn start_hold(&self) -> Kept {
+        let leases = self.tickets.iter().map(Ticket::lease).collect();
+        self.monitors.start_hold(&self.broker_ref.0, leases, self.lease_secs)
+    }
+
     /// Stops the monitors and returns the tickets.
     fn into_tickets(self) -> impl Iterator<Item = Ticket> {
         self.monitors.end(None);

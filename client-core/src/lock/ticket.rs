@@ -1,5 +1,7 @@
 //! A handle to a held lock.
 
+mod hold;
+
 use std::fmt;
 use std::future::Future;
 use std::sync::{Arc, OnceLock};
@@ -386,6 +388,9 @@ impl Ticket {
     /// `NotHeld`, with the [reason](TicketError::loss_reason), if the lost lease expired before the section
     /// ended. Otherwise the errors of [`release`](Ticket::release).
     pub async fn exit(mut self) -> Result<(), TicketError> {
+        if self.is_hold() {
+            return self.exit_hold().await;
+        }
         let Some(reason) = self.pending_loss() else { return self.release().await };
         drop(self.take());
         if self.remaining().is_zero() {

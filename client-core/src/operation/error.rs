@@ -78,6 +78,8 @@ impl IndeterminateAcquire {
 pub(crate) enum Cause {
     #[error("timed out waiting for the lock")]
     Timeout,
+    #[error("timed out waiting for the lock, which this client holds; locks are not reentrant")]
+    TimeoutWhileHeld,
     #[error("the deadline passed before a grant arrived; the acquire was cancelled")]
     Deadline,
     #[error("the deadline passed without a response from a server; the acquire was cancelled")]
@@ -209,7 +211,7 @@ impl Cause {
 
     fn kind(&self) -> ErrorKind {
         match self {
-            Self::Timeout | Self::Deadline => ErrorKind::Timeout,
+            Self::Timeout | Self::TimeoutWhileHeld | Self::Deadline => ErrorKind::Timeout,
             Self::Forbidden => ErrorKind::Auth,
             Self::Busy
             | Self::QuotaExceeded
@@ -322,7 +324,8 @@ impl TicketError {
         self.kind().is_transient()
     }
 
-    /// Returns why the lock was lost, for an error of [`Ticket::exit`](crate::Ticket::exit).
+    /// Returns why the lock was lost, for an error of [`hold`](crate::TicketBroker::hold) or
+    /// [`Ticket::exit`](crate::Ticket::exit).
     #[must_use]
     pub const fn loss_reason(&self) -> Option<LossReason> {
         if let Cause::Lost(reason) = self.0.cause { Some(reason) } else { None }

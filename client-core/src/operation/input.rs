@@ -73,6 +73,10 @@ impl Invalid {
         Self::Named(Message::new("invalid ").name(name).text(problem))
     }
 
+    pub(crate) fn shared_multi_lock() -> Self {
+        Self::named("a multi-lock acquire is exclusive: omit `shared` and `limit`")
+    }
+
     pub(crate) fn late_option(name: &str) -> Self {
         Self::Named(Message::new("cannot set ").name(name).text(" on an acquire that has started"))
     }
@@ -100,6 +104,8 @@ pub(crate) struct AcquireParams {
     pub(crate) min_remaining: u64,
     /// See [`Acquire::resolve`](crate::Acquire::resolve).
     pub(crate) resolve: bool,
+    /// See [`TicketBroker::hold`](crate::TicketBroker::hold).
+    pub(crate) is_hold: bool,
 }
 
 impl AcquireParams {
@@ -111,6 +117,7 @@ impl AcquireParams {
         extensions: Extensions::NONE,
         min_remaining: 0,
         resolve: false,
+        is_hold: false,
     };
 
     pub(crate) fn check(options: &AcquireOptions) -> Result<Self, Invalid> {
@@ -167,6 +174,12 @@ pub(crate) fn check_lease(lease: Duration) -> Result<u8, Invalid> {
             "; use `keep` to hold a lock for longer"
         }))
     })
+}
+
+/// Raises a lease to the minimum hold. A lease of 0 stays invalid.
+pub(crate) fn lease_for_min_hold(lease: Duration, min_hold: Duration) -> Result<Duration, Invalid> {
+    check_min_hold(min_hold)?;
+    Ok(if lease.is_zero() { lease } else { lease.max(min_hold) })
 }
 
 /// Validates a minimum hold, and returns the lease in seconds that covers it.

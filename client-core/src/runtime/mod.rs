@@ -52,7 +52,7 @@ pub(crate) struct BrokerThread {
 }
 
 /// A job to run on the client thread.
-type Job = Box<dyn FnOnce(&Here) + Send>;
+pub(crate) type Job = Box<dyn FnOnce(&Here) + Send>;
 
 /// The context passed to a [job](Embedded::run) that runs on the client thread.
 #[derive(Debug)]

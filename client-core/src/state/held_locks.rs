@@ -140,15 +140,41 @@ impl HeldLocks {
         self.shards.iter().any(|shard| shard.lock().holds.iter().any(|(_, hold)| hold.lease.expiry() > now))
     }
 
+    /// Whether a ticket of this client has `key`.
+    pub(crate) fn has_key(&self, key: &str) -> bool {
+        self.shards.iter().any(|shard| shard.lock().holds.iter().any(|(_, hold)| &*hold.lock.key == key))
+    }
+
+    /// Starts the deferred jobs that are needed by `until`, and returns whether others remain.
+    pub(crate) fn start_due(&self, until: u64) -> bool {
+        let mut has_more = false;
+        let is_due = |hold: &Hold| {
+            let due = hold.lease.due();
+            has_more |= due.is_some_and(|due| due > until);
+            due.is_some_and(|due| due <= until)
+        };
+        self.leases(is_due).iter().for_each(|lease| lease.start_deferred());
+        has_more
+    }
+
+    /// Starts all deferred jobs, and prevents the deferral of others for the same leases.
+    pub(crate) fn start_deferred(&self) {
+        self.leases(|_| true).iter().for_each(|lease| lease.start_deferred());
+    }
+
     fn end(&self, reason: LossReason, matches: impl Fn(&Hold) -> bool) {
+        self.leases(matches).iter().for_each(|lease| lease.end(reason));
+    }
+
+    /// Returns a copy, so that the caller wakes the holders outside the mutexes.
+    fn leases(&self, mut matches: impl FnMut(&Hold) -> bool) -> Vec<Arc<LeaseState>> {
         let mut leases = Vec::new();
         for shard in &self.shards {
             let locks = shard.lock();
-            let ended = locks.holds.iter().filter(|(_, hold)| matches(hold));
-            leases.extend(ended.map(|(_, hold)| Arc::clone(&hold.lease)));
+            let matching = locks.holds.iter().filter(|(_, hold)| matches(hold));
+            leases.extend(matching.map(|(_, hold)| Arc::clone(&hold.lease)));
         }
-        // Outside the mutexes, because this wakes the holders.
-        leases.iter().for_each(|lease| lease.end(reason));
+        leases
     }
 
     /// Closes the registry and removes the locks that match. Their tickets no longer own them.

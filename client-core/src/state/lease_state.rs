@@ -1,5 +1,6 @@
 //! The client's view of one lease.
 
+use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
@@ -8,6 +9,12 @@ use tokio::sync::futures::Notified;
 
 use crate::telemetry::HoldRecorder;
 use crate::types::loss_reason::LossReason;
+
+/// A renewal, a stop signal and a loss signal. A holder that waits repeatedly must not grow the list.
+const MAX_DEFERRED: usize = 3;
+
+/// Work that is not needed while a lease is long and undisturbed.
+pub(crate) type DeferredJob = Box<dyn FnOnce() + Send>;
 
 /// The state that a ticket shares with its renewals and monitors.
 #[derive(Debug)]
@@ -19,7 +26,12 @@ pub(crate) struct LeaseState {
     grace_until: AtomicU64,
     is_entered: AtomicBool,
     is_stop_requested: AtomicBool,
+    /// Whether `keep` was called, which supersedes the renewal of a `hold`.
+    is_kept: AtomicBool,
     changed: Notify,
+    /// The earliest time at which a deferred job is needed, or `u64::MAX`.
+    due: AtomicU64,
+    deferred: Mutex<Deferred>,
     reasons: Mutex<Reasons>,
     /// Set if the client had a subscriber when the acquire started.
     recorder: OnceLock<Arc<HoldRecorder>>,
@@ -33,6 +45,19 @@ struct Reasons {
     declared: Option<LossReason>,
 }
 
+#[derive(Default)]
+struct Deferred {
+    jobs: [Option<DeferredJob>; MAX_DEFERRED],
+    /// The jobs have started, and no other is deferred.
+    has_started: bool,
+}
+
+impl fmt::Debug for Deferred {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Deferred").finish_non_exhaustive()
+    }
+}
+
 impl LeaseState {
     pub(crate) fn new(expiry: u64) -> Arc<Self> {
         let reasons = Mutex::new(Reasons { obstacle: LossReason::LeaseExpiring, declared: None });
@@ -42,7 +67,10 @@ impl LeaseState {
             grace_until: AtomicU64::new(0),
             is_entered,
             is_stop_requested,
+            is_kept: AtomicBool::new(false),
             changed,
+            due: AtomicU64::new(u64::MAX),
+            deferred: Mutex::default(),
             reasons,
             recorder,
         })
@@ -82,6 +110,41 @@ impl LeaseState {
     pub(crate) fn request_stop(&self) {
         self.is_stop_requested.store(true, Ordering::Release);
         self.changed.notify_waiters();
+        self.start_deferred();
+    }
+
+    pub(crate) fn set_kept(&self) {
+        self.is_kept.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_kept(&self) -> bool {
+        self.is_kept.load(Ordering::Acquire)
+    }
+
+    /// Stores a job that is needed at `due`, or returns it if it must start now.
+    pub(crate) fn defer(&self, due: u64, job: DeferredJob) -> Result<(), DeferredJob> {
+        let Deferred { jobs, has_started } = &mut *self.deferred();
+        let Some(free) = jobs.iter_mut().find(|job| job.is_none() && !*has_started) else { return Err(job) };
+        *free = Some(job);
+        self.due.fetch_min(due, Ordering::SeqCst);
+        Ok(())
+    }
+
+    /// The earliest time at which a deferred job is needed.
+    pub(crate) fn due(&self) -> Option<u64> {
+        Some(self.due.load(Ordering::SeqCst)).filter(|&due| due != u64::MAX)
+    }
+
+    /// Starts the deferred jobs. Every event that a monitor reports calls this, so deferral delays no signal.
+    pub(crate) fn start_deferred(&self) {
+        let started = Deferred { has_started: true, ..Deferred::default() };
+        let Deferred { jobs, .. } = std::mem::replace(&mut *self.deferred(), started);
+        self.due.store(u64::MAX, Ordering::Release);
+        jobs.into_iter().flatten().for_each(|job| job());
+    }
+
+    fn deferred(&self) -> MutexGuard<'_, Deferred> {
+        self.deferred.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn is_stop_requested(&self) -> bool {
@@ -138,6 +201,7 @@ impl LeaseState {
         drop(reasons);
         self.record(|hold| hold.lost(reason));
         self.changed.notify_waiters();
+        self.start_deferred();
     }
 
     /// Completes on the next [`end`](Self::end) or stop request, even if that precedes the first poll.

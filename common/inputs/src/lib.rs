@@ -32,4 +32,6 @@ pub use legacy_names::variable;
 pub use pem::{BadPem, Item, certificates, private_key};
 pub use secrets::{BadSecrets, MIN_SECRET_BYTES, secrets};
 pub use text::{NotText, text};
-pub use variables::{CLIENT_VARIABLES, Reader, SERVER_VARIABLES, Unknown, unknown_variables};
+pub use variables::{
+    CLIENT_VARIABLES, Reader, SERVER_VARIABLES, Unknown, misspelled_connection_variable, unknown_variables,
+};

@@ -37,6 +37,18 @@ pub const CLIENT_VARIABLES: &[&str] = &[
 const EXPORTED: &[&str] =
     &["TICKETING_DOMAIN", "TICKETING_GENERATION", "TICKETING_KEY", "TICKETING_SHARE_SLOT", TOKEN];
 
+/// The variables that only `from_env` and `ticketing hold` read, with the names that users write for them.
+const TLS_VARIABLES: [(&str, &[&str]); 2] = [
+    ("TICKETING_TLS", &["TLS", "TSL", "SSL"]),
+    (
+        "TICKETING_TLS_NAME",
+        &["TLS_NAME", "TLSNAME", "TSL_NAME", "SSL_NAME", "TLS_HOSTNAME", "TLS_SERVERNAME"],
+    ),
+];
+
+/// Words that users add to the name of a setting.
+const FILLERS: [&str; 5] = ["CLIENT", "ENABLE", "ENABLED", "SERVER", "USE"];
+
 /// The fencing token, which users mistake for the client secret.
 const TOKEN: &str = "TICKETING_TOKEN";
 
@@ -138,6 +150,7 @@ impl fmt::Display for Unknown {
         let Self { name, meant, reader } = self;
         let whose = match reader {
             _ if reader.variables().contains(meant) => "",
+            Reader::Client if TLS_VARIABLES.iter().any(|(name, _)| name == meant) => "",
             Reader::Client => ", which the server reads",
             Reader::Server => ", which clients read",
         };
@@ -188,6 +201,26 @@ pub fn unknown_variables(
     }
     unknown.sort_by(|one, other| one.name.cmp(&other.name));
     unknown
+}
+
+/// Returns a variable that looks like a misspelling of a client's connection variable that is not set.
+#[must_use]
+pub fn misspelled_connection_variable(environment: &[(OsString, OsString)]) -> Option<Unknown> {
+    let is_set = |name: &str| environment.iter().any(|(given, _)| given == name);
+    let is_tls = |name: &OsStr| TLS_VARIABLES.iter().any(|(tls, _)| name == *tls);
+    let others = || environment.iter().filter(|(name, _)| !is_tls(name));
+    let like_tls = others().filter_map(|(name, _)| {
+        let name = name.to_str()?;
+        let written = name.strip_prefix(PREFIX)?.to_uppercase();
+        let words = written.split('_').filter(|word| !FILLERS.contains(word)).collect::<Vec<_>>().join("_");
+        let is_typo = |tls: &str| tls.contains('_') && strsim::osa_distance(&words, tls) <= 1;
+        let is_meant = |spellings: &[&str]| spellings.iter().any(|tls| words == *tls || is_typo(tls));
+        let (meant, _) = TLS_VARIABLES.into_iter().find(|(_, spellings)| is_meant(spellings))?;
+        Some(Unknown { name: name.to_owned(), meant, reader: Reader::Client })
+    });
+    let like_others = unknown_variables(Reader::Client, others().cloned());
+    let like_others = like_others.into_iter().filter(|unknown| CLIENT_VARIABLES.contains(&unknown.meant));
+    like_tls.chain(like_others).find(|unknown| !is_set(unknown.meant))
 }
 
 /// Returns the variable of which `written` (without the prefix) is a misspelled or longer form.

@@ -243,8 +243,8 @@ impl Acquire {
 
     /// Applies [`resolve`](Self::resolve) and [`deadline`](Self::deadline) if they are set.
     #[inline]
-    pub(crate) fn with_policy(mut self, AcquirePolicy { resolve, deadline }: AcquirePolicy) -> Self {
-        self.params.resolve = resolve;
+    pub(crate) fn with_policy(mut self, AcquirePolicy { resolve, deadline, is_hold }: AcquirePolicy) -> Self {
+        (self.params.resolve, self.params.is_hold) = (resolve || is_hold, is_hold);
         match deadline {
             Some(after) => self.deadline(after),
             None => self,
@@ -415,6 +415,13 @@ impl Acquire {
         }
     }
 
+    /// A nested `hold` cannot be rejected, because a task that the block has started may wait legitimately.
+    fn explain(&self, cause: Cause) -> Cause {
+        let has_waited = self.params.wait_secs > 0 && matches!(cause, Cause::Timeout | Cause::Deadline);
+        let is_nested = has_waited && self.params.is_hold && self.broker_ref.0.held.has_key(&self.key);
+        if is_nested { Cause::TimeoutWhileHeld } else { cause }
+    }
+
     /// Withdraws the request, and releases any grant.
     fn cancel(&mut self) {
         // While reattaching, no session tracks the original request.
@@ -516,7 +523,7 @@ impl Future for Acquire {
         this.step = Step::Done;
         (this.permit, this.deadline, this.lost) = (None, None, None);
         this.leave_lane();
-        let result = outcome.map_err(|cause| cause.for_acquire(&this.key, this.owner));
+        let result = outcome.map_err(|cause| this.explain(cause).for_acquire(&this.key, this.owner));
         record(&mut this.recorder, result.as_ref().map(std::slice::from_ref));
         Poll::Ready(result)
     }

@@ -38,6 +38,9 @@ impl Acquire {
 
     pub(super) fn submit(&mut self, handle: Arc<SessionHandle>) -> Result<(), Cause> {
         Cause::require(&handle, self.params.extensions)?;
+        if self.lost.is_none() && !handle.server_info.extensions.has(self.required_extensions()) {
+            return Err(Cause::RenewalUnsupported);
+        }
         let (caller, response) = self.caller();
         // Held across the send, so that a concurrent change of the limit is either part of this request or
         // follows it on this session.
@@ -63,6 +66,15 @@ impl Acquire {
         Ok(())
     }
 
+    /// A `hold` is not sent to a server without renewal, where its block would lose the lock.
+    fn required_extensions(&self) -> Extensions {
+        self.params.extensions.union(if self.params.is_hold {
+            Extensions::RENEWALS
+        } else {
+            Extensions::NONE
+        })
+    }
+
     fn caller(&mut self) -> (Caller, oneshot::Receiver<Response>) {
         // A new acquire after resolution takes the place of its predecessor, so no limit applies.
         let unbounded = || self.broker_ref.0.quotas.admit_unbounded(QuotaClass::Acquire);
@@ -77,7 +89,7 @@ impl Acquire {
     fn join_backlog(&mut self) -> oneshot::Receiver<Response> {
         let (mut caller, response) = self.caller();
         let (shared, sent_to, mut request) = (Arc::clone(&self.broker_ref.0), self.sent_to(), self.request());
-        let (lane, owner, extensions) = (self.lane, self.owner, self.params.extensions);
+        let (lane, owner, extensions) = (self.lane, self.owner, self.required_extensions());
         let submit = move |route: &Route| {
             let handle = shared.pick_in_lane(route, lane);
             // The acquire then chooses a session itself, and reports a missing extension.

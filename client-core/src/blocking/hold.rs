@@ -1,0 +1,111 @@
+//! The `hold` calls of the blocking client.
+
+use super::client::TicketBroker;
+use super::monitor::Kept;
+use crate::config::options::HoldOptions;
+use crate::lock::block::Running;
+use crate::lock::grant::PortableGrant;
+use crate::operation::error::TicketError;
+use crate::system::threads::block_on;
+
+/// The locks of a running [`hold`](TicketBroker::hold). See the async [`Block`](crate::Block).
+#[derive(Clone, Debug)]
+pub struct Block(crate::lock::block::Block);
+
+impl Block {
+    /// The fencing token. For several locks, use [`grants`](Self::grants).
+    #[must_use]
+    pub fn token(&self) -> u64 {
+        self.0.token()
+    }
+
+    /// Returns the underlying locks as plain data, in bytewise key order.
+    #[must_use]
+    pub fn grants(&self) -> Vec<PortableGrant> {
+        self.0.tickets().iter().map(crate::Ticket::grant).collect()
+    }
+
+    /// Returns a handle with which any thread can wait for a stop request or a loss.
+    #[must_use]
+    pub fn monitor(&self) -> Kept {
+        Kept(self.0.monitor())
+    }
+
+    /// Whether a stop was requested or the lock is lost. Check it between steps.
+    #[must_use]
+    pub fn should_stop(&self) -> bool {
+        self.0.should_stop()
+    }
+}
+
+impl TicketBroker {
+    /// Runs `work` under the lock `key`, and returns its result unless the lock was lost. The thread is never
+    /// interrupted, so long work checks [`Block::should_stop`].
+    ///
+    /// ```
+    /// # let server = ticketing_test_support::Server::start(&[]);
+    /// # let broker = ticketing::blocking::TicketBroker::connect([server.addr().to_string()])?;
+    /// # fn charge(_token: u64) -> std::io::Result<()> { Ok(()) }
+    /// broker.hold("order:7", |block| charge(block.token()))??;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// See the async [`hold`](crate::TicketBroker::hold).
+    pub fn hold<T>(&self, key: &str, work: impl FnOnce(Block) -> T) -> Result<T, TicketError> {
+        self.hold_with(key, HoldOptions::default(), work)
+    }
+
+    /// Like [`hold`](Self::hold), with options.
+    ///
+    /// # Errors
+    /// See the async [`hold`](crate::TicketBroker::hold).
+    pub fn hold_with<T>(
+        &self,
+        key: &str,
+        options: HoldOptions,
+        work: impl FnOnce(Block) -> T,
+    ) -> Result<T, TicketError> {
+        run(block_on(Running::start(&self.0.broker().0, key, options, HoldOptions::WAIT))?, work)
+    }
+
+    /// Like [`hold`](Self::hold), but returns `None` without waiting if the lock is held.
+    ///
+    /// # Errors
+    /// See the async [`try_hold`](crate::TicketBroker::try_hold).
+    pub fn try_hold<T>(&self, key: &str, work: impl FnOnce(Block) -> T) -> Result<Option<T>, TicketError> {
+        self.try_hold_with(key, HoldOptions::default(), work)
+    }
+
+    /// Like [`try_hold`](Self::try_hold), with options.
+    ///
+    /// # Errors
+    /// See the async [`try_hold`](crate::TicketBroker::try_hold).
+    pub fn try_hold_with<T>(
+        &self,
+        key: &str,
+        options: HoldOptions,
+        work: impl FnOnce(Block) -> T,
+    ) -> Result<Option<T>, TicketError> {
+        let running = block_on(Running::try_start(&self.0.broker().0, key, options))?;
+        running.map(|running| run(running, work)).transpose()
+    }
+
+    /// Like [`hold_with`](Self::hold_with), for 1 to 32 exclusive locks.
+    ///
+    /// # Errors
+    /// See the async [`hold_all`](crate::TicketBroker::hold_all).
+    pub fn hold_all<K: AsRef<str>, T>(
+        &self,
+        keys: impl IntoIterator<Item = K>,
+        options: HoldOptions,
+        work: impl FnOnce(Block) -> T,
+    ) -> Result<T, TicketError> {
+        run(block_on(Running::start_all(&self.0.broker().0, keys, options))?, work)
+    }
+}
+
+fn run<T>(running: Running, work: impl FnOnce(Block) -> T) -> Result<T, TicketError> {
+    let result = work(Block(running.block.clone()));
+    block_on(running.finish()).map(|()| result)
+}

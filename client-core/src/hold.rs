@@ -1,0 +1,97 @@
+//! The `hold` calls of the async client.
+
+use std::future::Future;
+
+use crate::client::TicketBroker;
+use crate::config::options::HoldOptions;
+use crate::lock::block::{Block, Running};
+use crate::operation::error::TicketError;
+
+impl TicketBroker {
+    /// Runs `work` under the lock `key`, and returns its output unless the lock was lost.
+    ///
+    /// The call waits up to 60 s, and [resolves](crate::Acquire::resolve) an acquire that gets no response. The
+    /// lease is 30 s, and is renewed while the work runs, so work that hangs keeps the lock until the server's
+    /// `--max-hold`. A loss or a [close](Self::close) drops the future of the work.
+    ///
+    /// ```
+    /// # let server = ticketing_test_support::Server::start(&[]);
+    /// # let address = server.addr().to_string();
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// # async fn charge(_token: u64) -> std::io::Result<u32> { Ok(7) }
+    /// # let broker = ticketing::TicketBroker::connect([address])?;
+    /// let receipt = broker.hold("order:7", async |block| charge(block.token()).await).await??;
+    /// # assert_eq!(receipt, 7);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// - `NotHeld`, with a [reason](TicketError::loss_reason): the lock was lost, or a close cancelled the work. The
+    ///   work has started, and may have committed.
+    /// - `Unsupported`: the server does not renew leases. The work has not started.
+    /// - The errors of [`acquire`](Self::acquire). The work has not started.
+    ///
+    /// A release that fails for another reason is logged as a warning.
+    pub async fn hold<F: Future>(
+        &self,
+        key: &str,
+        work: impl FnOnce(Block) -> F,
+    ) -> Result<F::Output, TicketError> {
+        self.hold_with(key, HoldOptions::default(), work).await
+    }
+
+    /// Like [`hold`](Self::hold), with options.
+    ///
+    /// # Errors
+    /// See [`hold`](Self::hold).
+    pub async fn hold_with<F: Future>(
+        &self,
+        key: &str,
+        options: HoldOptions,
+        work: impl FnOnce(Block) -> F,
+    ) -> Result<F::Output, TicketError> {
+        Running::start(&self.0, key, options, HoldOptions::WAIT).await?.run(work).await
+    }
+
+    /// Like [`hold`](Self::hold), but returns `None` without waiting if the lock is held.
+    ///
+    /// # Errors
+    /// See [`hold`](Self::hold). An outage is an error, not `None`.
+    pub async fn try_hold<F: Future>(
+        &self,
+        key: &str,
+        work: impl FnOnce(Block) -> F,
+    ) -> Result<Option<F::Output>, TicketError> {
+        self.try_hold_with(key, HoldOptions::default(), work).await
+    }
+
+    /// Like [`try_hold`](Self::try_hold), with options. With a [minimum hold](HoldOptions::with_hold_at_least), a
+    /// job that several hosts schedule runs once.
+    ///
+    /// # Errors
+    /// See [`try_hold`](Self::try_hold).
+    pub async fn try_hold_with<F: Future>(
+        &self,
+        key: &str,
+        options: HoldOptions,
+        work: impl FnOnce(Block) -> F,
+    ) -> Result<Option<F::Output>, TicketError> {
+        let Some(running) = Running::try_start(&self.0, key, options).await? else { return Ok(None) };
+        running.run(work).await.map(Some)
+    }
+
+    /// Like [`hold_with`](Self::hold_with), for 1 to 32 exclusive locks.
+    ///
+    /// # Errors
+    /// See [`hold`](Self::hold) and [`acquire_all`](Self::acquire_all).
+    pub async fn hold_all<K: AsRef<str>, F: Future>(
+        &self,
+        keys: impl IntoIterator<Item = K>,
+        options: HoldOptions,
+        work: impl FnOnce(Block) -> F,
+    ) -> Result<F::Output, TicketError> {
+        Running::start_all(&self.0, keys, options).await?.run(work).await
+    }
+}

@@ -1,0 +1,175 @@
+//! The block of a [`hold`](crate::TicketBroker::hold) in Rust.
+
+use std::future::{Future, poll_fn};
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use crate::broker::BrokerRef;
+use crate::config::options::{AcquireOptions, AcquirePolicy, HoldOptions};
+use crate::lease::monitor::Kept;
+use crate::lock::acquire::Acquire;
+use crate::lock::locks::Locks;
+use crate::lock::multi_lock::AcquireAll;
+use crate::lock::ticket::Ticket;
+use crate::operation::error::TicketError;
+use crate::operation::input::{Invalid, lease_for_min_hold};
+use crate::types::loss_reason::LossReason;
+
+/// The locks of a running [`hold`](crate::TicketBroker::hold).
+///
+/// Cheap to clone. The locks stay held and auto-renewed while any clone exists, so give one to each task or thread
+/// that does protected work. If the call returns or is cancelled first, those clones get a stop request.
+#[derive(Clone, Debug)]
+pub struct Block(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    locks: Locks,
+    monitor: Kept,
+}
+
+impl Block {
+    /// The fencing token. For several locks, use [`tickets`](Self::tickets).
+    #[must_use]
+    pub fn token(&self) -> u64 {
+        self.ticket().token()
+    }
+
+    /// The underlying lock, or the first of several.
+    pub fn ticket(&self) -> &Ticket {
+        self.0.locks.first()
+    }
+
+    /// The underlying locks, in bytewise key order.
+    pub fn tickets(&self) -> &[Ticket] {
+        self.0.locks.tickets()
+    }
+
+    /// Returns a handle with which other tasks can wait for a stop request or a loss.
+    #[must_use]
+    pub fn monitor(&self) -> Kept {
+        self.0.monitor.clone()
+    }
+
+    /// Whether a stop was requested or the lock is lost. Work on a thread checks this between steps.
+    #[must_use]
+    pub fn should_stop(&self) -> bool {
+        self.0.monitor.should_stop()
+    }
+}
+
+/// The caller's side of a block. Dropping it, as a cancellation or a panic does, signals the clones.
+pub(crate) struct Running {
+    /// Declared first, so that the signal precedes the release.
+    stop: StopOnDrop,
+    pub(crate) block: Block,
+}
+
+struct StopOnDrop(Kept);
+
+impl Drop for StopOnDrop {
+    fn drop(&mut self) {
+        if !self.0.has_ended() {
+            self.0.request_stop();
+        }
+    }
+}
+
+impl Running {
+    /// Acquires one lock, and starts its block. `wait` is the default.
+    pub(crate) async fn start(
+        client: &Arc<BrokerRef>,
+        key: &str,
+        options: HoldOptions,
+        wait: Duration,
+    ) -> Result<Self, TicketError> {
+        let (request, policy) = check(options, wait)?;
+        let acquire = Acquire::new(Arc::clone(client), key, &request).limit(options.limit);
+        Self::enter(acquire.with_policy(policy).await?.into(), options)
+    }
+
+    /// Like [`start`](Self::start) with no wait by default. Returns `None` if the lock is held.
+    pub(crate) async fn try_start(
+        client: &Arc<BrokerRef>,
+        key: &str,
+        options: HoldOptions,
+    ) -> Result<Option<Self>, TicketError> {
+        match Self::start(client, key, options, Duration::ZERO).await {
+            Err(error) if error.is_timeout() => Ok(None),
+            started => started.map(Some),
+        }
+    }
+
+    pub(crate) async fn start_all<K: AsRef<str>>(
+        client: &Arc<BrokerRef>,
+        keys: impl IntoIterator<Item = K>,
+        options: HoldOptions,
+    ) -> Result<Self, TicketError> {
+        let (request, policy) = check(options, HoldOptions::WAIT)?;
+        if options.limit != 1 {
+            return Err(Invalid::shared_multi_lock().into());
+        }
+        let acquire = AcquireAll::new(Arc::clone(client), keys, request).with_policy(policy);
+        Self::enter(acquire.await?.into(), options)
+    }
+
+    fn enter(locks: Locks, options: HoldOptions) -> Result<Self, TicketError> {
+        locks.tickets().iter().try_for_each(Ticket::start_section)?;
+        if let Some(up_to) = options.keep {
+            locks.keep(up_to)?;
+        }
+        if !options.hold_at_least.is_zero() {
+            locks.tickets().iter().try_for_each(|ticket| ticket.set_min_hold(options.hold_at_least))?;
+        }
+        let monitor = locks.start_hold();
+        Ok(Self { stop: StopOnDrop(monitor.clone()), block: Block(Arc::new(Inner { locks, monitor })) })
+    }
+
+    /// Runs the work until it completes or is signalled, and ends the block.
+    pub(crate) async fn run<F: Future>(
+        self,
+        work: impl FnOnce(Block) -> F,
+    ) -> Result<F::Output, TicketError> {
+        let monitor = &self.stop.0;
+        let output = {
+            let (mut work, mut signal) = (pin!(work(self.block.clone())), pin!(monitor.lost()));
+            poll_fn(|cx| {
+                // The clock comes first, because the process may have been paused.
+                if monitor.should_stop() {
+                    return Poll::Ready(None);
+                }
+                match work.as_mut().poll(cx) {
+                    Poll::Ready(output) => Poll::Ready(Some(output)),
+                    Poll::Pending => signal.as_mut().poll(cx).map(|_| None),
+                }
+            })
+            .await
+        };
+        let output = output.ok_or_else(|| self.block.ticket().lost(LossReason::Closed));
+        self.finish().await.and(output)
+    }
+
+    /// Releases the locks, or leaves that to the last clone. Fails if they were lost.
+    pub(crate) async fn finish(self) -> Result<(), TicketError> {
+        let Self { stop, block } = self;
+        let block = match Arc::try_unwrap(block.0) {
+            Ok(Inner { locks, .. }) => return locks.exit().await,
+            Err(shared) => Block(shared),
+        };
+        drop(stop);
+        if let Some(reason) = block.monitor().loss_only().loss_reason() {
+            return Err(block.ticket().lost(reason));
+        }
+        TicketError::merge(Box::pin(join_all(block.tickets().iter().map(Ticket::confirm_hold))).await)
+    }
+}
+
+fn check(options: HoldOptions, wait: Duration) -> Result<(AcquireOptions, AcquirePolicy), Invalid> {
+    let lease = lease_for_min_hold(options.lease, options.hold_at_least)?;
+    let request = AcquireOptions { wait: options.wait.unwrap_or(wait), lease, min_remaining: None };
+    Ok((request, AcquirePolicy { resolve: true, deadline: options.deadline, is_hold: true }))
+}
