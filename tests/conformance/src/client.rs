@@ -12,7 +12,8 @@ use crate::case_state::CaseState;
 use crate::certificates::Authorities;
 use crate::runner::{ConnectionReply, Pending, Reply, Runner};
 use crate::scenario::{
-    BrokerCall, Call, ClientStep, ConnectionPattern, Detail, Do, Expected, Key, Kind, NotBefore, Trust, Until,
+    BrokerCall, Call, ClientStep, ConnectionPattern, Detail, Do, Expected, Key, Kind, NotBefore, Seconds,
+    Trust, Until,
 };
 
 /// Interval at which an `until` step polls the client's connections.
@@ -159,8 +160,11 @@ impl<'a> Client<'a> {
             Call::Broker(broker) => self.broker_fields(name, broker)?,
             Call::WaitReady { timeout, .. } | Call::Verify { timeout, .. } => json!({ "timeout": timeout.0 }),
             Call::Acquire(acquire) => json!({
-                "wait": acquire.wait.0,
-                "lease": acquire.lease.0,
+                "try": acquire.is_try,
+                "keep": acquire.keep.as_ref().map(|seconds| &seconds.0),
+                "hold": acquire.hold,
+                "wait": or_default(acquire.wait.as_ref(), acquire.hold),
+                "lease": or_default(acquire.lease.as_ref(), acquire.hold),
                 "min_remaining": acquire.min_remaining.as_ref().map(|seconds| &seconds.0),
                 "hold_at_least": acquire.hold_at_least.as_ref().map(|seconds| &seconds.0),
                 "limit": acquire.limit,
@@ -170,8 +174,9 @@ impl<'a> Client<'a> {
             }),
             Call::AcquireAll(acquire) => json!({
                 "keys": acquire.keys,
-                "wait": acquire.wait.0,
-                "lease": acquire.lease.0,
+                "hold": acquire.hold,
+                "wait": or_default(acquire.wait.as_ref(), acquire.hold),
+                "lease": or_default(acquire.lease.as_ref(), acquire.hold),
                 "min_remaining": acquire.min_remaining.as_ref().map(|seconds| &seconds.0),
                 "hold_at_least": acquire.hold_at_least.as_ref().map(|seconds| &seconds.0),
                 "limit": acquire.limit,
@@ -261,6 +266,7 @@ impl<'a> Client<'a> {
             "max_pending": broker.max_pending,
             "only_configured": broker.only_configured,
             "client_name": broker.client_name,
+            "drain_timeout": broker.drain_timeout.as_ref().map(|seconds| &seconds.0),
         }))
     }
 
@@ -324,6 +330,11 @@ impl ConnectionPattern {
         };
         connections.iter().filter(matches).count() == self.count
     }
+}
+
+/// The wait or the lease of an acquire. A `hold` has the client's own defaults.
+fn or_default(seconds: Option<&Seconds>, hold: Option<bool>) -> Option<&str> {
+    seconds.map(|seconds| seconds.0.as_str()).or_else(|| hold.is_none().then_some("30"))
 }
 
 /// A key that is not valid UTF-8 is sent in hexadecimal.

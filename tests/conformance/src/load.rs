@@ -311,8 +311,8 @@ fn check_expected(Expected(details): &Expected) -> Result<()> {
             detail.kind
         );
         ensure!(
-            detail.reason.is_some() == (detail.kind == Kind::Lost),
-            "`reason` is required for `lost`, and applies to no other outcome"
+            detail.kind == Kind::NotHeld || detail.reason.is_some() == (detail.kind == Kind::Lost),
+            "`reason` is required for `lost`, optional for `not_held`, and applies to no other outcome"
         );
     }
     Ok(())

@@ -185,6 +185,7 @@ pub(crate) struct BrokerCall {
     #[serde(default)]
     pub(crate) only_configured: bool,
     pub(crate) client_name: Option<String>,
+    pub(crate) drain_timeout: Option<Seconds>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -233,16 +234,19 @@ pub(crate) struct AcquireCall {
     pub(crate) broker: String,
     #[serde(default)]
     pub(crate) key: Key,
-    #[serde(default = "default_wait_seconds")]
-    pub(crate) wait: Seconds,
-    #[serde(default = "default_lease_seconds")]
-    pub(crate) lease: Seconds,
+    pub(crate) wait: Option<Seconds>,
+    pub(crate) lease: Option<Seconds>,
     pub(crate) min_remaining: Option<Seconds>,
     pub(crate) hold_at_least: Option<Seconds>,
     pub(crate) limit: Option<i64>,
     pub(crate) shared: Option<bool>,
     pub(crate) resolve: Option<bool>,
     pub(crate) deadline: Option<Seconds>,
+    /// Uses `hold`, to which only the given options are passed.
+    pub(crate) hold: Option<bool>,
+    #[serde(rename = "try")]
+    pub(crate) is_try: Option<bool>,
+    pub(crate) keep: Option<Seconds>,
     /// Holds the lock with the language's block construct, until an `exit`.
     #[serde(default)]
     pub(crate) block: bool,
@@ -254,16 +258,15 @@ pub(crate) struct AcquireAllCall {
     #[serde(default = "default_broker")]
     pub(crate) broker: String,
     pub(crate) keys: Vec<String>,
-    #[serde(default = "default_wait_seconds")]
-    pub(crate) wait: Seconds,
-    #[serde(default = "default_lease_seconds")]
-    pub(crate) lease: Seconds,
+    pub(crate) wait: Option<Seconds>,
+    pub(crate) lease: Option<Seconds>,
     pub(crate) min_remaining: Option<Seconds>,
     pub(crate) hold_at_least: Option<Seconds>,
     pub(crate) limit: Option<i64>,
     pub(crate) shared: Option<bool>,
     pub(crate) resolve: Option<bool>,
     pub(crate) deadline: Option<Seconds>,
+    pub(crate) hold: Option<bool>,
     #[serde(default)]
     pub(crate) block: bool,
 }
@@ -279,10 +282,6 @@ pub(crate) struct KeyCall {
 
 fn default_broker() -> String {
     "broker".into()
-}
-
-fn default_wait_seconds() -> Seconds {
-    Seconds("30".into())
 }
 
 fn default_timeout() -> Seconds {

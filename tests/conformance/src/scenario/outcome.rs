@@ -21,6 +21,7 @@ pub(crate) enum Kind {
     Lost,
     Ended,
     NotAcquired,
+    Skipped,
     Cancelled,
     Done,
     Connections,

@@ -5,14 +5,15 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
 use ticketing::{
-    Elector, Kept, Leadership, Placement, PortableGrant, Term, Ticket, TicketBroker, TicketError, Tickets,
-    Verdict, Watch,
+    Block, Elector, Kept, Leadership, Placement, PortableGrant, Term, Ticket, TicketBroker, TicketError,
+    Tickets, Verdict, Watch,
 };
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinHandle;
 
 use crate::runner::{
-    self, Grants, Reply, Sharing, acquire_options, builder, campaign_options, key, keys, min_hold, new_limit,
-    of, run_all_cases, seconds, text, with_policy,
+    self, Grants, Reply, Sharing, acquire_options, builder, campaign_options, hold_options, key, keys,
+    min_hold, new_limit, of, run_all_cases, seconds, text, with_policy,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -63,6 +64,8 @@ struct Session {
     electors: HashMap<u64, Arc<(Elector, Runs)>>,
     /// Dropping a sender lets the function of that term return.
     terms: Shared<oneshot::Sender<()>>,
+    /// Dropping a sender lets the block of that hold return.
+    holds: HashMap<u64, (oneshot::Sender<()>, JoinHandle<Result<(), TicketError>>)>,
     watches: HashMap<u64, Arc<tokio::sync::Mutex<Watch>>>,
     /// The handle of `keep`, which replaces that of a block.
     kept: Shared<Kept>,
@@ -78,6 +81,10 @@ impl runner::Session for Session {
                 let broker = builder!(TicketBroker, call).build();
                 let keep = |broker| drop(self.brokers.insert(text(call, "broker").into(), broker));
                 reply.outcome("done", broker.map(keep));
+            }
+            _ if call["hold"] == true => self.hold(call.clone(), reply),
+            "exit" if let Some((_, hold)) = self.holds.remove(&of(call)) => {
+                report("released", async { hold.await.unwrap() }, reply);
             }
             "acquire" | "try_acquire" => self.acquire(call, reply),
             "acquire_all" => {
@@ -213,6 +220,31 @@ impl Session {
         };
         self.placements.insert(reply.id, acquire.placement());
         self.await_held(call, acquire, Held::One, reply);
+    }
+
+    fn hold(&mut self, call: Value, reply: Reply) {
+        let (broker, kept, id) = (self.broker(&call), Arc::clone(&self.kept), reply.id);
+        let (exit, exited) = oneshot::channel();
+        let hold = tokio::spawn(async move {
+            let (options, mut has_started) = (hold_options(&call), false);
+            let work = |block: Block| {
+                has_started = true;
+                kept.lock().unwrap().insert(id, block.monitor());
+                reply.holding(&block.tickets().iter().map(Ticket::grant).collect::<Vec<_>>());
+                async { _ = exited.await }
+            };
+            let outcome = match key(&call) {
+                Some(key) if call["try"] == true => broker.try_hold_with(&key, options, work).await,
+                Some(key) => broker.hold_with(&key, options, work).await.map(Some),
+                None => broker.hold_all(keys(&call), options, work).await.map(Some),
+            };
+            if has_started {
+                return outcome.map(drop);
+            }
+            reply.not_holding(outcome);
+            Ok(())
+        });
+        self.holds.insert(id, (exit, hold));
     }
 
     fn elector(&mut self, call: &Value, reply: Reply) {

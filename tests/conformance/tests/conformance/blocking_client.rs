@@ -6,13 +6,13 @@ use std::thread;
 
 use serde_json::{Value, json};
 use ticketing::blocking::{
-    Elector, Kept, Leadership, Placement, Term, Ticket, TicketBroker, Tickets, Verdict, Watch,
+    Block, Elector, Kept, Leadership, Placement, Term, Ticket, TicketBroker, Tickets, Verdict, Watch,
 };
 use ticketing::{PortableGrant, TicketError};
 
 use crate::runner::{
-    self, Grants, Reply, Sharing, acquire_options, builder, campaign_options, key, keys, min_hold, new_limit,
-    of, run_all_cases, seconds, text, with_policy,
+    self, Grants, Reply, Sharing, acquire_options, builder, campaign_options, hold_options, key, keys,
+    min_hold, new_limit, of, run_all_cases, seconds, text, with_policy,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -57,6 +57,8 @@ struct Session {
     electors: HashMap<u64, Arc<(Elector, Runs)>>,
     /// Dropping a sender lets the function of that term return.
     terms: Shared<mpsc::Sender<()>>,
+    /// Dropping a sender lets the block of that hold return.
+    holds: HashMap<u64, (mpsc::Sender<()>, thread::JoinHandle<Result<(), TicketError>>)>,
     watches: HashMap<u64, Arc<Mutex<Watch>>>,
     /// The handle of `keep`, which replaces that of a block.
     kept: Shared<Kept>,
@@ -72,6 +74,10 @@ impl runner::Session for Session {
                 let broker = builder!(TicketBroker, call).build();
                 let keep = |broker| drop(self.brokers.insert(text(call, "broker").into(), broker));
                 reply.outcome("done", broker.map(keep));
+            }
+            _ if call["hold"] == true => self.hold(call.clone(), reply),
+            "exit" if let Some((_, hold)) = self.holds.remove(&of(call)) => {
+                thread::spawn(move || reply.outcome("released", hold.join().unwrap()));
             }
             "acquire" | "try_acquire" | "acquire_all" => self.acquire(call, reply),
             "adopt" => self.adopt(call, reply),
@@ -221,6 +227,31 @@ impl Session {
                 }
             }
         });
+    }
+
+    fn hold(&mut self, call: Value, reply: Reply) {
+        let (broker, kept, id) = (self.broker(&call), Arc::clone(&self.kept), reply.id);
+        let (exit, exited) = mpsc::channel();
+        let hold = thread::spawn(move || {
+            let (options, mut has_started) = (hold_options(&call), false);
+            let work = |block: Block| {
+                has_started = true;
+                kept.lock().unwrap().insert(id, block.monitor());
+                reply.holding(&block.grants());
+                let _ = exited.recv();
+            };
+            let outcome = match key(&call) {
+                Some(key) if call["try"] == true => broker.try_hold_with(&key, options, work),
+                Some(key) => broker.hold_with(&key, options, work).map(Some),
+                None => broker.hold_all(keys(&call), options, work).map(Some),
+            };
+            if has_started {
+                return outcome.map(drop);
+            }
+            reply.not_holding(outcome);
+            Ok(())
+        });
+        self.holds.insert(id, (exit, hold));
     }
 
     fn elector(&mut self, call: &Value, reply: Reply) {

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Map, Value, json};
 use ticketing::{
-    AcquireOptions, CampaignOptions, ConnectionStatus, Domain, KeyStatus, Leader, LossReason, Place,
-    PortableGrant, TicketError, TlsOptions,
+    AcquireOptions, CampaignOptions, ConnectionStatus, Domain, HoldOptions, KeyStatus, Leader, LossReason,
+    Place, PortableGrant, TicketError, TlsOptions,
 };
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{ChildStdin, Command};
@@ -183,6 +183,14 @@ pub(crate) fn campaign_options(call: &Value) -> CampaignOptions {
     given("lease").into_iter().fold(options, CampaignOptions::with_lease)
 }
 
+pub(crate) fn hold_options(call: &Value) -> HoldOptions {
+    let given = |name| call.get(name).map(|_| seconds(call, name).unwrap()).into_iter();
+    let options = given("wait").fold(HoldOptions::default(), HoldOptions::with_wait);
+    let options = given("keep").fold(options, HoldOptions::with_keep);
+    let options = given("hold_at_least").fold(options, HoldOptions::with_hold_at_least);
+    given("lease").fold(options, HoldOptions::with_lease)
+}
+
 /// The minimum hold of an acquire, if it has one.
 pub(crate) fn min_hold(call: &Value) -> Option<Duration> {
     seconds(call, "hold_at_least").filter(|duration| !duration.is_zero())
@@ -263,6 +271,9 @@ macro_rules! builder {
         }
         if let Some(name) = call["client_name"].as_str() {
             builder = builder.client_name(name);
+        }
+        if call.get("drain_timeout").is_some() {
+            builder = builder.drain_timeout($crate::runner::seconds(call, "drain_timeout").unwrap());
         }
         builder.only_configured(call["only_configured"] == true)
     }};
@@ -353,6 +364,21 @@ impl Reply {
         self.ticket((token, lock.generation(), lock.slot()), lock.owner, lock.domain, lock.remaining);
     }
 
+    /// Reports the start of the block of a `hold`.
+    pub(crate) fn holding(&self, locks: &[PortableGrant]) {
+        match locks {
+            [lock] => self.elected(lock.token, lock),
+            _ => {
+                self.tickets(locks.iter().map(|it| (&*it.key, it.token)), locks[0].domain, locks[0].remaining)
+            }
+        }
+    }
+
+    /// Reports a `hold` whose block has not started.
+    pub(crate) fn not_holding(&self, outcome: Result<Option<()>, TicketError>) {
+        self.outcome("skipped", outcome.map(|result| assert!(result.is_none())));
+    }
+
     pub(crate) fn place(&self, outcome: Result<Place, TicketError>) {
         match outcome {
             Ok(Place { place, waiters }) => self.send("place", json!({ "place": place, "waiters": waiters })),
@@ -409,6 +435,7 @@ impl Reply {
         let others: Vec<_> = error.others().iter().map(|error| text(error.token())).collect();
         let mut fields =
             json!({ "message": message, "transient": error.is_transient(), "owner": owner, "token": token });
+        fields["reason"] = json!(error.loss_reason().map(LossReason::as_str));
         if !others.is_empty() {
             fields["others"] = others.into();
         }
