@@ -4,13 +4,10 @@
 //! # let server = ticketing_test_support::Server::start(&[]);
 //! # let address = server.addr().to_string();
 //! # tokio::runtime::Runtime::new()?.block_on(async {
-//! use std::time::Duration;
 //! use ticketing::TicketBroker;
 //!
 //! let broker = TicketBroker::connect([address])?;
-//! let ticket = broker.acquire("seat:12", Duration::from_secs(30), Duration::from_secs(10)).await?;
-//! // Critical section. Store ticket.token() with each write.
-//! ticket.release().await?;
+//! broker.hold("seat:12", async |block| println!("write with the token {}", block.token())).await?;
 //! broker.close().await;
 //! # Ok::<(), ticketing::TicketError>(())
 //! # })?;
@@ -19,6 +16,7 @@
 //!
 //! * [`TicketBroker`] is the client. It connects to all servers in the background, reconnects automatically,
 //!   and multiplexes concurrent requests.
+//! * [`hold`](TicketBroker::hold) runs a [`Block`] under a renewed lock, and fails if the lock was lost.
 //! * [`Acquire`] waits for a lock; drop it to leave the queue. [`Placement`] queries its queue position.
 //!   [`Acquire::shared`] and [`Acquire::limit`] request a read lock or a semaphore permit.
 //! * [`Ticket`] is a held lock with its fencing token. Dropping it releases the lock.

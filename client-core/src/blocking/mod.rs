@@ -7,12 +7,10 @@
 //! ```
 //! # let server = ticketing_test_support::Server::start(&[]);
 //! # let address = server.addr().to_string();
-//! use std::time::Duration;
 //! use ticketing::blocking::TicketBroker;
 //!
 //! let broker = TicketBroker::connect([address])?;
-//! let ticket = broker.acquire("seat:12", Duration::from_secs(30), Duration::from_secs(10))?;
-//! ticket.release()?;
+//! broker.hold("seat:12", |block| println!("write with the token {}", block.token()))?;
 //! broker.close();
 //! # Ok::<(), ticketing::TicketError>(())
 //! ```

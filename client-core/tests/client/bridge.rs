@@ -316,3 +316,73 @@ fn a_cancelled_block_signals_a_stop_and_an_abandoned_one_a_loss() {
     let Ok(Output::Lost(error)) = completed(loss).claim() else { panic!("no loss") };
     assert_eq!(error.loss_reason(), Some(LossReason::LeaseExpiring));
 }
+
+/// Enters a `hold` whose renewal and loss are further away than any timeout of the test.
+fn long_hold(client: &Client, key: &str) -> Handle {
+    let mut args = AcquireArgs::HOLD;
+    args.lease = 250.0;
+    let held = handle(client.acquire(key.into(), args).run());
+    held.enter().unwrap();
+    held
+}
+
+#[test]
+fn a_parked_wait_completes_on_every_event() {
+    let events: [(fn(&Client, &Handle, &Call), _); 7] = [
+        (|_, held, _| drop(held.exit().run()), Ok(None)),
+        (|_, held, _| held.discard(), Ok(None)),
+        (|_, held, _| held.request_stop(), Ok(Some(LossReason::Closed))),
+        (|_, held, _| held.let_expire(), Ok(Some(LossReason::LeaseExpiring))),
+        (|client, _, _| drop(client.close().submit()), Ok(Some(LossReason::Closed))),
+        (|_, _, call| call.cancel(), Err(ErrorCode::Cancelled)),
+        (
+            |client, held, _| {
+                client.release("k".into(), held.first().token).run().unwrap();
+                held.renew(250.0).run().unwrap_err();
+            },
+            Ok(Some(LossReason::NotHeld)),
+        ),
+    ];
+    for (event, expected) in events {
+        let (_server, client) = start();
+        let held = long_hold(&client, "k");
+        let monitor = held.monitor().unwrap();
+        // More than a lease defers.
+        for call in (0..5).map(|_| monitor.lost().submit()).collect::<Vec<_>>() {
+            if expected.is_err() || held.is_owned() && !monitor.should_stop() {
+                event(&client, &held, &call);
+            }
+            let reason = |output| if let Output::Lost(loss) = output { loss.loss_reason() } else { None };
+            assert_eq!(completed(call).claim().map(reason).map_err(|error| error.code()), expected);
+        }
+    }
+}
+
+#[test]
+fn only_a_wait_without_a_signal_can_be_withdrawn() {
+    let ((_server, client), queue) = (start(), Queue::new());
+    for (tag, is_signalled) in [(1, false), (2, true)] {
+        let held = long_hold(&client, "k");
+        let call = held.monitor().unwrap().lost().submit_to(&queue, tag);
+        if is_signalled {
+            held.request_stop();
+        }
+        assert_eq!(call.withdraw(), !is_signalled);
+        held.exit().run().unwrap();
+    }
+    assert_eq!(take(&queue, 1)[0].0, 2);
+}
+
+#[test]
+fn a_hold_reports_its_loss_however_it_ends() {
+    let (_server, client) = start();
+    for (key, end) in [("exit", Handle::exit as fn(&Handle) -> _), ("release", Handle::release)] {
+        let held = long_hold(&client, key);
+        client.release(key.into(), held.first().token).run().unwrap();
+        assert_eq!(end(&held).run().unwrap_err().loss_reason(), Some(LossReason::NotHeld));
+
+        let held = long_hold(&client, key);
+        held.let_expire();
+        assert_eq!(end(&held).run().unwrap_err().loss_reason(), Some(LossReason::LeaseExpiring));
+    }
+}

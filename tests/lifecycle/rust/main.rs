@@ -17,7 +17,7 @@ use std::{env, process, thread};
 
 use anyhow::{Result, bail};
 use signal_hook::consts::SIGTERM;
-use ticketing::{CampaignOptions, Kept, TicketBroker, blocking};
+use ticketing::{CampaignOptions, HoldOptions, Kept, TicketBroker, blocking};
 use tokio::task::spawn_blocking;
 
 use work::{is_case, lease, report, report_outcome, var};
@@ -32,18 +32,18 @@ fn main() {
     signal_hook::flag::register(SIGTERM, Arc::clone(&is_terminated)).unwrap();
     work::before_client();
     let close: Box<dyn FnOnce()> = match env::args().nth(1).unwrap().as_str() {
-        form @ ("async-block" | "async-term") => {
+        form @ ("async-block" | "async-hold" | "async-term") => {
             let _runtime = runtime.enter();
             let broker = connect();
-            if form == "async-block" {
-                tokio::spawn(async_blocks(broker.clone()));
-            } else {
+            if form == "async-term" {
                 tokio::spawn(async_term(broker.clone()));
+            } else {
+                tokio::spawn(async_blocks(broker.clone()));
             }
             Box::new(move || ticketing::bridge::block_on(broker.close()))
         }
         form => {
-            let (broker, run) = (connect_blocking(), if form == "blocking-block" { blocks } else { term });
+            let (broker, run) = (connect_blocking(), if form == "blocking-term" { term } else { blocks });
             let client = broker.clone();
             thread::spawn(move || run(&client));
             Box::new(move || broker.close())
@@ -57,13 +57,15 @@ fn main() {
 }
 
 fn connect() -> TicketBroker {
-    let builder = TicketBroker::builder().address(var("TICKETING_SERVERS"));
-    builder.secret_file(var("TICKETING_CLIENT_SECRET_FILE")).build().unwrap()
+    TicketBroker::from_env().unwrap()
 }
 
 fn connect_blocking() -> blocking::TicketBroker {
-    let builder = blocking::TicketBroker::builder().address(var("TICKETING_SERVERS"));
-    builder.secret_file(var("TICKETING_CLIENT_SECRET_FILE")).build().unwrap()
+    blocking::TicketBroker::from_env().unwrap()
+}
+
+fn is_hold() -> bool {
+    env::args().nth(1).unwrap().ends_with("hold")
 }
 
 fn options() -> CampaignOptions {
@@ -103,10 +105,25 @@ fn blocking_worker(kept: blocking::Kept) -> impl FnOnce() {
 }
 
 async fn async_blocks(broker: TicketBroker) {
-    report_outcome("result", async_block(broker.clone()).await);
+    let client = broker.clone();
+    report_outcome("result", if is_hold() { async_hold(client).await } else { async_block(client).await });
     let broker = if is_case(&["subtask", "cancel"]) { connect() } else { broker };
-    let again = async { broker.acquire(&(var("KEY") + ".again"), WAIT, lease()).await?.release().await };
-    report_outcome("again", again.await);
+    report_outcome("again", broker.hold(&(var("KEY") + ".again"), async |_| ()).await);
+}
+
+/// The `cancel` case drops the future of the call.
+async fn async_hold(broker: TicketBroker) -> Result<()> {
+    let client = broker.clone();
+    let work = async |block: ticketing::Block| {
+        let close = move || ticketing::bridge::block_on(client.close());
+        let work = move || worker(block.monitor())();
+        spawn_blocking(|| function(work, close)).await?
+    };
+    let (key, options) = (var("KEY"), HoldOptions::default().with_lease(lease()));
+    tokio::select! {
+        result = broker.hold_with(&key, options, work) => result?,
+        _ = async { spawn_blocking(work::wait_for_test).await }, if is_case(&["cancel"]) => bail!("cancelled"),
+    }
 }
 
 async fn async_block(broker: TicketBroker) -> Result<()> {
@@ -158,10 +175,19 @@ fn stop_when_ready(close: impl FnOnce() + Send + 'static) {
 }
 
 fn blocks(broker: &blocking::TicketBroker) {
-    report_outcome("result", block(broker));
+    report_outcome("result", if is_hold() { hold(broker) } else { block(broker) });
     let broker = if is_case(&["subtask", "cancel"]) { connect_blocking() } else { broker.clone() };
-    let again = broker.acquire(&(var("KEY") + ".again"), WAIT, lease());
-    report_outcome("again", again.and_then(blocking::Ticket::release));
+    report_outcome("again", broker.hold(&(var("KEY") + ".again"), drop));
+}
+
+fn hold(broker: &blocking::TicketBroker) -> Result<()> {
+    broker.hold_with(&var("KEY"), HoldOptions::default().with_lease(lease()), |block| {
+        if is_case(&["cancel"]) {
+            let client = broker.clone();
+            stop_when_ready(move || client.close());
+        }
+        function(move || blocking_worker(block.monitor())(), || broker.close())
+    })?
 }
 
 fn block(broker: &blocking::TicketBroker) -> Result<()> {

@@ -1,0 +1,145 @@
+//! Rust's `hold`, and the deferral of a lease's tasks. The rules that all languages share are conformance scenarios.
+
+use std::future::pending;
+
+use ticketing::{Block, ErrorKind, HoldOptions, LossReason};
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tokio::time::{advance, sleep, timeout};
+
+use crate::common::lock_server::{Behaviour, LockServer};
+use crate::common::scripted::{Intro, Request, Scripted};
+use crate::common::simulated::{UNREACHABLE, assert_took, connect, timed};
+use crate::common::{millis, poll_once, secs, soon, wait_until};
+
+const KEY: &str = "report";
+
+#[tokio::test(start_paused = true)]
+async fn a_block_is_renewed_for_as_long_as_it_runs() {
+    let server = LockServer::simulated(Behaviour::default());
+    let broker = connect([&server.address]);
+    for lease in [1, 4, 30, 250] {
+        let work = async |_| sleep(secs(lease * 3)).await;
+        broker.hold_with(KEY, HoldOptions::default().with_lease(secs(lease)), work).await.unwrap();
+        assert!(server.is_clean(), "{:?}", server.counts());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn blocks_that_end_before_their_first_renewal_share_one_task() {
+    let server = LockServer::simulated(Behaviour::default());
+    let broker = connect([&server.address]);
+    broker.wait_ready(secs(5)).await.unwrap();
+    sleep(secs(1)).await;
+    let tasks = || Handle::current().metrics().num_alive_tasks();
+    let (idle, keys) = (tasks(), (0..20).map(|key| key.to_string()).collect::<Vec<_>>());
+    let work = async |_| {
+        sleep(secs(7)).await;
+        tasks()
+    };
+    for busy in futures_util::future::join_all(keys.iter().map(|key| broker.hold(key, work))).await {
+        assert_eq!(busy.unwrap(), idle + 1);
+    }
+    sleep(secs(2)).await;
+    assert_eq!(tasks(), idle);
+}
+
+/// The offsets move the block through the interval between two sweeps.
+#[tokio::test(start_paused = true)]
+async fn deferral_delays_neither_a_renewal_nor_a_loss() {
+    for offset in [0, 1, 500, 999] {
+        let server = Scripted::listen();
+        let broker = connect([&server.address, UNREACHABLE]);
+        let mut peer = server.accept(&Intro::with_renewals(&server.address)).await;
+        let other = tokio::spawn(broker.acquire("other", secs(5), secs(250)));
+        let owner = peer.next_acquire().await;
+        peer.grant(owner, 6, 250_000, "other").await;
+        let other = other.await.unwrap().unwrap();
+        other.keep(secs(3600)).unwrap();
+        sleep(millis(offset)).await;
+
+        let hold = tokio::spawn(async move { timed(broker.hold(KEY, |_| pending::<()>())).await });
+        let owner = peer.next_acquire().await;
+        peer.grant(owner, 7, 30_000, KEY).await;
+        let (renewal, took) = timed(peer.next_alive()).await;
+        assert_eq!(renewal, Request::Renew { lease: 30, token: 7, key: KEY.into() });
+        assert_took(took, millis(9850));
+        let (outcome, took) = hold.await.unwrap();
+        assert_eq!(outcome.unwrap_err().loss_reason(), Some(LossReason::RenewalUnconfirmed));
+        assert_took(took, millis(27_850));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_block_that_returns_after_a_pause_fails() {
+    let server = LockServer::simulated(Behaviour::default());
+    let broker = connect([&server.address]);
+    // A single poll advances the clock without letting any task run. The lease has not expired yet.
+    let work = async |_| _ = poll_once(&mut Box::pin(advance(secs(29))));
+    let error = broker.hold(KEY, work).await.unwrap_err();
+    assert_eq!(
+        (error.kind(), error.loss_reason()),
+        (ErrorKind::NotHeld, Some(LossReason::RenewalUnconfirmed))
+    );
+    sleep(millis(10)).await;
+    assert_eq!(server.counts().released, 0, "the lease is left to expire");
+}
+
+#[tokio::test(start_paused = true)]
+async fn work_that_outlives_the_call_is_signalled_and_keeps_the_lock() {
+    let server = LockServer::simulated(Behaviour::default());
+    let broker = connect([&server.address]);
+    for is_cancelled in [false, true] {
+        let (sender, escaped) = oneshot::channel::<Block>();
+        let work = async |block| {
+            sender.send(block).unwrap();
+            if is_cancelled {
+                pending::<()>().await;
+            }
+        };
+        let outcome = timeout(secs(1), broker.hold(KEY, work)).await;
+        assert_eq!(outcome.map(Result::unwrap).is_err(), is_cancelled);
+        let block = escaped.await.unwrap();
+        assert!(block.should_stop());
+        sleep(secs(100)).await;
+        assert!(!block.monitor().loss_only().is_lost() && server.counts().held == 1);
+        drop(block);
+        wait_until("the release", || server.is_clean()).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_whose_work_outlives_it_still_reports_a_loss() {
+    let server = LockServer::simulated(Behaviour::default());
+    let broker = connect([&server.address]);
+    let work = async |block: Block| {
+        broker.release(KEY, block.token()).await.unwrap();
+        block
+    };
+    assert_eq!(broker.hold(KEY, work).await.unwrap_err().loss_reason(), Some(LossReason::NotHeld));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_panic_releases_the_lock() {
+    let server = LockServer::simulated(Behaviour::default());
+    let broker = connect([&server.address]);
+    let client = broker.clone();
+    let hold = tokio::spawn(async move { client.hold(KEY, async |_| panic!("in the block")).await });
+    assert!(hold.await.map(|_: Result<(), _>| ()).unwrap_err().is_panic());
+    wait_until("the release", || server.counts().released == 1).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn invalid_options_are_rejected_before_anything_is_sent() {
+    let server = LockServer::simulated(Behaviour::default());
+    let (broker, options) = (connect([&server.address]), HoldOptions::default());
+    for options in [options.with_lease(secs(0)), options.with_hold_at_least(secs(251)), options.with_limit(0)]
+    {
+        assert!(broker.hold_with(KEY, options, async |_| ()).await.unwrap_err().is_invalid_input());
+    }
+    assert!(
+        broker.hold_all(["a", "b"], options.shared(), async |_| ()).await.unwrap_err().is_invalid_input()
+    );
+    soon("the close", broker.close()).await;
+    assert_eq!(server.counts().acquires, 0);
+}
