@@ -1,6 +1,6 @@
 'use strict';
 
-const { TicketBroker, keyFor } = require('./lib/broker.js');
+const { TicketBroker, fromEnv, keyFor } = require('./lib/broker.js');
 const errors = require('./lib/errors.js');
 const { Grant } = require('./lib/grant.js');
 const { Ticket } = require('./lib/ticket.js');
@@ -8,4 +8,4 @@ const { Tickets } = require('./lib/tickets.js');
 
 const { byCode, errorOf, fail, ...classes } = errors;
 
-module.exports = { TicketBroker, Ticket, Tickets, Grant, keyFor, ...classes };
+module.exports = { TicketBroker, Ticket, Tickets, Grant, fromEnv, keyFor, ...classes };

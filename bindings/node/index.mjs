@@ -6,6 +6,7 @@ export const {
   Ticket,
   Tickets,
   Grant,
+  fromEnv,
   keyFor,
   TicketError,
   TicketTimeout,

@@ -284,8 +284,15 @@ class Bridge {
   /** @param {Handle} handle */
   #untrack(handle) {
     tickets.unregister(handle);
-    // The ticket has just polled them for a loss.
-    for (const monitor of handle.monitors ?? []) monitor.end();
+    for (const monitor of handle.monitors ?? []) {
+      // The ticket has just polled it for a loss.
+      monitor.end();
+      const { number } = monitor;
+      // Once the call has completed, another one may reuse its number.
+      if (number === undefined || this.#callers[number] !== monitor || !this.core.withdraw(number)) continue;
+      this.#callers[number] = undefined;
+      this.#freeNumbers.push(number);
+    }
   }
 
   #checkOpen() {

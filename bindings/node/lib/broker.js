@@ -20,7 +20,7 @@
  */
 
 /**
- * The result of `tryWithLock`: the callback's `value`, unless it was `skipped` because the lock was held.
+ * The result of `tryHold` and `tryWithLock`: the callback's `value`, unless it was `skipped` because the lock was held.
  *
  * @template T
  * @typedef {{ skipped: false, value: T } | { skipped: true, value?: undefined }} Attempt
@@ -29,8 +29,8 @@
 /**
  * @import { CampaignOptions, WatchOptions } from './election.js'
  * @import { ElectorOptions } from './elector.js'
- * @import { BrokerOptions, ConnectOptions } from './input.js'
- * @import { AcquireOptions, Keeping } from './params.js'
+ * @import { BrokerOptions, ConnectOptions, EnvOptions } from './input.js'
+ * @import { AcquireOptions, HoldOptions, Keeping } from './params.js'
  */
 
 const { Acquire, AcquireAll } = require('./acquire.js');
@@ -43,7 +43,7 @@ const { TicketTimeout } = require('./errors.js');
 const { Holding } = require('./holding.js');
 const input = require('./input.js');
 const native = require('./native.js');
-const { acquireParams, checkCallback, splitKeep } = require('./params.js');
+const { acquireParams, checkCallback, holdParams, splitKeep } = require('./params.js');
 const { Ticket } = require('./ticket.js');
 const { Tickets } = require('./tickets.js');
 
@@ -62,10 +62,10 @@ const inspect = Symbol.for('nodejs.util.inspect.custom');
  * alive; an idle client does not.
  *
  * ```js
- * const broker = new TicketBroker({ addrs: ['127.0.0.1:5225'] });
- * const ticket = await broker.acquire('seat:12', { wait: 30, lease: 10 });
- * // … write to the database, with ticket.token …
- * await ticket.release();
+ * const broker = fromEnv();
+ * await broker.hold('seat:12', async (ticket, signal) => {
+ *   // … write to the database, with ticket.token …
+ * });
  * await broker.close();
  * ```
  */
@@ -101,6 +101,121 @@ class TicketBroker {
     /** @type {any} */
     const options = hasOptions ? addrs.pop() : {};
     return new TicketBroker({ ...options, addrs: addrs.flat() });
+  }
+
+  /**
+   * Runs `fn` under the lock, and settles with its result or error. It never resolves if the lock was lost.
+   *
+   * The call waits up to 60 s, and resolves an acquire that gets no response. The lease is 30 s, and is renewed while
+   * `fn` runs, so a callback that hangs keeps the lock until the server's `--max-hold`. `signal` aborts when `fn` must
+   * stop: the lock is lost, the client is closing, or `fn` has failed. The ticket cannot be detached.
+   *
+   * Rejects with one of the following:
+   * - `TicketNotHeld`, with a `reason`: the lock was lost, or `fn` threw the reason of `signal`, directly or as the cause
+   *   of an `AbortError`. The work may have committed.
+   * - any other error of `fn`, unchanged
+   * - `TicketUnsupported`: the server does not renew leases. `fn` did not run.
+   * - the errors of `acquire`. `fn` did not run.
+   *
+   * A release that fails without a loss emits a process warning.
+   *
+   * @template T
+   * @overload
+   * @param {string} key
+   * @param {(ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>} fn
+   * @returns {Promise<T>}
+   */
+  /**
+   * Runs `fn` under a lock that is acquired with `options`.
+   *
+   * @template T
+   * @overload
+   * @param {string} key
+   * @param {HoldOptions | undefined} options
+   * @param {(ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>} fn
+   * @returns {Promise<T>}
+   */
+  /**
+   * Runs `fn` under multiple locks, which are acquired like `acquireAll`.
+   *
+   * @template T
+   * @overload
+   * @param {Keys} keys
+   * @param {(tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>} fn
+   * @returns {Promise<T>}
+   */
+  /**
+   * Runs `fn` under multiple locks that are acquired with `options`.
+   *
+   * @template T
+   * @overload
+   * @param {Keys} keys
+   * @param {HoldOptions | undefined} options
+   * @param {(tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>} fn
+   * @returns {Promise<T>}
+   */
+  /**
+   * @param {any} key
+   * @param {any} options
+   * @param {any} [section]
+   */
+  async hold(key, options, section) {
+    const [given = {}, critical] = section === undefined ? [undefined, options] : [options, section];
+    checkCallback(critical);
+    const isMultiLock = typeof key === 'object' && key !== null;
+    const params = holdParams(isMultiLock ? input.keys(key, MAX_KEY_LIST) : input.text('key', key), given);
+    const upTo = input.optionalSeconds('keep', given.keep);
+    const acquire = new (isMultiLock ? AcquireAll : Acquire)(this.#bridge, () => params);
+    return await Holding.run(await acquire, critical, upTo, true);
+  }
+
+  /**
+   * Like `hold`, but skips `fn` if the lock is held. Every other error rejects, including an outage and a
+   * `TicketTimeout` that `fn` throws.
+   *
+   * @template T
+   * @overload
+   * @param {string} key
+   * @param {(ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>} fn
+   * @returns {Promise<Attempt<T>>}
+   */
+  /**
+   * Tries to acquire the lock with `options`, in which `wait` defaults to 0. With `holdAtLeast`, a job that several hosts
+   * schedule runs once.
+   *
+   * @template T
+   * @overload
+   * @param {string} key
+   * @param {HoldOptions | undefined} options
+   * @param {(ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>} fn
+   * @returns {Promise<Attempt<T>>}
+   */
+  /**
+   * Skips `fn` if any of multiple locks is held.
+   *
+   * @template T
+   * @overload
+   * @param {Keys} keys
+   * @param {(tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>} fn
+   * @returns {Promise<Attempt<T>>}
+   */
+  /**
+   * Tries to acquire multiple locks with `options`.
+   *
+   * @template T
+   * @overload
+   * @param {Keys} keys
+   * @param {HoldOptions | undefined} options
+   * @param {(tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>} fn
+   * @returns {Promise<Attempt<T>>}
+   */
+  /**
+   * @param {any} key
+   * @param {any} options
+   * @param {any} [section]
+   */
+  async tryHold(key, options, section) {
+    return await attempt(options, section, (given, fn) => this.hold(key, given, fn));
   }
 
   /**
@@ -265,7 +380,7 @@ class TicketBroker {
     const [acquireOptions, upTo] = splitKeep(given);
     const isMultiLock = typeof key === 'object' && key !== null;
     const acquire = isMultiLock ? this.acquireAll(key, acquireOptions) : this.acquire(key, acquireOptions);
-    return await Holding.hold(await acquire, critical, upTo);
+    return await Holding.run(await acquire, critical, upTo);
   }
 
   /**
@@ -313,20 +428,7 @@ class TicketBroker {
    * @param {any} [section]
    */
   async tryWithLock(key, options, section) {
-    const [given = {}, critical] = section === undefined ? [undefined, options] : [options, section];
-    checkCallback(critical);
-    if (typeof given !== 'object' || given === null) throw input.typeError('options', 'an object', given);
-    let hasStarted = false;
-    try {
-      const value = await this.withLock(key, { ...given, wait: given.wait ?? 0 }, (ticket, signal) => {
-        hasStarted = true;
-        return critical(ticket, signal);
-      });
-      return { skipped: false, value };
-    } catch (error) {
-      if (hasStarted || !(error instanceof TicketTimeout)) throw error;
-      return { skipped: true };
-    }
+    return await attempt(options, section, (given, fn) => this.withLock(key, given, fn));
   }
 
   /**
@@ -366,7 +468,7 @@ class TicketBroker {
   async campaign(name, value, options, section) {
     const [given, lead] = section === undefined ? [undefined, options] : [options, section];
     checkCallback(lead);
-    return Holding.hold(await elect(this.#bridge, input.text('name', name), input.text('value', value), given), lead);
+    return Holding.run(await elect(this.#bridge, input.text('name', name), input.text('value', value), given), lead);
   }
 
   /**
@@ -519,8 +621,8 @@ class TicketBroker {
    * Closes the client gracefully. New acquires are rejected. Pending acquires reject with `TicketClosed`, or with
    * `TicketIndeterminate` if their outcome is unknown. Idempotent.
    *
-   * A running `withLock`, `await using` or `using` block, or an elector's function, is notified through its signal and
-   * has `drainTimeout` to finish; after that, its lease is left to expire. Every other ticket is released, which takes at
+   * A running `hold`, `withLock`, `await using` or `using` block, or an elector's function, is notified through its signal
+   * and has `drainTimeout` to finish; after that, its lease is left to expire. Every other ticket is released, which takes at
    * most 5 s, or 2 s if no server responds. First detach any lock that must outlive the client.
    */
   close() {
@@ -554,6 +656,43 @@ class TicketBroker {
 }
 
 /**
+ * Runs a block whose `wait` defaults to 0, and reports a timeout of its acquire as a skip.
+ *
+ * @param {any} options
+ * @param {any} section
+ * @param {(options: any, fn: (ticket: unknown, signal: AbortSignal) => unknown) => Promise<unknown>} block
+ */
+async function attempt(options, section, block) {
+  const [given = {}, critical] = section === undefined ? [undefined, options] : [options, section];
+  checkCallback(critical);
+  if (typeof given !== 'object' || given === null) throw input.typeError('options', 'an object', given);
+  let hasStarted = false;
+  try {
+    const value = await block({ ...given, wait: given.wait ?? 0 }, (ticket, signal) => {
+      hasStarted = true;
+      return critical(ticket, signal);
+    });
+    return { skipped: false, value };
+  } catch (error) {
+    if (hasStarted || !(error instanceof TicketTimeout)) throw error;
+    return { skipped: true };
+  }
+}
+
+/**
+ * Creates a client from the `TICKETING_*` variables in `process.env`; see docs/languages.md. `TICKETING_SERVERS` is
+ * required.
+ *
+ * Throws `TicketInvalidInput`, which names the variable, if one is missing, empty, invalid or misspelled. Otherwise it
+ * throws like the constructor.
+ *
+ * @param {EnvOptions} [options]
+ */
+function fromEnv(options = {}) {
+  return new TicketBroker(input.withEnvironment(options));
+}
+
+/**
  * Maps any name to a valid key, with the same result in every language. A valid key (1 to 128 bytes of UTF-8 without a
  * space, CR or LF) is returned unchanged. Any other name becomes a readable prefix followed by a hash.
  *
@@ -563,4 +702,4 @@ function keyFor(name) {
   return native.keyFor(input.bytes('name', name));
 }
 
-module.exports = { TicketBroker, keyFor };
+module.exports = { TicketBroker, fromEnv, keyFor };

@@ -115,7 +115,7 @@ class Elector {
         if (!handle) return;
         handle.isTerm = true;
         this.#term = new Ticket(this.#bridge, this.#name, handle, false);
-        await Holding.hold(this.#term, (ticket, signal) => this.#lead(ticket, signal));
+        await Holding.run(this.#term, (ticket, signal) => this.#lead(ticket, signal));
       } catch {
         // The core logs a failed campaign, and backs off before the next.
       }

@@ -22,6 +22,8 @@ class Handle {
     this.hasScope = false;
     /** Whether the lock is the leadership of an election. */
     this.isTerm = false;
+    /** Whether the lock was acquired by `hold`. */
+    this.isHold = false;
   }
 
   get hasBlock() {

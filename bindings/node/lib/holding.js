@@ -1,7 +1,9 @@
 'use strict';
 
+/** @import { TicketError } from './errors.js' */
+
 const { onDisposeRead } = require('./compat/using.js');
-const { TicketNotHeld, errorOf } = require('./errors.js');
+const { TicketClosed, TicketInvalidInput, TicketNotHeld, errorOf } = require('./errors.js');
 const input = require('./input.js');
 const { Kept } = require('./kept.js');
 const { lazyKind, warnOfLazyResult } = require('./lazy.js');
@@ -28,6 +30,8 @@ class Holding {
   #monitor;
   /** @type {import('./monitor.js').Monitor | undefined} */
   #lossMonitor;
+  /** @type {Promise<void> | undefined} The outcome of `release`, which a `hold` reports too. */
+  #earlyRelease;
 
   static {
     onDisposeRead(this.prototype, (ticket) => {
@@ -63,8 +67,9 @@ class Holding {
    * @param {H} ticket
    * @param {(ticket: H, signal: AbortSignal) => T | PromiseLike<T>} section
    * @param {number | undefined} [upTo] The auto-renewal limit, in seconds.
+   * @param {boolean} [isHold] Whether the lock was acquired with the preset of `hold`.
    */
-  static async hold(ticket, section, upTo) {
+  static async run(ticket, section, upTo, isHold = false) {
     const [bridge, handle] = [ticket.#bridge, ticket.#handle];
     const failure = bridge.core.enter(handle.number);
     if (failure) {
@@ -72,6 +77,7 @@ class Holding {
       throw errorOf(failure);
     }
     handle.hasCallback = true;
+    handle.isHold = isHold;
     let result;
     try {
       ticket.#monitor = upTo === undefined ? bridge.monitor(handle) : bridge.keep(handle, upTo);
@@ -81,15 +87,17 @@ class Holding {
       // Such work has not started. A stream may be a response body, which an abort would destroy.
       if (kind && kind !== 'stream') ticket.stepDown();
     } catch (error) {
+      const cancellation = isHold && ticket.#cancellationIn(error);
       // Work that the section started, such as another branch of `Promise.all`, may still be running.
       ticket.stepDown();
       handle.hasCallback = false;
+      if (cancellation) await ticket.#exitHold(cancellation);
       // The critical section's error takes precedence over a release error.
       await ticket.#exitBlock(false, 'release failed after the critical section threw');
       throw error;
     }
     handle.hasCallback = false;
-    await ticket.#exitBlock(ticket.#throwOnReleaseError);
+    await (isHold ? ticket.#exitHold() : ticket.#exitBlock(ticket.#throwOnReleaseError));
     return result;
   }
 
@@ -102,6 +110,8 @@ class Holding {
    */
   static detach(ticket) {
     if (ticket.#consumed) throw ticket.#notHeld();
+    // The call could no longer report a loss.
+    if (ticket.#handle.isHold) throw new TicketInvalidInput(`${ticket.#handle.name}: cannot detach the ticket of hold; use acquire`);
     ticket.#consume();
     return ticket.#bridge.detach(ticket.#handle);
   }
@@ -125,8 +135,8 @@ class Holding {
 
   /**
    * Aborts when the protected work must stop: the lease is about to expire, the lock is lost, a stop was requested, the
-   * callback of `withLock` failed, or a term ended. Its reason is a `TicketNotHeld` or a `TicketClosed` with a `reason`.
-   * It never aborts after the lock is released. This is the signal that `withLock` passes to its callback.
+   * callback of a block failed, or a term ended. Its reason is a `TicketNotHeld` or a `TicketClosed` with a `reason`.
+   * It never aborts after the lock is released. This is the signal that `hold` and `withLock` pass to their callback.
    *
    * `aborted`, `reason` and `throwIfAborted` read the clock, so they are current even while the event loop is blocked.
    *
@@ -221,7 +231,7 @@ class Holding {
   release() {
     if (this.#consumed) return Promise.reject(this.#notHeld());
     this.#consume();
-    return this.#bridge.release(this.#handle, false);
+    return (this.#earlyRelease = this.#bridge.release(this.#handle, false));
   }
 
   /**
@@ -255,6 +265,31 @@ class Holding {
       const { message } = /** @type {Error} */ (error);
       warn('TICKETING_RELEASE_FAILED', `${context}: ${message}`, error);
     }
+  }
+
+  /**
+   * Ends a `hold`. Rejects with `TicketNotHeld` if the lock was lost, or if a stop request cancelled the callback.
+   *
+   * @param {TicketError} [cancellation] The signal's reason, if the callback threw it.
+   */
+  async #exitHold(cancellation) {
+    if (!this.#consumed) this.#consume();
+    try {
+      await (this.#earlyRelease ?? this.#bridge.release(this.#handle, true));
+      if (cancellation) throw cancellation;
+    } catch (error) {
+      if (!(error instanceof TicketClosed)) throw error;
+      // For a caller, `TicketClosed` means that the callback never ran.
+      const { message, reason = 'closed' } = this.#monitor?.signal.reason ?? error;
+      throw new TicketNotHeld(message, { ...this.#handle.context, reason });
+    }
+  }
+
+  /** @type {(error: any) => TicketError | undefined} Returns the reason of a signal that caused `error`. */
+  #cancellationIn(error) {
+    // Node.js wraps the reason in an `AbortError`.
+    const reason = error?.name === 'AbortError' ? error.cause : error;
+    return this.#handle.monitors?.some(({ signal }) => signal.reason === reason) ? reason : undefined;
   }
 
   /** @param {import('./monitor.js').Monitor} monitor */

@@ -48,8 +48,17 @@
  * @typedef {Omit<BrokerOptions, 'addrs'>} ConnectOptions
  */
 
+/**
+ * The client options that have no environment variable.
+ *
+ * @typedef {Pick<BrokerOptions, 'drainTimeout' | 'maxPending' | 'onlyConfigured'>} EnvOptions
+ */
+
 const { TicketInvalidInput } = require('./errors.js');
 const { isStringObject } = require('./host.js').types;
+
+// The key of the environment variables in the options of a client.
+const ENVIRONMENT = Symbol('environment');
 
 /** @type {(name: string, expected: string, value: unknown) => TypeError} */
 function typeError(name, expected, value) {
@@ -178,7 +187,14 @@ function count(name, value) {
   return value;
 }
 
-/** @type {(value: unknown) => object} */
+/** @type {(value: unknown) => BrokerOptions} Adds the environment variables, which the core parses. */
+function withEnvironment(value) {
+  const { drainTimeout, maxPending, onlyConfigured } = options('options', value, ['drainTimeout', 'maxPending', 'onlyConfigured']);
+  const variables = Object.entries(process.env).filter(([name, setting]) => name.startsWith('TICKETING_') && setting !== undefined);
+  return /** @type {BrokerOptions} */ ({ addrs: [], drainTimeout, maxPending, onlyConfigured, [ENVIRONMENT]: variables });
+}
+
+/** @type {(value: any) => object} */
 function settings(value) {
   const known = ['addrs', 'secret', 'secretFile', 'tls', 'expectDomain', 'maxPending', 'onlyConfigured', 'clientName', 'drainTimeout', 'token'];
   const { addrs, secret, secretFile, tls: tlsOptions, expectDomain, maxPending, onlyConfigured = false, clientName, drainTimeout, token } =
@@ -186,6 +202,7 @@ function settings(value) {
   const list = typeof addrs === 'string' ? [addrs] : addrs;
   if (!Array.isArray(list)) throw typeError('addrs', 'a string or an array of strings', addrs);
   return {
+    environment: value[ENVIRONMENT],
     addresses: list.map((address) => text('each address', address)),
     secret: secret === undefined ? undefined : bytes('secret', secret),
     secretFile: secretFile === undefined ? undefined : text('secretFile', secretFile),
@@ -207,4 +224,4 @@ function signal(value) {
   return value;
 }
 
-module.exports = { bytes, flag, grantJson, integer, keys, optionalSeconds, options, seconds, settings, signal, text, typeError, u64 };
+module.exports = { bytes, flag, grantJson, integer, keys, optionalSeconds, options, seconds, settings, signal, text, typeError, u64, withEnvironment };

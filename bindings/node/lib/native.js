@@ -39,6 +39,7 @@
  * @property {() => void} free
  * @property {(number: number, ticket: number, isLossOnly: boolean, upTo?: number) => string | Failure | null} monitor
  * @property {(monitor: number) => Failure | null} loss
+ * @property {(monitor: number) => boolean} withdraw
  * @property {(ticket: number) => Failure | null} enter
  * @property {(ticket: number) => void} enterIfHeld
  * @property {(ticket: number) => void} requestStop

@@ -40,6 +40,22 @@
  */
 
 /**
+ * The options of `hold` that differ from those of an acquire. Durations are in seconds; fractions are rounded up.
+ *
+ * @typedef {object} HoldDurations
+ * @property {number | undefined} [wait] How long to wait for the lock, 0 to 86400. Default: 60, or 0 for `tryHold`.
+ * @property {number | undefined} [lease] The lease TTL, 1 to 250. It bounds both the outage that the callback survives and
+ *   how long a crashed holder keeps the lock. Default: 30.
+ * @property {number | undefined} [keep] The maximum time to auto-renew the lease. Default: the server's `--max-hold`.
+ */
+
+/**
+ * Options for `hold` and `tryHold`.
+ *
+ * @typedef {HoldDurations & Omit<AcquireOptions, 'wait' | 'lease' | 'resolve' | 'throwOnReleaseError'>} HoldOptions
+ */
+
+/**
  * @import { OptionTable } from './native.js'
  *
  * @typedef {ReturnType<typeof acquireParams>} AcquireParams
@@ -52,8 +68,12 @@ const native = require('./native.js');
 
 const { acquireOptions: ACQUIRE, campaignOptions: CAMPAIGN } = native.constants();
 
-const ACQUIRE_OPTIONS = optionNames(ACQUIRE);
+// The core's option that selects the preset of `hold`. A caller cannot set it.
+const PRESET = 'hold';
+
+const ACQUIRE_OPTIONS = optionNames(ACQUIRE).filter((name) => name !== PRESET);
 const BLOCK_OPTIONS = [...ACQUIRE_OPTIONS, 'keep'];
+const HOLD_OPTIONS = BLOCK_OPTIONS.filter((name) => name !== 'resolve' && name !== 'throwOnReleaseError');
 
 /** @type {(table: OptionTable) => string[]} The options of the core, and those that JavaScript implements. */
 function optionNames(table) {
@@ -66,8 +86,9 @@ function optionNames(table) {
  * @param {OptionTable} table
  * @param {Record<string, unknown>} options
  */
-function encode(table, options) {
+function encode(table, options, isHold = false) {
   const values = table.map(([name, type]) => {
+    if (name === PRESET) return Number(isHold);
     const value = options[name];
     return value === undefined ? NaN : Number(input[type](name, value));
   });
@@ -90,6 +111,11 @@ function acquireParams(keys, wait, lease) {
     options = input.options('options', wait, ACQUIRE_OPTIONS);
   }
   return { keys, ...encode(ACQUIRE, options) };
+}
+
+/** @type {(keys: string | readonly string[], options: unknown) => AcquireParams} Validates the arguments of `hold`. */
+function holdParams(keys, options) {
+  return { keys, ...encode(ACQUIRE, input.options('options', options, HOLD_OPTIONS), true) };
 }
 
 /**
@@ -126,4 +152,4 @@ function checkBlock(options, fn) {
   if (failure) throw errorOf(failure);
 }
 
-module.exports = { ACQUIRE_OPTIONS, acquireParams, campaignParams, checkBlock, checkCallback, splitKeep };
+module.exports = { ACQUIRE_OPTIONS, acquireParams, campaignParams, checkBlock, checkCallback, holdParams, splitKeep };

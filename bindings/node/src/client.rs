@@ -41,7 +41,7 @@ type Status = (u32, u32, u64, Option<String>);
 /// Starts a client, which connects in the background. `deliver` is called when calls have completed.
 #[napi(catch_unwind)]
 pub fn start(settings: Settings, deliver: Function<'_, (), ()>) -> napi::Result<Either<Core, Failure>> {
-    let client = match Client::open(settings.into()) {
+    let client = match settings.try_into().and_then(Client::open) {
         Ok(client) => Some(client),
         Err(error) => return Ok(Either::B(error.into())),
     };
@@ -91,7 +91,7 @@ impl Core {
     pub fn claim(&mut self, number: u32) -> Either5<Granted, [u32; 2], Status, Failure, ()> {
         let result = match self.slots.replace(number, Slot::Empty) {
             Slot::Call(call) | Slot::Release(call) => call.claim(),
-            Slot::Monitor(monitor) => monitor.loss().map_or(Ok(Output::Done), Err),
+            Slot::Monitor(monitor, _) => monitor.loss().map_or(Ok(Output::Done), Err),
             Slot::Empty | Slot::Held(_) => Err(closed()),
         };
         match result {
@@ -224,9 +224,9 @@ impl Core {
         match self.slots.handle(ticket).and_then(start) {
             Ok(monitor) => {
                 let monitor = if is_loss_only { monitor.loss_only() } else { monitor };
-                monitor.lost().submit_to(&self.queue, number.into());
+                let call = monitor.lost().submit_to(&self.queue, number.into());
                 let warning = monitor.warning().map(str::to_owned);
-                self.slots.replace(number, Slot::Monitor(monitor));
+                self.slots.replace(number, Slot::Monitor(monitor, call));
                 Either::A(warning)
             }
             Err(error) => Either::B(error.into()),
@@ -237,11 +237,22 @@ impl Core {
     #[napi(catch_unwind)]
     #[must_use]
     pub fn loss(&self, monitor: u32) -> Option<Failure> {
-        if let Slot::Monitor(monitor) = self.slots.get(monitor) {
+        if let Slot::Monitor(monitor, _) = self.slots.get(monitor) {
             monitor.loss().map(Into::into)
         } else {
             None
         }
+    }
+
+    /// Withdraws a [`monitor`](Core::monitor) call whose signal is not near, and returns whether it did. The call
+    /// then never completes.
+    #[napi(catch_unwind)]
+    pub fn withdraw(&mut self, monitor: u32) -> bool {
+        let is_withdrawn = matches!(self.slots.get(monitor), Slot::Monitor(_, call) if call.withdraw());
+        if is_withdrawn {
+            self.slots.replace(monitor, Slot::Empty);
+        }
+        is_withdrawn
     }
 
     /// Starts a block if the ticket still has the lease time that its acquire required. Otherwise the lock is

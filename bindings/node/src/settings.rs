@@ -2,11 +2,13 @@
 
 use napi::bindgen_prelude::Buffer;
 use napi_derive::napi;
-use ticketing::bridge::{Config, TlsConfig};
+use ticketing::bridge::{Config, ErrorInfo, TlsConfig};
 
 /// The client options. JavaScript has already checked their types.
 #[napi(object, object_to_js = false)]
 pub struct Settings {
+    /// Environment variables. They replace the settings that have a variable.
+    pub environment: Option<Vec<(String, String)>>,
     pub addresses: Vec<String>,
     pub secret: Option<Buffer>,
     pub secret_file: Option<String>,
@@ -30,8 +32,10 @@ pub struct Tls {
     pub dangerously_accept_any_certificate: bool,
 }
 
-impl From<Settings> for Config {
-    fn from(settings: Settings) -> Self {
+impl TryFrom<Settings> for Config {
+    type Error = ErrorInfo;
+
+    fn try_from(settings: Settings) -> Result<Self, ErrorInfo> {
         let secret = |bytes: Option<Buffer>| bytes.map(Vec::from).unwrap_or_default().into();
         let mut config = Self::default();
         config.addresses = settings.addresses;
@@ -40,11 +44,12 @@ impl From<Settings> for Config {
         config.secret_file = settings.secret_file.map(Into::into);
         config.tls = settings.tls.map(Into::into);
         config.expect_domain = settings.expect_domain;
+        config.client_name = settings.client_name;
+        let mut config = settings.environment.map_or(Ok(config), Self::from_env)?;
         config.max_pending = settings.max_pending.map(|requests| requests as usize);
         config.only_configured = settings.only_configured.unwrap_or_default();
-        config.client_name = settings.client_name;
         config.drain_timeout = settings.drain_timeout;
-        config
+        Ok(config)
     }
 }
 

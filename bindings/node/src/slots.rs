@@ -16,7 +16,7 @@ pub(crate) enum Slot {
     /// A ticket, under the number of the call that acquired it.
     Held(Handle),
     /// A pending loss notification.
-    Monitor(Monitor),
+    Monitor(Monitor, Call),
 }
 
 /// Call numbers are reused, so a vector can hold all of them.

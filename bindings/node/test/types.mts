@@ -5,6 +5,7 @@ import {
   TicketError,
   TicketIndeterminate,
   TicketTimeout,
+  fromEnv,
   keyFor,
   type Acquire,
   type AcquireAll,
@@ -164,4 +165,14 @@ export async function attempt(broker: TicketBroker, message: import('ticketing')
   // @ts-expect-error: a skipped block has no value
   result.value.toFixed();
   return result.skipped ? 0 : result.value;
+}
+
+export async function hold(options: import('ticketing').HoldOptions): Promise<bigint> {
+  const broker: TicketBroker = fromEnv({ drainTimeout: 25 });
+  // @ts-expect-error: the addresses come from the environment
+  fromEnv({ addrs: 'a' });
+  // @ts-expect-error: hold always resolves
+  broker.hold('k', { resolve: false }, () => {});
+  const { value = 0 } = await broker.tryHold(['a', 'b'], { holdAtLeast: 30, keep: 60 }, ({ tokens }) => tokens.size);
+  return broker.hold('k', options, async ({ token }, signal) => (signal.aborted ? BigInt(value) : token));
 }

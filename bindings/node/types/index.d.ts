@@ -7,10 +7,10 @@
  * alive; an idle client does not.
  *
  * ```js
- * const broker = new TicketBroker({ addrs: ['127.0.0.1:5225'] });
- * const ticket = await broker.acquire('seat:12', { wait: 30, lease: 10 });
- * // … write to the database, with ticket.token …
- * await ticket.release();
+ * const broker = fromEnv();
+ * await broker.hold('seat:12', async (ticket, signal) => {
+ *   // … write to the database, with ticket.token …
+ * });
  * await broker.close();
  * ```
  */
@@ -25,6 +25,53 @@ export class TicketBroker {
      * Throws `TicketInvalidInput` for invalid options, and `TicketTlsError` for an unusable certificate or server name.
      */
     constructor(options: BrokerOptions);
+    /**
+     * Runs `fn` under the lock, and settles with its result or error. It never resolves if the lock was lost.
+     *
+     * The call waits up to 60 s, and resolves an acquire that gets no response. The lease is 30 s, and is renewed while
+     * `fn` runs, so a callback that hangs keeps the lock until the server's `--max-hold`. `signal` aborts when `fn` must
+     * stop: the lock is lost, the client is closing, or `fn` has failed. The ticket cannot be detached.
+     *
+     * Rejects with one of the following:
+     * - `TicketNotHeld`, with a `reason`: the lock was lost, or `fn` threw the reason of `signal`, directly or as the cause
+     *   of an `AbortError`. The work may have committed.
+     * - any other error of `fn`, unchanged
+     * - `TicketUnsupported`: the server does not renew leases. `fn` did not run.
+     * - the errors of `acquire`. `fn` did not run.
+     *
+     * A release that fails without a loss emits a process warning.
+     */
+    hold<T>(key: string, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
+    /**
+     * Runs `fn` under a lock that is acquired with `options`.
+     */
+    hold<T>(key: string, options: HoldOptions | undefined, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
+    /**
+     * Runs `fn` under multiple locks, which are acquired like `acquireAll`.
+     */
+    hold<T>(keys: Keys, fn: (tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
+    /**
+     * Runs `fn` under multiple locks that are acquired with `options`.
+     */
+    hold<T>(keys: Keys, options: HoldOptions | undefined, fn: (tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
+    /**
+     * Like `hold`, but skips `fn` if the lock is held. Every other error rejects, including an outage and a
+     * `TicketTimeout` that `fn` throws.
+     */
+    tryHold<T>(key: string, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<Attempt<T>>;
+    /**
+     * Tries to acquire the lock with `options`, in which `wait` defaults to 0. With `holdAtLeast`, a job that several hosts
+     * schedule runs once.
+     */
+    tryHold<T>(key: string, options: HoldOptions | undefined, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<Attempt<T>>;
+    /**
+     * Skips `fn` if any of multiple locks is held.
+     */
+    tryHold<T>(keys: Keys, fn: (tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>): Promise<Attempt<T>>;
+    /**
+     * Tries to acquire multiple locks with `options`.
+     */
+    tryHold<T>(keys: Keys, options: HoldOptions | undefined, fn: (tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>): Promise<Attempt<T>>;
     /**
      * Waits in the queue of `key`, then holds the lock for at most the lease. Locks are not reentrant: a holder that
      * acquires the same key again queues like any other client.
@@ -193,8 +240,8 @@ export class TicketBroker {
      * Closes the client gracefully. New acquires are rejected. Pending acquires reject with `TicketClosed`, or with
      * `TicketIndeterminate` if their outcome is unknown. Idempotent.
      *
-     * A running `withLock`, `await using` or `using` block, or an elector's function, is notified through its signal and
-     * has `drainTimeout` to finish; after that, its lease is left to expire. Every other ticket is released, which takes at
+     * A running `hold`, `withLock`, `await using` or `using` block, or an elector's function, is notified through its signal
+     * and has `drainTimeout` to finish; after that, its lease is left to expire. Every other ticket is released, which takes at
      * most 5 s, or 2 s if no server responds. First detach any lock that must outlive the client.
      */
     close(): Promise<void>;
@@ -295,94 +342,6 @@ export type TlsOptions = {
 };
 
 /**
- * Options for an acquire. Durations are in seconds; fractions are rounded up.
- */
-export type AcquireOptions = {
-    /**
-     * How long to wait for the lock, 0 to 86400. 0 is a try-lock, which never queues.
-     * Default: 30.
-     */
-    wait?: number | undefined;
-    /**
-     * An exact limit on the duration of the acquire, which is not rounded and also
-     * applies to an unresponsive server. The acquire is then cancelled, and rejects with `TicketTimeout`, or with
-     * `TicketNotConnected` if it was not sent. `wait` still applies. Default: none.
-     */
-    deadline?: number | undefined;
-    /**
-     * Verifies an acquire that got no response, and starts a new one if it was not
-     * granted. The call then rejects with `TicketIndeterminate` only if the verification fails. Default: `false`.
-     */
-    resolve?: boolean | undefined;
-    /**
-     * The lease TTL, 1 to 250, after which the server releases the lock. It should
-     * exceed the slowest run of the critical section. Default: 60.
-     */
-    lease?: number | undefined;
-    /**
-     * Acquires a read lock, which excludes only exclusive holders. Not for multiple
-     * locks, and not together with `limit`.
-     */
-    shared?: boolean | undefined;
-    /**
-     * Acquires a semaphore's permit: the maximum number of holders, 1 to 65535. Not
-     * for multiple locks. Default: 1, an exclusive lock.
-     */
-    limit?: number | undefined;
-    /**
-     * The minimum lease time that must remain when the grant arrives. A grant
-     * with less is released. Default: no minimum.
-     */
-    minRemaining?: number | undefined;
-    /**
-     * Keeps the lock held for this long after the grant (at most 250), even if
-     * it is released earlier, so that a short scheduled job runs only once. If the process exits first, the lock is held
-     * until its lease expires, so set `lease` close to this value. A shorter `lease` is raised to it. Default: 0.
-     */
-    holdAtLeast?: number | undefined;
-    /**
-     * Whether `withLock` and `await using` throw if the final release
-     * fails, usually because the lease expired. By default they emit a process warning, because a failed release does not
-     * undo the work.
-     */
-    throwOnReleaseError?: boolean | undefined;
-    /**
-     * Aborting the signal rejects the acquire with the signal's reason. The
-     * waiter leaves the queue, and a late grant is released.
-     */
-    signal?: AbortSignal | undefined;
-};
-
-/**
- * A pending acquire, which is a promise of a ticket.
- */
-export interface Acquire extends Acquiring<Ticket> {
-    /**
-     * Queries the server for the queue position of this acquire. Rejects with `TicketUnsupported` if the server does not
-     * report positions, and with `TicketNotConnected` if no response arrives within 5 s.
-     */
-    place(): Promise<Place>;
-    /**
-     * Changes the limit (2 to 65535) of a waiting shared acquire, which keeps its queue position, and resolves to that
-     * position. An increase takes effect once the holders with a lower limit have left. Has no effect on a grant.
-     *
-     * Rejects like `place`, or with `TicketInvalidInput` for an invalid limit or an exclusive acquire.
-     */
-    setLimit(limit: number): Promise<Place>;
-}
-
-/**
- * A pending acquire, which is a promise of its result.
- */
-export interface Acquiring<T> extends Promise<T> {
-    /**
-     * Rejects the acquire with `reason`, by default an `AbortError`. The waiter leaves the queue, and a late grant is
-     * released. Has no effect once the promise has settled.
-     */
-    cancel(reason?: unknown): void;
-}
-
-/**
  * A held lock. Release it with `release`, which reports whether it was still held.
  *
  * A ticket alone does not protect a database, because a process can be paused past the expiry of its lease. Store the
@@ -416,8 +375,8 @@ export class Ticket {
     get domain(): string | null;
     /**
      * Aborts when the protected work must stop: the lease is about to expire, the lock is lost, a stop was requested, the
-     * callback of `withLock` failed, or a term ended. Its reason is a `TicketNotHeld` or a `TicketClosed` with a `reason`.
-     * It never aborts after the lock is released. This is the signal that `withLock` passes to its callback.
+     * callback of a block failed, or a term ended. Its reason is a `TicketNotHeld` or a `TicketClosed` with a `reason`.
+     * It never aborts after the lock is released. This is the signal that `hold` and `withLock` pass to their callback.
      *
      * `aborted`, `reason` and `throwIfAborted` read the clock, so they are current even while the event loop is blocked.
      */
@@ -548,18 +507,86 @@ export interface Kept {
 export type LossReason = "time_limit" | "lease_expiring" | "renewal_rejected" | "renewal_unconfirmed" | "not_held" | "closed" | "revoked" | (string & {});
 
 /**
- * The queue position of an acquire.
+ * Options for `hold` and `tryHold`.
  */
-export type Place = {
+export type HoldOptions = HoldDurations & Omit<AcquireOptions, "wait" | "lease" | "resolve" | "throwOnReleaseError">;
+
+/**
+ * The options of `hold` that differ from those of an acquire. Durations are in seconds; fractions are rounded up.
+ */
+export type HoldDurations = {
     /**
-     * 1 is the head of the queue. 0 means not queued: the acquire has not been sent yet, or has
-     * completed.
+     * How long to wait for the lock, 0 to 86400. Default: 60, or 0 for `tryHold`.
      */
-    place: number;
+    wait?: number | undefined;
     /**
-     * The number of waiters for the key.
+     * The lease TTL, 1 to 250. It bounds both the outage that the callback survives and
+     * how long a crashed holder keeps the lock. Default: 30.
      */
-    waiters: number;
+    lease?: number | undefined;
+    /**
+     * The maximum time to auto-renew the lease. Default: the server's `--max-hold`.
+     */
+    keep?: number | undefined;
+};
+
+/**
+ * Options for an acquire. Durations are in seconds; fractions are rounded up.
+ */
+export type AcquireOptions = {
+    /**
+     * How long to wait for the lock, 0 to 86400. 0 is a try-lock, which never queues.
+     * Default: 30.
+     */
+    wait?: number | undefined;
+    /**
+     * An exact limit on the duration of the acquire, which is not rounded and also
+     * applies to an unresponsive server. The acquire is then cancelled, and rejects with `TicketTimeout`, or with
+     * `TicketNotConnected` if it was not sent. `wait` still applies. Default: none.
+     */
+    deadline?: number | undefined;
+    /**
+     * Verifies an acquire that got no response, and starts a new one if it was not
+     * granted. The call then rejects with `TicketIndeterminate` only if the verification fails. Default: `false`.
+     */
+    resolve?: boolean | undefined;
+    /**
+     * The lease TTL, 1 to 250, after which the server releases the lock. It should
+     * exceed the slowest run of the critical section. Default: 60.
+     */
+    lease?: number | undefined;
+    /**
+     * Acquires a read lock, which excludes only exclusive holders. Not for multiple
+     * locks, and not together with `limit`.
+     */
+    shared?: boolean | undefined;
+    /**
+     * Acquires a semaphore's permit: the maximum number of holders, 1 to 65535. Not
+     * for multiple locks. Default: 1, an exclusive lock.
+     */
+    limit?: number | undefined;
+    /**
+     * The minimum lease time that must remain when the grant arrives. A grant
+     * with less is released. Default: no minimum.
+     */
+    minRemaining?: number | undefined;
+    /**
+     * Keeps the lock held for this long after the grant (at most 250), even if
+     * it is released earlier, so that a short scheduled job runs only once. If the process exits first, the lock is held
+     * until its lease expires, so set `lease` close to this value. A shorter `lease` is raised to it. Default: 0.
+     */
+    holdAtLeast?: number | undefined;
+    /**
+     * Whether `withLock` and `await using` throw if the final release
+     * fails, usually because the lease expired. By default they emit a process warning, because a failed release does not
+     * undo the work.
+     */
+    throwOnReleaseError?: boolean | undefined;
+    /**
+     * Aborting the signal rejects the acquire with the signal's reason. The
+     * waiter leaves the queue, and a late grant is released.
+     */
+    signal?: AbortSignal | undefined;
 };
 
 /**
@@ -567,12 +594,6 @@ export type Place = {
  * key.
  */
 export type Keys = Iterable<string> & object;
-
-/**
- * A pending acquire of multiple locks, which is a promise of their tickets.
- */
-export interface AcquireAll extends Acquiring<Tickets> {
-}
 
 /**
  * Multiple locks that were acquired together. Used like a `Ticket`.
@@ -605,8 +626,8 @@ export class Tickets {
     get domain(): string | null;
     /**
      * Aborts when the protected work must stop: the lease is about to expire, the lock is lost, a stop was requested, the
-     * callback of `withLock` failed, or a term ended. Its reason is a `TicketNotHeld` or a `TicketClosed` with a `reason`.
-     * It never aborts after the lock is released. This is the signal that `withLock` passes to its callback.
+     * callback of a block failed, or a term ended. Its reason is a `TicketNotHeld` or a `TicketClosed` with a `reason`.
+     * It never aborts after the lock is released. This is the signal that `hold` and `withLock` pass to their callback.
      *
      * `aborted`, `reason` and `throwIfAborted` read the clock, so they are current even while the event loop is blocked.
      */
@@ -684,6 +705,67 @@ export type LocksJson = {
 };
 
 /**
+ * The result of `tryHold` and `tryWithLock`: the callback's `value`, unless it was `skipped` because the lock was held.
+ */
+export type Attempt<T> = {
+    skipped: false;
+    value: T;
+} | {
+    skipped: true;
+    value?: undefined;
+};
+
+/**
+ * A pending acquire, which is a promise of a ticket.
+ */
+export interface Acquire extends Acquiring<Ticket> {
+    /**
+     * Queries the server for the queue position of this acquire. Rejects with `TicketUnsupported` if the server does not
+     * report positions, and with `TicketNotConnected` if no response arrives within 5 s.
+     */
+    place(): Promise<Place>;
+    /**
+     * Changes the limit (2 to 65535) of a waiting shared acquire, which keeps its queue position, and resolves to that
+     * position. An increase takes effect once the holders with a lower limit have left. Has no effect on a grant.
+     *
+     * Rejects like `place`, or with `TicketInvalidInput` for an invalid limit or an exclusive acquire.
+     */
+    setLimit(limit: number): Promise<Place>;
+}
+
+/**
+ * A pending acquire, which is a promise of its result.
+ */
+export interface Acquiring<T> extends Promise<T> {
+    /**
+     * Rejects the acquire with `reason`, by default an `AbortError`. The waiter leaves the queue, and a late grant is
+     * released. Has no effect once the promise has settled.
+     */
+    cancel(reason?: unknown): void;
+}
+
+/**
+ * The queue position of an acquire.
+ */
+export type Place = {
+    /**
+     * 1 is the head of the queue. 0 means not queued: the acquire has not been sent yet, or has
+     * completed.
+     */
+    place: number;
+    /**
+     * The number of waiters for the key.
+     */
+    waiters: number;
+};
+
+/**
+ * A pending acquire of multiple locks, which is a promise of their tickets.
+ */
+export interface AcquireAll extends Acquiring<Tickets> {
+}
+
+/**
  * The auto-renewal option of `withLock`, for a critical section that can outlast one lease.
  */
 export type Keeping = {
@@ -692,17 +774,6 @@ export type Keeping = {
      * If the server does not renew leases, `withLock` rejects with `TicketUnsupported` and does not run the callback.
      */
     keep?: number | undefined;
-};
-
-/**
- * The result of `tryWithLock`: the callback's `value`, unless it was `skipped` because the lock was held.
- */
-export type Attempt<T> = {
-    skipped: false;
-    value: T;
-} | {
-    skipped: true;
-    value?: undefined;
 };
 
 /**
@@ -865,6 +936,20 @@ export interface ConnectionStatus {
      */
     toJSON(): object;
 }
+
+/**
+ * Creates a client from the `TICKETING_*` variables in `process.env`; see docs/languages.md. `TICKETING_SERVERS` is
+ * required.
+ *
+ * Throws `TicketInvalidInput`, which names the variable, if one is missing, empty, invalid or misspelled. Otherwise it
+ * throws like the constructor.
+ */
+export function fromEnv(options?: EnvOptions): TicketBroker;
+
+/**
+ * The client options that have no environment variable.
+ */
+export type EnvOptions = Pick<BrokerOptions, "drainTimeout" | "maxPending" | "onlyConfigured">;
 
 /**
  * Maps any name to a valid key, with the same result in every language. A valid key (1 to 128 bytes of UTF-8 without a

@@ -1,0 +1,110 @@
+// The parts of `hold`, `tryHold` and `fromEnv` that are implemented in JavaScript. The scenarios cover the rest.
+
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+
+import { TicketInvalidInput, TicketNotHeld, TicketTimeout, fromEnv } from '../index.mjs';
+import { connect, failure, start, startServer, until } from './support.mjs';
+
+/** The ways in which a callback ends because of its signal. */
+const CANCELLATIONS = [(signal) => once(signal, 'never', { signal }), (signal) => signal.throwIfAborted()];
+
+function assertLoss(error, reason) {
+  assert.ok(error instanceof TicketNotHeld, String(error));
+  assert.equal(error.reason, reason);
+}
+
+/** Replaces the environment until the test finishes. */
+function setEnvironment(t, variables) {
+  const { env } = process;
+  process.env = variables;
+  t.after(() => (process.env = env));
+}
+
+test('fromEnv reads process.env, and accepts the options that have no variable', async (t) => {
+  const { addr } = await startServer(t);
+  setEnvironment(t, { TICKETING_SERVERS: addr, TICKETING_TLS: undefined });
+  const broker = fromEnv({ maxPending: 1, drainTimeout: 1, onlyConfigured: true });
+  t.after(() => broker.close());
+  const nested = () => Promise.race([broker.hold('k', () => {}), broker.hold('k', () => {})]);
+  await assert.rejects(broker.hold('k', nested), { code: 'client_capacity' });
+  assert.equal(broker.connections()[0].address, addr);
+
+  for (const options of [{ addrs: addr }, { tls: true }, { drainTimeout: '1' }, addr]) assert.throws(() => fromEnv(options), TypeError);
+  process.env.TICKETING_TSL = '1';
+  assert.throws(fromEnv, { code: 'invalid_input', message: /TICKETING_TSL/ });
+});
+
+test('hold rejects invalid arguments, and no other call accepts its preset', async (t) => {
+  const broker = await start(t);
+  const options = [{ resolve: false }, { throwOnReleaseError: false }, { hold: false }, { keep: '5' }, 5, null];
+  for (const args of [[], [function* () {}], [assert.fail, {}], ...options.map((one) => [one, assert.fail])]) {
+    for (const call of ['hold', 'tryHold']) await assert.rejects(broker[call]('k', ...args), TypeError);
+  }
+  await assert.rejects(broker.acquire('k', { hold: true }), TypeError);
+  await assert.rejects(broker.withLock('k', { hold: true }, assert.fail), TypeError);
+  await assert.rejects(broker.hold('k', (ticket) => ticket.detach()), TicketInvalidInput);
+  assert.equal((await broker.status('k')).holders, 0);
+});
+
+test('tryHold skips only if its own lock is held', async (t) => {
+  const broker = await start(t);
+  assert.deepEqual(await broker.tryHold(['free'], ({ tokens }) => tokens.size), { skipped: false, value: 1 });
+  await broker.hold('held', async () => {
+    assert.deepEqual(await broker.tryHold('held', assert.fail), { skipped: true });
+    await assert.rejects(broker.tryHold('free', () => broker.hold('held', { wait: 0 }, assert.fail)), TicketTimeout);
+  });
+});
+
+test('hold reports a loss however its callback ends, unless the callback throws its own error', async (t) => {
+  const broker = await start(t);
+  const [other, thrown] = [connect(t, broker.server.addr), new Error('inside')];
+  t.mock.method(process, 'emitWarning', () => {});
+  const lose = (end) =>
+    broker.hold('k', async (ticket) => {
+      await other.release('k', ticket.token);
+      return end(ticket);
+    });
+  const endings = [
+    () => 'done',
+    () => (function* () {})(),
+    (ticket) => ticket.release().catch(() => {}),
+    (ticket) => void ticket.release().catch(() => {}),
+    (ticket) => ticket[Symbol.dispose](),
+    (ticket) => ticket[Symbol.asyncDispose](),
+    ...CANCELLATIONS.map((cancel) => (ticket) => (ticket.stepDown(), cancel(ticket.signal))),
+  ];
+  for (const end of endings) assertLoss(await failure(lose(end)), 'not_held');
+  assert.equal(await failure(lose(() => Promise.reject(thrown))), thrown);
+  assert.equal(await broker.hold('k', (ticket) => ticket.release().then(() => 'done')), 'done');
+});
+
+test('a callback that its signal cancels makes hold report the loss', async (t) => {
+  const broker = await start(t);
+  const holds = ['signal', 'lossSignal'].flatMap((name) =>
+    CANCELLATIONS.map((cancel, index) =>
+      broker.hold(`${name}${index}`, { lease: 2, keep: 0 }, async ({ [name]: signal }) => {
+        await until('the signal', () => signal.aborted);
+        await cancel(signal);
+      }),
+    ),
+  );
+  for (const error of await Promise.all(holds.map(failure))) assertLoss(error, 'time_limit');
+});
+
+test('close fails a hold only if it cancels the callback or the drain times out', async (t) => {
+  const { addr } = await startServer(t);
+  const closeDuring = (key, drainTimeout, end) => {
+    const broker = connect(t, addr, { drainTimeout });
+    return broker.hold(key, (_, signal) => end(broker.close(), signal));
+  };
+  assert.equal(await closeDuring('k', 60, () => 'finished'), 'finished');
+  for (const cancel of CANCELLATIONS) assertLoss(await failure(closeDuring('k', 60, (_, signal) => cancel(signal))), 'closed');
+  assertLoss(await failure(closeDuring('k', 0.05, (closed) => closed)), 'closed');
+
+  const foreign = AbortSignal.abort();
+  const error = await failure(closeDuring('another', 60, () => sleep(0, undefined, { signal: foreign })));
+  assert.equal(error.cause, foreign.reason);
+});
