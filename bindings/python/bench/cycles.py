@@ -3,7 +3,8 @@
     python cycles.py --server 127.0.0.1:5225 --form asyncio --workload contended
 
 A cycle is a block that increments a counter. Prints one line of
-JSON with the fields of `ticketing bench --json`.
+JSON with the fields of `ticketing bench --json`. The block is a plain `lock`, or what
+`BENCH_CALL` selects: `hold`, or `keep` for a `lock` with auto-renewal.
 """
 
 from __future__ import annotations
@@ -20,6 +21,8 @@ from typing import Any
 import ticketing
 
 WAIT, LEASE = 30, 60
+IS_HOLD = os.environ.get("BENCH_CALL") == "hold"
+KEEP = 3600 if os.environ.get("BENCH_CALL") == "keep" else None
 
 #: Every Nth cycle on a key yields between the read and the write, to expose exclusion violations.
 YIELD_INTERVAL = 16
@@ -47,7 +50,7 @@ async def run_tasks(broker: ticketing.TicketBroker, workload: Workload, tasks: i
         for number in workload.numbers:
             start = time.perf_counter_ns()
             key, name, pause = workload.cycle_params(number)
-            async with broker.lock(name, wait=WAIT, lease=LEASE):
+            async with broker.hold(name) if IS_HOLD else broker.lock(name, wait=WAIT, lease=LEASE, keep=KEEP):
                 seen = workload.counters[key]
                 if pause:
                     await asyncio.sleep(0)
@@ -65,7 +68,7 @@ def run_threads(broker: ticketing.TicketBroker, workload: Workload, threads: int
             for number in iter(workload.take, None):
                 start = time.perf_counter_ns()
                 key, name, pause = workload.cycle_params(number)
-                with broker.lock(name, wait=WAIT, lease=LEASE):
+                with broker.hold(name) if IS_HOLD else broker.lock(name, wait=WAIT, lease=LEASE, keep=KEEP):
                     seen = workload.counters[key]
                     if pause:
                         time.sleep(0)

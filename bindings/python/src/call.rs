@@ -84,6 +84,11 @@ impl Call {
         self.0.cancel();
     }
 
+    /// Withdraws the wait of a monitor whose signal is not near. If it returns `True`, no completion follows.
+    fn withdraw(&self) -> bool {
+        self.0.withdraw()
+    }
+
     fn position(&self) -> Request {
         self.0.position().into()
     }

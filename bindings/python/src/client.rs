@@ -1,5 +1,6 @@
 //! The client.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 
 use pyo3::prelude::*;
@@ -54,19 +55,35 @@ impl Client {
         client_name: Option<&Bound<'_, PyString>>,
         drain_secs: f64,
     ) -> PyResult<Self> {
-        let max_pending = max_pending.map(|limit| unsigned("max_pending", limit)).transpose()?;
         let mut config = Config::default();
+        config.max_pending = pending_limit(max_pending)?;
         config.addresses = addrs.iter().map(|it| text("an address", it)).collect::<PyResult<_>>()?;
         config.secret = secret.as_deref().unwrap_or_default().to_vec().into();
         config.legacy_secret = token.as_deref().unwrap_or_default().to_vec().into();
         config.secret_file = secret_file;
         config.tls = tls.map(tls_config);
         config.expect_domain = expect_domain.map(|it| text("expect_domain", it)).transpose()?;
-        config.max_pending = max_pending.map(|limit| limit.try_into().unwrap_or(usize::MAX));
         config.only_configured = only_configured;
         config.client_name = client_name.map(|it| text("client_name", it)).transpose()?;
         config.drain_timeout = Some(drain_secs);
         py.detach(|| bridge::Client::open(config)).map(Self).map_err(exception)
+    }
+
+    /// Returns the client, and the addresses that `variables` name.
+    #[staticmethod]
+    fn from_env(
+        py: Python<'_>,
+        variables: Vec<(OsString, OsString)>,
+        max_pending: Option<&Bound<'_, PyInt>>,
+        only_configured: bool,
+        drain_secs: f64,
+    ) -> PyResult<(Self, Vec<String>)> {
+        let mut config = Config::from_env(variables).map_err(exception)?;
+        config.max_pending = pending_limit(max_pending)?;
+        config.only_configured = only_configured;
+        config.drain_timeout = Some(drain_secs);
+        let addresses = config.addresses.clone();
+        Ok((Self(py.detach(|| bridge::Client::open(config)).map_err(exception)?), addresses))
     }
 
     fn acquire(&self, key: &Bound<'_, PyString>, mut options: Options<'_>) -> PyResult<Request> {
@@ -153,6 +170,10 @@ impl Unresolved {
     fn verify(&self, timeout: Seconds<'_, '_>) -> PyResult<Request> {
         Ok(self.0.verify(timeout.read("timeout")?).into())
     }
+}
+
+fn pending_limit(limit: Option<&Bound<'_, PyInt>>) -> PyResult<Option<usize>> {
+    limit.map(|limit| Ok(unsigned("max_pending", limit)?.try_into().unwrap_or(usize::MAX))).transpose()
 }
 
 fn tls_config((ca_file, ca_pem, server_name, accept_any, cert_file, key_file): Tls) -> TlsConfig {

@@ -118,6 +118,7 @@ class Session:
             max_pending=call.get("max_pending"),
             only_configured=call.get("only_configured") is True,
             client_name=call.get("client_name"),
+            **options(call, "drain_timeout"),
         )
 
     def create_acquire(self, call: Line) -> ticketing.Acquire | ticketing.AcquireAll:
@@ -129,13 +130,16 @@ class Session:
             return broker.acquire_all(call["keys"], **acquire_options(call))
         return broker.acquire(key(call), **acquire_options(call))
 
-    def create_block(self, call: Line) -> ticketing.Lock | ticketing.Locks | ticketing.Campaign:
+    def create_block(self, call: Line) -> ticketing.Lock | ticketing.Locks | ticketing.Campaign | ticketing.TryLock:
         broker = self.brokers[call["broker"]]
         if call["call"] == "campaign":
             return broker.campaign(
                 key(call), call["value"], raise_on_release_error=True, **options(call, "wait", "lease", "deadline")
             )
         keys: str | list[str] = call["keys"] if call["call"] == "acquire_all" else key(call)
+        if call.get("hold"):
+            given = options(call, "wait", "lease", "min_remaining", "hold_at_least", "deadline", "keep") | share_options(call)
+            return broker.try_hold(key(call), **given) if call.get("try") else broker.hold(keys, **given)
         return broker.lock(keys, raise_on_release_error=True, **acquire_options(call))
 
     async def start_block(self, call: Line, reply: Reply) -> None:
@@ -144,17 +148,17 @@ class Session:
         if isinstance(lock, ticketing.Campaign):
             self.campaigns[reply.number] = lock
         loop = asyncio.get_running_loop()
-        entered: asyncio.Future[Held] = loop.create_future()
+        entered: asyncio.Future[Held | None] = loop.create_future()
         task_exit, thread_exit = asyncio.Event(), threading.Event()
 
         async def in_task() -> None:
-            async with lock as ticket:
-                entered.set_result(ticket)
+            async with lock as result:
+                entered.set_result(ticket_of(result))
                 await wait_through_cancellation(task_exit)
 
         def in_thread() -> None:
-            with lock as ticket:
-                loop.call_soon_threadsafe(entered.set_result, ticket)
+            with lock as result:
+                loop.call_soon_threadsafe(entered.set_result, ticket_of(result))
                 thread_exit.wait()
 
         if self.threads is None:
@@ -170,7 +174,10 @@ class Session:
             raise
         if not entered.done():
             await block
-        self.store_ticket(entered.result(), reply)
+        if (ticket := entered.result()) is None:
+            reply.send("skipped")
+        else:
+            self.store_ticket(ticket, reply)
 
     def start_elector(self, call: Line, reply: Reply) -> None:
         loop = asyncio.get_running_loop()
@@ -348,6 +355,13 @@ async def wait_through_cancellation(event: asyncio.Event) -> None:
     while not event.is_set():
         with contextlib.suppress(asyncio.CancelledError):
             await event.wait()
+
+
+def ticket_of(result: Held | ticketing.Attempt) -> Held | None:
+    """Returns `None` for a skipped attempt."""
+    if isinstance(result, ticketing.Attempt):
+        return None if result.skipped else result.ticket
+    return result
 
 
 def is_block(call: Line) -> bool:

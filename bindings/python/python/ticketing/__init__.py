@@ -1,18 +1,18 @@
 """Client for the Ticketing lock service: distributed FIFO locks with fencing tokens.
 
-With asyncio:
+With asyncio, and the servers' addresses in `TICKETING_SERVERS`:
 
 >>> import asyncio, ticketing
 >>> async def main() -> None:
-...     async with ticketing.TicketBroker(["127.0.0.1:5225"]) as broker:
-...         async with broker.lock("seat:12", wait=30, lease=10) as ticket:
+...     async with ticketing.from_env() as broker:
+...         async with broker.hold("seat:12") as ticket:
 ...             print("acquired, token", ticket.token)
 
 With threads, use `with` and the `_sync` variant of each method:
 
 >>> def main_sync() -> None:
-...     with ticketing.TicketBroker(["127.0.0.1:5225"]) as broker:
-...         with broker.lock("seat:12", wait=30, lease=10) as ticket:
+...     with ticketing.from_env() as broker:
+...         with broker.hold("seat:12") as ticket:
 ...             print("acquired, token", ticket.token)
 
 No lock can stop a paused holder from resuming after its lease has expired. Write
@@ -24,7 +24,8 @@ Connection events are logged to the `ticketing` logger.
 from . import _load as _load
 from . import fencing as fencing
 from ._acquire import Acquire, AcquireAll
-from ._broker import TicketBroker, connect
+from ._broker import TicketBroker
+from ._connect import connect, from_env
 from ._election import Campaign, Leadership, Watch
 from ._elector import Elector
 from ._errors import (
@@ -101,6 +102,7 @@ __all__ = [
     "Watch",
     "__version__",
     "connect",
+    "from_env",
     "key_for",
 ]
 

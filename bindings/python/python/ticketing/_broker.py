@@ -14,16 +14,17 @@ from ._acquire import Acquire, AcquireAll
 from ._calls import run, run_sync
 from ._election import Campaign, Leadership, Watch, key_status
 from ._elector import Elector
-from ._errors import TicketClosed, TicketInvalidInput
+from ._errors import TicketClosed
 from ._grant import Grant, grant_json
 from ._keys import StringLike, is_key_list, to_key, to_keys
-from ._lock import Lock, Locks
+from ._lock import Hold, Holds, Lock, Locks
 from ._process import clients, current_process
+from ._settings import to_bytes, to_path, to_tls
 from ._stop import StopEvent
 from ._telemetry import FLUSH_SECS, unsubscribe
 from ._ticket import Ticket, Tickets
 from ._ticketing import Client, to_secs
-from ._try_lock import SkippableLock, TryLock
+from ._try_lock import SkippableHold, SkippableLock, TryLock
 from ._types import ConnectionStatus, KeyStatus, Leader, Options, Seconds, TlsOptions
 from ._workers import try_track_anyio_workers
 
@@ -39,6 +40,7 @@ class TicketBroker:
     The client connects in the background and retries until a server is reachable.
     Share one client among all threads and event loops. In a forked child, it opens new
     connections on first use. Call `close` when done, or use `async with` or `with`.
+    `from_env` reads these settings from environment variables.
 
     - `addrs`: the `host:port` addresses of all servers, as an iterable or a
       comma-separated string. The default port is 5225. IPv6 addresses need brackets.
@@ -61,7 +63,7 @@ class TicketBroker:
     >>> import asyncio, ticketing
     >>> async def main() -> None:
     ...     async with ticketing.TicketBroker(["127.0.0.1:5225"]) as broker:
-    ...         async with broker.lock("seat:12", wait=30, lease=10) as ticket:
+    ...         async with broker.hold("seat:12") as ticket:
     ...             print("acquired, token", ticket.token)
     """
 
@@ -83,18 +85,91 @@ class TicketBroker:
     ) -> None:
         if cast("object", addrs) is None:
             raise TypeError("addrs must be a string or an iterable of strings, not NoneType")
-        self._addresses = [addrs] if isinstance(addrs, str) else list(addrs)
+        addresses = [addrs] if isinstance(addrs, str) else list(addrs)
+        secrets = to_bytes("secret", secret), to_bytes("token", token), to_path("secret_file", secret_file)
+        settings = *secrets, to_tls(tls), expect_domain, max_pending, only_configured, client_name
+        self._open(drain_timeout, lambda secs: (Client(addresses, *settings, secs), addresses))
+
+    def _open(self, drain_timeout: Seconds, create: Callable[[float], tuple[Client, list[str]]]) -> None:
+        """`create` takes the drain timeout in seconds, and returns the core client and its addresses."""
         if current_process().is_exiting:
             raise TicketClosed("cannot create a client during interpreter shutdown")
-        secrets = _bytes("secret", secret), _bytes("token", token), _path("secret_file", secret_file)
         self._drain_secs = to_secs("drain_timeout", drain_timeout)
-        self._client = Client(
-            self._addresses, *secrets, _tls(tls), expect_domain, max_pending, only_configured, client_name, self._drain_secs
-        )
+        self._client, self._addresses = create(self._drain_secs)
         self._closed = False
         clients[id(self._client)] = self._client
         # A block that starts in an AnyIO job would be too late to track that job.
         try_track_anyio_workers()
+
+    # A `str` is a single key, although it is also an `Iterable[str]`.
+    @overload
+    def hold(  # type: ignore[overload-overlap]
+        self, key: str | StringLike, *, wait: Seconds | None = ..., lease: Seconds | None = ..., shared: bool = ...,
+        limit: int | None = ..., min_remaining: Seconds | None = ..., hold_at_least: Seconds | None = ...,
+        deadline: Seconds | None = ..., keep: Seconds | None = ..., stop: StopEvent | None = ...,
+    ) -> Lock: ...  # fmt: skip
+
+    @overload
+    def hold(
+        self, key: Iterable[str | StringLike], *, wait: Seconds | None = ..., lease: Seconds | None = ...,
+        min_remaining: Seconds | None = ..., hold_at_least: Seconds | None = ..., deadline: Seconds | None = ...,
+        keep: Seconds | None = ..., stop: StopEvent | None = ...,
+    ) -> Locks: ...  # fmt: skip
+
+    def hold(
+        self,
+        key: str | StringLike | Iterable[str | StringLike],
+        *,
+        wait: Seconds | None = None,
+        lease: Seconds | None = None,
+        shared: bool = False,
+        limit: int | None = None,
+        min_remaining: Seconds | None = None,
+        hold_at_least: Seconds | None = None,
+        deadline: Seconds | None = None,
+        keep: Seconds | None = None,
+        stop: StopEvent | None = None,
+    ) -> Lock | Locks:
+        """Holds one or more locks around a `with`, an `async with` or a decorated function, and raises after a loss.
+
+        It waits for 60 s unless `wait` is set, and resolves an acquire that gets no response. The lease is 30 s unless
+        `lease` is set, and is auto-renewed while the block runs. A block that hangs therefore keeps the lock, up to `keep`
+        or the server's `--max-hold`. The other arguments are those of `lock`.
+
+        A loss or a stop request, such as `close`, cancels an async block. A thread must check `ticket.should_stop()`.
+
+        Entering raises the errors of `acquire`, and `TicketUnsupported` if the server has no renewal. Exiting raises
+        `TicketNotHeld`, with a `loss_reason`, if the lock was lost or a stop request ended an async block. The work may
+        then have committed. An exception from the block takes precedence, and any other failed release is logged.
+
+        >>> async def sell(broker: "TicketBroker") -> None:
+        ...     async with broker.hold("seat:12") as ticket:
+        ...         print("write with the token", ticket.token)
+        """
+        options = _hold_options(locals()) | {"hold": True}
+        if is_key_list(key):
+            return Holds(self._client, list(cast("Iterable[str]", key)), options, keep, True, stop)
+        return Hold(self._client, key, options, keep, True, stop)
+
+    def try_hold(
+        self,
+        key: str | StringLike,
+        *,
+        wait: Seconds = 0,
+        lease: Seconds | None = None,
+        shared: bool = False,
+        limit: int | None = None,
+        hold_at_least: Seconds | None = None,
+        deadline: Seconds | None = None,
+        keep: Seconds | None = None,
+        stop: StopEvent | None = None,
+    ) -> TryLock:
+        """Like `hold`, but skips the work if `key` is not available within `wait`. See `TryLock`.
+
+        With `hold_at_least`, a job that several hosts schedule runs once. An outage is raised, and is not a skip.
+        """
+        options = _try_hold_options(locals()) | {"hold": True}
+        return TryLock(SkippableHold(self._client, key, options, keep, True, stop))
 
     def acquire(
         self,
@@ -252,7 +327,6 @@ class TicketBroker:
         handle = run_sync(self._client.acquire_all, to_keys(keys), options)
         return Tickets(handle, raise_on_release_error)
 
-    # A `str` is a single key, although it is also an `Iterable[str]`.
     @overload
     def lock(  # type: ignore[overload-overlap]
         self,
@@ -305,6 +379,7 @@ class TicketBroker:
     ) -> Lock | Locks:
         """Returns a context manager and decorator for one or more locks. See `Lock` and `Locks`.
 
+        Unlike `hold`, it does not renew, resolve or raise after a loss by default.
         A string or string-like object is one key. A collection or an iterator is a list of keys.
         With `keep`, the lease is auto-renewed while the block runs, for at most that duration.
         Setting the `StopEvent` `stop` cancels the wait, or signals the running block.
@@ -340,9 +415,7 @@ class TicketBroker:
         Only contention for this lock is a skip. An outage, or the timeout of a nested lock, is raised.
         """
         options = _acquire_options(locals()) | {"resolve": True}
-        lock = SkippableLock(self._client, key, options, keep, raise_on_release_error, stop)
-        lock._validate()
-        return TryLock(lock)
+        return TryLock(SkippableLock(self._client, key, options, keep, raise_on_release_error, stop))
 
     def campaign(
         self,
@@ -546,65 +619,5 @@ def _option_reader(method: Callable[..., object]) -> Callable[[Mapping[str, obje
 
 _acquire_options = _option_reader(TicketBroker.acquire)
 _campaign_options = _option_reader(TicketBroker.campaign)
-
-
-def _tls(tls: Any) -> tuple[str | None, bytes | None, str | None, bool, str | None, str | None] | None:
-    if not tls:
-        return None
-    options = TlsOptions() if tls is True else tls
-    if not isinstance(options, TlsOptions):
-        raise TypeError(f"tls must be a bool or a TlsOptions, not {type(tls).__name__}")
-    ca_file = _path("ca_file", options.ca_file)
-    ca_pem = _bytes("ca_pem", options.ca_pem)
-    cert_file, key_file = _path("cert_file", options.cert_file), _path("key_file", options.key_file)
-    return ca_file, ca_pem, options.server_name, options.dangerously_accept_any_certificate, cert_file, key_file
-
-
-def _path(name: str, value: str | os.PathLike[str] | None) -> str | None:
-    try:
-        return None if value is None else os.fsdecode(value)
-    except TypeError:
-        raise TypeError(f"{name} must be a path, not {type(value).__name__}") from None
-
-
-def _bytes(name: str, value: str | bytes | None) -> bytes | None:
-    if not isinstance(value, str):
-        return value
-    try:
-        return value.encode()
-    except UnicodeEncodeError:
-        # Do not chain the `UnicodeEncodeError`, which contains the secret.
-        raise TicketInvalidInput(f"{name} is not valid Unicode: it contains a lone surrogate") from None
-
-
-def connect(
-    *addrs: str | list[str] | tuple[str, ...],
-    secret: str | bytes | None = None,
-    secret_file: str | os.PathLike[str] | None = None,
-    tls: bool | TlsOptions = False,
-    expect_domain: str | None = None,
-    max_pending: int | None = None,
-    only_configured: bool = False,
-    client_name: str | None = None,
-    drain_timeout: Seconds = DEFAULT_DRAIN_TIMEOUT,
-    token: str | bytes | None = None,
-) -> TicketBroker:
-    """Creates a client for these servers, which connects in the background. See `TicketBroker`.
-
-    Pass the addresses as separate arguments, a comma-separated string or a list.
-
-    >>> broker = connect("127.0.0.1:5225")
-    >>> broker.close_sync()
-    """
-    return TicketBroker(
-        [address for addr in addrs for address in (addr if isinstance(addr, (list, tuple)) else [addr])],
-        secret=secret,
-        secret_file=secret_file,
-        tls=tls,
-        expect_domain=expect_domain,
-        max_pending=max_pending,
-        only_configured=only_configured,
-        client_name=client_name,
-        drain_timeout=drain_timeout,
-        token=token,
-    )
+_hold_options = _option_reader(TicketBroker.hold)
+_try_hold_options = _option_reader(TicketBroker.try_hold)

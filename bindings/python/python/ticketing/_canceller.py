@@ -19,7 +19,13 @@ class Canceller:
 
     A stop request cancels it once, so that it can finish its work. A loss cancels it until the block
     ends, because a cancellation is easily swallowed, for example by `asyncio.wait_for` before Python 3.12.
+
+    Every `hold` has one and few are signalled, so it receives its completion directly, without a future.
     """
+
+    __slots__ = (
+        "_call", "_cancels", "_handle", "_initial_cancels", "_is_active", "_mailbox", "_monitor", "_tag", "_task", "_ticket",
+    )  # fmt: skip
 
     def __init__(self, task: asyncio.Task[Any] | None, ticket: TicketBase) -> None:
         if task is None:
@@ -32,15 +38,19 @@ class Canceller:
         self._cancels = 0
         if sys.version_info >= (3, 11):
             self._initial_cancels = task.cancelling()
+        self._mailbox = loop_mailbox(task.get_loop())
         self._watch()
 
     def _watch(self) -> None:
-        loop = self._task.get_loop()
-        future = loop.create_future()
-        future.add_done_callback(self._cancel)
-        loop_mailbox(loop).submit(self._monitor.lost(), future)
+        self._call, self._tag = self._mailbox.submit(self._monitor.lost(), self)
 
-    def _cancel(self, _: object = None) -> None:
+    def done(self) -> bool:
+        return not self._is_active
+
+    def set_result(self, result: None, /) -> None:
+        self._task.get_loop().call_soon(self._cancel)
+
+    def _cancel(self) -> None:
         if not (self._is_active and self._handle.is_owned() and self._monitor.loss() and self._task.cancel()):
             return
         self._cancels += 1
@@ -58,6 +68,8 @@ class Canceller:
     def finish(self) -> bool:
         """Withdraws the cancellations. Returns whether there were some and no others, which Python counts from 3.11."""
         self._is_active = False
+        if self._call.withdraw():
+            self._mailbox.pending.pop(self._tag, None)
         if sys.version_info >= (3, 11) and self._cancels:
             for _ in range(self._cancels):
                 self._task.uncancel()

@@ -103,7 +103,7 @@ class TicketInsufficientLease(TicketError):
 class TicketNotHeld(TicketError):
     """The lock is not held with this token: the lease expired, or the lock was already released.
 
-    Another client may have acquired the lock since.
+    Another client may have acquired the lock since. At the end of a block, its work may have committed.
     """
 
     kind = "not_held"

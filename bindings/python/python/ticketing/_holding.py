@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import copy
 import functools
 import inspect
@@ -16,7 +17,7 @@ from typing import Any, ClassVar, NoReturn, TypeVar
 from ._calls import on_completion, run, run_sync
 from ._compat import call_site, is_discarded
 from ._django_transaction import warn_if_uncommitted
-from ._errors import TicketError, TicketInsufficientLease, TicketInvalidInput, TicketNotHeld
+from ._errors import TicketError, TicketForked, TicketInsufficientLease, TicketInvalidInput, TicketNotHeld
 from ._grant import Grant
 from ._inherited import enter_block, leave_block
 from ._keys import describe_keys
@@ -33,6 +34,8 @@ H = TypeVar("H", bound="TicketBase")
 
 #: How long executor jobs can delay a release without a warning. A short delay is normal after a cancellation.
 DELAY_WARNING_SECS = 5
+#: The shortest renewal, which checks that the server still has the grant.
+CONFIRMATION_LEASE_SECS = 1
 
 
 class TicketBase(WorkerOwner, StopSource):
@@ -40,7 +43,7 @@ class TicketBase(WorkerOwner, StopSource):
 
     __slots__ = (
         "_block_depth", "_block_thread", "_exit_loss", "_expiry_error", "_has_outer_exited",
-        "_is_in_task", "_kept", "_on_lost", "_origin",
+        "_is_hold", "_is_in_task", "_kept", "_on_lost", "_origin",
         "_raise_on_release_error", "_renewal", "_section",
     )  # fmt: skip
 
@@ -52,6 +55,7 @@ class TicketBase(WorkerOwner, StopSource):
             raise TypeError(f"{type(self).__name__} cannot be created directly: use a method of TicketBroker")
         self._handle = handle
         self._raise_on_release_error = raise_on_release_error
+        self._is_hold = False
         #: The call that acquired the lock, until the ticket is used.
         self._origin = None if in_block else call_site(2)
         #: Whether this is the unused result of a task, whose lease may expire before the task is awaited.
@@ -159,7 +163,7 @@ class TicketBase(WorkerOwner, StopSource):
         """Auto-renews the lease until the ticket is released, detached or dropped, for at most `up_to` seconds.
 
         Renewal runs outside the interpreter, so a busy program keeps its lock and a dead
-        one loses it. For a block, use `broker.lock(…, keep=…)`.
+        one loses it. For a block, use `broker.hold`.
 
         If the lock is lost anyway, the returned `Kept` reports it while there is still time
         to stop. `on_lost` is passed to the method of that name.
@@ -198,7 +202,7 @@ class TicketBase(WorkerOwner, StopSource):
 
     @property
     def kept(self) -> Kept:
-        """The `Kept` that `keep` returned. Also available in a `broker.lock(…, keep=…)` block.
+        """The `Kept` that `keep` returned. Also available in a `hold`, and in a `broker.lock(…, keep=…)` block.
 
         Raises `TicketInvalidInput` if the lock is not auto-renewed.
         """
@@ -221,11 +225,19 @@ class TicketBase(WorkerOwner, StopSource):
         Raises `TicketNotHeld` if the lease had expired (another client may have acquired
         the lock since), and `TicketReleaseUnconfirmed` if no response arrived.
         """
-        await run(self._handle.release)
+        try:
+            await run(self._handle.release)
+        except TicketNotHeld as error:
+            self._exit_loss = self._exit_loss or error.loss_reason
+            raise
 
     def release_sync(self) -> None:
         """Blocking variant of `release`."""
-        run_sync(self._handle.release)
+        try:
+            run_sync(self._handle.release)
+        except TicketNotHeld as error:
+            self._exit_loss = self._exit_loss or error.loss_reason
+            raise
         if "django.db" in sys.modules:
             warn_if_uncommitted(self._handle, stacklevel=3)
 
@@ -286,6 +298,11 @@ class TicketBase(WorkerOwner, StopSource):
                     self._report_release_failure(failure, error)
                 if error is None and "django.db" in sys.modules:
                     warn_if_uncommitted(self._handle, stacklevel=4)
+        if self._is_hold and error is None and is_outermost:
+            if self._handle.is_owned():
+                with contextlib.suppress(TicketError):
+                    run_sync(self._handle.renew, CONFIRMATION_LEASE_SECS)
+            self._raise_if_lost()
 
     async def _exit(self, error: BaseException | None, is_outermost: bool) -> None:
         try:
@@ -300,6 +317,25 @@ class TicketBase(WorkerOwner, StopSource):
                     await run(self._handle.exit)
                 except TicketError as failure:
                     self._report_release_failure(failure, error)
+        if self._is_hold and error is None and is_outermost:
+            if self._handle.is_owned():
+                with contextlib.suppress(TicketError):
+                    await run(self._handle.renew, CONFIRMATION_LEASE_SECS)
+            self._raise_if_lost()
+
+    def _raise_if_lost(self) -> None:
+        """Fails a `hold` whose exit did not release the lock: the block did, or a worker or an inner block will."""
+        if not (self._exit_loss or self._get_monitor().loss()) or not (reason := self.loss_only.loss_reason):
+            return
+        if reason == "forked":
+            raise TicketForked(f"{describe_keys(self._keys())} belongs to the parent process", key=self._handle.key())
+        raise self._loss_error(reason, f"was lost before its block ended: {reason}")
+
+    def _loss_error(self, reason: str, predicate: str) -> TicketNotHeld:
+        message = f"{describe_keys(self._keys())} {predicate}"
+        error = TicketNotHeld(message, key=self._handle.key(), token=self._handle.token())
+        error.loss_reason = reason
+        return error
 
     def _stop_workers(self, error: BaseException | None) -> bool:
         """Signals the threads of an interrupted block. Returns whether its last worker will release the lock.

@@ -13,10 +13,9 @@ from typing import TYPE_CHECKING, Any, ClassVar, Concatenate, Generic, ParamSpec
 from ._calls import run, run_sync
 from ._canceller import Canceller
 from ._compat import call_site, guess_ticket_index, is_discarded
-from ._errors import TicketNotHeld
 from ._holding import TicketBase
 from ._inherited import enter_block
-from ._keys import describe_keys, to_key
+from ._keys import to_key
 from ._misuse import LOCK_USAGE, is_generator_function, result_checker, warn_discarded, warn_in_loop
 from ._stop import StopEvent
 from ._ticket import Ticket, Tickets
@@ -46,6 +45,7 @@ class LockBase(Generic[H, A]):
 
     _result_type: type[H]
     _usage: ClassVar[str] = LOCK_USAGE
+    _is_hold: ClassVar[bool] = False
 
     def __init__(
         self,
@@ -98,6 +98,8 @@ class LockBase(Generic[H, A]):
             handle.enter()
             if self._keep is not None:
                 ticket.keep(self._keep)
+            if self._is_hold:
+                ticket._is_hold, ticket._renewal = True, ticket._renewal or handle.monitor()
             if self._stop is not None:
                 self._stop._add_block(ticket)
             if is_async:
@@ -142,10 +144,7 @@ class LockBase(Generic[H, A]):
         else:
             await ticket._exit(error, is_outermost=True)
         reason, description = loss or ("closed", "the client was closed, or a stop was requested")
-        message = f"{describe_keys(ticket._keys())} was lost, and its block was cancelled: {description}"
-        lost = TicketNotHeld(message, key=ticket._handle.key(), token=ticket._handle.token())
-        lost.loss_reason = reason
-        raise lost from error
+        raise ticket._loss_error(reason, f"was lost, and its block was cancelled: {description}") from error
 
     def _acquire_sync(self) -> H:
         return self._start_ticket(run_sync(self._request) if self._stop is None else self._stop._run_sync(self._request))
@@ -226,7 +225,9 @@ class LockBase(Generic[H, A]):
 
 
 class Lock(LockBase[Ticket, Options]):
-    """Holds a lock around a block or a function. Returned by `TicketBroker.lock`.
+    """Holds a lock around a block or a function. Returned by `TicketBroker.hold` and `TicketBroker.lock`.
+
+    A `hold` behaves as if `keep` were always set, and raises after any loss.
 
     >>> async def sell(broker: "TicketBroker") -> None:
     ...     async with broker.lock("seat:12", lease=10) as ticket:
@@ -281,7 +282,7 @@ class Lock(LockBase[Ticket, Options]):
 
 
 class Locks(LockBase[Tickets, Options]):
-    """Holds multiple locks around a block or a function. Returned by `TicketBroker.lock` for multiple keys.
+    """Holds multiple locks around a block or a function. Returned by `hold` and `lock` for multiple keys.
 
     Behaves like `Lock`, with `Tickets` instead of a `Ticket`. The locks are acquired all
     or nothing, as by `TicketBroker.acquire_all`. With `keep`, the block is cancelled as
@@ -297,6 +298,20 @@ class Locks(LockBase[Tickets, Options]):
 
     def _request(self) -> Request:
         return self._client.acquire_all([to_key(key, "each key") for key in self._keys], self._options)
+
+
+class Hold(Lock):
+    """The `Lock` of `TicketBroker.hold`."""
+
+    __slots__ = ()
+    _is_hold, _usage = True, "hold({!r})"
+
+
+class Holds(Locks):
+    """The `Locks` of `TicketBroker.hold`."""
+
+    __slots__ = ()
+    _is_hold, _usage = True, "hold({!r})"
 
 
 def _signature_of(function: Callable[..., Any]) -> inspect.Signature | None:

@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
-import asyncio
-import concurrent.futures
 import itertools
 import select
+from typing import Protocol
 
 from ._greenlets import start_thread, wait_readable
 from ._shortage import reporting_shortage
 from ._ticketing import Call, Queue, Request
+
+
+class Recipient(Protocol):
+    """The methods of a future that a mailbox uses."""
+
+    def done(self) -> bool: ...
+
+    def set_result(self, result: None, /) -> None: ...
 
 
 class Mailbox:
@@ -18,13 +25,11 @@ class Mailbox:
     def __init__(self) -> None:
         with reporting_shortage("open a file descriptor"):
             self.queue = Queue()
-        self.pending: dict[int, asyncio.Future[None] | concurrent.futures.Future[None]] = {}
+        self.pending: dict[int, Recipient] = {}
         self.has_reader = False
         self._tags = itertools.count()
 
-    def submit(
-        self, request: Request, future: asyncio.Future[None] | concurrent.futures.Future[None]
-    ) -> tuple[Call, int]:
+    def submit(self, request: Request, future: Recipient) -> tuple[Call, int]:
         """Returns the call, and its tag in `pending`."""
         tag = next(self._tags)
         # Register first, because another thread may deliver the completion before `submit` returns.

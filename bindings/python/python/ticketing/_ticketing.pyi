@@ -29,6 +29,10 @@ class Call:
         Blocks until the call completes, and claims it. The call is cancelled if `timeout_secs` elapses or a
         signal handler raises.
         """
+    def withdraw(self, /) -> bool:
+        """
+        Withdraws the wait of a monitor whose signal is not near. If it returns `True`, no completion follows.
+        """
 
 @final
 class Candidate:
@@ -60,6 +64,11 @@ class Client:
     def close(self, /) -> Request: ...
     def connections(self, /) -> list[tuple[str, bool, str | None, int | None, bool | None, bool, str | None]]: ...
     def elector(self, /, name: str, value: str, options: dict[str, Any]) -> Candidate: ...
+    @staticmethod
+    def from_env(variables: SupportsGetItem[int, tuple[str, str]], max_pending: int | None, only_configured: bool, drain_secs: SupportsFloat | SupportsIndex) -> tuple[Client, list[str]]:
+        """
+        Returns the client, and the addresses that `variables` name.
+        """
     def is_started(self, /) -> bool:
         """
         Whether the client has been created or used in this process.

@@ -13,7 +13,7 @@ from typing import Any, Concatenate, Final, ParamSpec, TypeVar, overload
 
 from ._compat import call_site, is_discarded
 from ._errors import TicketNotHeld, TicketTimeout, TicketWarning
-from ._lock import Lock
+from ._lock import Hold, Lock
 from ._misuse import warn_discarded
 from ._ticket import Ticket
 
@@ -23,7 +23,7 @@ S = TypeVar("S")
 
 
 class Skipped(enum.Enum):
-    """The type of `SKIPPED`, which a function under `TicketBroker.try_lock` returns if it did not run."""
+    """The type of `SKIPPED`, which a function under `try_hold` or `try_lock` returns if it did not run."""
 
     SKIPPED = "skipped"
 
@@ -35,7 +35,7 @@ SKIPPED: Final = Skipped.SKIPPED
 
 
 class Attempt:
-    """The outcome of entering a `TicketBroker.try_lock` block. It is true if the lock was acquired."""
+    """The outcome of entering a `try_hold` or `try_lock` block. It is true if the lock was acquired."""
 
     __slots__ = ("_is_checked", "_key", "_ticket")
 
@@ -84,23 +84,33 @@ class SkippableLock(Lock):
             raise _Contended from None
 
 
+class SkippableHold(SkippableLock, Hold):
+    """The lock inside the `TryLock` of `TicketBroker.try_hold`."""
+
+    __slots__ = ()
+
+
 class TryLock:
-    """Like `Lock`, but reports contention as a result. Returned by `TicketBroker.try_lock`.
+    """Like `Lock`, but reports contention as a result. Returned by `TicketBroker.try_hold` and `try_lock`.
 
     A decorated function does not run, and returns `SKIPPED`. Python cannot skip the body of a
     `with`, so a block receives an `Attempt`. A block that does not check it emits a `TicketWarning`,
     even if the lock was acquired.
 
     >>> def refresh(broker: "TicketBroker") -> None:
-    ...     with broker.try_lock("refresh") as attempt:
+    ...     with broker.try_hold("refresh") as attempt:
     ...         if not attempt.skipped:
     ...             print("write with the token", attempt.ticket.token)
     """
 
-    __slots__ = ("_attempt", "_in_use", "_lock", "_origin")
+    __slots__ = ("_attempt", "_in_use", "_lock", "_name", "_origin")
 
     def __init__(self, lock: Lock) -> None:
+        # For `__del__`, if the validation fails.
+        self._origin = None
+        lock._validate()
         self._lock = lock
+        self._name = "try_hold" if lock._is_hold else "try_lock"
         self._origin = call_site(2)
         self._attempt: Attempt | None = None
         #: Also held by a skipped block, whose exit would otherwise release the ticket of a concurrent one.
@@ -108,11 +118,12 @@ class TryLock:
 
     def __del__(self) -> None:
         if is_discarded(self._origin):
-            warn_discarded(self._lock._keys, "was never acquired", "try_lock({!r}) as attempt")
+            warn_discarded(self._lock._keys, "was never acquired", self._name + "({!r}) as attempt")
 
     def __bool__(self) -> bool:
         self._origin = None
-        raise TypeError("try_lock() alone acquires nothing: use `with broker.try_lock(…) as attempt:`, and test `attempt`")
+        remedy = f"use `with broker.{self._name}(…) as attempt:`, and test `attempt`"
+        raise TypeError(f"{self._name}() alone acquires nothing: {remedy}")
 
     def __enter__(self) -> Attempt:
         with self._entering() as attempt:
@@ -141,7 +152,7 @@ class TryLock:
         self._origin = None
         attempt = Attempt(str(self._lock._keys))
         if not self._in_use.acquire(False):
-            raise RuntimeError(f"try_lock({attempt._key!r}) is already in use; call it again for a new one")
+            raise RuntimeError(f"{self._name}({attempt._key!r}) is already in use; call it again for a new one")
         try:
             with contextlib.suppress(_Contended):
                 yield attempt
@@ -155,7 +166,7 @@ class TryLock:
         self._in_use.release()
         if error is None and attempt is not None and not attempt._is_checked:
             remedy = "add `as attempt`, and check `attempt.skipped`"
-            message = f"the block of try_lock({attempt._key!r}) also runs without the lock: {remedy}"
+            message = f"the block of {self._name}({attempt._key!r}) also runs without the lock: {remedy}"
             warnings.warn(message, TicketWarning, stacklevel=3)
 
     @overload
