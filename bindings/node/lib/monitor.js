@@ -2,6 +2,7 @@
 
 /** @import { Core, Failure } from './native.js' */
 
+const { signalCreated, signalEnded } = require('./compat/signal-any.js');
 const { errorOf } = require('./errors.js');
 
 // Read now, so that a polyfill cannot replace it with one whose signals have another prototype.
@@ -45,6 +46,7 @@ class Monitor {
     /** @type {AbortSignal} */
     this.signal = Object.setPrototypeOf(this.#controller.signal, pollingSignal);
     monitors.set(this.signal, this);
+    signalCreated();
   }
 
   /** Reports a loss that the event loop has not delivered yet. Returns whether the signal has aborted. */
@@ -62,7 +64,9 @@ class Monitor {
     // A signal that the program retains must not keep the client alive.
     monitors.delete(this.signal);
     // A ticket that the core no longer has is `closed` or `not_held`, and both are also loss reasons.
-    if (loss) this.#controller.abort(errorOf({ reason: loss.code, ...loss }));
+    const reason = loss && errorOf({ reason: loss.code, ...loss });
+    if (reason) this.#controller.abort(reason);
+    signalEnded(reason);
     this.onEnd?.(this.#isLost);
   }
 }
