@@ -1,6 +1,8 @@
 // Runs the workloads of `ticketing bench` in blocks, and prints the same output as `ticketing bench --json`.
 //
 //   node bench/bench.mjs ADDR[,ADDR…] [contended|own-key|sequential] [--tasks N] [--keys N] [--cycles N]
+//
+// `BENCH_CALL=hold` measures `hold`, and `BENCH_CALL=keep` measures `withLock` with auto-renewal.
 
 import { setImmediate as pause } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
@@ -9,6 +11,7 @@ import { TicketBroker } from '../index.mjs';
 
 const WAIT = 30;
 const LEASE = 60;
+const KEEP = 3600;
 
 /** Every Nth cycle on a key yields between the read and the write, to expose mutual exclusion violations. */
 const YIELD_INTERVAL = 16;
@@ -38,10 +41,16 @@ const counters = new Array(plan.keys).fill(0);
 const times = new Float64Array(plan.cycles);
 let [taken, done, errors, firstError] = [0, 0, 0, null];
 
+const block =
+  {
+    hold: (key, section) => broker.hold(key, section),
+    keep: (key, section) => broker.withLock(key, { wait: WAIT, lease: LEASE, keep: KEEP }, section),
+  }[process.env.BENCH_CALL] ?? ((key, section) => broker.withLock(key, { wait: WAIT, lease: LEASE }, section));
+
 async function cycle(number) {
   // Concurrent cycles have consecutive numbers, so they spread evenly over the keys.
   const key = number % plan.keys;
-  await broker.withLock(names[key], { wait: WAIT, lease: LEASE }, async () => {
+  await block(names[key], async () => {
     const seen = counters[key];
     if (Math.floor(number / plan.keys) % YIELD_INTERVAL === 0) await pause();
     counters[key] = seen + 1;

@@ -17,6 +17,9 @@ const SCENARIOS = path.join(repository, 'tests', 'conformance', 'scenarios');
 /** The number of concurrent cases. Cases spend most of their time waiting. */
 const CONCURRENCY = 32;
 
+/** Rejects the entry of a block that `tryHold` skipped. */
+const SKIPPED = Symbol('skipped');
+
 /** The objects created by the calls of one case. */
 class Session {
   brokers = new Map();
@@ -139,6 +142,7 @@ class Session {
     try {
       return this.storeTicket(call, await acquire);
     } catch (error) {
+      if (error === SKIPPED) return { kind: 'skipped' };
       this.errors.set(call.id, error);
       throw error;
     }
@@ -156,11 +160,7 @@ class Session {
           });
           resolve(ticket);
         });
-      const common = { signal: controller.signal, throwOnReleaseError: true };
-      const block =
-        call.call === 'campaign'
-          ? broker.campaign(call.key, call.value, { wait: options.wait, lease: options.lease, deadline: options.deadline, ...common }, section)
-          : broker.withLock(call.keys ?? call.key, { ...options, ...common }, section);
+      const block = startBlock(broker, call, { ...options, signal: controller.signal }, section);
       block.catch(reject);
       this.ended.set(call.id, block.catch(() => {}));
     });
@@ -204,7 +204,16 @@ class Session {
   }
 }
 
-function options({ addresses, secret, token, tls, expect_domain, max_pending, only_configured, client_name }) {
+async function startBlock(broker, call, { resolve, ...options }, section) {
+  const { wait, lease, deadline, signal } = options;
+  if (call.call === 'campaign') return broker.campaign(call.key, call.value, { wait, lease, deadline, signal, throwOnReleaseError: true }, section);
+  const keys = call.keys ?? call.key;
+  if (!call.hold) return broker.withLock(keys, { ...options, resolve, throwOnReleaseError: true }, section);
+  const result = await broker[call.try ? 'tryHold' : 'hold'](keys, { ...options, keep: seconds(call.keep) }, section);
+  if (result?.skipped) throw SKIPPED;
+}
+
+function options({ addresses, secret, token, tls, expect_domain, max_pending, only_configured, client_name, drain_timeout }) {
   return {
     addrs: addresses,
     secret,
@@ -221,6 +230,7 @@ function options({ addresses, secret, token, tls, expect_domain, max_pending, on
     maxPending: max_pending,
     onlyConfigured: only_configured,
     clientName: client_name,
+    drainTimeout: seconds(drain_timeout),
   };
 }
 

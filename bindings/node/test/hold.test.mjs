@@ -28,8 +28,13 @@ test('fromEnv reads process.env, and accepts the options that have no variable',
   setEnvironment(t, { TICKETING_SERVERS: addr, TICKETING_TLS: undefined });
   const broker = fromEnv({ maxPending: 1, drainTimeout: 1, onlyConfigured: true });
   t.after(() => broker.close());
-  const nested = () => Promise.race([broker.hold('k', () => {}), broker.hold('k', () => {})]);
-  await assert.rejects(broker.hold('k', nested), { code: 'client_capacity' });
+  const waiters = [];
+  const fillQueue = () => {
+    waiters.push(broker.hold('k', () => {}), broker.hold('k', () => {}));
+    return Promise.race(waiters);
+  };
+  await assert.rejects(broker.hold('k', fillQueue), { code: 'client_capacity' });
+  await Promise.allSettled(waiters);
   assert.equal(broker.connections()[0].address, addr);
 
   for (const options of [{ addrs: addr }, { tls: true }, { drainTimeout: '1' }, addr]) assert.throws(() => fromEnv(options), TypeError);

@@ -11,7 +11,7 @@ const { SERVICE_NAME, STORE_ADDRESS, TICKETING_SERVERS, TICKETING_CLIENT_SECRET_
 const { hostname, port } = new URL(`tcp://${STORE_ADDRESS}`);
 
 /** @type {(session: (request: (line: string) => Promise<string>) => Promise<unknown>) => Promise<void>} */
-async function withStore(session) {
+export async function withStore(session) {
   const socket = connect({ host: hostname, port: Number(port), noDelay: true });
   const replies = createInterface({ input: socket })[Symbol.asyncIterator]();
   try {

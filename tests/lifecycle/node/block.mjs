@@ -4,11 +4,11 @@ import { closeSync, openSync, writeSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { Worker } from 'node:worker_threads';
 
-import { TicketBroker } from '../../../bindings/node/index.mjs';
+import { TicketBroker, fromEnv } from '../../../bindings/node/index.mjs';
 import { CASE, KEY, clientOptions, exitOnSigterm, go, isGo, lease, report, stepper, work } from './work.mjs';
 
 const STDIO = [0, 1, 2];
-const options = { lease, keep: 3600, resolve: true };
+const isHold = process.argv[2] === 'hold';
 
 /** Node.js has no `fork`. */
 async function runChild() {
@@ -60,9 +60,10 @@ function outcome(name, block) {
 }
 
 if (CASE === 'stdio') for (const descriptor of STDIO) closeSync(descriptor);
-const broker = new TicketBroker({ ...clientOptions, ...(CASE === 'subtask' && { drainTimeout: 2 }) });
+const drainTimeout = CASE === 'subtask' ? 2 : clientOptions.drainTimeout;
+const broker = isHold ? fromEnv({ drainTimeout }) : new TicketBroker({ ...clientOptions, drainTimeout });
 if (CASE === 'fork') await runChild();
 exitOnSigterm(broker);
-await outcome('result', broker.withLock(KEY, options, section));
-const next = CASE === 'subtask' ? new TicketBroker(clientOptions) : broker;
-await outcome('again', next.withLock(`${KEY}.again`, options, () => {}));
+await outcome('result', isHold ? broker.hold(KEY, { lease }, section) : broker.withLock(KEY, { lease, keep: 3600, resolve: true }, section));
+const next = CASE === 'subtask' ? fromEnv() : broker;
+await outcome('again', next.hold(`${KEY}.again`, () => {}));
