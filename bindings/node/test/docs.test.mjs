@@ -30,7 +30,9 @@ for (const page of PAGES) {
     for (const [index, source] of sources.entries()) {
       const file = path.join(directory, `example-${index}.mjs`);
       await writeFile(file, source.replaceAll(/[\w.-]+:5225/g, addr));
-      const env = { ...process.env, TICKETING_CLIENT_SECRET: 'a secret of 16+ bytes', TICKETING_SERVERS: `${addr}, ${addr}` };
+      // The server has no secret, and `fromEnv` would use this one.
+      const secret = source.includes('TICKETING_CLIENT_SECRET') ? 'a secret of 16+ bytes' : undefined;
+      const env = { ...process.env, TICKETING_CLIENT_SECRET: secret, TICKETING_SERVERS: `${addr}, ${addr}` };
       const { code, text } = await new Process(t, process.execPath, [file], { env }).ended;
       assert.equal(code, 0, `${source}\n${text}`);
       if (source.includes('acquired, token')) assert.match(text, /acquired, token \d+n/);
