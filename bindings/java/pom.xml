@@ -217,6 +217,7 @@
                         <version>3.12.0</version>
                         <configuration>
                             <doclint>all,-missing</doclint>
+                            <excludePackageNames>io.github.ticketinglock.internal</excludePackageNames>
                         </configuration>
                         <executions>
                             <execution>

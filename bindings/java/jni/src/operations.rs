@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ticketing::bridge::{
     AcquireArgs, Call, Client, Config, Elector, ErrorCode, ErrorInfo, Event, Handle, Level, Output, Queue,
-    Subscription, Table, TlsConfig, Watch, check_schedule,
+    Subscription, Table, Watch, check_schedule,
 };
 use ticketing::{LossReason, PortableGrant, key_for};
 
@@ -42,8 +42,10 @@ pub(crate) fn run(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
         }
         "claim" => claim(args, reply)?,
         "cancel" => {
-            CALLS.remove(args.get("call")?).inspect(Call::cancel);
-            reply
+            let call = CALLS.remove(args.get("call")?);
+            let is_withdrawn = call.as_ref().is_some_and(Call::withdraw);
+            call.filter(|_| !is_withdrawn).inspect(Call::cancel);
+            reply.put(is_withdrawn)
         }
         "initialize" => {
             LOGS.subscribe_to_logs(Level::INFO);
@@ -151,8 +153,8 @@ fn claim(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
             if args.get("starts_block")? {
                 handle.enter()?;
             }
-            let grants = handle.to_grants();
-            reply.put(HANDLES.insert(handle)).put(grants)
+            let (grants, is_hold) = (handle.to_grants(), handle.is_hold());
+            reply.put(HANDLES.insert(handle)).put(grants).put(is_hold)
         }
         Output::Position(position) => reply.put(u64::from(position.place)).put(u64::from(position.waiters)),
         Output::Status(status) => reply.put(status),
@@ -177,22 +179,26 @@ fn put_log(reply: Reply, event: Event) -> Reply {
     reply.put(if level == Level::WARN { "WARNING" } else { level.as_str() }).put(message.as_str())
 }
 
+/// Reads the settings of a builder. Those that it has set take precedence over its environment, if it has one.
 fn config(args: &mut Args<'_>) -> Result<Config> {
-    let (mut config, mut tls) = (Config::default(), TlsConfig::default());
-    config.addresses = args.get("address")?;
-    config.secret = args.get::<String>("secret")?.into();
-    config.expect_domain = args.get("expectDomain")?;
+    let environment: Option<Vec<(String, String)>> = args.get("environment")?;
+    let mut config = environment.map(Config::from_env).transpose()?.unwrap_or_default();
+    let text = |args: &mut Args<'_>, name| args.get::<Option<String>>(name);
+    config.addresses.extend(args.get::<Vec<String>>("address")?);
+    config.secret = text(args, "secret")?.map_or(config.secret, Into::into);
+    config.expect_domain = text(args, "expectDomain")?.or(config.expect_domain);
     config.max_pending = args.get("maxPending")?;
     config.only_configured = args.get("onlyConfigured")?;
-    config.client_name = args.get("clientName")?;
-    config.secret_file = args.get::<Option<String>>("secretFile")?.map(Into::into);
-    let uses_tls: bool = args.get("tls")?;
-    tls.ca_file = args.get::<Option<String>>("caFile")?.map(Into::into);
-    tls.ca_pem = args.get::<Option<String>>("caPem")?.map(Into::into);
-    tls.server_name = args.get("serverName")?;
+    config.client_name = text(args, "clientName")?.or(config.client_name);
+    config.secret_file = text(args, "secretFile")?.map(Into::into).or(config.secret_file);
+    let uses_tls = args.get::<bool>("tls")? || config.tls.is_some();
+    let mut tls = config.tls.unwrap_or_default();
+    tls.ca_file = text(args, "caFile")?.map(Into::into).or(tls.ca_file);
+    tls.ca_pem = text(args, "caPem")?.map(Into::into);
+    tls.server_name = text(args, "serverName")?.or(tls.server_name);
     tls.dangerously_accept_any_certificate = args.get("acceptAnyCertificate")?;
-    tls.cert_file = args.get::<Option<String>>("certFile")?.map(Into::into);
-    tls.key_file = args.get::<Option<String>>("keyFile")?.map(Into::into);
+    tls.cert_file = text(args, "certFile")?.map(Into::into).or(tls.cert_file);
+    tls.key_file = text(args, "keyFile")?.map(Into::into).or(tls.key_file);
     config.tls = uses_tls.then_some(tls);
     config.drain_timeout = args.get("drainTimeout")?;
     Ok(config)

@@ -2,6 +2,7 @@ package io.github.ticketinglock;
 
 import static java.util.Objects.requireNonNull;
 
+import io.github.ticketinglock.internal.HoldPreset;
 import java.time.Duration;
 import org.jspecify.annotations.Nullable;
 
@@ -9,13 +10,22 @@ import org.jspecify.annotations.Nullable;
 public final class AcquireOptions {
     private static final AcquireOptions DEFAULTS = new AcquireOptions(OptionValues.NONE);
 
+    private static final AcquireOptions HOLD = DEFAULTS.with("hold", true);
+
+    static {
+        HoldPreset.register((options, isTry) -> forHold(isTry, (AcquireOptions) options));
+    }
+
     final OptionValues values;
 
     private AcquireOptions(OptionValues values) {
         this.values = values;
     }
 
-    /** Returns the options of an exclusive lock with a wait of 30 s and a lease of 60 s, without auto-renewal. */
+    /**
+     * Returns options of which none is set. An acquire then takes an exclusive lock with a wait of 30 s and a lease of
+     * 60 s, without auto-renewal. {@link TicketBroker#hold} has its own defaults.
+     */
     public static AcquireOptions defaults() {
         return DEFAULTS;
     }
@@ -114,6 +124,22 @@ public final class AcquireOptions {
         AcquireOptions timed =
                 deadline == null ? new AcquireOptions(values.without("deadline")) : withDeadline(deadline);
         return timed.withResolve(true);
+    }
+
+    /** Returns the options of a {@code hold}. Those that the caller has not set stay unset, for the core's preset. */
+    static AcquireOptions forHold(boolean isTry, AcquireOptions... layers) {
+        AcquireOptions options = isTry ? HOLD.withWait(Duration.ZERO) : HOLD;
+        for (AcquireOptions layer : requireNonNull(layers, "options")) {
+            for (var option : requireNonNull(layer, "options").values.byName().entrySet()) {
+                options = options.with(option.getKey(), option.getValue());
+            }
+        }
+        if (Boolean.FALSE.equals(options.values.byName().get("resolve"))) {
+            throw new TicketException(
+                    TicketException.Kind.INVALID_INPUT, "hold always resolves: remove withResolve(false)", null);
+        }
+        // A call does not pass a zero limit to the core, which would then renew a hold without a limit.
+        return Duration.ZERO.equals(options.keep()) ? options.withKeep(Duration.ofNanos(1)) : options;
     }
 
     enum Mode {

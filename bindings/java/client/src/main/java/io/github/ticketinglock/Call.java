@@ -11,6 +11,7 @@ import java.util.concurrent.Executor;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.BiFunction;
 import java.util.function.Function;
+import java.util.function.UnaryOperator;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -30,6 +31,8 @@ final class Call<T extends @Nullable Object> {
     private final @Nullable Object[] request;
     private @Nullable Kind recoveredKind;
     private @Nullable T fallback;
+    private UnaryOperator<TicketException> errorMapper = UnaryOperator.identity();
+    private long tag;
     private volatile long id;
     private boolean isLeadership;
 
@@ -59,6 +62,11 @@ final class Call<T extends @Nullable Object> {
     Call<T> recover(Kind kind, T result) {
         recoveredKind = kind;
         fallback = result;
+        return this;
+    }
+
+    Call<T> mapError(UnaryOperator<TicketException> mapper) {
+        errorMapper = mapper;
         return this;
     }
 
@@ -145,11 +153,15 @@ final class Call<T extends @Nullable Object> {
 
     /** Has no effect after the claim. */
     private void cancel() {
-        Native.call("cancel", id);
+        boolean isWithdrawn = Native.call("cancel", id).flag();
+        if (isWithdrawn) {
+            // The reader receives no completion for it.
+            PENDING.remove(tag);
+        }
     }
 
     private void start(Runnable onCompletion) {
-        long tag = NEXT_TAG.incrementAndGet();
+        tag = NEXT_TAG.incrementAndGet();
         PENDING.put(tag, onCompletion);
         try {
             READER.ensureRunning();
@@ -202,7 +214,7 @@ final class Call<T extends @Nullable Object> {
                 return fallback;
             }
             error.context = context;
-            throw error;
+            throw errorMapper.apply(error);
         }
     }
 

@@ -24,6 +24,7 @@ import org.jspecify.annotations.Nullable;
 public abstract sealed class LockHandle implements AutoCloseable permits Ticket, Tickets {
     private final NativeRef handle;
     private final List<Grant> grants;
+    private final boolean isHold;
     private final Call.Context context;
     private final AtomicBoolean hasScope = new AtomicBoolean();
     /** The pending futures of {@link #onLoss}. */
@@ -40,7 +41,7 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
         /** Ends the block, as {@link LockHandle#close} does outside a scope. */
         @Override
         public void close() {
-            LockHandle.this.close(false);
+            LockHandle.this.close(isHold);
         }
 
         /** The asynchronous form of {@link #close}. The future reports a failed release instead of logging it. */
@@ -52,6 +53,7 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
     LockHandle(Reply reply, Call.Context context) {
         long id = reply.number();
         this.grants = reply.list(Grant::read);
+        this.isHold = reply.flag();
         this.context = context;
         String key = grants.get(0).key();
         handle = new NativeRef(id, () -> {
@@ -95,11 +97,7 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
      */
     public Scope enterScope() {
         enter();
-        if (hasScope.getAndSet(true)) {
-            throw new IllegalStateException(
-                    "another block owns the lock \"" + grants.get(0).key() + "\": use its ticket directly");
-        }
-        return new Scope();
+        return scope();
     }
 
     /** Returns whether the work may continue: there was no stop request, loss, release or detach. */
@@ -150,7 +148,11 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
      * @throws TicketException {@code NOT_HELD} or {@code CLOSED}, with the reason of a loss
      */
     public void checkHeld() {
-        Native.call("check_held", identity());
+        try {
+            Native.call("check_held", identity());
+        } catch (TicketException error) {
+            throw reported(error);
+        }
     }
 
     /**
@@ -208,7 +210,8 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
      * Releases the locks, even after a loss. Errors for further locks of a set are suppressed exceptions.
      *
      * @throws TicketException {@code NOT_HELD} if a lease had expired or the handle was already released, or
-     *     {@code RELEASE_UNCONFIRMED} after 5 s without a response
+     *     {@code RELEASE_UNCONFIRMED} after 5 s without a response. {@code INVALID_INPUT} in a
+     *     {@linkplain TicketBroker#hold hold}.
      */
     public void release() {
         context.run("release", disown()).join();
@@ -216,7 +219,9 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
 
     /** The asynchronous form of {@link #release}. */
     public CompletableFuture<@Nullable Void> releaseAsync() {
-        return context.run("release", disown()).submit();
+        return isHold
+                ? CompletableFuture.failedFuture(endedEarly())
+                : context.run("release", disown()).submit();
     }
 
     /**
@@ -265,6 +270,19 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
         return getClass().getSimpleName() + grants;
     }
 
+    /** Like {@link #enterScope}, for a block that has started. */
+    Scope scope() {
+        if (hasScope.getAndSet(true)) {
+            throw new IllegalStateException(
+                    "another block owns the lock \"" + grants.get(0).key() + "\": use its ticket directly");
+        }
+        return new Scope();
+    }
+
+    boolean isHold() {
+        return isHold;
+    }
+
     void close(boolean throwIfNotHeld) {
         try {
             if (handle.disown()) {
@@ -273,7 +291,7 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
                 checkHeld();
             }
         } catch (TicketException error) {
-            if (throwIfNotHeld && error.kind() == TicketException.Kind.NOT_HELD) {
+            if (isHold || throwIfNotHeld && error.kind() == TicketException.Kind.NOT_HELD) {
                 throw error;
             }
             logFailedRelease(error);
@@ -334,7 +352,7 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
                 stopSignals.forEach(signal -> signal.complete(stop));
             }
         }
-        return context.run("exit", identity());
+        return context.run("exit", identity()).mapError(this::reported);
     }
 
     private void markUsed() {
@@ -350,7 +368,25 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
         if (reply.isEmpty()) {
             throw new CancellationException("the lock was released before a loss");
         }
-        return new TicketException(reply);
+        return reported(new TicketException(reply));
+    }
+
+    /** From a hold, {@code CLOSED} would mean that the block has not run. */
+    private TicketException reported(TicketException error) {
+        return isHold && error.kind() == TicketException.Kind.CLOSED
+                ? new TicketException(
+                        TicketException.Kind.NOT_HELD,
+                        error.getMessage(),
+                        grants.get(0).key(),
+                        TicketException.LossReason.CLOSED)
+                : error;
+    }
+
+    /** A block could discard the loss that its own release reveals, and its hold would then succeed. */
+    private TicketException endedEarly() {
+        String message = "cannot release or detach the lock of a hold: return from its block instead";
+        return new TicketException(
+                TicketException.Kind.INVALID_INPUT, message, grants.get(0).key());
     }
 
     /** The key is for error messages, because the library forgets a handle at its release. */
@@ -359,6 +395,9 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
     }
 
     private Object[] disown() {
+        if (isHold) {
+            throw endedEarly();
+        }
         handle.disown();
         return identity();
     }

@@ -2,6 +2,7 @@ package io.github.ticketinglock;
 
 import static java.util.Objects.requireNonNull;
 
+import io.github.ticketinglock.internal.DeferredResults;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
@@ -13,6 +14,8 @@ import org.jspecify.annotations.Nullable;
  * Runs a callback while a lock is held. The lock is not reentrant. Closing the ticket in the callback has no effect.
  * As in {@link LockHandle#close}, a loss or a failed release is logged when the callback has ended. If the callback
  * fails, its ticket gets a {@linkplain Ticket#requestStop stop request} before the release.
+ *
+ * <p>Prefer {@link TicketBroker#hold}, which renews the lease and throws after a loss.
  */
 public final class Locks {
     // As members of TicketBroker, these methods would shadow the Kotlin SDK's suspending extensions of the same names.
@@ -29,7 +32,17 @@ public final class Locks {
         T run(Ticket ticket) throws E;
     }
 
-    /** The outcome of {@link #tryWithLock}. Unlike an {@code Optional}, it distinguishes a null result from a skip. */
+    /** Work that requires several locks. */
+    @FunctionalInterface
+    public interface MultiBlock<T extends @Nullable Object, E extends Exception> {
+        /** Does the work. Long work should check {@link Tickets#shouldStop}. */
+        T run(Tickets tickets) throws E;
+    }
+
+    /**
+     * The outcome of {@link TicketBroker#tryHold} or {@link #tryWithLock}. Unlike an {@code Optional}, it distinguishes
+     * a null result from a skip.
+     */
     public static final class Attempt<T extends @Nullable Object> {
         private final boolean isSkipped;
         private final @Nullable T value;
@@ -85,8 +98,7 @@ public final class Locks {
     public static <T extends @Nullable Object, E extends Exception> Attempt<T> tryWithLock(
             TicketBroker broker, String key, AcquireOptions options, Block<T, E> block) throws E {
         requireNonNull(block, "block");
-        Optional<Ticket> ticket = requireNonNull(broker, "broker").tryAcquire(key, options);
-        return new Attempt<>(ticket.isEmpty(), ticket.isEmpty() ? null : run(ticket.get(), block));
+        return attempt(requireNonNull(broker, "broker").tryAcquire(key, options), block);
     }
 
     /**
@@ -111,19 +123,39 @@ public final class Locks {
         return result;
     }
 
-    private static <T extends @Nullable Object, E extends Exception> T run(Ticket ticket, Block<T, E> block) throws E {
-        LockHandle.Scope scope = enter(ticket);
+    static <T extends @Nullable Object, E extends Exception> Attempt<T> attempt(
+            Optional<Ticket> ticket, Block<T, E> block) throws E {
+        return new Attempt<>(ticket.isEmpty(), ticket.isEmpty() ? null : run(ticket.get(), block));
+    }
+
+    static <T extends @Nullable Object, E extends Exception> T run(Ticket ticket, Block<T, E> block) throws E {
+        return run(ticket, block.getClass(), () -> block.run(ticket));
+    }
+
+    /** A block that is bound to its locks. */
+    interface Work<T extends @Nullable Object, E extends Exception> {
+        T run() throws E;
+    }
+
+    /** Runs the block that a blocking acquire has started. */
+    static <T extends @Nullable Object, E extends Exception> T run(LockHandle locks, Class<?> block, Work<T, E> work)
+            throws E {
+        LockHandle.Scope scope = locks.scope();
         try (scope) {
             try {
-                T result = block.run(ticket);
+                T result = work.run();
+                Object value = locks.isHold() ? DeferredResults.unwrap(result) : result;
                 // Holding the lock for a future would block one that acquires the same lock.
-                if (DeferredResults.mayBePending(result)) {
-                    ticket.requestStop();
-                    warnOnce(block.getClass().getName(), ticket.key());
+                if (DeferredResults.mayBePending(value)) {
+                    if (locks.isHold()) {
+                        throw DeferredResults.rejection(value);
+                    }
+                    locks.requestStop();
+                    warnOnce(block.getName(), locks.grants().get(0).key());
                 }
                 return result;
             } catch (Throwable error) {
-                ticket.requestStop();
+                locks.requestStop();
                 throw error;
             }
         }

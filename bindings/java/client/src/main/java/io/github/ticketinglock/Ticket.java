@@ -51,7 +51,8 @@ public final class Ticket extends LockHandle {
     /**
      * Converts the ticket to plain data, for {@link TicketBroker#adopt}. The lock stays held, without auto-renewal.
      *
-     * @throws TicketException {@code NOT_HELD} if the ticket was already released or detached
+     * @throws TicketException {@code NOT_HELD} if the ticket was already released or detached, or
+     *     {@code INVALID_INPUT} in a {@linkplain TicketBroker#hold hold}
      */
     public Grant detach() {
         return detachAll().get(0);

@@ -20,9 +20,8 @@ import org.jspecify.annotations.Nullable;
  * A thread-safe client. It connects in the background, reconnects and follows leader changes. Use one per program.
  *
  * <pre>{@code
- * try (TicketBroker broker = TicketBroker.connect("127.0.0.1:5225");
- *         Ticket ticket = broker.acquire("seat:12")) {
- *     sell(ticket.token());
+ * try (TicketBroker broker = TicketBroker.fromEnv()) {
+ *     Receipt receipt = broker.hold("seat:12", ticket -> sell(ticket.token()));
  * }
  * }</pre>
  *
@@ -62,12 +61,86 @@ public final class TicketBroker implements AutoCloseable {
 
     /** Configures a client. Each address is {@code host:port} or a comma-separated list. List all cluster nodes. */
     public static Builder builder(String... addresses) {
-        return new Builder(copy(Arrays.asList(requireNonNull(addresses, "addresses")), "addresses"));
+        return new Builder(copy(Arrays.asList(requireNonNull(addresses, "addresses")), "addresses"), null);
+    }
+
+    /**
+     * Creates a client from {@code TICKETING_SERVERS} and the other {@code TICKETING_*} connection variables.
+     *
+     * @throws TicketException {@code INVALID_INPUT}, which names a missing, empty, invalid or misspelled variable, or
+     *     another error of {@link Builder#build}
+     */
+    public static TicketBroker fromEnv() {
+        return builderFromEnv().build();
+    }
+
+    /**
+     * Like {@link #fromEnv}, for further settings such as the {@linkplain Builder#drainTimeout drain timeout}. A setting
+     * takes precedence over its variable. {@link Builder#build} validates both.
+     */
+    public static Builder builderFromEnv() {
+        List<Object[]> variables = System.getenv().entrySet().stream()
+                .filter(it -> it.getKey().startsWith("TICKETING_"))
+                .map(it -> new Object[] {it.getKey(), it.getValue()})
+                .toList();
+        return new Builder(List.of(), variables);
     }
 
     /** Maps any name to a valid key, the same in every language. A valid key is returned unchanged. */
     public static String keyFor(String name) {
         return Native.call("key_for", requireNonNull(name, "name")).text();
+    }
+
+    // The options of `hold` and `tryHold` are a trailing array, to which Kotlin cannot pass a trailing lambda.
+    // Otherwise
+    // these members would shadow the Kotlin SDK's suspending extensions, and block a coroutine's thread.
+
+    /**
+     * Runs the block on this thread under the lock, and returns its result unless the lock was lost.
+     *
+     * <p>By default, the call waits up to 60 s, and the lease is 30 s. The call always
+     * {@linkplain AcquireOptions#withResolve resolves} an acquire that gets no response. The lease is renewed while the
+     * block runs, so a block that hangs keeps the lock, up to {@link AcquireOptions#withKeep} or the server's maximum
+     * hold time. The thread is never interrupted: long work polls {@link Ticket#shouldStop}.
+     *
+     * <p>The lock is not reentrant, and the block cannot release or detach it. The block's own exception passes through,
+     * after a {@linkplain Ticket#requestStop stop request}. A failed release is only logged, unless it reveals a loss.
+     *
+     * @param options optional; an option that is set in several of them has the last value
+     * @throws TicketException {@code NOT_HELD} with a {@linkplain TicketException#lossReason reason} if the lock was
+     *     lost, although the work may have committed. Before the block starts: {@code UNSUPPORTED} by a server without
+     *     renewal, or another {@linkplain Kind acquire error}.
+     * @throws IllegalStateException if the block returns a pending future, a stream or a publisher, whose work the lock
+     *     would not cover
+     * @throws InterruptedException if the thread is interrupted before the block starts
+     */
+    public <T extends @Nullable Object, E extends Exception> T hold(
+            String key, Locks.Block<T, E> block, AcquireOptions... options) throws E, InterruptedException {
+        requireNonNull(block, "block");
+        return Locks.run(acquire(key, AcquireOptions.forHold(false, options)), block);
+    }
+
+    /**
+     * Like {@link #hold}, but skips the block if the lock is still held after the wait, which is zero by default. An
+     * outage is an error, not a skip. With a {@linkplain AcquireOptions#withHoldAtLeast minimum hold}, a job that several
+     * hosts schedule runs once.
+     */
+    public <T extends @Nullable Object, E extends Exception> Locks.Attempt<T> tryHold(
+            String key, Locks.Block<T, E> block, AcquireOptions... options) throws E, InterruptedException {
+        requireNonNull(block, "block");
+        return Locks.attempt(
+                optionalCall("acquire", key, AcquireOptions.forHold(true, options))
+                        .await(),
+                block);
+    }
+
+    /** Like {@link #hold}, for the locks of {@link #acquireAll}. The loss of any of them fails the call. */
+    public <T extends @Nullable Object, E extends Exception> T holdAll(
+            Collection<String> keys, Locks.MultiBlock<T, E> block, AcquireOptions... options)
+            throws E, InterruptedException {
+        requireNonNull(block, "block");
+        Tickets tickets = acquireAll(keys, AcquireOptions.forHold(false, options));
+        return Locks.run(tickets, block.getClass(), () -> block.run(tickets));
     }
 
     /** Acquires a lock with the {@linkplain AcquireOptions#defaults default options}. */
@@ -396,7 +469,8 @@ public final class TicketBroker implements AutoCloseable {
     /** The settings of a client. {@link #build} validates them. */
     public static final class Builder {
         private final List<String> addresses;
-        private String secret = "";
+        private final @Nullable List<Object[]> environment;
+        private @Nullable String secret;
         private @Nullable String secretFile;
         private boolean tls;
         private @Nullable String caFile;
@@ -412,8 +486,9 @@ public final class TicketBroker implements AutoCloseable {
         private @Nullable Duration drainTimeout;
         private Executor executor = DeliveryPool.RESULTS;
 
-        private Builder(List<String> addresses) {
+        private Builder(List<String> addresses, @Nullable List<Object[]> environment) {
             this.addresses = addresses;
+            this.environment = environment;
         }
 
         /** Sets the client secret, which is never sent or logged. Default: none. */
@@ -517,7 +592,7 @@ public final class TicketBroker implements AutoCloseable {
         public TicketBroker build() {
             @Nullable Object[] general = {addresses, secret, expectDomain, maxPending, onlyConfigured, clientName};
             @Nullable Object[] transport = {tls, caFile, caPem, serverName, acceptAnyCertificate, certFile, keyFile};
-            long id = Native.call("open", general, secretFile, transport, drainTimeout)
+            long id = Native.call("open", environment, general, secretFile, transport, drainTimeout)
                     .number();
             return new TicketBroker(id, executor, drainTimeout);
         }

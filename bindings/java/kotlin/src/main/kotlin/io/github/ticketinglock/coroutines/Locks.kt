@@ -7,14 +7,12 @@ import io.github.ticketinglock.Ticket
 import io.github.ticketinglock.TicketBroker
 import io.github.ticketinglock.TicketException
 import io.github.ticketinglock.Tickets
+import io.github.ticketinglock.internal.DeferredResults
+import io.github.ticketinglock.internal.HoldPreset
 import java.util.Optional
 import java.util.concurrent.CompletableFuture
-import java.util.concurrent.CompletionStage
 import java.util.concurrent.ConcurrentHashMap
-import java.util.concurrent.Flow.Publisher
-import java.util.concurrent.Future
 import java.util.concurrent.atomic.AtomicBoolean
-import java.util.stream.BaseStream
 import kotlin.coroutines.Continuation
 import kotlin.coroutines.startCoroutine
 import kotlin.jvm.optionals.getOrNull
@@ -28,7 +26,6 @@ import kotlinx.coroutines.awaitCancellation
 import kotlinx.coroutines.coroutineScope
 import kotlinx.coroutines.currentCoroutineContext
 import kotlinx.coroutines.ensureActive
-import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.future.await
 import kotlinx.coroutines.job
 import kotlinx.coroutines.launch
@@ -37,6 +34,55 @@ import kotlinx.coroutines.withContext
 // No function here returns a ticket: an enclosing `withTimeout` or `withContext` could discard it, and leak the lock.
 
 private val logger = System.getLogger("io.github.ticketinglock")
+
+/**
+ * Runs [block] under the lock [key], and returns its result unless the lock was lost. The lock is released once the
+ * block and its children have completed. It is not reentrant, and the block cannot release or detach it.
+ *
+ * By default, the call waits up to 60 s, and the lease is 30 s. The call always resolves an acquire that gets no
+ * response. The lease is renewed while the block runs, so a block that hangs keeps the lock, up to the option `keep` or
+ * the server's maximum hold time. A loss, or closing the client, cancels the block.
+ *
+ * @throws TicketException `NOT_HELD` with a [reason][TicketException.lossReason] if the lock was lost or a stop request
+ *   cancelled the block, although the work may have committed. Before the block starts: `UNSUPPORTED` by a server
+ *   without renewal, or another acquire error.
+ * @throws IllegalStateException if the block returns work that the lock would not cover, such as a `Flow`, a publisher,
+ *   a pending future or a running `Job` of another scope
+ */
+public suspend fun <T> TicketBroker.hold(
+    key: String,
+    options: AcquireOptions = AcquireOptions.defaults(),
+    block: suspend CoroutineScope.(Ticket) -> T,
+): T = runUnder(acquireAsync(key, options.forHold()).awaitOrAbandon { it }, block, Form.HOLD)
+
+/** Like the single-key form, for 1 to 32 locks. The loss of any of them cancels the block. */
+public suspend fun <T> TicketBroker.hold(
+    keys: Collection<String>,
+    options: AcquireOptions = AcquireOptions.defaults(),
+    block: suspend CoroutineScope.(Tickets) -> T,
+): T = runUnder(acquireAllAsync(keys, options.forHold()).awaitOrAbandon { it }, block, Form.HOLD)
+
+/**
+ * Like [hold], but returns null if the lock is still held after the wait, which is zero by default. An outage is an
+ * error, not a skip. With `holdAtLeast`, a job that several hosts schedule runs once.
+ */
+public suspend fun <T> TicketBroker.tryHold(
+    key: String,
+    options: AcquireOptions = AcquireOptions.defaults(),
+    block: suspend CoroutineScope.(Ticket) -> T,
+): T? {
+    val ticket =
+        try {
+            acquireAsync(key, options.forHold(isTry = true)).awaitOrAbandon { it }
+        } catch (error: TicketException) {
+            if (error.kind() == TicketException.Kind.TIMEOUT) return null
+            throw error
+        }
+    return runUnder(ticket, block, Form.HOLD)
+}
+
+private fun AcquireOptions.forHold(isTry: Boolean = false): AcquireOptions =
+    HoldPreset.apply(this, isTry) as AcquireOptions
 
 /**
  * Waits in the queue of [key], runs [block], and releases the lock once the block and its children have completed. The
@@ -76,13 +122,13 @@ public suspend fun <T> TicketBroker.tryWithLock(
  */
 public suspend fun <H : LockHandle, T> CompletableFuture<H>.withLock(block: suspend CoroutineScope.(H) -> T): T =
     owning {
-        hold(awaitOrAbandon { it }, block)
+        runUnder(awaitOrAbandon { it }, block)
     }
 
 /** Like [withLock], for a call such as [TicketException.verifyAsync]. Returns null if the lock was not acquired. */
 public suspend fun <T> CompletableFuture<Optional<Ticket>>.withLockOrNull(
     block: suspend CoroutineScope.(Ticket) -> T
-): T? = owning { awaitOrAbandon { it.getOrNull() }.getOrNull()?.let { hold(it, block) } }
+): T? = owning { awaitOrAbandon { it.getOrNull() }.getOrNull()?.let { runUnder(it, block) } }
 
 /** The futures of running calls. */
 private val owned = ConcurrentHashMap.newKeySet<Any>()
@@ -112,12 +158,18 @@ private suspend fun <R> CompletableFuture<R>.awaitOrAbandon(locksOf: (R) -> Lock
 
 /** Runs [block] with the result of this call. The end of a term signals even after a normal return. */
 internal suspend fun <T> CompletableFuture<Ticket>.withTerm(block: suspend CoroutineScope.(Ticket) -> T): T =
-    hold(awaitOrAbandon { it }, block, isTerm = true)
+    runUnder(awaitOrAbandon { it }, block, Form.TERM)
 
-private suspend fun <H : LockHandle, T> hold(
+private enum class Form {
+    WITH_LOCK,
+    HOLD,
+    TERM,
+}
+
+private suspend fun <H : LockHandle, T> runUnder(
     locks: H,
     block: suspend CoroutineScope.(H) -> T,
-    isTerm: Boolean = false,
+    form: Form = Form.WITH_LOCK,
 ): T {
     val scope =
         try {
@@ -126,30 +178,29 @@ private suspend fun <H : LockHandle, T> hold(
             locks.abandon()
             throw error
         }
+    var hasFailed = false
     try {
-        return withSignals(locks, block).also {
-            if (mayBePending(it)) signalDeferredWork(locks, block) else if (isTerm) locks.requestStop()
+        val result = withSignals(locks, block)
+        val value = if (form == Form.HOLD) DeferredResults.unwrap(result) else result
+        if (if (value is Job) !value.isCompleted else DeferredResults.mayBePending(value)) {
+            if (form == Form.HOLD) throw DeferredResults.rejection(checkNotNull(value))
+            signalDeferredWork(locks, block)
         }
+        if (form == Form.TERM) locks.requestStop()
+        return result
     } catch (error: Throwable) {
+        hasFailed = true
         locks.requestStop()
         throw error
     } finally {
         try {
             withContext(NonCancellable) { scope.closeAsync().await() }
         } catch (error: TicketException) {
+            if (form == Form.HOLD && !hasFailed) throw error
             logger.log(System.Logger.Level.WARNING, "release failed at the end of a block: ${error.message}")
         }
     }
 }
-
-/** Other stages are not polled: `isDone` throws for a minimal stage, and receives the lock of a [GrantFuture]. */
-private fun mayBePending(result: Any?): Boolean =
-    when (result) {
-        is Job -> !result.isCompleted
-        is CompletionStage<*> -> result.javaClass != CompletableFuture::class.java || !(result as Future<*>).isDone
-        is Future<*> -> !result.isDone
-        else -> result is Flow<*> || result is Sequence<*> || result is BaseStream<*, *> || result is Publisher<*>
-    }
 
 /** The class names of the blocks that have been logged for a deferred result. */
 private val warned = ConcurrentHashMap.newKeySet<String>()
