@@ -18,7 +18,7 @@ use ticketing_inputs::arguments;
 use tracing_subscriber::EnvFilter;
 
 use crate::admin::{forced_releases, history, locks, status, top};
-use crate::args::{Acquire, Cli, Command, with_hints};
+use crate::args::{Acquire, Cli, Command, with_environment_for, with_hints};
 use crate::commands::{acquire, bench, elect, generate, key_for, leader, lock, ping, release, renew};
 use crate::output::Format;
 use crate::output::exit::Exit;
@@ -33,8 +33,8 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let line = std::env::args_os().collect::<Vec<_>>();
-    let matches =
-        arguments(Cli::command(), line.clone()).map_err(|error| with_hints(error, Cli::command(), &line));
+    let command = with_environment_for(Cli::command(), &line);
+    let matches = arguments(command, line.clone()).map_err(|error| with_hints(error, Cli::command(), &line));
     let cli = match matches.and_then(|matches| Cli::read(&matches)) {
         Ok(cli) => cli,
         Err(error) => {
@@ -61,14 +61,15 @@ fn run(cli: &Cli) -> i32 {
     // explicit `--json`.
     let is_stdout_reserved = matches!(
         cli.command,
-        Command::Lock(_)
+        Command::Hold(_)
+            | Command::Lock(_)
             | Command::Elect(_)
             | Command::KeyFor(_)
             | Command::Acquire(Acquire { token_only: true, .. })
     );
     let format = Format::choose(cli.output.json, is_stdout_reserved || cli.output.human);
     let result = match &cli.command {
-        Command::Lock(lock) => return lock::run(lock, &cli.connection, format),
+        Command::Hold(lock) | Command::Lock(lock) => return lock::run(lock, &cli.connection, format),
         Command::Elect(elect) => return elect::run(elect, &cli.connection, format),
         Command::Acquire(acquire) => acquire::acquire(acquire, &cli.connection, format),
         Command::Renew(renew) => renew::run(renew, &cli.connection, format),

@@ -63,7 +63,7 @@ pub(crate) struct Elect {
 }
 
 const ELECT_HELP: &str = "\
-The command gets the environment, signals and terminal that `ticketing help lock`
+The command gets the environment, signals and terminal that `ticketing help hold`
 describes. Fence its writes with TICKETING_TOKEN. To campaign again after a loss,
 use --restart.
 

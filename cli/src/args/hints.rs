@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Command, Error};
 
-const MISSING_SEPARATOR: &str = "put `--` before the command: ticketing lock KEY [OPTIONS] -- COMMAND [ARGS]";
+const MISSING_SEPARATOR: &str = "put `--` before the command: KEY [OPTIONS] -- COMMAND [ARGS]";
 
 /// Flags of `flock` and other lock tools, and what replaces them.
 const FOREIGN_FLAGS: [(&[&str], &str); 8] = [
@@ -17,7 +17,7 @@ const FOREIGN_FLAGS: [(&[&str], &str); 8] = [
     (&["--ttl", "--expire"], "to set the lock's TTL, use --lease DURATION"),
     (&["-x", "-e", "--exclusive"], "locks are exclusive by default; omit this flag"),
     (&["-u", "--unlock"], "to release a lock, use: ticketing release KEY --token TOKEN"),
-    (&["-c", "--command"], "to run a shell command, use: ticketing lock KEY -- sh -c 'COMMAND'"),
+    (&["-c", "--command"], "to run a shell command, use: KEY -- sh -c 'COMMAND'"),
     (&["-E", "--conflict-exit-code"], "the exit code is always 102 if the lock is held; test it with $?"),
     (
         &["-o", "--close", "-F", "--no-fork"],
@@ -52,10 +52,10 @@ fn hints(error: &Error, command: Command, line: &[OsString]) -> Vec<&'static str
     let Some((subcommand, matches)) = matches.subcommand() else { return Vec::new() };
     let argument = context(ContextKind::InvalidArg);
     let hint = argument_hint(subcommand, &argument).filter(|_| is_unknown);
-    if subcommand != "lock" || line.iter().any(|word| word == "--") {
+    if !["hold", "lock"].contains(&subcommand) || line.iter().any(|word| word == "--") {
         return hint.into_iter().collect();
     }
-    // Without the separator, the command is parsed as keys, and its flags as those of `lock`.
+    // Without the separator, the command is parsed as keys, and its flags as those of the subcommand.
     let keys = matches.get_raw("keys").map_or(0, |keys| keys.len());
     let is_own_flag = keys < 2 || error.get(ContextKind::SuggestedArg).is_some();
     hint.filter(|_| is_own_flag).into_iter().chain([MISSING_SEPARATOR]).collect()
@@ -64,7 +64,8 @@ fn hints(error: &Error, command: Command, line: &[OsString]) -> Vec<&'static str
 fn subcommand_hint(name: &str) -> Option<&'static str> {
     Some(match name {
         "unlock" => "to release a lock, use: ticketing release KEY --token TOKEN",
-        "run" | "exec" => "to run a command under a lock, use: ticketing lock KEY -- COMMAND",
+        "run" | "exec" => "to run a command under a lock, use: ticketing hold KEY -- COMMAND",
+        "try-hold" | "try_hold" => "to skip a held lock, use: ticketing hold KEY --wait 0 -- COMMAND",
         "extend" | "refresh" | "adopt" => "to extend a lease, use: ticketing renew KEY --token TOKEN",
         "campaign" => "to run a command as a leader, use: ticketing elect NAME --value TEXT -- COMMAND",
         "watch" | "observe" => "to follow an election, use: ticketing leader NAME --watch",
@@ -77,15 +78,15 @@ fn argument_hint(subcommand: &str, argument: &str) -> Option<&'static str> {
     let is_flag = argument.starts_with('-');
     match (subcommand, argument) {
         ("acquire" | "renew", "--keep" | "--grace" | "--hold-at-least") => Some(
-            "only `ticketing lock` has this flag; a detached lock lasts for its --lease, which \
-             `ticketing renew` extends",
+            "only `ticketing hold` and `ticketing lock` have this flag; a detached lock lasts for its --lease, \
+             which `ticketing renew` extends",
         ),
         ("acquire", _) if !is_flag => {
-            Some("acquire takes one key and no command; use: ticketing lock KEY... -- COMMAND")
+            Some("acquire takes one key and no command; use: ticketing hold KEY... -- COMMAND")
         }
         ("release" | "renew", _) if !is_flag => Some("pass one key, and its token with --token TOKEN"),
         ("key-for", _) => Some("quote the name: ticketing key-for -- \"NAME\""),
-        ("lock" | "acquire", _) | ("renew", "--ttl" | "--expire") => {
+        ("hold" | "lock" | "acquire", _) | ("renew", "--ttl" | "--expire") => {
             FOREIGN_FLAGS.iter().find(|(flags, _)| flags.contains(&argument)).map(|(_, hint)| *hint)
         }
         _ => None,

@@ -4,6 +4,7 @@ mod duration;
 mod election;
 pub(crate) mod grace;
 mod hints;
+mod hold;
 pub(crate) mod ignored_env;
 mod loss_signal;
 mod operator;
@@ -21,6 +22,7 @@ use clap::{
 
 pub(crate) use crate::args::election::{Elect, Leader};
 pub(crate) use crate::args::hints::with_hints;
+pub(crate) use crate::args::hold::with_environment_for;
 use crate::args::ignored_env::{IgnoredVariable, find_ignored};
 pub(crate) use crate::args::loss_signal::LossSignal;
 pub(crate) use crate::args::operator::{
@@ -49,6 +51,9 @@ impl Cli {
         let mut cli = Self::from_arg_matches(matches)?;
         cli.connection.servers_by_default =
             matches.value_source("servers") == Some(ValueSource::DefaultValue);
+        if let Command::Hold(args) = &mut cli.command {
+            args.is_hold = true;
+        }
         let mut command = Self::command();
         command.build();
         if cli.command.uses_admin_address() && has_server_without_admin(matches) {
@@ -72,25 +77,27 @@ const NO_ADMIN_ADDRESS: &str = "this command uses the admin address, which --ser
 
 const MAIN_EXAMPLES: &str = "\
 Examples:
-  Run one deployment at a time; the others wait up to 30 s:
-    ticketing lock deploy -- ./deploy.sh
+  Run one deployment at a time; the others wait:
+    ticketing --server lock1:5225,lock2:5225 hold deploy -- ./deploy.sh
   Run a cron job once, although every host starts it; the others exit with 102:
-    ticketing lock nightly --wait 0 --hold-at-least 1m -- ./nightly.sh
+    ticketing hold nightly --wait 0 --hold-at-least 1m -- ./nightly.sh
   Check which servers are reachable:
     ticketing --server lock1:5225,lock2:5225 ping
 
-Start with `ticketing help lock`.";
+Start with `ticketing help hold`.";
 
 /// Server addresses and connection settings.
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Connection")]
 pub(crate) struct Connection {
-    /// Server address (host:port). Repeat the flag or separate addresses with commas.
+    /// Server address (host:port). Repeat the flag or separate addresses with commas
+    /// [default: 127.0.0.1:5225, but `hold` has none].
     #[arg(
         long = "server",
         value_name = "ADDR",
         env = "TICKETING_SERVERS",
         default_value = "127.0.0.1:5225",
+        hide_default_value = true,
         global = true
     )]
     pub(crate) servers: Vec<String>,
@@ -168,6 +175,24 @@ pub(crate) struct Output {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    /// Run a command under an auto-renewed lock, and fail if the lock is lost.
+    ///
+    /// Waits for the lock, runs the command, releases the lock, and returns the
+    /// command's exit code. The lease is renewed until the command exits, so a command
+    /// that hangs keeps the lock until --keep or the server's --max-hold. If the lock
+    /// is lost, the command is terminated. The exit code is 106 after any loss, even
+    /// if the command has already exited with 0.
+    #[command(mut_args = hold::with_preset)]
+    #[command(after_help = command_help(hold::EXAMPLES), after_long_help = long_command_help(hold::EXAMPLES))]
+    Hold(Lock),
+    /// Run a command under a lock, with opt-in renewal. Prefer `hold`.
+    ///
+    /// Waits for the lock, runs the command, releases the lock, and returns the
+    /// command's exit code. The command starts only after a confirmed grant and is
+    /// terminated before the lease expires: its processes receive SIGTERM --grace
+    /// before expiry and SIGKILL shortly before expiry. With --keep, the lease is
+    /// renewed while the command runs.
+    #[command(after_help = command_help(LOCK_EXAMPLES), after_long_help = long_command_help(LOCK_EXAMPLES))]
     Lock(Lock),
     Acquire(Acquire),
     Renew(Renew),
@@ -197,7 +222,8 @@ impl Command {
             | Self::ForcedReleases(_)
             | Self::Status(_)
             | Self::Top(_) => true,
-            Self::Lock(_)
+            Self::Hold(_)
+            | Self::Lock(_)
             | Self::Acquire(_)
             | Self::Renew(_)
             | Self::Elect(_)
@@ -261,16 +287,13 @@ impl Request {
     }
 }
 
-/// Run a command while holding a lock.
-///
-/// Waits for the lock, runs the command, releases the lock, and returns the
-/// command's exit code. The command starts only after a confirmed grant and is
-/// terminated before the lease expires: its processes receive SIGTERM --grace
-/// before expiry and SIGKILL shortly before expiry. With --keep, the lease is
-/// renewed while the command runs.
+/// The arguments of `hold` and `lock`.
 #[derive(Args, Debug)]
-#[command(after_help = LOCK_HELP, after_long_help = format!("{LOCK_HELP}\n\n{}", exit::table()))]
 pub(crate) struct Lock {
+    /// Whether the subcommand is `hold`.
+    #[arg(skip)]
+    pub(crate) is_hold: bool,
+
     /// Lock key: 1 to 128 bytes, no spaces or line breaks. Multiple keys are acquired all or nothing.
     ///
     /// `ticketing key-for` maps any name to a valid key. A repeated key is locked once.
@@ -308,7 +331,15 @@ pub(crate) struct Lock {
     pub(crate) command: Vec<OsString>,
 }
 
-const LOCK_HELP: &str = "\
+fn command_help(examples: &str) -> String {
+    format!("{COMMAND_HELP}\n\n{examples}")
+}
+
+fn long_command_help(examples: &str) -> String {
+    format!("{}\n\n{}", command_help(examples), exit::table())
+}
+
+const COMMAND_HELP: &str = "\
 Environment of the command:
   TICKETING_KEY          lock key
   TICKETING_TOKEN        fencing token of this grant, greater than all earlier ones
@@ -332,8 +363,9 @@ are also killed if ticketing itself is killed or stopped. After a forwarded
 SIGTERM, the lock stays held until all of them have exited.
 
 Signals are forwarded: HUP, USR1 and USR2 only to the command itself. The command
-gets the terminal and the standard streams. ticketing writes only to stderr.
+gets the terminal and the standard streams. ticketing writes only to stderr.";
 
+const LOCK_EXAMPLES: &str = "\
 Examples:
   Run one deployment at a time:
     ticketing lock deploy --wait 2m --lease 4m -- ./deploy.sh production
@@ -351,7 +383,7 @@ Examples:
 /// Acquire a lock and leave it held.
 ///
 /// The lock is not tied to a process: it is held until `ticketing release` or until
-/// its lease expires. `ticketing renew` extends the lease. Prefer `ticketing lock`
+/// its lease expires. `ticketing renew` extends the lease. Prefer `ticketing hold`
 /// if the work is a single command.
 #[derive(Args, Debug)]
 #[command(after_help = ACQUIRE_HELP)]
@@ -420,7 +452,7 @@ pub(crate) struct Renew {
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Example:
-  ticketing lock \"$(ticketing key-for -- \"file:$path\")\" -- gzip \"$path\"")]
+  ticketing hold \"$(ticketing key-for -- \"file:$path\")\" -- gzip \"$path\"")]
 pub(crate) struct KeyFor {
     /// Name of the resource.
     pub(crate) name: OsString,
@@ -544,7 +576,7 @@ pub(crate) struct Completions {
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
-  ticketing man lock | man -l -
+  ticketing man hold | man -l -
   ticketing man --dir /usr/local/share/man/man1")]
 pub(crate) struct Man {
     /// Subcommand whose page to print [default: the page of ticketing itself].

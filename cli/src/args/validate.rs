@@ -9,6 +9,7 @@ use crate::output::failure::Failure;
 
 const MAX_LEASE: Duration = Duration::from_secs(250);
 const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);
+const RENEWED_LEASE_ADVICE: &str = "the lease is auto-renewed, so it need not cover the run time";
 
 impl Lock {
     pub(crate) fn validate(&self) -> Result<(), Failure> {
@@ -20,10 +21,17 @@ impl Lock {
         }
         let lease = self.request.lease;
         let advice = format!("for a longer command, use --keep {} with a short --lease", lease.as_secs_f64());
-        self.request.validate(&advice)?;
+        self.request.validate(if self.is_hold { RENEWED_LEASE_ADVICE } else { &advice })?;
         let lease_text = format!("--lease ({})", secs(lease));
-        check_grace(self.grace, lease, self.keep.map(|_| "with --keep"))?;
-        if let Some(keep) = self.keep.filter(|keep| *keep <= lease) {
+        check_grace(
+            self.grace,
+            lease,
+            if self.is_hold { Some("for hold") } else { self.keep.map(|_| "with --keep") },
+        )?;
+        if self.is_hold && self.keep == Some(Duration::ZERO) {
+            return usage("invalid --keep of 0 s; to run without a time limit, omit it".to_owned());
+        }
+        if let Some(keep) = self.keep.filter(|keep| !self.is_hold && *keep <= lease) {
             return usage(format!(
                 "--keep ({}) must be longer than {lease_text}; set a shorter --lease, or use only --lease",
                 secs(keep)
@@ -44,14 +52,14 @@ impl Lock {
 impl Acquire {
     pub(crate) fn validate(&self) -> Result<(), Failure> {
         check_keys([&self.key])?;
-        self.request.validate("extend it with `ticketing renew`, or use `ticketing lock --keep`")
+        self.request.validate("extend it with `ticketing renew`, or use `ticketing hold`")
     }
 }
 
 impl Renew {
     pub(crate) fn validate(&self) -> Result<(), Failure> {
         check_keys(self.token.and(self.lock.as_ref()))?;
-        check_lease(self.lease, "renew again before it expires, or use `ticketing lock --keep`")
+        check_lease(self.lease, "renew again before it expires, or use `ticketing hold`")
     }
 }
 
@@ -64,7 +72,7 @@ impl Release {
 impl Elect {
     pub(crate) fn validate(&self) -> Result<(), Failure> {
         check_keys([&self.name])?;
-        check_lease(self.lease, "the lease is auto-renewed, so it need not cover the run time")?;
+        check_lease(self.lease, RENEWED_LEASE_ADVICE)?;
         check_wait(self.wait.unwrap_or_default())?;
         check_grace(self.grace, self.lease, Some("for a leader"))
     }

@@ -43,11 +43,13 @@ pub(crate) async fn wait_for(
     key: &str,
     options: AcquireOptions,
     limit: u16,
+    is_hold: bool,
     wait: &Wait,
 ) -> Result<Ticket, Failure> {
     let attempt = async |deadline| {
         let options = AcquireOptions { wait: wait.left(), ..options };
-        acquire(broker.acquire_with(key, options).limit(limit).resolve().deadline(deadline), key).await
+        let request = broker.acquire_with(key, options).limit(limit).with_hold_rules(is_hold);
+        acquire(request.resolve().deadline(deadline), key).await
     };
     queue(broker, wait, &[key.to_owned()], attempt).await
 }
@@ -59,17 +61,19 @@ pub(crate) async fn wait_for_all(
     keys: &[String],
     options: AcquireOptions,
     limit: u16,
+    is_hold: bool,
     wait: &Wait,
 ) -> Result<HeldLocks, Failure> {
     if let [first, rest @ ..] = keys
         && rest.iter().all(|key| key == first)
     {
-        return wait_for(broker, first, options, limit, wait).await.map(HeldLocks::One);
+        return wait_for(broker, first, options, limit, is_hold, wait).await.map(HeldLocks::One);
     }
     let names = format_keys(keys);
     let attempt = async |deadline| {
         let options = AcquireOptions { wait: wait.left(), ..options };
-        let request = broker.acquire_all_with(keys, options).resolve().deadline(deadline);
+        let request =
+            broker.acquire_all_with(keys, options).with_hold_rules(is_hold).resolve().deadline(deadline);
         with_progress(request, async || format!("waiting for {names}")).await.map(HeldLocks::Several)
     };
     queue(broker, wait, keys, attempt).await

@@ -1,4 +1,4 @@
-//! The locks that `ticketing lock` holds while its command runs.
+//! The locks that `ticketing` holds while its command runs.
 
 use std::collections::BTreeSet;
 use std::env;
@@ -22,7 +22,7 @@ impl From<Ticket> for HeldLocks {
 
 impl HeldLocks {
     /// Sets the command's lock environment variables and removes any inherited from an enclosing
-    /// `ticketing lock`. `keys` are numbered as they were given, so that a script works with any list.
+    /// invocation. `keys` are numbered as they were given, so that a script works with any list.
     pub(crate) fn export(&self, keys: &[String], command: &mut Command) {
         for (name, _) in env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_lock_variable)) {
             command.env_remove(name);

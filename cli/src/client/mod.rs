@@ -3,4 +3,5 @@
 mod connect;
 pub(crate) mod grant;
 pub(crate) mod held_locks;
+mod variables;
 pub(crate) mod wait;

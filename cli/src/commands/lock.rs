@@ -1,4 +1,4 @@
-//! `ticketing lock`: runs a command while holding a lock.
+//! `ticketing hold` and `ticketing lock`: run a command while holding a lock.
 
 use std::ffi::OsString;
 use std::process::Command;
@@ -24,7 +24,8 @@ pub(crate) fn run(args: &Lock, connection: &Connection, format: Format) -> i32 {
     let acquire = async |broker: &TicketBroker| {
         CommandLease::acquire(broker, &args.keys, wait, LeasePlan::new(args)).await
     };
-    let job = Job { keys: &args.keys, command: &args.command, wait, restart: false, format };
+    let job =
+        Job { keys: &args.keys, command: &args.command, wait, restart: false, is_hold: args.is_hold, format };
     let result = args.validate().and_then(|()| job.run(connection, acquire));
     exit_code(result, args.request.quiet, format)
 }
@@ -46,6 +47,8 @@ pub(crate) struct Job<'a> {
     pub(crate) wait: &'a Wait,
     /// Whether to acquire and run again after an exit or a loss.
     pub(crate) restart: bool,
+    /// Whether the client's parser reads the environment, and every loss is a failure.
+    pub(crate) is_hold: bool,
     pub(crate) format: Format,
 }
 
@@ -59,7 +62,11 @@ impl Job<'_> {
         // Report a mistyped command before waiting for the lock.
         let command = exec::find(self.command)?;
         runtime()?.block_on(async {
-            let broker = connection.threadless_broker()?;
+            let broker = if self.is_hold {
+                connection.broker_from_variables()
+            } else {
+                connection.threadless_broker()
+            }?;
             let mut supervisor = Supervisor::start()?;
             #[cfg(unix)]
             if self.restart {
@@ -89,7 +96,7 @@ impl Job<'_> {
                 Ok(outcome) => *outcome != CommandOutcome::Alive,
                 Err(failure) => failure.is_shortage,
             };
-            let result = finish(outcome, lease).await;
+            let result = finish(outcome, lease, self.is_hold).await;
             let code = result.as_ref().map_or_else(|failure| failure.code.into(), |code| *code);
             if !self.restart || !can_restart || supervisor.signals().is_stop_requested(code) {
                 return result;
@@ -105,9 +112,18 @@ impl Job<'_> {
 }
 
 /// Releases the lock if that is safe, and returns the command's exit code.
-async fn finish(outcome: Result<CommandOutcome, Failure>, lease: CommandLease) -> Result<i32, Failure> {
+async fn finish(
+    outcome: Result<CommandOutcome, Failure>,
+    lease: CommandLease,
+    is_hold: bool,
+) -> Result<i32, Failure> {
     let (names, single) = (lease.held().names(), lease.held().single());
     let failure = match outcome {
+        Ok(CommandOutcome::Exited(code)) if is_hold => {
+            let Err(reason) = lease.finish_hold().await else { return Ok(code) };
+            let message = format!("command exited with {code}, but {names} was lost: {reason}");
+            Failure::new(Exit::Lost, message).with_loss_reason(reason)
+        }
         Ok(CommandOutcome::Exited(code)) => {
             lease.finish().await;
             return Ok(code);

@@ -26,7 +26,7 @@ pub(crate) enum Exit {
     NotConnected = 104,
     /// the response was lost; the lock may stay held until its lease expires
     Indeterminate = 105,
-    /// the command was terminated because the lock or leadership was lost
+    /// the lock or leadership was lost; a running command was terminated
     Lost = 106,
     /// the grant arrived with too little of its lease remaining
     InsufficientLease = 107,
@@ -103,7 +103,8 @@ pub(crate) fn of_signal(signal: i32) -> u8 {
 
 /// Renders the exit code table for `--help`.
 pub(crate) fn table() -> String {
-    let mut text = String::from("Exit codes:\n    0  success; for lock and elect: the command's exit code\n");
+    let mut text =
+        String::from("Exit codes:\n    0  success; for hold, lock and elect: the command's exit code\n");
     for exit in Exit::value_variants() {
         let value = exit.to_possible_value().unwrap_or_default();
         let meaning = value.get_help().map(ToString::to_string).unwrap_or_default();

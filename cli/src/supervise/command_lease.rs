@@ -1,4 +1,4 @@
-//! The lease under which `ticketing lock` runs its command: when the command must stop, and whether the
+//! The lease under which `ticketing` runs its command: when the command must stop, and whether the
 //! lock is released afterwards.
 
 use std::cell::{Cell, OnceCell};
@@ -13,11 +13,14 @@ use crate::client::held_locks::HeldLocks;
 use crate::client::wait::Wait;
 use crate::output;
 use crate::output::exit::Exit;
-use crate::output::failure::Failure;
+use crate::output::failure::{Failure, chain};
 use crate::supervise::lease_plan::{LeasePlan, ShortLease};
 
 /// A renewal that grants less by more than this was shortened by the server. The rest is the client's drift margin.
 const MAX_RENEWAL_SHORTFALL: Duration = Duration::from_millis(1500);
+
+/// The shortest renewal confirms a grant without prolonging its lease.
+const CONFIRMATION_LEASE: Duration = Duration::from_secs(1);
 
 /// Held locks and the schedule of their lease.
 #[derive(Debug)]
@@ -43,10 +46,11 @@ impl CommandLease {
         wait: &Wait,
         plan: LeasePlan,
     ) -> Result<Self, Failure> {
+        let acquire = |short| {
+            grant::wait_for_all(broker, keys, plan.options(wait.total, short), plan.limit, plan.is_hold, wait)
+        };
         if let Some(short) = plan.short {
-            match grant::wait_for_all(broker, keys, plan.options(wait.total, Some(short)), plan.limit, wait)
-                .await
-            {
+            match acquire(Some(short)).await {
                 Ok(held) => {
                     if let Some(lease) = Self::with_short_lease(held, plan, short).await? {
                         return Ok(lease);
@@ -57,10 +61,8 @@ impl CommandLease {
                 Err(failure) => return Err(failure),
             }
         }
-        let held =
-            grant::wait_for_all(broker, keys, plan.options(wait.total, None), plan.limit, wait).await?;
-        let mut lease = Self::new(held, plan);
-        if plan.keep.is_some() {
+        let mut lease = Self::new(acquire(None).await?, plan);
+        if plan.is_hold || plan.keep.is_some() {
             lease.kept = Some(lease.held.keep(plan.renewal())?);
         } else {
             lease.section = Some(lease.held.enter()?);
@@ -203,6 +205,29 @@ impl CommandLease {
         } else if let Err(error) = self.held.release().await {
             output::note(Failure::from(error).message());
         }
+    }
+
+    /// Like [`finish`](Self::finish), but returns a loss, including one that only the server knows of.
+    pub(crate) async fn finish_hold(self) -> Result<(), LossReason> {
+        if let Some(reason) = self.loss() {
+            self.let_expire();
+            return Err(reason);
+        }
+        let response = if self.started.elapsed() < self.plan.min_hold {
+            let confirmed = self.held.renew(CONFIRMATION_LEASE).await;
+            self.let_expire();
+            confirmed
+        } else {
+            self.held.release().await
+        };
+        match response {
+            Ok(()) => {}
+            Err(error) if error.is_not_held() => return Err(LossReason::NotHeld),
+            Err(error) => {
+                output::note(&format!("warning: the command ran within its lease, but {}", chain(&error)))
+            }
+        }
+        Ok(())
     }
 }
 

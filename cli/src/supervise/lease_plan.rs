@@ -1,4 +1,4 @@
-//! Chooses the leases of `ticketing lock`.
+//! Chooses the leases of `ticketing hold` and `ticketing lock`.
 //!
 //! With `--hold-at-least`, the process may exit before the lock may be released, so the lease has to expire at
 //! the right time. A lease cannot be shortened. The lock therefore starts with a short lease that just covers
@@ -18,7 +18,7 @@ const SHORT_LEASE_SECS: (u64, u64) = (2, 10);
 /// Added to `--keep`, because the command's own clock starts only after it has been loaded.
 const STARTUP_ALLOWANCE: Duration = Duration::from_secs(1);
 
-/// The timing options and the limit of `ticketing lock`.
+/// The timing options and the limit of a command.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LeasePlan {
     /// `--lease`, rounded up as the client does.
@@ -27,6 +27,8 @@ pub(crate) struct LeasePlan {
     #[cfg_attr(windows, allow(dead_code, reason = "Windows has no signals"))]
     pub(crate) loss_signal: LossSignal,
     pub(crate) keep: Option<Duration>,
+    /// Whether the lease is renewed even without `keep`, and then without a time limit.
+    pub(crate) is_hold: bool,
     pub(crate) min_hold: Duration,
     min_remaining: Duration,
     /// The maximum number of holders.
@@ -58,10 +60,11 @@ impl LeasePlan {
             .max(whole_secs(min_remaining).saturating_add(1))
             .min(lease_secs);
         let renewal_secs = hold_secs.max(short_secs + 1);
-        let is_shorter = match args.keep {
+        let is_shorter = if args.is_hold || args.keep.is_some() {
             // Auto-renewal with the full lease would extend it during the minimum hold.
-            Some(_) => short_secs < lease_secs.max(hold_secs),
-            None => renewal_secs < lease_secs,
+            short_secs < lease_secs.max(hold_secs)
+        } else {
+            renewal_secs < lease_secs
         };
         let short = (hold_secs > 0 && is_shorter).then(|| {
             let lease = Duration::from_secs(short_secs);
@@ -73,6 +76,7 @@ impl LeasePlan {
             grace: Grace::new(args.grace, args.request.lease),
             loss_signal: args.loss_signal,
             keep: args.keep,
+            is_hold: args.is_hold,
             min_hold,
             min_remaining,
             limit: args.request.limit(),
@@ -87,6 +91,7 @@ impl LeasePlan {
             grace: Grace::new(args.grace, args.lease),
             loss_signal: args.loss_signal,
             keep: Some(Duration::MAX),
+            is_hold: false,
             min_hold: Duration::ZERO,
             min_remaining: Duration::ZERO,
             limit: 1,
@@ -104,6 +109,7 @@ impl LeasePlan {
 
     /// Auto-renewal for the run time and the grace period, with the full lease after the minimum hold.
     pub(crate) fn renewal(&self) -> RenewalPlan {
+        // The client warns if `up_to` exceeds `--max-hold`, so time that the user did not request is in the margin.
         let up_to = self.keep.unwrap_or(self.lease);
         let margin = self.run_time().saturating_add(self.grace.term()).saturating_sub(up_to);
         let lease_secs = u8::try_from(self.lease.as_secs()).unwrap_or(u8::MAX);
@@ -112,7 +118,8 @@ impl LeasePlan {
 
     /// How long the command may run if the lease is renewed.
     pub(crate) fn run_time(&self) -> Duration {
-        let without_keep = self.lease.saturating_sub(self.grace.term());
+        let without_keep =
+            if self.is_hold { Duration::MAX } else { self.lease.saturating_sub(self.grace.term()) };
         self.keep.map_or(without_keep, |keep| keep.saturating_add(STARTUP_ALLOWANCE))
     }
 }

@@ -116,6 +116,13 @@ impl AcquireAll {
         self.unless_started("deadline")
     }
 
+    /// See [`Acquire::with_hold_rules`]. Not part of the stable API.
+    #[doc(hidden)]
+    pub fn with_hold_rules(mut self, is_hold: bool) -> Self {
+        self.policy.is_hold = is_hold;
+        self
+    }
+
     pub(crate) fn with_policy(self, policy: AcquirePolicy) -> Self {
         Self { policy, ..self }
     }

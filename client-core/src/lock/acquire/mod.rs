@@ -241,6 +241,13 @@ impl Acquire {
         })
     }
 
+    /// Selects the rules of [`hold`](crate::TicketBroker::hold), for the CLI. Not part of the stable API.
+    #[doc(hidden)]
+    pub fn with_hold_rules(mut self, is_hold: bool) -> Self {
+        self.params.is_hold = is_hold;
+        self
+    }
+
     /// Applies [`resolve`](Self::resolve) and [`deadline`](Self::deadline) if they are set.
     #[inline]
     pub(crate) fn with_policy(mut self, AcquirePolicy { resolve, deadline, is_hold }: AcquirePolicy) -> Self {
