@@ -2,11 +2,15 @@
 
 use std::collections::HashMap;
 use std::convert::Infallible;
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt as _;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ticketing::ErrorKind;
-use ticketing::bridge::{self, AcquireArgs, CampaignArgs, MAX_KEY_LIST, OptionSource, Output};
+use ticketing::bridge::{
+    self, AcquireArgs, CampaignArgs, Client, Config, MAX_KEY_LIST, OptionSource, Output,
+};
 
 use crate::acquire::Place;
 use crate::broker::TicketBroker;
@@ -17,6 +21,7 @@ use crate::grant::Grant;
 use crate::kept::Kept;
 use crate::pending::Pending;
 use crate::tickets::Tickets;
+use crate::warnings;
 
 /// The result of a request.
 #[derive(Debug, uniffi::Enum)]
@@ -94,6 +99,22 @@ impl Pending {
 
 #[uniffi::export]
 impl TicketBroker {
+    /// The values are bytes, because a path or a secret need not be valid UTF-8.
+    #[uniffi::constructor]
+    fn from_env(
+        variables: HashMap<String, Vec<u8>>,
+        max_pending: Option<u32>,
+        only_configured: bool,
+        drain_timeout: Option<f64>,
+    ) -> Result<Self, TicketError> {
+        warnings::subscribe();
+        let mut config =
+            Config::from_env(variables.into_iter().map(|(name, value)| (name, OsString::from_vec(value))))?;
+        config.max_pending = max_pending.map(|requests| requests as usize);
+        (config.only_configured, config.drain_timeout) = (only_configured, drain_timeout);
+        Ok(Self(Client::open(config)?))
+    }
+
     fn begin_acquire(&self, key: String, mut options: OptionValues) -> Result<Pending, TicketError> {
         let Ok(args) = AcquireArgs::read(&mut options);
         Ok(Pending::submit(self.0.acquire(key, args).validate()?))

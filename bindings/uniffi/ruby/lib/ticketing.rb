@@ -26,8 +26,8 @@ require_relative 'ticketing/broker'
 # Client for Ticketing, a distributed lock service with FIFO queues, leases and fencing tokens. Fencing tokens
 # let a resource reject writes from a holder whose lease has expired.
 #
-#   broker = Ticketing::Broker.new('127.0.0.1:5225')
-#   broker.acquire('seat:12', wait: 30, lease: 10) do |ticket|
+#   broker = Ticketing.from_env
+#   broker.hold('seat:12') do |ticket|
 #     puts "acquired, token #{ticket.token}"
 #   end
 #   broker.close
@@ -35,6 +35,18 @@ require_relative 'ticketing/broker'
 # A Broker is thread-safe. Blocking calls behave like any other IO: other threads run, and timeouts, signals
 # and fiber schedulers work.
 module Ticketing
+  # Creates a Broker from +TICKETING_SERVERS+ and the other <tt>TICKETING_*</tt> connection variables in ENV. The
+  # arguments are the settings of Broker.new that have no variable.
+  #
+  # Raises InvalidInput, which names the variable, if one is missing, empty, invalid or misspelled.
+  def self.from_env(max_pending: nil, only_configured: false, drain_timeout: nil)
+    variables = ENV.select { |name, _| name.b.start_with?('TICKETING_') }
+    variables = variables.to_h { |name, value| [name.b.force_encoding(Encoding::UTF_8).scrub, value.b] }
+    settings = [max_pending && Native.integer('max_pending', max_pending, 32), only_configured,
+                Native.seconds('drain_timeout', drain_timeout)]
+    Broker.from_native(Native.call { TicketingUniffi::TicketBroker.from_env(variables, *settings) })
+  end
+
   # Maps any String to a valid key. The result is the same in every language.
   #
   # A valid key is returned unchanged: 1 to 128 bytes of UTF-8 without a space, CR or LF. Any other name becomes

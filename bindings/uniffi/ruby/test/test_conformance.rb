@@ -138,7 +138,8 @@ class ConformanceTest < Minitest::Test
       Ticketing::Broker.new(*call['addresses'], secret: call['secret'], token: call['token'], tls: tls,
                                                 expect_domain: call['expect_domain'], max_pending: call['max_pending'],
                                                 only_configured: call['only_configured'] == true,
-                                                client_name: call['client_name'])
+                                                client_name: call['client_name'],
+                                                drain_timeout: seconds(call['drain_timeout']))
     end
 
     def acquire(broker, call)
@@ -153,7 +154,8 @@ class ConformanceTest < Minitest::Test
       finish = Queue.new
       thread = Thread.new do
         args = [target(call), call['value']].compact
-        broker.public_send(call['call'], *args, raise_on_release_error: true, **acquire_options(call)) do |held|
+        method, options = block_form(call)
+        broker.public_send(method, *args, **options, **acquire_options(call)) do |held|
           Thread.current[:entered] = true
           entered << held
           finish.pop
@@ -164,6 +166,12 @@ class ConformanceTest < Minitest::Test
       @blocks[call['id']] = [thread, finish]
       @acquires[call['id']] = Interruptible.new(thread)
       -> { outcome(call) { entered.pop || thread.value } }
+    end
+
+    def block_form(call)
+      return [call['call'], { raise_on_release_error: true }] unless call['hold']
+
+      [call['try'] ? :try_hold : :hold, { keep: seconds(call['keep']) }.compact]
     end
 
     # The block runs until `exit`.
@@ -205,7 +213,8 @@ class ConformanceTest < Minitest::Test
     end
 
     def outcome(call)
-      store(call, yield)
+      ticket = yield
+      call['try'] && ticket.nil? ? { kind: 'skipped' } : store(call, ticket)
     rescue Ticketing::Error => e
       @errors[call['id']] = e
       raise
@@ -317,7 +326,7 @@ class ConformanceTest < Minitest::Test
   rescue Ticketing::Error => e
     others = e.others.map { |other| other.token.to_s }
     { kind: e.kind, message: e.message, transient: e.transient?, owner: e.owner&.to_s, token: e.token&.to_s,
-      others: (others unless others.empty?) }
+      reason: e.loss_reason, others: (others unless others.empty?) }
   rescue StandardError => e
     warn e.full_message
     { kind: 'failed' }

@@ -21,7 +21,9 @@ class DocsTest < Minitest::Test
         file = Tempfile.new(['example', '.rb'])
         file.write(source.gsub(/[\w.-]+:5225/, address))
         file.flush
-        program = child({ 'TICKETING_CLIENT_SECRET' => 'a secret of 16+ bytes' }, RbConfig.ruby, file.path)
+        env = { 'TICKETING_SERVERS' => address }
+        env['TICKETING_CLIENT_SECRET'] = 'a secret of 16+ bytes' if source.include?('CLIENT_SECRET')
+        program = child(env, RbConfig.ruby, file.path)
         assert_predicate program.status, :success?, "#{source}\n#{program.lines.join}"
         assert_match(/acquired, token \d+/, program.lines.join) if source.include?('acquired, token')
       end

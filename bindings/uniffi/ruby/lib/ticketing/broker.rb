@@ -21,6 +21,10 @@ module Ticketing
       end
     end
 
+    def self.from_native(native) # :nodoc:
+      allocate.tap { |broker| broker.instance_variable_set(:@native, native) }
+    end
+
     # Returns immediately and connects in the background.
     #
     # +secret+:: the client secret shared with the servers. It is never sent over the network.
@@ -49,6 +53,42 @@ module Ticketing
         )
         TicketingUniffi::TicketBroker.with_drain_timeout(settings, Native.seconds('drain_timeout', drain_timeout))
       end
+    end
+
+    # Runs the block under the lock +key+, and returns its value unless the lock was lost. Yields a Ticket, or
+    # Tickets for an Array of keys.
+    #
+    # Waits for up to +wait+ seconds (default 60), and resolves an acquire that gets no response. The +lease+
+    # (default 30 seconds) is renewed while the block runs, so a block that hangs keeps the lock for +keep+ seconds,
+    # or else until the server's <tt>--max-hold</tt>. The other options are those of #acquire.
+    #
+    # Neither a loss nor #close interrupts the block, so poll <tt>ticket.should_stop?</tt> between steps.
+    #
+    # Raises NotHeld with a +loss_reason+ if the lock was lost, even if the block returned normally: its work may
+    # have committed. Any other failed release only warns, and the block's own exception passes through. Raises
+    # Unsupported if the server does not renew leases, or an error of #acquire, without running the block.
+    def hold(key, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false, limit: nil,
+             deadline: nil, keep: nil, cancellation: nil, &block)
+      raise ArgumentError, 'hold requires a block, which runs under the lock' unless block
+
+      Scope.hold(block, keep:, cancellation:, preset: true, abandon: hold_at_least) do
+        options = Native.option_values(binding, hold: true)
+        key.is_a?(Enumerable) ? submit_all(key, options) : submit(key, options)
+      end
+    end
+
+    # Like #hold, but does not wait by default, and returns nil if the lock is held. An outage is an error. With
+    # +hold_at_least+, a job that several hosts schedule runs once.
+    def try_hold(key, wait: nil, **options)
+      raise ArgumentError, 'try_hold requires a block, which runs under the lock' unless block_given?
+
+      has_started = false
+      hold(key, wait: wait || 0, **options) do |ticket|
+        has_started = true
+        yield ticket
+      end
+    rescue Timeout
+      raise if has_started
     end
 
     # Acquires +key+, waiting in its FIFO queue for up to +wait+ seconds (0 to 86400, default 30). The lock is
@@ -185,8 +225,7 @@ module Ticketing
     # order they were started.
     def begin_acquire(key, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false, limit: nil,
                       deadline: nil, resolve: false)
-      options = Native.option_values(binding)
-      Acquire.new(Native.call { @native.begin_acquire(Native.text('key', key), options) })
+      submit(key, Native.option_values(binding))
     end
 
     # Starts #acquire_all and returns an AcquireAll without blocking.
@@ -194,10 +233,7 @@ module Ticketing
                           limit: nil, deadline: nil, resolve: false)
       raise TypeError, "keys must be an Enumerable, not #{keys.class}" unless keys.is_a?(Enumerable)
 
-      # The enumeration may be endless. The native library rejects a list that exceeds the limit.
-      keys = keys.first(TicketingUniffi.max_key_list + 1).map { |key| Native.text('element of keys', key) }
-      options = Native.option_values(binding)
-      AcquireAll.new(Native.call { @native.begin_acquire_all(keys, options) })
+      submit_all(keys, Native.option_values(binding))
     end
 
     # Releases the lock granted with this token.
@@ -232,6 +268,16 @@ module Ticketing
     end
 
     private
+
+    def submit(key, options)
+      Acquire.new(Native.call { @native.begin_acquire(Native.text('key', key), options) })
+    end
+
+    def submit_all(keys, options)
+      # The enumeration may be endless. The native library rejects a list that exceeds the limit.
+      keys = keys.first(TicketingUniffi.max_key_list + 1).map { |key| Native.text('element of keys', key) }
+      AcquireAll.new(Native.call { @native.begin_acquire_all(keys, options) })
+    end
 
     def tls_settings(options)
       options = { **options }.to_h do |name, value|

@@ -13,7 +13,7 @@ module Ticketing
     def initialize(native, grants) # :nodoc:
       @native = native
       @domain = grants.first.domain.freeze
-      @kept = @monitor = nil
+      @kept = @monitor = @losses = nil
       ObjectSpace.define_finalizer(self, self.class.finalizer(native))
     end
 
@@ -112,13 +112,13 @@ module Ticketing
     # ReleaseUnconfirmed if no response arrived; at worst, the lock is held until its lease expires. With
     # several locks, the error describes one failure and Error#others the rest. All other locks were released.
     def release
-      Native.request { @native.begin_release }
+      recording_loss { Native.request { @native.begin_release } }
       nil
     end
 
     # Releases the lock in the background, without blocking.
     def discard
-      Native.call { @native.discard }
+      recording_loss { Native.call { @native.discard } }
       nil
     end
     alias give_back discard # :nodoc:
@@ -130,14 +130,19 @@ module Ticketing
     end
     alias over? ended? # :nodoc:
 
-    def start_block # :nodoc:
+    def start_block(is_hold) # :nodoc:
+      @losses = [] if is_hold
       Native.call { @native.start_block }
       RunningBlocks.add(self)
     end
 
     def end_block # :nodoc:
       RunningBlocks.delete(self)
-      Native.request { @native.begin_exit } unless ended?
+      Native.request { @native.begin_exit } if @losses || !ended?
+    rescue NotHeld => e
+      raise if e.loss_reason || !@losses
+      # The block has released or detached the ticket.
+      raise @losses.first, cause: nil if @losses.any?
     end
 
     # Undoes the acquire or adoption, because the work never starts.
@@ -162,7 +167,17 @@ module Ticketing
     private
 
     def detach_all
-      Native.call { @native.detach }.map { |grant| Grant.from_native(grant) }
+      recording_loss { Native.call { @native.detach } }.map { |grant| Grant.from_native(grant) }
+    end
+
+    # Yields to end the ticket. If that happens within Broker#hold, the call must still report a loss.
+    def recording_loss
+      loss_reason = Native.call { @native.monitor.loss_only.reason }&.to_sym if @losses && !ended?
+      @losses << NotHeld.new("the lock was lost before its ticket ended: #{loss_reason}", loss_reason:) if loss_reason
+      yield
+    rescue NotHeld => e
+      @losses&.unshift(e) if e.loss_reason
+      raise
     end
   end
 end

@@ -57,10 +57,10 @@ module Ticketing
         (OPTION_TYPES.keys & method.local_variables).to_h { |name| [name, method.local_variable_get(name)] }
       end
 
-      # Checks the types of those options, and converts them.
-      def option_values(method)
+      # Checks the types of those options and of the +fixed+ ones, and converts them.
+      def option_values(method, **fixed)
         values = { seconds: {}, integer: {}, flag: {} }
-        options(method).compact.each do |name, value|
+        options(method).merge!(fixed).compact.each do |name, value|
           type = OPTION_TYPES[name]
           values[type][name.name] = type == :flag ? !!value : public_send(type, name, value)
         end

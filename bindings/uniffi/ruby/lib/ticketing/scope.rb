@@ -7,8 +7,8 @@ module Ticketing
       # Starts an acquire by yielding, then runs +block+ with the ticket. Without +block+, returns the ticket.
       #
       # +abandon+ is for a ticket that a release would not undo if the caller never receives it: an adopted one, or
-      # one with a minimum hold.
-      def hold(block, keep: nil, cancellation: nil, raise_on_release_error: false, abandon: false)
+      # one with a minimum hold. +preset+ is for Broker#hold, whose exit fails only after a loss.
+      def hold(block, keep: nil, cancellation: nil, raise_on_release_error: false, abandon: false, preset: false)
         validate(keep, cancellation)
         acquire = ticket = nil
         Native.uninterruptible { acquire = yield }
@@ -16,7 +16,7 @@ module Ticketing
         acquire.join
         Native.uninterruptible { ticket = acquire.take }
         cancellation&.check
-        ticket.start_block if block
+        ticket.start_block(preset) if block
         ticket.keep(keep) if keep
         delivered = true
         block ? block.call(ticket) : ticket
@@ -30,7 +30,8 @@ module Ticketing
         elsif abandon && !delivered
           ticket.abandon
         elsif block || !delivered
-          end_block(ticket, raise_on_release_error, e)
+          # An exception would replace Thread#kill, and the thread could rescue it.
+          end_block(ticket, raise_on_release_error || (preset && Thread.current.status != 'aborting'), e)
         end
       end
 
@@ -54,6 +55,7 @@ module Ticketing
         ticket.end_block
       rescue Error => e
         raise if raises && !failure
+        return if e.is_a?(Forked)
 
         outcome = failure ? 'raised an exception' : 'completed'
         warn "ticketing: release failed after the block #{outcome}: #{e.message}"

@@ -1,0 +1,101 @@
+# frozen_string_literal: true
+
+require 'rbconfig'
+
+require_relative 'support'
+
+# What the gem adds to the core's `hold` and `from_env`.
+class HoldTest < Minitest::Test
+  include Support
+
+  def test_hold_returns_the_value_of_its_block
+    broker = connect
+    assert_equal 'k', broker.hold('k', &:key)
+    assert_equal %w[j k], broker.try_hold(%w[k j]) { |both| both.tokens.keys }
+    %i[hold try_hold].each { |call| assert_raises(ArgumentError) { broker.public_send(call, 'k') } }
+    %i[resolve raise_on_release_error].each do |option|
+      assert_raises(ArgumentError) { broker.try_hold('k', option => false) { flunk } }
+    end
+  end
+
+  def test_try_hold_skips_only_its_own_timeout
+    broker = connect
+    broker.hold('held') do
+      assert_nil broker.try_hold('held') { flunk }
+      assert_raises(Ticketing::Timeout) { broker.try_hold('free') { broker.try_acquire('held') } }
+    end
+  end
+
+  def test_every_return_after_a_loss_raises
+    broker = connect
+    lose = ->(ticket) { broker.release(ticket.key, ticket.token) }
+    [
+      -> { broker.hold('k') { |ticket| break lose.call(ticket) } },
+      -> { broker.hold('k') { |ticket| return lose.call(ticket) } },
+      -> { catch { |tag| broker.hold('k') { |ticket| throw tag, lose.call(ticket) } } },
+      -> { broker.try_hold('k') { |ticket| lose.call(ticket) || assert_raises(Ticketing::NotHeld) { ticket.release } } }
+    ].each { |call| assert_equal :not_held, assert_raises(Ticketing::NotHeld, &call).loss_reason }
+  end
+
+  def test_ending_the_ticket_early_does_not_hide_a_loss
+    broker = connect
+    %i[release discard detach].each do |ending|
+      assert_equal :result, broker.hold("kept-#{ending}") { |ticket| ticket.public_send(ending).then { :result } }
+      error = assert_raises(Ticketing::NotHeld) do
+        broker.hold('k') do |ticket|
+          broker.release(ticket.key, ticket.token)
+          assert_raises(Ticketing::NotHeld) { ticket.renew(30) }
+          ticket.dup.freeze.public_send(ending)
+        rescue Ticketing::NotHeld
+          nil
+        end
+      end
+      assert_equal :not_held, error.loss_reason
+    end
+  end
+
+  def test_exception_and_kill_take_precedence_over_a_loss
+    broker = connect
+    lose = ->(ticket) { broker.release(ticket.key, ticket.token) }
+    _, stderr = capture_io do
+      assert_raises(IOError) { broker.hold('k') { |ticket| lose.call(ticket) || raise(IOError) } }
+      assert_nil Thread.new { broker.hold('k') { |ticket| lose.call(ticket) || Thread.exit } }.value
+    end
+    assert_equal 2, stderr.scan('no longer held').size, stderr
+  end
+
+  def test_forked_child_does_not_report_success
+    program = child({ 'TICKETING_SERVERS' => start_server }, RbConfig.ruby, '-e', <<~RUBY)
+      require 'ticketing'
+      begin
+        Ticketing.from_env.hold('k') { fork&.then { |pid| Process.wait(pid) } }
+        puts 'ok'
+      rescue Ticketing::Forked
+        puts 'forked'
+      end
+    RUBY
+    assert_predicate program.status, :success?, program.lines.join
+    assert_equal %W[forked\n ok\n], program.lines
+  end
+
+  def test_from_env_reads_the_environment_of_the_runtime
+    address = start_server
+    # The CLI exports its lock's variables to the program.
+    command = [Support.binary('ticketing'), 'hold', 'outer', '--server', address, '--', RbConfig.ruby, '-e']
+    program = child({ 'TICKETING_SERVERS' => nil }, *command, <<~'RUBY', address)
+      require 'ticketing'
+      def attempt(**settings)
+        puts Ticketing.from_env(**settings).hold('inner', &:key)
+      rescue Ticketing::InvalidInput => e
+        puts e.message
+      end
+      attempt
+      ENV.update('TICKETING_SERVERS' => ARGV[0], "TICKETING_\xFF" => "\xFF", "\xFF" => "\xFF")
+      attempt(drain_timeout: -1)
+      attempt(max_pending: 0)
+      attempt(drain_timeout: 25, max_pending: 8, only_configured: true)
+    RUBY
+    assert_predicate program.status, :success?, program.lines.join
+    assert_match(/TICKETING_SERVERS is not set.*\n.*drain_timeout.*\n.*pending requests.*\ninner$/, program.lines.join)
+  end
+end
