@@ -4,7 +4,7 @@
 set -eu
 
 for _ in 1 2 3 4 5 6 7 8 9 10; do
-    ticketing lock ledger -- sh -eu -c '
+    ticketing hold ledger -- sh -eu -c '
         ledger=$1
         [ -e "$ledger" ] || touch "$ledger"
         last=$(tail -n 1 "$ledger")

@@ -40,7 +40,7 @@ class Machine(Process):
         self._signal(signal.SIGCONT)
 
     def _signal(self, number: signal.Signals) -> None:
-        """Signals the whole session, because `ticketing lock` runs its command in a separate process group."""
+        """Signals the whole session, because `ticketing hold` runs its command in a separate process group."""
         for name in filter(str.isdecimal, os.listdir("/proc")):
             with suppress(ProcessLookupError):
                 if os.getsid(int(name)) == self.process.pid:

@@ -36,7 +36,7 @@ def test_one_machine_reports_once_a_night(example: Example) -> None:
 def test_a_machine_that_dies_is_replaced(example: Example) -> None:
     with psycopg.connect(example.database.url) as hold:
         hold.execute("LOCK TABLE orders")
-        dies = example.start(example.with_short_lease("nightly-report", "--lease 4m", "--lease 8") / "nightly-report")
+        dies = example.start(example.with_short_lease("nightly-report", "--keep 1h", "--lease 8") / "nightly-report")
         eventually(lambda: example.query(BLOCKED) == (['psql'],))
         assert cron(example).wait_exit() == QUIET
         dies.die()

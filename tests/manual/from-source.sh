@@ -40,7 +40,7 @@ PATH=$work/tests/bin:$PATH follow docs/testing.md "pip wheel"
 
 step "the server and the CLI"
 start README.md "cargo install"
-acquires_lock follow README.md "ticketing lock"
+acquires_lock follow README.md "ticketing hold report"
 follow docs/install.md "--path server"
 follow docs/deployment.md "--root" "1!d; s|/usr/local|$work/system|"
 "$work/system/bin/ticketing-server" --version

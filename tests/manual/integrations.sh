@@ -24,6 +24,7 @@ await ticketing ping
 
 step "psql: a write succeeds unless its fencing token is stale"
 block docs/cli.md sql "report.sql" >report.sql
+export TICKETING_SERVERS=127.0.0.1:5225
 psql --command "CREATE TABLE report AS SELECT 1 AS id, '' AS body, 0::numeric(20) AS token"
 follow docs/cli.md "report.sql" | grep -x "UPDATE 1"
 psql --command "UPDATE report SET token = 2 * token"

@@ -16,6 +16,8 @@ use ticketing_test_support::{Server, TIMEOUT, binary, free_addr, wait_until};
 
 use crate::common::{CommandRunExt as _, TICKETING, reset_signals, write_program};
 
+const DEFAULT_ADDRESS: &str = "127.0.0.1:5225";
+
 /// The code blocks of one language in a page.
 fn blocks(page: &str, language: &str) -> Vec<String> {
     let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(page)).unwrap();
@@ -60,8 +62,9 @@ impl Sandbox {
     /// Runs a script against this server and returns its stdout.
     #[track_caller]
     fn run(&self, server: &Server, script: &str) -> String {
-        let mut shell = self.shell(script);
-        shell.env("TICKETING_SERVERS", server.addr().to_string()).run().expect(0).stdout
+        let address = server.addr().to_string();
+        let mut shell = self.shell(&script.replace(DEFAULT_ADDRESS, &address));
+        shell.env("TICKETING_SERVERS", address).run().expect(0).stdout
     }
 
     /// The recorded stub invocations, one per line.
@@ -75,9 +78,9 @@ fn server() -> PathBuf {
 }
 
 #[test]
-fn readme_lock_example_prints_its_token() {
+fn readme_hold_example_prints_its_token() {
     let server = Server::start(&[]);
-    let output = Sandbox::new(&["sleep"]).run(&server, &block("README.md", "ticketing lock"));
+    let output = Sandbox::new(&["sleep"]).run(&server, &block("README.md", "ticketing hold report"));
     let token = output.trim().strip_prefix("acquired, token ").unwrap();
     assert!(token.parse::<u64>().unwrap() > 0);
 }
@@ -100,9 +103,9 @@ fn tutorial_runs_across_a_server_crash() {
         let serve = serve.replace("127.0.0.1:9225", "127.0.0.1:0");
         // Dropping the handle kills the server.
         let _server = sandbox.shell(&format!("exec {serve} --listen {address}")).start();
-        let client = |script| sandbox.shell(script).env("TICKETING_SERVERS", &address).run();
+        let client = |script: &str| sandbox.shell(script).env("TICKETING_SERVERS", &address).run();
         wait_until("the server is ready", TIMEOUT, || client("ticketing ping").code == 0);
-        client(script).expect(0).stdout
+        client(&script.replace(DEFAULT_ADDRESS, &address)).expect(0).stdout
     };
     let output = run(&format!("{}\necho $dave > token", before_crash.join("\n")))
         + &run(&format!("dave=$(cat token)\n{after_crash}"));

@@ -25,6 +25,6 @@ repeat() {
 
 trap 'stop 28' TERM
 repeat elect scheduler --value "$SERVICE_NAME" --restart &
-repeat lock stock --wait 60 --lease 10 --keep 1h &
-repeat lock exports --limit 3 --wait 60 --lease 10 --keep 1h &
+repeat hold stock --lease 10 &
+repeat hold exports --limit 3 --lease 10 &
 wait
