@@ -2,7 +2,7 @@
  * Lock throughput from C. Usage: cycles contended|own-key THREADS CYCLES ADDRESS...
  *
  * Uses the workloads, mutual exclusion check and JSON output of `ticketing bench --json`, with one
- * thread per task.
+ * thread per task. BENCH_CALL=hold selects a hold, and BENCH_CALL=keep adds auto-renewal to the block.
  */
 #include <inttypes.h>
 #include <pthread.h>
@@ -23,6 +23,7 @@ static char (*names)[64];
 static volatile long *counters;
 static int64_t *times_ns;
 static char first_error[512];
+static int is_hold, is_kept;
 
 static int64_t now_ns(void)
 {
@@ -33,11 +34,17 @@ static int64_t now_ns(void)
 
 static int cycle(long number)
 {
-    static const ticketing_acquire_options options = TICKETING_ACQUIRE_OPTIONS_INIT;
+    static const ticketing_acquire_options plain = TICKETING_ACQUIRE_OPTIONS_INIT, hold = TICKETING_HOLD_OPTIONS_INIT;
     long key = number % keys, seen;
     ticketing_ticket ticket;
-    int status = ticketing_acquire(broker, names[key], strlen(names[key]), &options, &ticket);
-    if (status != TICKETING_OK || (status = ticketing_ticket_enter(ticket)) != TICKETING_OK) {
+    int status = ticketing_acquire(broker, names[key], strlen(names[key]), is_hold ? &hold : &plain, &ticket);
+    if (status == TICKETING_OK && is_kept) {
+        status = ticketing_keep(ticket, 3600, NULL, NULL);
+    }
+    if (status == TICKETING_OK && !is_hold) {
+        status = ticketing_ticket_enter(ticket);
+    }
+    if (status != TICKETING_OK) {
         return status;
     }
     /* Loses updates if mutual exclusion fails. */
@@ -75,6 +82,7 @@ static int by_time(const void *left, const void *right)
 int main(int argc, char **argv)
 {
     ticketing_broker_options options = TICKETING_BROKER_OPTIONS_INIT;
+    const char *call = getenv("BENCH_CALL");
     long threads, i, done, counted = 0, violations;
     pthread_t *ids;
     int64_t start;
@@ -83,6 +91,8 @@ int main(int argc, char **argv)
         fprintf(stderr, "usage: %s contended|own-key THREADS CYCLES ADDRESS...\n", argv[0]);
         return 2;
     }
+    is_hold = call != NULL && strcmp(call, "hold") == 0;
+    is_kept = call != NULL && strcmp(call, "keep") == 0;
     threads = atol(argv[2]);
     cycles = atol(argv[3]);
     keys = strcmp(argv[1], "own-key") == 0 ? threads : CONTENDED_KEYS;

@@ -5,6 +5,8 @@
 use std::error::Error;
 use std::path::Path;
 
+use ticketing::bridge::AcquireArgs;
+
 const HEAD: &str = include_str!("../package/head.h");
 const MACROS: &str = include_str!("../package/macros.h");
 
@@ -12,8 +14,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     let crate_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut config = cbindgen::Config::from_file(crate_dir.join("cbindgen.toml"))?;
     config.header = Some(HEAD.trim_end().to_owned());
-    config.after_includes =
-        Some(format!("\n{}", MACROS.replace("@VERSION@", env!("CARGO_PKG_VERSION")).trim_end()));
+    let macros = MACROS
+        .replace("@VERSION@", env!("CARGO_PKG_VERSION"))
+        .replace("@HOLD_WAIT@", &format!("{:.1}", AcquireArgs::HOLD.wait))
+        .replace("@HOLD_LEASE@", &format!("{:.1}", AcquireArgs::HOLD.lease));
+    config.after_includes = Some(format!("\n{}", macros.trim_end()));
     let mut header = Vec::new();
     cbindgen::generate_with_config(crate_dir, config)?.write(&mut header);
     print!("{}", tidy(&String::from_utf8(header)?));

@@ -15,6 +15,8 @@ use crate::request::{
 /// Acquires a lock, blocking in the key's FIFO queue. options may be NULL for the defaults. Pass
 /// the ticket to ticketing_release, ticketing_ticket_detach or ticketing_ticket_free.
 ///
+/// Prefer TICKETING_HOLD_OPTIONS_INIT, which auto-renews the lease and makes a loss an error.
+///
 /// Locks are not reentrant: the holder queues like any other client.
 ///
 /// TICKETING_TIMEOUT, TICKETING_BUSY, TICKETING_NOT_CONNECTED: the lock was not acquired.

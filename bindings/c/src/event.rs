@@ -13,6 +13,7 @@ use crate::handles::{BrokerHandle, DETAILS, DetailsHandle, ElectorHandle, TICKET
 use crate::raw::char_array;
 use crate::sized::Extensible;
 use crate::status::{TICKETING_LOST, TICKETING_NOT_ACQUIRED};
+use crate::warnings;
 
 /// The outcome of a request, or a log record. Initialize with TICKETING_EVENT_INIT. The receiver
 /// owns the handles in it. Fields that do not apply are zero.
@@ -81,6 +82,11 @@ impl Event {
         let mut event = Self::default();
         match output {
             Output::Acquired(handle) => {
+                // The renewal starts here, so that a program cannot forget it.
+                if handle.is_hold() {
+                    warnings::enable();
+                    handle.enter()?;
+                }
                 let first = handle.first();
                 (event.token, event.owner) = (first.token, first.owner);
                 (event.generation, event.slot, event.share_limit) = share_fields(first.token, first.share);

@@ -1,5 +1,6 @@
 //! Handles, and the objects that they refer to.
 
+use std::collections::BTreeMap;
 use std::ffi::c_int;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::ThreadId;
@@ -7,7 +8,7 @@ use std::thread::ThreadId;
 use ticketing::bridge::{self, Call, Client, ErrorInfo, Handle, Monitor, Table, fork_generation};
 
 use crate::failure::{Failure, guarded};
-use crate::status::{TICKETING_FORKED, TICKETING_STALE_HANDLE};
+use crate::status::{TICKETING_BUSY, TICKETING_FORKED, TICKETING_STALE_HANDLE};
 
 /// A client, with its connections and I/O thread.
 #[repr(C)]
@@ -70,6 +71,7 @@ pub(crate) static BROKERS: Registry<Client> =
     Registry { table: Table::new(), name: "broker", survives_fork: true };
 pub(crate) static TICKETS: Registry<Arc<Ticket>> = Registry::new("ticket");
 pub(crate) static ELECTORS: Registry<Arc<Elector>> = Registry::new("elector");
+pub(crate) static QUEUES: Registry<Arc<Queue>> = Registry::new("queue");
 /// A call is registered before it is submitted, because it may complete immediately.
 pub(crate) static CALLS: Registry<Arc<OnceLock<Call>>> = Registry::new("call");
 /// Also the uncertain acquires.
@@ -119,6 +121,35 @@ impl Elector {
 
     pub(crate) fn thread(&self) -> MutexGuard<'_, Option<ThreadId>> {
         self.thread.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+pub(crate) struct Queue {
+    /// Its tags are call IDs.
+    pub(crate) events: bridge::Queue,
+    /// The caller's tag of each undelivered call and whether it is an election, by call ID.
+    tags: Mutex<BTreeMap<u64, (u64, bool)>>,
+}
+
+impl Queue {
+    pub(crate) fn new(events: bridge::Queue) -> Self {
+        Self { events, tags: Mutex::default() }
+    }
+
+    pub(crate) fn tags(&self) -> MutexGuard<'_, BTreeMap<u64, (u64, bool)>> {
+        self.tags.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn withdraw(&self, call: CallHandle) -> Result<(), Failure> {
+        if !self.tags().contains_key(&call.id) {
+            return Err(CALLS.missing(call.id));
+        }
+        if !call.get()?.withdraw() {
+            return Err(Failure::new(TICKETING_BUSY, "the call cannot be withdrawn; its event follows"));
+        }
+        self.tags().remove(&call.id);
+        drop(CALLS.take(call.id));
+        Ok(())
     }
 }
 

@@ -7,8 +7,9 @@ use ticketing::Domain;
 use ticketing::bridge::{AcquireArgs, CampaignArgs, Config, TlsConfig};
 
 use crate::failure::Failure;
-use crate::raw::{MAX_BYTES, array, string};
+use crate::raw::{MAX_BYTES, array, environment, string};
 use crate::sized::{Extensible, Structs};
+use crate::warnings;
 
 /// The ABI version. It changes when programs must be recompiled.
 pub const TICKETING_ABI_VERSION: c_uint = 1;
@@ -71,10 +72,17 @@ pub struct BrokerOptions {
     pub drain_timeout: f64,
     /// Nonzero makes a drain_timeout of 0 mean no wait. Use it for a computed timeout.
     pub has_drain_timeout: c_int,
+    /// With from_env: a NULL-terminated array of "NAME=value" strings. NULL: the process's environment.
+    pub environment: *const *const c_char,
+    /// Nonzero to read the addresses, the secret, the TLS options, the expected domain and the client
+    /// name from TICKETING_SERVERS and the other TICKETING_ variables; leave those fields unset. A
+    /// missing, empty or misspelled variable is TICKETING_INVALID_INPUT. Enables warnings on stderr.
+    pub from_env: c_int,
 }
 
-/// Acquire options. Initialize with TICKETING_ACQUIRE_OPTIONS_INIT. Durations are in seconds;
-/// wait and lease are rounded up to whole seconds, and values are never clamped.
+/// Acquire options. Initialize with TICKETING_HOLD_OPTIONS_INIT or TICKETING_ACQUIRE_OPTIONS_INIT; the
+/// defaults below are the latter's. Durations are in seconds; wait and lease are rounded up to whole
+/// seconds, and values are never clamped.
 #[repr(C)]
 #[derive(Default)]
 pub struct AcquireOptions {
@@ -106,6 +114,17 @@ pub struct AcquireOptions {
     /// Nonzero to verify an indeterminate acquire within the call, and to start a new one if it was
     /// not granted. TICKETING_INDETERMINATE then means that no leader responded in time.
     pub resolve: c_int,
+    /// Nonzero for a hold, as set by TICKETING_HOLD_OPTIONS_INIT. It implies resolve, and enables
+    /// warnings on stderr. A server without renewal yields TICKETING_UNSUPPORTED.
+    ///
+    /// The ticket's block starts when the program receives the ticket, so ticketing_ticket_enter
+    /// would start a nested one. The lease is auto-renewed until ticketing_ticket_exit, also if the
+    /// work hangs; ticketing_keep sets a limit. Poll ticketing_should_stop during the work.
+    ///
+    /// ticketing_ticket_exit and ticketing_release return TICKETING_NOT_HELD, with a loss_reason, if
+    /// the lock was lost; the work may have committed. Any other failed release is only a warning.
+    /// ticketing_ticket_free also ends the block, but cannot report a loss.
+    pub hold: c_int,
 }
 
 /// Campaign options. Initialize with TICKETING_CAMPAIGN_OPTIONS_INIT. Durations are in seconds.
@@ -153,6 +172,7 @@ impl AcquireOptions {
         let given = Structs::new(from, "options")?.read(0)?;
         let mut args = AcquireArgs::new(given.wait, given.lease, given.min_remaining, given.hold_at_least);
         (args.shared, args.resolve) = (given.shared != 0, given.resolve != 0);
+        args.hold = given.hold != 0;
         args.limit = optional(given.limit, given.has_limit);
         args.deadline = optional(given.deadline, given.has_deadline);
         Ok(args)
@@ -214,6 +234,35 @@ impl BrokerOptions {
             return Err(Failure::invalid("TLS options are set but tls is 0; set it to 1"));
         }
         config.tls = (given.tls != 0).then_some(tls);
+        match given.from_env {
+            0 if given.environment.is_null() => {}
+            0 => return Err(Failure::invalid("environment is set but from_env is 0; set it to 1")),
+            _ => config = given.merge(&config, Config::from_env(environment(given.environment))?)?,
+        }
+        let has_certificate = config.tls.as_ref().is_some_and(|tls| tls.cert_file.is_some());
+        if given.from_env != 0 || config.secret_file.is_some() || has_certificate {
+            warnings::enable();
+        }
+        Ok(config)
+    }
+
+    /// Adds the settings that have no variable. Any other would be ignored, which could disable TLS unnoticed.
+    fn merge(&self, given: &Config, mut config: Config) -> Result<Config, Failure> {
+        let settings = [
+            (!given.addresses.is_empty(), "addresses"),
+            (self.secret_len > 0 || self.token_len > 0 || given.secret_file.is_some(), "secret"),
+            (given.tls.is_some(), "TLS options"),
+            (given.expect_domain.is_some(), "expected domain"),
+            (given.client_name.is_some(), "client name"),
+        ];
+        if let Some((_, name)) = settings.into_iter().find(|&(is_set, _)| is_set) {
+            let message = format!(
+                "a client that reads the environment takes its {name} only from TICKETING_ variables"
+            );
+            return Err(Failure::invalid(message));
+        }
+        (config.max_pending, config.drain_timeout) = (given.max_pending, given.drain_timeout);
+        config.only_configured = given.only_configured;
         Ok(config)
     }
 }

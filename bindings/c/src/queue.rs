@@ -1,15 +1,14 @@
 //! Completion queues.
 
-use std::collections::BTreeMap;
 use std::ffi::c_int;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use ticketing::bridge::{self, Level, seconds};
 
 use crate::dispatch::{check_may_block, finish};
 use crate::event::Event;
 use crate::failure::{Failure, caught, guarded};
-use crate::handles::{CALLS, CallHandle, DETAILS, DetailsHandle, QueueHandle, Registry};
+use crate::handles::{CALLS, CallHandle, DETAILS, DetailsHandle, QUEUES, Queue, QueueHandle};
 use crate::raw::Out;
 use crate::request::Request;
 use crate::sized::Structs;
@@ -29,20 +28,7 @@ const LEVELS: [(c_int, Level); 4] = [
     (TICKETING_LOG_DEBUG, Level::DEBUG),
 ];
 
-static QUEUES: Registry<Arc<Queue>> = Registry::new("queue");
-
-struct Queue {
-    /// Its tags are call IDs.
-    events: bridge::Queue,
-    /// The caller's tag of each undelivered call and whether it is an election, by call ID.
-    tags: Mutex<BTreeMap<u64, (u64, bool)>>,
-}
-
 impl Queue {
-    fn tags(&self) -> MutexGuard<'_, BTreeMap<u64, (u64, bool)>> {
-        self.tags.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns `None` for a call that a concurrent `ticketing_queue_free` has cancelled.
     fn convert(&self, event: bridge::Event) -> Option<Event> {
         match event {
@@ -70,7 +56,7 @@ pub unsafe extern "C" fn ticketing_queue_open(queue: *mut QueueHandle) -> c_int 
         let events = bridge::Queue::with_descriptor().map_err(|error| {
             Failure::new(TICKETING_CLIENT_CAPACITY, format!("cannot open a queue: {error}"))
         })?;
-        out.set(QueueHandle { id: QUEUES.insert(Arc::new(Queue { events, tags: Mutex::default() })) });
+        out.set(QueueHandle { id: QUEUES.insert(Arc::new(Queue::new(events))) });
         Ok(())
     })
 }
@@ -146,7 +132,7 @@ pub extern "C" fn ticketing_queue_batch(queue: QueueHandle, is_open: c_int) -> c
 /// Waits up to wait seconds for an event, then moves up to capacity events to events, oldest first,
 /// and sets *count, which may be 0. A wait of 0 never blocks. The size field of the first element is
 /// the stride, so initialize the array with { TICKETING_EVENT_INIT }. The lease of a grant is
-/// rechecked here; see ticketing_ticket_check. The renewal of a leadership starts here.
+/// rechecked here; see ticketing_ticket_check. The renewal of a hold or a leadership starts here.
 ///
 /// TICKETING_CLOSED: the queue was freed during the wait.
 #[unsafe(no_mangle)]

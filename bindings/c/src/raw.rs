@@ -2,8 +2,9 @@
 
 #![deny(unsafe_op_in_unsafe_fn)]
 
-use std::ffi::{CStr, c_char};
-use std::slice;
+use std::ffi::{CStr, OsStr, OsString, c_char};
+use std::os::unix::ffi::OsStrExt as _;
+use std::{env, slice};
 
 use ticketing::bridge::MAX_KEY_LIST;
 use ticketing_protocol::limits::MAX_KEY_BYTES;
@@ -89,6 +90,22 @@ pub(crate) unsafe fn keys(
     };
     // SAFETY: the caller guarantees `count` pointers.
     unsafe { array(from, count, MAX_KEY_LIST, "keys") }?.iter().enumerate().map(read).collect()
+}
+
+/// Reads a NULL-terminated array of `NAME=value` strings or, if it is NULL, the environment of the process.
+pub(crate) unsafe fn environment(from: *const *const c_char) -> Vec<(OsString, OsString)> {
+    if from.is_null() {
+        return env::vars_os().collect();
+    }
+    // SAFETY: the caller guarantees the terminator, at which the iteration stops.
+    let entries = (0..usize::MAX).map(|index| unsafe { from.add(index).read_unaligned() });
+    let split = |entry| {
+        // SAFETY: the caller guarantees NUL-terminated strings.
+        let mut parts = unsafe { CStr::from_ptr(entry) }.to_bytes().splitn(2, |&byte| byte == b'=');
+        let mut next = || OsStr::from_bytes(parts.next().unwrap_or_default()).to_owned();
+        (next(), next())
+    };
+    entries.take_while(|entry| !entry.is_null()).map(split).collect()
 }
 
 /// Copies text that is shorter than `N` into a NUL-terminated array.

@@ -10,8 +10,8 @@ use ticketing_protocol::limits::MAX_KEY_BYTES;
 use crate::event::Event;
 use crate::failure::Failure;
 use crate::handles::{
-    BROKERS, BrokerHandle, CallHandle, DETAILS, DetailsHandle, ELECTORS, Elector, ElectorHandle, TICKETS,
-    Ticket, TicketHandle,
+    BROKERS, BrokerHandle, CallHandle, DETAILS, DetailsHandle, ELECTORS, Elector, ElectorHandle, QUEUES,
+    QueueHandle, TICKETS, Ticket, TicketHandle,
 };
 use crate::options::{AcquireOptions, BrokerOptions, CampaignOptions};
 use crate::raw::{self, MAX_BYTES};
@@ -73,6 +73,11 @@ pub const TICKETING_OP_ELECTOR_START: c_int = 25;
 /// or TICKETING_OK without a ticket once the elector is stopped. After an error, submit it again: the
 /// library logs the error and backs off.
 pub const TICKETING_OP_ELECTOR_NEXT: c_int = 26;
+/// Withdraws a submitted TICKETING_OP_KEEP, TICKETING_OP_WAIT_LOST or TICKETING_OP_WAIT_LOSS_ONLY, with
+/// queue and call, which saves a wake-up at the end of a short block. Auto-renewal continues. No event
+/// follows TICKETING_OK. With TICKETING_BUSY, the call is unaffected, because its signal may be near.
+/// Only for ticketing_execute.
+pub const TICKETING_OP_WITHDRAW: c_int = 27;
 
 const MAX_CONTEXT_BYTES: usize = 4096;
 
@@ -115,6 +120,7 @@ pub struct Request {
     /// locks copies it to their telemetry records; see ticketing_subscribe.
     pub context: *const c_char,
     pub context_len: usize,
+    pub queue: QueueHandle,
 }
 
 // SAFETY: `repr(C)`, the size is the first field, and every bit pattern is valid.
@@ -203,13 +209,7 @@ impl Request {
         };
         match self.operation {
             TICKETING_OP_OPEN => {
-                let config = BrokerOptions::read(self.broker_options)?;
-                if config.secret_file.is_some()
-                    || config.tls.as_ref().is_some_and(|tls| tls.cert_file.is_some())
-                {
-                    warnings::enable();
-                }
-                event.broker.id = BROKERS.insert(Client::open(config)?);
+                event.broker.id = BROKERS.insert(Client::open(BrokerOptions::read(self.broker_options)?)?);
             }
             TICKETING_OP_ELECTOR_OPEN => {
                 let args = CampaignOptions::read(self.campaign_options)?;
@@ -218,6 +218,7 @@ impl Request {
                 event.elector.id = ELECTORS.insert(Arc::new(Elector::new(core)));
             }
             TICKETING_OP_ELECTOR_START => ELECTORS.get(self.elector.id)?.core.start()?,
+            TICKETING_OP_WITHDRAW => QUEUES.get(self.queue.id)?.withdraw(self.call)?,
             TICKETING_OP_CHECK => self.ticket.with(|ticket| ticket.handle.check()).inspect_err(free)?,
             TICKETING_OP_ENTER => self.ticket.with(|ticket| ticket.handle.enter()).inspect_err(free)?,
             TICKETING_OP_IS_LOST => event = Event::of_loss(self.ticket.with(Ticket::loss)?)?,

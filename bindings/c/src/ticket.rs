@@ -17,7 +17,8 @@ pub unsafe extern "C" fn ticketing_ticket_check(ticket: TicketHandle) -> c_int {
 
 /// Starts a block: the critical section, which lasts until ticketing_ticket_exit or until the handle
 /// is freed in another way. Closing the client never releases the lock of a running block. Inside
-/// it, ticketing_is_lost reports a close or an expiring lease, even without ticketing_keep.
+/// it, ticketing_is_lost reports a close or an expiring lease, even without ticketing_keep. The ticket
+/// of a hold is already in a block.
 ///
 /// TICKETING_INSUFFICIENT_LEASE, TICKETING_CLOSED: do not start the work. The handle is freed,
 /// unless a block is already running.
@@ -30,6 +31,8 @@ pub unsafe extern "C" fn ticketing_ticket_enter(ticket: TicketHandle) -> c_int {
 /// a stop, returns immediately and lets the lease expire, because work that the block started may
 /// still be stopping. The status is then TICKETING_NOT_HELD if the lease has already expired.
 /// Blocks can nest: only the last exit releases the lock and frees the handle.
+///
+/// For a hold, the status is TICKETING_NOT_HELD after any loss; see ticketing_acquire_options.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_ticket_exit(ticket: TicketHandle) -> c_int {
     Request { ticket, ..Request::new(TICKETING_OP_EXIT) }.run_for_status()

@@ -14,7 +14,12 @@ static DISABLED_IN: AtomicU64 = AtomicU64::new(u64::MAX);
 
 /// Writes this process's warnings to stderr from now on, unless the program reads the log itself.
 pub(crate) fn enable() {
-    if is_disabled() || ENABLED_IN.swap(fork_generation(), Ordering::Relaxed) == fork_generation() {
+    // Every hold calls this, so the usual case only reads.
+    let is_enabled = ENABLED_IN.load(Ordering::Relaxed) == fork_generation();
+    if is_enabled
+        || is_disabled()
+        || ENABLED_IN.swap(fork_generation(), Ordering::Relaxed) == fork_generation()
+    {
         return;
     }
     // The callback refers to its own queue, which therefore lives as long as the process.

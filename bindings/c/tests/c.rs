@@ -117,6 +117,14 @@ fn blocks_and_grants_work() {
 }
 
 #[test]
+fn hold_and_from_env_work() {
+    let server = Server::start(&[]);
+    for check in Check::BUILT_IN {
+        Program::new("hold.c").check(check).run(&[&server.addr().to_string()]);
+    }
+}
+
+#[test]
 fn shares_and_elections_work() {
     for check in Check::BUILT_IN {
         let server = Server::start(&[]);

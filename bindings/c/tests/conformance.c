@@ -28,13 +28,17 @@ static void complete(void *user_data, int status, ticketing_ticket ticket)
     CHECK((ticket.id != 0) == (status == TICKETING_OK && strncmp(of->success, "ticket", 6) == 0));
     /* A leadership is monitored even outside a block. */
     CHECK(ticket.id == 0 || !is_call(of, "campaign") || ticketing_is_lost(ticket) != TICKETING_INVALID_INPUT);
-    if (ticket.id != 0 && is_block(of)) {
+    if (ticket.id != 0 && is_block(of) && !flag(of, "hold")) {
         status = ticketing_ticket_enter(ticket);
+    } else if (ticket.id != 0 && json_get(of->line, "keep") != NULL) {
+        status = ticketing_keep(ticket, number(of, "keep", 0), NULL, NULL);
     }
     if (status == TICKETING_INDETERMINATE && form != QUEUE && of->uncertain.id == 0) {
         OK(ticketing_uncertain_keep(&of->uncertain));
     }
-    if (status != TICKETING_OK) {
+    if (status == TICKETING_TIMEOUT && flag(of, "try")) {
+        reply(of, "skipped");
+    } else if (status != TICKETING_OK) {
         reply_failure(of, status);
     } else if (ticket.id != 0) {
         of->ticket = ticket;
@@ -128,6 +132,8 @@ static void open_one(call *of)
     requests = json_get(of->line, "max_pending");
     options.max_pending = requests == NULL ? 0 : (size_t)strtoul(requests, NULL, 10);
     options.only_configured = flag(of, "only_configured");
+    options.drain_timeout = number(of, "drain_timeout", 0);
+    options.has_drain_timeout = json_get(of->line, "drain_timeout") != NULL;
     name = text_of(of->line, "client_name");
     options.client_name = name;
     status = ticketing_broker_open(&options, &broker);
@@ -155,10 +161,14 @@ static void open_one(call *of)
 static void parse_options(call *of)
 {
     const ticketing_campaign_options defaults = TICKETING_CAMPAIGN_OPTIONS_INIT;
+    const ticketing_acquire_options hold = TICKETING_HOLD_OPTIONS_INIT;
     const char *limit = json_get(of->line, "limit");
+    if (flag(of, "hold")) {
+        of->options = hold;
+    }
     of->options.size = sizeof of->options;
-    of->options.wait = number(of, "wait", 0);
-    of->options.lease = number(of, "lease", 0);
+    of->options.wait = number(of, "wait", flag(of, "try") ? 0 : of->options.wait);
+    of->options.lease = number(of, "lease", of->options.lease);
     of->options.min_remaining = number(of, "min_remaining", 0);
     of->options.hold_at_least = number(of, "hold_at_least", 0);
     of->options.limit = of->request.limit = limit == NULL ? 0 : strtoll(limit, NULL, 10);

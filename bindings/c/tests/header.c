@@ -12,6 +12,7 @@ int main(void)
 {
     ticketing_broker_options options = TICKETING_BROKER_OPTIONS_INIT;
     ticketing_acquire_options acquire_options = TICKETING_ACQUIRE_OPTIONS_INIT;
+    ticketing_acquire_options hold_options = TICKETING_HOLD_OPTIONS_INIT;
     ticketing_campaign_options campaign_options = TICKETING_CAMPAIGN_OPTIONS_INIT;
     ticketing_key_status key_status = TICKETING_KEY_STATUS_INIT;
     ticketing_grant grant = TICKETING_GRANT_INIT;
@@ -24,6 +25,7 @@ int main(void)
     if (ticketing_broker_open(&options, &broker) == TICKETING_OK) {
         return ticketing_acquire_start(broker, "k", 1, &acquire_options, done, &max_token, &call);
     }
+    request.options = &hold_options;
     request.campaign_options = &campaign_options;
     ticketing_status(broker, "k", 1, &key_status);
     return ticketing_last_error(&error) + ticketing_execute(&request, &event);

@@ -74,6 +74,9 @@ static void reply_failure(call *of, int status)
     if (error.has_token) {
         printf(",\"token\":\"%llu\"", (unsigned long long)error.token);
     }
+    if (error.loss_reason != NULL) {
+        printf(",\"reason\":\"%s\"", error.loss_reason);
+    }
     for (i = 1; i <= error.others; i++) {
         printf("%s\"%llu\"%s", i == 1 ? ",\"others\":[" : ",", (unsigned long long)error_of(of, i).token,
                i == error.others ? "]" : "");

@@ -11,7 +11,7 @@
 
 enum reply { CONTINUE, DONE, CANCEL };
 
-static FILE *connect_to_store(void)
+FILE *connect_to_store(void)
 {
     const char *text = getenv("STORE_ADDRESS");
     struct sockaddr_in address = { .sin_family = AF_INET };

@@ -4,7 +4,7 @@ use std::fs;
 
 use ticketing_test_support::Server;
 
-use crate::tool::{Program, crate_dir};
+use crate::tool::{Program, crate_dir, output};
 
 /// Returns the C code blocks of a page.
 fn programs(page: &str) -> Vec<String> {
@@ -25,7 +25,7 @@ fn documentation_examples_run() {
     for (number, program) in programs.iter().enumerate() {
         // Wrap a fragment in a complete program.
         let program = if program.contains("int main") {
-            program.replace("127.0.0.1:5225", &server.addr().to_string())
+            program.clone()
         } else {
             let head = "#include \"check.h\"\n";
             let body = "static int part(ticketing_broker broker)\n{\n";
@@ -35,6 +35,7 @@ fn documentation_examples_run() {
         };
         let source = directory.path().join(format!("{number}.c"));
         fs::write(&source, program).unwrap();
-        Program::new(source).run(&[&server.addr().to_string()]);
+        let address = server.addr().to_string();
+        output(Program::new(source).command().arg(&address).env("TICKETING_SERVERS", &address));
     }
 }

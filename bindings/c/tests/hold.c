@@ -1,0 +1,137 @@
+/* The parts of a hold and of from_env that belong to the C layer. Usage: hold ADDRESS */
+#include "check.h"
+
+static const ticketing_acquire_options hold_options = TICKETING_HOLD_OPTIONS_INIT;
+static ticketing_broker broker;
+static char servers[128];
+
+static ticketing_ticket hold(const char *key)
+{
+    ticketing_ticket ticket;
+    OK(ticketing_acquire(broker, key, strlen(key), &hold_options, &ticket));
+    return ticket;
+}
+
+static void expect_invalid(ticketing_broker_options options, const char *words)
+{
+    ticketing_broker none;
+    EXPECT(TICKETING_INVALID_INPUT, ticketing_broker_open(&options, &none));
+    CHECK(strstr(ticketing_last_message(), words) != NULL);
+}
+
+static void open_from_the_environment(void)
+{
+    const char *environment[] = { "", "NO_VALUE", "OTHER=\xff=", NULL, NULL }, *address = "127.0.0.1:1";
+    ticketing_broker_options options = TICKETING_BROKER_OPTIONS_INIT, changed;
+    options.environment = environment;
+    expect_invalid(options, "from_env is 0");
+    options.from_env = 1;
+    expect_invalid(options, "TICKETING_SERVERS is not set");
+    environment[3] = servers;
+#define REJECTS(change, words) (changed = options, change, expect_invalid(changed, words))
+    REJECTS((changed.addresses = &address, changed.address_count = 1), "addresses");
+    REJECTS((changed.secret = (const uint8_t *)"s", changed.secret_len = 1), "secret");
+    REJECTS((changed.token = (const uint8_t *)"s", changed.token_len = 1), "secret");
+    REJECTS(changed.secret_file = "secret", "secret");
+    REJECTS(changed.tls = 1, "TLS");
+    REJECTS(changed.has_expect_domain = 1, "domain");
+    REJECTS(changed.client_name = "name", "client name");
+    REJECTS(changed.drain_timeout = -1, "drain_timeout");
+    OK(ticketing_broker_open(&options, &broker));
+    OK(ticketing_wait_ready(broker, 20));
+    OK(ticketing_broker_free(broker));
+
+    options.environment = NULL;
+    OK(ticketing_broker_open(&options, &broker));
+}
+
+static void exit_and_release_report_a_loss(void)
+{
+    int (*const ends[])(ticketing_ticket) = { ticketing_ticket_exit, ticketing_release };
+    int i;
+    for (i = 0; i < 4; i++) {
+        ticketing_grant grant = TICKETING_GRANT_INIT;
+        ticketing_error error = TICKETING_ERROR_INIT;
+        ticketing_ticket ticket = hold("lost");
+        OK(ticketing_is_lost(ticket)); /* only a block is monitored */
+        OK(ticketing_ticket_info(ticket, &grant));
+        OK(ticketing_release_token(broker, "lost", 4, grant.token));
+        if (i >= 2) { /* the client knows of the loss before the end */
+            EXPECT(TICKETING_NOT_HELD, ticketing_renew(ticket, 30));
+        }
+        EXPECT(TICKETING_NOT_HELD, ends[i % 2](ticket));
+        OK(ticketing_last_error(&error));
+        CHECK(error.loss_reason != NULL);
+        EXPECT(TICKETING_STALE_HANDLE, ticketing_ticket_free(ticket));
+    }
+}
+
+/* The lease outlasts each wait, so only a release lets the next hold start. */
+static void every_end_releases(void)
+{
+    int (*const ends[])(ticketing_ticket) = {
+        ticketing_ticket_free, ticketing_ticket_abandon, ticketing_release, ticketing_ticket_exit,
+    };
+    ticketing_acquire_options options = hold_options;
+    ticketing_ticket ticket, none;
+    int i;
+    options.lease = 250;
+    for (i = 0; i < 5; i++) {
+        OK(ticketing_acquire(broker, "ends", 4, &options, &ticket));
+        /* A nested block leaves the lock to the hold. */
+        OK(ticketing_ticket_enter(ticket));
+        OK(ticketing_ticket_exit(ticket));
+        EXPECT(TICKETING_TIMEOUT, ticketing_try_acquire(broker, "ends", 4, 1, &none));
+        OK(ends[i % 4](ticket));
+    }
+}
+
+static void withdrawn_wait_has_no_event(void)
+{
+    ticketing_request request = TICKETING_REQUEST_INIT, withdrawal = TICKETING_REQUEST_INIT;
+    ticketing_event event = TICKETING_EVENT_INIT;
+    ticketing_acquire_options options = hold_options;
+    ticketing_queue queue, other;
+    size_t count;
+    OK(ticketing_queue_open(&queue));
+    OK(ticketing_queue_open(&other));
+    options.lease = 250;
+    OK(ticketing_acquire(broker, "withdrawn", 9, &options, &request.ticket));
+    request.operation = TICKETING_OP_WAIT_LOST;
+    withdrawal.operation = TICKETING_OP_WITHDRAW;
+    OK(ticketing_submit(queue, &request, &withdrawal.call, NULL));
+    withdrawal.queue = other;
+    EXPECT(TICKETING_STALE_HANDLE, ticketing_execute(&withdrawal, &event));
+    OK(ticketing_details_free(event.details));
+    withdrawal.queue = queue;
+    OK(ticketing_execute(&withdrawal, &event));
+    EXPECT(TICKETING_STALE_HANDLE, ticketing_cancel(withdrawal.call));
+
+    /* After a signal, the event follows. */
+    request.tag = 2;
+    OK(ticketing_submit(queue, &request, &withdrawal.call, NULL));
+    OK(ticketing_request_stop(request.ticket));
+    EXPECT(TICKETING_BUSY, ticketing_execute(&withdrawal, &event));
+    OK(ticketing_details_free(event.details));
+    OK(ticketing_queue_take(queue, 30, &event, 1, &count));
+    CHECK(count == 1 && event.tag == 2 && event.status == TICKETING_LOST);
+    OK(ticketing_details_free(event.details));
+    OK(ticketing_ticket_exit(request.ticket));
+    OK(ticketing_queue_take(queue, 0, &event, 1, &count));
+    CHECK(count == 0);
+    OK(ticketing_queue_free(queue));
+    OK(ticketing_queue_free(other));
+}
+
+int main(int argc, char **argv)
+{
+    CHECK(argc == 2);
+    snprintf(servers, sizeof servers, "TICKETING_SERVERS=%s", argv[1]);
+    CHECK(putenv(servers) == 0);
+    open_from_the_environment();
+    exit_and_release_report_a_loss();
+    every_end_releases();
+    withdrawn_wait_has_no_event();
+    OK(ticketing_broker_free(broker));
+    return 0;
+}
