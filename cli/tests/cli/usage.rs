@@ -26,7 +26,7 @@ fn generates_completions_and_man_pages() {
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
         .collect();
     pages.sort_unstable();
-    for page in ["", "-acquire", "-bench", "-completions", "-lock", "-man", "-ping", "-release"] {
+    for page in ["", "-acquire", "-bench", "-completions", "-hold", "-lock", "-man", "-ping", "-release"] {
         let name = format!("ticketing{page}.1");
         assert!(pages.contains(&name), "{pages:?}");
         let text = fs::read_to_string(dir.path().join("man1").join(name)).unwrap();
