@@ -28,7 +28,7 @@ subtask)
 fork)
     until [[ -e $REPORT.go ]]; do
         report fork
-        if ticketing lock "$KEY.child" -- true; then report child ok; else report child error "exit code $?"; fi
+        if ticketing hold "$KEY.child" -- true; then report child ok; else report child error "exit code $?"; fi
         sleep 0.2
     done
     ;;

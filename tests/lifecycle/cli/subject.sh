@@ -1,5 +1,6 @@
 #!/bin/bash
-# Runs command.sh under `ticketing lock` (argument `block`) or `ticketing elect` (`term`), as the guide's service does.
+# Runs command.sh under `ticketing lock` (argument `block`), `hold` (`block hold`) or `elect` (`term`), as the guide's
+# service does.
 set -u
 # shellcheck source-path=SCRIPTDIR
 source ./report.sh
@@ -15,7 +16,9 @@ stop() {
     exit 0
 }
 
-if [[ $FORM == block ]]; then
+if [[ ${2-} == hold ]]; then
+    line=(hold "$KEY")
+elif [[ $FORM == block ]]; then
     line=(lock "$KEY" --keep 1h)
 else
     line=(elect "$KEY" --value cli)
@@ -41,6 +44,6 @@ code=$?
 
 if [[ $FORM == block ]]; then
     if ((code == 0)); then report result ok; else report result error "exit code $code"; fi
-    if ticketing lock "$KEY.again" -- true; then report again ok; else report again error "exit code $?"; fi
+    if ticketing hold "$KEY.again" -- true; then report again ok; else report again error "exit code $?"; fi
 fi
 exec sleep 600

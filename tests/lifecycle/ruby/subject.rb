@@ -1,6 +1,6 @@
 # frozen_string_literal: true
 
-# The Ruby subjects; see ../README.md. Usage: subject.rb block|term
+# The Ruby subjects; see ../README.md. Usage: subject.rb block|hold|term
 
 require 'ticketing'
 
@@ -37,12 +37,13 @@ def wait_for_go
 end
 
 def connect
-  secret_file = ENV.fetch('TICKETING_CLIENT_SECRET_FILE')
-  Ticketing::Broker.new(ENV.fetch('TICKETING_SERVERS'), secret_file:, drain_timeout: CASE == 'sigterm' ? 25 : 1)
+  Ticketing.from_env(drain_timeout: CASE == 'sigterm' ? 25 : 1)
 end
 
-def hold(broker, key, **options, &)
-  broker.acquire(key, lease: LEASE, keep: 3600, resolve: true, **options, &)
+def main_block(broker, cancellation, &)
+  return broker.hold(KEY, lease: LEASE, cancellation:, &) if ARGV.first == 'hold'
+
+  broker.acquire(KEY, lease: LEASE, keep: 3600, resolve: true, cancellation:, &)
 end
 
 def work(ticket)
@@ -69,7 +70,7 @@ def fork_child(broker, ticket = nil)
   report 'fork'
   child = fork do
     report 'child held' if ticket && !(ticket.should_stop? && ticket.lost?)
-    report_outcome('child') { hold(broker, "#{KEY}.#{Process.pid}") { nil } }
+    report_outcome('child') { broker.hold("#{KEY}.#{Process.pid}") { nil } }
   end
   report 'child crashed' unless Process.wait2(child).last.success?
 end
@@ -128,8 +129,8 @@ if IS_TERM
   elector = broker.elector(KEY, 'ruby', lease: LEASE) { |ticket| run(broker, ticket) if (terms += 1) == 1 }.start
 else
   Thread.new do
-    report_outcome('result') { hold(broker, KEY, cancellation:) { |ticket| run(broker, ticket) } }
-    report_outcome('again') { hold(CASE == 'subtask' ? connect : broker, "#{KEY}.again") { nil } }
+    report_outcome('result') { main_block(broker, cancellation) { |ticket| run(broker, ticket) } }
+    report_outcome('again') { (CASE == 'subtask' ? connect : broker).hold("#{KEY}.again") { nil } }
   end
 end
 if CASE == 'cancel'
