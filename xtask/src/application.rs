@@ -3,7 +3,7 @@
 use std::process::{Command, Stdio};
 use std::{env, fs};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 
 use crate::{cargo, go, java, node, paths, python, suite, tools, uniffi};
@@ -37,11 +37,18 @@ pub(crate) struct Options {
     /// Instead of injecting events, grow a standalone server into a cluster, shrink it, and move every node.
     #[arg(long, conflicts_with_all = ["events", "only"])]
     membership: bool,
+    /// Run the holders, which call `hold` with no options, instead of the services.
+    #[arg(long, conflicts_with_all = ["seed", "events", "only", "membership"])]
+    hold: bool,
+    /// Run the long form of `--hold`.
+    #[arg(long, requires = "hold")]
+    long: bool,
 }
 
 impl Options {
     fn services(&self) -> Vec<Service> {
         let languages = Service::value_variants().iter().copied().filter(|it| !FRAMEWORKS.contains(it));
+        let languages = languages.filter(|it| it.exists(self.hold));
         if self.services.is_empty() { languages.collect() } else { self.services.clone() }
     }
 }
@@ -49,6 +56,7 @@ impl Options {
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Service {
     Rust,
+    RustBlocking,
     PythonAsyncio,
     PythonThreads,
     Node,
@@ -65,7 +73,7 @@ enum Service {
 impl Service {
     fn require(self) -> Result<()> {
         match self {
-            Self::Rust | Self::PythonAsyncio | Self::PythonThreads => Ok(()),
+            Self::Rust | Self::RustBlocking | Self::PythonAsyncio | Self::PythonThreads => Ok(()),
             Self::Node => node::require(),
             Self::Ruby => uniffi::require_ruby(),
             Self::Go | Self::Gocron => go::require(),
@@ -76,7 +84,7 @@ impl Service {
     }
 
     /// Builds what the preparation of the SDK suites does not.
-    fn build(self) -> Result<()> {
+    fn build(self, hold: bool) -> Result<()> {
         let output = paths::target("application")?;
         fs::create_dir_all(&output)?;
         match self {
@@ -84,9 +92,11 @@ impl Service {
             Self::Go | Self::Gocron => {
                 go::install_library(&paths::debug()?)?;
                 let name = if self == Self::Go { "go" } else { "gocron" };
+                let (package, program) = if hold { ("./holder", "go-holder") } else { (".", name) };
                 cargo::run(
                     go::command(&format!("tests/application/{name}"), &["build", "-o"])?
-                        .arg(output.join(name)),
+                        .arg(output.join(program))
+                        .arg(package),
                 )
             }
             Self::Spring => {
@@ -109,12 +119,14 @@ impl Service {
                 Command::new("gcc")
                     .current_dir(paths::root())
                     .args(["-Wall", "-Wextra", "-Werror", "-pthread", "-Ibindings/c/include"])
-                    .args(["tests/application/c/service.c", "tests/application/c/work.c"])
+                    .arg(if hold { "tests/application/c/holder.c" } else { "tests/application/c/service.c" })
+                    .arg("tests/application/c/work.c")
                     .arg(paths::debug()?.join("libticketing_c.a"))
                     .args(["-lm", "-ldl", "-o"])
-                    .arg(output.join("c")),
+                    .arg(output.join(if hold { "c-holder" } else { "c" })),
             ),
             Self::Rust
+            | Self::RustBlocking
             | Self::PythonAsyncio
             | Self::PythonThreads
             | Self::Java
@@ -124,26 +136,34 @@ impl Service {
         }
     }
 
-    /// `NAME=COMMAND`, for a shell in tests/application.
-    fn argument(self) -> String {
+    /// Whether it has a holder, if `hold` is set, or else a service.
+    fn exists(self, hold: bool) -> bool {
+        if hold { !FRAMEWORKS.contains(&self) } else { self != Self::RustBlocking }
+    }
+
+    /// `NAME=COMMAND` of the holder or the service, for a shell in tests/application.
+    fn argument(self, hold: bool) -> String {
+        let (file, class) = if hold { ("holder", "Holder") } else { ("service", "Service") };
+        let suffix = if hold { "-holder" } else { "" };
         // The JVM restarts too often to benefit from the optimizing compiler.
         let jvm = |name: &str, classpath: &str, class: &str| {
             format!(r#"{name}=java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp "{classpath}" {class}"#)
         };
         match self {
-            Self::Rust => r#"rust="$TARGET/debug/rust-service""#.into(),
-            Self::PythonAsyncio => r#"python-asyncio=PORT=0 "$PYTHON" python-asyncio/service.py"#.into(),
-            Self::PythonThreads => r#"python-threads="$PYTHON" python-threads/service.py"#.into(),
-            Self::Node => "node=node --expose-gc node/service.mjs".into(),
-            Self::Ruby => r#"ruby=GEM_HOME="$GEMS" ruby ruby/service.rb"#.into(),
-            Self::Go => r#"go="$TARGET/application/go""#.into(),
-            Self::Java => jvm("java", "java/target/classes:$(cat java/target/classpath)", "Service"),
+            Self::Rust => format!(r#"rust="$TARGET/debug/rust-{file}""#),
+            Self::RustBlocking => r#"rust-blocking="$TARGET/debug/rust-holder" blocking"#.into(),
+            Self::PythonAsyncio => format!(r#"python-asyncio=PORT=0 "$PYTHON" python-asyncio/{file}.py"#),
+            Self::PythonThreads => format!(r#"python-threads="$PYTHON" python-threads/{file}.py"#),
+            Self::Node => format!("node=node --expose-gc node/{file}.mjs"),
+            Self::Ruby => format!(r#"ruby=GEM_HOME="$GEMS" ruby ruby/{file}.rb"#),
+            Self::Go => format!(r#"go="$TARGET/application/go{suffix}""#),
+            Self::Java => jvm("java", "java/target/classes:$(cat java/target/classpath)", class),
             Self::Kotlin => {
-                jvm("kotlin", "kotlin/target/classes:$(cat kotlin/target/classpath)", "ServiceKt")
+                jvm("kotlin", "kotlin/target/classes:$(cat kotlin/target/classpath)", &format!("{class}Kt"))
             }
-            Self::C => r#"c="$TARGET/application/c""#.into(),
-            Self::Cli => r#"cli=PATH="$TARGET/debug:$PATH" bash cli/service.sh"#.into(),
-            Self::Spring => jvm("spring", SPRING_CLASSPATH, "Service"),
+            Self::C => format!(r#"c="$TARGET/application/c{suffix}""#),
+            Self::Cli => format!(r#"cli=PATH="$TARGET/debug:$PATH" bash cli/{file}.sh"#),
+            Self::Spring => jvm("spring", SPRING_CLASSPATH, class),
             Self::Gocron => r#"gocron="$TARGET/application/gocron""#.into(),
         }
     }
@@ -189,8 +209,17 @@ pub(crate) fn test(events: Option<usize>) -> Result<()> {
     Ok(())
 }
 
+/// Runs the short or the long form of the test of `hold`, after the SDK suites have been prepared.
+pub(crate) fn test_hold(long: bool) -> Result<()> {
+    run(&Options { hold: true, long, ..Options::default() })
+}
+
 fn run(options: &Options) -> Result<()> {
-    options.services().iter().try_for_each(|service| service.build())?;
+    ensure!(
+        options.services().iter().all(|service| service.exists(options.hold)),
+        "rust-blocking runs only with --hold, and spring and gocron only without it"
+    );
+    options.services().iter().try_for_each(|service| service.build(options.hold))?;
     let mut test = Command::new(paths::program("ticketing-application")?);
     test.current_dir(paths::root().join("tests/application"))
         .stdin(Stdio::null())
@@ -202,7 +231,9 @@ fn run(options: &Options) -> Result<()> {
         .args(options.seed.map(|seed| format!("--seed={seed}")))
         .args(options.events.map(|events| format!("--events={events}")))
         .args(options.membership.then_some("--membership"))
+        .args(options.hold.then_some("--hold"))
+        .args(options.long.then_some("--long"))
         .args(options.only.iter().map(|events| format!("--only={events}")))
-        .args(options.services().iter().map(|service| service.argument()));
+        .args(options.services().iter().map(|service| service.argument(options.hold)));
     cargo::run(&mut test)
 }

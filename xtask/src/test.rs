@@ -66,7 +66,8 @@ fn ci(report: &mut Report) {
         let languages = sdks.iter().map(|sdk| sdk.name()).chain(["rust"]).chain(has_c.then_some("c"));
         conformance::check(&languages.collect::<Vec<_>>())
     });
-    application(report, "application", None);
+    application(report, "application", || application::test(None));
+    application(report, "application-hold", || application::test_hold(false));
     report.step_if("lifecycle", lifecycle::require(), || lifecycle::test(false));
     chaos(report, "chaos-smoke", &["ip", "nft"], &smoke());
     report.step("simulation", || simulation::test("simulation", &["--skip", simulation::LONG_TEST]));
@@ -79,7 +80,8 @@ fn remaining(report: &mut Report) {
     });
     let others = format!("not ({}) & not ({})", smoke(), compatibility::UPGRADE_TESTS);
     chaos(report, "chaos", &["ip", "tc", "nft", "promtool", "haproxy", tools::FAKETIME], &others);
-    application(report, "application-long", Some(application::LONG_FORM_EVENTS));
+    application(report, "application-long", || application::test(Some(application::LONG_FORM_EVENTS)));
+    application(report, "application-hold-long", || application::test_hold(true));
     let suites = available(report, &Suite::OTHERS);
     report.step("build-integrations", || prepare(&suites));
     report.step_if("integrations", require_any(suites.len()), || run_suites(&suites, None));
@@ -148,9 +150,8 @@ fn chaos(report: &mut Report, step: &'static str, tools: &[&str], filterset: &st
 }
 
 /// Runs the application test with the SDKs of the step `build-sdks`.
-fn application(report: &mut Report, step: &'static str, events: Option<usize>) {
-    report
-        .step_if(step, application::require(&application::Options::default()), || application::test(events));
+fn application(report: &mut Report, step: &'static str, test: fn() -> Result<()>) {
+    report.step_if(step, application::require(&application::Options::default()), test);
 }
 
 /// The suites whose tools are installed. The others are reported as skipped.

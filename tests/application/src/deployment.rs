@@ -75,7 +75,7 @@ impl Deployment {
         self.store.state().pinned_work().map(|(index, _)| index).collect()
     }
 
-    fn names(&self) -> Vec<String> {
+    pub(crate) fn names(&self) -> Vec<String> {
         self.services.iter().map(|service| service.name.clone()).collect()
     }
 
@@ -137,12 +137,19 @@ impl Deployment {
         for (index, goal) in goals {
             self.wait_each(&[index], "continue", |work| work.accepted_writes >= goal);
         }
-        let leases = self.servers.leases();
-        let record = &mut self.store.state().record;
         for &index in work {
-            record.work[index].ran_unlocked |= !leases.contains_key(&record.work[index].grant.token);
+            let is_listed = self.servers.expiry(&self.work(index).grant).is_some();
+            self.store.state().record.work[index].ran_unlocked |= !is_listed;
         }
-        assert_none(&check::violations(record));
+        assert_none(&check::violations(&self.store.state().record));
+    }
+
+    /// Waits until renewals have extended the leases of this work beyond `time`.
+    pub(crate) fn wait_leases_beyond(&mut self, work: &[usize], time: Instant) {
+        for &index in work {
+            let work = self.work(index);
+            self.wait(&format!("{work} to renew"), |this| this.servers.expiry(&work.grant) > Some(time));
+        }
     }
 
     pub(crate) fn terminate(&mut self, target: usize, scope: Scope) {
@@ -174,6 +181,10 @@ impl Deployment {
         let all: Vec<_> = (0..self.services.len()).collect();
         all.iter().for_each(|&target| self.terminate(target, Scope::Process));
         self.wait_exit(&all);
+        self.audit();
+    }
+
+    pub(crate) fn audit(&mut self) {
         self.wait("all work to end", |this| this.store.state().running.is_empty());
         assert_none(&check::final_violations(&self.store.state().record, &self.store.database.rows()));
     }

@@ -168,15 +168,17 @@ impl Injection<'_> {
     }
 
     fn stall(&mut self, is_stalled: bool) -> &mut Self {
-        for link in &self.deployment.services[self.target].links {
-            link.stall(Direction::Upstream, is_stalled);
-            link.stall(Direction::Downstream, is_stalled);
-        }
+        self.deployment.services[self.target].links.iter().for_each(|link| stall(link, is_stalled));
         self
     }
 }
 
-fn links(deployment: &Deployment) -> impl Iterator<Item = &Proxy> {
+pub(crate) fn stall(link: &Proxy, is_stalled: bool) {
+    link.stall(Direction::Upstream, is_stalled);
+    link.stall(Direction::Downstream, is_stalled);
+}
+
+pub(crate) fn links(deployment: &Deployment) -> impl Iterator<Item = &Proxy> {
     deployment.services.iter().flat_map(|service| &service.links)
 }
 
@@ -213,10 +215,5 @@ fn outage(deployment: &mut Deployment) {
 }
 
 pub(crate) fn wait_renewals(deployment: &mut Deployment, since: Instant) {
-    for index in deployment.pinned_work() {
-        let work = deployment.work(index);
-        deployment.wait(&format!("{work} to renew"), |deployment| {
-            deployment.servers.leases().get(&work.grant.token).is_some_and(|&expiry| expiry > since + LEASE)
-        });
-    }
+    deployment.wait_leases_beyond(&deployment.pinned_work(), since + LEASE);
 }

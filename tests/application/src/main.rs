@@ -7,6 +7,7 @@ mod check;
 mod database;
 mod deployment;
 mod events;
+mod hold;
 mod membership;
 mod postgres;
 mod record;
@@ -40,6 +41,12 @@ struct Options {
     /// Instead of injecting events, grow a standalone server into a cluster, shrink it, and move every node.
     #[arg(long, conflicts_with_all = ["events", "only"])]
     membership: bool,
+    /// Run the holders, which call `hold` with no options, instead of the services.
+    #[arg(long, conflicts_with_all = ["seed", "events", "only", "membership"])]
+    hold: bool,
+    /// Run the long form of `--hold`.
+    #[arg(long, requires = "hold")]
+    long: bool,
     /// The services. Each command is a simple shell command.
     #[arg(required = true, value_name = "NAME=COMMAND", value_parser = parse_service)]
     services: Vec<(String, String)>,
@@ -63,12 +70,15 @@ fn main() -> ExitCode {
 
 fn run(options: &Options, deployment: &mut Deployment) {
     let start = Instant::now();
-    if options.membership {
+    if options.hold {
+        hold::run(deployment, options.long);
+    } else if options.membership {
         membership::run(deployment);
+        deployment.finish();
     } else {
         inject_events(options, deployment);
+        deployment.finish();
     }
-    deployment.finish();
     println!("{}passed in {:.0?}", deployment.store.state().record, start.elapsed());
 }
 
@@ -86,8 +96,9 @@ fn inject_events(options: &Options, deployment: &mut Deployment) {
 
 fn replay_command(options: &Options) -> String {
     let names: Vec<_> = options.services.iter().map(|(name, _)| name.as_str()).collect();
-    let mut command =
-        format!("cargo xtask application --seed {} --services {}", options.seed, names.join(","));
+    let form = if options.hold { "--hold".to_owned() } else { format!("--seed {}", options.seed) };
+    let mut command = format!("cargo xtask application {form} --services {}", names.join(","));
+    command.extend(options.long.then_some(" --long"));
     command.extend(options.events.map(|events| format!(" --events {events}")));
     command.extend(options.only.iter().map(|event| format!(" --only {event}")));
     command.extend(options.membership.then_some(" --membership"));

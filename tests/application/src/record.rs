@@ -25,7 +25,7 @@ impl Grant {
     pub(crate) fn parse(fields: &[&str]) -> Option<Self> {
         let &[key, token, generation, slot] = fields else { return None };
         Some(Self {
-            key: KEYS.contains(&key).then(|| key.to_owned())?,
+            key: key.to_owned(),
             token: token.parse().ok()?,
             generation: generation.parse().ok()?,
             slot: slot.parse().ok()?,
@@ -53,7 +53,7 @@ pub(crate) struct Work {
     pub(crate) accepted_writes: usize,
     pub(crate) rejected_writes: usize,
     pub(crate) saw_stop: bool,
-    /// The reason that the loss-only signal gave.
+    /// The reason that the loss-only signal or the failed `hold` gave.
     pub(crate) loss: Option<String>,
     /// Whether the leader did not list the grant at some time while the work ran.
     pub(crate) ran_unlocked: bool,
@@ -109,7 +109,9 @@ impl fmt::Display for Record {
         let mut add =
             |service, name, count| *totals.entry(service).or_default().entry(name).or_default() += count;
         for work in &self.work {
-            add(&work.service, format!("blocks.{}", work.grant.key), 1);
+            // The key of a holder ends with its name.
+            let (kind, _) = work.grant.key.split_once(':').unwrap_or((&work.grant.key, ""));
+            add(&work.service, format!("blocks.{kind}"), 1);
             add(&work.service, "losses".to_owned(), usize::from(work.allowed == Impact::Loss));
             add(&work.service, "writes.accepted".to_owned(), work.accepted_writes);
             add(&work.service, "writes.rejected".to_owned(), work.rejected_writes);

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use ticketing::blocking::TicketBroker;
 use ticketing_chaos::{Cluster, ClusterBuilder, Host, Network};
 use ticketing_test_support::{Signal, TIMEOUT, wait_until};
 
@@ -66,13 +67,21 @@ impl Servers {
 
     /// The token of each committed grant, with a lower bound on its expiry.
     pub(crate) fn leases(&self) -> BTreeMap<u64, Instant> {
+        KEYS.into_iter().flat_map(|key| self.leases_of(key)).collect()
+    }
+
+    /// A lower bound on the expiry of a grant, if the leader lists it.
+    pub(crate) fn expiry(&self, grant: &Grant) -> Option<Instant> {
+        self.leases_of(&grant.key).remove(&grant.token)
+    }
+
+    fn leases_of(&self, key: &str) -> BTreeMap<u64, Instant> {
         let now = Instant::now();
         let lease = |holder: &Value| {
             let left = Duration::from_secs_f64(holder["lease_left_seconds"].as_f64()?);
             Some((holder["token"].as_str().unwrap().parse().unwrap(), now + left))
         };
-        let locks = KEYS.map(|key| self.lock(key));
-        locks.iter().filter_map(|lock| lock["holders"].as_array()).flatten().filter_map(lease).collect()
+        self.lock(key)["holders"].as_array().into_iter().flatten().filter_map(lease).collect()
     }
 
     /// The holders, then the waiters in order. An owner identifies one acquire.
@@ -101,12 +110,19 @@ impl Servers {
         response.filter(|(status, _)| *status == 200).map_or(Value::Null, |(_, body)| body.parse().unwrap())
     }
 
+    /// Releases a grant by its token, from another client.
+    pub(crate) fn release(&self, Grant { key, token, .. }: &Grant) {
+        let addresses = self.addresses().into_iter().map(|address| address.to_string());
+        let client = TicketBroker::builder().addresses(addresses).secret_file(self.client_secret_file());
+        client.build().unwrap().release(key, *token).expect("the release by token");
+    }
+
     pub(crate) fn force_release(&self, Grant { key, token, .. }: &Grant) {
         let admin: Vec<_> = self.cluster.hosts().map(|host| self.cluster.admin(host)).collect();
         let command =
             format!("release {key} --token {token} --force --reason test --admin {}", admin.join(","));
         let (is_done, output) = self.cluster.ticketing(Host(0), &command.split(' ').collect::<Vec<_>>());
-        assert!(is_done || !self.leases().contains_key(token), "the forced release failed: {output}");
+        assert!(is_done || !self.leases_of(key).contains_key(token), "the forced release failed: {output}");
     }
 
     pub(crate) fn crash_leader(&mut self) {

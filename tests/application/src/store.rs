@@ -2,6 +2,8 @@
 //!
 //! Work waits for each reply, so a recorded interval lies within the real one, and a recorded overlap is real.
 
+pub(crate) mod calls;
+
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -9,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
+use self::calls::Calls;
 use crate::database::Database;
 use crate::record::{End, Error, Grant, Impact, KEYS, Record, Work};
 
@@ -32,6 +35,7 @@ pub(crate) struct State {
     pub(crate) stopping: Vec<String>,
     /// The current event is a crash of the cluster's leader.
     pub(crate) leader_crashes: bool,
+    pub(crate) calls: Calls,
 }
 
 /// The instructions for running work.
@@ -74,13 +78,13 @@ impl Store {
     fn serve(&self, mut stream: &TcpStream) {
         let mut work = None;
         for line in BufReader::new(stream).lines().map_while(Result::ok) {
-            let mut reply = "ok";
+            let mut reply = "ok".to_owned();
             match (&line.split_whitespace().collect::<Vec<_>>()[..], work) {
                 (["start", service, fields @ ..], None) if let Some(grant) = Grant::parse(fields) => {
                     work = Some(self.state().start(service, grant));
                 }
-                (["step", "running"], Some(index)) => reply = self.step(index, false),
-                (["step", "stopping"], Some(index)) => reply = self.step(index, true),
+                (["step", "running"], Some(index)) => reply = self.step(index, false).to_owned(),
+                (["step", "stopping"], Some(index)) => reply = self.step(index, true).to_owned(),
                 (["lost", reason @ ..], Some(index)) => {
                     self.state().record.work[index].loss = Some(reason.join(" "));
                 }
@@ -90,6 +94,13 @@ impl Store {
                 }
                 (["error", service, kind, message @ ..], None) => {
                     self.state().report(service, kind, message.join(" "));
+                }
+                (["next", service], None) => reply = self.next_call(service),
+                (["work", id, token], None) if let (Ok(id), Ok(token)) = (id.parse(), token.parse()) => {
+                    self.run_block(id, token);
+                }
+                (["outcome", id, kind, message @ ..], None) if let Ok(id) = id.parse() => {
+                    self.state().end_call(id, kind, message.join(" "));
                 }
                 _ => self.state().report("the store", "invalid_request", line.clone()),
             }
