@@ -14,11 +14,12 @@ use super::handle::{Handle, Monitor, Origin};
 use super::queue::Queue;
 use crate::config::options::AcquirePolicy;
 use crate::lock::locks::Locks;
+use crate::operation::error::Cause;
 use crate::operation::input::{check_key, check_limit};
 use crate::runtime::{Here, WakePolicy};
 use crate::system::threads::block_on;
 use crate::telemetry::with_context;
-use crate::{AcquireOptions, Placement, Ticket, TicketBroker, TicketError, Verdict};
+use crate::{AcquireOptions, LossReason, Placement, Ticket, TicketBroker, TicketError, Verdict};
 
 /// An operation that has not started. Invalid arguments are reported as its result, like any other failure.
 #[must_use = "a request does nothing until it is run or submitted"]
@@ -340,6 +341,7 @@ impl Job {
         let if_closed = match &operation {
             Operation::Close => IfClosed::Succeed,
             Operation::Lost(monitor) => IfClosed::Report(Box::new(monitor.clone())),
+            Operation::Exit(locks) if locks.first().is_hold() => IfClosed::Lose,
             Operation::Acquire { .. }
             | Operation::Release(_)
             | Operation::Exit(_)
@@ -386,6 +388,8 @@ struct Completion {
 enum IfClosed {
     Fail,
     Succeed,
+    /// A `hold` has outlasted the drain timeout.
+    Lose,
     Report(Box<Monitor>),
 }
 
@@ -405,6 +409,7 @@ impl Drop for Completion {
             _ if thread::panicking() => Err(ErrorInfo::panicked()),
             IfClosed::Fail => Err(ErrorInfo::closed()),
             IfClosed::Succeed => Ok(Output::Done),
+            IfClosed::Lose => Err(TicketError::from(Cause::Lost(LossReason::Closed)).into()),
             IfClosed::Report(monitor) => Ok(monitor.loss().map_or(Output::Done, Output::Lost)),
         });
     }
@@ -429,12 +434,22 @@ impl Handle {
     }
 
     /// Ends a block. Like [`release`](Self::release), except that lost locks are left to expire; see
-    /// [`Ticket::exit`]. Does nothing else while another block is running.
+    /// [`Ticket::exit`]. While another block is running, it only [confirms](Self::confirm) a `hold`.
     pub fn exit(&self) -> Request {
         match self.end_block().transpose() {
             Some(locks) => Request::new(|| Ok((Arc::clone(self.core()), Operation::Exit(locks?)))),
+            None if self.is_hold() => self.confirm(),
             None => Request::done(),
         }
+    }
+
+    /// Returns the outcome of a `hold` whose call ends before its [exit](Self::exit), because other work still uses
+    /// the locks. It fails if, and only if, they were lost.
+    pub fn confirm(&self) -> Request {
+        Request::new(|| {
+            let confirmation = self.with(Locks::confirm_hold)?;
+            Ok((Arc::clone(self.core()), Operation::other(|_, _| confirmation.map(done))))
+        })
     }
 }
 

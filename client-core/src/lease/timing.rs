@@ -90,7 +90,7 @@ impl Lease {
 
     /// Checks that the server still has the grant, for a `hold` that ends without a release. The shortest
     /// renewal does that, and does not prolong a lease that the holder may rely on.
-    pub(crate) async fn confirm(self, permit: Permit) -> Result<(), TicketError> {
+    pub(crate) async fn confirm(&self, permit: Permit) -> Result<(), TicketError> {
         self.request(permit, 1).await.map_err(|cause| cause.for_token(&self.key, self.token))
     }
 

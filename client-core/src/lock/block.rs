@@ -6,8 +6,6 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use futures_util::future::join_all;
-
 use crate::broker::BrokerRef;
 use crate::config::options::{AcquireOptions, AcquirePolicy, HoldOptions};
 use crate::lease::monitor::Kept;
@@ -161,10 +159,7 @@ impl Running {
             Err(shared) => Block(shared),
         };
         drop(stop);
-        if let Some(reason) = block.monitor().loss_only().loss_reason() {
-            return Err(block.ticket().lost(reason));
-        }
-        TicketError::merge(Box::pin(join_all(block.tickets().iter().map(Ticket::confirm_hold))).await)
+        block.0.locks.confirm_hold().await
     }
 }
 

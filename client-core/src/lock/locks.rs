@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::time::Duration;
 
-use futures_util::future::Either;
+use futures_util::future::{Either, FutureExt as _, join_all};
 use ticketing_protocol::handshake::Domain;
 
 use crate::lease::monitor::Kept;
@@ -166,6 +166,14 @@ impl Locks {
             Held::One(ticket) => ticket.monitors.end(outcome),
             Held::All(tickets) => tickets.monitors.end(outcome),
         }
+    }
+
+    /// The outcome of a `hold` that ends while other work still uses its locks.
+    pub(crate) fn confirm_hold(&self) -> impl Future<Output = Result<(), TicketError>> + Send + use<> {
+        if let Some(reason) = self.monitor().loss_only().loss_reason() {
+            return Either::Left(std::future::ready(Err(self.first().lost(reason))));
+        }
+        Either::Right(join_all(self.tickets().iter().map(Ticket::confirm_hold)).map(TicketError::merge))
     }
 
     pub(crate) fn start_hold(&self) -> Kept {

@@ -385,4 +385,22 @@ fn a_hold_reports_its_loss_however_it_ends() {
         held.let_expire();
         assert_eq!(end(&held).run().unwrap_err().loss_reason(), Some(LossReason::LeaseExpiring));
     }
+    let held = long_hold(&client, "nested");
+    held.enter().unwrap();
+    client.release("nested".into(), held.first().token).run().unwrap();
+    assert_eq!(held.exit().run().unwrap_err().loss_reason(), Some(LossReason::NotHeld));
+}
+
+#[test]
+fn a_hold_that_outlasts_the_drain_timeout_is_lost() {
+    let (server, mut config) = (LockServer::start(), Config::default());
+    (config.addresses, config.drain_timeout) = (vec![server.address.clone()], Some(0.0));
+    let client = Client::open(config).unwrap();
+    let holds = ["run", "submit"].map(|key| long_hold(&client, key));
+    client.join();
+    for outcome in [holds[0].exit().run(), completed(holds[1].exit().submit()).claim()] {
+        let error = outcome.unwrap_err();
+        assert_eq!(error.code(), ErrorCode::Kind(ErrorKind::NotHeld));
+        assert_eq!(error.loss_reason(), Some(LossReason::Closed));
+    }
 }

@@ -2,6 +2,7 @@
 
 use super::Ticket;
 use crate::lease::monitor::Kept;
+use crate::lease::timing::Lease;
 use crate::lock::release::ExplicitRelease;
 use crate::operation::error::{Cause, TicketError};
 use crate::state::quota::{Permit, QuotaClass};
@@ -25,18 +26,20 @@ impl Ticket {
         }
         // A deferred release responds too late to reveal a loss.
         if self.is_within_min_hold() {
-            Box::pin(self.confirm_hold()).await?;
+            Box::pin(self.confirm_hold()).await.inspect_err(|_| drop(self.take()))?;
         }
         // Before the section ends, so that a close waits for the release.
         let permit = self.hold_permit();
         let hold = self.take().ok_or_else(|| self.lost(LossReason::Closed))?;
         let Some(lock) = self.unless_deferred(hold) else { return Ok(()) };
-        self.outcome(ExplicitRelease::new(&self.broker_ref.0, permit, lock).await)
+        let released = ExplicitRelease::new(&self.broker_ref.0, permit, lock).await;
+        released.or_else(|error| outcome(&self.lease(), &error))
     }
 
     /// Like [`exit_hold`](Self::exit_hold), for a lock that stays held.
-    pub(crate) async fn confirm_hold(&self) -> Result<(), TicketError> {
-        self.outcome(self.lease().confirm(self.hold_permit()).await)
+    pub(crate) fn confirm_hold(&self) -> impl Future<Output = Result<(), TicketError>> + use<> {
+        let (lease, permit) = (self.lease(), self.hold_permit());
+        async move { lease.confirm(permit).await.or_else(|error| outcome(&lease, &error)) }
     }
 
     pub(crate) fn lost(&self, reason: LossReason) -> TicketError {
@@ -53,19 +56,14 @@ impl Ticket {
     fn hold_permit(&self) -> Permit {
         self.broker_ref.0.quotas.admit_unbounded(QuotaClass::Release)
     }
+}
 
-    fn outcome(&self, response: Result<(), TicketError>) -> Result<(), TicketError> {
-        match response {
-            Ok(()) => Ok(()),
-            Err(error) if error.is_not_held() => {
-                self.lease.record(|hold| hold.was_lost(LossReason::NotHeld));
-                Err(self.lost(LossReason::NotHeld))
-            }
-            Err(error) => {
-                let error = chain(&error);
-                tracing::warn!(error, "end of a hold is unconfirmed; its block ran within the lease");
-                Ok(())
-            }
-        }
+/// The outcome of a `hold` whose last request has failed.
+fn outcome(lease: &Lease, error: &TicketError) -> Result<(), TicketError> {
+    if error.is_not_held() {
+        lease.state.record(|hold| hold.was_lost(LossReason::NotHeld));
+        return Err(Cause::Lost(LossReason::NotHeld).for_token(&lease.key, lease.token));
     }
+    tracing::warn!(error = chain(error), "end of a hold is unconfirmed; its block ran within the lease");
+    Ok(())
 }
