@@ -13,7 +13,7 @@ use crate::stage::Stage;
 const WORKLOADS: [&str; 2] = ["contended", "own-key"];
 
 /// The number of concurrent callers in a throughput workload.
-const TASKS: u32 = 64;
+pub(crate) const TASKS: u32 = 64;
 
 /// The cycles are multiplied by this, so that JIT warm-up, which is included, does not dominate.
 const LONGER: u64 = 5;
@@ -25,20 +25,23 @@ const PYTHON_RATE: f64 = 35_000.0;
 const BASELINE_SHARE: f64 = 95.0;
 
 /// A program that runs a workload and prints its [`Pace`], like `ticketing bench --json`.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Client {
-    name: String,
+    pub(crate) name: String,
     /// The program and its arguments, with the placeholders `{server}`, `{workload}`, `{tasks}` and `{cycles}`.
     command: Vec<String>,
     /// The name of another client to compare with, such as an earlier release of the same SDK.
     baseline: Option<String>,
+    /// How often the program runs its cycles before it measures them.
+    #[serde(default)]
+    pub(crate) warm_ups: u64,
 }
 
 /// The throughput and median latency that a client reports.
 #[derive(Debug, Deserialize)]
-struct Pace {
-    cycles_per_sec: f64,
+pub(crate) struct Pace {
+    pub(crate) cycles_per_sec: f64,
     p50_us: Option<f64>,
 }
 
@@ -119,15 +122,23 @@ fn latencies(stage: &Stage, clients: &[Client], address: &str) -> Result<Vec<Fin
 }
 
 impl Client {
+    /// `arguments` are separated by spaces.
+    pub(crate) fn new(name: &str, program: &Path, arguments: &str) -> Self {
+        let mut command = vec![program.display().to_string()];
+        command.extend(arguments.split(' ').map(String::from));
+        Self { name: name.to_owned(), command, baseline: None, warm_ups: 0 }
+    }
+
     /// `ticketing bench`, at this path.
     fn rust(cli: &Path) -> Self {
-        let mut command = vec![cli.display().to_string()];
-        command.extend(
-            "--server {server} --json bench {workload} --tasks {tasks} --cycles {cycles}"
-                .split(' ')
-                .map(String::from),
-        );
-        Self { name: "Rust".to_owned(), command, baseline: None }
+        Self::new("Rust", cli, "--server {server} --json bench {workload} --tasks {tasks} --cycles {cycles}")
+    }
+
+    /// The same client, with another kind of block.
+    pub(crate) fn with_call(&self, call: &str) -> Self {
+        let command =
+            ["env".to_owned(), format!("BENCH_CALL={call}")].into_iter().chain(self.command.clone());
+        Self { command: command.collect(), ..self.clone() }
     }
 
     /// Runs a throughput workload. Returns the cycles per second.
@@ -135,7 +146,7 @@ impl Client {
         Ok(self.pace(servers, workload, TASKS, cycles)?.cycles_per_sec)
     }
 
-    fn pace(&self, servers: &str, workload: &str, tasks: u32, cycles: u64) -> Result<Pace> {
+    pub(crate) fn pace(&self, servers: &str, workload: &str, tasks: u32, cycles: u64) -> Result<Pace> {
         let fill = |part: &String| {
             part.replace("{server}", servers)
                 .replace("{workload}", workload)

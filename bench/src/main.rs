@@ -1,6 +1,7 @@
 //! Benchmarks of Ticketing, with a bare echo server and client as the baseline (see [`baseline`]).
 
 mod baseline;
+mod blocks;
 mod cluster;
 mod comparison;
 mod cores;
@@ -107,6 +108,17 @@ enum Role {
         #[arg(long)]
         cycles: u64,
     },
+    /// Run blocks with the Rust client, of the kind in `BENCH_CALL`, and print their rate.
+    Blocks {
+        /// The server's address.
+        address: String,
+        /// Concurrent tasks.
+        #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+        tasks: u64,
+        /// Total blocks across all tasks.
+        #[arg(long)]
+        cycles: u64,
+    },
     /// Keeps a core busy.
     #[command(hide = true)]
     Spin,
@@ -138,6 +150,8 @@ enum Part {
     Failover,
     /// SDKs vs. the Rust client. Requires `--clients`.
     Languages,
+    /// CPU time of a plain block and a `hold`, in Rust and the SDKs of `--clients`. Not run by default.
+    Blocks,
     /// This server version vs. another. Requires `--other-server`.
     Releases,
     /// Total memory of servers under load. Not run by default.
@@ -167,13 +181,14 @@ impl Part {
             Self::Durable => plan.rounds,
             Self::Failover => plan.failovers,
             Self::Languages => 3 * plan.language_rounds,
+            Self::Blocks => plan.language_rounds,
             Self::Releases => releases::steps(plan.rounds),
         }
     }
 
     /// Whether it runs only if `--only` names it.
     const fn is_optional(self) -> bool {
-        matches!(self, Self::Memory | Self::DiskUsage | Self::Network)
+        matches!(self, Self::Blocks | Self::Memory | Self::DiskUsage | Self::Network)
     }
 
     /// Whether to run without spinners. They delay the kernel threads that complete disk I/O, which
@@ -200,6 +215,7 @@ impl Part {
             Self::Durable => report.findings.extend(disks::measure(stage)?),
             Self::Failover => report.findings.extend(failover::measure(stage)?),
             Self::Languages => report.findings.extend(languages::measure(stage, &others.clients)?),
+            Self::Blocks => report.findings.extend(blocks::measure(stage, &others.clients)?),
             Self::Memory => report.findings.extend(sizing::memory::measure(stage)?),
             Self::DiskUsage => report.findings.extend(sizing::disk::measure(stage)?),
             Self::Network => report.findings.extend(sizing::network::measure(stage)?),
@@ -222,6 +238,12 @@ fn main() -> Result<ExitCode> {
             let runtime = runtime::Builder::new_current_thread().enable_io().build()?;
             let figures = runtime.block_on(baseline::client::run(address, tasks, cycles))?;
             writeln!(stdout(), "{}", serde_json::to_string(&figures)?)?;
+            Ok(ExitCode::SUCCESS)
+        }
+        Some(Role::Blocks { address, tasks, cycles }) => {
+            let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
+            let rate = runtime.block_on(blocks::rust::run(&address, tasks, cycles))?;
+            writeln!(stdout(), "{}", serde_json::json!({ "cycles_per_sec": rate }))?;
             Ok(ExitCode::SUCCESS)
         }
         Some(Role::Spin) => {

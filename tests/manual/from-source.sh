@@ -20,6 +20,7 @@ export CARGO_HOME=${CARGO_HOME:-$HOME/.cargo} RUSTUP_HOME=${RUSTUP_HOME:-$HOME/.
 export NPM_CONFIG_USERCONFIG=${NPM_CONFIG_USERCONFIG:-$HOME/.npmrc}
 export HOME=$work CARGO_INSTALL_ROOT=$work/cargo GEM_HOME=$work/gems PATH=$work/cargo/bin:$PATH
 unset "${!TICKETING_@}"
+export TICKETING_SERVERS=127.0.0.1:5225
 
 acquires_lock() { "$@" | grep 'acquired, token [0-9]'; }
 

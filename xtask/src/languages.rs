@@ -22,9 +22,10 @@ pub(crate) fn bench(args: &[String]) -> Result<()> {
     venv.install_sdk(python::TEST_REQUIREMENTS, "release")?;
     fs::write(&list, clients(&venv.program("python"), &release)?)
         .with_context(|| format!("cannot write {}", list.display()))?;
-    let bench =
-        ["run", "--release", "--package", "ticketing-bench", "--", "--only", "languages", "--clients"];
-    cargo::run(cargo::command(bench).arg(&list).args(args))
+    let bench = ["run", "--release", "--package", "ticketing-bench", "--", "--clients"];
+    let parts = ["--only=languages", "--only=blocks"];
+    let parts = parts.into_iter().filter(|_| !args.iter().any(|arg| arg.starts_with("--only")));
+    cargo::run(cargo::command(bench).arg(&list).args(parts).args(args))
 }
 
 /// Builds the benchmark programs, and returns their commands as JSON.
@@ -50,7 +51,9 @@ fn clients(python: &Path, release: &Path) -> Result<String> {
         ("Java", command(&java, positional)?),
         ("C", command(&[&c(release)?], positional)?),
     ];
-    let list = clients.map(|(name, command)| serde_json::json!({ "name": name, "command": command }));
+    let list = clients.map(|(name, command)| {
+        serde_json::json!({ "name": name, "command": command, "warm_ups": u8::from(name == "Java") })
+    });
     Ok(serde_json::Value::from(list.to_vec()).to_string())
 }
 
