@@ -17,6 +17,7 @@ PAGES = [
     "docs/fencing.md",
     "docs/recipes.md",
     "docs/sizing.md",
+    "docs/tutorial.md",
     "README.md",
     "bindings/python/README.md",
 ]
@@ -36,7 +37,7 @@ def test_every_page_has_python() -> None:
 
 @pytest.mark.parametrize("snippet", SNIPPETS)
 def test_snippet_runs(server: Server, snippet: str) -> None:
-    stdout_of(python(re.sub(r"[\w.-]+:[56]225", server.address, snippet)))
+    stdout_of(python(re.sub(r"[\w.-]+:[56]225", server.address, snippet), TICKETING_SERVERS=server.address))
 
 
 # The tooz driver has no examples, and importing it needs Python 3.11 and loads eventlet.
