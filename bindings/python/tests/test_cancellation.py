@@ -432,3 +432,23 @@ async def test_waiters_in_sync_dependencies_do_not_starve_the_holder(broker: tic
     anyio.to_thread.current_default_thread_limiter().total_tokens = 2
     await asyncio.gather(*(request("k") for _ in range(6)))
     await asyncio.gather(*(request(f"own:{number}", "k") for number in range(6)))
+
+
+async def test_sync_waiters_do_not_starve_an_async_holder(server: Server, broker: ticketing.TicketBroker) -> None:
+    def wait_for_lock() -> None:
+        with broker.lock("k", wait=10):
+            pass
+
+    async def wait_in_threads() -> None:
+        await is_held.wait()
+        await asyncio.gather(*(run_in_threadpool(wait_for_lock) for _ in range(2)))
+
+    anyio.to_thread.current_default_thread_limiter().total_tokens = 2
+    is_held = asyncio.Event()
+    # Created outside the block, as other requests are.
+    waiters = asyncio.create_task(wait_in_threads())
+    async with broker.hold("k"):
+        is_held.set()
+        await asyncio.to_thread(eventually, lambda: server.waiting() == 2)
+        await run_in_threadpool(int)
+    await waiters

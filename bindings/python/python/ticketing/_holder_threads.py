@@ -1,8 +1,8 @@
-"""Reserves AnyIO threads for the tasks that hold a lock in a sync block, such as a FastAPI dependency.
+"""Reserves AnyIO threads for the tasks that hold a lock.
 
-Each waiter of such a block occupies a thread. If waiters filled the default limiter, the holder's handler could not
-start. Holders therefore share another limiter of the same size. There is one for each number of held locks, because
-a holder can wait for a second lock.
+Each waiter of a sync block, such as a FastAPI dependency, occupies a thread. If waiters filled the default limiter, the
+holder's job could not start. Holders therefore share another limiter of the same size. There is one for each number of
+held locks, because a holder can wait for a second lock.
 """
 
 from __future__ import annotations
@@ -28,14 +28,17 @@ def record_block(handle: Handle) -> None:
         held.add(handle)
 
 
-def limiter_for_job() -> Any:
+def limiter_for_job(async_blocks: int) -> Any:
     """Called by a task before each AnyIO job. Returns the limiter that replaces the default one, if any."""
     held = {handle for handle in (_held.get() or set()).copy() if handle.is_owned()}
     _held.set(held)
-    if not held:
+    if not (locks := len(held) + async_blocks):
         return None
+    anyio = sys.modules["anyio"]
+    size = anyio.to_thread.current_default_thread_limiter().total_tokens
     limiters = _limiters.setdefault(asyncio.get_running_loop(), {})
-    if len(held) not in limiters:
-        anyio = sys.modules["anyio"]
-        limiters[len(held)] = anyio.CapacityLimiter(anyio.to_thread.current_default_thread_limiter().total_tokens)
-    return limiters[len(held)]
+    if locks not in limiters:
+        limiters[locks] = anyio.CapacityLimiter(size)
+    elif limiters[locks].total_tokens != size:
+        limiters[locks].total_tokens = size
+    return limiters[locks]

@@ -156,9 +156,10 @@ def _tracking(original: Callable[..., Any]) -> Callable[..., Any]:
     async def run_sync_in_worker_thread(func: Callable[..., Any], *args: Any, **options: Any) -> Any:
         job: Future[Any] = Future()
         awaited = asyncio.get_running_loop().create_future()
-        for owner in _current_owners():
+        owners = _current_owners()
+        for owner in owners:
             owner._add_worker(job, awaited)
-        if (limiter := limiter_for_job()) is not None and options.get("limiter") is None:
+        if (limiter := limiter_for_job(len(owners))) is not None and options.get("limiter") is None:
             options["limiter"] = limiter
 
         def run_job(*arguments: object) -> object:
