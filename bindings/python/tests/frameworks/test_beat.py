@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from datetime import datetime, timedelta, timezone
 from functools import partial
@@ -157,6 +158,50 @@ def test_failed_send_ends_the_term_unless_the_entry_is_at_fault(broker: TicketBr
         leadership = scheduler._leadership
         eventually(lambda: scheduler.tick() >= 0 and Scheduler.send_task.called)
         assert leadership and leadership.should_stop() == (error is not TypeError)
+
+
+@pytest.mark.parametrize("ending", ["step down", "loss"])
+@pytest.mark.parametrize("then", ["close", "election"])
+def test_former_leader_does_not_overwrite_the_runs_of_its_successor(
+    server: Server, broker: TicketBroker, ending: str, then: str
+) -> None:
+    database = {"runs": 0}
+
+    class Shared(beat.Scheduler):  # type: ignore[misc]
+        """Caches a shared database, and saves lazily, as django-celery-beat does."""
+
+        runs = 0
+
+        def all_as_schedule(self) -> dict[str, Any]:
+            self.runs = database["runs"]
+            return {}
+
+        def sync(self) -> None:
+            database["runs"] = self.runs
+
+    class Scheduler(StandbyScheduler, Shared):
+        lock_broker, lock_key = broker, "beat"
+
+    with closing(Scheduler(Celery(broker="memory://"))) as scheduler, ThreadPoolExecutor() as pool:
+        eventually(lambda: scheduler._leadership is not None)
+        scheduler.tick()
+        vars(scheduler)["runs"] = 1
+        successor = pool.submit(broker.acquire_sync, "beat", TIMEOUT)
+        eventually(lambda: server.waiting() == 1)
+        if ending == "step down":
+            scheduler._step_down("injected failure", OSError())
+        else:
+            server.force_release("beat", scheduler._elector.token or 0)
+        with successor.result():
+            assert database["runs"] == (ending == "step down")
+            database["runs"] = 5
+            eventually(lambda: not scheduler._elector.is_leader)
+            if then == "close":
+                scheduler.close()
+        if then == "election":
+            eventually(lambda: scheduler._elector.is_leader)
+            scheduler.tick()
+    assert database["runs"] == 5
 
 
 @pytest.mark.parametrize("outage", ["refused", "silent"])

@@ -14,6 +14,7 @@ from project import Project
 from support import TIMEOUT, Server, eventually, is_free
 from ticketing import TicketBroker
 from ticketing.celery import locked
+from ticketing.celery._task import CONTENDED_HEADER
 from typing_extensions import assert_type
 
 Mode = Literal["wait", "retry", "skip"]
@@ -131,8 +132,10 @@ def test_retries_and_redeliveries_make_each_deposit_once(server: Server, tmp_pat
         assert project.balance() == 1120
 
 
-@pytest.mark.parametrize("acks_late", [False, True])
-def test_redelivery_is_skipped_if_it_never_started_or_the_holder_is_alive(broker: TicketBroker, acks_late: bool) -> None:
+@pytest.mark.parametrize(("acks_late", "retries"), [(False, 0), (True, 0), (True, 1)])
+def test_redelivery_is_skipped_if_it_never_started_or_the_holder_is_alive(
+    broker: TicketBroker, acks_late: bool, retries: int
+) -> None:
     """Redis redelivers a task that outlasts its visibility timeout, so each further run would cause another."""
 
     def job() -> None:
@@ -142,13 +145,27 @@ def test_redelivery_is_skipped_if_it_never_started_or_the_holder_is_alive(broker
         task = app.task(shared=False, acks_late=acks_late)(locked(broker, "key", on_contention="skip", lease=10)(job))
         app.control.purge()
         delivery = {"redelivered": True, "exchange": "", "routing_key": "celery"}
-        request = {"id": "id", "delivery_info": delivery}
+        request = {"id": "id", "retries": retries, "delivery_info": delivery}
         for _ in range(10):
             if not (state := build_tracer(task.name, task, app=app)("id", (), {}, request).info):
                 break
-            request = {"id": "id", **state.retval.sig.options["headers"]}
+            request = {"id": "id", "retries": retries, **state.retval.sig.options["headers"]}
         # Four countdowns of 5 s are two leases.
         assert app.control.purge() == 4 * acks_late
+
+
+def test_retry_after_a_redelivery_is_not_skipped(broker: TicketBroker) -> None:
+    def job(task: Any) -> None:
+        raise task.retry()
+
+    def deliver(retries: int, headers: dict[str, float]) -> Any:
+        return build_tracer(task.name, task, app=app)("id", (), {}, {"id": "id", "retries": retries, **headers}).info
+
+    with Celery(broker="memory://") as app:
+        task = app.task(bind=True, shared=False, acks_late=True)(locked(broker, "key", on_contention="skip")(job))
+        headers = deliver(0, {CONTENDED_HEADER: 1000}).retval.sig.options.get("headers") or {}
+        with broker.lock("key"):
+            assert deliver(1, headers).state == "RETRY"
 
 
 def test_threads_of_a_terminated_task_do_not_outlive_the_lock(server: Server, broker: TicketBroker, tmp_path: Path) -> None:

@@ -38,6 +38,7 @@ if TYPE_CHECKING:
         def is_due(self, entry: Any) -> tuple[bool, float]: ...
         def apply_entry(self, entry: Any, producer: Any = None) -> None: ...
         def apply_async(self, entry: Any, producer: Any = None, advance: bool = True) -> Any: ...
+        def sync(self) -> None: ...
         def close(self) -> None: ...
 else:
     from celery.beat import Scheduler
@@ -80,6 +81,8 @@ class StandbyScheduler(Scheduler):
         self._elector = self._broker.elector(self.lock_key, candidate, self._lead, self.lock_lease)
         self._running = contextlib.ExitStack()
         self._term_token: int | None = None
+        #: The term in which a shared schedule was last read.
+        self._read_token: int | None = None
         self._elected_at = EPOCH
         self._leadership: Leadership | None = None
         self._ticked_at = time.monotonic()
@@ -102,7 +105,7 @@ class StandbyScheduler(Scheduler):
             except Exception as error:
                 self._step_down("cannot read the schedule", error)
                 return MAX_TICK_SECS
-            self._term_token, self._elected_at = token, self._utc_now()
+            self._term_token, self._read_token, self._elected_at = token, token, self._utc_now()
             self.populate_heap()
         delay_secs = super().tick(*args, **kwargs)
         return min(delay_secs, MAX_TICK_SECS) if self._term_token else MAX_TICK_SECS
@@ -151,8 +154,8 @@ class StandbyScheduler(Scheduler):
             self._leave_due(entry)
         else:
             if _is_one_off(entry):
-                # It stays due after its claim has expired, unless the run is recorded.
-                self.sync()
+                # It stays due after its claim has expired, unless the run is recorded, even if the term has just ended.
+                super().sync()
             super().apply_entry(entry, producer)
 
     def apply_async(self, *args: Any, **kwargs: Any) -> Any:
@@ -166,6 +169,11 @@ class StandbyScheduler(Scheduler):
             raise
         self._reachable_until = time.monotonic() + REACHABLE_SECS
         return result
+
+    def sync(self) -> None:
+        """Saves the schedule. A shared one is saved only in the term that read it, because a successor's is newer."""
+        if not hasattr(self, "all_as_schedule") or self._read_token and self._read_token == self._elector.token:
+            super().sync()
 
     def close(self) -> None:
         """Resigns. On SIGTERM, beat calls this twice."""
@@ -192,6 +200,9 @@ class StandbyScheduler(Scheduler):
     def _step_down(self, cause: str, error: Exception) -> None:
         logger.warning("beat is stepping down: %s name=%r error=%s", cause, self.lock_key, error)
         self._term_token = None
+        # The last chance to save this term's runs. The failure may have been that of the database.
+        with contextlib.suppress(Exception):
+            self.sync()
         if self._leadership:
             self._leadership.step_down()
 

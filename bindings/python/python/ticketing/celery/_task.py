@@ -133,10 +133,10 @@ def locked(
                     is_contention = isinstance(error, TicketTimeout)
                     mode, headers = on_contention, {}
                     if mode == "skip" and task:
-                        if task.request.retries:
-                            mode = "retry"
-                        elif (secs := _contended_secs(task)) is not None and (secs < expiry_secs or not is_contention):
-                            # Bounded, because Redis also redelivers a task that outlasts its visibility timeout.
+                        if (secs := _contended_secs(task)) is None:
+                            mode = "retry" if task.request.retries else mode
+                        elif secs < expiry_secs or not is_contention:
+                            # Bounded, because Redis also redelivers any attempt that outlasts its visibility timeout.
                             mode, headers = "retry", {CONTENDED_HEADER: secs + attempt_secs if is_contention else 0}
                     if mode == "skip" and is_contention:
                         logger.info("task skipped: lock is held task=%s key=%r", function.__qualname__, error.key)
@@ -151,6 +151,8 @@ def locked(
                     raise
                 if task:
                     task.request.ticket = ticket
+                    # `Task.retry` copies the headers, and its message is not a redelivery.
+                    (task.request.headers or {}).pop(CONTENDED_HEADER, None)
                 try:
                     return function(*args, **kwargs)
                 except SystemExit:
