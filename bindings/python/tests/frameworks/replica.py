@@ -21,6 +21,7 @@ INTERVAL_SECS = 5
 #: Tolerates a replica that stalls for 2 s.
 HOLD_SECS = 4
 #: The work of every such firing outlasts the interval, so it would overlap the next one without a lock.
+#: The `wait` of the transaction recipe must exceed that work plus the lease of a holder that is killed at its end.
 SLOW_EVERY = 6
 
 
