@@ -36,12 +36,15 @@ final class ConformanceSession implements AutoCloseable {
     private final Map<String, CompletableFuture<TicketException>> lossesOnly = new ConcurrentHashMap<>();
     private final Map<String, Candidate> candidates = new ConcurrentHashMap<>();
     private final Map<String, Term> terms = new ConcurrentHashMap<>();
+    private final Map<String, Hold> holds = new ConcurrentHashMap<>();
     private final CompletableFuture<Void> closed = new CompletableFuture<>();
 
     /** Terms do not overlap, so at most one is unreported. */
     private record Candidate(Elector elector, BlockingQueue<Term> unreported) {}
 
     private record Term(Ticket ticket, CompletableFuture<Void> exit) {}
+
+    private record Hold(CompletableFuture<Void> exit, CompletableFuture<Map<String, Object>> outcome) {}
 
     /** Java's types cannot represent an argument. */
     private static final class Inexpressible extends RuntimeException {
@@ -69,6 +72,12 @@ final class ConformanceSession implements AutoCloseable {
         String key = text(call, "key");
         String of = text(call, "of");
         LockHandle handle = handles.get(of);
+        if (text(call, "hold").equals("true")) {
+            return hold(broker, call);
+        } else if (text(call, "call").equals("exit") && holds.containsKey(of)) {
+            holds.get(of).exit.complete(null);
+            return holds.get(of).outcome;
+        }
         return switch (text(call, "call")) {
             case "broker" -> done(() -> brokers.put(text(call, "broker"), build(call)));
             case "wait_ready" ->
@@ -136,6 +145,33 @@ final class ConformanceSession implements AutoCloseable {
         };
     }
 
+    /** Completes when the block starts, or with the outcome of a call that never starts it. */
+    private CompletableFuture<Map<String, Object>> hold(TicketBroker broker, JsonObject call) {
+        CompletableFuture<Map<String, Object>> started = new CompletableFuture<>();
+        CompletableFuture<Void> exit = closed.copy();
+        Function<LockHandle, Void> block = handle -> {
+            started.complete(store(call, handle));
+            return exit.join();
+        };
+        CompletableFuture<Map<String, Object>> outcome = new CompletableFuture<>();
+        holds.put(text(call, "id"), new Hold(exit, outcome));
+        AcquireOptions options = options(call);
+        onThread(() -> {
+                    if (call.has("keys")) {
+                        broker.holdAll(texts(call, "keys"), block::apply, options);
+                    } else if (!text(call, "try").equals("true")) {
+                        broker.hold(text(call, "key"), block::apply, options);
+                    } else if (broker.tryHold(text(call, "key"), block::apply, options)
+                            .isSkipped()) {
+                        return outcome("skipped");
+                    }
+                    return outcome("released");
+                })
+                .exceptionally(error -> failure(call, error))
+                .thenAccept(outcome::complete);
+        return started.applyToEither(outcome, it -> it);
+    }
+
     private void startElector(TicketBroker broker, JsonObject call) {
         BlockingQueue<Term> unreported = new LinkedBlockingQueue<>(1);
         Elector elector = broker.elector(text(call, "key"), text(call, "value"), campaignOptions(call), ticket -> {
@@ -160,6 +196,7 @@ final class ConformanceSession implements AutoCloseable {
         ifPresent(call, "max_pending", count -> builder.maxPending(Integer.parseInt(count)));
         ifPresent(call, "only_configured", only -> builder.onlyConfigured(Boolean.parseBoolean(only)));
         ifPresent(call, "client_name", builder::clientName);
+        ifPresent(call, "drain_timeout", unused -> builder.drainTimeout(duration(call, "drain_timeout")));
         if (call.get("tls") instanceof JsonObject tls) {
             builder.tls();
             ifPresent(tls, "ca_file", file -> builder.caFile(Path.of(file)));
@@ -175,12 +212,14 @@ final class ConformanceSession implements AutoCloseable {
     }
 
     private static AcquireOptions options(JsonObject call) {
-        AcquireOptions options = AcquireOptions.defaults().withLease(duration(call, "lease"));
+        AcquireOptions options = AcquireOptions.defaults();
+        options = call.has("lease") ? options.withLease(duration(call, "lease")) : options;
+        options = call.has("keep") ? options.withKeep(duration(call, "keep")) : options;
         options = call.has("wait") ? options.withWait(duration(call, "wait")) : options;
         options = call.has("min_remaining") ? options.withMinRemaining(duration(call, "min_remaining")) : options;
         options = call.has("limit") ? options.withLimit(limit(call)) : options;
         options = call.has("shared") ? options.withShared(call.get("shared").getAsBoolean()) : options;
-        options = options.withResolve(text(call, "resolve").equals("true"));
+        options = text(call, "resolve").equals("true") ? options.withResolve(true) : options;
         options = call.has("deadline") ? options.withDeadline(duration(call, "deadline")) : options;
         return call.has("hold_at_least") ? options.withHoldAtLeast(duration(call, "hold_at_least")) : options;
     }
@@ -287,6 +326,7 @@ final class ConformanceSession implements AutoCloseable {
             Map<String, Object> outcome = outcome(lowerCase(error.kind()), "message", error.getMessage());
             outcome.putAll(fields("transient", error.isTransient(), "others", others.isEmpty() ? null : others));
             outcome.putAll(fields("owner", unsigned(error.owner()), "token", unsigned(error.token())));
+            outcome.put("reason", error.lossReason() == null ? null : lowerCase(error.lossReason()));
             return outcome;
         }
         // The scripted server rejects this kind, which fails the case.

@@ -8,6 +8,7 @@ import static org.junit.jupiter.api.Assertions.fail;
 
 import io.github.ticketinglock.junit.TestServer;
 import io.github.ticketinglock.junit.TicketingExtension;
+import java.io.File;
 import java.io.IOException;
 import java.net.URL;
 import java.net.URLClassLoader;
@@ -15,6 +16,7 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 import java.util.regex.MatchResult;
 import java.util.regex.Pattern;
@@ -60,8 +62,7 @@ class DocsTest {
             String name = declared.map(it -> it.group(1)).orElse("Block" + names.size());
             String source = declared.isPresent() ? block : IMPORTS + WRAPPER.formatted(name, block);
             Path file = directory.resolve(name + ".java");
-            arguments.add(Files.writeString(file, source.replace("127.0.0.1:5225", server.address()))
-                    .toString());
+            arguments.add(Files.writeString(file, source).toString());
             names.add(name);
         }
         arguments.addAll(List.of("-encoding", "UTF-8"));
@@ -72,6 +73,11 @@ class DocsTest {
             for (String name : names) {
                 if (name.endsWith("Test")) {
                     runTests(loader.loadClass(name));
+                } else if (name.equals("Main")) {
+                    // The quick start reads the environment.
+                    String classPath = directory + File.pathSeparator + System.getProperty("java.class.path");
+                    Map<String, String> variables = Map.of("TICKETING_SERVERS", server.address());
+                    Support.runJava(Support.JAVA_HOME, List.of("-cp", classPath), variables, name);
                 } else {
                     Object args = new String[] {server.address()};
                     loader.loadClass(name).getMethod("main", String[].class).invoke(null, args);

@@ -11,6 +11,7 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutionException;
@@ -79,17 +80,25 @@ final class Support {
 
     /** Runs a main class in a child JVM, expects a successful exit, and returns its output. */
     static String runJava(Path javaHome, List<String> options, Class<?> main, String... args) throws Exception {
+        return runJava(javaHome, options, Map.of(), main.getName(), args);
+    }
+
+    /** Like the other form, with further environment variables. */
+    static String runJava(
+            Path javaHome, List<String> options, Map<String, String> variables, String main, String... args)
+            throws Exception {
         List<String> command =
                 new ArrayList<>(List.of(javaHome.resolve("bin/java").toString(), "-Xcheck:jni"));
         command.addAll(List.of("-XX:ActiveProcessorCount=8", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"));
+        command.addAll(List.of("-cp", System.getProperty("java.class.path")));
         command.addAll(options);
-        command.addAll(List.of("-cp", System.getProperty("java.class.path"), main.getName()));
+        command.add(main);
         command.addAll(List.of(args));
         Path log = Files.createTempFile("ticketing-test", ".log");
-        Process process = new ProcessBuilder(command)
-                .redirectErrorStream(true)
-                .redirectOutput(log.toFile())
-                .start();
+        ProcessBuilder builder = new ProcessBuilder(command);
+        builder.environment().putAll(variables);
+        Process process =
+                builder.redirectErrorStream(true).redirectOutput(log.toFile()).start();
         try {
             boolean hasExited = process.waitFor(TIMEOUT.toSeconds(), TimeUnit.SECONDS);
             String output = Files.readString(log);

@@ -46,6 +46,7 @@ import org.junit.jupiter.api.Test
 import org.junit.jupiter.api.Timeout
 import org.junit.jupiter.api.assertThrows
 import org.junit.jupiter.api.extension.ExtendWith
+import org.reactivestreams.Publisher
 
 /** The lease outlasts the timeout of a test, so a leaked lock fails the test. */
 private val LONG = acquireOptions(wait = 250.seconds, lease = 250.seconds)
@@ -287,7 +288,8 @@ class LocksTest {
     @Test
     fun `work that outlives its block or term is signalled before the release`(broker: TicketBroker) = runBlocking {
         val signals = mutableListOf<CompletableFuture<TicketException>>()
-        for (ending in listOf<() -> Any>({ error("thrown by the test") }, { Job() }, { flowOf(1) })) {
+        for (ending in
+            listOf<() -> Any>({ error("thrown by the test") }, { Job() }, { flowOf(1) }, { Publisher<Int> {} })) {
             runCatching {
                 broker.withLock("a", LONG) {
                     signals += it.onLoss()
@@ -296,7 +298,7 @@ class LocksTest {
             }
         }
         broker.campaign("e", "a") { signals += it.onLoss() }
-        assertEquals(List(4) { Kind.CLOSED }, signals.map { it.getNow(null).kind() })
+        assertEquals(List(5) { Kind.CLOSED }, signals.map { it.getNow(null).kind() })
     }
 
     @Test

@@ -2,7 +2,6 @@ package io.github.ticketinglock.coroutines
 
 import io.github.ticketinglock.Grant
 import io.github.ticketinglock.TicketBroker
-import io.github.ticketinglock.TicketException
 import io.github.ticketinglock.junit.TestServer
 import io.github.ticketinglock.junit.TicketingExtension
 import java.io.File
@@ -10,7 +9,6 @@ import kotlin.time.Duration.Companion.hours
 import kotlin.time.Duration.Companion.seconds
 import kotlin.time.toJavaDuration
 import kotlinx.coroutines.CompletableDeferred
-import kotlinx.coroutines.delay
 import kotlinx.coroutines.launch
 import kotlinx.coroutines.runBlocking
 import org.junit.jupiter.api.Assertions.assertEquals
@@ -20,22 +18,14 @@ import org.junit.jupiter.api.Test
 import org.junit.jupiter.api.Timeout
 import org.junit.jupiter.api.extension.ExtendWith
 
-private suspend fun sell(servers: String) {
-    TicketBroker.connect(servers).use { broker ->
-        broker.withLock("seat:12", acquireOptions(wait = 30.seconds, lease = 10.seconds)) { ticket ->
-            println("acquired, token ${ticket.token()}")
-        }
+private suspend fun sell() {
+    TicketBroker.fromEnv().use { broker ->
+        broker.hold("seat:12") { ticket -> println("acquired, token ${ticket.token()}") }
     }
 }
 
 private suspend fun report(broker: TicketBroker, write: suspend () -> Unit): Boolean =
-    try {
-        broker.withLock("report", acquireOptions(lease = 30.seconds, keep = 6.hours)) { write() }
-        true
-    } catch (error: TicketException) {
-        if (error.lossReason() == null) throw error // the acquire failed
-        false
-    }
+    broker.tryHold("hourly", acquireOptions(holdAtLeast = 60.seconds)) { write() } != null
 
 private suspend fun resume(broker: TicketBroker, json: String): Long =
     broker.adoptAsync(Grant.fromJson(json), 30.seconds.toJavaDuration()).withLock { it.token() }
@@ -51,13 +41,24 @@ private suspend fun lead(broker: TicketBroker, schedule: suspend (token: Long) -
 private suspend fun follow(broker: TicketBroker, route: (address: String?) -> Unit) =
     broker.watchFlow("scheduler").collect { leader -> route(leader?.value()) }
 
+/** The quick start reads the environment, so it runs in a child JVM. */
+object QuickStart {
+    @JvmStatic fun main(args: Array<String>): Unit = runBlocking { sell() }
+}
+
 /** Runs the examples of docs/kotlin.md. */
 @ExtendWith(TicketingExtension::class)
 @Timeout(120)
 class ManualTest {
     @Test
     fun `the examples run`(server: TestServer, broker: TicketBroker) = runBlocking {
-        sell(server.address())
+        val java = File(System.getProperty("java.home"), "bin/java").path
+        val classPath = System.getProperty("java.class.path")
+        val child = ProcessBuilder(java, "-XX:TieredStopAtLevel=1", "-cp", classPath, QuickStart::class.java.name)
+        child.environment()["TICKETING_SERVERS"] = server.address()
+        val process = child.redirectErrorStream(true).start()
+        val output = process.inputReader().readText()
+        assertEquals(0, process.waitFor(), output)
         val grant = broker.acquire("a").detach()
         assertEquals(grant.token(), resume(broker, grant.toJson()))
         assertEquals(0, build(broker))
@@ -68,7 +69,7 @@ class ManualTest {
             follower.cancel()
         }
         assertTrue(report(broker) {})
-        assertFalse(report(broker) { broker.closeAsync().also { delay(1.hours) } })
+        assertFalse(report(broker) {})
     }
 
     @Test

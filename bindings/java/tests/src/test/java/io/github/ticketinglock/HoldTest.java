@@ -1,0 +1,132 @@
+package io.github.ticketinglock;
+
+import static io.github.ticketinglock.Support.LONG;
+import static io.github.ticketinglock.Support.assertFails;
+import static io.github.ticketinglock.Support.failure;
+import static io.github.ticketinglock.Support.isFree;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import io.github.ticketinglock.TicketException.Kind;
+import io.github.ticketinglock.TicketException.LossReason;
+import io.github.ticketinglock.junit.TestServer;
+import io.github.ticketinglock.junit.TicketingExtension;
+import java.io.IOException;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.SubmissionPublisher;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
+
+/** What the Java layer adds to {@code hold} and {@code fromEnv}. The conformance scenarios cover the preset. */
+@ExtendWith(TicketingExtension.class)
+class HoldTest {
+    @Test
+    void deferredWorkIsSignalledAndRejected(TicketBroker broker) throws Exception {
+        CompletableFuture<Object> pending = new CompletableFuture<>();
+        for (Object deferred : List.of(
+                pending, Stream.of(1), new SubmissionPublisher<>(), List.of(pending), Optional.of(Stream.of(1)))) {
+            CompletableFuture<CompletableFuture<TicketException>> signal = new CompletableFuture<>();
+            Locks.Block<Object, RuntimeException> block = ticket -> {
+                signal.complete(ticket.onLoss());
+                return deferred;
+            };
+            Exception error = assertThrows(IllegalStateException.class, () -> broker.hold("k", block));
+            assertTrue(error.getMessage().contains("after the release"), error.getMessage());
+            assertEquals(LossReason.CLOSED, signal.get().getNow(null).lossReason());
+            assertTrue(isFree(broker, "k"));
+        }
+        assertEquals(
+                7, broker.hold("k", it -> CompletableFuture.completedFuture(7)).get());
+    }
+
+    @Test
+    void theBlockCannotEndItsHold(TicketBroker broker) throws Exception {
+        boolean wasFree = broker.hold("k", ticket -> {
+            ticket.close();
+            ticket.abandon();
+            ticket.closeAfter(Duration.ofNanos(1));
+            assertFails(Kind.INVALID_INPUT, ticket::release);
+            assertFails(Kind.INVALID_INPUT, ticket::detach);
+            assertEquals(
+                    Kind.INVALID_INPUT,
+                    failure(TicketException.class, ticket.releaseAsync()).kind());
+            return isFree(broker, "k");
+        });
+        assertFalse(wasFree);
+        assertTrue(isFree(broker, "k"));
+    }
+
+    @Test
+    void theExceptionOfTheBlockPassesThrough(TicketBroker broker) throws Exception {
+        IOException own = new IOException();
+        Locks.Block<Object, IOException> losing = ticket -> {
+            broker.release("k", ticket.token());
+            throw own;
+        };
+        assertSame(own, assertThrows(IOException.class, () -> broker.hold("k", losing)));
+        AcquireOptions once = LONG.withWait(Duration.ZERO);
+        assertFails(Kind.TIMEOUT, () -> broker.tryHold("k", it -> broker.hold("k", Ticket::token, once)));
+    }
+
+    @Test
+    void aBlockThatOutlastsTheDrainTimeoutFails(TestServer server) {
+        TicketBroker broker = TicketBroker.builder(server.address())
+                .drainTimeout(Duration.ZERO)
+                .build();
+        Locks.Block<Object, RuntimeException> block = ticket -> {
+            broker.close();
+            assertFails(Kind.NOT_HELD, ticket::checkHeld);
+            return null;
+        };
+        assertEquals(
+                LossReason.CLOSED,
+                assertFails(Kind.NOT_HELD, () -> broker.hold("k", block)).lossReason());
+    }
+
+    @Test
+    void onlyTheOptionsThatAreSetReachTheCore(TicketBroker broker) {
+        AcquireOptions none = AcquireOptions.defaults();
+        assertEquals(
+                Map.of("hold", true), AcquireOptions.forHold(false, none).values.byName());
+        assertEquals(
+                Map.of("hold", true, "wait", Duration.ofSeconds(1), "lease", Duration.ofSeconds(250)),
+                AcquireOptions.forHold(true, LONG, none.withWait(Duration.ofSeconds(1)))
+                        .values
+                        .byName());
+        assertFalse(AcquireOptions.forHold(false, none.withKeep(Duration.ZERO))
+                .keep()
+                .isZero());
+        assertFails(Kind.INVALID_INPUT, () -> broker.hold("k", Ticket::token, none.withResolve(false)));
+        assertThrows(NullPointerException.class, () -> broker.hold("k", null));
+        assertTrue(isFree(broker, "k"));
+    }
+
+    @Test
+    void aSettingTakesPrecedenceOverItsVariable(TestServer server) throws Exception {
+        Map<String, String> variables =
+                Map.of("TICKETING_SERVERS", server.address(), "TICKETING_EXPECT_DOMAIN", "1".repeat(32));
+        Support.runJava(Support.JAVA_HOME, List.of(), variables, FromEnv.class.getName());
+    }
+
+    static final class FromEnv {
+        public static void main(String[] args) throws InterruptedException {
+            try (TicketBroker wrong = TicketBroker.fromEnv();
+                    TicketBroker plain = TicketBroker.connect(System.getenv("TICKETING_SERVERS"))) {
+                assertFails(Kind.WRONG_DOMAIN, () -> wrong.hold("k", Ticket::token));
+                String domain = plain.hold("k", Ticket::domain);
+                try (TicketBroker right =
+                        TicketBroker.builderFromEnv().expectDomain(domain).build()) {
+                    right.hold("k", Ticket::token);
+                }
+            }
+        }
+    }
+}
