@@ -54,7 +54,7 @@ final class Work {
         return !reply.equals("done");
     }
 
-    private static final class Store implements AutoCloseable {
+    static final class Store implements AutoCloseable {
         private final Socket socket;
         private final BufferedReader replies;
 

@@ -31,7 +31,7 @@ suspend fun report(error: TicketException): Unit = withStore { send ->
     send("error $name ${error.kind().name.lowercase()} ${error.message}")
 }
 
-private suspend fun withStore(action: (send: (String) -> String) -> Unit): Unit =
+suspend fun <T> withStore(action: (send: (String) -> String) -> T): T =
     withContext(Dispatchers.IO) {
         val (host, port) = System.getenv("STORE_ADDRESS").split(":")
         Socket(host, port.toInt()).use { socket ->

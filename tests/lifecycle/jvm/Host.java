@@ -7,7 +7,6 @@ import java.io.File;
 import java.io.FileOutputStream;
 import java.io.IOException;
 import java.io.UncheckedIOException;
-import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.Callable;
@@ -23,6 +22,7 @@ final class Host {
             .withLease(LEASE)
             .withKeep(Duration.ofHours(1))
             .withResolve(true);
+    static final AcquireOptions HOLD = AcquireOptions.defaults().withLease(LEASE);
     static final CampaignOptions CAMPAIGN = CampaignOptions.defaults().withLease(LEASE);
 
     private static final File GO = new File(System.getenv("REPORT") + ".go");
@@ -49,8 +49,7 @@ final class Host {
         if (is("stdio")) {
             closeStandardDescriptors();
         }
-        return TicketBroker.builder(System.getenv("TICKETING_SERVERS"))
-                .secretFile(Path.of(System.getenv("TICKETING_CLIENT_SECRET_FILE")))
+        return TicketBroker.builderFromEnv()
                 .drainTimeout(Duration.ofSeconds(is("exit", "hang", "subtask") ? 1 : 25))
                 .build();
     }

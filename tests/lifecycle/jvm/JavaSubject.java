@@ -6,7 +6,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.stream.IntStream;
 
-/** The Java SDK. The argument is {@code block}, {@code async} or {@code term}. */
+/** The Java SDK. The argument is {@code block}, {@code hold}, {@code async} or {@code term}. */
 final class JavaSubject {
     private static final TicketBroker BROKER = Host.connect();
 
@@ -15,18 +15,19 @@ final class JavaSubject {
         if (args[0].equals("term")) {
             lead();
         } else {
-            Host.reportOutcome("result", args[0].equals("block") ? JavaSubject::block : JavaSubject::asyncBlock);
+            Host.reportOutcome("result", () -> args[0].equals("async") ? asyncBlock() : block(args[0].equals("hold")));
             TicketBroker broker = Host.is("subtask") ? Host.connect() : BROKER;
-            Host.reportOutcome("again", () -> Locks.withLock(broker, Host.KEY + ".again", Host.OPTIONS, Ticket::token));
+            Host.reportOutcome("again", () -> broker.hold(Host.KEY + ".again", Ticket::token));
         }
         Thread.currentThread().join();
     }
 
-    private static Object block() throws InterruptedException {
-        return Locks.withLock(BROKER, Host.KEY, Host.OPTIONS, ticket -> {
+    private static Object block(boolean isHold) throws InterruptedException {
+        Locks.Block<Object, RuntimeException> block = ticket -> {
             cancelOnGo(ticket::requestStop);
             return work(ticket, BROKER::close);
-        });
+        };
+        return isHold ? BROKER.hold(Host.KEY, block, Host.HOLD) : Locks.withLock(BROKER, Host.KEY, Host.OPTIONS, block);
     }
 
     private static Object asyncBlock() {

@@ -1,6 +1,7 @@
 import io.github.ticketinglock.Ticket
 import io.github.ticketinglock.TicketBroker
 import io.github.ticketinglock.coroutines.coroutineElector
+import io.github.ticketinglock.coroutines.hold
 import io.github.ticketinglock.coroutines.runUntilStopped
 import io.github.ticketinglock.coroutines.withLock
 import java.util.concurrent.atomic.AtomicBoolean
@@ -15,11 +16,14 @@ import kotlinx.coroutines.launch
 import kotlinx.coroutines.runBlocking
 import kotlinx.coroutines.runInterruptible
 
-/** The Kotlin SDK. The argument is `block` or `term`. */
+/** The Kotlin SDK. The argument is `block`, `hold` or `term`. */
 fun main(args: Array<String>) {
     val broker = Host.connect()
     val isTerm = args[0] == "term"
-    val service = CoroutineScope(Dispatchers.Default).async { if (isTerm) lead(broker) else block(broker) }
+    val service =
+        CoroutineScope(Dispatchers.Default).async {
+            if (isTerm) lead(broker) else block(broker, isHold = args[0] == "hold")
+        }
     val shutdown =
         thread(start = false) {
             service.cancel()
@@ -33,13 +37,15 @@ fun main(args: Array<String>) {
     if (!isTerm) {
         Host.reportOutcome("result") { runBlocking { service.await() } }
         val next = if (Host.`is`("subtask")) Host.connect() else broker
-        Host.reportOutcome("again") { runBlocking { next.withLock("${Host.KEY}.again", Host.OPTIONS) {} } }
+        Host.reportOutcome("again") { runBlocking { next.hold("${Host.KEY}.again") {} } }
     }
     Thread.currentThread().join()
 }
 
-private suspend fun block(broker: TicketBroker) =
-    broker.withLock(Host.KEY, Host.OPTIONS) { work(it) { broker.closeAsync().await() } }
+private suspend fun block(broker: TicketBroker, isHold: Boolean) {
+    val block: suspend CoroutineScope.(Ticket) -> Unit = { work(it) { broker.closeAsync().await() } }
+    if (isHold) broker.hold(Host.KEY, Host.HOLD, block) else broker.withLock(Host.KEY, Host.OPTIONS, block)
+}
 
 private suspend fun lead(broker: TicketBroker) {
     val isFirst = AtomicBoolean(true)
