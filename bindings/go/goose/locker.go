@@ -110,6 +110,16 @@ func (l *Locker) Lock(ctx context.Context, _ *sql.DB) error {
 	return nil
 }
 
+// Ticket returns the lock of the running migration, or nil. Call it at the start of the migration, and pass its context
+// to any goroutine that the migration starts: that context is cancelled by a loss and before the release, which also
+// follows a failure. Do not release the ticket.
+func (l *Locker) Ticket() *ticketing.Ticket {
+	if l == nil {
+		return nil
+	}
+	return l.ticket.Load()
+}
+
 // Unlock releases the lock, even if ctx is done. It fails with [ticketing.ErrLost] if the lock was lost, because another
 // host may have run migrations at the same time. For other errors, see [ticketing.Ticket.Release].
 func (l *Locker) Unlock(context.Context, *sql.DB) error {

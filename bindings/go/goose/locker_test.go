@@ -98,6 +98,21 @@ func TestLossStopsTheMigration(t *testing.T) {
 	}
 }
 
+func TestEndOfAMigrationSignalsItsGoroutines(t *testing.T) {
+	t.Parallel()
+	locker := ticketinggoose.NewLocker(ticketingtest.Start(t).Connect(t), name)
+	for _, outcome := range []error{errors.New("migration failed"), nil} {
+		var signal context.Context
+		_, err := providerOf(t, locker, func(context.Context, *sql.Tx) error {
+			signal = locker.Ticket().Context()
+			must(t, signal.Err())
+			return outcome
+		}).Up(t.Context())
+		expect(t, err, outcome)
+		expect(t, context.Cause(signal), context.Canceled)
+	}
+}
+
 func TestLongMigrationKeepsItsLock(t *testing.T) {
 	t.Parallel()
 	broker := ticketingtest.Start(t).Connect(t)

@@ -18,12 +18,15 @@ func main() {
 	defer stop()
 	broker := worker.Connect()
 	defer broker.Close()
+	locker := ticketinggoose.NewLocker(broker, worker.Key, worker.Lease)
 	up := &goose.GoFunc{RunDB: func(ctx context.Context, _ *sql.DB) error {
-		// A migration has no loss-only signal.
-		return worker.Run(ctx, context.Background(), func() { broker.Close() })
+		ticket := locker.Ticket()
+		if worker.Case == "failure" {
+			ctx = ticket.Context() // The worker is a goroutine that outlives the migration.
+		}
+		return worker.Run(ctx, ticket.LossContext(), func() { broker.Close() })
 	}}
 	db := worker.Must(sql.Open("sqlite3", os.Getenv("REPORT")+".db"))
-	locker := ticketinggoose.NewLocker(broker, worker.Key, worker.Lease)
 	provider := worker.Must(goose.NewProvider(goose.DialectSQLite3, db, nil,
 		goose.WithLocker(locker), goose.WithGoMigrations(goose.NewGoMigration(1, up, nil))))
 	ctx, cancel := ticketinggoose.CancelOnLoss(process)
