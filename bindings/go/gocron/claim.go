@@ -20,8 +20,8 @@ const (
 // HoldUntilNextRun makes the host that runs a job claim it until shortly before its next run in scheduler, for at most
 // 23 h. Call it on every host, before the scheduler starts.
 //
-// With [gocron.LimitModeWait], a run can queue behind a slow job for longer than any minimum hold. gocron does not tell
-// a locker when a run was due, so without a claim, that host repeats what another one has already done.
+// With [gocron.LimitModeWait], a run can queue behind a slow job for longer than any minimum hold. gocron does not pass
+// the due time of a run to a locker, so without a claim, that host repeats a run that another host has completed.
 //
 // A claim is a second lock, whose key has the suffix ":claim". It also makes other hosts skip a [gocron.Job.RunNow].
 // Removing the job, stopping the scheduler or closing the client releases it.
