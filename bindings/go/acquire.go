@@ -32,7 +32,8 @@ func (b *Broker) AcquireAll(ctx context.Context, keys []string, options ...Acqui
 	return asTickets(b.acquire(ctx, context.Background(), &native.Request{Op: native.OpAcquireAll, Keys: keys}, options))
 }
 
-// Do acquires a lock like [Broker.Acquire], calls work, and releases the lock however work exits.
+// Do acquires a lock like [Broker.Acquire], calls work, and releases the lock however work exits. Prefer
+// [Broker.Hold], which also renews the lease and always reports a loss.
 //
 // The context passed to work is derived from ctx, and is also cancelled when the work must stop; see
 // [Ticket.Context]. The client never releases the lock while work runs, and cancels that context before the release.
@@ -49,13 +50,19 @@ func (b *Broker) Do(ctx context.Context, key string, work func(context.Context, 
 func (b *Broker) TryDo(
 	ctx context.Context, key string, work func(context.Context, *Ticket) error, options ...AcquireOption,
 ) (ran bool, err error) {
+	return tryDo(ctx, b, &native.Request{Op: native.OpAcquire, Key: key}, work, append(slices.Clip(options), Wait(0)))
+}
+
+func tryDo(
+	ctx context.Context, b *Broker, request *native.Request, work func(context.Context, *Ticket) error, options []AcquireOption,
+) (ran bool, err error) {
 	if work == nil {
 		return false, invalid("work is nil")
 	}
-	err = b.Do(ctx, key, func(ctx context.Context, ticket *Ticket) error {
+	err = do(ctx, b, request, func(ctx context.Context, ticket *Ticket) error {
 		ran = true
 		return work(ctx, ticket)
-	}, append(slices.Clip(options), Wait(0))...)
+	}, options)
 	if !ran && errors.Is(err, ErrTimeout) {
 		return false, nil
 	}
@@ -82,8 +89,10 @@ func do[T Ticket | Tickets](
 
 // runBlock calls work, and ends the block however work exits.
 func runBlock[T Ticket | Tickets](h *holding, work func(context.Context, *T) error) (err error) {
-	if err := h.Enter(); err != nil {
-		return err
+	if !h.isHold {
+		if err := h.Enter(); err != nil {
+			return err
+		}
 	}
 	h.inDo, h.hasWork = true, true
 	hasSucceeded := false
@@ -92,22 +101,21 @@ func runBlock[T Ticket | Tickets](h *holding, work func(context.Context, *T) err
 			// The exit does not signal a goroutine that is in a block of its own.
 			h.RequestStop()
 		}
-		if failed := h.exit(true); failed != nil && h.reportRelease {
+		if failed := h.exit(true); h.isHold {
+			err = h.holdOutcome(err, failed)
+		} else if failed != nil && h.reportRelease {
 			err = errors.Join(err, failed)
 		} else if failed != nil {
 			logger().Warn("release at the end of a block failed", "key", h.locks[0].Key, "error", failed)
 		}
 	}()
 	err = work(h.Context(), &T{h})
-	if hasSucceeded = err == nil; hasSucceeded || errors.Is(err, ErrLost) {
+	if hasSucceeded = err == nil; hasSucceeded || h.isHold || errors.Is(err, ErrLost) {
 		return err
 	}
-	// A context keeps its first cause, so a cancellation hides a later loss from h.ctx.
 	h.pollSignals()
-	for _, ctx := range []context.Context{h.lossSignal().ctx, h.ctx} {
-		if cause := context.Cause(ctx); errors.Is(cause, ErrLost) {
-			return fmt.Errorf("%w: %w", err, cause)
-		}
+	if cause := h.lostCause(); cause != nil {
+		return fmt.Errorf("%w: %w", err, cause)
 	}
 	return err
 }
@@ -118,12 +126,14 @@ type acquisition struct {
 	parent        context.Context // of the ticket's context
 	options       native.Options
 	keep          time.Duration
+	hasKeep       bool
 	reportRelease bool
+	isHold        bool
 }
 
 // newAcquisition applies the options, and stores those that the library reads in request.
 func (b *Broker) newAcquisition(parent context.Context, request *native.Request, options []AcquireOption) (*acquisition, error) {
-	a := &acquisition{broker: b, parent: parent, options: native.Options{}}
+	a := &acquisition{broker: b, parent: parent, options: native.Options{}, isHold: request.IsHold}
 	for i, option := range options {
 		if option == nil {
 			return nil, invalid("option %d is nil", i)
@@ -133,6 +143,9 @@ func (b *Broker) newAcquisition(parent context.Context, request *native.Request,
 	// The library would reject this only after the lock is acquired.
 	if a.keep < 0 {
 		return nil, invalid("invalid keep %v: must not be negative", a.keep)
+	}
+	if a.isHold && (a.reportRelease || a.options["resolve"] != nil) {
+		return nil, invalid("invalid option: Resolve and ReportReleaseErrors do not apply to a hold, which always resolves and reports a loss")
 	}
 	if !request.SetOptions(a.options) || request.Op.IsElection() && a.keep != 0 {
 		return nil, invalid("invalid option: an election accepts only Wait, Lease, Deadline and ReportReleaseErrors")
@@ -174,15 +187,14 @@ func deliver(h *holding, err error) (*holding, error) {
 		return nil, err
 	}
 	// The lease has been running since the grant arrived.
-	if err := h.require(native.OpCheck); err != nil {
-		return nil, err
+	err = h.require(native.OpCheck)
+	if err == nil && (h.keep > 0 || h.isHold && h.hasKeep) {
+		err = h.Keep(h.keep)
 	}
-	if h.keep > 0 {
-		if err := h.Keep(h.keep); err != nil {
-			h.end()
-			h.handle.Abandon()
-			return nil, err
-		}
+	if err != nil {
+		h.end()
+		h.handle.Abandon()
+		return nil, err
 	}
 	return h, nil
 }

@@ -1,7 +1,7 @@
 // Package ticketing is the client for Ticketing, a distributed lock service with FIFO queues, leases and
 // fencing tokens.
 //
-// Create one [Broker] per process with [Connect], and run critical sections with [Broker.Do]. All methods are safe
+// Create one [Broker] per process with [FromEnv], and run critical sections with [Broker.Hold]. All methods are safe
 // for concurrent use. Every error is an [*Error], the error of a context, or one that the caller's function returned.
 //
 // The package links the Rust client statically through cgo. For installation, see
@@ -18,7 +18,7 @@ import (
 )
 
 // Broker is a client. It shares its connections among goroutines, reconnects, and follows leader changes.
-// Create one with [Connect].
+// Create one with [FromEnv] or [Connect].
 type Broker struct {
 	handle native.Broker
 	queue  *native.Queue
@@ -35,10 +35,23 @@ type Broker struct {
 // It fails with [ErrInvalidInput], with [ErrTLS] for unusable certificates, or with [ErrClientCapacity].
 // [ErrUnsupported] means that the program was linked with a native library of another version.
 func Connect(addresses string, options ...Option) (*Broker, error) {
+	return open(&config{Addresses: addresses}, options)
+}
+
+// FromEnv is like [Connect], but reads the addresses, the secret, the TLS settings, the expected domain and the client
+// name from TICKETING_SERVERS and the other TICKETING_ variables. It accepts only the options that have no variable:
+// [WithDrainTimeout], [WithMaxPending] and [WithOnlyConfigured].
+//
+// A missing server list, or an empty or misspelled variable, is [ErrInvalidInput], whose message names the variable.
+func FromEnv(options ...Option) (*Broker, error) {
+	return open(&config{FromEnv: true}, options)
+}
+
+func open(base *config, options []Option) (*Broker, error) {
 	if err := native.CheckVersion(); err != nil {
 		return nil, &Error{Kind: ErrUnsupported, message: err.Error()}
 	}
-	config, err := newConfig(addresses, options)
+	config, err := base.apply(options)
 	if err != nil {
 		return nil, err
 	}

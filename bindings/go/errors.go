@@ -101,7 +101,7 @@ func (e *Error) Is(target error) bool {
 }
 
 // Verify queries the leader for the outcome of an [ErrIndeterminate] acquire, for up to timeout. If the lock was granted,
-// it returns a ticket with the options of that acquire.
+// it returns a ticket with the options of that acquire. After [Broker.Hold], its block has started; end it with [Ticket.Exit].
 //
 // [ErrNotAcquired] is final. After [ErrIndeterminate], the outcome is still unknown and Verify can be repeated.
 func (e *Error) Verify(ctx context.Context, timeout time.Duration) (*Ticket, error) {

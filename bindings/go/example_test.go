@@ -15,7 +15,7 @@ import (
 )
 
 func connect() (context.Context, *ticketing.Broker) {
-	broker, err := ticketing.Connect(os.Getenv("TICKETING_SERVERS"))
+	broker, err := ticketing.FromEnv()
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -33,6 +33,23 @@ func ExampleConnect() {
 	}
 	defer broker.Close()
 	// Output:
+}
+
+func ExampleBroker_Hold() {
+	ctx, broker := connect()
+	defer broker.Close()
+
+	err := broker.Hold(ctx, "report", func(ctx context.Context, ticket *ticketing.Ticket) error {
+		// Pass ctx to everything that must stop if the lock is lost.
+		fmt.Println("writing", ticket.Key())
+		return ctx.Err()
+	})
+	if errors.Is(err, ticketing.ErrLost) {
+		log.Print("the report may be incomplete: ", err)
+	} else if err != nil {
+		log.Fatal(err)
+	}
+	// Output: writing report
 }
 
 func ExampleBroker_Do() {
@@ -79,7 +96,7 @@ func ExampleHoldAtLeast() {
 		return nil
 	}
 	for range 2 { // two hosts
-		ran, err := broker.TryDo(ctx, "hourly", job, ticketing.HoldAtLeast(time.Minute))
+		ran, err := broker.TryHold(ctx, "hourly", job, ticketing.HoldAtLeast(time.Minute))
 		if err != nil {
 			log.Fatal(err)
 		} else if !ran {

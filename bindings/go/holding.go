@@ -26,9 +26,12 @@ type holding struct {
 	cleanup runtime.Cleanup
 	hasWork bool // whether runBlock passes ctx to a function; set before the ticket is shared
 
-	mu     sync.Mutex // keeps blocks equal to the count in the library
-	blocks int
-	inDo   bool // one of the blocks belongs to Do
+	signalWait, lossWait, keepWait native.Wait
+
+	mu         sync.Mutex // keeps blocks equal to the count in the library
+	blocks     int
+	inDo       bool  // one of the blocks belongs to Do
+	releaseErr error // of a hold that its function has released
 }
 
 // leak identifies the locks of a ticket that was garbage-collected.
@@ -47,6 +50,9 @@ func newHolding(a *acquisition, result native.Result, key string) *holding {
 		for i := range h.locks {
 			h.locks[i].Remaining = 0
 		}
+	}
+	if a.isHold {
+		h.blocks = 1 // The library has entered it.
 	}
 	h.ctx, h.cancel = context.WithCancelCause(a.parent)
 	h.cleanup = runtime.AddCleanup(h, leak.expire, leak{h.handle, len(h.locks)})
@@ -100,15 +106,23 @@ func (h *holding) Keep(upTo time.Duration) error {
 	if h == nil {
 		return errNilTicket()
 	}
-	return h.monitor(&native.Request{Op: native.OpKeep, Duration: upTo})
+	return h.monitor(&h.keepWait, &native.Request{Op: native.OpKeep, Duration: upTo})
 }
 
 func (h *holding) Release() error {
 	if h == nil {
 		return errNilTicket()
 	}
-	h.end()
+	if h.isHold {
+		// The exit waits for the outcome, which can be the only sign of a loss.
+		h.mu.Lock()
+		defer h.mu.Unlock()
+	}
+	isFirst := h.end()
 	_, err := h.broker.run(context.Background(), &native.Request{Op: native.OpRelease, Ticket: h.handle})
+	if h.isHold && isFirst {
+		h.releaseErr = err
+	}
 	return err
 }
 
@@ -142,8 +156,8 @@ func (h *holding) exit(endsDo bool) error {
 	}
 	h.blocks = max(h.blocks-1, 0)
 	if h.ended.Load() || h.blocks == 0 && !h.end() {
-		h.mu.Unlock()
-		return nil
+		defer h.mu.Unlock()
+		return h.releaseErr
 	}
 	c, err := h.broker.start(context.Background(), &native.Request{Op: native.OpExit, Ticket: h.handle})
 	h.mu.Unlock()
@@ -210,6 +224,10 @@ func (h *holding) end() bool {
 	}
 	if timer := h.timer.Load(); timer != nil {
 		timer.Stop()
+	}
+	// The contexts are cancelled, so the waits have nothing left to report.
+	for _, wait := range []*native.Wait{&h.signalWait, &h.lossWait, &h.keepWait} {
+		h.broker.queue.Withdraw(wait)
 	}
 	return isFirst
 }

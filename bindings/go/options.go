@@ -8,7 +8,7 @@ import (
 	"github.com/ticketing-lock/ticketing/bindings/go/internal/native"
 )
 
-// Option configures a client. See [Connect].
+// Option configures a client. See [FromEnv] and [Connect].
 type Option func(*config) error
 
 type config native.Config
@@ -92,8 +92,8 @@ func WithDrainTimeout(d time.Duration) Option {
 	return func(c *config) error { c.DrainTimeout = &d; return nil }
 }
 
-func newConfig(addresses string, options []Option) (*native.Config, error) {
-	c := &config{Addresses: addresses}
+// apply returns the configuration with the options.
+func (c *config) apply(options []Option) (*native.Config, error) {
 	for i, option := range options {
 		if option == nil {
 			return nil, invalid("option %d is nil", i)
@@ -102,7 +102,7 @@ func newConfig(addresses string, options []Option) (*native.Config, error) {
 			return nil, err
 		}
 	}
-	return (*native.Config)(c), rejectNUL("addresses", addresses)
+	return (*native.Config)(c), rejectNUL("addresses", c.Addresses)
 }
 
 // rejectNUL guards a value that is passed as a C string, which would be silently truncated.
@@ -121,8 +121,8 @@ func set(name string, value any) AcquireOption {
 	return func(a *acquisition) { a.options[name] = value }
 }
 
-// Wait sets the maximum time in the queue: 0 (try once) to 24 h, rounded up to whole seconds. The default is 30 s.
-// The deadline of the context can shorten the wait, but does not extend it.
+// Wait sets the maximum time in the queue: 0 (try once) to 24 h, rounded up to whole seconds. The default is 30 s,
+// except for [Broker.Hold]. The deadline of the context can shorten the wait, but does not extend it.
 func Wait(d time.Duration) AcquireOption {
 	return set("wait", d.Seconds())
 }
@@ -139,7 +139,8 @@ func Resolve() AcquireOption {
 	return set("resolve", true)
 }
 
-// Lease sets the lease TTL: up to 250 s, rounded up to whole seconds. The default is 60 s.
+// Lease sets the lease TTL: up to 250 s, rounded up to whole seconds. The default is 60 s, except for
+// [Broker.Hold].
 func Lease(d time.Duration) AcquireOption {
 	return set("lease", d.Seconds())
 }
@@ -172,9 +173,9 @@ func HoldAtLeast(d time.Duration) AcquireOption {
 }
 
 // Keep auto-renews the lease for up to upTo; see [Ticket.Keep]. If that fails, the lock is released and the acquire
-// returns the error. The default, 0, disables auto-renewal.
+// returns the error. The default, 0, disables auto-renewal. For [Broker.Hold], the default is no limit.
 func Keep(upTo time.Duration) AcquireOption {
-	return func(a *acquisition) { a.keep = upTo }
+	return func(a *acquisition) { a.keep, a.hasKeep = upTo, true }
 }
 
 // ReportReleaseErrors makes [Broker.Do], [Broker.DoAll] and [Broker.Campaign] return a failed release instead of

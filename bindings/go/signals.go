@@ -2,6 +2,7 @@ package ticketing
 
 import (
 	"context"
+	"errors"
 	"sync"
 
 	"github.com/ticketing-lock/ticketing/bindings/go/internal/native"
@@ -20,9 +21,12 @@ func (h *holding) Context() context.Context {
 	}
 	// Monitoring costs a request, which a ticket outside a block rarely needs.
 	h.watch.Do(func() {
-		if err := h.monitor(&native.Request{Op: native.OpWaitLost}); err != nil {
-			h.pollLoss()
-			h.cancel(err)
+		// The wait of Keep reports the same signals.
+		if !h.keepWait.IsSubmitted() {
+			if err := h.monitor(&h.signalWait, &native.Request{Op: native.OpWaitLost}); err != nil {
+				h.pollLoss()
+				h.cancel(err)
+			}
 		}
 		// The monitor reports an earlier signal only asynchronously.
 		h.pollSignals()
@@ -37,7 +41,7 @@ func (h *holding) LossContext() context.Context {
 	s := h.lossSignal()
 	s.watch.Do(func() {
 		// This fails only after a release or a close, which end and pollLoss report.
-		_ = h.monitor(&native.Request{Op: native.OpWaitLossOnly})
+		_ = h.monitor(&h.lossWait, &native.Request{Op: native.OpWaitLossOnly})
 	})
 	h.pollLoss()
 	return (*lossContext)(h)
@@ -57,11 +61,11 @@ func (h *holding) RequestStop() {
 }
 
 // monitor submits a request that completes with the loss or the release. Until then, the queue keeps h reachable.
-func (h *holding) monitor(request *native.Request) error {
+func (h *holding) monitor(wait *native.Wait, request *native.Request) error {
 	request.Ticket = h.handle
 	// A reader outside a bubble must not close its channels. The timer of watchDone does that instead.
 	canCancel := h.broker.isBubbled || !inBubble()
-	_, failure := h.broker.queue.Submit(request, func(result native.Result) {
+	failure := h.broker.queue.SubmitWait(wait, request, func(result native.Result) {
 		if result.Failure != nil && canCancel {
 			// First, so that code that wakes on h.ctx cannot mistake a loss for a stop request.
 			h.pollLoss()
@@ -94,6 +98,17 @@ func (h *holding) pollLoss() {
 		h.lossSignal().cancel(err)
 		h.cancel(err)
 	}
+}
+
+// lostCause returns the loss that a context has reported, or else the stop request of the library, or nil.
+func (h *holding) lostCause() error {
+	// A context keeps its first cause, so a cancellation hides a later loss from h.ctx.
+	for _, ctx := range []context.Context{h.lossSignal().ctx, h.ctx} {
+		if cause := context.Cause(ctx); errors.Is(cause, ErrLost) {
+			return cause
+		}
+	}
+	return nil
 }
 
 func (h *holding) lossSignal() *lossSignal {

@@ -1,4 +1,5 @@
 // Bench runs the workloads of `ticketing bench` in blocks, and prints the throughput and median latency as JSON.
+// BENCH_CALL=hold selects Hold, and BENCH_CALL=keep adds auto-renewal to Do.
 package main
 
 import (
@@ -39,6 +40,13 @@ func main() {
 	for key := range names {
 		names[key] = fmt.Sprintf("bench:%d:%d", os.Getpid(), key)
 	}
+	call, options := broker.Do, []ticketing.AcquireOption(nil)
+	switch os.Getenv("BENCH_CALL") {
+	case "hold":
+		call = broker.Hold
+	case "keep":
+		options = append(options, ticketing.Keep(time.Hour))
+	}
 	// The first lock has to connect.
 	check(broker.Do(ctx, names[0], func(context.Context, *ticketing.Ticket) error { return nil }))
 
@@ -49,7 +57,7 @@ func main() {
 		workers.Go(func() {
 			for number := next.Add(1) - 1; number < cycles; number = next.Add(1) - 1 {
 				key, start := number%keys, time.Now()
-				check(broker.Do(ctx, names[key], func(context.Context, *ticketing.Ticket) error {
+				check(call(ctx, names[key], func(context.Context, *ticketing.Ticket) error {
 					seen := counters[key].Load()
 					if number/keys%yieldInterval == 0 {
 						runtime.Gosched()
@@ -58,7 +66,7 @@ func main() {
 						return fmt.Errorf("%s has two holders", names[key])
 					}
 					return nil
-				}))
+				}, options...))
 				times[number] = time.Since(start)
 			}
 		})

@@ -13,6 +13,8 @@ import (
 // outcome is a line to the scripted server.
 type outcome map[string]any
 
+var errSkipped = errors.New("TryHold did not run its function")
+
 func result(kind string, err error) outcome {
 	if err != nil {
 		return failure(err)
@@ -23,6 +25,8 @@ func result(kind string, err error) outcome {
 func failure(err error) outcome {
 	var e *ticketing.Error
 	switch {
+	case errors.Is(err, errSkipped):
+		return outcome{"kind": "skipped"}
 	case errors.Is(err, context.Canceled):
 		return outcome{"kind": "cancelled"}
 	case errors.Is(err, ticketing.ErrNotAcquired):

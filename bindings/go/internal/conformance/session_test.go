@@ -24,6 +24,9 @@ type call struct {
 	Token, Secret, Value           string
 	Addresses, Keys                []string
 	Block, Shared, Resolve         bool
+	Hold, Try                      bool
+	Keep                           duration
+	DrainTimeout                   duration `json:"drain_timeout"`
 	Limit                          *int
 	Wait, Lease, Timeout, Deadline duration
 	MinRemaining                   duration `json:"min_remaining"`
@@ -139,7 +142,7 @@ func (c waitingContext) Done() <-chan struct{} {
 
 // start runs a call in its own goroutine. It returns once the call is submitted, so that calls start in order.
 func (s *session) start(c call, reply func(outcome)) {
-	for _, d := range []duration{c.Wait, c.Lease, c.Timeout, c.Deadline, c.MinRemaining, c.HoldAtLeast, c.UpTo} {
+	for _, d := range []duration{c.Wait, c.Lease, c.Timeout, c.Deadline, c.MinRemaining, c.HoldAtLeast, c.UpTo, c.Keep, c.DrainTimeout} {
 		if d.inexpressible {
 			reply(outcome{"kind": "inexpressible"})
 			return
@@ -199,6 +202,9 @@ func (s *session) connect(c call) error {
 	}
 	if c.ClientName != nil {
 		options = append(options, ticketing.WithClientName(*c.ClientName))
+	}
+	if c.DrainTimeout.isSet {
+		options = append(options, ticketing.WithDrainTimeout(c.DrainTimeout.Duration))
 	}
 	broker, err := ticketing.Connect(strings.Join(c.Addresses, ","), options...)
 	if err == nil {
@@ -311,6 +317,9 @@ func (t task) acquire() (held, error) {
 		ticketing.HoldAtLeast(t.HoldAtLeast.Duration),
 		ticketing.ReportReleaseErrors(),
 	}
+	if t.Hold {
+		options = t.holdOptions()
+	}
 	if t.Limit != nil {
 		options = append(options, ticketing.Limit(*t.Limit))
 	}
@@ -339,6 +348,20 @@ func (t task) acquire() (held, error) {
 	t.state.waiter = waiter
 	t.ctx.waiting()
 	return waiter.Wait()
+}
+
+func (t task) holdOptions() (options []ticketing.AcquireOption) {
+	add := func(option func(time.Duration) ticketing.AcquireOption, d duration) {
+		if d.isSet {
+			options = append(options, option(d.Duration))
+		}
+	}
+	add(ticketing.Wait, t.Wait)
+	add(ticketing.Lease, t.Lease)
+	add(ticketing.MinRemaining, t.MinRemaining)
+	add(ticketing.HoldAtLeast, t.HoldAtLeast)
+	add(ticketing.Keep, t.Keep)
+	return options
 }
 
 func (t task) campaignOptions() []ticketing.AcquireOption {
@@ -387,13 +410,23 @@ func (t task) enter(options []ticketing.AcquireOption) (held, error) {
 	t.state.exit = func() error { stop(); return <-ended }
 	go func() {
 		workWithOne := func(_ context.Context, lock *ticketing.Ticket) error { return work(lock) }
-		switch t.Call {
-		case "acquire_all":
-			ended <- t.broker.DoAll(t.ctx, t.Keys, func(_ context.Context, locks *ticketing.Tickets) error { return work(locks) }, options...)
-		case "campaign":
+		do, doAll := t.broker.Do, t.broker.DoAll
+		if t.Hold {
+			do, doAll = t.broker.Hold, t.broker.HoldAll
+		}
+		switch {
+		case t.Call == "acquire_all":
+			ended <- doAll(t.ctx, t.Keys, func(_ context.Context, locks *ticketing.Tickets) error { return work(locks) }, options...)
+		case t.Call == "campaign":
 			ended <- t.broker.Campaign(t.ctx, t.Key, t.Value, workWithOne, options...)
+		case t.Try:
+			ran, err := t.broker.TryHold(t.ctx, t.Key, workWithOne, options...)
+			if !ran && err == nil {
+				err = errSkipped
+			}
+			ended <- err
 		default:
-			ended <- t.broker.Do(t.ctx, t.Key, workWithOne, options...)
+			ended <- do(t.ctx, t.Key, workWithOne, options...)
 		}
 	}()
 	select {

@@ -89,8 +89,7 @@ func newProject(t *testing.T) *project {
 		git init --quiet
 		git add .
 		git -c user.name=test -c user.email=test@example.com commit --quiet --message test`)
-	program := strings.ReplaceAll(blocks("go")[0], "127.0.0.1:5225", p.address)
-	if err := os.WriteFile(filepath.Join(p.directory, "main.go"), []byte(program), 0o666); err != nil {
+	if err := os.WriteFile(filepath.Join(p.directory, "main.go"), []byte(blocks("go")[0]), 0o666); err != nil {
 		t.Fatal(err)
 	}
 	return p
@@ -115,7 +114,7 @@ func (p *project) run(script string) string {
 // expectLock runs a script that builds ./program, and then runs that. It returns the libraries that the program loads.
 func (p *project) expectLock(script string) []string {
 	p.Helper()
-	if output := p.run(script + "\nenv -i ./program"); !strings.Contains(output, "acquired, token") {
+	if output := p.run(script + "\nenv -i TICKETING_SERVERS=" + p.address + " ./program"); !strings.Contains(output, "acquired, token") {
 		p.Fatalf("%s\nunexpected output:\n%s", script, output)
 	}
 	program := must(elf.Open(filepath.Join(p.directory, "program")))

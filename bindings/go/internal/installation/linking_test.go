@@ -37,6 +37,7 @@ func (p *project) expectLockInEmptyRoot(t *testing.T) {
 		t.Skip("chroot requires root")
 	}
 	program := exec.CommandContext(t.Context(), "/program")
+	program.Env = []string{"TICKETING_SERVERS=" + p.address}
 	program.Dir, program.SysProcAttr = "/", &syscall.SysProcAttr{Chroot: p.directory}
 	if output, err := program.CombinedOutput(); err != nil || !strings.Contains(string(output), "acquired, token") {
 		t.Errorf("%v:\n%s", err, output)

@@ -4,6 +4,7 @@ package native
 import "C"
 
 import (
+	"os"
 	"runtime"
 	"time"
 	"unsafe"
@@ -12,6 +13,7 @@ import (
 // Config mirrors ticketing_broker_options. Its strings, except Secret, must not contain NUL.
 type Config struct {
 	Addresses, Secret      string
+	FromEnv                bool // instead of Addresses
 	TLS                    bool
 	CAFile, ServerName     string
 	CAPEM                  []byte
@@ -46,6 +48,14 @@ func Open(config *Config) (Broker, *Failure) {
 		dangerously_accept_any_certificate: flag(config.SkipVerify),
 		max_pending:                        C.size_t(config.MaxPending),
 		only_configured:                    flag(config.OnlyConfigured),
+	}
+	if config.FromEnv {
+		var entries []*C.char
+		for _, entry := range os.Environ() {
+			entries = append(entries, text(entry))
+		}
+		entries = append(entries, nil)
+		options.from_env, options.environment, options.address_count = 1, pin(&pinner, &entries[0]), 0
 	}
 	options.secret, options.secret_len = bytes(config.Secret)
 	if config.SecretFile != nil {

@@ -90,6 +90,7 @@ type Request struct {
 	Token    uint64
 	Duration time.Duration
 	Limit    int
+	IsHold   bool // selects the defaults for SetOptions
 
 	acquireOptions  *C.ticketing_acquire_options
 	campaignOptions *C.ticketing_campaign_options
@@ -295,7 +296,7 @@ func takeFailure(details C.ticketing_details) *Failure {
 	return failure
 }
 
-// Free frees the details of an indeterminate acquire.
+// Free frees the details.
 func (d Details) Free() { C.ticketing_details_free(C.ticketing_details{id: C.uint64_t(d)}) }
 
 // Cancel cancels the call, unless it has completed. Its result is delivered either way.

@@ -2,6 +2,7 @@ package native
 
 // #include <ticketing.h>
 // static ticketing_acquire_options acquire_defaults(void) { return (ticketing_acquire_options)TICKETING_ACQUIRE_OPTIONS_INIT; }
+// static ticketing_acquire_options hold_defaults(void) { return (ticketing_acquire_options)TICKETING_HOLD_OPTIONS_INIT; }
 // static ticketing_campaign_options campaign_defaults(void) { return (ticketing_campaign_options)TICKETING_CAMPAIGN_OPTIONS_INIT; }
 import "C"
 
@@ -10,7 +11,7 @@ import (
 	"unsafe"
 )
 
-var acquireDefaults, campaignDefaults = C.acquire_defaults(), C.campaign_defaults()
+var acquireDefaults, holdDefaults, campaignDefaults = C.acquire_defaults(), C.hold_defaults(), C.campaign_defaults()
 
 // Options are the values that differ from the defaults, by their field name in ticketing_acquire_options or
 // ticketing_campaign_options. Each is a float64 in seconds, an int, or true.
@@ -21,9 +22,12 @@ func (op Op) IsElection() bool { return op == OpCampaign || op == OpElectorOpen 
 
 // SetOptions stores the options in the request, and reports whether its operation has all of them.
 func (r *Request) SetOptions(options Options) (ok bool) {
-	if r.Op.IsElection() {
+	switch {
+	case r.Op.IsElection():
 		r.campaignOptions, ok = withOptions(campaignDefaults, options)
-	} else {
+	case r.IsHold:
+		r.acquireOptions, ok = withOptions(holdDefaults, options)
+	default:
 		r.acquireOptions, ok = withOptions(acquireDefaults, options)
 	}
 	return ok

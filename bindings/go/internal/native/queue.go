@@ -72,6 +72,49 @@ func OpenQueue(log func(slog.Level, string)) (*Queue, error) {
 
 // Submit starts a request. Unless it fails, done is called exactly once, on the reader, and must not block.
 func (q *Queue) Submit(r *Request, done func(Result)) (Call, *Failure) {
+	call, _, failure := q.submit(r, done)
+	return call, failure
+}
+
+// Wait identifies a pending wait for a ticket's signal. The zero value is ready for one submission.
+type Wait struct {
+	tag  C.uint64_t
+	call atomic.Uint64 // stored after tag
+}
+
+// IsSubmitted reports whether the wait was submitted, and no withdrawal has been attempted.
+func (w *Wait) IsSubmitted() bool { return w.call.Load() != 0 }
+
+// SubmitWait is like Submit, but done is not called after a successful Withdraw.
+func (q *Queue) SubmitWait(w *Wait, r *Request, done func(Result)) *Failure {
+	call, tag, failure := q.submit(r, done)
+	if call != 0 {
+		w.tag = tag
+		w.call.Store(uint64(call))
+	}
+	return failure
+}
+
+// Withdraw removes a wait unless its signal is near, which spares the client thread and the reader its completion.
+func (q *Queue) Withdraw(w *Wait) {
+	if !w.IsSubmitted() {
+		return
+	}
+	defer leave(enter())
+	event := execute(&C.ticketing_request{
+		size:      C.sizeof_ticketing_request,
+		operation: C.TICKETING_OP_WITHDRAW,
+		queue:     q.handle,
+		call:      C.ticketing_call{id: C.uint64_t(w.call.Swap(0))},
+	})
+	if event.status == C.TICKETING_OK {
+		q.unregister(w.tag)
+	} else {
+		Details(event.details.id).Free()
+	}
+}
+
+func (q *Queue) submit(r *Request, done func(Result)) (Call, C.uint64_t, *Failure) {
 	tag, ok := q.register(done)
 	if !ok {
 		// The client is closed, so the request cannot block. Running it frees its ticket and yields the exact error.
@@ -79,7 +122,7 @@ func (q *Queue) Submit(r *Request, done func(Result)) (Call, *Failure) {
 		if result.Failure == nil {
 			done(result)
 		}
-		return 0, result.Failure
+		return 0, 0, result.Failure
 	}
 	defer leave(enter())
 	var pinner runtime.Pinner
@@ -92,9 +135,9 @@ func (q *Queue) Submit(r *Request, done func(Result)) (Call, *Failure) {
 	}
 	if C.ticketing_submit(q.handle, &request, &out.call, &out.details) != C.TICKETING_OK {
 		q.unregister(tag)
-		return 0, takeFailure(out.details)
+		return 0, 0, takeFailure(out.details)
 	}
-	return Call(out.call.id), nil
+	return Call(out.call.id), tag, nil
 }
 
 // Waking announces that a goroutine is about to get a result, after which it must call Resumed. While several are

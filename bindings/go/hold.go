@@ -1,0 +1,60 @@
+package ticketing
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/ticketing-lock/ticketing/bindings/go/internal/native"
+)
+
+// Hold runs work under the lock of key, and fails if the lock was lost. It is [Broker.Do] with safe defaults: it waits
+// up to 60 s, resolves an acquire that gets no response, and auto-renews a 30 s lease while work runs. Work that hangs
+// therefore keeps the lock, until [Keep] or the server's --max-hold has elapsed.
+//
+// A loss cancels the context of work, as does [Broker.Close]; see [Ticket.Context]. After a loss, the error matches
+// [ErrNotHeld] and [ErrLost] and has a [LossReason], even if work returned nil. The work may have committed. The same
+// applies if work fails after Close has cancelled its context. The error always matches that of work, too.
+//
+// Hold fails before it calls work with the errors of [Broker.Acquire], or with [ErrUnsupported] if the server does not
+// renew leases. [Resolve] and [ReportReleaseErrors] are invalid. A failed release that is not a loss is only logged.
+func (b *Broker) Hold(ctx context.Context, key string, work func(context.Context, *Ticket) error, options ...AcquireOption) error {
+	return do(ctx, b, &native.Request{Op: native.OpAcquire, Key: key, IsHold: true}, work, options)
+}
+
+// TryHold is like [Broker.Hold], but the [Wait] defaults to 0. It reports whether work ran. If the lock is held, it
+// returns false and no error. An outage is an error. With [HoldAtLeast], a job that several hosts schedule runs once.
+func (b *Broker) TryHold(
+	ctx context.Context, key string, work func(context.Context, *Ticket) error, options ...AcquireOption,
+) (ran bool, err error) {
+	options = append([]AcquireOption{Wait(0)}, options...)
+	return tryDo(ctx, b, &native.Request{Op: native.OpAcquire, Key: key, IsHold: true}, work, options)
+}
+
+// HoldAll is like [Broker.Hold] for the locks of [Broker.AcquireAll].
+func (b *Broker) HoldAll(ctx context.Context, keys []string, work func(context.Context, *Tickets) error, options ...AcquireOption) error {
+	return do(ctx, b, &native.Request{Op: native.OpAcquireAll, Keys: keys, IsHold: true}, work, options)
+}
+
+// holdOutcome combines the errors of a hold's function and of its exit.
+func (h *holding) holdOutcome(workErr, exitErr error) error {
+	// After a Detach, only the signal shows an earlier loss.
+	loss := h.loss.Load()
+	if workErr == nil && exitErr == nil && (loss == nil || !errors.Is(context.Cause(loss.ctx), ErrLost)) {
+		return nil
+	}
+	var signal *Error
+	if !errors.Is(exitErr, ErrLost) && errors.As(h.lostCause(), &signal) {
+		// The signal of a close is ErrClosed, which from the acquire means that the work has not started.
+		notHeld := *signal
+		notHeld.Kind, exitErr = ErrNotHeld, &notHeld
+	}
+	switch {
+	case exitErr == nil || errors.Is(workErr, exitErr):
+		return workErr
+	case workErr == nil:
+		return exitErr
+	default:
+		return fmt.Errorf("%w: %w", workErr, exitErr)
+	}
+}
