@@ -85,7 +85,7 @@ node_modules/.bin/ticketing-server --version
 
 step "a bundle"
 npm install "esbuild@$(node -p "require('$pages/bindings/node/package.json').devDependencies.esbuild")"
-sed "1s/.*/const { TicketBroker } = require('ticketing'); (async () => {/; \$a })();" first.mjs >app.js
+sed "1s/.*/const { fromEnv } = require('ticketing'); (async () => {/; \$a })();" first.mjs >app.js
 PATH=$work/node_modules/.bin:$PATH follow docs/node.md "esbuild app.js"
 rm -r node_modules
 acquires_lock node dist/app.js

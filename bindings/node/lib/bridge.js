@@ -161,10 +161,7 @@ class Bridge {
   keep(handle, upTo) {
     const monitor = new Monitor(this.core);
     const failure = this.#startMonitor(monitor, handle, upTo);
-    if (failure) {
-      monitor.end();
-      throw errorOf(failure);
-    }
+    if (failure) throw errorOf(failure);
     (handle.monitors ??= []).push(monitor);
     return monitor;
   }

@@ -2,7 +2,6 @@
 
 /** @import { Core, Failure } from './native.js' */
 
-const { signalCreated, signalEnded } = require('./compat/signal-any.js');
 const { errorOf } = require('./errors.js');
 
 // Read now, so that a polyfill cannot replace it with one whose signals have another prototype.
@@ -46,7 +45,6 @@ class Monitor {
     /** @type {AbortSignal} */
     this.signal = Object.setPrototypeOf(this.#controller.signal, pollingSignal);
     monitors.set(this.signal, this);
-    signalCreated();
   }
 
   /** Reports a loss that the event loop has not delivered yet. Returns whether the signal has aborted. */
@@ -64,9 +62,7 @@ class Monitor {
     // A signal that the program retains must not keep the client alive.
     monitors.delete(this.signal);
     // A ticket that the core no longer has is `closed` or `not_held`, and both are also loss reasons.
-    const reason = loss && errorOf({ reason: loss.code, ...loss });
-    if (reason) this.#controller.abort(reason);
-    signalEnded(reason);
+    if (loss) this.#controller.abort(errorOf({ reason: loss.code, ...loss }));
     this.onEnd?.(this.#isLost);
   }
 }

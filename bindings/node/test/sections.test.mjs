@@ -11,7 +11,7 @@ import ts from 'typescript';
 
 import { Ticket, TicketClosed, TicketInsufficientLease, TicketNotHeld, TicketTimeout } from '../index.mjs';
 import { Bridge } from '../lib/bridge.js';
-import { busy, connect, failure, program, run, start, startServer, until, warnings } from './support.mjs';
+import { busy, connect, failure, run, start, startServer, until, warnings } from './support.mjs';
 
 test('a grant that ages while the event loop is blocked is released if too little lease remains', async (t) => {
   const broker = await start(t);
@@ -258,29 +258,6 @@ test('each check of a signal detects a loss while the event loop is blocked', as
   for (const [index, check] of checks.entries()) signals[index].forEach(check);
   // Libraries identify a signal in these ways.
   for (const signal of signals.flat()) assert.ok(signal instanceof AbortSignal && Object.getPrototypeOf(signal).constructor.name === 'AbortSignal');
-});
-
-test('AbortSignal.any reports an undelivered loss at any depth, and is restored afterwards', async (t) => {
-  const { ended } = await program(t, `
-    import assert from 'node:assert/strict';
-    import { busy } from './test/support.mjs';
-
-    const { any } = AbortSignal;
-    const combine = (signal, depth) => (depth === 0 ? signal : combine(AbortSignal.any([new AbortController().signal, signal]), depth - 1));
-    const tickets = await Promise.all([0, 1, 2].map((depth) => broker.acquire(String(depth), { lease: 2 })));
-    const signals = tickets.map((ticket, depth) => [ticket.signal, ticket.lossSignal].map((signal) => [signal, combine(signal, depth)]));
-    // The second call fails after it has created a signal.
-    assert.throws(() => [0, 0].map((upTo) => tickets[0].keep(upTo)), /already called/);
-    busy(2);
-    for (const [signal, derived] of signals.flat()) assert.equal(combine(derived, 1).reason.message, signal.reason.message);
-    for (const ticket of tickets) ticket.detach();
-    assert.equal(AbortSignal.any, any);
-
-    await broker.hold('k', () => assert.throws(() => AbortSignal.any([7]), TypeError));
-    assert.equal(AbortSignal.any, any);
-  `);
-  const { code, text } = await ended;
-  assert.equal(code, 0, text);
 });
 
 test('a result that does its work after the release causes one warning, and unstarted work is signalled', async (t) => {
