@@ -19,12 +19,9 @@ static void require(int status)
 
 static ticketing_broker open_client(void)
 {
-    const char *servers = getenv("TICKETING_SERVERS");
     ticketing_broker_options options = TICKETING_BROKER_OPTIONS_INIT;
     ticketing_broker broker;
-    options.addresses = &servers;
-    options.address_count = 1;
-    options.secret_file = getenv("TICKETING_CLIENT_SECRET_FILE");
+    options.from_env = 1;
     options.drain_timeout = is_case("sigterm") ? 25 : 1;
     require(ticketing_broker_open(&options, &broker));
     return broker;

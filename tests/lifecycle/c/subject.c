@@ -1,4 +1,4 @@
-/* The C subjects; see ../README.md. Usage: subject block|term */
+/* The C subjects; see ../README.md. Usage: subject block|hold|term */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>
@@ -16,6 +16,7 @@ enum { BUSY_WORKERS = 16, NOBODY = 65534 };
 static ticketing_broker broker;
 static ticketing_elector elector; /* zero for a block */
 static ticketing_ticket held;
+static int uses_hold;
 static int report_fd;
 static char go_path[4096];
 
@@ -62,20 +63,37 @@ static pthread_t spawn(void *(*run)(void *))
     return thread;
 }
 
-/* Runs a block on KEY with a suffix. Returns the error of the function or of the library, or NULL. */
-static const char *hold(const char *suffix, const char *(*function)(ticketing_ticket))
+/* Holds KEY with a suffix, without any work. Returns the error, or NULL. */
+static const char *hold_briefly(const char *suffix)
 {
-    ticketing_acquire_options options = TICKETING_ACQUIRE_OPTIONS_INIT;
+    const ticketing_acquire_options options = TICKETING_HOLD_OPTIONS_INIT;
     ticketing_ticket ticket;
     char key[128];
-    options.lease = atof(getenv("LEASE"));
-    options.resolve = 1;
     snprintf(key, sizeof key, "%s%s", getenv("KEY"), suffix);
     if (ticketing_acquire(broker, key, strlen(key), &options, &ticket) != TICKETING_OK
-        || ticketing_keep(ticket, 3600, NULL, NULL) != TICKETING_OK || ticketing_ticket_enter(ticket) != TICKETING_OK) {
+        || ticketing_ticket_exit(ticket) != TICKETING_OK) {
         return ticketing_last_message();
     }
-    const char *error = function ? function(ticket) : NULL;
+    return NULL;
+}
+
+/* Runs a block on KEY. Returns the error of the function or of the library, or NULL. */
+static const char *with_lock(const char *(*function)(ticketing_ticket))
+{
+    const ticketing_acquire_options plain = TICKETING_ACQUIRE_OPTIONS_INIT, hold = TICKETING_HOLD_OPTIONS_INIT;
+    ticketing_acquire_options options = uses_hold ? hold : plain;
+    const char *key = getenv("KEY");
+    ticketing_ticket ticket;
+    options.lease = atof(getenv("LEASE"));
+    options.resolve = !uses_hold; /* a hold always resolves */
+    if (ticketing_acquire(broker, key, strlen(key), &options, &ticket) != TICKETING_OK) {
+        return ticketing_last_message();
+    }
+    if (!uses_hold
+        && (ticketing_keep(ticket, 3600, NULL, NULL) != TICKETING_OK || ticketing_ticket_enter(ticket) != TICKETING_OK)) {
+        return ticketing_last_message();
+    }
+    const char *error = function(ticket);
     if (error) {
         ticketing_request_stop(ticket);
     }
@@ -92,7 +110,7 @@ static void fork_child(void)
             report("child held");
         }
         snprintf(suffix, sizeof suffix, ".%d", getpid());
-        report_outcome("child", hold(suffix, NULL));
+        report_outcome("child", hold_briefly(suffix));
         exit(0);
     }
     int status;
@@ -234,13 +252,13 @@ static void lead(void *unused, ticketing_ticket ticket)
 
 static void *run_block(void *unused)
 {
-    const char *error = hold("", run);
+    const char *error = with_lock(run);
     if (!is_case("sigterm") && !is_case("hang")) {
         report_outcome("result", error);
         if (is_case("subtask")) {
             broker = open_client();
         }
-        report_outcome("again", hold(".again", NULL));
+        report_outcome("again", hold_briefly(".again"));
     }
     return unused;
 }
@@ -284,6 +302,7 @@ int main(int argc, char **argv)
         require(ticketing_elector_open(broker, key, strlen(key), "c", 1, &options, &elector));
         require(ticketing_elector_start(elector, lead, NULL));
     } else {
+        uses_hold = argc > 1 && strcmp(argv[1], "hold") == 0;
         spawn(run_block);
     }
     sigwait(&signals, &received);

@@ -1,4 +1,4 @@
-// The block and the elector of the Go SDK, as subjects of the lifecycle test.
+// The blocks and the elector of the Go SDK, as subjects of the lifecycle test.
 package main
 
 import (
@@ -24,11 +24,13 @@ func main() {
 	defer broker.Close()
 	switch os.Args[1] {
 	case "block":
-		go block(ctx, broker)
+		go block(ctx, broker, broker.Do, ticketing.Keep(time.Hour), ticketing.Resolve())
+	case "hold":
+		go block(ctx, broker, broker.Hold)
 	case "term":
 		term(broker)
 	case "child":
-		reportOutcome("child", broker.Do(ctx, worker.Key+".child", nothing, ticketing.Resolve()))
+		reportOutcome("child", broker.Hold(ctx, worker.Key+".child", nothing))
 		return
 	}
 	<-ctx.Done()
@@ -42,17 +44,20 @@ func term(broker *ticketing.Broker) {
 	worker.OnCancel(func() { worker.Check(elector.Stop(context.Background())) })
 }
 
-func block(process context.Context, broker *ticketing.Broker) {
+// blockCall is Broker.Do or Broker.Hold.
+type blockCall func(context.Context, string, func(context.Context, *ticketing.Ticket) error, ...ticketing.AcquireOption) error
+
+func block(process context.Context, broker *ticketing.Broker, call blockCall, options ...ticketing.AcquireOption) {
 	ctx, cancel := context.WithCancel(process)
 	defer cancel()
 	worker.OnCancel(cancel)
 	if worker.Case == "fork" {
 		startChild()
 	}
-	err := broker.Do(ctx, worker.Key, func(ctx context.Context, ticket *ticketing.Ticket) error {
+	err := call(ctx, worker.Key, func(ctx context.Context, ticket *ticketing.Ticket) error {
 		disturb(ctx)
 		return worker.Run(ctx, ticket.LossContext(), func() { broker.Close() })
-	}, worker.Lease, ticketing.Keep(time.Hour))
+	}, append(options, worker.Lease)...)
 	if process.Err() != nil {
 		return
 	}
@@ -60,7 +65,7 @@ func block(process context.Context, broker *ticketing.Broker) {
 	if worker.Case == "subtask" {
 		broker = worker.Connect()
 	}
-	reportOutcome("again", broker.Do(process, worker.Key+".again", nothing, ticketing.Resolve()))
+	reportOutcome("again", broker.Hold(process, worker.Key+".again", nothing))
 }
 
 // disturb causes the host events that come from within the process.

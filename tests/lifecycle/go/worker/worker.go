@@ -55,8 +55,7 @@ func Connect() *ticketing.Broker {
 	if Case == "hang" || Case == "subtask" {
 		drain = 2 * time.Second
 	}
-	secret := ticketing.WithSecretFile(os.Getenv("TICKETING_CLIENT_SECRET_FILE"))
-	return Must(ticketing.Connect(os.Getenv("TICKETING_SERVERS"), secret, ticketing.WithDrainTimeout(drain)))
+	return Must(ticketing.FromEnv(ticketing.WithDrainTimeout(drain)))
 }
 
 // UntilSIGTERM returns the context of the process.
