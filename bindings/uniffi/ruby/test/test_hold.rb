@@ -33,18 +33,17 @@ class HoldTest < Minitest::Test
       -> { broker.hold('k') { |ticket| break lose.call(ticket) } },
       -> { broker.hold('k') { |ticket| return lose.call(ticket) } },
       -> { catch { |tag| broker.hold('k') { |ticket| throw tag, lose.call(ticket) } } },
-      -> { broker.try_hold('k') { |ticket| lose.call(ticket) || assert_raises(Ticketing::NotHeld) { ticket.release } } }
+      -> { broker.try_hold('k', &lose) }
     ].each { |call| assert_equal :not_held, assert_raises(Ticketing::NotHeld, &call).loss_reason }
   end
 
   def test_ending_the_ticket_early_does_not_hide_a_loss
     broker = connect
-    %i[release discard detach].each do |ending|
+    %i[release discard].each do |ending|
       assert_equal :result, broker.hold("kept-#{ending}") { |ticket| ticket.public_send(ending).then { :result } }
       error = assert_raises(Ticketing::NotHeld) do
         broker.hold('k') do |ticket|
           broker.release(ticket.key, ticket.token)
-          assert_raises(Ticketing::NotHeld) { ticket.renew(30) }
           ticket.dup.freeze.public_send(ending)
         rescue Ticketing::NotHeld
           nil
@@ -52,6 +51,8 @@ class HoldTest < Minitest::Test
       end
       assert_equal :not_held, error.loss_reason
     end
+    assert_raises(Ticketing::InvalidInput) { broker.hold('k', &:detach) }
+    broker.try_acquire('k').release
   end
 
   def test_exception_and_kill_take_precedence_over_a_loss

@@ -62,7 +62,8 @@ module Ticketing
     # (default 30 seconds) is renewed while the block runs, so a block that hangs keeps the lock for +keep+ seconds,
     # or else until the server's <tt>--max-hold</tt>. The other options are those of #acquire.
     #
-    # Neither a loss nor #close interrupts the block, so poll <tt>ticket.should_stop?</tt> between steps.
+    # Neither a loss nor #close interrupts the block, so poll <tt>ticket.should_stop?</tt> between steps. The
+    # block may release its ticket early, but not detach it.
     #
     # Raises NotHeld with a +loss_reason+ if the lock was lost, even if the block returned normally: its work may
     # have committed. Any other failed release only warns, and the block's own exception passes through. Raises

@@ -13,7 +13,9 @@ module Ticketing
     def initialize(native, grants) # :nodoc:
       @native = native
       @domain = grants.first.domain.freeze
-      @kept = @monitor = @losses = nil
+      @kept = @monitor = nil
+      # Set only for Broker#hold, which reports a loss that an early release reveals.
+      @early_releases = nil
       ObjectSpace.define_finalizer(self, self.class.finalizer(native))
     end
 
@@ -112,13 +114,13 @@ module Ticketing
     # ReleaseUnconfirmed if no response arrived; at worst, the lock is held until its lease expires. With
     # several locks, the error describes one failure and Error#others the rest. All other locks were released.
     def release
-      recording_loss { Native.request { @native.begin_release } }
+      @early_releases ? await(release_early) : Native.request { @native.begin_release }
       nil
     end
 
     # Releases the lock in the background, without blocking.
     def discard
-      recording_loss { Native.call { @native.discard } }
+      @early_releases && !ended? ? release_early : Native.call { @native.discard }
       nil
     end
     alias give_back discard # :nodoc:
@@ -131,18 +133,18 @@ module Ticketing
     alias over? ended? # :nodoc:
 
     def start_block(is_hold) # :nodoc:
-      @losses = [] if is_hold
+      @early_releases = [] if is_hold
       Native.call { @native.start_block }
       RunningBlocks.add(self)
     end
 
     def end_block # :nodoc:
       RunningBlocks.delete(self)
-      Native.request { @native.begin_exit } if @losses || !ended?
+      Native.request { @native.begin_exit } if @early_releases || !ended?
     rescue NotHeld => e
-      raise if e.loss_reason || !@losses
-      # The block has released or detached the ticket.
-      raise @losses.first, cause: nil if @losses.any?
+      raise if e.loss_reason || !@early_releases
+
+      check_early_releases
     end
 
     # Undoes the acquire or adoption, because the work never starts.
@@ -167,17 +169,27 @@ module Ticketing
     private
 
     def detach_all
-      recording_loss { Native.call { @native.detach } }.map { |grant| Grant.from_native(grant) }
+      raise InvalidInput, 'cannot detach within hold, which must report a loss; use acquire' if @early_releases && !ended?
+
+      Native.call { @native.detach }.map { |grant| Grant.from_native(grant) }
     end
 
-    # Yields to end the ticket. If that happens within Broker#hold, the call must still report a loss.
-    def recording_loss
-      loss_reason = Native.call { @native.monitor.loss_only.reason }&.to_sym if @losses && !ended?
-      @losses << NotHeld.new("the lock was lost before its ticket ended: #{loss_reason}", loss_reason:) if loss_reason
-      yield
-    rescue NotHeld => e
-      @losses&.unshift(e) if e.loss_reason
-      raise
+    def release_early
+      Native.uninterruptible { Native.call { @native.begin_release }.tap { |pending| @early_releases << pending } }
+    end
+
+    def await(pending)
+      Native.join(pending)
+      Native.response(pending, nil)
+    end
+
+    # A request returns its error on every call, even if the block has rescued it.
+    def check_early_releases
+      @early_releases.each do |pending|
+        await(pending)
+      rescue Error => e
+        raise if e.loss_reason
+      end
     end
   end
 end
