@@ -50,6 +50,7 @@ func TestHoldReportsALossHoweverWorkEnds(t *testing.T) {
 func TestHoldWithoutALossReturnsTheResultOfWork(t *testing.T) {
 	t.Parallel()
 	broker := ticketingtest.Start(t).Connect(t)
+	expect(t, broker.WaitReady(t.Context(), time.Minute), nil)
 	for _, own := range []error{nil, io.EOF, ticketing.ErrTimeout} {
 		for _, releases := range []bool{false, true} {
 			ran, err := broker.TryHold(t.Context(), "key", func(_ context.Context, ticket *ticketing.Ticket) error {
