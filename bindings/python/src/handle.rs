@@ -76,6 +76,10 @@ impl Handle {
         self.0.exit().into()
     }
 
+    fn confirm(&self) -> Request {
+        self.0.confirm().into()
+    }
+
     fn release(&self) -> Request {
         self.0.release().into()
     }

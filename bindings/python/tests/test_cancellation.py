@@ -436,7 +436,7 @@ async def test_waiters_in_sync_dependencies_do_not_starve_the_holder(broker: tic
 
 async def test_sync_waiters_do_not_starve_an_async_holder(server: Server, broker: ticketing.TicketBroker) -> None:
     def wait_for_lock() -> None:
-        with broker.lock("k", wait=10):
+        with broker.lock("k", wait=TIMEOUT):
             pass
 
     async def wait_in_threads() -> None:

@@ -11,13 +11,13 @@ import sys
 import threading
 import warnings
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 from typing import Any, ClassVar, NoReturn, TypeVar
 
 from ._calls import on_completion, run, run_sync
 from ._compat import call_site, is_discarded
 from ._django_transaction import warn_if_uncommitted
-from ._errors import TicketError, TicketForked, TicketInsufficientLease, TicketInvalidInput, TicketNotHeld
+from ._errors import TicketError, TicketInsufficientLease, TicketInvalidInput, TicketNotHeld
 from ._grant import Grant
 from ._inherited import enter_block, leave_block
 from ._keys import describe_keys
@@ -34,8 +34,6 @@ H = TypeVar("H", bound="TicketBase")
 
 #: How long executor jobs can delay a release without a warning. A short delay is normal after a cancellation.
 DELAY_WARNING_SECS = 5
-#: The shortest renewal, which checks that the server still has the grant.
-CONFIRMATION_LEASE_SECS = 1
 
 
 class TicketBase(WorkerOwner, StopSource):
@@ -298,11 +296,9 @@ class TicketBase(WorkerOwner, StopSource):
                     self._report_release_failure(failure, error)
                 if error is None and "django.db" in sys.modules:
                     warn_if_uncommitted(self._handle, stacklevel=4)
-        if self._is_hold and error is None and is_outermost:
-            if self._handle.is_owned():
-                with contextlib.suppress(TicketError):
-                    run_sync(self._handle.renew, CONFIRMATION_LEASE_SECS)
-            self._raise_if_lost()
+            elif self._is_hold and error is None:
+                with self._raising_any_loss():
+                    run_sync(self._handle.confirm)
 
     async def _exit(self, error: BaseException | None, is_outermost: bool) -> None:
         try:
@@ -317,19 +313,21 @@ class TicketBase(WorkerOwner, StopSource):
                     await run(self._handle.exit)
                 except TicketError as failure:
                     self._report_release_failure(failure, error)
-        if self._is_hold and error is None and is_outermost:
-            if self._handle.is_owned():
-                with contextlib.suppress(TicketError):
-                    await run(self._handle.renew, CONFIRMATION_LEASE_SECS)
-            self._raise_if_lost()
+            elif self._is_hold and error is None:
+                with self._raising_any_loss():
+                    await run(self._handle.confirm)
 
-    def _raise_if_lost(self) -> None:
-        """Fails a `hold` whose exit did not release the lock: the block did, or a worker or an inner block will."""
-        if not (self._exit_loss or self._get_monitor().loss()) or not (reason := self.loss_only.loss_reason):
-            return
-        if reason == "forked":
-            raise TicketForked(f"{describe_keys(self._keys())} belongs to the parent process", key=self._handle.key())
-        raise self._loss_error(reason, f"was lost before its block ended: {reason}")
+    @contextlib.contextmanager
+    def _raising_any_loss(self) -> Generator[None, None, None]:
+        """For a `hold` that ends without an exit: its block has released the lock, or its last worker will."""
+        try:
+            yield
+        except TicketNotHeld as failure:
+            # Without a reason, it only means that the lock has been released.
+            if failure.loss_reason:
+                raise
+        if reason := self.loss_only.loss_reason:
+            raise self._loss_error(reason, f"was lost before its block ended: {reason}")
 
     def _loss_error(self, reason: str, predicate: str) -> TicketNotHeld:
         message = f"{describe_keys(self._keys())} {predicate}"

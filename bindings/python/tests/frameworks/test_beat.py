@@ -185,7 +185,7 @@ def test_former_leader_does_not_overwrite_the_runs_of_its_successor(
     with closing(Scheduler(Celery(broker="memory://"))) as scheduler, ThreadPoolExecutor() as pool:
         eventually(lambda: scheduler._leadership is not None)
         scheduler.tick()
-        vars(scheduler)["runs"] = 1
+        scheduler.runs = 1
         successor = pool.submit(broker.acquire_sync, "beat", TIMEOUT)
         eventually(lambda: server.waiting() == 1)
         if ending == "step down":

@@ -1,0 +1,189 @@
+"""What the Python layer adds to `hold`, `try_hold` and `from_env`. The conformance scenarios cover the rest."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import threading
+from pathlib import Path
+from typing import Any
+
+import pytest
+import ticketing
+from support import TIMEOUT, Server, eventually, is_free, python, stdout_of
+from ticketing import SKIPPED, Ticket, TicketBroker, TicketNotHeld, Tickets
+from ticketing._loop import loop_mailbox
+from typing_extensions import assert_type
+
+#: The ways in which a block can end. Only the first makes its exit release the lock.
+ENDINGS = ["return", "early release", "inner block"]
+
+
+def expect(is_lost: bool) -> contextlib.AbstractContextManager[Any]:
+    return pytest.raises(TicketNotHeld, check=lambda it: it.loss_reason == "not_held") if is_lost else contextlib.nullcontext()
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+@pytest.mark.parametrize("ending", ENDINGS)
+def test_block_fails_only_after_a_loss(broker: TicketBroker, key: str, ending: str, is_lost: bool) -> None:
+    with contextlib.ExitStack() as later:
+        with expect(is_lost), broker.hold(key) as ticket:
+            if is_lost:
+                broker.release_sync(key, ticket.token)
+            if ending == "early release":
+                with contextlib.suppress(TicketNotHeld):
+                    ticket.release_sync()
+            elif ending == "inner block":
+                later.enter_context(contextlib.suppress(TicketNotHeld))
+                later.enter_context(ticket)
+    assert is_free(broker, key)
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+@pytest.mark.parametrize("ending", [*ENDINGS, "abandoned job"])
+async def test_async_block_fails_only_after_a_loss(broker: TicketBroker, key: str, ending: str, is_lost: bool) -> None:
+    async with contextlib.AsyncExitStack() as later:
+        with expect(is_lost):
+            async with broker.hold(key) as ticket:
+                if is_lost:
+                    await broker.release(key, ticket.token)
+                if ending == "early release":
+                    with contextlib.suppress(TicketNotHeld):
+                        await ticket.release()
+                elif ending == "inner block":
+                    later.enter_context(contextlib.suppress(TicketNotHeld))
+                    await later.enter_async_context(ticket)
+                elif ending == "abandoned job":
+                    barrier = threading.Barrier(2, timeout=TIMEOUT)
+                    job = asyncio.get_running_loop().run_in_executor(None, lambda: (barrier.wait(), barrier.wait()))
+                    barrier.wait()
+                    job.cancel()
+                    later.callback(barrier.wait)
+    eventually(lambda: is_free(broker, key))
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_detach_hides_no_loss(server: Server, broker: TicketBroker, key: str, is_lost: bool) -> None:
+    with pytest.raises(TicketNotHeld) if is_lost else contextlib.nullcontext(), broker.hold(key) as ticket:
+        if is_lost:
+            server.force_release(key, ticket.token)
+            assert ticket.lost_sync(TIMEOUT)
+        ticket.detach()
+    assert is_free(broker, key) == is_lost
+
+
+async def test_decorated_functions_fail_after_a_loss(broker: TicketBroker, key: str) -> None:
+    def lose(ticket: Ticket) -> None:
+        broker.release_sync(key, ticket.token)
+
+    async def lose_async(ticket: Ticket) -> None:
+        lose(ticket)
+
+    decorators: list[Any] = [broker.hold(key), broker.try_hold(key)]
+    for decorator in decorators:
+        with pytest.raises(TicketNotHeld):
+            await asyncio.to_thread(decorator(lose))
+        with pytest.raises(TicketNotHeld):
+            await decorator(lose_async)()
+
+
+@pytest.mark.parametrize("keep", [None, 60])
+async def test_loss_cancels_the_block(server: Server, broker: TicketBroker, keep: int | None) -> None:
+    with pytest.raises(TicketNotHeld, match="cancelled") as caught:
+        async with broker.hold(["a", "b"], keep=keep) as both:
+            assert_type(both, Tickets)
+            server.force_release("b", both.tokens["b"])
+            await asyncio.sleep(TIMEOUT)
+    assert caught.value.loss_reason == "revoked"
+
+
+async def test_close_cancels_the_block(broker: TicketBroker, key: str) -> None:
+    with pytest.raises(TicketNotHeld) as caught:
+        async with broker.hold(key):
+            closing = asyncio.create_task(broker.close())
+            await asyncio.sleep(TIMEOUT)
+    await closing
+    assert caught.value.loss_reason == "closed"
+
+
+async def test_exception_of_the_block_takes_precedence(broker: TicketBroker, key: str) -> None:
+    with pytest.raises(KeyError):
+        async with broker.hold(key) as ticket:
+            await broker.release(key, ticket.token)
+            raise KeyError
+
+
+async def test_short_block_leaves_nothing_pending(broker: TicketBroker, key: str) -> None:
+    async with broker.hold(key) as ticket:
+        assert_type(ticket, Ticket)
+    assert not loop_mailbox(asyncio.get_running_loop()).pending
+
+
+def test_block_does_not_succeed_in_a_forked_child(server: Server) -> None:
+    script = """
+        import os, ticketing
+        with ticketing.from_env() as broker:
+            try:
+                with broker.hold("key"):
+                    if os.fork():
+                        os.wait()
+            except ticketing.TicketForked:
+                print("child failed", flush=True)
+                os._exit(0)
+            print("succeeded")
+    """
+    done = python(script, TICKETING_SERVERS=server.address, PYTHONWARNINGS="ignore::DeprecationWarning")
+    assert stdout_of(done) == "child failed\nsucceeded\n"
+
+
+def test_try_hold_skips_only_its_own_contention(broker: TicketBroker, key: str) -> None:
+    @broker.try_hold(key)
+    def job(ticket: Ticket) -> None:
+        with broker.hold(key, wait=0):
+            pass
+
+    with broker.hold(key):
+        assert job() is SKIPPED
+    with pytest.raises(ticketing.TicketTimeout):
+        job()
+
+
+def test_misuse_names_the_call(broker: TicketBroker, key: str) -> None:
+    with pytest.warns(ticketing.TicketWarning, match=r"broker\.hold\("):
+        broker.hold(key)
+    with pytest.warns(ticketing.TicketWarning, match=r"broker\.try_hold\("):
+        broker.try_hold(key)
+    with pytest.raises(TypeError, match="wait"):
+        broker.try_hold(key, wait=None)  # type: ignore[arg-type]
+
+
+@pytest.fixture
+def environ(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
+    """Replaces `os.environ` only, so that the variables never reach the C environment."""
+    variables: dict[str, str] = {}
+    monkeypatch.setattr(os, "environ", variables)
+    return variables
+
+
+def test_from_env_reads_the_variables_and_takes_the_other_settings(
+    tmp_path: Path, request: pytest.FixtureRequest, environ: dict[str, str]
+) -> None:
+    secret = tmp_path / "secret"
+    secret.write_text("a secret that only this test knows")
+    server = Server("--client-secret-file", str(secret))
+    request.addfinalizer(server.stop)
+    environ.update(TICKETING_SERVERS=server.address, TICKETING_CLIENT_SECRET_FILE=str(secret))
+    with ticketing.from_env(drain_timeout=0) as broker:
+        assert server.address in repr(broker)
+        with pytest.raises(TicketNotHeld), broker.hold("key"):
+            broker.close_sync()
+    with pytest.raises(ticketing.TicketInvalidInput, match="max_pending"):
+        ticketing.from_env(max_pending=-1)
+
+
+@pytest.mark.parametrize("variables", [{}, {"TICKETING_SERVERS": "\udcff"}])
+def test_from_env_names_an_invalid_variable(environ: dict[str, str], variables: dict[str, str]) -> None:
+    environ.update(variables)
+    with pytest.raises(ticketing.TicketInvalidInput, match="TICKETING_SERVERS"):
+        ticketing.from_env()
