@@ -31,11 +31,13 @@ def is_go() -> bool:
 
 
 def open_client() -> ticketing.TicketBroker:
-    return ticketing.TicketBroker(
-        os.environ["TICKETING_SERVERS"],
-        secret_file=os.environ["TICKETING_CLIENT_SECRET_FILE"],
-        drain_timeout=2 if CASE in ("hang", "subtask") else 25,
-    )
+    return ticketing.from_env(drain_timeout=2 if CASE in ("hang", "subtask") else 25)
+
+
+def create_block(broker: ticketing.TicketBroker, stop: ticketing.StopEvent | None = None) -> ticketing.Lock:
+    if sys.argv[1] == "hold":
+        return broker.hold(KEY, lease=LEASE, stop=stop)
+    return broker.lock(KEY, lease=LEASE, keep=3600, stop=stop)
 
 
 class Host:
@@ -95,7 +97,7 @@ class Host:
         if ticket is not None and not ticket.is_lost():
             report("child held")
         try:
-            with self.broker.lock(f"{KEY}.{os.getpid()}"):
+            with self.broker.hold(f"{KEY}.{os.getpid()}"):
                 pass
             report("child ok")
         except ticketing.TicketError as error:

@@ -7,7 +7,7 @@ import signal
 import sys
 
 import ticketing
-from cell import CASE, HAS_BACKGROUND_WORKER, IS_TERM, KEY, LEASE, Host, is_go, open_client, report
+from cell import CASE, HAS_BACKGROUND_WORKER, IS_TERM, KEY, LEASE, Host, create_block, is_go, open_client, report
 
 
 async def wait_for_go() -> None:
@@ -41,13 +41,13 @@ async def run(host: Host, ticket: ticketing.Ticket) -> None:
 
 async def run_block(host: Host) -> None:
     try:
-        async with host.broker.lock(KEY, lease=LEASE, keep=3600) as ticket:
+        async with create_block(host.broker) as ticket:
             await run(host, ticket)
         report("result ok")
     except (Exception, asyncio.CancelledError) as error:
         report(f"result error {error!r}")
     try:
-        async with (open_client() if CASE == "subtask" else host.broker).lock(f"{KEY}.again", resolve=True):
+        async with (open_client() if CASE == "subtask" else host.broker).hold(f"{KEY}.again"):
             pass
         report("again ok")
     except Exception as error:

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 
 import ticketing
-from cell import CASE, HAS_BACKGROUND_WORKER, IS_TERM, KEY, LEASE, Host, is_go, open_client, report
+from cell import CASE, HAS_BACKGROUND_WORKER, IS_TERM, KEY, LEASE, Host, create_block, is_go, open_client, report
 
 shutdown = ticketing.StopEvent()
 
@@ -40,13 +40,13 @@ def run(host: Host, ticket: ticketing.Ticket, end: Callable[[], None]) -> None:
 
 def run_block(host: Host, stop: ticketing.StopEvent) -> None:
     try:
-        with host.broker.lock(KEY, lease=LEASE, keep=3600, stop=stop) as ticket:
+        with create_block(host.broker, stop) as ticket:
             run(host, ticket, host.broker.close_sync)
         report("result ok")
     except Exception as error:
         report(f"result error {error!r}")
     try:
-        with (open_client() if CASE == "subtask" else host.broker).lock(f"{KEY}.again", resolve=True):
+        with (open_client() if CASE == "subtask" else host.broker).hold(f"{KEY}.again"):
             pass
         report("again ok")
     except Exception as error:
