@@ -162,10 +162,11 @@ impl Call {
         true
     }
 
-    pub(super) fn park(&self, job: Job) {
-        if let Some(mut state) = self.state() {
-            state.parked = Some(job);
-        }
+    /// Stores the job, and returns whether it may stay parked. An earlier cancellation has found no job to start.
+    pub(super) fn park(&self, job: Job) -> bool {
+        let Some(mut state) = self.state() else { return false };
+        state.parked = Some(job);
+        !state.is_cancelled
     }
 
     pub(super) fn unpark(&self) {

@@ -266,10 +266,14 @@ impl Handle {
     /// Stops auto-renewal and lets the leases expire. For a block that has ended while work that it started
     /// may still be running. The monitors report a loss.
     pub fn let_expire(&self) {
-        if let Some(locks) = self.take_if_owned() {
+        // The mutex is held until the reason is stored, because the signal makes the block exit.
+        if let Ok(mut slot) = self.slot()
+            && let Some(locks) = slot.take()
+        {
             locks.end_monitors(Some(LossReason::LeaseExpiring));
             let loss = locks.tickets().iter().find_map(|ticket| ticket.lease().state.declared_loss());
             let _ = self.0.loss.set(loss.unwrap_or(LossReason::LeaseExpiring));
+            drop(slot);
             drop(locks.into_grants());
         }
     }

@@ -39,6 +39,7 @@ pub(super) enum Operation {
     },
     Release(Box<Locks>),
     Exit(Box<Locks>),
+    Confirm(BoxFuture<'static, Result<(), TicketError>>),
     Close,
     Lost(Monitor),
     /// With a limit, first changes that of the acquire.
@@ -77,6 +78,7 @@ impl Operation {
             }
             Self::Release(locks) => locks.release().map(|result| finish(done(result))).boxed(),
             Self::Exit(locks) => locks.exit().map(|result| finish(done(result))).boxed(),
+            Self::Confirm(confirmation) => confirmation.map(|result| finish(done(result))).boxed(),
             Self::Close => {
                 // Started here, so that it continues after a cancellation.
                 broker.start_close();
@@ -243,7 +245,8 @@ impl Request {
         embedded.try_run(Box::new(|here| job.start(here)), WakePolicy::Now).map_err(|rejected| {
             drop(call.take_target());
             drop(rejected);
-            ErrorInfo::closed()
+            let loss = call.claim().err().filter(|error| error.loss_reason().is_some());
+            loss.unwrap_or_else(ErrorInfo::closed)
         })
     }
 
@@ -342,6 +345,7 @@ impl Job {
             Operation::Close => IfClosed::Succeed,
             Operation::Lost(monitor) => IfClosed::Report(Box::new(monitor.clone())),
             Operation::Exit(locks) if locks.first().is_hold() => IfClosed::Lose,
+            Operation::Confirm(_) => IfClosed::Lose,
             Operation::Acquire { .. }
             | Operation::Release(_)
             | Operation::Exit(_)
@@ -359,9 +363,12 @@ impl Job {
         let Some(kept) = monitor.kept.get().filter(|kept| !kept.shared().is_closing()).cloned() else {
             return Some(self);
         };
-        call.park(Box::new(|here| self.start(here)));
-        let call = call.clone();
-        kept.before_signal(Box::new(move || call.unpark()));
+        if call.park(Box::new(|here| self.start(here))) {
+            let call = call.clone();
+            kept.before_signal(Box::new(move || call.unpark()));
+        } else {
+            call.unpark();
+        }
         None
     }
 
@@ -447,8 +454,7 @@ impl Handle {
     /// the locks. It fails if, and only if, they were lost.
     pub fn confirm(&self) -> Request {
         Request::new(|| {
-            let confirmation = self.with(Locks::confirm_hold)?;
-            Ok((Arc::clone(self.core()), Operation::other(|_, _| confirmation.map(done))))
+            Ok((Arc::clone(self.core()), Operation::Confirm(self.with(Locks::confirm_hold)?.boxed())))
         })
     }
 }

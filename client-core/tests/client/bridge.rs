@@ -1,6 +1,6 @@
 //! The bridge: every call completes exactly once, and an unclaimed result is cleaned up.
 
-use std::sync::{Arc, Weak, mpsc};
+use std::sync::{Arc, Barrier, Weak, mpsc};
 use std::thread;
 use std::time::Instant;
 
@@ -359,6 +359,14 @@ fn a_parked_wait_completes_on_every_event() {
 }
 
 #[test]
+fn a_wait_that_is_cancelled_during_its_submission_completes() {
+    let ((_server, client), (sender, calls)) = (start(), mpsc::channel());
+    let held = long_hold(&client, "k");
+    held.monitor().unwrap().lost().submit_with(Call::cancel, move |call| drop(sender.send(call))).unwrap();
+    assert_eq!(code(calls.recv_timeout(TIMEOUT).unwrap().claim()), ErrorCode::Cancelled);
+}
+
+#[test]
 fn only_a_wait_without_a_signal_can_be_withdrawn() {
     let ((_server, client), queue) = (start(), Queue::new());
     for (tag, is_signalled) in [(1, false), (2, true)] {
@@ -392,14 +400,38 @@ fn a_hold_reports_its_loss_however_it_ends() {
 }
 
 #[test]
+fn an_exit_that_races_with_an_expiry_has_its_reason() {
+    let (_server, client) = start();
+    for round in 0..100 {
+        let held = long_hold(&client, &round.to_string());
+        let (lost, started) = (held.monitor().unwrap().lost(), Barrier::new(2));
+        thread::scope(|scope| {
+            scope.spawn(|| {
+                started.wait();
+                held.let_expire();
+            });
+            started.wait();
+            lost.run().unwrap();
+            assert_eq!(held.exit().run().unwrap_err().loss_reason(), Some(LossReason::LeaseExpiring));
+        });
+    }
+}
+
+#[test]
 fn a_hold_that_outlasts_the_drain_timeout_is_lost() {
     let (server, mut config) = (LockServer::start(), Config::default());
     (config.addresses, config.drain_timeout) = (vec![server.address.clone()], Some(0.0));
     let client = Client::open(config).unwrap();
-    let holds = ["run", "submit"].map(|key| long_hold(&client, key));
+    let [run, submit, callback] = ["run", "submit", "callback"].map(|key| long_hold(&client, key));
     client.join();
-    for outcome in [holds[0].exit().run(), completed(holds[1].exit().submit()).claim()] {
-        let error = outcome.unwrap_err();
+    let errors = [Handle::confirm, Handle::exit].map(|end| {
+        [
+            end(&callback).submit_with(|_| (), drop).unwrap_err(),
+            end(&run).run().unwrap_err(),
+            completed(end(&submit).submit()).claim().unwrap_err(),
+        ]
+    });
+    for error in errors.into_iter().flatten() {
         assert_eq!(error.code(), ErrorCode::Kind(ErrorKind::NotHeld));
         assert_eq!(error.loss_reason(), Some(LossReason::Closed));
     }
