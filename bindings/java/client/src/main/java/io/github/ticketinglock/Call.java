@@ -11,7 +11,6 @@ import java.util.concurrent.Executor;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.BiFunction;
 import java.util.function.Function;
-import java.util.function.UnaryOperator;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -31,7 +30,6 @@ final class Call<T extends @Nullable Object> {
     private final @Nullable Object[] request;
     private @Nullable Kind recoveredKind;
     private @Nullable T fallback;
-    private UnaryOperator<TicketException> errorMapper = UnaryOperator.identity();
     private long tag;
     private volatile long id;
     private boolean isLeadership;
@@ -62,11 +60,6 @@ final class Call<T extends @Nullable Object> {
     Call<T> recover(Kind kind, T result) {
         recoveredKind = kind;
         fallback = result;
-        return this;
-    }
-
-    Call<T> mapError(UnaryOperator<TicketException> mapper) {
-        errorMapper = mapper;
         return this;
     }
 
@@ -214,7 +207,7 @@ final class Call<T extends @Nullable Object> {
                 return fallback;
             }
             error.context = context;
-            throw errorMapper.apply(error);
+            throw error;
         }
     }
 

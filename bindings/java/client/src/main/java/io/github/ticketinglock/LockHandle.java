@@ -352,7 +352,7 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
                 stopSignals.forEach(signal -> signal.complete(stop));
             }
         }
-        return context.run("exit", identity()).mapError(this::reported);
+        return context.run("exit", identity());
     }
 
     private void markUsed() {

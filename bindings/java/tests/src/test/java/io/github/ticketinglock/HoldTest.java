@@ -15,6 +15,7 @@ import io.github.ticketinglock.TicketException.LossReason;
 import io.github.ticketinglock.junit.TestServer;
 import io.github.ticketinglock.junit.TicketingExtension;
 import java.io.IOException;
+import java.lang.ref.WeakReference;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
@@ -89,6 +90,18 @@ class HoldTest {
         assertEquals(
                 LossReason.CLOSED,
                 assertFails(Kind.NOT_HELD, () -> broker.hold("k", block)).lossReason());
+    }
+
+    @Test
+    void aWithdrawnSignalDoesNotRetainItsTicket(TicketBroker broker) throws Exception {
+        WeakReference<Ticket> ended = broker.hold("k", ticket -> {
+            ticket.onLoss().cancel(false);
+            return new WeakReference<>(ticket);
+        });
+        Support.until("a collection", () -> {
+            System.gc();
+            return ended.get() == null;
+        });
     }
 
     @Test
