@@ -1,5 +1,7 @@
+import io.github.ticketinglock.AcquireOptions;
 import io.github.ticketinglock.Ticket;
 import io.github.ticketinglock.TicketBroker;
+import java.time.Duration;
 import java.util.Arrays;
 import java.util.Collections;
 import java.util.concurrent.Callable;
@@ -16,6 +18,12 @@ final class Cycles {
 
     /** Every Nth cycle on a key yields between the read and the write, to expose mutual exclusion violations. */
     private static final int YIELD_INTERVAL = 16;
+
+    /** {@code hold}, {@code keep} for a block with auto-renewal, or anything else for a plain block. */
+    private static final String CALL = System.getenv().getOrDefault("BENCH_CALL", "");
+
+    private static final AcquireOptions OPTIONS =
+            CALL.equals("keep") ? AcquireOptions.defaults().withKeep(Duration.ofHours(1)) : AcquireOptions.defaults();
 
     private Cycles() {}
 
@@ -65,15 +73,25 @@ final class Cycles {
             throws InterruptedException {
         int key = number % names.length;
         long start = System.nanoTime();
-        try (Ticket ticket = broker.acquire(names[key])) {
-            long seen = counters.get(key);
-            if (number / names.length % YIELD_INTERVAL == 0) {
-                Thread.yield();
-            }
-            if (!counters.compareAndSet(key, seen, seen + 1)) {
-                throw new IllegalStateException(ticket.key() + " has two holders");
+        boolean yields = number / names.length % YIELD_INTERVAL == 0;
+        if (CALL.equals("hold")) {
+            broker.hold(names[key], ticket -> increment(ticket, counters, key, yields));
+        } else {
+            try (Ticket ticket = broker.acquire(names[key], OPTIONS)) {
+                increment(ticket, counters, key, yields);
             }
         }
         return System.nanoTime() - start;
+    }
+
+    private static long increment(Ticket ticket, AtomicLongArray counters, int key, boolean yields) {
+        long seen = counters.get(key);
+        if (yields) {
+            Thread.yield();
+        }
+        if (!counters.compareAndSet(key, seen, seen + 1)) {
+            throw new IllegalStateException(ticket.key() + " has two holders");
+        }
+        return seen;
     }
 }
