@@ -1,7 +1,6 @@
 import io.github.ticketinglock.*
 import io.github.ticketinglock.coroutines.*
-import kotlin.time.Duration.Companion.seconds
 
-suspend fun main() = sell(System.getenv("TICKETING_SERVERS"))
+suspend fun main() = sell()
 
 // `cargo xtask dist check` appends the guide's quick start.
