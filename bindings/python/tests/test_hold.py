@@ -63,14 +63,13 @@ async def test_async_block_fails_only_after_a_loss(broker: TicketBroker, key: st
     eventually(lambda: is_free(broker, key))
 
 
-@pytest.mark.parametrize("is_lost", [False, True])
-def test_detach_hides_no_loss(server: Server, broker: TicketBroker, key: str, is_lost: bool) -> None:
-    with pytest.raises(TicketNotHeld) if is_lost else contextlib.nullcontext(), broker.hold(key) as ticket:
-        if is_lost:
-            server.force_release(key, ticket.token)
-            assert ticket.lost_sync(TIMEOUT)
-        ticket.detach()
-    assert is_free(broker, key) == is_lost
+@pytest.mark.parametrize("keys", ["a", ["a", "b"]])
+def test_detach_is_rejected(broker: TicketBroker, keys: Any) -> None:
+    with broker.hold(keys) as ticket:
+        with pytest.raises(ticketing.TicketInvalidInput, match="cannot detach"):
+            ticket.detach()
+        assert not is_free(broker, "a")
+    assert is_free(broker, "a")
 
 
 async def test_decorated_functions_fail_after_a_loss(broker: TicketBroker, key: str) -> None:

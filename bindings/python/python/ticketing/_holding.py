@@ -240,6 +240,9 @@ class TicketBase(WorkerOwner, StopSource):
             warn_if_uncommitted(self._handle, stacklevel=3)
 
     def _detach(self) -> list[Grant]:
+        if self._is_hold and self._handle.is_owned():
+            message = f"cannot detach {describe_keys(self._keys())} in a hold, which could not report a loss: use `acquire`"
+            raise TicketInvalidInput(message, key=self._handle.key(), token=self._handle.token())
         self._use()
         return [Grant._from_native(*fields) for fields in self._handle.detach()]
 

@@ -77,8 +77,8 @@ class Ticket(TicketBase):
 
         Any client can `adopt` the grant to renew or release the lock.
 
-        Raises `TicketNotHeld` if the ticket was already released or detached, and `TicketForked`
-        in a forked child, because the lock belongs to the parent.
+        Raises `TicketNotHeld` if the ticket was already released or detached, `TicketInvalidInput` in a `hold`,
+        and `TicketForked` in a forked child, because the lock belongs to the parent.
         """
         [grant] = self._detach()
         return grant
