@@ -2,7 +2,7 @@
 
 use ticketing_test_support::{Cluster, Raw, Server, Signal, TIMEOUT, wait_for_queue, wait_until};
 
-use crate::common::{CommandRunExt as _, bare, state, ticketing};
+use crate::common::{CommandRunExt as _, bare, first_line, state, ticketing};
 
 /// Stops or kills a node and waits for the signal to take effect. Until then its threads keep responding.
 #[track_caller]
@@ -57,6 +57,20 @@ fn multi_lock_wait_survives_a_leader_crash() {
 #[test]
 fn multi_lock_wait_survives_a_leader_shutdown() {
     expect_wait_survives_leader(Signal::TERM, "a k");
+}
+
+/// The application test covers only `hold` and `elect`.
+#[test]
+#[ignore = "slow: outlasts a lease"]
+fn kept_lock_survives_a_leader_crash() {
+    let (mut cluster, dir) = (Cluster::steady(3, false), tempfile::tempdir().unwrap());
+    let mut command = bare();
+    command.env("TICKETING_SERVERS", cluster.clients()).current_dir(&dir);
+    command.args("lock k --keep 1h --lease 15 -- sh -c".split(' '));
+    let running = command.arg("echo > started; sleep 16").start();
+    first_line(&dir.path().join("started"));
+    cluster.kill(cluster.leader());
+    assert_eq!(running.finish().expect(0).stderr, "");
 }
 
 #[test]
