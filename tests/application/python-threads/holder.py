@@ -1,5 +1,6 @@
 """Runs the `hold` calls that the test's store assigns, on three threads."""
 
+import logging
 import os
 import threading
 import traceback
@@ -49,4 +50,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
+    logging.basicConfig(format="%(asctime)s %(message)s")
     main()

@@ -13,6 +13,7 @@ const CALLERS: usize = 3;
 const MIN_HOLD: Duration = Duration::from_secs(60);
 
 fn main() -> Result<()> {
+    tracing_subscriber::fmt().with_ansi(false).init();
     if env::args().any(|argument| argument == "blocking") { run_threads() } else { run_tasks() }
 }
 
