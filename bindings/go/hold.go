@@ -38,9 +38,7 @@ func (b *Broker) HoldAll(ctx context.Context, keys []string, work func(context.C
 
 // holdOutcome combines the errors of a hold's function and of its exit.
 func (h *holding) holdOutcome(workErr, exitErr error) error {
-	// After a Detach, only the signal shows an earlier loss.
-	loss := h.loss.Load()
-	if workErr == nil && exitErr == nil && (loss == nil || !errors.Is(context.Cause(loss.ctx), ErrLost)) {
+	if workErr == nil && exitErr == nil {
 		return nil
 	}
 	var signal *Error

@@ -25,7 +25,7 @@ func TestHoldReportsALossHoweverWorkEnds(t *testing.T) {
 		"release": {end: func(_ context.Context, ticket *ticketing.Ticket) error { _ = ticket.Release(); return nil }},
 		"stop":    {end: func(_ context.Context, ticket *ticketing.Ticket) error { ticket.RequestStop(); return nil }},
 		"context": {func(ctx context.Context, _ *ticketing.Ticket) error { return ctx.Err() }, context.Canceled, true},
-		"detach":  {func(_ context.Context, ticket *ticketing.Ticket) error { return errorOf(ticket.Detach()) }, nil, true},
+		"detach":  {end: func(_ context.Context, ticket *ticketing.Ticket) error { _, _ = ticket.Detach(); return nil }},
 		"nested":  {end: func(context.Context, *ticketing.Ticket) error { return nil }},
 	} {
 		for _, isSignalled := range slices.Compact([]bool{true, c.needsSignal}) {
@@ -55,6 +55,8 @@ func TestHoldWithoutALossReturnsTheResultOfWork(t *testing.T) {
 		for _, releases := range []bool{false, true} {
 			ran, err := broker.TryHold(t.Context(), "key", func(_ context.Context, ticket *ticketing.Ticket) error {
 				expect(t, ticket.Exit(), ticketing.ErrInvalidInput)
+				expect(t, errorOf(ticket.Detach()), ticketing.ErrInvalidInput, "cannot detach")
+				expect(t, ticket.Context().Err(), nil)
 				if releases {
 					expect(t, ticket.Release(), nil)
 					expect(t, ticket.Release(), ticketing.ErrNotHeld)

@@ -59,7 +59,8 @@ func newHolding(a *acquisition, result native.Result, key string) *holding {
 	return h
 }
 
-// expire does not release the locks, because work can still be running after its last use of the ticket.
+// expire does not release the locks, because work can still be running after its last use of the ticket. A hold
+// cannot be detached, so it stays auto-renewed like a ticket with Keep.
 func (l leak) expire() {
 	// No time remains if closing the client has released the locks.
 	if grants := l.handle.Grants(l.count, true); grants != nil && grants[0].Remaining > 0 {
@@ -170,6 +171,10 @@ func (h *holding) exit(endsDo bool) error {
 func (h *holding) detach() ([]Grant, error) {
 	if h == nil {
 		return nil, errNilTicket()
+	}
+	// The library rejects this too, but only after end would have cancelled the contexts.
+	if h.isHold && !h.ended.Load() {
+		return nil, invalid("cannot detach the ticket of a hold, which must report a loss: use Acquire")
 	}
 	h.end()
 	if grants := h.handle.Grants(len(h.locks), true); grants != nil {

@@ -40,7 +40,8 @@ func (t *Ticket) Grant() Grant {
 }
 
 // Detach converts the ticket to plain data and stops auto-renewal. The lock stays held, even after [Broker.Close],
-// until its lease expires or a client adopts or releases it. It fails with [ErrNotHeld] after a release or detach.
+// until its lease expires or a client adopts or releases it. It fails with [ErrNotHeld] after a release or detach,
+// and with [ErrInvalidInput] in [Broker.Hold].
 func (t *Ticket) Detach() (Grant, error) {
 	grants, err := t.held().detach()
 	if err != nil {

@@ -111,6 +111,9 @@ unsafe fn write_all(
 
 /// Call this after writing the grants, or a failure would lose the tokens.
 fn detach(ticket: TicketHandle) -> Result<(), Failure> {
+    if TICKETS.get(ticket.id)?.handle.is_hold() {
+        return Err(Failure::invalid("cannot detach the ticket of a hold, whose exit must report a loss"));
+    }
     Ok(TICKETS.take(ticket.id)?.handle.take_grants().map(drop)?)
 }
 
@@ -138,7 +141,7 @@ pub unsafe extern "C" fn ticketing_ticket_info_all(
 
 /// Converts a ticket to plain data and frees its handle. The lock then stays held, even after the
 /// client is closed, until its lease expires, ticketing_release_token releases it or ticketing_adopt
-/// takes it over. Returns TICKETING_INVALID_INPUT if the ticket holds several locks.
+/// takes it over. Returns TICKETING_INVALID_INPUT for a hold, or if the ticket holds several locks.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_ticket_detach(ticket: TicketHandle, grant: *mut Grant) -> c_int {
     guarded(|| write_one(ticket, grant).and_then(|()| detach(ticket)))

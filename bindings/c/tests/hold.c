@@ -86,6 +86,17 @@ static void every_end_releases(void)
     }
 }
 
+static void detach_is_rejected(void)
+{
+    ticketing_grant grant = TICKETING_GRANT_INIT;
+    ticketing_ticket ticket = hold("detach");
+    size_t count;
+    EXPECT(TICKETING_INVALID_INPUT, ticketing_ticket_detach(ticket, &grant));
+    EXPECT(TICKETING_INVALID_INPUT, ticketing_ticket_detach_all(ticket, &grant, 1, &count));
+    CHECK(!ticketing_should_stop(ticket));
+    OK(ticketing_ticket_exit(ticket));
+}
+
 static void withdrawn_wait_has_no_event(void)
 {
     ticketing_request request = TICKETING_REQUEST_INIT, withdrawal = TICKETING_REQUEST_INIT;
@@ -131,6 +142,7 @@ int main(int argc, char **argv)
     open_from_the_environment();
     exit_and_release_report_a_loss();
     every_end_releases();
+    detach_is_rejected();
     withdrawn_wait_has_no_event();
     OK(ticketing_broker_free(broker));
     return 0;
