@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import os
 import threading
 from pathlib import Path
@@ -11,7 +12,7 @@ from typing import Any
 
 import pytest
 import ticketing
-from support import TIMEOUT, Server, eventually, is_free, python, stdout_of
+from support import TIMEOUT, Proxy, Server, eventually, is_free, join, on_threads, python, stdout_of
 from ticketing import SKIPPED, Ticket, TicketBroker, TicketNotHeld, Tickets
 from ticketing._loop import loop_mailbox
 from typing_extensions import assert_type
@@ -61,6 +62,32 @@ async def test_async_block_fails_only_after_a_loss(broker: TicketBroker, key: st
                     job.cancel()
                     later.callback(barrier.wait)
     eventually(lambda: is_free(broker, key))
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+@pytest.mark.parametrize("is_async", [False, True])
+async def test_block_waits_for_a_pending_release(broker: TicketBroker, key: str, is_async: bool, is_lost: bool) -> None:
+    loop = asyncio.get_running_loop()
+
+    async def start_release(ticket: Ticket) -> None:
+        if is_lost:
+            await broker.release(key, ticket.token)
+        releases.append(asyncio.create_task(ticket.release()))
+        await asyncio.sleep(0)
+
+    def on_thread() -> None:
+        with broker.hold(key) as ticket:
+            asyncio.run_coroutine_threadsafe(start_release(ticket), loop).result()
+
+    releases: list[asyncio.Task[None]] = []
+    with expect(is_lost):
+        if is_async:
+            async with broker.hold(key) as ticket:
+                await start_release(ticket)
+        else:
+            await asyncio.to_thread(on_thread)
+    with expect(is_lost):
+        await releases[0]
 
 
 @pytest.mark.parametrize("keys", ["a", ["a", "b"]])
@@ -134,6 +161,24 @@ def test_block_does_not_succeed_in_a_forked_child(server: Server) -> None:
     """
     done = python(script, TICKETING_SERVERS=server.address, PYTHONWARNINGS="ignore::DeprecationWarning")
     assert stdout_of(done) == "child failed\nsucceeded\n"
+
+
+def test_unconfirmed_release_is_shown_without_a_log_handler(
+    server: Server, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(logging.getLogger("ticketing"), "propagate", False)
+    monkeypatch.setattr(logging, "lastResort", caplog.handler)
+
+    def cut_after_the_release(_: int) -> None:
+        eventually(lambda: not server.held())
+        proxy.cut()
+
+    with contextlib.closing(Proxy(server)) as proxy, TicketBroker(proxy.address) as broker:
+        with broker.hold("key", lease=250):
+            proxy.drops_responses = True
+            cut = on_threads(1, cut_after_the_release)
+        join(cut)
+        eventually(lambda: "end of a hold is unconfirmed" in caplog.text)
 
 
 def test_try_hold_skips_only_its_own_contention(broker: TicketBroker, key: str) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import concurrent.futures
 import contextlib
 import copy
 import functools
@@ -34,13 +35,15 @@ H = TypeVar("H", bound="TicketBase")
 
 #: How long executor jobs can delay a release without a warning. A short delay is normal after a cancellation.
 DELAY_WARNING_SECS = 5
+#: How long the end of a `hold` waits for a pending `release`. That takes at most 5 s, unless its event loop has stalled.
+RELEASE_WAIT_SECS = 10
 
 
 class TicketBase(WorkerOwner, StopSource):
     """Base class of `Ticket` and `Tickets`."""
 
     __slots__ = (
-        "_block_depth", "_block_thread", "_exit_loss", "_expiry_error", "_has_outer_exited",
+        "_block_depth", "_block_thread", "_early_releases", "_exit_loss", "_expiry_error", "_has_outer_exited",
         "_is_hold", "_is_in_task", "_kept", "_on_lost", "_origin",
         "_raise_on_release_error", "_renewal", "_section",
     )  # fmt: skip
@@ -54,6 +57,7 @@ class TicketBase(WorkerOwner, StopSource):
         self._handle = handle
         self._raise_on_release_error = raise_on_release_error
         self._is_hold = False
+        self._early_releases: tuple[concurrent.futures.Future[None], ...] = ()
         #: The call that acquired the lock, until the ticket is used.
         self._origin = None if in_block else call_site(2)
         #: Whether this is the unused result of a task, whose lease may expire before the task is awaited.
@@ -223,21 +227,36 @@ class TicketBase(WorkerOwner, StopSource):
         Raises `TicketNotHeld` if the lease had expired (another client may have acquired
         the lock since), and `TicketReleaseUnconfirmed` if no response arrived.
         """
-        try:
+        if self._is_hold:
+            with self._releasing_early():
+                await run(self._handle.release)
+        else:
             await run(self._handle.release)
-        except TicketNotHeld as error:
-            self._exit_loss = self._exit_loss or error.loss_reason
-            raise
 
     def release_sync(self) -> None:
         """Blocking variant of `release`."""
-        try:
+        if self._is_hold:
+            with self._releasing_early():
+                run_sync(self._handle.release)
+        else:
             run_sync(self._handle.release)
+        if "django.db" in sys.modules:
+            warn_if_uncommitted(self._handle, stacklevel=3)
+
+    @contextlib.contextmanager
+    def _releasing_early(self) -> Generator[None, None, None]:
+        """Records the outcome for the end of a `hold`, because it can be the only sign of a loss."""
+        finished = concurrent.futures.Future[None]()
+        # A running future cannot be cancelled by its waiters.
+        finished.set_running_or_notify_cancel()
+        self._early_releases += (finished,)
+        try:
+            yield
         except TicketNotHeld as error:
             self._exit_loss = self._exit_loss or error.loss_reason
             raise
-        if "django.db" in sys.modules:
-            warn_if_uncommitted(self._handle, stacklevel=3)
+        finally:
+            finished.set_result(None)
 
     def _detach(self) -> list[Grant]:
         if self._is_hold and self._handle.is_owned():
@@ -301,6 +320,7 @@ class TicketBase(WorkerOwner, StopSource):
                     warn_if_uncommitted(self._handle, stacklevel=4)
             elif self._is_hold and error is None:
                 with self._raising_any_loss():
+                    concurrent.futures.wait(self._early_releases, RELEASE_WAIT_SECS)
                     run_sync(self._handle.confirm)
 
     async def _exit(self, error: BaseException | None, is_outermost: bool) -> None:
@@ -318,6 +338,8 @@ class TicketBase(WorkerOwner, StopSource):
                     self._report_release_failure(failure, error)
             elif self._is_hold and error is None:
                 with self._raising_any_loss():
+                    if pending := [asyncio.wrap_future(it) for it in self._early_releases if not it.done()]:
+                        await asyncio.wait(pending, timeout=RELEASE_WAIT_SECS)
                     await run(self._handle.confirm)
 
     @contextlib.contextmanager

@@ -17,7 +17,7 @@ from ._ticketing import LogQueue, install_fork_gate, set_python_forking
 logger = logging.getLogger("ticketing")
 
 #: Without a handler, `logging` prints warnings to stderr. Disconnects would be noise there, but these need action.
-ALWAYS_LOGGED = ("election", "lock was lost", "cannot reload credential file", "credential file")
+ALWAYS_LOGGED = ("election", "end of a hold", "lock was lost", "cannot reload credential file", "credential file")
 
 install_fork_gate()
 os.register_at_fork(before=partial(set_python_forking, True), after_in_parent=partial(set_python_forking, False))
