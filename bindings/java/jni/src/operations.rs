@@ -185,16 +185,24 @@ fn config(args: &mut Args<'_>) -> Result<Config> {
     let mut config = environment.map(Config::from_env).transpose()?.unwrap_or_default();
     let text = |args: &mut Args<'_>, name| args.get::<Option<String>>(name);
     config.addresses.extend(args.get::<Vec<String>>("address")?);
-    config.secret = text(args, "secret")?.map_or(config.secret, Into::into);
+    let secret = text(args, "secret")?;
     config.expect_domain = text(args, "expectDomain")?.or(config.expect_domain);
     config.max_pending = args.get("maxPending")?;
     config.only_configured = args.get("onlyConfigured")?;
     config.client_name = text(args, "clientName")?.or(config.client_name);
-    config.secret_file = text(args, "secretFile")?.map(Into::into).or(config.secret_file);
+    let secret_file = text(args, "secretFile")?;
+    // Either form of a setting replaces both forms in the environment.
+    if secret.is_some() || secret_file.is_some() {
+        config.secret = secret.unwrap_or_default().into();
+        config.secret_file = secret_file.map(Into::into);
+    }
     let uses_tls = args.get::<bool>("tls")? || config.tls.is_some();
     let mut tls = config.tls.unwrap_or_default();
-    tls.ca_file = text(args, "caFile")?.map(Into::into).or(tls.ca_file);
-    tls.ca_pem = text(args, "caPem")?.map(Into::into);
+    let (ca_file, ca_pem) = (text(args, "caFile")?, text(args, "caPem")?);
+    if ca_file.is_some() || ca_pem.is_some() {
+        tls.ca_file = ca_file.map(Into::into);
+        tls.ca_pem = ca_pem.map(Into::into);
+    }
     tls.server_name = text(args, "serverName")?.or(tls.server_name);
     tls.dangerously_accept_any_certificate = args.get("acceptAnyCertificate")?;
     tls.cert_file = text(args, "certFile")?.map(Into::into).or(tls.cert_file);

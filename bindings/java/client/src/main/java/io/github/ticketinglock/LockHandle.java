@@ -2,6 +2,7 @@ package io.github.ticketinglock;
 
 import static java.util.Objects.requireNonNull;
 
+import io.github.ticketinglock.internal.DeferredResults;
 import java.lang.ref.Reference;
 import java.time.Duration;
 import java.util.List;
@@ -22,6 +23,10 @@ import org.jspecify.annotations.Nullable;
  * <p>A handle that is garbage-collected while held logs a warning, and its leases are left to expire.
  */
 public abstract sealed class LockHandle implements AutoCloseable permits Ticket, Tickets {
+    static {
+        DeferredResults.register(locks -> ((LockHandle) locks).letExpire());
+    }
+
     private final NativeRef handle;
     private final List<Grant> grants;
     private final boolean isHold;
@@ -41,7 +46,7 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
         /** Ends the block, as {@link LockHandle#close} does outside a scope. */
         @Override
         public void close() {
-            LockHandle.this.close(isHold);
+            LockHandle.this.close(false);
         }
 
         /** The asynchronous form of {@link #close}. The future reports a failed release instead of logging it. */

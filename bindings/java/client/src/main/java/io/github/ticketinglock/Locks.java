@@ -148,7 +148,7 @@ public final class Locks {
                 // Holding the lock for a future would block one that acquires the same lock.
                 if (DeferredResults.mayBePending(value)) {
                     if (locks.isHold()) {
-                        throw DeferredResults.rejection(value);
+                        throw DeferredResults.reject(locks, value);
                     }
                     locks.requestStop();
                     warnOnce(block.getName(), locks.grants().get(0).key());

@@ -92,8 +92,7 @@ public final class TicketBroker implements AutoCloseable {
     }
 
     // The options of `hold` and `tryHold` are a trailing array, to which Kotlin cannot pass a trailing lambda.
-    // Otherwise
-    // these members would shadow the Kotlin SDK's suspending extensions, and block a coroutine's thread.
+    // Otherwise these members would shadow the Kotlin SDK's suspending extensions, and block a coroutine's thread.
 
     /**
      * Runs the block on this thread under the lock, and returns its result unless the lock was lost.
@@ -111,7 +110,7 @@ public final class TicketBroker implements AutoCloseable {
      *     lost, although the work may have committed. Before the block starts: {@code UNSUPPORTED} by a server without
      *     renewal, or another {@linkplain Kind acquire error}.
      * @throws IllegalStateException if the block returns a pending future, a stream or a publisher, whose work the lock
-     *     would not cover
+     *     would not cover. That work may be running, so the ticket signals a loss and the lease is left to expire.
      * @throws InterruptedException if the thread is interrupted before the block starts
      */
     public <T extends @Nullable Object, E extends Exception> T hold(

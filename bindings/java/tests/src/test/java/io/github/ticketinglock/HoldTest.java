@@ -16,33 +16,41 @@ import io.github.ticketinglock.junit.TestServer;
 import io.github.ticketinglock.junit.TicketingExtension;
 import java.io.IOException;
 import java.lang.ref.WeakReference;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.SubmissionPublisher;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
+import org.junit.jupiter.api.io.TempDir;
 
 /** What the Java layer adds to {@code hold} and {@code fromEnv}. The conformance scenarios cover the preset. */
 @ExtendWith(TicketingExtension.class)
 class HoldTest {
     @Test
-    void deferredWorkIsSignalledAndRejected(TicketBroker broker) throws Exception {
+    void deferredWorkIsRejectedAndItsLeaseIsLeftToExpire(TicketBroker broker) throws Exception {
         CompletableFuture<Object> pending = new CompletableFuture<>();
         for (Object deferred : List.of(
                 pending, Stream.of(1), new SubmissionPublisher<>(), List.of(pending), Optional.of(Stream.of(1)))) {
             CompletableFuture<CompletableFuture<TicketException>> signal = new CompletableFuture<>();
+            AtomicLong token = new AtomicLong();
             Locks.Block<Object, RuntimeException> block = ticket -> {
+                token.set(ticket.token());
                 signal.complete(ticket.onLoss());
                 return deferred;
             };
-            Exception error = assertThrows(IllegalStateException.class, () -> broker.hold("k", block));
-            assertTrue(error.getMessage().contains("after the release"), error.getMessage());
-            assertEquals(LossReason.CLOSED, signal.get().getNow(null).lossReason());
-            assertTrue(isFree(broker, "k"));
+            Exception error = assertThrows(IllegalStateException.class, () -> broker.hold("k", block, LONG));
+            assertFalse(isFree(broker, "k"));
+            assertTrue(error.getMessage().contains("would not cover"), error.getMessage());
+            assertEquals(0, error.getSuppressed().length);
+            assertEquals(LossReason.LEASE_EXPIRING, signal.get().get().lossReason());
+            broker.release("k", token.get());
         }
         assertEquals(
                 7, broker.hold("k", it -> CompletableFuture.completedFuture(7)).get());
@@ -127,6 +135,43 @@ class HoldTest {
         Map<String, String> variables =
                 Map.of("TICKETING_SERVERS", server.address(), "TICKETING_EXPECT_DOMAIN", "1".repeat(32));
         Support.runJava(Support.JAVA_HOME, List.of(), variables, FromEnv.class.getName());
+    }
+
+    @Test
+    void aSettingAlsoReplacesTheVariableOfItsOtherForm(@TempDir Path directory) throws Exception {
+        String secret = "a-secret-that-is-long-enough-for-the-server";
+        String file = Files.writeString(directory.resolve("secret"), secret).toString();
+        try (TestServer server = TestServer.start("--client-secret-file", file)) {
+            for (String name : List.of("TICKETING_CLIENT_SECRET", "TICKETING_CLIENT_SECRET_FILE")) {
+                Map<String, String> variables = Map.of("TICKETING_SERVERS", server.address(), name, file + ".wrong");
+                Support.runJava(Support.JAVA_HOME, List.of(), variables, Secrets.class.getName(), secret, file);
+            }
+            Map<String, String> variables =
+                    Map.of("TICKETING_SERVERS", server.address(), "TICKETING_TLS_CA", file + ".wrong");
+            Support.runJava(Support.JAVA_HOME, List.of(), variables, CaPem.class.getName());
+        }
+    }
+
+    static final class Secrets {
+        public static void main(String[] args) throws InterruptedException {
+            try (TicketBroker text =
+                            TicketBroker.builderFromEnv().secret(args[0]).build();
+                    TicketBroker file = TicketBroker.builderFromEnv()
+                            .secretFile(Path.of(args[1]))
+                            .build()) {
+                text.hold("k", Ticket::token);
+                file.hold("k", Ticket::token);
+            }
+        }
+    }
+
+    static final class CaPem {
+        public static void main(String[] args) {
+            // The core reads a CA file first, so the error shows whether it would also trust that of the variable.
+            String message = assertFails(Kind.TLS, TicketBroker.builderFromEnv().caPem("")::build)
+                    .getMessage();
+            assertFalse(message.contains(".wrong"), message);
+        }
     }
 
     static final class FromEnv {

@@ -8,6 +8,7 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.Future;
+import java.util.function.Consumer;
 import org.jspecify.annotations.Nullable;
 
 /** Recognizes the results of a block whose work can run after the block has returned. */
@@ -37,7 +38,14 @@ public final class DeferredResults {
         }
     };
 
+    private static volatile Consumer<Object> expirer;
+
     private DeferredResults() {}
+
+    /** Called by the initializer of {@code LockHandle}, so before any handle exists. */
+    public static void register(Consumer<Object> letExpire) {
+        expirer = letExpire;
+    }
 
     /** Returns whether a value of this type can stand for work that has not completed. */
     public static boolean isDeferredType(Class<?> type) {
@@ -76,10 +84,15 @@ public final class DeferredResults {
         }
     }
 
-    /** Returns the failure of a {@code hold} whose block has returned {@code pending}. */
-    public static IllegalStateException rejection(Object pending) {
+    /**
+     * Ends a {@code hold} whose block has returned {@code pending}, and returns its failure. That work may be running,
+     * so the {@code LockHandle} signals a loss, and its leases are left to expire.
+     */
+    public static IllegalStateException reject(Object locks, Object pending) {
+        expirer.accept(locks);
         return new IllegalStateException("the block of hold returned a "
                 + pending.getClass().getName()
-                + ", whose work would run after the release: wait for it, or consume it, in the block");
+                + ", whose work the lock would not cover: wait for it, or consume it, in the block."
+                + " The lease is left to expire");
     }
 }

@@ -47,7 +47,8 @@ private val logger = System.getLogger("io.github.ticketinglock")
  *   cancelled the block, although the work may have committed. Before the block starts: `UNSUPPORTED` by a server
  *   without renewal, or another acquire error.
  * @throws IllegalStateException if the block returns work that the lock would not cover, such as a `Flow`, a publisher,
- *   a pending future or a running `Job` of another scope
+ *   a pending future or a running `Job` of another scope. The ticket then signals a loss, and the lease is left to
+ *   expire.
  */
 public suspend fun <T> TicketBroker.hold(
     key: String,
@@ -183,7 +184,7 @@ private suspend fun <H : LockHandle, T> runUnder(
         val result = withSignals(locks, block)
         val value = if (form == Form.HOLD) DeferredResults.unwrap(result) else result
         if (if (value is Job) !value.isCompleted else DeferredResults.mayBePending(value)) {
-            if (form == Form.HOLD) throw DeferredResults.rejection(checkNotNull(value))
+            if (form == Form.HOLD) throw DeferredResults.reject(locks, checkNotNull(value))
             signalDeferredWork(locks, block)
         }
         if (form == Form.TERM) locks.requestStop()

@@ -77,10 +77,18 @@ class HoldTest {
     }
 
     @Test
-    fun `deferred work is rejected`(broker: TicketBroker) = runBlocking {
+    fun `deferred work is rejected, and its lease is left to expire`(broker: TicketBroker) = runBlocking {
         for (deferred in
             listOf(Job(), flowOf(1), sequenceOf(1), CompletableFuture<Int>(), Publisher<Int> {}, listOf(Job()))) {
-            assertThrows<IllegalStateException>("$deferred") { broker.hold<Any>("a") { deferred } }
+            var token = 0L
+            assertThrows<IllegalStateException>("$deferred") {
+                broker.hold<Any>("a", acquireOptions(lease = 250.seconds)) {
+                    token = it.token()
+                    deferred
+                }
+            }
+            assertNull(broker.tryHold("a") { "overlap" })
+            broker.release("a", token)
         }
         assertEquals(7, broker.tryHold("a") { async { 7 } }?.await())
     }
