@@ -21,6 +21,8 @@ final class LazyResults {
     private static final boolean HAS_WEB =
             ClassUtils.isPresent("org.springframework.http.HttpEntity", Locked.class.getClassLoader());
 
+    private static final String PUBLISHER = "org.reactivestreams.Publisher";
+
     /** The further types that Spring MVC runs asynchronously. */
     private static final ClassValue<Boolean> IS_ADAPTED = new ClassValue<>() {
         @Override
@@ -36,9 +38,10 @@ final class LazyResults {
     static void check(ResolvableType result) {
         Class<?> type = result.toClass();
         Assert.isTrue(!isAsynchronous(type), RETURNS_EARLY);
-        // An application's own Callable can be a task that the method only claims, so it just causes a warning.
+        // An application's own Callable can be a task that the method only claims, so it just causes a warning. So does
+        // a Publisher that Spring does not adapt, which can be a feed that the method only registers.
         Assert.isTrue(
-                !DeferredResults.isDeferredType(type) && type != Callable.class,
+                type != Callable.class && (!DeferredResults.isDeferredType(type) || isPublisher(type)),
                 () -> "a " + type.getSimpleName()
                         + " is evaluated after the release: compute the result in the method");
         if (type == Optional.class) {
@@ -57,6 +60,12 @@ final class LazyResults {
         }
         Object value = DeferredResults.unwrap(result);
         return DeferredResults.mayBePending(value) || value != null && IS_ADAPTED.get(value.getClass());
+    }
+
+    private static boolean isPublisher(Class<?> type) {
+        ClassLoader loader = type.getClassLoader();
+        return ClassUtils.isPresent(PUBLISHER, loader)
+                && ClassUtils.resolveClassName(PUBLISHER, loader).isAssignableFrom(type);
     }
 
     private static boolean isAsynchronous(Class<?> type) {
