@@ -213,8 +213,10 @@ impl CommandLease {
             self.let_expire();
             return Err(reason);
         }
-        let response = if self.started.elapsed() < self.plan.min_hold {
-            let confirmed = self.held.renew(CONFIRMATION_LEASE).await;
+        // The retry of a release cannot distinguish its own success from an earlier loss.
+        let confirmed = self.held.renew(CONFIRMATION_LEASE).await;
+        let is_lost = confirmed.as_ref().is_err_and(TicketError::is_not_held);
+        let response = if is_lost || self.started.elapsed() < self.plan.min_hold {
             self.let_expire();
             confirmed
         } else {

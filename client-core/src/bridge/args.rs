@@ -11,7 +11,8 @@ use super::options::{OptionSource, OptionType, options};
 use crate::config::options::AcquirePolicy;
 use crate::config::variables::Variables;
 use crate::operation::input::{
-    AcquireParams, Invalid, check_key, check_limit, check_min_hold, lease_for_min_hold, secs,
+    AcquireParams, Invalid, check_key, check_limit, check_min_hold, hold_renewal_secs, lease_for_min_hold,
+    secs,
 };
 use crate::{AcquireOptions, Builder, CampaignOptions, Domain, HoldOptions, Secret, TicketError, TlsOptions};
 
@@ -178,7 +179,8 @@ impl AcquireArgs {
 
     pub(super) fn check_policy(self) -> Result<AcquirePolicy, ErrorInfo> {
         let deadline = self.deadline.map(|deadline| seconds("deadline", deadline)).transpose()?;
-        Ok(AcquirePolicy { resolve: self.resolve, deadline, is_hold: self.hold })
+        let renewal_secs = if self.hold { hold_renewal_secs(seconds("lease", self.lease)?) } else { 0 };
+        Ok(AcquirePolicy { resolve: self.resolve, deadline, is_hold: self.hold, renewal_secs })
     }
 
     /// Returns the options and the minimum hold.

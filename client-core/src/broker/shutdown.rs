@@ -85,13 +85,15 @@ async fn run_until_stopped(
     while tasks.join_next().await.is_some() {}
 }
 
-/// Releases the locks of idle tickets, and gives running critical sections time to release their own.
+/// Releases the locks of idle tickets, and gives running critical sections and ending minimum holds time to release
+/// their own.
 async fn release_held_locks(shared: &Shared) {
     let (started, now) = (Instant::now(), shared.now());
     shared.held.start_deferred();
     let idle = shared.held.close(|hold| !hold.is_running).into_iter();
     shared.quotas.release_all(idle.filter(|hold| hold.not_before <= now).map(|hold| hold.lock));
-    while !shared.held.is_empty() && started.elapsed() < shared.config.drain_timeout {
+    let is_held = || !shared.held.is_empty() || shared.quotas.pending(QuotaClass::Deferred) > 0;
+    while is_held() && started.elapsed() < shared.config.drain_timeout {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     for Hold { lock, .. } in shared.held.close(|_| true) {

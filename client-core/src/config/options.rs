@@ -48,6 +48,8 @@ pub(crate) struct AcquirePolicy {
     pub(crate) deadline: Option<Duration>,
     /// The acquire starts a [`hold`](crate::TicketBroker::hold), which implies `resolve`.
     pub(crate) is_hold: bool,
+    /// The longest renewal of a `hold`; see [`hold_renewal_secs`](crate::operation::input::hold_renewal_secs).
+    pub(crate) renewal_secs: u8,
 }
 
 /// Options for a [`hold`](crate::TicketBroker::hold_with).

@@ -11,7 +11,7 @@ use crate::lease::deferral::defer;
 use crate::lease::monitor::{Kept, MonitorGuard};
 use crate::lease::timing::{CLOCK_CHECK_INTERVAL, Lease, MAX_DRIFT_MARGIN, loss_notice, usable};
 use crate::operation::error::Cause;
-use crate::operation::input::{Invalid, secs};
+use crate::operation::input::{AcquireParams, Invalid, secs};
 use crate::system::clock::nanos;
 use crate::types::loss_reason::LossReason;
 
@@ -104,10 +104,15 @@ impl Monitors {
     }
 
     /// Renews the leases of a `hold` until its section ends, or until [`keep`](Self::keep) supersedes this.
-    pub(crate) fn start_hold(&self, shared: &Arc<Shared>, leases: Vec<Lease>, lease_secs: u8) -> Kept {
-        let kept = self.section(shared, &leases, lease_secs);
+    pub(crate) fn start_hold(
+        &self,
+        shared: &Arc<Shared>,
+        leases: Vec<Lease>,
+        params: &AcquireParams,
+    ) -> Kept {
+        let kept = self.section(shared, &leases, params.lease_secs);
         if self.renewal.get().is_none() {
-            renew(shared, leases, lease_secs, None, &kept);
+            renew(shared, leases, params.lease_secs.min(params.renewal_secs), None, &kept);
         }
         kept
     }

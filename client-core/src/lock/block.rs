@@ -14,7 +14,7 @@ use crate::lock::locks::Locks;
 use crate::lock::multi_lock::AcquireAll;
 use crate::lock::ticket::Ticket;
 use crate::operation::error::TicketError;
-use crate::operation::input::{Invalid, lease_for_min_hold};
+use crate::operation::input::{Invalid, hold_renewal_secs, lease_for_min_hold};
 use crate::types::loss_reason::LossReason;
 
 /// The locks of a running [`hold`](crate::TicketBroker::hold).
@@ -166,5 +166,6 @@ impl Running {
 fn check(options: HoldOptions, wait: Duration) -> Result<(AcquireOptions, AcquirePolicy), Invalid> {
     let lease = lease_for_min_hold(options.lease, options.hold_at_least)?;
     let request = AcquireOptions { wait: options.wait.unwrap_or(wait), lease, min_remaining: None };
-    Ok((request, AcquirePolicy { resolve: true, deadline: options.deadline, is_hold: true }))
+    let renewal_secs = hold_renewal_secs(options.lease);
+    Ok((request, AcquirePolicy { resolve: true, deadline: options.deadline, is_hold: true, renewal_secs }))
 }

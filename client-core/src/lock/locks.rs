@@ -179,7 +179,7 @@ impl Locks {
     pub(crate) fn start_hold(&self) -> Kept {
         match &self.0 {
             Held::One(ticket) => ticket.start_hold(),
-            Held::All(tickets) => tickets.start_hold(),
+            Held::All(tickets) => tickets.start_hold(&self.first().params),
         }
     }
 

@@ -271,9 +271,9 @@ impl Tickets {
         self.monitors.section(&self.broker_ref.0, &leases, self.lease_secs)
     }
 
-    pub(crate) fn start_hold(&self) -> Kept {
+    pub(crate) fn start_hold(&self, params: &AcquireParams) -> Kept {
         let leases = self.tickets.iter().map(Ticket::lease).collect();
-        self.monitors.start_hold(&self.broker_ref.0, leases, self.lease_secs)
+        self.monitors.start_hold(&self.broker_ref.0, leases, params)
     }
 
     /// Stops the monitors and returns the tickets.

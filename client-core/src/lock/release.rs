@@ -88,25 +88,40 @@ impl Drop for ExplicitRelease {
 }
 
 /// Releases a lock in the background at the end of its minimum hold. Its lease covers that time, so if the
-/// client closes first, the lease simply expires.
-pub(crate) fn release_at(shared: &Arc<Shared>, lock: Lock, at: u64) {
+/// client closes first, the lease simply expires. With `delays_close`, a close waits instead, if its drain timeout allows.
+pub(crate) fn release_at(shared: &Arc<Shared>, lock: Lock, at: u64, delays_close: bool) {
     let Some(permit) = shared.quotas.admit(QuotaClass::Deferred) else {
         let (key, token) = (&*lock.key, lock.token);
         return tracing::warn!(key, token, "too many minimum holds; lock stays held until its lease expires");
     };
     let client = Arc::clone(shared);
     shared.spawn(async move {
-        tokio::select! {
+        let is_closing = tokio::select! {
             biased;
-            () = client.reached(Phase::Draining) => tracing::info!(
+            () = client.reached(Phase::Draining) => true,
+            () = client.pause(client.left(at)) => false,
+        };
+        let waits = is_closing && delays_close && client.left(at) <= client.config.drain_timeout;
+        if !is_closing || waits && pause_until(&client, at).await {
+            client.quotas.release_in_background(lock);
+        } else {
+            tracing::info!(
                 key = &*lock.key,
                 token = lock.token,
                 "client closed during a minimum hold; lock stays held until its lease expires"
-            ),
-            () = client.pause(client.left(at)) => client.quotas.release_in_background(lock),
+            );
         }
         drop(permit);
     });
+}
+
+/// Returns `false` if the client stops sending first.
+async fn pause_until(shared: &Shared, at: u64) -> bool {
+    tokio::select! {
+        biased;
+        () = shared.reached(Phase::Stopping) => false,
+        () = shared.pause(shared.left(at)) => true,
+    }
 }
 
 /// The task that runs background releases.

@@ -23,7 +23,7 @@ use crate::operation::input::{AcquireParams, check_lease, check_min_hold};
 use crate::state::held_locks::{Entry, Hold, Lock};
 use crate::state::lease_state::LeaseState;
 use crate::state::quota::QuotaClass;
-use crate::system::clock::nanos;
+use crate::system::clock::{SECOND, nanos};
 use crate::types::loss_reason::LossReason;
 use crate::types::share::Share;
 
@@ -77,7 +77,7 @@ pub struct Ticket {
     /// The start of a minimum hold.
     pub(crate) granted_at: u64,
     /// The parameters of the acquire.
-    params: AcquireParams,
+    pub(super) params: AcquireParams,
     pub(crate) monitors: Monitors,
 }
 
@@ -141,7 +141,8 @@ impl Ticket {
         if not_before == 0 || not_before <= self.broker_ref.0.now() || self.lease.expiry() == 0 {
             return Some(lock);
         }
-        release_at(&self.broker_ref.0, lock, not_before);
+        let delays_close = self.is_hold() && self.lease.expiry() > not_before.saturating_add(SECOND);
+        release_at(&self.broker_ref.0, lock, not_before, delays_close);
         None
     }
 

@@ -9,7 +9,7 @@ use ticketing_protocol::limits::{LEASE_SECS, MAX_WAIT_SECS, UNLIMITED_HOLDERS};
 use ticketing_protocol::{Extensions, InvalidKey, Key, Value};
 
 use crate::config::address::BadAddress;
-use crate::config::options::AcquireOptions;
+use crate::config::options::{AcquireOptions, HoldOptions};
 use crate::session::USABLE_LEASE_PER_MILLE;
 use crate::system::clock::nanos;
 use crate::types::error_kind::ErrorKind;
@@ -106,6 +106,8 @@ pub(crate) struct AcquireParams {
     pub(crate) resolve: bool,
     /// See [`TicketBroker::hold`](crate::TicketBroker::hold).
     pub(crate) is_hold: bool,
+    /// The longest renewal of a `hold`.
+    pub(crate) renewal_secs: u8,
 }
 
 impl AcquireParams {
@@ -118,6 +120,7 @@ impl AcquireParams {
         min_remaining: 0,
         resolve: false,
         is_hold: false,
+        renewal_secs: 0,
     };
 
     pub(crate) fn check(options: &AcquireOptions) -> Result<Self, Invalid> {
@@ -174,6 +177,12 @@ pub(crate) fn check_lease(lease: Duration) -> Result<u8, Invalid> {
             "; use `keep` to hold a lock for longer"
         }))
     })
+}
+
+/// The longest renewal of a `hold`, given its lease before a minimum hold has raised it. A lease cannot be
+/// shortened, so renewing the raised one would make an exited process hold the lock past the job's next firing.
+pub(crate) fn hold_renewal_secs(lease: Duration) -> u8 {
+    whole_secs(lease.max(HoldOptions::LEASE)).unwrap_or(u8::MAX)
 }
 
 /// Raises a lease to the minimum hold. A lease of 0 stays invalid.

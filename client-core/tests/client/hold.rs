@@ -9,7 +9,7 @@ use tokio::time::{advance, sleep, timeout};
 
 use crate::common::lock_server::{Behaviour, LockServer};
 use crate::common::scripted::{Intro, Request, Scripted};
-use crate::common::simulated::{UNREACHABLE, assert_took, connect, timed};
+use crate::common::simulated::{UNREACHABLE, assert_took, builder, connect, timed};
 use crate::common::{millis, poll_once, secs, soon, wait_until};
 
 const KEY: &str = "report";
@@ -142,4 +142,36 @@ async fn invalid_options_are_rejected_before_anything_is_sent() {
     );
     soon("the close", broker.close()).await;
     assert_eq!(server.counts().acquires, 0);
+}
+
+/// A scheduled job closes its client right after its work, and the next firing must find the lock free.
+#[tokio::test(start_paused = true)]
+async fn a_process_that_exits_within_its_minimum_hold_frees_the_lock_soon_after() {
+    // In seconds: the minimum hold, the work, the drain timeout, and the time by which the lock is free.
+    for (min_hold, work, drain, free_at) in [
+        (5, 0, 5, 5),
+        (8, 0, 8, 8),
+        (8, 0, 5, 30),
+        (30, 27, 5, 30),
+        (45, 32, 5, 55),
+        (55, 1, 60, 55),
+        (200, 150, 5, 200),
+    ] {
+        let server = LockServer::simulated(Behaviour::default());
+        let broker = builder().address(&server.address).drain_timeout(secs(drain)).build().unwrap();
+        let rival = connect([&server.address]);
+        let options = HoldOptions::default().with_hold_at_least(secs(min_hold));
+        let (_, took) = timed(async {
+            broker.try_hold_with(KEY, options, async |_| sleep(secs(work)).await).await.unwrap().unwrap();
+            let ((), took) = timed(broker.close()).await;
+            // It waits only if that frees the lock earlier.
+            assert!(took < secs(if min_hold > 30 { 1 } else { drain + 1 }), "{took:?}");
+            rival.acquire(KEY, secs(250), secs(1)).await.unwrap()
+        })
+        .await;
+        assert!(
+            (secs(min_hold)..secs(free_at + 1)).contains(&took),
+            "{min_hold} s, {work} s of work: {took:?}"
+        );
+    }
 }

@@ -40,6 +40,8 @@ pub(crate) struct Connection<'a> {
     offered: String,
     /// Whether the script expects a `P`. Otherwise probes are ignored, because any stall can cause one.
     expects_place: bool,
+    /// See [`Open::confirms`].
+    confirms: bool,
 }
 
 impl<'a> Connection<'a> {
@@ -58,6 +60,7 @@ impl<'a> Connection<'a> {
             nonce: String::new(),
             offered: String::new(),
             expects_place: false,
+            confirms: false,
         }
     }
 
@@ -127,6 +130,7 @@ impl<'a> Connection<'a> {
     }
 
     async fn open(&mut self, open: &Open) -> Result<(), Stop> {
+        self.confirms = open.confirms;
         let (line, domain, nonce) = (open.line.clone(), open.domain.clone(), open.nonce.clone());
         let Open { ext, places, renewals, shares, elections, revocations, members, .. } = *open;
         self.greet(&Greet {
@@ -232,6 +236,12 @@ impl<'a> Connection<'a> {
             self.skip_keep_alives();
             let length = frames::length(&self.pending);
             match length.map_err(|why| format!("{why}: {:?}", escaped(&self.pending)))? {
+                Some(length) if self.confirms && self.pending.starts_with(b"K\x01") => {
+                    let frame: Vec<u8> = self.pending.drain(..length).skip(2).collect();
+                    let (token, key) = frame.split_at(size_of::<u64>());
+                    // An expiry of 0: the lock is held, and its lease is not extended.
+                    self.write(&[b"K", token, &0u32.to_be_bytes(), key].concat()).await?;
+                }
                 Some(length) => return Ok(self.pending.drain(..length).collect()),
                 None => self.read().await?,
             }

@@ -250,8 +250,9 @@ impl Acquire {
 
     /// Applies [`resolve`](Self::resolve) and [`deadline`](Self::deadline) if they are set.
     #[inline]
-    pub(crate) fn with_policy(mut self, AcquirePolicy { resolve, deadline, is_hold }: AcquirePolicy) -> Self {
-        (self.params.resolve, self.params.is_hold) = (resolve || is_hold, is_hold);
+    pub(crate) fn with_policy(mut self, policy: AcquirePolicy) -> Self {
+        let AcquirePolicy { resolve, deadline, is_hold, renewal_secs } = policy;
+        self.params = AcquireParams { resolve: resolve || is_hold, is_hold, renewal_secs, ..self.params };
         match deadline {
             Some(after) => self.deadline(after),
             None => self,

@@ -6,8 +6,13 @@ use crate::lease::timing::Lease;
 use crate::lock::release::ExplicitRelease;
 use crate::operation::error::{Cause, TicketError};
 use crate::state::quota::{Permit, QuotaClass};
+use crate::system::clock::MILLISECOND;
 use crate::types::connection_error::chain;
 use crate::types::loss_reason::LossReason;
+
+/// A block that ran for this long confirms its grant before the release. A release whose response is lost cannot
+/// reveal an earlier loss, because its retry finds the lock not held either way. A shorter block saves the round trip.
+const CONFIRM_AFTER: u64 = 100 * MILLISECOND;
 
 impl Ticket {
     pub(crate) const fn is_hold(&self) -> bool {
@@ -16,7 +21,7 @@ impl Ticket {
 
     /// Starts the auto-renewal of a section that has started, and returns the section's monitor.
     pub(crate) fn start_hold(&self) -> Kept {
-        self.monitors.start_hold(&self.broker_ref.0, vec![self.lease()], self.params.lease_secs)
+        self.monitors.start_hold(&self.broker_ref.0, vec![self.lease()], &self.params)
     }
 
     /// Ends the section. It fails if, and only if, the lock was lost.
@@ -24,13 +29,19 @@ impl Ticket {
         if let Some(reason) = self.pending_loss() {
             return Err(self.lost(reason));
         }
+        let mut not_before = 0;
+        self.update(|hold| not_before = hold.not_before).map_err(|_| self.lost(LossReason::Closed))?;
+        let now = self.broker_ref.0.now();
         // A deferred release responds too late to reveal a loss.
-        if self.is_within_min_hold() {
-            Box::pin(self.confirm_hold()).await.inspect_err(|_| drop(self.take()))?;
+        if (not_before > now || now.saturating_sub(self.granted_at) >= CONFIRM_AFTER)
+            && let Err(error) = Box::pin(self.lease().confirm(self.hold_permit())).await
+        {
+            // Without a loss, dropping the ticket releases the lock in the background.
+            return outcome(&self.lease(), &error).inspect_err(|_| drop(self.take()));
         }
         // Before the section ends, so that a close waits for the release.
         let permit = self.hold_permit();
-        let hold = self.take().ok_or_else(|| self.lost(LossReason::Closed))?;
+        let Some(hold) = self.take() else { return Ok(()) };
         let Some(lock) = self.unless_deferred(hold) else { return Ok(()) };
         let released = ExplicitRelease::new(&self.broker_ref.0, permit, lock).await;
         released.or_else(|error| outcome(&self.lease(), &error))
@@ -44,12 +55,6 @@ impl Ticket {
 
     pub(crate) fn lost(&self, reason: LossReason) -> TicketError {
         self.error(Cause::Lost(reason))
-    }
-
-    fn is_within_min_hold(&self) -> bool {
-        let mut not_before = 0;
-        let _ = self.update(|hold| not_before = hold.not_before);
-        not_before != 0 && not_before > self.broker_ref.0.now()
     }
 
     /// The number of tickets bounds these requests.
