@@ -226,7 +226,7 @@ impl CommandLease {
             Ok(()) => {}
             Err(error) if error.is_not_held() => return Err(LossReason::NotHeld),
             Err(error) => {
-                output::note(&format!("warning: the command ran within its lease, but {}", chain(&error)))
+                output::note(&format!("warning: the command ran within its lease, but {}", chain(&error)));
             }
         }
         Ok(())

@@ -328,7 +328,8 @@ fn long_hold(client: &Client, key: &str) -> Handle {
 
 #[test]
 fn a_parked_wait_completes_on_every_event() {
-    let events: [(fn(&Client, &Handle, &Call), _); 7] = [
+    type Trigger = fn(&Client, &Handle, &Call);
+    let events: [(Trigger, _); 7] = [
         (|_, held, _| drop(held.exit().run()), Ok(None)),
         (|_, held, _| held.discard(), Ok(None)),
         (|_, held, _| held.request_stop(), Ok(Some(LossReason::Closed))),

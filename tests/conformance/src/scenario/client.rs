@@ -55,7 +55,7 @@ pub(crate) struct Outcome {
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub(crate) enum Call {
-    Broker(BrokerCall),
+    Broker(Box<BrokerCall>),
     WaitReady {
         #[serde(default = "default_broker")]
         broker: String,

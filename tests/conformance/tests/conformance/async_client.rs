@@ -32,6 +32,9 @@ type Shared<T> = Arc<Mutex<HashMap<u64, T>>>;
 /// The runs of an elector's function that no `term` call has reported.
 type Runs = tokio::sync::Mutex<mpsc::UnboundedReceiver<(PortableGrant, Kept, oneshot::Sender<()>)>>;
 
+/// Dropping the sender lets the block return.
+type Hold = (oneshot::Sender<()>, JoinHandle<Result<(), TicketError>>);
+
 /// The result of a successful acquire.
 enum Held {
     One(Ticket),
@@ -64,8 +67,7 @@ struct Session {
     electors: HashMap<u64, Arc<(Elector, Runs)>>,
     /// Dropping a sender lets the function of that term return.
     terms: Shared<oneshot::Sender<()>>,
-    /// Dropping a sender lets the block of that hold return.
-    holds: HashMap<u64, (oneshot::Sender<()>, JoinHandle<Result<(), TicketError>>)>,
+    holds: HashMap<u64, Hold>,
     watches: HashMap<u64, Arc<tokio::sync::Mutex<Watch>>>,
     /// The handle of `keep`, which replaces that of a block.
     kept: Shared<Kept>,

@@ -26,6 +26,9 @@ type Shared<T> = Arc<Mutex<HashMap<u64, T>>>;
 /// The runs of an elector's function that no `term` call has reported.
 type Runs = Mutex<mpsc::Receiver<(PortableGrant, Kept, mpsc::Sender<()>)>>;
 
+/// Dropping the sender lets the block return.
+type Hold = (mpsc::Sender<()>, thread::JoinHandle<Result<(), TicketError>>);
+
 /// The result of a successful acquire.
 enum Held {
     One(Ticket),
@@ -57,8 +60,7 @@ struct Session {
     electors: HashMap<u64, Arc<(Elector, Runs)>>,
     /// Dropping a sender lets the function of that term return.
     terms: Shared<mpsc::Sender<()>>,
-    /// Dropping a sender lets the block of that hold return.
-    holds: HashMap<u64, (mpsc::Sender<()>, thread::JoinHandle<Result<(), TicketError>>)>,
+    holds: HashMap<u64, Hold>,
     watches: HashMap<u64, Arc<Mutex<Watch>>>,
     /// The handle of `keep`, which replaces that of a block.
     kept: Shared<Kept>,
