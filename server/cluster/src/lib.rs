@@ -19,6 +19,25 @@
 //! ```
 //!
 //! Without the `raft` feature, only `types/` is compiled.
+//!
+//! # Workarounds for openraft
+//!
+//! Check each of these when you upgrade openraft. Also compare every type of it that this crate serializes:
+//! entries, votes, log IDs, memberships, snapshot metadata, and the messages that `transport/` sends unchanged.
+//!
+//! | Behaviour of openraft | Workaround | File |
+//! |---|---|---|
+//! | Its vote request and append response differ from the released ones | Own wire types | `transport/{vote,append}.rs` |
+//! | It has one heartbeat in flight per follower | Heartbeats are pipelined | `transport/network.rs` |
+//! | It sends an empty append for every commit | The commit index is piggybacked | `transport/piggyback.rs` |
+//! | It retries without a pause if a follower has lost entries | Acknowledgements are tracked | `transport/acknowledgements.rs` |
+//! | A follower with a stalled disk acknowledges heartbeats | The response is withheld | `tasks/peer_service.rs` |
+//! | A follower cannot cancel the leader lease | A leadership transfer to no node cancels it | `tasks/dead_leader.rs` |
+//! | A cancelled lease is not renewed in the same term | A second lease rejects pre-votes | `types/cancelled_lease.rs` |
+//! | A leader rejects writes while its lease has lapsed | Writes are retried | `tasks/{proposal,epoch,reads}.rs` |
+//! | A leader that waits for its disk reports no change of role | The epoch is abandoned | `tasks/quorum/disk.rs` |
+//! | Its snapshot policy counts entries, not bytes | Snapshots and purges are triggered | `tasks/compaction.rs` |
+//! | A follower's server metrics change with every append | Tasks watch a filtered channel | `lifecycle/start_node.rs` |
 
 #![cfg_attr(not(feature = "raft"), allow(dead_code, unused_macros, reason = "used by the upper layers"))]
 

@@ -90,6 +90,8 @@ pub(crate) struct Running {
     pub(crate) identity: ClusterId,
     pub(crate) node: NodeId,
     pub(crate) raft: Raft,
+    /// Changes with the vote, the role, the leader and the membership. Closes when Raft stops.
+    pub(crate) raft_changes: watch::Receiver<()>,
     pub(crate) state_machine: StateMachine,
     pub(crate) log: Log,
     pub(crate) peers: Peers,
@@ -312,8 +314,7 @@ impl Running {
             // A standalone server is its own quorum.
             return Duration::ZERO;
         }
-        let last_leader_contact =
-            self.last_leader_contact.lock().unwrap_or_else(PoisonError::into_inner).elapsed();
+        let last_leader_contact = lock(&self.last_leader_contact).elapsed();
         match metrics.last_quorum_acked.as_ref().filter(|_| metrics.state == ServerState::Leader) {
             Some(acknowledged) => acknowledged.elapsed(),
             None => last_leader_contact,

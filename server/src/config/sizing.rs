@@ -133,7 +133,7 @@ fn fit_descriptors(config: &mut ValidSettings, explicit: &Settings, open_files: 
 fn reserved_memory(config: &ValidSettings) -> u64 {
     // Blocking threads, admin connections, buffered log lines, and the addresses of closed connections.
     let process = 18 * MIB + u64::from(config.threads.get()) * 2 * MIB;
-    // openraft's statistics tables take 28 MiB. The rest is for entries on their way to disk and peers.
+    // Entries on their way to disk and peers.
     let raft = if config.has_log() { 40 * MIB } else { 0 };
     // Two tiers with the longest keys and values. `process` covers the default size.
     let history = 432 * u64::from(config.history.saturating_sub(Settings::defaults().history.unwrap_or(0)));

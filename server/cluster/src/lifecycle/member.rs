@@ -121,8 +121,7 @@ async fn wait_for_exit(
     tasks: &mut JoinSet<()>,
 ) -> Exit {
     let mut state = inner.state.subscribe();
-    // This channel changes rarely, and closes when Raft stops.
-    let mut replication = running.raft.server_metrics();
+    let mut replication = running.raft_changes.clone();
     let forming_until = Instant::now() + FORMING_TIMEOUT;
     let mut regressed = pin!(regression::detected(running));
     loop {

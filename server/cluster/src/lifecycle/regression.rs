@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use openraft::async_runtime::WatchReceiver as _;
 use openraft::storage::{RaftLogReader as _, RaftLogStorage as _};
 use ticketing_peer::{CallError, Peer, PeerIdentity, Refusal};
 use tokio::time::{Instant, sleep, timeout};
@@ -126,7 +125,7 @@ pub(crate) async fn notify_peers(inner: &Inner, node: PeerIdentity) {
 /// node itself, are repaired. Runs until it is dropped.
 pub(crate) async fn report(inner: Arc<Inner>, running: Arc<Running>) {
     let acknowledgements = &running.acknowledgements;
-    let mut metrics = running.raft.server_metrics();
+    let mut raft_changes = running.raft_changes.clone();
     // Still set if this node replaces its own regressed predecessor.
     let mut is_rejoining = inner.state.borrow().degraded.contains(&Degradation::LogRegression);
     let mut reported = Vec::new();
@@ -156,7 +155,7 @@ pub(crate) async fn report(inner: Arc<Inner>, running: Arc<Running>) {
 
         tokio::select! {
             () = acknowledgements.changed.notified() => {}
-            changed = metrics.changed() => {
+            changed = raft_changes.changed() => {
                 if changed.is_err() {
                     return;
                 }

@@ -125,9 +125,6 @@ pub(crate) async fn open_disk_state(
     find: impl FnOnce(&DataDir, &Config) -> Result<Option<OpenedNode>, DataDirError> + Send + 'static,
 ) -> Result<(Config, Disk), StartError> {
     let open = move || {
-        // The first Raft instance in a process builds 25 MiB of histogram tables. Build them now,
-        // or the node would be unresponsive just when its peers wait for it to join.
-        drop(base2histogram::Histogram::<()>::new());
         let marker = config.state_dir.as_deref().map(Marker::open).transpose()?.map(Arc::new);
         let data_dir = config.data_dir.as_deref().map(DataDir::take).transpose()?.map(Arc::new);
         let opened = match &data_dir {

@@ -3,6 +3,8 @@
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::metrics::RaftServerMetrics;
 use ticketing_peer::PeerIdentity;
 use tokio::sync::{Notify, watch};
 use tokio::task::spawn_blocking;
@@ -86,6 +88,7 @@ pub(crate) async fn start_node(
     let running = Arc::new(Running {
         identity,
         node,
+        raft_changes: watch_changes(&raft),
         raft,
         state_machine,
         log,
@@ -113,9 +116,30 @@ pub(crate) async fn start_node(
     });
     if is_sole_voter {
         info!("recovering locks from disk");
-        inner.elect_standalone(&running).await?;
+        // openraft elects a sole voter at once.
+        if !running.raft.is_initialized().await.map_err(|error| error.to_string())? {
+            inner.initialize_raft().await?;
+        }
     } else {
         info!(%identity, node, "Raft node started");
     }
     Ok(running)
+}
+
+/// Filters openraft's server metrics, which on a follower change with every append.
+fn watch_changes(raft: &Raft) -> watch::Receiver<()> {
+    let (sender, changes) = watch::channel(());
+    let mut metrics = raft.server_metrics();
+    tokio::spawn(async move {
+        let mut known = None;
+        while metrics.changed().await.is_ok() {
+            let latest =
+                Some(RaftServerMetrics { last_leader_contact: None, ..metrics.borrow_watched().clone() });
+            if latest != known {
+                known = latest;
+                sender.send_replace(());
+            }
+        }
+    });
+    changes
 }

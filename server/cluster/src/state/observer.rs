@@ -67,7 +67,7 @@ impl Entry {
             EntryPayload::Normal(raft::Command::EndPlan { .. }) => Command::EndPlan,
             EntryPayload::Membership(ref membership) => Command::Membership {
                 voters: membership.get_joint_config().clone(),
-                learners: membership.learner_ids().count(),
+                learners: membership.non_write_voter_ids().count(),
             },
             EntryPayload::Normal(_) | EntryPayload::Blank => Command::Other,
         };

@@ -4,17 +4,22 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::RangeBounds;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 
 use tokio::task::spawn_blocking;
+use tokio::time::sleep;
 
 use crate::storage::entries::Entries;
 use crate::storage::store::{RecoveredState, Write};
 pub(crate) use crate::storage::writer::pending_io::{PendingIo, STALL_TIMEOUT};
-use crate::storage::writer::{Completion, Writer};
+use crate::storage::writer::{Completion, LOG_WRITE, Writer};
 use crate::types::histogram::HistogramSnapshot;
 use crate::types::raft::{Entry, LogId, Types, Vote};
+
+/// Time between two checks whether a stalled write has completed.
+const STALL_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The Raft log. Clones share the same state.
 #[derive(Clone, Debug, Default)]
@@ -92,6 +97,13 @@ impl Log {
     /// The disk operations of this node that are in flight.
     pub(crate) const fn io(&self) -> &PendingIo {
         &self.io
+    }
+
+    /// Returns at once, unless a write has been in flight for [`STALL_TIMEOUT`].
+    pub(crate) async fn wait_while_stalled(&self) {
+        while self.io.is_overdue(LOG_WRITE) {
+            sleep(STALL_POLL_INTERVAL).await;
+        }
     }
 
     /// The latest term that this process has started to save; 0 if none. It is ahead of the Raft metrics

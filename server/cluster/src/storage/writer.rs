@@ -38,6 +38,9 @@ const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The longest time for which a lease can run after the last entry.
 const MAX_LEASE: Duration = Duration::from_secs(250);
 
+/// The name of a commit among the [pending operations](PendingIo).
+pub(super) const LOG_WRITE: &str = "log write";
+
 /// The recipient of a write's result.
 pub(crate) enum Completion {
     Flushed(IOFlushed<Types>),
@@ -255,7 +258,7 @@ impl Queue {
             }
             // Catch panics: a write that never completes would hang the node.
             let commit = || {
-                let _pending = self.io.track("log write", STALL_TIMEOUT);
+                let _pending = self.io.track(LOG_WRITE, STALL_TIMEOUT);
                 store.commit(&writes, committed)
             };
             let result = panic::catch_unwind(AssertUnwindSafe(commit));

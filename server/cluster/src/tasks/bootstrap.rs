@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tracing::info;
 
-use crate::node::{Inner, Running};
+use crate::node::Inner;
 use crate::types::calls::Form;
 use crate::types::cluster_state::{ClusterState, Stage};
 use crate::types::raft::NodeId;
@@ -63,15 +63,5 @@ impl Inner {
             info!(identity = %running.identity, "cluster initialized");
         }
         Ok(())
-    }
-
-    /// Makes a standalone server the leader without waiting for an election timeout.
-    pub(crate) async fn elect_standalone(&self, running: &Running) -> Result<(), String> {
-        if running.raft.is_initialized().await.map_err(|error| error.to_string())? {
-            // There is no other candidate.
-            running.raft.trigger().elect(false).await.map_err(|error| error.to_string())
-        } else {
-            self.initialize_raft().await
-        }
     }
 }

@@ -58,7 +58,7 @@ impl Running {
 
 /// Keeps the epoch and the leader in the cluster state up to date. Runs until it is dropped.
 pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
-    let mut metrics = running.raft.server_metrics();
+    let mut raft_changes = running.raft_changes.clone();
     let mut abandoned = running.abandoned.subscribe();
     let mut successors = running.handover.successor.subscribe();
     loop {
@@ -92,7 +92,7 @@ pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
         }
 
         tokio::select! {
-            changed = metrics.changed() => {
+            changed = raft_changes.changed() => {
                 if changed.is_err() {
                     return;
                 }

@@ -10,7 +10,7 @@
 //!
 //! The successor is [probed](probe) before step 1 and until step 3. If it fails, the leader withdraws the
 //! announcement and keeps serving. Step 3 cannot be undone: the leader stops its heartbeats, so a failure
-//! from then on leads to an ordinary election.
+//! from then on leads to an ordinary election, in which the leader is a candidate too.
 
 use std::pin::pin;
 use std::time::Duration;

@@ -1,11 +1,12 @@
 //! Handles RPCs from peers.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use bytes::BytesMut;
 use futures_util::FutureExt as _;
 use openraft::Snapshot;
-use openraft::raft::{AppendEntriesResponse, TransferLeaderRequest, VoteRequest};
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::raft::{AppendError, TransferLeaderRequest, VoteRequest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use ticketing_engine::Nanos;
@@ -16,7 +17,8 @@ use tracing::debug;
 
 use crate::node::{Inner, Running, lock};
 use crate::tasks::records::RELEASE;
-use crate::transport::append::Append;
+use crate::transport::append::{Append, AppendResponse};
+use crate::transport::vote::Candidacy;
 use crate::types::calls::{
     Acknowledged, ChunkResponse, Form, Hello, SnapshotChunk, UNKNOWN_KIND_SUFFIX, decode, encode, kind,
 };
@@ -56,11 +58,11 @@ impl Service for PeerService {
 
 impl Running {
     /// Rejects a candidate whose log ends before [`Self::vote_floor`].
-    fn check_candidate(&self, request: &VoteRequest<Types>) -> Result<(), String> {
-        if request.last_log_id < self.vote_floor {
+    fn check_candidate(&self, candidacy: Candidacy) -> Result<VoteRequest<Types>, String> {
+        if candidacy.last_log_id < self.vote_floor {
             return Err("the candidate lacks committed entries".to_owned());
         }
-        Ok(())
+        Ok(candidacy.arrived(self.raft.server_metrics().borrow_watched().vote))
     }
 
     /// Whether `node` has been removed from the cluster. Stale local state is safe here, because
@@ -198,21 +200,25 @@ impl PeerConnection {
             kind::APPEND => forward_to_raft::<Append, _, _>(call, |append| async move {
                 let request = append.arrived(now)?;
                 lock(&running.cancelled_lease).renew(request.vote, now);
-                let response = running.raft.append_entries(request).await;
-                if matches!(response, Ok(AppendEntriesResponse::Success)) {
-                    *running.last_leader_contact.lock().unwrap_or_else(PoisonError::into_inner) =
-                        Instant::now();
-                } else if matches!(response, Ok(AppendEntriesResponse::Conflict)) {
-                    running.append_rejected.notify_one();
+                let is_heartbeat = request.entries.is_empty();
+                let result = running.raft.append_entries(request).await.map_err(|error| error.to_string())?;
+                match result {
+                    Ok(_) => *lock(&running.last_leader_contact) = Instant::now(),
+                    Err(AppendError::Conflict { .. }) => running.append_rejected.notify_one(),
+                    Err(AppendError::HigherVote(_)) => {}
                 }
-                response.map_err(|error| error.to_string())
+                // Otherwise the leader would count this node towards its quorum although it can store nothing.
+                if is_heartbeat && result.is_ok() {
+                    running.log.wait_while_stalled().await;
+                }
+                Ok(AppendResponse::from(result))
             }),
-            kind::VOTE => forward_to_raft::<VoteRequest<_>, _, _>(call, |request| async move {
-                running.check_candidate(&request)?;
+            kind::VOTE => forward_to_raft::<Candidacy, _, _>(call, |candidacy| async move {
+                let request = running.check_candidate(candidacy)?;
                 running.raft.vote(request).await.map_err(|error| error.to_string())
             }),
-            kind::PRE_VOTE => forward_to_raft::<VoteRequest<_>, _, _>(call, |request| async move {
-                running.check_candidate(&request)?;
+            kind::PRE_VOTE => forward_to_raft::<Candidacy, _, _>(call, |candidacy| async move {
+                let request = running.check_candidate(candidacy)?;
                 // Every election but that of a leadership transfer starts with a pre-vote.
                 if lock(&running.cancelled_lease).is_valid(now, lease) {
                     return Err("the leader lease has not expired".to_owned());

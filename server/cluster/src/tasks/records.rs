@@ -118,7 +118,7 @@ pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
         });
     }
     let (started, mut has_suggested) = (Instant::now(), false);
-    let mut raft_changes = running.raft.server_metrics();
+    let mut raft_changes = running.raft_changes.clone();
     // The first poll may have to wait for a member that is down.
     reports.publish(&inner, &running, &running.members());
     loop {

@@ -214,7 +214,7 @@ impl Cluster {
         };
         status.leader = metrics.current_leader.and_then(member);
         status.voters = membership.voter_ids().filter_map(member).collect();
-        status.learners = membership.learner_ids().filter_map(member).collect();
+        status.learners = membership.non_write_voter_ids().filter_map(member).collect();
         if state.degraded.contains(&Degradation::DiskStalled) && running.log.latest_term() > status.term {
             // The Raft core is blocked while it saves a vote of a later term, so its metrics are stale.
             status.leader = None;

@@ -1,12 +1,12 @@
 //! The wire format of log entries. Each batch is sent with its age instead of a timestamp, because
 //! the clocks of different nodes are unrelated.
 
-use openraft::raft::AppendEntriesRequest;
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use serde::{Deserialize, Serialize};
 use ticketing_engine::Nanos;
 
 use crate::types::lease_age::ProposedAt;
-use crate::types::raft::{Types, proposed_at_mut, weight};
+use crate::types::raft::{LogId, Types, Vote, proposed_at_mut, weight};
 
 /// An append request with the ages of its batches.
 #[derive(Debug, Serialize, Deserialize)]
@@ -42,6 +42,27 @@ impl Append {
     }
 }
 
+/// The response to an [`Append`]. It has no room for openraft's conflict hint, so the leader finds the last
+/// common entry by binary search.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum AppendResponse {
+    Success,
+    /// No release sends it, but it determines the numbers of the later variants.
+    PartialSuccess(Option<LogId>),
+    Conflict,
+    HigherVote(Vote),
+}
+
+impl From<AppendResult<Types>> for AppendResponse {
+    fn from(result: AppendResult<Types>) -> Self {
+        match result {
+            Ok(_) => Self::Success,
+            Err(AppendError::Conflict { .. }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
@@ -52,7 +73,7 @@ mod tests {
     use super::*;
     use crate::types::calls::{decode, encode};
     use crate::types::lease_age::MILLISECOND;
-    use crate::types::raft::{Command, Entry, LogId, Vote};
+    use crate::types::raft::{Command, Entry};
 
     fn entry(index: u64, command: Option<Command>) -> Entry {
         let payload = command.map_or(EntryPayload::Blank, EntryPayload::Normal);
@@ -76,6 +97,15 @@ mod tests {
 
     fn since(entry: &mut Entry, now: Nanos) -> Nanos {
         proposed_at_mut(entry).unwrap().since(now)
+    }
+
+    #[test]
+    fn responses_are_encoded_as_in_earlier_releases() {
+        let sent = |result| encode(&AppendResponse::from(result));
+        let log_id = LogId::new(7.into(), 9);
+        assert_eq!(sent(Ok(Some(log_id))), [0]);
+        assert_eq!(sent(Err(AppendError::Conflict { log_id, hint: None })), [2]);
+        assert_eq!(sent(Err(AppendError::HigherVote(Vote::new_committed(8, 2)))), [3, 8, 1, 2, 1]);
     }
 
     #[test]

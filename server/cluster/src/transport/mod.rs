@@ -7,3 +7,4 @@ pub(crate) mod network;
 pub(crate) mod peers;
 mod piggyback;
 pub(crate) mod probe;
+pub(crate) mod vote;

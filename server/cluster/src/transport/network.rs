@@ -14,7 +14,7 @@ use openraft::entry::RaftEntry;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -22,13 +22,14 @@ use ticketing_engine::Nanos;
 use ticketing_peer::{CallError, Peer, Refusal};
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::state::image::{FullSnapshot, Image};
 use crate::transport::acknowledgements::Acknowledgements;
-use crate::transport::append::Append;
+use crate::transport::append::{Append, AppendResponse};
 use crate::transport::peers::{Peers, Use};
 use crate::transport::piggyback::Piggyback;
+use crate::transport::vote::Candidacy;
 use crate::types::calls::{ChunkResponse, LogPosition, SnapshotChunk, decode, encode, kind};
 use crate::types::raft::{LogId, Member, NodeId, Types, Vote};
 use crate::types::relocations::Relocations;
@@ -98,7 +99,7 @@ impl RaftNetworkFactory<Types> for Network {
 
 type RpcResult<A> = Result<A, RPCError<Types>>;
 
-type Appended = RpcResult<StreamAppendResult<Types>>;
+type Appended = RpcResult<AppendResult<Types>>;
 
 /// The client for one target node.
 pub(crate) struct Link {
@@ -175,6 +176,7 @@ impl Link {
         if request.last_log_id < self.vote_floor {
             return Err(unusable("this node lacks committed entries and cannot become the leader"));
         }
+        let request = &Candidacy::new(request);
         let hedge = async {
             tokio::time::sleep(self.round_trip).await;
             let peer = self.peers.unpooled(&self.member, self.target);
@@ -221,35 +223,32 @@ impl Link {
                 append_timeout.failed(rpc_timeout, &error);
                 failed(&error, &superseded)
             })?;
-            match decode(&response).map_err(|problem| invalid_response(&problem))? {
-                // A request without a preceding entry cannot conflict.
-                AppendEntriesResponse::Conflict if before.is_none() => {
-                    Err(invalid_response("conflict at the start of the log"))
-                }
-                // openraft would count the follower as healthy and retry without a pause.
-                AppendEntriesResponse::Conflict if (LogPosition { term, last: before }) <= acknowledged => {
-                    acknowledgements.record_regression(target);
-                    Err(unusable("the follower has lost entries that it had acknowledged"))
-                }
-                response @ (AppendEntriesResponse::Success
-                | AppendEntriesResponse::PartialSuccess(_)
-                | AppendEntriesResponse::Conflict
-                | AppendEntriesResponse::HigherVote(_)) => {
-                    let result = response.into_stream_result(before, last);
-                    if let Ok(last) = result {
-                        acknowledgements.record_success(target, LogPosition { term, last });
+            let last = match decode(&response).map_err(|problem| invalid_response(&problem))? {
+                AppendResponse::Success => last,
+                AppendResponse::PartialSuccess(last) => last,
+                AppendResponse::HigherVote(vote) => return Ok(Err(AppendError::HigherVote(vote))),
+                AppendResponse::Conflict => {
+                    // A request without a preceding entry cannot conflict.
+                    let log_id =
+                        before.ok_or_else(|| invalid_response("conflict at the start of the log"))?;
+                    // openraft would count the follower as healthy and retry without a pause.
+                    if (LogPosition { term, last: before }) <= acknowledged {
+                        acknowledgements.record_regression(target);
+                        return Err(unusable("the follower has lost entries that it had acknowledged"));
                     }
-                    Ok(result)
+                    return Ok(Err(AppendError::Conflict { log_id, hint: None }));
                 }
-            }
+            };
+            acknowledgements.record_success(target, LogPosition { term, last });
+            Ok(Ok(last))
         }
     }
 
-    /// Sends a heartbeat, and returns when it or an earlier one has a response.
+    /// Sends a heartbeat, and returns when it or an earlier one has a response. Cancellation safe.
     ///
-    /// openraft waits for a response only until the next heartbeat is due. On a high-latency link
-    /// the response arrives later than that, and discarding it would make a distant node look
-    /// unreachable. The leader credits a late response to its latest heartbeat, so it overestimates
+    /// openraft sends no heartbeat while it waits for a response, so on a high-latency link the leader's
+    /// last contact would be up to two round trips old. The caller therefore stops waiting when the next
+    /// heartbeat is due. The leader credits a late response to its latest heartbeat, so it overestimates
     /// its contact by one round trip. Safety does not depend on that, because a result is reported
     /// only after it has committed.
     async fn heartbeat(&mut self, heartbeat: AppendEntriesRequest<Types>) -> Appended {
@@ -307,25 +306,24 @@ impl Link {
 impl RaftNetworkV2<Types> for Link {
     type SnapshotData = Image;
 
-    async fn append_entries(
-        &mut self,
-        request: AppendEntriesRequest<Types>,
-        _option: RPCOption,
-    ) -> RpcResult<AppendEntriesResponse<Types>> {
-        Ok(self.append(request).await?.into())
+    async fn append_entries(&mut self, request: AppendEntriesRequest<Types>, _option: RPCOption) -> Appended {
+        self.append(request).await
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         requests: S,
-        _option: RPCOption,
+        option: RPCOption,
     ) -> BoxFuture<'s, RpcResult<BoxStream<'s, Appended>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
         let responses: BoxStream<'s, _> = if self.heartbeats.is_some() {
-            Box::pin(stream::unfold((self, requests), |(link, mut requests)| async {
-                let response = link.heartbeat(requests.next().await?).await;
+            let interval = option.hard_ttl();
+            Box::pin(stream::unfold((self, requests), move |(link, mut requests)| async move {
+                let response = timeout(interval, link.heartbeat(requests.next().await?)).await;
+                let response =
+                    response.unwrap_or_else(|late| Err(RPCError::Network(NetworkError::new(&late))));
                 Some((response, (link, requests)))
             }))
         } else {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use openraft::impls::{BoxedErrorSource, InlineBatch, leader_id_std};
 use openraft::type_config::alias;
 use openraft::vote::RaftLeaderId;
-use openraft::{EntryPayload, RaftTypeConfig};
+use openraft::{ChangeMembers, EntryPayload, RaftTypeConfig};
 use openraft_rt_tokio::TokioRuntime;
 use serde::{Deserialize, Serialize};
 
@@ -105,7 +105,9 @@ impl RaftTypeConfig for Types {
     // Standard Raft: at most one leader per term, so a term identifies its leader.
     type LeaderId = leader_id_std::LeaderId<u64, NodeId>;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
-    type Payload = EntryPayload<Command, NodeId, Member>;
+    type Membership = Membership;
+    type MembershipEdit = ChangeMembers<NodeId, Member>;
+    type Payload = EntryPayload<Command, Membership>;
     type Entry = openraft::Entry<<Self::LeaderId as RaftLeaderId>::Committed, Self::Payload>;
     type AsyncRuntime = TokioRuntime;
     type Responder<T>

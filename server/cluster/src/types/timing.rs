@@ -147,7 +147,7 @@ impl Timing {
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: u64::MAX,
             purge_batch_size: 1,
-            backoff: "100ms".to_owned(),
+            backoff: Some("100ms".to_owned()),
             ..openraft::Config::default()
         };
         config.validate().map(Arc::new)

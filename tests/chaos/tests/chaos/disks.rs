@@ -224,6 +224,16 @@ fn a_leader_whose_disk_hangs_transfers_leadership() {
 }
 
 #[test]
+fn a_leader_has_no_quorum_while_the_disks_of_its_followers_hang() {
+    let (cluster, disks) = on_faulty_disks(Cluster::builder());
+    let leader = cluster.wait_leader();
+    cluster.hosts().filter(|&host| host != leader).for_each(|host| disks[host.0].hang());
+    cluster.wait_degraded(leader, "quorum_lost");
+    disks.iter().for_each(FaultyDisk::repair);
+    cluster.server(leader).wait_log("quorum restored");
+}
+
+#[test]
 fn an_idle_follower_reports_a_hung_disk_and_shuts_down() {
     let (mut cluster, disks) = on_faulty_disks(Cluster::builder());
     let leader = cluster.wait_leader();

@@ -38,6 +38,11 @@ impl PendingIo {
         Some((overdue.name, overdue.started.elapsed()))
     }
 
+    /// Whether the operation `name` has exceeded its timeout.
+    pub(crate) fn is_overdue(&self, name: &str) -> bool {
+        self.lock().iter().any(|it| it.name == name && it.started.elapsed() >= it.timeout)
+    }
+
     /// Whether an operation has been in flight for at least `time`.
     pub(crate) fn is_pending_for(&self, time: Duration) -> bool {
         self.lock().iter().any(|operation| operation.started.elapsed() >= time)

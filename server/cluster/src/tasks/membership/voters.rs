@@ -27,7 +27,7 @@ impl Cluster {
 
 /// Runs until it is dropped.
 pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
-    let mut metrics = running.raft.server_metrics();
+    let mut raft_changes = running.raft_changes.clone();
     let mut is_relocating = !running.relocations.0.is_empty();
     let mut reported = inner.config.slots.clone();
     loop {
@@ -37,7 +37,7 @@ pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
         if is_known && std::mem::take(&mut is_relocating) {
             store_addresses(&running).await;
         }
-        match timeout(SETTLE_TIME, metrics.changed()).await {
+        match timeout(SETTLE_TIME, raft_changes.changed()).await {
             Ok(Ok(())) => {}
             Ok(Err(_stopped)) => return,
             Err(_settled) => {
