@@ -44,7 +44,7 @@ struct Release {
 }
 
 /// Oldest first.
-const RELEASES: [Release; 3] = [
+const RELEASES: [Release; 4] = [
     Release {
         commit: "a623301d9a28e57dd01942ae0f23d382ea1c5391",
         variable: "TICKETING_LEVEL_1_SERVER",
@@ -58,6 +58,11 @@ const RELEASES: [Release; 3] = [
     Release {
         commit: "efcf43e9058ad77931a60bce530d798343374b2b",
         variable: "TICKETING_LEVEL_4_SERVER",
+        profile: ("dev", "debug"),
+    },
+    Release {
+        commit: "ed81651a0eabb1b00d3b9fb274f4b37ef8aa7003",
+        variable: "TICKETING_LEVEL_5_SERVER",
         profile: ("dev", "debug"),
     },
 ];

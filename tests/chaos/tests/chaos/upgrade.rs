@@ -12,7 +12,7 @@ use ticketing_test_support::{Raw, Reply, Server, wait_until, wire};
 
 use super::client::Client;
 use super::levels::{assert_features_work, wait_for_features};
-use super::{TIMEOUT, finish_and_check, finish_and_check_dense, load};
+use super::{TIMEOUT, assert_leader_stayed, finish_and_check, finish_and_check_dense, load};
 
 /// The server of the release whose highest feature level is this one.
 fn released(level: u8) -> PathBuf {
@@ -235,6 +235,44 @@ fn a_cluster_at_level_4_is_upgraded_rolled_back_and_resized_under_load() {
         added.into_iter().for_each(|host| cluster.node(host).restart_with(None));
         running.annotate("the cluster grows", || cluster.resize(Host(0)));
         running.wait_granted(100, TIMEOUT);
+        finish_and_check(running, &cluster);
+        Client::new(&cluster).release("held", held);
+    }
+}
+
+/// Transfers leadership, and checks that the first election succeeded: its votes override the leader lease.
+fn transfer(cluster: &Cluster, running: &Running, to: Host) {
+    let leader = cluster.wait_leader();
+    let term = cluster.status(leader).unwrap().term;
+    let name = ["a", "b", "c"][to.0];
+    // A transfer is rejected until the target has caught up.
+    let transfer = || cluster.run(leader, &["transfer", name, "--admin", &cluster.admin(leader)]).0;
+    running.annotate("transfer", || wait_until("a transfer", TIMEOUT, transfer));
+    assert_leader_stayed(cluster, to, term + u64::from(to != leader));
+    running.wait_granted(20, TIMEOUT);
+}
+
+#[test]
+#[ignore = "requires the servers of earlier releases"]
+fn a_cluster_at_level_5_is_upgraded_and_rolled_back_under_load() {
+    for builder in [Cluster::builder(), Cluster::builder().durable()] {
+        // The log is so short that a restarted node needs a snapshot.
+        let builder = builder.stable_leader().arg("--log-memory").arg("4096");
+        let mut cluster = builder.program(released(5)).start();
+        wait_for_features(&cluster);
+        let held = Client::new(&cluster).take("held", 0, 250);
+        let running = cluster.load(&load());
+        for program in [None, Some(released(5))] {
+            for host in cluster.hosts() {
+                running.annotate(&format!("{host:?} restarts as {program:?}"), || {
+                    cluster.node(host).restart_with(program.clone());
+                });
+                cluster.wait_all_voters();
+                // Each release votes for the other one, and follows it.
+                [Host(0), Host(2)].into_iter().for_each(|to| transfer(&cluster, &running, to));
+            }
+            assert_level_4_calls(&cluster, true);
+        }
         finish_and_check(running, &cluster);
         Client::new(&cluster).release("held", held);
     }

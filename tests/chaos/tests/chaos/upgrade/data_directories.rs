@@ -131,6 +131,12 @@ fn a_standalone_server_opens_level_2_data() {
 
 #[test]
 #[ignore = "requires the servers of earlier releases"]
+fn a_standalone_server_opens_level_5_data() {
+    open_standalone(5);
+}
+
+#[test]
+#[ignore = "requires the servers of earlier releases"]
 fn a_standalone_server_can_roll_back_until_it_grants_a_share() {
     let dir = tempfile::tempdir().unwrap();
     let current = Server::builder().data_dir(dir.path()).args(["--log-memory", LOG_MEMORY]);
@@ -174,6 +180,12 @@ fn a_cluster_opens_level_1_data() {
 #[ignore = "requires the servers of earlier releases"]
 fn a_cluster_opens_level_2_data() {
     open_cluster(2);
+}
+
+#[test]
+#[ignore = "requires the servers of earlier releases"]
+fn a_cluster_opens_level_5_data() {
+    open_cluster(5);
 }
 
 #[test]
