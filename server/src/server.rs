@@ -58,7 +58,7 @@ const SERVING_TIMEOUT: Duration = Duration::from_millis(2500);
 const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long the log may take to reach a state that an earlier release can open. Interrupting this
-/// is safe. A log of typical size needs half a second.
+/// is safe. Most of the time goes to a snapshot of the held locks.
 const LOG_CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Limit for all steps of a graceful shutdown together.

@@ -13,7 +13,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::{Instant as _, ServerState};
 use ticketing_engine::{Epoch, Nanos, Replica};
 use ticketing_peer::{ClusterId, PeerIdentity};
-use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::sync::{Notify, OnceCell, mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 use crate::storage::data_dir::DataDir;
@@ -125,6 +125,8 @@ pub(crate) struct Running {
     /// The last entry that a peer knew to be committed when this node started. The node votes for no
     /// candidate without it, itself included. Raft guarantees that anyway, unless a log has regressed.
     pub(crate) vote_floor: Option<LogId>,
+    /// Set when a graceful shutdown has closed the log.
+    pub(crate) closed: OnceCell<()>,
 }
 
 impl fmt::Debug for Inner {
@@ -159,15 +161,6 @@ impl Cluster {
         let ended = |state: &ClusterState| matches!(state.stage, Stage::Superseded | Stage::Broken);
         // The sender lives as long as this handle.
         let _ = state.wait_for(ended).await;
-    }
-
-    /// Stops Raft and closes the log.
-    pub async fn shutdown(&self) {
-        if let Some(running) = self.0.running() {
-            // This fails only if Raft has already stopped.
-            let _ = running.raft.shutdown().await;
-            running.log.close().await;
-        }
     }
 }
 

@@ -59,9 +59,13 @@ pub(crate) async fn run_node(
 
     tasks.shutdown().await;
     inner.update_state(|state| state.epoch = None);
-    // This fails only if Raft has already stopped.
-    let _ = running.raft.shutdown().await;
-    running.log.close().await;
+    if matches!(exit, Exit::Stopped) {
+        running.shut_down(inner).await;
+    } else {
+        // This fails only if Raft has already stopped.
+        let _ = running.raft.shutdown().await;
+        running.log.close().await;
+    }
 
     let problem = match exit {
         Exit::Successor(request) => {

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::metrics::RaftServerMetrics;
 use ticketing_peer::PeerIdentity;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, OnceCell, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 use tracing::info;
@@ -109,6 +109,7 @@ pub(crate) async fn start_node(
         acknowledgements,
         append_rejected: Notify::new(),
         vote_floor,
+        closed: OnceCell::new(),
     });
     inner.set_running(Some(Arc::clone(&running)));
     inner.reset_state(|state| {

@@ -7,7 +7,7 @@ use ticketing_engine::Nanos;
 use crate::storage::format::Format;
 use crate::storage::identity::Identity;
 use crate::storage::lifetime::Reading;
-use crate::types::raft::{Entry, LogId, Vote};
+use crate::types::raft::{Entry, LogId, Vote, weight};
 
 /// The complete persistent state. Times are in node lifetime.
 #[derive(Debug)]
@@ -68,6 +68,12 @@ impl Contents {
         let Some(purged) = self.hard_state.purged else { return };
         let gone = self.entries.partition_point(|stamped| stamped.entry.index() <= purged.index);
         self.entries.drain(..gone);
+    }
+
+    /// The weight of the entries that are not in the database.
+    pub(super) fn changed_weight(&self) -> usize {
+        let entries = self.entries.iter().map(|stamped| &stamped.entry);
+        entries.filter(|entry| entry.index() >= self.changed).map(weight).sum()
     }
 
     /// The index of the next entry.

@@ -20,6 +20,10 @@ use crate::storage::watermark::{self, Watermark};
 use crate::types::lease_age::ProposedAt;
 use crate::types::raft::{Entry, LogId, Member, Vote, proposed_at, proposed_at_mut, term};
 
+/// Closing copies at most this much of the log. The copy is complete before the WAL is deleted, so a long log
+/// could fill the disk.
+const MAX_CHECKPOINT_BYTES: usize = 2 << 20;
+
 /// A change to persist.
 #[derive(Debug)]
 pub(crate) enum Write {
@@ -197,7 +201,7 @@ impl Store {
             presence.run(&self.wal, self.hard_state.snapshot.is_some())?;
         }
         if self.wal.is_bloated() {
-            self.end_wal().map_err(DataDirError::into_io)?;
+            self.replay().and_then(|contents| self.end_wal(contents)).map_err(DataDirError::into_io)?;
         }
         Ok(took)
     }
@@ -260,23 +264,31 @@ impl Store {
         entries
     }
 
-    /// Checkpoints the WAL, so that an earlier release can open the directory. If that fails, the
-    /// WAL remains and no data is lost.
+    /// Checkpoints the WAL, so that a release without a WAL can open the directory. If that fails or would
+    /// take much space, the WAL remains and no data is lost.
     pub(super) fn close(mut self) {
-        if self.format.has_wal
-            && let Err(problem) = self.end_wal()
-        {
+        if !self.format.has_wal {
+            return;
+        }
+        let closed = self.replay().and_then(|contents| {
+            if contents.changed_weight() <= MAX_CHECKPOINT_BYTES { self.end_wal(contents) } else { Ok(()) }
+        });
+        if let Err(problem) = closed {
             warn!(%problem, "cannot checkpoint the WAL: earlier releases cannot open this data directory");
         }
     }
 
-    fn end_wal(&mut self) -> Result<(), DataDirError> {
+    fn replay(&self) -> Result<Contents, DataDirError> {
         let mut contents = self.checkpoint.read()?;
         self.wal.replay(&mut contents)?;
         if contents.commits != self.commits {
             let problem = format!("it ends at commit {} of {}", contents.commits, self.commits);
             return Err(DataDirError::damaged(self.checkpoint.path(), "the WAL", problem));
         }
+        Ok(contents)
+    }
+
+    fn end_wal(&mut self, mut contents: Contents) -> Result<(), DataDirError> {
         contents.hard_state.node_time = Some(self.lifetime.reading());
         self.checkpoint.end_wal(&contents)?;
         (self.format.has_wal, self.checkpointed) = (false, self.commits);

@@ -1,0 +1,81 @@
+//! A node needs no more disk space to stop, to start or to idle than to run.
+
+use std::fs;
+
+use ticketing_engine::{BatchOutcome, Effect, record};
+use tokio::sync::oneshot;
+
+use super::*;
+use crate::lifecycle::standalone::StandaloneConfig;
+
+const MIB: u64 = 1 << 20;
+
+/// The total length of the node's files whose names start with `prefix`.
+fn bytes(directory: &Path, prefix: &str) -> u64 {
+    let files = fs::read_dir(directory.join("node")).unwrap().map(Result::unwrap);
+    let files = files.filter(|file| file.file_name().to_str().unwrap().starts_with(prefix));
+    // A running node may delete a file at any time.
+    files.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).sum()
+}
+
+/// An entry of 64 KiB.
+fn large_entry(index: u64) -> Entry {
+    let record = vec![1; 64 << 10].into();
+    let command = Command::Batch { term: 1, run: 1, seq: index, record, proposed_at: ProposedAt::default() };
+    Entry { log_id: log_id(1, index), payload: EntryPayload::Normal(command) }
+}
+
+/// Starts a standalone server and waits until it serves.
+async fn standalone(directory: &Path) -> Cluster {
+    let data_dir = directory.to_owned();
+    let config = StandaloneConfig { data_dir, client: "h:1".to_owned(), clock, hash_seed: [1, 2] };
+    let cluster = Cluster::standalone(config).await.unwrap();
+    cluster.state().wait_for(|state| state.epoch.is_some()).await.unwrap();
+    cluster
+}
+
+/// Writes batches of about 128 KiB, each of which leaves one more lock held.
+async fn grow_log(cluster: &Cluster, batches: u64) {
+    let epoch = cluster.state().borrow().epoch.unwrap();
+    let mut tokens = cluster.replica().unwrap().progress().first_token..;
+    for seq in 1..=batches {
+        let grant = |key, token| Effect::Grant { key, owner: 1, token, lease_secs: 250 };
+        let (key, held) = (&[b'k'; 128][..], seq.to_string());
+        let mut effects = vec![grant(held.as_bytes(), tokens.next().unwrap())];
+        effects.extend(
+            tokens.by_ref().take(500).flat_map(|token| [grant(key, token), Effect::Release { key, token }]),
+        );
+        let mut bytes = Vec::new();
+        record::encode(effects.into_iter(), &mut bytes);
+        let (done, outcome) = oneshot::channel();
+        cluster.propose(epoch, seq, bytes.into(), |outcome| done.send(outcome).unwrap()).await;
+        assert_eq!(outcome.await.unwrap(), BatchOutcome::Applied);
+    }
+}
+
+#[test]
+fn a_graceful_shutdown_replaces_a_long_log_with_a_snapshot() {
+    let directory = tempfile::tempdir().unwrap();
+    runtime().block_on(async {
+        let cluster = standalone(directory.path()).await;
+        grow_log(&cluster, 50).await;
+        let running = bytes(directory.path(), "");
+        cluster.shutdown().await;
+        assert_eq!(bytes(directory.path(), "journal-"), 0, "every release can open the directory");
+        let stopped = bytes(directory.path(), "");
+        assert!(stopped < running / 2, "{running} bytes before the shutdown, {stopped} after it");
+    });
+    let recovered = runtime().block_on(async { standalone(directory.path()).await.replica().unwrap() });
+    assert_eq!(recovered.table().held(), 50);
+}
+
+#[test]
+fn a_long_log_is_not_copied_to_the_checkpoint() {
+    let directory = tempfile::tempdir().unwrap();
+    let (dir, OpenedNode { mut log, .. }) = open(directory.path());
+    runtime().block_on(append(&mut log, (0..64).map(large_entry)));
+    drop((log, dir));
+    assert!(bytes(directory.path(), "log.redb") < 2 * MIB);
+    let (_dir, OpenedNode { mut log, .. }) = open(directory.path());
+    assert_eq!(runtime().block_on(all(&mut log)).len(), 64);
+}
