@@ -53,6 +53,10 @@ mod name {
 /// they commit.
 const CACHE_BYTES: usize = 32 << 20;
 
+/// Only earlier releases leave a larger database: they copy the whole log into it, and redb keeps the space
+/// even if that fails.
+const SHRINK_ABOVE_BYTES: u64 = 10 << 20;
+
 /// The open database.
 pub(super) struct Checkpoint {
     path: PathBuf,
@@ -107,6 +111,14 @@ impl Checkpoint {
             put(&mut meta, name::COMMITS, &0_u64)?;
             put(&mut meta, name::UPGRADED, &identity.form.is_some())
         })
+    }
+
+    /// Returns the unused space of a large database to the file system.
+    pub(super) fn shrink(&mut self) -> Result<(), DataDirError> {
+        if self.path.metadata().is_ok_and(|file| file.len() > SHRINK_ABOVE_BYTES) {
+            self.database.compact().map_err(|error| Problem::from(error).at(&self.path, "compact"))?;
+        }
+        Ok(())
     }
 
     /// Whether later commits are in a WAL.

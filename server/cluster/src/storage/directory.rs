@@ -7,6 +7,9 @@ use std::path::{Path, PathBuf};
 /// The buffer size of [`rewrite`].
 const REWRITE_BYTES: u64 = 256 << 10;
 
+/// The usual block size of a file system.
+const BLOCK_BYTES: usize = 4 << 10;
+
 /// Creates a directory and any missing parents. They are durable when this returns.
 pub(crate) fn create_durable(directory: &Path) -> Result<(), io::Error> {
     if directory.is_dir() {
@@ -28,11 +31,18 @@ pub(crate) fn sync(directory: &Path) -> Result<(), io::Error> {
 ///
 /// A sync alone does not ensure that. After a failed fsync, Linux keeps the unwritten pages in the page cache
 /// and marks them clean: the next process reads them, and its fsync succeeds without writing them.
+///
+/// Blocks of zeros are skipped: they may be holes, which a full disk could not fill. They hold no record.
 pub(super) fn rewrite(file: &mut File) -> Result<(), io::Error> {
     let (mut offset, mut buffer) = (0, Vec::new());
     while (&*file).take(REWRITE_BYTES).read_to_end(&mut buffer)? > 0 {
-        Output::write(file, offset, &buffer)?;
-        offset += buffer.len() as u64;
+        for block in buffer.chunks(BLOCK_BYTES) {
+            if *block != [0; BLOCK_BYTES] {
+                Output::write(file, offset, block)?;
+            }
+            offset += block.len() as u64;
+        }
+        file.seek(SeekFrom::Start(offset))?;
         buffer.clear();
     }
     file.sync_data()

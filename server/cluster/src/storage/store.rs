@@ -122,7 +122,7 @@ impl Store {
         clock: fn() -> Nanos,
         uptime: fn() -> Option<Uptime>,
     ) -> Result<(Self, Identity, RecoveredState), DataDirError> {
-        let StorageFiles { checkpoint, directory, watermark, acknowledged } = place;
+        let StorageFiles { mut checkpoint, directory, watermark, acknowledged } = place;
         let stale_uptime = fault!(ReadsUptimeBeforeRecovery).then(uptime);
         let uptime = || stale_uptime.clone().unwrap_or_else(uptime);
         let mut contents = checkpoint.read()?;
@@ -147,6 +147,7 @@ impl Store {
         }
         let damaged = |(place, problem)| DataDirError::damaged(checkpoint.path(), place, problem);
         contents.check().map_err(damaged)?;
+        checkpoint.shrink()?;
 
         let (end, format) = (contents.end(), contents.format);
         let Contents { identity, hard_state, entries, commits, .. } = contents;

@@ -7,6 +7,7 @@ use tokio::sync::oneshot;
 
 use super::*;
 use crate::lifecycle::standalone::StandaloneConfig;
+use crate::storage::contents::Timestamped;
 
 const MIB: u64 = 1 << 20;
 
@@ -78,4 +79,38 @@ fn a_long_log_is_not_copied_to_the_checkpoint() {
     assert!(bytes(directory.path(), "log.redb") < 2 * MIB);
     let (_dir, OpenedNode { mut log, .. }) = open(directory.path());
     assert_eq!(runtime().block_on(all(&mut log)).len(), 64);
+}
+
+/// An earlier release leaves such a database if it is interrupted while it copies a long log.
+#[test]
+fn the_unused_space_of_a_database_is_released_at_startup() {
+    let directory = tempfile::tempdir().unwrap();
+    drop(open(directory.path()));
+    let checkpoint = checkpoint::Checkpoint::open(&directory.path().join("node/log.redb")).unwrap();
+    let mut contents = checkpoint.read().unwrap();
+    (0..160).for_each(|index| contents.push(Timestamped { node_time: None, entry: large_entry(index) }));
+    checkpoint.end_wal(&contents).unwrap();
+    contents.truncate_from(1);
+    checkpoint.end_wal(&contents).unwrap();
+    let crashed = copy_directory(directory.path());
+    assert!(bytes(crashed.path(), "log.redb") > 10 * MIB);
+
+    let (_dir, OpenedNode { mut log, .. }) = open(crashed.path());
+    assert!(bytes(crashed.path(), "log.redb") < 2 * MIB);
+    assert!(same(&runtime().block_on(all(&mut log)), &[large_entry(0)]));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn recovery_does_not_allocate_the_holes_of_a_file() {
+    use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+
+    let mut file = tempfile::tempfile().unwrap();
+    file.write_all_at(b"data", 8 * MIB + 5).unwrap();
+    let blocks = file.metadata().unwrap().blocks();
+    crate::storage::directory::rewrite(&mut file).unwrap();
+    assert!(file.metadata().unwrap().blocks() < blocks + MIB / 512);
+    let mut data = [0; 4];
+    file.read_exact_at(&mut data, 8 * MIB + 5).unwrap();
+    assert_eq!(&data, b"data");
 }
