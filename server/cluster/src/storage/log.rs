@@ -67,6 +67,11 @@ impl Log {
         self.lock().entries.purge_point(keep)
     }
 
+    /// Whether the entries keep WAL files on disk that hold mostly the commits of an idle node.
+    pub(crate) fn needs_purge(&self) -> bool {
+        self.disk.as_ref().is_some_and(|disk| disk.needs_purge())
+    }
+
     /// Whether this node has never voted or stored an entry.
     pub(crate) fn is_pristine(&self) -> bool {
         let state = self.lock();

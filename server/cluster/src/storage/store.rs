@@ -207,6 +207,11 @@ impl Store {
         Ok(took)
     }
 
+    /// See [`Wal::needs_purge`].
+    pub(super) fn needs_purge(&self) -> bool {
+        self.wal.needs_purge()
+    }
+
     fn set_watermark(&mut self, sync: bool) -> Result<(), DataDirError> {
         let set = self.watermark.set(self.commits);
         set.and_then(|()| if sync { self.watermark.sync() } else { Ok(()) }).map_err(|source| {

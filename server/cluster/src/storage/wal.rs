@@ -325,10 +325,19 @@ impl Wal {
         Ok(len)
     }
 
-    /// Whether the WAL consists mostly of commits that carry no log entries.
+    /// Whether the WAL is much larger than its entries, so that purging them is worthwhile.
+    pub(super) fn needs_purge(&self) -> bool {
+        self.sum(|file| file.bytes) > MAX_OVERHEAD_BYTES / 2 + self.sum(|file| file.weight)
+    }
+
+    /// Whether the WAL consists mostly of commits that carry no log entries. That happens if an entry
+    /// cannot be purged.
     pub(super) fn is_bloated(&self) -> bool {
-        let sum = |of: fn(&File) -> u64| self.files.iter().map(of).sum::<u64>();
-        sum(|file| file.bytes) > MAX_OVERHEAD_BYTES + 4 * sum(|file| file.weight)
+        self.sum(|file| file.bytes) > MAX_OVERHEAD_BYTES + 4 * self.sum(|file| file.weight)
+    }
+
+    fn sum(&self, of: fn(&File) -> u64) -> u64 {
+        self.files.iter().map(of).sum()
     }
 
     /// Deletes all files after a checkpoint. If a crash leaves some behind, their commit numbers

@@ -10,6 +10,7 @@ pub(super) mod pending_io;
 use std::fmt;
 use std::io;
 use std::panic::{self, AssertUnwindSafe};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -75,6 +76,7 @@ struct Queue {
     stopped: Notify,
     /// The duration of each commit.
     syncs: Histogram,
+    needs_purge: AtomicBool,
     io: PendingIo,
 }
 
@@ -106,6 +108,7 @@ impl Writer {
             drained: Notify::new(),
             stopped: Notify::new(),
             syncs: Histogram::default(),
+            needs_purge: AtomicBool::new(false),
             io: PendingIo::default(),
         };
         let queue = Arc::new(queue);
@@ -155,6 +158,11 @@ impl Writer {
     /// The histogram of commit (write and fsync) durations.
     pub(crate) fn sync_times(&self) -> HistogramSnapshot {
         self.queue.syncs.snapshot()
+    }
+
+    /// The result of [`Store::needs_purge`] after the last commit.
+    pub(super) fn needs_purge(&self) -> bool {
+        self.queue.needs_purge.load(Ordering::Relaxed)
     }
 
     /// The disk operations in flight.
@@ -265,6 +273,7 @@ impl Queue {
             match result.unwrap_or_else(|_| Err(io::Error::other("the storage layer panicked"))) {
                 Ok(took) => {
                     self.syncs.observe(took);
+                    self.needs_purge.store(store.needs_purge(), Ordering::Relaxed);
                     completions.into_iter().for_each(|done| done.complete(Ok(())));
                 }
                 Err(problem) => return self.fail(&problem, completions),

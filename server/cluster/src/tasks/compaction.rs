@@ -36,7 +36,6 @@ pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
     let mut has_warned = false;
     // The index of the previous snapshot, while a new one is being written.
     let mut pending = None;
-    let retained = inner.config.log_memory;
     loop {
         ticks.tick().await;
         let (applied, snapshot) = {
@@ -46,13 +45,14 @@ pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
             (index(&metrics.last_applied), index(&metrics.snapshot))
         };
         pending.take_if(|(previous, _)| *previous != snapshot);
-        let weight = running.log.weight();
+        let (weight, needs_purge) = (running.log.weight(), running.log.needs_purge());
+        let retained = if needs_purge { 0 } else { inner.config.log_memory };
         let since = applied.saturating_sub(snapshot.max(requested_at));
         // Wait until the log has grown by the retained size or by the size of the last snapshot,
         // whichever is larger. Snapshots then never write more bytes than the log does.
         let worthwhile = retained + running.state_machine.snapshot_bytes().max(retained);
         // A snapshot takes time, so do not request another while one is in progress.
-        let heavy = weight > worthwhile && since > 0 && snapshot >= requested_at;
+        let heavy = (weight > worthwhile || needs_purge) && since > 0 && snapshot >= requested_at;
         if heavy || since > SNAPSHOT_AFTER {
             requested_at = applied;
             if running.log.is_durable() && pending.is_none() {

@@ -1,13 +1,16 @@
 //! A node needs no more disk space to stop, to start or to idle than to run.
 
 use std::fs;
+use std::time::Duration;
 
 use ticketing_engine::{BatchOutcome, Effect, record};
 use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
 
 use super::*;
 use crate::lifecycle::standalone::StandaloneConfig;
 use crate::storage::contents::Timestamped;
+use crate::storage::store::Write;
 
 const MIB: u64 = 1 << 20;
 
@@ -79,6 +82,25 @@ fn a_long_log_is_not_copied_to_the_checkpoint() {
     assert!(bytes(directory.path(), "log.redb") < 2 * MIB);
     let (_dir, OpenedNode { mut log, .. }) = open(directory.path());
     assert_eq!(runtime().block_on(all(&mut log)).len(), 64);
+}
+
+#[test]
+fn the_commits_of_an_idle_node_do_not_accumulate_behind_its_log() {
+    let directory = tempfile::tempdir().unwrap();
+    runtime().block_on(async {
+        let cluster = standalone(directory.path()).await;
+        grow_log(&cluster, 1).await;
+        let (log, busy) = (&cluster.0.running().unwrap().log, bytes(directory.path(), "journal-"));
+        for _ in 0..200 {
+            log.write(Write::Append(Vec::new())).await.unwrap();
+        }
+        let compacted = async {
+            while bytes(directory.path(), "journal-") >= busy {
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        timeout(Duration::from_secs(30), compacted).await.expect("the WAL shrinks");
+    });
 }
 
 /// An earlier release leaves such a database if it is interrupted while it copies a long log.
