@@ -136,7 +136,7 @@ impl DataDirError {
 }
 
 /// The remedy for an I/O error, if one is known.
-fn advice(source: &io::Error) -> &'static str {
+pub(super) fn advice(source: &io::Error) -> &'static str {
     use io::ErrorKind;
     let is = |kinds: &[ErrorKind]| kinds.contains(&source.kind());
     if is(&[ErrorKind::PermissionDenied, ErrorKind::ReadOnlyFilesystem]) {

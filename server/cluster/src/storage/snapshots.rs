@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use ticketing_engine::Nanos;
 
 use crate::storage::directory::sync;
-use crate::storage::error::DataDirError;
+use crate::storage::error::{DataDirError, advice};
 use crate::storage::format::Features;
 use crate::storage::store::{SnapshotStamp, Write};
 use crate::storage::writer::Writer;
@@ -74,7 +74,8 @@ impl Snapshots {
     /// newer. Lease ages in `state` are relative to `now`.
     pub(crate) fn save(&self, now: Nanos, meta: &SnapshotMeta, state: &[u8]) -> Result<(), io::Error> {
         let named = |error: io::Error| {
-            let problem = format!("{}: cannot write a snapshot: {error}", self.directory.display());
+            let problem =
+                format!("{}: cannot write a snapshot: {error}{}", self.directory.display(), advice(&error));
             io::Error::new(error.kind(), problem)
         };
         // A panic under this lock leaves at most a temporary file.
@@ -83,7 +84,7 @@ impl Snapshots {
         if saved.is_some_and(|saved| next < saved) {
             return Ok(());
         }
-        self.write(next, meta, state).map_err(named)?;
+        self.write(next, meta, state).inspect_err(|_| self.remove_unfinished()).map_err(named)?;
         self.writer.note(Write::Snapshot(SnapshotStamp { checksum: checksum_of(state), written: now }));
         let before = saved.replace(next).filter(|before| *before != next);
         self.bytes.store(state.len(), Ordering::Relaxed);
@@ -128,8 +129,14 @@ impl Snapshots {
         sync(directory)
     }
 
+    /// The file may take the space that the log needs. If it remains, the next snapshot overwrites it.
+    fn remove_unfinished(&self) {
+        let _ = fs::remove_file(self.directory.join(UNFINISHED));
+    }
+
     /// Loads the latest snapshot, if there is one.
     pub(crate) fn load(&self) -> Result<Option<Loaded>, DataDirError> {
+        self.remove_unfinished();
         let directory = &self.directory;
         let listed = fs::read_dir(directory).map_err(DataDirError::io(directory, "read"))?;
         let mut found = Vec::new();

@@ -3,14 +3,18 @@
 use std::fs;
 use std::time::Duration;
 
-use ticketing_engine::{BatchOutcome, Effect, record};
+use openraft::storage::RaftStateMachine as _;
+use ticketing_engine::{BatchOutcome, Effect, Replica, record};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use super::*;
 use crate::lifecycle::standalone::StandaloneConfig;
+use crate::state::image::Image;
+use crate::state::registry::Registry;
 use crate::storage::contents::Timestamped;
 use crate::storage::store::Write;
+use crate::types::raft::SnapshotMeta;
 
 const MIB: u64 = 1 << 20;
 
@@ -135,4 +139,20 @@ fn recovery_does_not_allocate_the_holes_of_a_file() {
     let mut data = [0; 4];
     file.read_exact_at(&mut data, 8 * MIB + 5).unwrap();
     assert_eq!(&data, b"data");
+}
+
+#[test]
+fn an_unfinished_snapshot_is_removed() {
+    let directory = tempfile::tempdir().unwrap();
+    drop(open(directory.path()));
+    fs::write(directory.path().join("node/snapshot.new"), "interrupted by a crash").unwrap();
+    let (_dir, mut node) = open(directory.path());
+    let after_crash = bytes(directory.path(), "snapshot.new");
+
+    // A directory in its place makes the rename fail.
+    fs::create_dir(directory.path().join("node/snapshot-8")).unwrap();
+    let image = Image { replica: Replica::new([1, 2]), registry: Registry::default() };
+    let meta = SnapshotMeta { last_log_id: Some(log_id(1, 7)), ..SnapshotMeta::default() };
+    runtime().block_on(node.state_machine.install_snapshot(&meta, image)).unwrap_err();
+    assert_eq!((after_crash, bytes(directory.path(), "snapshot.new")), (0, 0));
 }
