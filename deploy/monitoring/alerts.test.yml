@@ -27,6 +27,10 @@ tests:
       - { series: 'process_start_time_seconds{job="ticketing",instance="a"}', values: 1x40 2x10 3x10 }
       - { series: 'ticketing_commit_duration_seconds_bucket{job="ticketing",instance="a",le="0.5"}', values: 0+100x60 }
       - { series: 'ticketing_commit_duration_seconds_bucket{job="ticketing",instance="a",le="+Inf"}', values: 0+100x60 }
+      - { series: 'ticketing_disk_available_bytes{job="ticketing",instance="a"}', values: 101x60 }
+      - { series: 'ticketing_disk_size_bytes{job="ticketing",instance="a"}', values: 1000x60 }
+      - { series: 'ticketing_disk_available_bytes{job="ticketing",instance="b"}', values: 1100000000x60 }
+      - { series: 'ticketing_disk_size_bytes{job="ticketing",instance="b"}', values: 100000000000x60 }
       - { series: 'ticketing_fsync_duration_seconds_bucket{job="ticketing",instance="a",le="0.1"}', values: 0+100x60 }
       - { series: 'ticketing_fsync_duration_seconds_bucket{job="ticketing",instance="a",le="+Inf"}', values: 0+100x60 }
       - { series: 'ticketing_expirations_total{job="ticketing",instance="a"}', values: 0x55 4x5 }
@@ -145,6 +149,8 @@ tests:
       - { series: 'ticketing_commit_duration_seconds_bucket{job="ticketing",instance="a",le="0.5"}', values: 0+90x60 }
       - { series: 'ticketing_commit_duration_seconds_bucket{job="ticketing",instance="a",le="1"}', values: 0+100x60 }
       - { series: 'ticketing_commit_duration_seconds_bucket{job="ticketing",instance="a",le="+Inf"}', values: 0+100x60 }
+      - { series: 'ticketing_disk_available_bytes{job="ticketing",instance="a"}', values: 99x60 }
+      - { series: 'ticketing_disk_size_bytes{job="ticketing",instance="a"}', values: 1000x60 }
       - { series: 'ticketing_fsync_duration_seconds_bucket{job="ticketing",instance="a",le="0.1"}', values: 0+90x60 }
       - { series: 'ticketing_fsync_duration_seconds_bucket{job="ticketing",instance="a",le="0.2"}', values: 0+100x60 }
       - { series: 'ticketing_fsync_duration_seconds_bucket{job="ticketing",instance="a",le="+Inf"}', values: 0+100x60 }
@@ -180,6 +186,7 @@ tests:
           - { labels: '{alertname="TicketingLeaderChanges"}', value: 1 }
           - { labels: '{alertname="TicketingCommitsSlow"}', value: 1 }
           - { labels: '{alertname="TicketingDiskSlow"}', value: 1 }
+          - { labels: '{alertname="TicketingDiskNearlyFull"}', value: 1 }
           - { labels: '{alertname="TicketingLeasesRunOut"}', value: 1 }
           - { labels: '{alertname="TicketingLateReleases"}', value: 1 }
           # One for each limit.

@@ -99,6 +99,16 @@ groups:
           description: The p99 fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}.
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingdiskslow
 
+      - alert: TicketingDiskNearlyFull
+        expr: ticketing_disk_available_bytes < clamp_max(ticketing_disk_size_bytes / 10, 2 ^ 30)
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: A disk is nearly full
+          description: "{{ $labels.instance }} has {{ $value | humanize1024 }}B left for its data directory."
+          runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingdisknearlyfull
+
       - alert: TicketingLeasesRunOut
         expr: sum by (job) (increase(ticketing_expirations_total[10m])) > 5
         labels:

@@ -246,6 +246,7 @@ impl Instance {
         }
 
         let listener = tokio::spawn(listener::run(clients, Arc::clone(&shared)));
+        let disk_space = disk_space::watch(config.data_dir.clone());
         let admin = admin.map(|(socket, _)| {
             let admin = Admin {
                 shared: Arc::clone(&shared),
@@ -259,7 +260,7 @@ impl Instance {
                 history_permit: Arc::new(Semaphore::new(1)),
                 member_health: HealthTracker::default(),
                 forced: ForcedReleases::default(),
-                disk_space: disk_space::watch(config.data_dir.clone()),
+                disk_space,
             };
             tokio::spawn(pages::serve(socket, admin))
         });

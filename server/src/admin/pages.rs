@@ -85,7 +85,7 @@ async fn status(State(admin): State<Admin>) -> Json<Value> {
     let by_secret = shared.credentials.sessions_by_secret();
     let mut warnings = warnings(&degraded, members.as_ref(), &nearly_reached, &certificates, by_secret);
     warnings.extend(tenants::warnings(&admin));
-    warnings.extend(admin.event_log_warnings());
+    warnings.extend(admin.storage_warnings());
     Json(json!({
         "version": env!("CARGO_PKG_VERSION"),
         "mode": if admin.has_peers { "cluster" } else { "single" },

@@ -74,9 +74,13 @@ impl Admin {
         self.cluster.as_ref().map(|cluster| cluster.state().borrow().degraded.clone()).unwrap_or_default()
     }
 
-    /// The problems of the event log.
-    pub(crate) fn event_log_warnings(&self) -> Vec<String> {
-        self.shared.history.event_log.iter().flat_map(|queue| queue.warnings()).collect()
+    /// The problems of the data directory's file system and of the event log.
+    pub(crate) fn storage_warnings(&self) -> Vec<String> {
+        let is_nearly_full = self.disk_space.borrow().is_some_and(DiskSpace::is_nearly_full);
+        let disk = is_nearly_full.then(|| "The data directory's file system is nearly full".to_owned());
+        disk.into_iter()
+            .chain(self.shared.history.event_log.iter().flat_map(|queue| queue.warnings()))
+            .collect()
     }
 
     /// How many log regressions this process has detected.

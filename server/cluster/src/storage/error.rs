@@ -139,8 +139,10 @@ impl DataDirError {
 pub(super) fn advice(source: &io::Error) -> &'static str {
     use io::ErrorKind;
     let is = |kinds: &[ErrorKind]| kinds.contains(&source.kind());
-    if is(&[ErrorKind::PermissionDenied, ErrorKind::ReadOnlyFilesystem]) {
+    if is(&[ErrorKind::PermissionDenied]) {
         ". The server's user needs write access to it"
+    } else if is(&[ErrorKind::ReadOnlyFilesystem]) {
+        ". Check the mount options, the service's sandbox (ReadWritePaths), and the kernel log for disk errors"
     } else if is(&[ErrorKind::StorageFull, ErrorKind::QuotaExceeded, ErrorKind::FileTooLarge]) {
         ". Free disk space, then restart: no acknowledged data is lost"
     } else if is(&[ErrorKind::NotADirectory, ErrorKind::AlreadyExists]) {

@@ -97,7 +97,7 @@ impl Snapshot {
             warnings: [
                 warnings(&admin.degraded(), cluster.as_ref(), &limits, &certificates, sessions),
                 tenants::warnings(admin),
-                admin.event_log_warnings(),
+                admin.storage_warnings(),
             ]
             .concat(),
             cluster,

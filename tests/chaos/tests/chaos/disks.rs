@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use ticketing_chaos::{Cluster, ClusterBuilder, FaultyDisk, Host, Load};
+use ticketing_chaos::{Cluster, ClusterBuilder, FaultyDisk, Host, Load, Scrapes};
 use ticketing_test_support::{Server, Signal, wait_until, wire};
 
 use super::client::Client;
@@ -71,6 +71,26 @@ fn a_disk_is_full() {
     finish_and_check(running, &cluster);
 }
 
+#[test]
+#[ignore = "requires root to mount a tmpfs, and promtool"]
+fn a_disk_is_nearly_full() {
+    const WARNING: &str = "The data directory's file system is nearly full";
+    let dir = tempfile::tempdir().unwrap();
+    let _small = Mounted::new(dir.path(), "size=64m");
+    let server = Server::builder().data_dir(&dir.path().join("data")).admin().start();
+    let is_reported = || server.admin_get("/status").1.contains(WARNING);
+    assert!(!is_reported());
+    let mut scrapes = Scrapes::new();
+    scrapes.scrape_server(&server);
+    std::fs::write(dir.path().join("filler"), vec![1; 60 << 20]).unwrap();
+    wait_until("the warning", TIMEOUT, is_reported);
+    server.wait_log("disk nearly full");
+    scrapes.scrape_server(&server);
+    scrapes.assert_fires("TicketingDiskNearlyFull");
+    std::fs::remove_file(dir.path().join("filler")).unwrap();
+    wait_until("the warning ends", TIMEOUT, || !is_reported());
+}
+
 /// A node with a read-only data directory fails to start instead of running without state.
 #[test]
 #[ignore = "requires root to mount a tmpfs"]
@@ -82,6 +102,7 @@ fn a_disk_is_read_only() {
     let (status, log) = cluster.node(host).try_start().unwrap_err();
     assert!(!status.success() && log.contains(dir.to_str().unwrap()), "{log}");
     assert!(log.contains("Read-only file system") && !log.contains("panicked"), "{log}");
+    assert!(log.contains("mount options") && !log.contains("write access"), "{log}");
     drop(mounted);
     cluster.hosts().for_each(|host| cluster.node(host).start());
     cluster.init();
