@@ -62,7 +62,7 @@ impl<'a> Client<'a> {
             let label = format!("client, step {}", index + 1);
             self.case_state.client_at(format!("step {}, {step:?}", index + 1));
             match step {
-                ClientStep::Do(step) => self.start_call(step).await.context(label)?,
+                ClientStep::Do(step) => self.start_call(*step).await.context(label)?,
                 ClientStep::Outcome(outcome) => {
                     self.expect_outcome(&outcome.of, &outcome.is, outcome.not_before_ms)
                         .await

@@ -10,7 +10,7 @@ use super::{Ca, Expected, Key, NotBefore, Number, Seconds, Since, default_value}
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub(crate) enum ClientStep {
     /// Starts a call and, with `is`, waits for its outcome.
-    Do(Do),
+    Do(Box<Do>),
     /// Waits for the outcome of a call that was started earlier.
     Outcome(Outcome),
     /// Polls the client's connections until all of these patterns match.
@@ -55,7 +55,7 @@ pub(crate) struct Outcome {
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub(crate) enum Call {
-    Broker(Box<BrokerCall>),
+    Broker(BrokerCall),
     WaitReady {
         #[serde(default = "default_broker")]
         broker: String,
