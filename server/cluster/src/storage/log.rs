@@ -28,6 +28,8 @@ pub(crate) struct Log {
     /// `None` if the log is in memory only.
     disk: Option<Arc<Writer>>,
     io: PendingIo,
+    /// Held by the one task that polls a stalled write. Every heartbeat adds a task until the disk recovers.
+    stall_poller: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Debug, Default)]
@@ -49,7 +51,8 @@ impl Log {
             committed = None;
         }
         let state = State { entries: Entries::after(purged, entries), vote, committed, latest_term: 0 };
-        Self { state: Arc::new(Mutex::new(state)), io: disk.io(), disk: Some(disk) }
+        let state = Arc::new(Mutex::new(state));
+        Self { state, io: disk.io(), disk: Some(disk), stall_poller: Arc::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -106,6 +109,10 @@ impl Log {
 
     /// Returns at once, unless a write has been in flight for [`STALL_TIMEOUT`].
     pub(crate) async fn wait_while_stalled(&self) {
+        if !self.io.is_overdue(LOG_WRITE) {
+            return;
+        }
+        let _poller = self.stall_poller.lock().await;
         while self.io.is_overdue(LOG_WRITE) {
             sleep(STALL_POLL_INTERVAL).await;
         }
@@ -207,5 +214,41 @@ impl RaftLogStorage<Types> for Log {
             disk.write(Write::PurgeUpTo(upto), Completion::Ignored).await;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+    use std::pin::pin;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use tokio::task::JoinSet;
+
+    use super::*;
+
+    /// A disk can hang for hours, and every heartbeat adds a waiter.
+    #[tokio::test(start_paused = true)]
+    async fn waiters_for_a_stalled_write_do_not_each_poll() {
+        let (log, polls) = (Log::default(), Arc::new(AtomicUsize::new(0)));
+        let stalled = log.io().track(LOG_WRITE, Duration::ZERO);
+        let mut waiters = JoinSet::new();
+        for _ in 0..100 {
+            let (log, polls) = (log.clone(), Arc::clone(&polls));
+            waiters.spawn(async move {
+                let mut wait = pin!(log.wait_while_stalled());
+                poll_fn(|context| {
+                    polls.fetch_add(1, Ordering::Relaxed);
+                    wait.as_mut().poll(context)
+                })
+                .await;
+            });
+        }
+        sleep(100 * STALL_POLL_INTERVAL).await;
+        assert!(waiters.try_join_next().is_none());
+        let polls = polls.load(Ordering::Relaxed);
+        assert!(polls < 300, "{polls} polls");
+        drop(stalled);
+        waiters.join_all().await;
     }
 }
