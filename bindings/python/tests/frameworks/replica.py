@@ -21,7 +21,6 @@ INTERVAL_SECS = 5
 #: Tolerates a replica that stalls for 2 s.
 HOLD_SECS = 4
 #: The work of every such firing outlasts the interval, so it would overlap the next one without a lock.
-#: The `wait` of the transaction recipe must exceed that work plus the lease of a holder that is killed at its end.
 SLOW_EVERY = 6
 
 
@@ -102,7 +101,8 @@ def django_transaction() -> None:
         cursor.execute(ticketing.fencing.schema("sqlite").replace("TABLE", "TABLE IF NOT EXISTS", 1))
         cursor.execute("CREATE TABLE IF NOT EXISTS done (firing INTEGER)")
     locked_transaction = import_module("transactions").locked_transaction
-    for firing in cron():
+
+    def request(firing: int) -> None:
         # A leader change can reject an acquire.
         with suppress(ticketing.TicketBusy), locked_transaction("job") as ticket, connection.cursor() as cursor:
             cursor.execute("SELECT 1 FROM done WHERE firing = %s", [firing])
@@ -110,6 +110,13 @@ def django_transaction() -> None:
                 cursor.execute("INSERT INTO done VALUES (%s)", [firing])
                 # Only the lock protects this, and only if it outlasts the commit.
                 transaction.on_commit(partial(work, ticket, firing))
+
+    for firing in cron():
+        try:
+            request(firing)
+        except ticketing.TicketTimeout:
+            # Slow work plus the lease of a holder that is killed at its end can exceed one wait, but not two.
+            request(firing)
 
 
 def apscheduler() -> None:

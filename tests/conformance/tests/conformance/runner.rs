@@ -369,7 +369,11 @@ impl Reply {
         match locks {
             [lock] => self.elected(lock.token, lock),
             _ => {
-                self.tickets(locks.iter().map(|it| (&*it.key, it.token)), locks[0].domain, locks[0].remaining);
+                self.tickets(
+                    locks.iter().map(|it| (&*it.key, it.token)),
+                    locks[0].domain,
+                    locks[0].remaining,
+                );
             }
         }
     }
