@@ -14,6 +14,7 @@ from typing import Any
 
 from ._adapter import KEEP_SECS, LEASE_SECS, KeyTemplate, check_broker, has_other_threads, require
 from ._broker import TicketBroker
+from ._descendants import kill_descendants
 from ._django_transaction import open_transaction
 from ._errors import TicketError, TicketTimeout
 from ._log import logger
@@ -98,7 +99,7 @@ class LockedCommand(BaseCommand):
         """Runs the command as a process. Unless the program handles them, SIGTERM and Ctrl-C are stop requests.
 
         After SIGTERM the exit status is 143. If the command has not ended within the client's `drain_timeout`, the
-        lease is left to expire, and the process exits within another second.
+        lease is left to expire, its descendants are killed (on Linux), and the process exits within another second.
         """
         self.__shutdown = shutdown = _Shutdown(self)
         with shutdown.signals:
@@ -142,10 +143,12 @@ class _Shutdown:
             if has_other_threads():
                 # Unwinding would release the command's other locks while these threads still work.
                 _exit()
+            # Before the unwinding, which would orphan the children of a child.
+            kill_descendants()
             sys.exit(_TERMINATED)
 
     def _force_exit(self, cause: str) -> None:
-        """Unwinds the main thread first, because `subprocess.run` then kills its child, which would outlive the lock."""
+        """Unwinds the main thread first, so that its `finally` blocks run."""
         unwind_secs: float = _UNWIND_SECS
         if self.ticket is not None and (remaining_secs := self.ticket.remaining()):
             unwind_secs = min(unwind_secs, remaining_secs / 2)
@@ -160,6 +163,7 @@ class _Shutdown:
 
 
 def _exit() -> None:
+    kill_descendants()
     os._exit(_TERMINATED)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+import sys
 from pathlib import Path
 from textwrap import dedent, indent
 from urllib.request import urlopen
@@ -178,6 +179,33 @@ def test_forced_exit_kills_the_child_and_does_not_release(server: Server, broker
         with pytest.raises(ProcessLookupError):
             os.kill(child, 0)
         assert not is_free(broker, "job")
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="requires /proc")
+@pytest.mark.parametrize("wait", ["step.wait()", "block_in_c()", "ThreadPoolExecutor().submit(step.wait).result()"])
+def test_forced_exit_kills_the_descendants_of_its_session(server: Server, tmp_path: Path, wait: str) -> None:
+    def is_running(process: int) -> bool:
+        try:
+            return ") Z " not in Path(f"/proc/{process}/stat").read_text()
+        except OSError:
+            return False
+
+    with Project(tmp_path, server.address) as project:
+        command = start_command(project, f"""
+            daemon = subprocess.Popen(["sleep", "600"], start_new_session=True, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+            step = subprocess.Popen(["sh", "-c", "timeout 600 sh -c 'echo $$; exec sleep 600'; true"], stdout=subprocess.PIPE)
+            print("started", daemon.pid, int(step.stdout.readline()))
+            {wait}
+        """)
+        daemon, grandchild = map(int, command.find(r"started (\d+ \d+)")[0].split())
+        try:
+            command.process.terminate()
+            assert command.process.wait(TIMEOUT) == 128 + signal.SIGTERM
+            eventually(lambda: not is_running(grandchild))
+            assert is_running(daemon)
+        finally:
+            for process in filter(is_running, (daemon, grandchild)):
+                os.kill(process, signal.SIGKILL)
 
 
 def test_forced_exit_does_not_release_another_lock_of_a_pool(server: Server, broker: TicketBroker, tmp_path: Path) -> None:
