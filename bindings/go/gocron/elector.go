@@ -16,13 +16,14 @@ import (
 // ErrNotLeader means that this process is not the leader, so gocron skips the run.
 var ErrNotLeader = errors.New("ticketinggocron: not the leader")
 
-// Elector runs jobs only on the leader. Create one with [NewElector], pass [Elector.SchedulerOption] to
-// [gocron.NewScheduler], and call [Elector.Run].
+// Elector runs jobs only on the leader. Create one with [NewElector], pass [Elector.SchedulerOption] and
+// [Elector.MonitorOption] to [gocron.NewScheduler], and call [Elector.Run].
 type Elector struct {
 	broker      *ticketing.Broker
 	name, value string
 	options     []ticketing.AcquireOption
-	admitted    jobGoroutines // by IsLeader, in any term
+	admitted    jobGoroutines     // by IsLeader, in any term
+	scheduler   *schedulerMonitor // nil without MonitorOption
 
 	mu   sync.Mutex
 	term *term // nil unless new jobs may start
@@ -69,6 +70,13 @@ func (e *Elector) Run(ctx context.Context) error {
 	if e == nil || ctx == nil {
 		return fmt.Errorf("%w: the elector or ctx is nil", ticketing.ErrInvalidInput)
 	}
+	if e.scheduler != nil {
+		return e.scheduler.whileStarted(ctx, e.campaign)
+	}
+	return e.campaign(ctx)
+}
+
+func (e *Elector) campaign(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	result := make(chan error, 1)

@@ -260,3 +260,52 @@ func TestDistributedElectorResignsOnlyAfterItsJobs(t *testing.T) {
 		}
 	}
 }
+
+// stops is a program's own monitor. It receives only the events of a scheduler without jobs.
+type stops struct {
+	gocron.SchedulerMonitor
+	count atomic.Int64
+}
+
+func (*stops) SchedulerStarted()   {}
+func (*stops) SchedulerShutdown()  {}
+func (s *stops) SchedulerStopped() { s.count.Add(1) }
+
+func TestOnlyAStartedSchedulerCampaigns(t *testing.T) {
+	t.Parallel()
+	server := ticketingtest.Start(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	own, stopped := &stops{}, make(chan error, 2)
+	start := func(name string, monitor gocron.SchedulerMonitor) gocron.Scheduler {
+		elector := ticketinggocron.NewElector(server.Connect(t), election, name, ticketing.Lease(250*time.Second))
+		scheduler, err := gocron.NewScheduler(elector.SchedulerOption(), elector.MonitorOption(monitor))
+		must(t, err)
+		go func() { stopped <- elector.Run(ctx) }()
+		return scheduler
+	}
+	observer := server.Connect(t)
+	waitFor := func(name string, waiters int) {
+		t.Helper()
+		eventually(t, name+" is the leader", func() bool {
+			status, err := observer.Status(t.Context(), election)
+			return err == nil && status.Leader != nil && status.Leader.Value == name && status.Waiters == waiters
+		})
+	}
+	first, second := start("first", own), start("second", nil)
+	second.Start()
+	waitFor("second", 0)
+	first.Start()
+	waitFor("second", 1)
+	must(t, second.StopJobs())
+	waitFor("first", 0)
+	second.Start()
+	waitFor("first", 1)
+	must(t, first.Shutdown())
+	waitFor("second", 0)
+	eventually(t, "the program's monitor has the event", func() bool { return own.count.Load() == 1 })
+	cancel()
+	expect(t, <-stopped, context.Canceled)
+	expect(t, <-stopped, context.Canceled)
+	must(t, second.Shutdown())
+}

@@ -29,7 +29,8 @@ func schedule(broker *ticketing.Broker, report func(context.Context) error) (goc
 
 func scheduleOnLeader(ctx context.Context, broker *ticketing.Broker, host string, report func(context.Context) error) error {
 	elector := ticketinggocron.NewElector(broker, "billing", host)
-	scheduler, err := gocron.NewScheduler(elector.SchedulerOption(), gocron.WithGlobalJobOptions(gocron.WithContext(ctx)))
+	scheduler, err := gocron.NewScheduler(elector.SchedulerOption(), elector.MonitorOption(nil),
+		gocron.WithGlobalJobOptions(gocron.WithContext(ctx)))
 	if err != nil {
 		return err
 	}

@@ -47,7 +47,7 @@ func schedule(ctx context.Context, broker *ticketing.Broker) {
 	ctx, resign := context.WithCancel(ctx)
 	defer resign()
 	elector := ticketinggocron.NewElector(broker, "scheduler", os.Getenv("SERVICE_NAME"))
-	scheduler := must(gocron.NewScheduler(elector.SchedulerOption()))
+	scheduler := must(gocron.NewScheduler(elector.SchedulerOption(), elector.MonitorOption(nil)))
 	defer scheduler.Shutdown()
 	job := gocron.NewTask(func() {
 		if ticket, err := elector.Ticket(); err == nil && ctx.Err() == nil {

@@ -44,7 +44,7 @@ func withLocker(broker *ticketing.Broker) gocron.Scheduler {
 
 func withElector(ctx context.Context, broker *ticketing.Broker) gocron.Scheduler {
 	elector := ticketinggocron.NewElector(broker, worker.Key, "subject", worker.Lease)
-	scheduler := worker.Must(gocron.NewScheduler(elector.SchedulerOption()))
+	scheduler := worker.Must(gocron.NewScheduler(elector.SchedulerOption(), elector.MonitorOption(nil)))
 	task := gocron.NewTask(func() error {
 		ticket, err := elector.Ticket()
 		if err != nil {
