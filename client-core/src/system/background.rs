@@ -9,10 +9,13 @@ use tokio::runtime::{Handle, Runtime};
 use tokio::sync::oneshot;
 
 use super::descriptors::{above_standard, check_free};
+use super::fork::watch_forks;
 use super::threads::without_signals;
 
 /// Starts a thread.
 pub(crate) fn spawn(main: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
+    // A fork must not copy a mutex that the new thread holds.
+    watch_forks();
     without_signals(|| thread::Builder::new().name("ticketing".to_owned()).spawn(main))
 }
 

@@ -29,7 +29,7 @@ static LOOKUP_STARTED_AT: AtomicU64 = AtomicU64::new(0);
 /// Returns a number that is greater in a forked child than in its parent. It costs no system call.
 #[must_use]
 pub fn fork_generation() -> u64 {
-    watch_forks();
+    close_sockets_in_children();
     GENERATION.load(Ordering::Acquire)
 }
 
@@ -92,12 +92,14 @@ impl<T> Drop for ForkGuard<T> {
 }
 
 #[cfg(unix)]
-pub(crate) use unix::CloseInChild;
+use unix::close_sockets_in_children;
 #[cfg(unix)]
-use unix::watch_forks;
+pub(crate) use unix::{CloseInChild, watch_forks};
 
 #[cfg(not(unix))]
-const fn watch_forks() {}
+pub(crate) const fn watch_forks() {}
+#[cfg(not(unix))]
+const fn close_sockets_in_children() {}
 
 #[cfg(unix)]
 #[allow(unsafe_code, reason = "no safe wrapper has `pthread_atfork`, or closes a descriptor it does not own")]
@@ -113,6 +115,10 @@ mod unix {
 
     /// The sockets of all clients. Accessed only under the barrier.
     static SOCKETS: Mutex<Vec<Socket>> = Mutex::new(Vec::new());
+
+    /// Completed once a [`ForkGuard`](super::ForkGuard) is in use. Without one, a Rust program that forks to become a
+    /// daemon may go on using its client in the child.
+    static CLOSE_SOCKETS: Once = Once::new();
 
     type Locked = RwLockWriteGuard<'static, ()>;
 
@@ -162,8 +168,12 @@ mod unix {
         SOCKETS.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Installs the fork handlers. Programs that only use the Rust API never get here.
-    pub(super) fn watch_forks() {
+    pub(super) fn close_sockets_in_children() {
+        CLOSE_SOCKETS.call_once(watch_forks);
+    }
+
+    /// Installs the fork handlers.
+    pub(crate) fn watch_forks() {
         static INSTALL: Once = Once::new();
         // SAFETY: the handlers do not unwind, and the child's only touches atomics, mutexes that the barrier
         // keeps unlocked, `fstat` and `close`. The call fails only without memory, which would abort anyway.
@@ -192,10 +202,38 @@ mod unix {
     extern "C" fn child() {
         GENERATION.fetch_add(1, Ordering::AcqRel);
         LOOKUPS.store(0, Ordering::Release);
-        for Socket(socket, _) in sockets().drain(..).filter(|socket| socket.is_unchanged()) {
-            // SAFETY: the socket is open, and its owner is a task that never runs or drops in this process.
-            unsafe { rustix::io::close(socket) };
+        if CLOSE_SOCKETS.is_completed() {
+            for Socket(socket, _) in sockets().drain(..).filter(|socket| socket.is_unchanged()) {
+                // SAFETY: the socket is open, and its owner is a task that never runs or drops in this process.
+                unsafe { rustix::io::close(socket) };
+            }
         }
         resume();
+    }
+
+    #[test]
+    fn a_fork_waits_for_a_lookup_also_without_the_bridge() {
+        use std::os::unix::process::CommandExt;
+        use std::sync::atomic::AtomicBool;
+        use std::time::{Duration, Instant};
+
+        static IS_DONE: AtomicBool = AtomicBool::new(false);
+        let (start, (started, has_started)) = (Instant::now(), std::sync::mpsc::channel());
+        let lookup = crate::system::background::spawn(move || {
+            super::delaying_fork(|| {
+                started.send(()).unwrap();
+                std::thread::sleep(Duration::from_millis(300));
+                IS_DONE.store(true, Ordering::SeqCst);
+            });
+        });
+        lookup.unwrap();
+        has_started.recv().unwrap();
+        let check = move || {
+            let has_waited = IS_DONE.load(Ordering::SeqCst) || start.elapsed() >= Duration::from_secs(1);
+            if has_waited { Ok(()) } else { Err(std::io::ErrorKind::WouldBlock.into()) }
+        };
+        // SAFETY: `check` only reads an atomic and the clock.
+        let status = unsafe { std::process::Command::new("true").pre_exec(check).status() };
+        assert!(status.expect("the child was forked during the lookup").success());
     }
 }
