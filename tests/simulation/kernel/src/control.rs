@@ -11,7 +11,7 @@ use crate::model::kernel::Kernel;
 use crate::model::scheduler::Wait;
 use crate::model::tcp::Tcp;
 use crate::runtime::{self, or_fatal, with};
-use crate::types::{CONTROLLER, ConnId, Connection, Host, Io, Pid, Side};
+use crate::types::{CONTROLLER, ConnId, Connection, Host, Io, Lookup, Pid, Side};
 
 /// Starts the simulation. The calling thread becomes the controller, whose clock shows true time.
 /// The working directory changes to a temporary directory that contains the disks.
@@ -53,6 +53,28 @@ pub fn set_blocked(from: Host, to: Host, blocked: bool) {
         let routes = &mut kernel.network.links.blocked;
         if blocked { routes.insert((from, to)) } else { routes.remove(&(from, to)) }
     });
+}
+
+/// Limits one direction to this many bytes per second, which its connections share. The default is no limit.
+pub fn set_bandwidth(from: Host, to: Host, bytes_per_second: Option<u64>) {
+    with(|kernel| match bytes_per_second {
+        Some(rate) => kernel.network.links.bandwidths.insert((from, to), rate.max(1)),
+        None => kernel.network.links.bandwidths.remove(&(from, to)),
+    });
+}
+
+/// Loses this percentage of the packets in one direction. As on Linux, a lost packet is retransmitted after
+/// 200 ms (1 s in a handshake), and each further loss doubles the delay, so the effect outlasts the fault.
+pub fn set_loss(from: Host, to: Host, percent: u32) {
+    with(|kernel| match percent {
+        0 => kernel.network.links.losses.remove(&(from, to)),
+        _ => kernel.network.links.losses.insert((from, to), percent.min(100)),
+    });
+}
+
+/// Creates or repoints a host name.
+pub fn set_name(name: &str, ip: Ipv4Addr) {
+    with(|kernel| kernel.names.records.insert(name.to_owned(), ip));
 }
 
 /// The connections that are open at both ends.
@@ -97,6 +119,16 @@ impl Host {
         pid
     }
 
+    /// Changes the address that new connections reach this host at.
+    pub fn set_ip(self, ip: Ipv4Addr) {
+        with(|kernel| kernel.machines[self.0].ip = ip);
+    }
+
+    /// Sets the behavior of this host's lookups of `name`. Lookups in flight keep their duration.
+    pub fn set_lookup(self, name: &str, lookup: Lookup) {
+        with(|kernel| kernel.names.lookups.insert((self, name.to_owned()), lookup));
+    }
+
     /// Steps the wall clock. The monotonic clocks are unaffected.
     pub fn step_wall_clock(self, nanos: i64) {
         with(|kernel| kernel.machines[self.0].step_wall_clock(nanos));
@@ -111,6 +143,24 @@ impl Host {
     /// The real directory that represents the disk. The controller's changes to it are durable immediately.
     pub fn disk(self) -> PathBuf {
         Disks::path(self)
+    }
+
+    /// The bytes that the files on the disk take, in blocks of 4 KiB.
+    pub fn disk_usage(self) -> usize {
+        with(|kernel| kernel.disks.usage(self))
+    }
+
+    /// Limits [`Host::disk_usage`]. A write beyond it is cut short, or fails with `ENOSPC`. The default is no limit.
+    pub fn set_disk_capacity(self, bytes: Option<usize>) {
+        with(|kernel| match bytes {
+            Some(bytes) => kernel.disks.capacities.insert(self, bytes),
+            None => kernel.disks.capacities.remove(&self),
+        });
+    }
+
+    /// The files and directories whose content or name a power loss could change, relative to [`Host::disk`].
+    pub fn unsynced_paths(self) -> Vec<PathBuf> {
+        with(|kernel| kernel.disks.unsynced_paths(self))
     }
 
     /// Sets the range of the duration of a sync, by default 0.2 to 2 ms. Syncs in flight complete within `max`.
@@ -146,6 +196,16 @@ impl Pid {
     /// Whether the process has neither exited nor been killed.
     pub fn is_alive(self) -> bool {
         with(|kernel| kernel.scheduler.any(|thread| thread.pid == self))
+    }
+
+    /// The host on which the process runs.
+    pub fn host(self) -> Host {
+        with(|kernel| kernel.processes[self.0].host)
+    }
+
+    /// Whether a write of the process has failed with `ENOSPC`.
+    pub fn has_run_out_of_space(self) -> bool {
+        with(|kernel| kernel.processes[self.0].has_run_out_of_space)
     }
 
     /// The size of the live allocations of the process. Zero unless `Allocator` is the global allocator.

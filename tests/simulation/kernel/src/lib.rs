@@ -1,6 +1,6 @@
 //! A simulated operating system that runs unmodified programs deterministically, in virtual time.
 //!
-//! This crate defines the libc functions for threads, clocks, randomness, TCP and files, and the linker prefers
+//! This crate defines the libc functions for threads, clocks, randomness, DNS, TCP and files, and the linker prefers
 //! them to glibc's. Each simulated thread is a real thread, but only one runs at a time. When it blocks, the seed
 //! selects the next one, and when all are blocked, time jumps to the next event. Calls from threads outside the
 //! simulation pass through to glibc.
@@ -31,7 +31,8 @@ mod shims;
 mod types;
 
 pub use control::{
-    connections, digest, finish, now, set_blocked, set_buffer_bytes, set_latency, set_tap, start,
+    connections, digest, finish, now, set_bandwidth, set_blocked, set_buffer_bytes, set_latency, set_loss,
+    set_name, set_tap, start,
 };
 pub use heap::{Allocator, untracked};
-pub use types::{ConnId, Connection, Host, Io, Pid, Side};
+pub use types::{ConnId, Connection, Host, Io, Lookup, Pid, Side};

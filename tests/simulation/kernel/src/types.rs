@@ -21,6 +21,21 @@ pub struct Pid(pub(crate) usize);
 
 pub(crate) const CONTROLLER: Pid = Pid(0);
 
+/// The behavior of a name lookup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Lookup {
+    /// How long `getaddrinfo` blocks. The default is 1 ms.
+    pub time: u64,
+    /// Whether it then fails with `EAI_AGAIN`, as when no name server responds.
+    pub fails: bool,
+}
+
+impl Default for Lookup {
+    fn default() -> Self {
+        Self { time: MILLISECOND, fails: false }
+    }
+}
+
 /// A TCP connection. Injecting a fault into a closed connection has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnId(pub u64);

@@ -1,4 +1,4 @@
-//! Tracks which part of each host's directory tree is durable.
+//! Tracks which part of each host's directory tree is durable, and how much space it takes.
 //!
 //! Programs use real files, which stand for the page cache. A power failure replaces them with the durable state.
 //! Only the guarantees of POSIX hold: for example, syncing a new file does not persist its name.
@@ -13,7 +13,7 @@ use std::{fs, io, mem};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-use super::file::Content;
+use super::file::{BLOCK_BYTES, Content};
 use crate::types::{CONTROLLER, Host, Pid};
 
 /// A name for the root directory that is the same in every run, because programs send paths in error messages.
@@ -43,6 +43,8 @@ impl Operation {
 
 #[derive(Default)]
 pub(crate) struct Disks {
+    /// In bytes. Other disks are unlimited.
+    pub(crate) capacities: BTreeMap<Host, usize>,
     root: PathBuf,
     /// By real device and inode number.
     nodes: BTreeMap<(u64, u64), Node>,
@@ -127,6 +129,57 @@ impl Disks {
                 content.write_back(|| true);
             }
         }
+    }
+
+    /// The bytes that the files of a host take. Directories and deleted files take none.
+    pub(crate) fn usage(&self, host: Host) -> usize {
+        self.blocks(&Self::path(host)) * BLOCK_BYTES
+    }
+
+    fn blocks(&self, path: &Path) -> usize {
+        match inode(path).ok().and_then(|inode| self.files.get(self.nodes.get(&inode)?)) {
+            Some(content) => content.blocks(),
+            None => {
+                fs::read_dir(path).into_iter().flatten().flatten().map(|it| self.blocks(&it.path())).sum()
+            }
+        }
+    }
+
+    pub(super) fn fitting(&self, fd: i32, offset: impl FnOnce() -> usize, length: usize) -> usize {
+        let limited = || {
+            let node = self.node(fd)?;
+            let (capacity, content, offset) =
+                (self.capacities.get(&node.0)?, self.files.get(&node)?, offset());
+            let free_blocks = || capacity.saturating_sub(self.usage(node.0)) / BLOCK_BYTES;
+            (content.fitting(offset, length, 0) < length)
+                .then(|| content.fitting(offset, length, free_blocks()))
+        };
+        limited().unwrap_or(length)
+    }
+
+    /// The files and directories of a host whose content or name a power loss could change.
+    pub(crate) fn unsynced_paths(&self, host: Host) -> Vec<PathBuf> {
+        let files = self.files.range((host, 0)..(host, u64::MAX));
+        let changed = files.filter(|(_, content)| !content.is_durable()).map(|(&node, _)| node);
+        let moved = self.unsynced.iter().map(|operation| operation.node).filter(|node| node.0 == host);
+        changed
+            .chain(moved)
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .filter_map(|node| self.path_of(node))
+            .collect()
+    }
+
+    /// The current path, relative to the disk. `None` if the node was removed.
+    fn path_of(&self, node: Node) -> Option<PathBuf> {
+        if node.1 == 0 {
+            return Some(PathBuf::new());
+        }
+        let (directory, name) = match self.unsynced.iter().rfind(|operation| operation.node == node) {
+            Some(operation) => operation.to.as_ref()?,
+            None => self.durable.iter().find(|(_, child)| **child == node)?.0,
+        };
+        Some(self.path_of(*directory)?.join(name))
     }
 
     pub(crate) fn sync(&mut self, node: Node, succeeds: bool) {

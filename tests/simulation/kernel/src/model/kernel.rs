@@ -13,6 +13,7 @@ use rand::rngs::StdRng;
 use super::disks::Disks;
 use super::epoll::Epolls;
 use super::machine::Machine;
+use super::names::Names;
 use super::network::Network;
 use super::scheduler::{Scheduler, Wait};
 use crate::types::{Connection, Host, NEVER, ObjectId, Pid, SECOND, Side, SysResult, Tap};
@@ -25,6 +26,7 @@ const DEADLOCK_TIME: u64 = 3 * 3600 * SECOND;
 pub(crate) struct Process {
     pub(crate) host: Host,
     pub(crate) heap_bytes: &'static AtomicUsize,
+    pub(crate) has_run_out_of_space: bool,
 }
 
 pub(crate) struct Kernel {
@@ -38,6 +40,7 @@ pub(crate) struct Kernel {
     pub(crate) processes: Vec<Process>,
     pub(crate) scheduler: Scheduler,
     pub(crate) network: Network,
+    pub(crate) names: Names,
     pub(crate) disks: Disks,
     pub(crate) epolls: Epolls,
     pub(crate) eventfds: BTreeMap<ObjectId, u64>,
@@ -58,6 +61,7 @@ impl Kernel {
             machines: Vec::new(),
             processes: Vec::new(),
             scheduler: Scheduler::new(),
+            names: Names::default(),
             disks: Disks::new(root),
             epolls: Epolls::default(),
             eventfds: BTreeMap::new(),
@@ -114,7 +118,11 @@ impl Kernel {
         if self.network.links.powered_off.remove(&host) {
             self.machines[host.0].boot(self.now);
         }
-        self.processes.push(Process { host, heap_bytes: Box::leak(Box::default()) });
+        self.processes.push(Process {
+            host,
+            heap_bytes: Box::leak(Box::default()),
+            has_run_out_of_space: false,
+        });
         Pid(self.processes.len() - 1)
     }
 
@@ -157,6 +165,22 @@ impl Kernel {
         self.epolls.remove(object);
         self.eventfds.remove(&object);
         self.network.close(object, self.now)
+    }
+
+    /// How many bytes of a write to a file fit on its disk. `offset` is called only if the disk has a capacity.
+    pub(crate) fn fitting(
+        &mut self,
+        fd: i32,
+        offset: impl FnOnce() -> usize,
+        length: usize,
+    ) -> SysResult<usize> {
+        let fitting = self.disks.fitting(fd, offset, length);
+        if fitting == 0 && length > 0 {
+            let pid = self.pid();
+            self.processes[pid.0].has_run_out_of_space = true;
+            return Err(libc::ENOSPC);
+        }
+        Ok(fitting)
     }
 
     /// Wakes the thread that waits for `object`, either directly or through epoll.

@@ -6,6 +6,7 @@ mod file;
 pub(crate) mod kernel;
 mod links;
 mod machine;
+mod names;
 mod network;
 pub(crate) mod scheduler;
 mod sockets;

@@ -10,7 +10,7 @@ use super::links::Links;
 use super::tcp::{Options, Tcp};
 use crate::types::{ConnId, Connection, Host, MILLISECOND, ObjectId, Side};
 
-/// The resolution of the TCP timers, and the retransmission interval.
+/// The resolution of the TCP timers, and the retransmission interval on a blocked route.
 const TICK: u64 = 100 * MILLISECOND;
 
 pub(crate) struct Socket {
@@ -69,7 +69,7 @@ impl Network {
         let tcp = self.connections.get_mut(&id)?;
         let result = change(tcp, &mut self.rng);
         for side in Side::BOTH {
-            if let Some(time) = tcp.transmit(side, now, &self.links, &mut self.rng) {
+            if let Some(time) = tcp.transmit(side, now, &mut self.links, &mut self.rng) {
                 self.deliveries.insert((time, id, side));
             }
             if mem::take(&mut tcp[side].has_edge) {
@@ -98,7 +98,7 @@ impl Network {
             self.deliveries.pop_first();
             let Some(tcp) = self.connections.get_mut(&id) else { continue };
             let address = (tcp.info.server, tcp.info.port);
-            if tcp.deliver(from, now, &self.links, || self.listeners.contains_key(&address)) {
+            if tcp.deliver(from, now, &self.links, &mut self.rng, || self.listeners.contains_key(&address)) {
                 let listener = self.listeners[&address];
                 self.sockets.entry(listener).and_modify(|socket| socket.backlog.push_back(id));
                 self.edges.push(listener);

@@ -1,7 +1,8 @@
 //! One TCP connection, as a queue of packets in each direction.
 //!
-//! A packet that cannot be delivered stays queued, which stands for retransmission. Acknowledgments and keepalive
-//! probes are not packets: they succeed whenever both directions are up.
+//! A packet that cannot be delivered stays queued, which stands for retransmission. After a loss, it waits for
+//! an exponential backoff. Acknowledgments and keepalive probes are not packets: they succeed whenever both
+//! directions are up.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -13,11 +14,17 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::links::{Links, Route};
-use crate::types::{Connection, ObjectId, SECOND, Side, SysResult};
+use crate::types::{Connection, MILLISECOND, ObjectId, SECOND, Side, SysResult};
 
 // The defaults of Linux.
 const CONNECT_TIMEOUT: u64 = 127 * SECOND;
 const RETRANSMISSION_TIMEOUT: u64 = 924 * SECOND;
+const MIN_BACKOFF: u64 = 200 * MILLISECOND;
+const MIN_CONNECT_BACKOFF: u64 = SECOND;
+const MAX_BACKOFF: u64 = 120 * SECOND;
+
+/// The largest packet on a route with a limited bandwidth.
+const SEGMENT_BYTES: usize = 1460;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Options {
@@ -70,7 +77,12 @@ pub(crate) struct Endpoint {
     state: State,
     buffer_bytes: usize,
     /// Packets that have no arrival time yet.
-    unsent: Vec<Packet>,
+    unsent: VecDeque<Packet>,
+    /// With a limited bandwidth, a connection sends one packet at a time, so that connections share it fairly.
+    sending_until: u64,
+    /// The last delay before a retransmission, or 0 if the last packet arrived.
+    backoff: u64,
+    retransmit_at: u64,
     in_flight: VecDeque<(u64, Packet)>,
     outgoing_bytes: usize,
     received: VecDeque<u8>,
@@ -123,7 +135,7 @@ impl Endpoint {
             return Err(libc::ENOTCONN);
         }
         if !mem::replace(&mut self.sent_fin, true) {
-            self.unsent.push(Packet::Fin);
+            self.unsent.push_back(Packet::Fin);
         }
         Ok(())
     }
@@ -139,7 +151,12 @@ impl Endpoint {
 
     pub(super) fn abort(&mut self) {
         self.state = State::Closed;
-        self.unsent.push(Packet::Reset);
+        // A reset discards the send buffer, which includes the packets that await retransmission.
+        if mem::take(&mut self.backoff) > 0 {
+            self.in_flight.clear();
+            self.retransmit_at = 0;
+        }
+        self.unsent = [Packet::Reset].into();
     }
 
     /// Drops the connection without notifying the peer.
@@ -148,6 +165,7 @@ impl Endpoint {
             (self.error, self.has_edge) = (Some(error), true);
         }
         self.state = State::Closed;
+        self.unsent.clear();
         self.in_flight.clear();
     }
 
@@ -187,22 +205,36 @@ impl Endpoint {
     }
 
     fn next_arrival(&self) -> Option<u64> {
-        self.in_flight.front().map(|&(time, _)| time.max(self.stalled_until))
+        self.in_flight.front().map(|&(time, _)| time.max(self.stalled_until).max(self.retransmit_at))
+    }
+
+    fn is_sending(&self) -> bool {
+        !self.unsent.is_empty() || !self.in_flight.is_empty()
+    }
+
+    fn back_off(&mut self, now: u64) {
+        if self.state == State::Closed {
+            // A reset is not retransmitted.
+            return self.in_flight.clear();
+        }
+        let min = if self.state == State::Connecting { MIN_CONNECT_BACKOFF } else { MIN_BACKOFF };
+        self.backoff = (2 * self.backoff).clamp(min, MAX_BACKOFF);
+        self.retransmit_at = now + self.backoff;
     }
 
     /// Returns whether the packet completed the handshake of a server.
     fn receive(&mut self, packet: Packet, is_listening: impl Fn() -> bool) -> bool {
         match (self.state, packet) {
-            (State::Detached, _) if !self.in_flight.is_empty() => {}
+            (State::Detached, _) if self.is_sending() => {}
             (State::Connecting, Packet::Reset) => self.fail(ECONNREFUSED),
             (_, Packet::Reset) => self.fail(ECONNRESET),
             (State::Closed, Packet::Syn) if is_listening() => {
                 self.state = State::Connecting;
-                self.unsent.push(Packet::SynAck);
+                self.unsent.push_back(Packet::SynAck);
             }
             (State::Connecting, Packet::SynAck) => {
                 self.state = State::Open;
-                self.unsent.push(Packet::Ack);
+                self.unsent.push_back(Packet::Ack);
             }
             (State::Connecting, Packet::Ack) if is_listening() => {
                 self.state = State::Open;
@@ -225,7 +257,7 @@ pub(crate) struct Tcp {
 impl Tcp {
     pub(super) fn connect(info: Connection, buffer_bytes: usize) -> Self {
         let endpoint = || Endpoint { buffer_bytes, write_quota: usize::MAX, ..Endpoint::default() };
-        let client = Endpoint { state: State::Connecting, unsent: vec![Packet::Syn], ..endpoint() };
+        let client = Endpoint { state: State::Connecting, unsent: [Packet::Syn].into(), ..endpoint() };
         Self { info, is_silenced: false, endpoints: [client, endpoint()] }
     }
 
@@ -234,9 +266,7 @@ impl Tcp {
     }
 
     pub(super) fn is_finished(&self) -> bool {
-        self.endpoints
-            .iter()
-            .all(|end| end.state != State::Open && end.socket.is_none() && end.in_flight.is_empty())
+        self.endpoints.iter().all(|end| end.state != State::Open && end.socket.is_none() && !end.is_sending())
     }
 
     pub(super) fn route(&self, from: Side) -> Route {
@@ -250,20 +280,41 @@ impl Tcp {
         !self.is_silenced && links.is_up(self.route(from))
     }
 
+    /// Whether an acknowledgment or a probe gets through.
+    fn can_signal(&self, from: Side, links: &Links) -> bool {
+        self.is_up(from, links) && !links.loses_all(self.route(from))
+    }
+
     fn can_deliver(&self, from: Side, links: &Links) -> bool {
         // A reset must not wait behind data for a receive window.
         self.is_up(from, links) && (self[from.peer()].has_window() || self[from].state == State::Closed)
     }
 
-    /// Sends the new packets of `from`, and returns the time of the next delivery.
-    pub(super) fn transmit(&mut self, from: Side, now: u64, links: &Links, rng: &mut StdRng) -> Option<u64> {
+    /// Sends the new packets of `from`, and returns the time of its next delivery or transmission.
+    pub(super) fn transmit(
+        &mut self,
+        from: Side,
+        now: u64,
+        links: &mut Links,
+        rng: &mut StdRng,
+    ) -> Option<u64> {
         let route = self.route(from);
+        let can_deliver = self.can_deliver(from, links);
         let end = &mut self[from];
-        for packet in end.unsent.drain(..) {
-            end.in_flight.push_back((now + links.latency(route, rng), packet));
+        while end.sending_until <= now
+            && let Some(mut packet) = end.unsent.pop_front()
+        {
+            if let Packet::Data(bytes) = &mut packet {
+                if bytes.len() > SEGMENT_BYTES && links.bandwidths.contains_key(&route) {
+                    end.unsent.push_front(Packet::Data(bytes.split_off(SEGMENT_BYTES)));
+                }
+                end.sending_until = links.occupy(route, now, bytes.len());
+            }
+            end.in_flight.push_back((now.max(end.sending_until) + links.latency(route, rng), packet));
             end.unacknowledged_since.get_or_insert(now);
         }
-        end.next_arrival().filter(|_| self.can_deliver(from, links))
+        let next_packet = end.unsent.front().map(|_| end.sending_until);
+        end.next_arrival().filter(|_| can_deliver).into_iter().chain(next_packet).min()
     }
 
     /// Delivers the packets that are due. Returns whether the connection became ready to accept.
@@ -272,15 +323,19 @@ impl Tcp {
         from: Side,
         now: u64,
         links: &Links,
+        rng: &mut StdRng,
         is_listening: impl Fn() -> bool,
     ) -> bool {
         let mut is_established = false;
-        while self[from].next_arrival().is_some_and(|time| time <= now)
-            && self.can_deliver(from, links)
-            && let Some((_, packet)) = self[from].in_flight.pop_front()
-        {
-            let is_acknowledged = self.is_up(from.peer(), links);
+        while self[from].next_arrival().is_some_and(|time| time <= now) && self.can_deliver(from, links) {
+            if links.loses_packet(self.route(from), rng) {
+                self[from].back_off(now);
+                break;
+            }
+            let is_acknowledged = self.can_signal(from.peer(), links);
             let sender = &mut self[from];
+            let Some((_, packet)) = sender.in_flight.pop_front() else { break };
+            sender.backoff = 0;
             if let Packet::Data(bytes) = &packet {
                 sender.has_edge |= sender.send_space() == 0;
                 sender.outgoing_bytes -= bytes.len();
@@ -297,8 +352,8 @@ impl Tcp {
 
     /// Runs the retransmission and keepalive timers of `side`.
     pub(super) fn run_timers(&mut self, side: Side, now: u64, links: &Links) {
-        let can_send = self.is_up(side, links);
-        let is_reachable = can_send && self.is_up(side.peer(), links);
+        let can_send = self.can_signal(side, links);
+        let is_reachable = can_send && self.can_signal(side.peer(), links) && self[side].backoff == 0;
         let has_window = self[side.peer()].has_window();
         let end = &mut self[side];
         if end.is_reset() {
@@ -309,7 +364,7 @@ impl Tcp {
         }
         let Options { keepalive, idle, interval, max_probes, user_timeout, .. } = end.options;
         let is_connecting = end.state == State::Connecting;
-        let is_sending = is_connecting || !end.in_flight.is_empty();
+        let is_sending = is_connecting || end.is_sending();
         if is_sending {
             end.unacknowledged_since.get_or_insert(now);
         }
@@ -333,7 +388,7 @@ impl Tcp {
             end.fail(ETIMEDOUT);
         } else if is_reachable && !is_stuck {
             (end.unacknowledged_since, end.last_received, end.probes) = (None, now, 0);
-            if self.endpoints.iter().all(|end| end.in_flight.is_empty()) && self[side.peer()].is_reset() {
+            if self.endpoints.iter().all(|end| !end.is_sending()) && self[side.peer()].is_reset() {
                 self[side.peer()].abort();
             }
         }

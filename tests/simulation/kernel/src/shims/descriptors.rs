@@ -38,7 +38,12 @@ intercept!(
         if fd >= FIRST_DESCRIPTOR {
             return send(fd, buffer, length, 0);
         }
-        let written = real::write(fd, buffer, length);
+        let position = || {
+            let appends = real::fcntl(fd, libc::F_GETFL, 0) & libc::O_APPEND != 0;
+            libc::lseek(fd, 0, if appends { libc::SEEK_END } else { libc::SEEK_CUR }) as usize
+        };
+        let fitting = with(|kernel| kernel.fitting(fd, position, length));
+        let written = value(fitting.map(|length| real::write(fd, buffer, length)));
         if written > 0 {
             let bytes = slice::from_raw_parts(buffer, written as usize);
             let offset = || libc::lseek(fd, 0, libc::SEEK_CUR) as usize - bytes.len();

@@ -9,7 +9,7 @@ use std::{mem, slice};
 use libc::{c_char, c_int, c_uint};
 use rand::RngExt;
 
-use super::intercept::{intercept, status, unsupported};
+use super::intercept::{intercept, status, unsupported, value};
 use crate::model::disks::ROOT_ALIAS;
 use crate::model::scheduler::Wait;
 use crate::runtime::{switch, with};
@@ -51,7 +51,8 @@ intercept!(
     }
 
     fn pwrite64(fd: c_int, buffer: *const u8, length: usize, offset: i64) -> isize {
-        let written = real::pwrite64(fd, buffer, length, offset);
+        let fitting = with(|kernel| kernel.fitting(fd, || offset as usize, length));
+        let written = value(fitting.map(|length| real::pwrite64(fd, buffer, length, offset)));
         if written > 0 {
             let bytes = slice::from_raw_parts(buffer, written as usize);
             with(|kernel| kernel.disks.modify(fd, |content| content.write(offset as usize, bytes)));

@@ -1,5 +1,6 @@
-//! Clocks, sleeps, futexes, randomness and identity.
+//! Clocks, sleeps, futexes, randomness, identity and name lookups.
 
+use std::ffi::CStr;
 use std::slice;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
@@ -93,6 +94,16 @@ intercept!(
         hints: *const libc::addrinfo,
         result: *mut *mut libc::addrinfo,
     ) -> c_int {
-        unsupported("getaddrinfo")
+        let name = CStr::from_ptr(name).to_string_lossy();
+        let (host, done) = with(|kernel| {
+            let host = kernel.process().host;
+            (host, kernel.now.saturating_add(kernel.names.lookup(host, &name).time))
+        });
+        block(Wait::Sleep, done);
+        with(|kernel| match kernel.names.resolve(host, &name) {
+            // glibc only parses an address, and allocates the result for its own `freeaddrinfo`.
+            Ok(ip) => real::getaddrinfo(format!("{ip}\0").as_ptr().cast(), service, hints, result),
+            Err(code) => code,
+        })
     }
 );

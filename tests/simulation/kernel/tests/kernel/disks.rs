@@ -1,4 +1,4 @@
-//! Durability, syncs and file locks.
+//! Durability, space, syncs and file locks.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -77,6 +77,51 @@ fn after_a_failed_sync_only_rewritten_sectors_become_durable() {
             file.sync_data().unwrap();
         });
         assert_eq!(outcomes, ["ab"]);
+    });
+}
+
+#[test]
+fn a_file_is_unsynced_until_its_content_and_name_are_durable() {
+    simulate(|| {
+        let host = host(1);
+        on(host, move || {
+            let (path, is_unsynced) =
+                (host.disk().join("file"), || host.unsynced_paths() == [Path::new("file")]);
+            fs::write(&path, "a").unwrap();
+            sync(&path);
+            assert!(is_unsynced());
+            sync(&host.disk());
+            assert!(!is_unsynced());
+            fs::write(&path, "b").unwrap();
+            assert!(is_unsynced());
+            host.fail_next_sync();
+            File::open(&path).unwrap().sync_all().unwrap_err();
+            sync(&path);
+            assert!(is_unsynced());
+            fs::write(&path, "b").unwrap();
+            sync(&path);
+            assert!(!is_unsynced());
+        });
+    });
+}
+
+#[test]
+fn a_full_disk_rejects_only_new_blocks() {
+    simulate(|| {
+        let host = host(1);
+        host.set_disk_capacity(Some(3 * 4096));
+        on(host, move || {
+            let (sparse, other) =
+                (File::create(host.disk().join("sparse")).unwrap(), host.disk().join("other"));
+            sparse.set_len(1 << 20).unwrap();
+            sparse.write_all_at(b"a", 0).unwrap();
+            assert_eq!(fs::write(&other, [0; 9000]).unwrap_err().raw_os_error(), Some(libc::ENOSPC));
+            assert_eq!((fs::read(&other).unwrap().len(), host.disk_usage()), (2 * 4096, 3 * 4096));
+            sparse.write_all_at(b"b", 4095).unwrap();
+            sparse.write_all_at(b"c", 4096).unwrap_err();
+            fs::remove_file(other).unwrap();
+            sparse.write_all_at(b"c", 4096).unwrap();
+        });
     });
 }
 

@@ -4,6 +4,7 @@
 #![cfg(all(target_os = "linux", target_env = "gnu", target_pointer_width = "64"))]
 
 mod disks;
+mod names;
 mod network;
 mod processes;
 mod replay;

@@ -53,6 +53,37 @@ fn a_blocked_direction_delivers_after_healing() {
 }
 
 #[test]
+fn a_lost_packet_is_retransmitted_with_backoff() {
+    simulate(|| {
+        let (link, mut client, server) = connect();
+        kernel::set_loss(link.client, link.server, 100);
+        client.write_all(b"lost").unwrap();
+        drop(client);
+        sleep(7);
+        kernel::set_loss(link.client, link.server, 0);
+        // The attempts are at 0.2, 0.6, 1.4, 3, 6.2 and 12.6 s.
+        assert_eq!(drain(&server), ("lost".into(), None, 5));
+    });
+}
+
+#[test]
+fn connections_share_a_limited_bandwidth_fairly() {
+    simulate(|| {
+        let (from, to) = (host(2), host(1));
+        let listener = on(to, || TcpListener::bind(SERVER).unwrap());
+        let [mut bulk, mut small] = [(); 2].map(|()| on(from, || TcpStream::connect(SERVER).unwrap()));
+        let servers = [(); 2].map(|()| listener.accept().unwrap().0);
+        kernel::set_bandwidth(from, to, Some(10_000));
+        bulk.write_all(&vec![b'b'; 100_000]).unwrap();
+        small.write_all(&[b's'; 12_000]).unwrap();
+        drop((bulk, small));
+        let [small, bulk] =
+            [1, 0].map(|index| drain(&servers[index])).map(|(text, _, time)| (text.len(), time));
+        assert_eq!([small, bulk], [(12_000, 2), (100_000, 8)]);
+    });
+}
+
+#[test]
 fn keepalive_closes_only_a_silent_connection() {
     simulate(|| {
         let [(link, silent, _peer), (healthy, idle, _idle_peer)] = [connect(), connect()];
