@@ -77,7 +77,9 @@ pub use compat::*;
 #[doc(hidden)]
 #[cfg(feature = "raft")]
 pub use state::observer;
-pub use types::cluster_state::{ClusterState, Leader, NodeId, Stage, Voters};
+pub use types::cluster_state::{
+    ClusterState, Difference, Leader, NodeId, SecretDifferences, Secrets, Stage, Voters,
+};
 pub use types::config::{Config, LOG_MEMORY, StartMode};
 pub use types::degradation::Degradation;
 pub use types::feature_levels::FeatureLevels;
@@ -95,6 +97,7 @@ pub use {
     storage::error::DataDirError,
     storage::marker::StateDirError,
     tasks::membership::progress::PlanStatus,
+    tasks::secrets::CLIENT_SECRET,
     tasks::status::{AppliedLocks, MemberProgress, MemberStatus, ROLES, Status},
     types::plan::PlanError,
 };

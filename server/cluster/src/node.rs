@@ -26,7 +26,7 @@ use crate::transport::hello::hello;
 use crate::transport::peers::Peers;
 use crate::types::calls::{Form, Hello};
 use crate::types::cancelled_lease::CancelledLease;
-use crate::types::cluster_state::{ClusterState, Stage, Voters};
+use crate::types::cluster_state::{ClusterState, Secrets, Stage, Voters};
 use crate::types::config::{Config, StartMode};
 use crate::types::coordination::Coordination;
 use crate::types::degradation::Degradation;
@@ -68,6 +68,8 @@ pub(crate) struct Inner {
     pub(crate) admin: OnceLock<SocketAddr>,
     /// The digest of this node's access policy, if it has one.
     pub(crate) policy: watch::Sender<Option<String>>,
+    /// The secrets that the members compare, once the server has announced them.
+    pub(crate) secrets: watch::Sender<Option<Arc<Secrets>>>,
     /// Declared last, so that the directory stays locked until the log in `running` is closed.
     pub(crate) data_dir: Option<Arc<DataDir>>,
 }

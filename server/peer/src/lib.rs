@@ -83,7 +83,7 @@ pub use identity::{ClusterId, Link, PeerIdentity};
 pub use pair::{CertifiedPair, PairError};
 pub use peer::{Peer, PendingCall};
 pub use refusal::{Refusal, VERSION};
-pub use secret::{Secret, SecretTooShort};
+pub use secret::{Secret, SecretTooShort, Tagger};
 pub use serve::serve;
 pub use service::{Call, Handler, Reply, Service};
 pub use tls::{PeerCertificates, PeerTls, PeerTlsError, PeerTlsFiles};

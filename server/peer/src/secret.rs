@@ -35,6 +35,18 @@ pub(crate) type Keys = Arc<[Key]>;
 #[derive(Clone)]
 pub(crate) struct Key(Hmac<Sha256>);
 
+/// Computes MACs under one peer secret. They are never valid as handshake proofs.
+pub struct Tagger(Key);
+
+impl Tagger {
+    /// HMAC-SHA-256 of `message`, truncated to 128 bits.
+    #[must_use]
+    pub fn tag(&self, message: &[u8]) -> u128 {
+        let mac = self.0.0.clone().chain_update(b"ticketing peer tag\0").chain_update(message);
+        mac.finalize().into_bytes().iter().take(16).fold(0, |tag, &byte| tag << 8 | u128::from(byte))
+    }
+}
+
 /// The error for a secret that is too short, with its length in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the peer secret has {0} bytes; it needs at least {MIN_SECRET_BYTES} random bytes")]
@@ -98,6 +110,22 @@ impl Secret {
     #[must_use]
     pub fn fits(&self, other: &Self) -> bool {
         other.keys().iter().any(|other| self.keys().iter().any(|key| key.is(other)))
+    }
+
+    /// One for each valid secret.
+    #[must_use]
+    pub fn taggers(&self) -> Vec<Tagger> {
+        self.keys().iter().cloned().map(Tagger).collect()
+    }
+
+    /// A value for each line's secret that is equal on all nodes with that secret. It allows offline guessing, so it
+    /// must not leave the process.
+    #[must_use]
+    pub fn fingerprints(&self) -> Vec<Vec<u8>> {
+        let keys = self.keys();
+        // The last of several keys is the entire text, with its comments and line endings.
+        let lines = keys.iter().take(keys.len().saturating_sub(1).max(1));
+        lines.map(|key| key.prove(Role::Dialler, &[]).to_vec()).collect()
     }
 
     /// Replaces the secrets with those of `newer`, in all clones. Only new connections are affected.

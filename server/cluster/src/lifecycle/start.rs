@@ -102,6 +102,7 @@ impl Cluster {
             runs: AtomicU64::new(0),
             admin: OnceLock::new(),
             policy: watch::Sender::new(None),
+            secrets: watch::Sender::new(None),
             config,
             mode,
             voters: watch::Sender::new(None),

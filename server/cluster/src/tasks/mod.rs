@@ -13,6 +13,7 @@ pub(crate) mod quorum;
 mod reads;
 pub(crate) mod records;
 pub(crate) mod round_trip;
+pub(crate) mod secrets;
 pub(crate) mod status;
 mod successor;
 mod transfer;

@@ -114,6 +114,9 @@ impl Handler for PeerConnection {
             kind::POLICY => {
                 call.reply.send(encode(&*self.inner.policy.borrow()));
             }
+            kind::SECRETS => {
+                call.reply.send(self.inner.tag_secrets(&call.body));
+            }
             kind::ADMIN => {
                 call.reply.send(encode(&self.inner.admin.get()));
             }

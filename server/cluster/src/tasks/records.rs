@@ -22,7 +22,7 @@ use crate::node::{Cluster, Inner, Running};
 use crate::state::registry::Registry;
 use crate::storage::store::Write;
 use crate::types::calls::{decode, encode, kind};
-use crate::types::cluster_state::Stage;
+use crate::types::cluster_state::{SecretDifferences, Stage};
 use crate::types::degradation::Degradation;
 use crate::types::feature_levels::FeatureLevels;
 use crate::types::raft::{Command, Member, NodeId};
@@ -49,6 +49,7 @@ struct Reports {
     releases: BTreeMap<NodeId, String>,
     admins: BTreeMap<NodeId, SocketAddr>,
     policies: BTreeMap<String, Option<String>>,
+    secrets: BTreeMap<String, SecretDifferences>,
 }
 
 impl Reports {
@@ -61,13 +62,17 @@ impl Reports {
             let level = running.level_of(&peer).await?;
             let admin = detail::<Option<SocketAddr>>(&peer, kind::ADMIN).await.flatten();
             let policy = if has_policy { policy_of(&peer).await } else { None };
-            let policy = policy.map(|digest| (running.roster().name(member.slot).to_owned(), digest));
-            Some((*node, level, detail(&peer, kind::RELEASE).await, admin, policy))
+            let name = || running.roster().name(member.slot).to_owned();
+            let policy = policy.map(|digest| (name(), digest));
+            let secrets = inner.compare_secrets(&peer).await.map(|differences| (name(), differences));
+            Some((*node, level, detail(&peer, kind::RELEASE).await, admin, policy, secrets))
         });
         self.policies.clear();
-        for (node, level, release, admin, policy) in join_all(polls).await.into_iter().flatten() {
+        self.secrets.clear();
+        for (node, level, release, admin, policy, secrets) in join_all(polls).await.into_iter().flatten() {
             self.levels.record(node, level);
             self.policies.extend(policy);
+            self.secrets.extend(secrets);
             match release {
                 Some(release) => self.releases.insert(node, release),
                 None => self.releases.remove(&node),
@@ -100,6 +105,7 @@ impl Reports {
             state.releases.clone_from(&self.releases);
             state.admins.clone_from(&self.admins);
             state.policies.clone_from(&self.policies);
+            state.secrets.clone_from(&self.secrets);
         });
     }
 }

@@ -42,6 +42,8 @@ pub(crate) mod kind {
     pub(crate) const INVITE: u8 = 36;
     /// Queries the digest of the access policy, if there is one. To any process.
     pub(crate) const POLICY: u8 = 37;
+    /// Queries MACs of the secrets, to compare them. To any process.
+    pub(crate) const SECRETS: u8 = 44;
     /// Raft `AppendEntries`.
     pub(crate) const APPEND: u8 = 16;
     /// Raft `RequestVote`.

@@ -11,6 +11,21 @@ use crate::types::degradation::Degradation;
 /// A Raft node ID. IDs are never reused: a member that loses its state rejoins under a new one.
 pub type NodeId = u64;
 
+/// The valid values of each secret, by label. Labels are part of the peer protocol, and are shown to the operator.
+pub type Secrets = BTreeMap<String, Vec<Vec<u8>>>;
+
+/// The secrets in which two nodes differ, by label.
+pub type SecretDifferences = BTreeMap<String, Difference>;
+
+/// How the valid values of a secret differ between two nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Difference {
+    /// They have a value in common, as during a rotation.
+    Partial,
+    /// No value is valid on both.
+    Disjoint,
+}
+
 /// The lifecycle stage of this process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Stage {
@@ -82,6 +97,8 @@ pub struct ClusterState {
     pub admins: BTreeMap<NodeId, SocketAddr>,
     /// The policy digest of each reachable member, by name. Empty if this node has no policy.
     pub policies: BTreeMap<String, Option<String>>,
+    /// How the secrets of each reachable member differ from this node's, by name. Earlier releases are absent.
+    pub secrets: BTreeMap<String, SecretDifferences>,
     /// The ways in which this node is degraded at the moment.
     pub degraded: BTreeSet<Degradation>,
     /// How many log regressions this process has detected, in its own log or in a follower's.
