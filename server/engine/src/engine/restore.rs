@@ -24,6 +24,7 @@
 //! | `limits`, `place_grace_secs`, `max_hold_secs`, `seed`, `mode`, `stats`, `recording`, `expired` | Local to each node. |
 
 use std::collections::BTreeMap;
+use std::hint::black_box;
 
 use crate::config::Config;
 use crate::engine::Engine;
@@ -32,6 +33,9 @@ use crate::state::grant::{Grant, GrantId, Holder};
 use crate::state::lease::seconds;
 use crate::state::waiters::NewWaiter;
 use crate::types::{ConnId, Effect, Nanos, Share};
+
+/// The cache misses of this many keys overlap. One after another, they would dominate the time for a large table.
+const PREFETCH_KEYS: usize = 32;
 
 impl Engine {
     /// Creates the engine of a new leader from its lock table.
@@ -59,13 +63,17 @@ impl Engine {
         locks.sort_unstable_by_key(|held| (held.since, held.token));
         engine.locks.reserve(table.held());
         let mut shares = shares.into_iter().peekable();
-        for held in locks {
-            while let Some((earlier, share)) =
-                shares.next_if(|(it, _)| (it.since, it.token) < (held.since, held.token))
-            {
-                engine.restore_grant(earlier, Some(share));
+        for chunk in locks.chunks(PREFETCH_KEYS) {
+            black_box(chunk.iter().filter_map(|held| held.key.first()).fold(0, |sum, byte| sum ^ byte));
+            engine.locks.prefetch(chunk.iter().map(|held| held.key));
+            for &held in chunk {
+                while let Some((earlier, share)) =
+                    shares.next_if(|(it, _)| (it.since, it.token) < (held.since, held.token))
+                {
+                    engine.restore_grant(earlier, Some(share));
+                }
+                engine.restore_grant(held, None);
             }
-            engine.restore_grant(held, None);
         }
         shares.for_each(|(held, share)| engine.restore_grant(held, Some(share)));
         for (key, value) in table.values() {
