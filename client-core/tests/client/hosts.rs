@@ -1,12 +1,16 @@
 //! The async client in a program whose runtime is blocked or gone. `tests/lifecycle` has the events of all SDKs.
 
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use ticketing::{TicketBroker, blocking};
+use ticketing::sans_io::{Connecting, Environment};
+use ticketing::{CampaignOptions, TicketBroker, blocking};
 use ticketing_test_support::Server;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::common::lock_server::LockServer;
+use crate::common::scripted::{Intro, Scripted};
+use crate::common::simulated::{UNREACHABLE, dial, now};
 use crate::common::{secs, soon, wait_until};
 
 fn runtime() -> Runtime {
@@ -89,4 +93,45 @@ fn exit_with_tickets(address: &str) {
         let _ticket =
             TicketBroker::connect([address]).unwrap().acquire("b", secs(60), secs(200)).await.unwrap();
     });
+}
+
+#[test]
+fn dropping_an_elector_before_its_first_term_warns() {
+    const TEST: &str = "hosts::dropping_an_elector_before_its_first_term_warns";
+    // In a process of its own, because the warning goes to standard error.
+    if let Ok(ending) = std::env::var("ELECTOR_ENDING") {
+        return runtime().block_on(async {
+            let broker = crate::common::simulated::connect([UNREACHABLE]);
+            let elector = broker.elector("job", "me", CampaignOptions::default()).unwrap();
+            elector.start(|_| async {}).unwrap();
+            if ending == "stop" {
+                elector.stop().await;
+            }
+        });
+    }
+    for (ending, warns) in [("drop", true), ("stop", false)] {
+        let mut program = Command::new(std::env::current_exe().unwrap());
+        let output = program.args(["--exact", TEST]).env("ELECTOR_ENDING", ending).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        assert_eq!(
+            String::from_utf8_lossy(&output.stderr).contains("elector was dropped"),
+            warns,
+            "{ending}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_task_restarts_after_a_panic() {
+    fn panic_once(address: &str) -> Connecting {
+        static HAS_PANICKED: AtomicBool = AtomicBool::new(false);
+        assert!(address == UNREACHABLE || HAS_PANICKED.swap(true, Ordering::Relaxed), "injected panic");
+        dial(address)
+    }
+    let server = Scripted::listen();
+    let environment = Environment { now, random: || 1 << 40, connect: Some(panic_once), task: |task| task };
+    let builder = TicketBroker::builder().environment(environment);
+    let broker = builder.addresses([&server.address, UNREACHABLE]).build().unwrap();
+    let _peer = soon("a connection", server.accept(&Intro::leader(&server.address))).await;
+    broker.wait_ready(secs(20)).await.unwrap();
 }

@@ -38,14 +38,14 @@ pub(crate) fn listen(address: &str) -> UnboundedReceiver<DuplexStream> {
     receiver
 }
 
-pub(super) fn dial(address: &str) -> Connecting {
+pub(crate) fn dial(address: &str) -> Connecting {
     let (client, server) = tokio::io::duplex(64 * 1024);
     let accepted = LISTENERS.lock().unwrap().get(address).is_some_and(|to| to.send(server).is_ok());
     let client: Box<dyn ByteStream> = Box::new(client);
     Box::pin(async move { if accepted { Ok(client) } else { Err(ErrorKind::ConnectionRefused.into()) } })
 }
 
-pub(super) fn now() -> u64 {
+pub(crate) fn now() -> u64 {
     static EPOCH: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
     // The offset covers runtimes that were paused before `EPOCH` was initialized.
     let since_epoch = (Instant::now().into_std() + secs(86_400)).duration_since(*EPOCH);
