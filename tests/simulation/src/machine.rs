@@ -13,6 +13,8 @@ pub(crate) struct Machine {
     pub(crate) host: Host,
     pub(crate) pid: Option<Pid>,
     pub(crate) is_paused: bool,
+    /// When its process started.
+    pub(crate) started_at: Time,
     /// When the last pause ended.
     pub(crate) awake_since: Time,
     pub(crate) drift_ppm: i32,
@@ -23,7 +25,7 @@ impl Machine {
     pub(crate) fn new(ip: Ipv4Addr, drift_ppm: i32, random: &mut Random) -> Self {
         let max_uptime = if random.chance(0.3) { 20 * SECOND } else { 100_000_000 * SECOND };
         let host = Host::new(ip, random.between(SECOND, max_uptime), drift_ppm.into());
-        Self { host, pid: None, is_paused: false, awake_since: 0, drift_ppm }
+        Self { host, pid: None, is_paused: false, started_at: 0, awake_since: 0, drift_ppm }
     }
 
     /// Starts a process that exits when `main` completes.
@@ -38,6 +40,11 @@ impl Machine {
 
     pub(crate) fn is_up(&self) -> bool {
         self.pid.is_some_and(Pid::is_alive)
+    }
+
+    /// Whether a write of its last process has failed because the disk was full.
+    pub(crate) fn has_run_out_of_space(&self) -> bool {
+        self.pid.is_some_and(Pid::has_run_out_of_space)
     }
 
     pub(crate) fn runs(&self) -> bool {

@@ -64,6 +64,8 @@ pub(crate) struct Plan {
     pub(crate) buffer_bytes: usize,
     /// The retained log, in bytes. A small one forces snapshots.
     pub(crate) log_memory: Option<usize>,
+    /// Members and clients are given host names instead of IP addresses.
+    pub(crate) uses_names: bool,
 }
 
 impl Plan {
@@ -95,6 +97,7 @@ impl Plan {
             sync_time: random.pick(&[200 * MICROSECOND, 2 * MILLISECOND, 15 * MILLISECOND]).unwrap_or(0),
             buffer_bytes: random.pick(&[2_000, 65_536]).unwrap_or(0),
             log_memory: random.pick(&[Some(2_000), Some(20_000), None]).flatten(),
+            uses_names: random.chance(0.4),
         }
     }
 

@@ -1,6 +1,7 @@
 //! The controller of a run: it lets time pass, and acts on processes, links and disks.
 
 mod checks;
+mod degradations;
 mod faults;
 mod nemesis;
 mod progress;
@@ -16,6 +17,7 @@ use ticketing_cluster::Stage;
 use ticketing_kernel as kernel;
 use ticketing_peer::ClusterId;
 
+use crate::address;
 use crate::client::{self, Client};
 use crate::context;
 use crate::machine::Machine;
@@ -27,6 +29,9 @@ use crate::trace::note;
 
 /// The interval at which the controller samples the processes.
 const TICK: Time = 50 * MILLISECOND;
+
+/// The shortest interval between the starts of a process that keeps failing.
+const RESTART_DELAY: Time = SECOND;
 
 /// A machine, by the number of its node or client.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,6 +68,9 @@ pub(crate) struct World {
     cuts: Vec<Link>,
     slow_machines: Vec<Endpoint>,
     slow_disks: Vec<u8>,
+    degraded: Vec<Endpoint>,
+    /// Each with the time since which DNS has been unreliable.
+    lookup_faults: Vec<(Endpoint, Time)>,
     /// The last time at which the cluster served, or could not be expected to.
     served_at: Time,
 }
@@ -74,6 +82,7 @@ impl World {
             client::all(|clients| clients.extend((0..plan.clients).map(|number| Client::new(ctx, number))));
         });
         kernel::set_buffer_bytes(plan.buffer_bytes);
+        address::use_names(plan.uses_names);
         let mut world = Self {
             members: Vec::new(),
             voters: Vec::new(),
@@ -86,6 +95,8 @@ impl World {
             cuts: Vec::new(),
             slow_machines: Vec::new(),
             slow_disks: Vec::new(),
+            degraded: Vec::new(),
+            lookup_faults: Vec::new(),
             served_at: 0,
         };
         let founders = (0..world.plan.nodes).map(|_| world.add_machine(None)).collect();
@@ -149,8 +160,10 @@ impl World {
     fn supervise(&self, now: Time) {
         for endpoint in self.endpoints() {
             let stays_down = matches!(endpoint, Endpoint::Node(slot) if server::with(slot, |ctx, node| node.is_retired || ctx.crashed == Some(slot)));
-            if !endpoint.machine().is_up()
+            let machine = endpoint.machine();
+            if !machine.is_up()
                 && !stays_down
+                && !(machine.has_run_out_of_space() && now < machine.started_at + RESTART_DELAY)
                 && self.down_until.get(&endpoint).is_none_or(|&at| at <= now)
             {
                 self.start_process(endpoint);
@@ -160,6 +173,7 @@ impl World {
 
     fn start_process(&self, endpoint: Endpoint) {
         note(format_args!("start {endpoint:?}"));
+        endpoint.with(|machine| machine.started_at = kernel::now());
         match endpoint {
             Endpoint::Node(slot) => server::with(slot, |_, node| node.start(&self.plan)),
             Endpoint::Client(number) => {

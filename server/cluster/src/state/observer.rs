@@ -1,4 +1,4 @@
-//! Reports the applied log to a simulation's checkers. A server sets no observer.
+//! Reports the applied log and the acknowledgements to a simulation's checkers. A server sets no observer.
 
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
@@ -12,6 +12,44 @@ use crate::types::raft;
 /// Called after each change of any replica in this process, with the log index and the new state. It must
 /// not call into the node.
 pub static OBSERVER: OnceLock<fn(u64, Change, &Replica)> = OnceLock::new();
+
+/// Called by the node with this ID when it stores or acknowledges a position. It must not call into the node.
+pub static DURABILITY_OBSERVER: OnceLock<fn(raft::NodeId, Milestone, Position)> = OnceLock::new();
+
+/// What a node has done with a [`Position`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Milestone {
+    /// It has committed the position to its WAL, or recovered it.
+    Stored,
+    /// It is about to acknowledge an append, a vote or a snapshot.
+    Acknowledged,
+}
+
+/// A node's vote and the end of its log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Position {
+    /// The term of the vote, or 0.
+    pub term: u64,
+    /// The node that it has voted for or follows, or 0.
+    pub voted_for: raft::NodeId,
+    /// The index after the last entry.
+    pub end: u64,
+}
+
+pub(crate) fn stored(node: raft::NodeId, vote: Option<raft::Vote>, end: u64) {
+    report(node, Milestone::Stored, vote, end);
+}
+
+pub(crate) fn acknowledged(node: raft::NodeId, vote: raft::Vote, last: Option<raft::LogId>) {
+    report(node, Milestone::Acknowledged, Some(vote), last.map_or(0, |last| last.index.saturating_add(1)));
+}
+
+fn report(node: raft::NodeId, milestone: Milestone, vote: Option<raft::Vote>, end: u64) {
+    if let Some(observe) = DURABILITY_OBSERVER.get() {
+        let (term, voted_for) = vote.map_or((0, 0), |vote| (vote.leader_id.term, vote.leader_id.voted_for));
+        observe(node, milestone, Position { term, voted_for, end });
+    }
+}
 
 /// The cause of a replica's new state.
 #[derive(Debug)]

@@ -7,6 +7,7 @@ use openraft::entry::RaftEntry as _;
 use ticketing_engine::Nanos;
 use tracing::warn;
 
+use crate::state::observer;
 use crate::storage::checkpoint::{Checkpoint, ProposalTime};
 use crate::storage::contents::{Contents, HardState, Timestamped};
 use crate::storage::directory::Directory;
@@ -185,6 +186,7 @@ impl Store {
         };
         // A recovered commit may be acknowledged now although it never was before.
         store.set_watermark(true)?;
+        observer::stored(identity.node, vote, end);
         Ok((store, identity, recovered))
     }
 
@@ -197,6 +199,7 @@ impl Store {
     ) -> Result<Duration, io::Error> {
         let starts_file = self.wal.needs_new_file();
         let took = self.write(writes, committed).map_err(DataDirError::into_io)?;
+        observer::stored(self.identity.node, self.hard_state.vote, self.end);
         self.set_watermark(starts_file).map_err(DataDirError::into_io)?;
         if let Some(presence) = self.presence.as_mut().filter(|presence| starts_file || presence.is_due()) {
             presence.run(&self.wal, self.hard_state.snapshot.is_some())?;

@@ -1,5 +1,8 @@
 //! A machine that runs the production server, and what the checkers know about its process.
 
+pub(crate) mod durability;
+pub(crate) mod foreign;
+mod misconfiguration;
 mod process;
 pub(crate) mod replica;
 mod tap;
@@ -8,14 +11,17 @@ use std::sync::{Mutex, PoisonError};
 
 use ticketing_cluster::{Cluster, Stage, StartMode};
 use ticketing_engine::{Epoch, Stats, Table};
+use ticketing_kernel::Pid;
 use tokio::sync::oneshot;
 
-use crate::address::{CLIENT_PORT, PEER_PORT, address, ip};
+use crate::address::{CLIENT_PORT, PEER_PORT, advertised, ip};
 use crate::context::{self, Context};
 use crate::ledger::holders::Holders;
 use crate::ledger::queues::Queues;
 use crate::machine::Machine;
 use crate::time::{Clock, Time};
+
+pub(crate) use misconfiguration::Misconfiguration;
 
 static NODES: Mutex<Vec<Node>> = Mutex::new(Vec::new());
 
@@ -28,6 +34,7 @@ pub(crate) struct Node {
     /// Its `--cluster`.
     pub(crate) member_list: Option<String>,
     pub(crate) mode: StartMode,
+    pub(crate) misconfiguration: Option<Misconfiguration>,
     pub(crate) machine: Machine,
     /// The server's lease clock.
     clock: Clock,
@@ -74,6 +81,12 @@ pub(crate) fn with<R>(slot: u8, act: impl FnOnce(&mut Context, &mut Node) -> R) 
     context::with(|ctx| all(|nodes| act(ctx, &mut nodes[usize::from(slot)])))
 }
 
+/// The machine of the calling server process. `None` in a foreign cluster.
+fn current() -> Option<u8> {
+    let pid = Pid::current();
+    all(|nodes| nodes.iter().find(|node| node.machine.pid == pid).map(|node| node.slot))
+}
+
 pub(crate) fn cluster(slot: u8) -> Option<Cluster> {
     with(slot, |_, node| node.server.cluster.clone())
 }
@@ -82,7 +95,7 @@ pub(crate) fn cluster(slot: u8) -> Option<Cluster> {
 pub(crate) fn member_list(machines: &[u8]) -> String {
     let entries = machines.iter().map(|&slot| {
         let member = with(slot, |_, node| node.member);
-        format!("n{member}={}@{}", address(slot, PEER_PORT), address(slot, CLIENT_PORT))
+        format!("n{member}={}@{}", advertised(slot, PEER_PORT), advertised(slot, CLIENT_PORT))
     });
     entries.collect::<Vec<_>>().join(",")
 }
@@ -97,6 +110,7 @@ impl Node {
             clock: Clock::new(0, 0, drift),
             member_list: None,
             mode: StartMode::Normal,
+            misconfiguration: None,
             may_fail: false,
             may_retire: false,
             is_retired: false,

@@ -13,12 +13,12 @@ use tokio::sync::oneshot;
 
 use super::tap::Tap;
 use super::{Node, with};
-use crate::address::{ADMIN_PORT, CLIENT_PORT, address};
+use crate::address::{ADMIN_PORT, CLIENT_PORT, PEER_PORT, address};
 use crate::plan::Plan;
 use crate::time::Clock;
 use crate::{context, trace};
 
-const PEER_SECRET: &[u8] = b"the simulated peer secret";
+pub(super) const PEER_SECRET: &[u8] = b"the simulated peer secret";
 
 impl Node {
     /// Starts the server.
@@ -35,6 +35,7 @@ impl Node {
             with(slot, |ctx, node| {
                 node.ended();
                 if let Err(error) = result
+                    && !node.machine.has_run_out_of_space()
                     && !std::mem::take(&mut node.may_fail)
                 {
                     ctx.ledger.fail("Exit", format!("node {slot}: {error}"));
@@ -58,12 +59,16 @@ impl Node {
         }
         if settings.cluster.is_some() {
             settings.slot = Some(format!("n{}", self.member));
+            settings.peer_listen = Some(address(self.slot, PEER_PORT));
             settings.log_memory = plan.log_memory;
             settings.state_dir = plan.has_state_dir.then(|| disk.join("state"));
             secrets.peer_secret = Some(PEER_SECRET.to_vec());
             if self.slot == 0 && self.machine.pid.is_none() {
                 (settings.init, settings.restart_grace) = (Some(true), Some(0));
             }
+        }
+        if let Some(misconfiguration) = self.misconfiguration {
+            misconfiguration.apply(&mut settings, &mut secrets);
         }
         settings.validate(secrets).expect("valid settings")
     }

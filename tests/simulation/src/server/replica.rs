@@ -4,16 +4,15 @@ use ticketing_cluster::observer::{Change, Command};
 use ticketing_engine::Replica;
 use ticketing_kernel::Pid;
 
-use super::{all, with};
+use super::{current, durability, with};
 use crate::ledger::log::describe;
 use crate::plan::Checkers;
 use crate::trace;
 
 pub(crate) fn observe(index: u64, change: Change, replica: &Replica) {
-    let slot =
-        all(|nodes| nodes.iter().find(|node| node.machine.pid == Pid::current()).map(|node| node.slot));
+    let Some(slot) = current() else { return };
     let mut crashes = false;
-    with(slot.expect("a server process"), |ctx, node| {
+    with(slot, |ctx, node| {
         // Nodes that apply an entry later reach the same state, so they are only sampled.
         let is_checked = ctx.ledger.is_new(index) || index % 16 == u64::from(node.slot);
         if ctx.plan.checkers == Checkers::All
@@ -36,6 +35,7 @@ pub(crate) fn observe(index: u64, change: Change, replica: &Replica) {
                 entry.term,
                 describe(&entry.command, counts)
             ));
+            durability::check_commit(ctx, index, entry.term, &entry.command);
             crashes = ctx.crash_at.take_if(|matches| matches(&entry.command)).is_some();
             if crashes || entry.command == Command::Plan {
                 ctx.controller.unpark();

@@ -148,7 +148,7 @@ impl World {
 }
 
 /// Removes one occurrence of `item`, and returns whether it was the last.
-fn remove_last<T: PartialEq>(items: &mut Vec<T>, item: &T) -> bool {
+pub(super) fn remove_last<T: PartialEq>(items: &mut Vec<T>, item: &T) -> bool {
     if let Some(index) = items.iter().position(|other| other == item) {
         items.swap_remove(index);
     }

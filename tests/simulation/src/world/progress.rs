@@ -17,7 +17,7 @@ impl World {
     pub(super) fn check_progress(&mut self, now: Time) {
         let leader = self.leader();
         let serves = leader.is_some_and(|slot| self.serves(slot));
-        if serves || !self.must_serve() {
+        if serves || !self.must_serve(leader) {
             self.served_at = now;
         } else if now - self.served_at > MAX_OUTAGE {
             fail("Liveness", format!("a healthy quorum has not served for {} s", MAX_OUTAGE / SECOND));
@@ -63,7 +63,7 @@ impl World {
     }
 
     /// Whether a quorum is healthy and fully connected. A slow node may be a slow leader, which is allowed.
-    fn must_serve(&self) -> bool {
+    fn must_serve(&self, leader: Option<u8>) -> bool {
         let healthy: Vec<_> = self.nodes().into_iter().filter(|&node| self.is_healthy(node)).collect();
         let is_quorum = |subset: u32| {
             let nodes =
@@ -74,12 +74,15 @@ impl World {
         self.slow_disks.is_empty()
             && !context::with(|ctx| ctx.ledger.is_closed)
             && !self.nodes().iter().any(|node| self.slow_machines.contains(node))
+            && leader.is_none_or(|slot| !self.degraded.contains(&Endpoint::Node(slot)))
             && (0..1 << healthy.len()).any(is_quorum)
     }
 
     fn is_healthy(&self, endpoint: Endpoint) -> bool {
         endpoint.machine().runs()
             && !self.slow_machines.contains(&endpoint)
+            && !self.degraded.contains(&endpoint)
+            && !self.lacks_addresses(endpoint)
             && match endpoint {
                 Endpoint::Node(slot) => self.may_vote(slot) && !self.slow_disks.contains(&slot),
                 Endpoint::Client(_) => true,

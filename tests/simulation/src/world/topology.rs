@@ -8,7 +8,7 @@ use ticketing_cluster::{Stage, StartMode, Status};
 
 use super::faults::Crash;
 use super::{Endpoint, Step, World, fail};
-use crate::address::{CLIENT_PORT, address};
+use crate::address::{CLIENT_PORT, advertised, ip, name};
 use crate::context;
 use crate::server::{self, Node};
 use crate::time::{MINUTE, SECOND, Time};
@@ -24,6 +24,7 @@ impl World {
         node.member = member.unwrap_or(slot);
         node.machine.host.set_sync_time(self.plan.sync_time / 2, self.plan.sync_time);
         server::all(|nodes| nodes.push(node));
+        ticketing_kernel::set_name(&name(slot), ip(slot));
         self.set_latency(Endpoint::Node(slot), 0);
         self.members.push(slot);
         slot
@@ -148,7 +149,7 @@ impl World {
     /// Whether all these machines agree that they are the voters, with no learner and no plan.
     pub(super) fn consists_of(&self, machines: &[u8]) -> bool {
         let lists = |view: &Status, slot: u8| {
-            let (name, client) = (format!("n{}", member_of(slot)), address(slot, CLIENT_PORT).to_string());
+            let (name, client) = (format!("n{}", member_of(slot)), advertised(slot, CLIENT_PORT));
             let node = status(slot).and_then(|status| status.node);
             view.voters
                 .iter()

@@ -1,0 +1,32 @@
+//! Wrong settings with which an operator can start a node.
+
+use ticketing_server::Settings;
+use ticketing_server::config::Secrets;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Misconfiguration {
+    /// In a durable cluster.
+    NoDataDir,
+    PeerSecret,
+    ClientSecret,
+    /// The node listens on another port than the one that it advertises.
+    Listen,
+    /// The flag that created the cluster was never removed.
+    Init,
+}
+
+impl Misconfiguration {
+    pub(crate) const ALL: [Self; 5] =
+        [Self::NoDataDir, Self::PeerSecret, Self::ClientSecret, Self::Listen, Self::Init];
+
+    pub(super) fn apply(self, settings: &mut Settings, secrets: &mut Secrets) {
+        let outdated = Some(b"an-outdated-secret-0123456789".to_vec());
+        match self {
+            Self::NoDataDir => settings.data_dir = None,
+            Self::PeerSecret => secrets.peer_secret = outdated,
+            Self::ClientSecret => (settings.tenants_file, secrets.client_token) = (None, outdated),
+            Self::Listen => settings.listen.iter_mut().for_each(|listen| listen.set_port(listen.port() + 1)),
+            Self::Init => (settings.init, settings.restart_grace) = (Some(true), Some(0)),
+        }
+    }
+}
