@@ -3,13 +3,16 @@
 //! A client's addresses must all be nodes of one cluster, or aliases of one standalone server.
 //! Unrelated servers would grant the same locks independently. Greetings therefore count as votes:
 //! servers outside the largest group get no requests, and on a tie no server does.
+//!
+//! A new client knows only the configured addresses. When those lead to another service, a running client must
+//! follow, or the two would acquire the same key.
 
 use std::sync::Arc;
 
 use ticketing_protocol::handshake::Domain;
 
 use super::connection::Connection;
-use super::leader::claims_leadership;
+use super::leader::{claims_leadership, has_address};
 use crate::types::connection_error::{At, ConnectionError};
 
 /// The result of comparing all greetings.
@@ -42,15 +45,37 @@ pub(super) fn all_tried(connections: &[Connection]) -> bool {
     })
 }
 
+/// Whether the configured addresses have been pointed away from the cluster `of`: at least half of them lead to
+/// another service, and fewer still lead to the cluster.
+fn is_repointed(connections: &[Connection], of: Identity) -> bool {
+    let own = connections.iter().filter(|one| identity(one) == Some(of));
+    let members = own.filter_map(|one| one.members.as_ref()).flat_map(|list| &list.addresses);
+    // A node that was restarted without its cluster settings.
+    let is_stray = |one: &Connection| {
+        identity(one).is_some_and(|(_, run)| run.is_some())
+            && members.clone().any(|member| has_address(one, &member.text))
+    };
+    let configured = || connections.iter().filter(|one| !one.is_hinted());
+    let open = || configured().filter(|one| one.handle.is_some() && !one.is_suspect);
+    let is_other =
+        |one: &Connection| identity(one).is_some_and(|(domain, _)| domain != of.0) && !is_stray(one);
+    // An older session with the same address proves nothing: balancers leave established connections open.
+    let leads_elsewhere =
+        |one: &&Connection| open().any(|other| other.address == one.address && is_other(other));
+    let repointed = configured().filter(leads_elsewhere).count();
+    let unchanged = open().filter(|one| identity(one) == Some(of) && !leads_elsewhere(one)).count();
+    repointed * 2 >= configured().count() && repointed > unchanged
+}
+
 /// Counts the votes and marks foreign servers.
 pub(super) fn match_cluster(connections: &mut [Connection]) -> ClusterMatcher {
     // Open sessions count first. Greetings from closed sessions break ties.
     let votes = |of: Identity| {
         let same = || connections.iter().filter(|connection| identity(connection) == Some(of));
         // Learned members defend a working cluster against a stray server at a configured address. They must
-        // not keep the client on the remains of a lost one.
-        let is_working = same().any(claims_leadership);
-        let counted = || same().filter(|connection| is_working || !connection.is_hinted());
+        // not keep the client on the remains of a lost one, or on one that the operator has switched away from.
+        let is_defended = same().any(claims_leadership) && !is_repointed(connections, of);
+        let counted = || same().filter(|connection| is_defended || !connection.is_hinted());
         let open = || counted().filter(|connection| connection.handle.is_some());
         (open().count(), counted().count(), open().any(Connection::is_hinted))
     };

@@ -163,20 +163,47 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn learned_members_outvote_another_domain_only_while_they_have_a_leader() {
-        for (leader, expected) in [("x:1", "x:1"), ("", "a:1")] {
-            let directory = Directory::new(["a:1".into(), "a:1".into()], false);
-            report(&directory, &open(&directory, 0, "a:1", ""), 1, "a:1,x:1,y:1");
-            let _members = [open(&directory, 2, "x:1", leader), open(&directory, 3, "y:1", leader)];
-            lose(&directory, 0);
-            let _others = [0, 1].map(|connection| {
-                let (domain, own_address) = (Some(Domain([2; 16])), Some("a:1".into()));
-                let server_info = ServerInfo { domain, own_address, ..ServerInfo::default() };
-                let open = SessionHandle::new(connection, "a:1".into(), server_info);
-                directory.opened(&open.0, Some(LeaderNotice::Leader("a:1".into()))).unwrap();
-                open
-            });
-            assert_eq!(directory.route().pick(0).map(|handle| &*handle.address), Some(expected));
+    async fn learned_members_outvote_only_a_stray_server_and_only_while_they_have_a_leader() {
+        let (cluster, standalone) = (None, Some(7));
+        // Each case has the configured addresses, and how many of their sessions now have another domain.
+        for (configured, switched, (own_address, run), leader, expected) in [
+            (&["a:1", "a:1"][..], 2, ("a:1", standalone), "x:1", Some("x:1")),
+            (&["a:1", "a:1"], 2, ("a:1", standalone), "", Some("a:1")),
+            (&["a:1", "a:1"], 2, ("a:1", cluster), "x:1", Some("a:1")),
+            (&["a:1", "b:1", "c:1"], 1, ("a:1", cluster), "x:1", Some("x:1")),
+            (&["a:1", "b:1", "c:1"], 2, ("a:1", cluster), "x:1", Some("a:1")),
+            (&["proxy:1", "proxy:1"], 2, ("new:1", cluster), "x:1", Some("proxy:1")),
+            (&["proxy:1", "proxy:1"], 2, ("new:1", standalone), "x:1", Some("proxy:1")),
+            (&["proxy:1", "proxy:1"], 2, ("a:1", standalone), "x:1", Some("x:1")),
+            (&["proxy:1", "proxy:1"], 1, ("new:1", cluster), "x:1", None),
+            (&["proxy:1", "proxy:2"], 2, ("new:1", cluster), "x:1", Some("proxy:1")),
+            (&["proxy:1", "proxy:2"], 1, ("new:1", cluster), "x:1", Some("x:1")),
+        ] {
+            let directory = Directory::new(configured.iter().map(|&address| address.into()), false);
+            let old = configured.iter().enumerate().map(|(id, address)| open(&directory, id, address, ""));
+            let old = old.collect::<Vec<_>>();
+            report(&directory, &old[0], 1, "a:1,x:1,y:1");
+            while let Some(Hint { connection, address, .. }) = hinted(&directory).await {
+                if &*address.text != "a:1" {
+                    report(
+                        &directory,
+                        &open(&directory, connection, &address.text, leader),
+                        1,
+                        "a:1,x:1,y:1",
+                    );
+                }
+            }
+            for (id, &address) in configured.iter().enumerate().take(switched) {
+                let (domain, name) = (Some(Domain([2; 16])), if id == 0 { own_address } else { "other:1" });
+                let name = if run.is_some() { own_address } else { name };
+                let server_info =
+                    ServerInfo { domain, run, own_address: Some(name.into()), ..ServerInfo::default() };
+                let session = SessionHandle::new(id, address.into(), server_info);
+                directory.opened(&session.0, Some(LeaderNotice::Leader(own_address.into()))).unwrap();
+            }
+            let route = directory.route();
+            let routed = route.pick(0).map(|handle| &*handle.address);
+            assert_eq!(routed, expected, "{configured:?} {switched} {own_address} {run:?} {leader}");
         }
     }
 
