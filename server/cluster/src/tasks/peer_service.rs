@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use tracing::debug;
 
 use crate::node::{Inner, Running, lock};
+use crate::state::observer;
 use crate::tasks::records::RELEASE;
 use crate::transport::append::{Append, AppendResponse};
 use crate::transport::vote::Candidacy;
@@ -203,10 +204,13 @@ impl PeerConnection {
             kind::APPEND => forward_to_raft::<Append, _, _>(call, |append| async move {
                 let request = append.arrived(now)?;
                 lock(&running.cancelled_lease).renew(request.vote, now);
-                let is_heartbeat = request.entries.is_empty();
+                let (vote, is_heartbeat) = (request.vote, request.entries.is_empty());
                 let result = running.raft.append_entries(request).await.map_err(|error| error.to_string())?;
                 match result {
-                    Ok(_) => *lock(&running.last_leader_contact) = Instant::now(),
+                    Ok(last) => {
+                        observer::acknowledged(running.node, vote, last);
+                        *lock(&running.last_leader_contact) = Instant::now();
+                    }
                     Err(AppendError::Conflict { .. }) => running.append_rejected.notify_one(),
                     Err(AppendError::HigherVote(_)) => {}
                 }
@@ -218,7 +222,11 @@ impl PeerConnection {
             }),
             kind::VOTE => forward_to_raft::<Candidacy, _, _>(call, |candidacy| async move {
                 let request = running.check_candidate(candidacy)?;
-                running.raft.vote(request).await.map_err(|error| error.to_string())
+                let response = running.raft.vote(request).await.map_err(|error| error.to_string())?;
+                if response.vote_granted {
+                    observer::acknowledged(running.node, response.vote, None);
+                }
+                Ok(response)
             }),
             kind::PRE_VOTE => forward_to_raft::<Candidacy, _, _>(call, |candidacy| async move {
                 let request = running.check_candidate(candidacy)?;
@@ -282,8 +290,13 @@ async fn install(running: &Running, incoming: IncomingSnapshot) -> Result<Vote, 
     let state_machine = running.state_machine.clone();
     let read = spawn_blocking(move || state_machine.read(began, &bytes));
     let image = read.await.map_err(|error| error.to_string())?.map_err(|bad| bad.to_string())?;
+    let last = meta.last_log_id;
     let installed = running.raft.install_full_snapshot(vote, Snapshot { meta, snapshot: image }).await;
-    Ok(installed.map_err(|fatal| fatal.to_string())?.vote)
+    let own_vote = installed.map_err(|fatal| fatal.to_string())?.vote;
+    if own_vote == vote {
+        observer::acknowledged(running.node, vote, last);
+    }
+    Ok(own_vote)
 }
 
 /// Forwards a call to openraft. The request is enqueued there before this returns, which preserves
