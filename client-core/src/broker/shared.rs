@@ -17,6 +17,7 @@ use super::timers::Timers;
 use crate::connection::{Config, SessionHandle};
 use crate::state::held_locks::HeldLocks;
 use crate::state::quota::{QuotaClass, Quotas};
+use crate::state::watches::Watches;
 use crate::system::background::BackgroundThread;
 use crate::system::padded::Padded;
 use crate::telemetry::Subscribers;
@@ -31,6 +32,7 @@ pub(crate) struct Shared {
     pub(crate) affinity: Affinity,
     pub(crate) backlog: Backlog,
     pub(crate) recovery: Recovery,
+    pub(crate) watches: Watches,
     /// Has a strong reference for each request that keeps the sessions probed.
     pub(super) overdue_requests: Mutex<Weak<()>>,
     runtime: Handle,
@@ -79,6 +81,7 @@ impl Shared {
             affinity: Affinity::new(),
             backlog: Backlog::default(),
             recovery: Recovery::default(),
+            watches: Watches::default(),
             overdue_requests: Mutex::default(),
             directory,
             config,

@@ -23,6 +23,9 @@ const POLL_SECS: u8 = 60;
 /// Delay between attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
+/// Delay between the polls of an admitted watch while its tenant is at its quota. A poll reports a change even then.
+const QUOTA_RETRY_DELAY: Duration = Duration::from_secs(1);
+
 /// Follows the leader of an election. Created by [`TicketBroker::watch`](crate::TicketBroker::watch).
 #[derive(Debug)]
 #[must_use = "a watch does nothing until `next` is called"]
@@ -46,7 +49,8 @@ impl Watch {
     ///
     /// # Errors
     /// See [`TicketBroker::status`](crate::TicketBroker::status). Only the first result can fail with
-    /// `NotConnected`: afterwards the watch waits until the servers are reachable again.
+    /// `NotConnected`: afterwards the watch waits until the servers are reachable again. A tenant's quota can reject
+    /// only the first wait for a change.
     pub async fn next(&mut self) -> Result<Option<Leader>, TicketError> {
         let status = observe(&self.broker_ref.0, &self.name, self.seen).await?;
         self.seen = Some(status.leader_token());
@@ -62,19 +66,34 @@ pub(crate) async fn observe(
 ) -> Result<KeyStatus, TicketError> {
     check_key(key)?;
     let key = key.into();
-    let wait_secs = if seen.is_some() { POLL_SECS } else { 0 };
+    match seen {
+        Some(seen) => next_change(shared, &key, seen).await,
+        None => query(shared, &key, 0, 0, &mut false).await,
+    }
+    .map_err(|cause| cause.for_key(&key))
+}
+
+async fn next_change(shared: &Arc<Shared>, key: &Arc<str>, seen: u64) -> Result<KeyStatus, Cause> {
+    let mut step = shared.watches.step(key);
     loop {
-        match query(shared, &key, wait_secs, seen.unwrap_or_default()).await {
-            Ok(status) if seen == Some(status.leader_token()) => {}
-            Err(Cause::NotConnected(_)) if seen.is_some() => {}
-            result => return result.map_err(|cause| cause.for_key(&key)),
+        match query(shared, key, POLL_SECS, seen, &mut step.is_admitted).await {
+            Ok(status) if seen == status.leader_token() => {}
+            Err(Cause::NotConnected(_)) => {}
+            Err(Cause::QuotaExceeded) if step.is_admitted => shared.pause(QUOTA_RETRY_DELAY).await,
+            result => return result,
         }
     }
 }
 
 /// The request changes nothing, so it is retried until a leader responds. `B` is that leader's backpressure,
-/// which only the caller may retry.
-async fn query(shared: &Arc<Shared>, key: &Arc<str>, wait_secs: u8, seen: u64) -> Result<KeyStatus, Cause> {
+/// which only the caller may retry. Sets `is_admitted` once a request was sent and not rejected at a limit.
+async fn query(
+    shared: &Arc<Shared>,
+    key: &Arc<str>,
+    wait_secs: u8,
+    seen: u64,
+    is_admitted: &mut bool,
+) -> Result<KeyStatus, Cause> {
     let until = shared.now().saturating_add(QUERY_TIMEOUT);
     loop {
         let choose = |route: &Route| route.pick(shared.next_batch(route)).cloned();
@@ -91,8 +110,13 @@ async fn query(shared: &Arc<Shared>, key: &Arc<str>, wait_secs: u8, seen: u64) -
             handle: &handle,
             cancel: Some(Command::Abandon { owner: id, key: Arc::clone(key) }),
         };
+        // Set in advance, because the caller may cancel a poll that the server holds.
+        let was_admitted = std::mem::replace(is_admitted, true);
         let response = response.await;
         guard.cancel = None;
+        if matches!(response, Ok(Response::Busy | Response::Rejected(RejectCode::QUOTA_EXCEEDED))) {
+            *is_admitted = was_admitted;
+        }
 
         let why = match response {
             Ok(Response::Observed(status)) => return Ok(status),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ticketing_protocol::Extensions;
+use ticketing_protocol::{Extensions, RejectCode};
 use tracing::Instrument as _;
 
 use crate::broker::{NoSession, Phase, Route, Shared};
@@ -22,6 +22,9 @@ use crate::types::connection_error::{At, ConnectionError};
 
 /// Delay between verify attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Delay after a server had no capacity for the tombstone. Tombstones last for minutes.
+const QUOTA_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The resolved outcome of an indeterminate acquire.
 #[derive(Debug)]
@@ -79,6 +82,7 @@ impl IndeterminateAcquire {
         let broker_ref = self.broker_ref.upgrade().ok_or(Cause::Closed)?;
         let shared = &broker_ref.0;
         let until = shared.now().saturating_add(nanos(timeout));
+        let mut why = None;
         while shared.now() < until {
             let choose = |route: &Route| {
                 let handle = route.pick_where(shared.next_batch(route), |handle| {
@@ -131,6 +135,11 @@ impl IndeterminateAcquire {
                     let why = At { address: Arc::clone(&handle.address), what: ConnectionError::Forbidden };
                     return Err(self.still_unknown(Some(Arc::new(why))));
                 }
+                Ok(Response::Rejected(RejectCode::QUOTA_EXCEEDED)) => {
+                    let what = ConnectionError::Refused("tombstone quota reached".into());
+                    why = Some(Arc::new(At { address: Arc::clone(&handle.address), what }));
+                    shared.pause(QUOTA_RETRY_DELAY.min(shared.left(until))).await;
+                }
                 // This session gave no verdict, or a response that is not valid for a verify.
                 Ok(Response::Unanswered(_) | Response::Unsent(_))
                 | Ok(Response::TimedOut | Response::Place { .. } | Response::Released | Response::NotHeld)
@@ -140,7 +149,7 @@ impl IndeterminateAcquire {
                 | Err(_) => shared.pause(RETRY_DELAY).await,
             }
         }
-        Err(self.still_unknown(None))
+        Err(self.still_unknown(why))
     }
 
     /// Returns the expiry of a verified grant. A deposed leader may have acknowledged a wait extension after

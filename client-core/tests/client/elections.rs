@@ -177,6 +177,38 @@ async fn a_watch_survives_a_drain_an_outage_and_a_cancellation() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_quota_rejects_a_new_watch_but_does_not_end_an_admitted_one() {
+    let (_server, broker, mut peer) = connected().await;
+    let reject = async |peer: &mut Peer, seen| {
+        let id = next_poll(peer, (60, seen)).await;
+        peer.send(Response::Rejected { op: b'O', code: RejectCode::QUOTA_EXCEEDED, id, key: key() }).await;
+    };
+    let respond = async |peer: &mut Peer, poll, token| {
+        let id = next_poll(peer, poll).await;
+        observed(peer, id, token).await;
+    };
+    let mut watch = broker.watch(NAME);
+    tokio::join!(watch.next(), respond(&mut peer, (0, 0), 7)).0.unwrap();
+    for _ in 0..2 {
+        assert!(tokio::join!(watch.next(), reject(&mut peer, 7)).0.unwrap_err().is_busy());
+    }
+
+    // The quota is reached after a poll that timed out, after a failover, and after a change.
+    let serve = async {
+        respond(&mut peer, (60, 7), 7).await;
+        reject(&mut peer, 7).await;
+        let id = next_poll(&mut peer, (60, 7)).await;
+        peer.send(Response::Rejected { op: b'O', code: RejectCode::NOT_LEADER, id, key: key() }).await;
+        reject(&mut peer, 7).await;
+        respond(&mut peer, (60, 7), 8).await;
+        reject(&mut peer, 8).await;
+        respond(&mut peer, (60, 8), 9).await;
+    };
+    let follow = async { [watch.next().await.unwrap(), watch.next().await.unwrap()] };
+    assert_eq!(tokio::join!(follow, serve).0.map(|leader| leader.unwrap().token), [8, 9]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_grant_that_follows_its_revocation_is_not_returned() {
     let (_server, broker, mut peer) = connected().await;
     for (token, is_revoked) in [(8, true), (7, false)] {

@@ -205,26 +205,28 @@ impl Engine {
             }
             return self.answer(connection, answer, CommitDependency::Commit);
         }
+        let needs_tombstone = !self.tombstones.contains(owner, key) && !fault!(VerifyLeavesNoTombstone);
+        // Checked first, so that a rejected verify changes nothing and the outcome of the acquire stays open.
+        if needs_tombstone && !self.has_room_for_tombstone(connection, key) {
+            let (operation, reason) = (Operation::Verify, Rejection::QuotaExceeded);
+            let rejected = Answer::Rejected { operation, reason, id: owner, key };
+            return self.answer(connection, rejected, CommitDependency::Independent);
+        }
         if let Some(lock) = held
             && !fault!(VerifyLeavesTheWaiter)
         {
             self.reject_owner(lock, owner, key, None);
         }
         let rejection = Answer::VerifiedBusy { owner, key };
-        if self.tombstones.contains(owner, key) || fault!(VerifyLeavesNoTombstone) {
+        if !needs_tombstone {
             return self.answer(connection, rejection, CommitDependency::Commit);
         }
-        let free = self.free_tombstones(key);
-        if !self.tombstones.has_room(free, connection) {
-            self.answer(connection, Answer::CloseOverloaded, CommitDependency::Independent);
-        } else {
-            if let Some(tenants) = &mut self.tenants {
-                tenants.add_for_key(Resource::Tombstones, key, 1);
-            }
-            self.tombstones.insert_charged(owner, key, connection);
-            self.pipeline.stage(Effect::AddTombstone { key, owner });
-            self.answer(connection, rejection, CommitDependency::Tombstone);
+        if let Some(tenants) = &mut self.tenants {
+            tenants.add_for_key(Resource::Tombstones, key, 1);
         }
+        self.tombstones.insert_charged(owner, key, connection);
+        self.pipeline.stage(Effect::AddTombstone { key, owner });
+        self.answer(connection, rejection, CommitDependency::Tombstone);
     }
 
     /// Moves an existing waiter to this connection. If the owner was granted the key meanwhile, it

@@ -45,11 +45,12 @@ impl Engine {
         is_reached
     }
 
-    /// Returns how many more tombstones the global limit and the quota of the key's tenant allow.
-    pub(crate) fn free_tombstones(&mut self, key: &[u8]) -> usize {
+    /// Returns whether the global limit allows another tombstone, and so does the quota of the key's tenant or,
+    /// without tenants, that of the connection.
+    pub(crate) fn has_room_for_tombstone(&mut self, connection: ConnId, key: &[u8]) -> bool {
         let free = self.limit(Resource::Tombstones).saturating_sub(self.tombstones.len());
-        let Some(tenants) = &mut self.tenants else { return free };
+        let Some(tenants) = &mut self.tenants else { return self.tombstones.has_room(free, connection) };
         let tenant = tenants.of(key);
-        free.min(tenants.request(Resource::Tombstones, tenant) as usize)
+        tenants.request(Resource::Tombstones, tenant) > 0 && free > 0
     }
 }

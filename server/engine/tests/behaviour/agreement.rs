@@ -106,7 +106,7 @@ fn schedules_cover_all_important_cases() {
         "busy",
         "claimed",
         "claimed share",
-        "close overloaded",
+        "verify rejected",
         "close unknown",
         "declare",
         "declare rejected",

@@ -136,7 +136,7 @@ pub(crate) fn answer(ConnId(conn): ConnId, answer: Answer<'_>) -> String {
             let (key, value) = (name(key), name(value));
             format!("observed {key} for {id}: {token} {value:?}, {holders} hold, {waiters} wait")
         }
-        Answer::Rejected { .. } => unreachable!("the model has no tenants"),
+        Answer::Rejected { id, key, .. } => format!("no capacity to verify {} for {id}", name(key)),
         Answer::ObserveRejected { id, key } => format!("not leader of {} for {id}", name(key)),
         Answer::NotLeader => "not leader".to_owned(),
         Answer::CloseUnknown => "close, unknown".to_owned(),
@@ -287,7 +287,7 @@ pub(crate) fn kind_of_answer(answer: &Answer<'_>) -> &'static str {
         Answer::Extended { .. } => "extended",
         Answer::Declared { .. } => "declared",
         Answer::DeclareRejected { .. } => "declare rejected",
-        Answer::Rejected { .. } => unreachable!("the model has no tenants"),
+        Answer::Rejected { .. } => "verify rejected",
         Answer::ObserveRejected { .. } => "observe rejected",
         Answer::Observed { token: 0, .. } => "observed no leader",
         Answer::Observed { .. } => "observed a leader",

@@ -117,7 +117,10 @@ impl Checker {
                 self.answered(to, RequestId::Acquire { owner: id, key });
                 self.check_observed(to, id, key, (token, value));
             }
-            Answer::Rejected { .. } => unreachable!("the model has no tenants"),
+            // Without tenants, only a verify is rejected.
+            Answer::Rejected { id, key, .. } => {
+                self.answered(to, RequestId::Verify { owner: id, key: own(key) });
+            }
             Answer::ObserveRejected { id, key } => {
                 self.answered(to, RequestId::Acquire { owner: id, key: own(key) });
             }

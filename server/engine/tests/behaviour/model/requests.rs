@@ -1,6 +1,6 @@
 //! Client requests.
 
-use ticketing_engine::{Answer, ConnId, Effect, Nanos, Rejection, Request, SECOND, Share};
+use ticketing_engine::{Answer, ConnId, Effect, Nanos, Operation, Rejection, Request, SECOND, Share};
 
 use super::{Key, Kind, Lock, Model, Tombstone, Waiter, ends_ms};
 
@@ -265,16 +265,19 @@ impl Model {
             self.respond_after_commit(conn, key, Answer::Verified { token, owner, share, key });
             return;
         }
-        self.reject(|waiter| waiter.owner == owner && waiter.key == key, Self::respond_in_order);
-        if !self.has_tombstone(owner, key) {
+        let needs_tombstone = !self.has_tombstone(owner, key);
+        if needs_tombstone {
             // A connection may have one tombstone, or up to a third of what remains for the others.
             let free =
                 self.limits.tombstones as usize - self.tombstones.len().min(self.limits.tombstones as usize);
             let share = self.tombstones.iter().filter(|tomb| tomb.by == Some(conn)).count();
             if free == 0 || share > 0 && 3 * (share + 1) > free {
-                self.respond(conn, key, Answer::CloseOverloaded);
-                return;
+                let (operation, reason) = (Operation::Verify, Rejection::QuotaExceeded);
+                return self.respond(conn, key, Answer::Rejected { operation, reason, id: owner, key });
             }
+        }
+        self.reject(|waiter| waiter.owner == owner && waiter.key == key, Self::respond_in_order);
+        if needs_tombstone {
             self.tombstones.push(Tombstone { owner, key, by: Some(conn), age: None });
             self.effect(Effect::AddTombstone { key, owner });
         }

@@ -14,7 +14,7 @@ scenarios![
     undelivered_grant_is_revoked_only_if_the_token_matches,
     tombstone_rejects_late_acquires_for_ten_minutes_after_commit,
     a_second_verify_needs_no_second_tombstone,
-    without_room_for_a_tombstone_the_connection_is_closed,
+    without_room_for_a_tombstone_a_verify_changes_nothing,
     no_connection_takes_all_tombstones,
     verify_dequeues_the_owner_on_all_connections,
 ];
@@ -137,7 +137,7 @@ fn a_second_verify_needs_no_second_tombstone<M: StateMachine>() {
     assert_eq!(fixture.seal(), "remove tombstone 1 for k");
 }
 
-fn without_room_for_a_tombstone_the_connection_is_closed<M: StateMachine>() {
+fn without_room_for_a_tombstone_a_verify_changes_nothing<M: StateMachine>() {
     let mut config = high_limits();
     config.limits.tombstones = 1;
     let mut fixture = Fixture::<M>::new(&config);
@@ -148,15 +148,17 @@ fn without_room_for_a_tombstone_the_connection_is_closed<M: StateMachine>() {
     fixture.verify(9, K, 2);
     fixture.verify(9, OTHER, 7);
     assert_eq!(fixture.seal(), "add tombstone 7 for other");
-    assert_eq!(fixture.responses(), "c2: busy k for 2; c9: close, overloaded");
+    assert_eq!(fixture.responses(), "c9: no capacity to verify k for 2");
     fixture.commit();
     assert_eq!(
         fixture.responses(),
         "c9: verified other never granted to 7; c9: verified other never granted to 7"
     );
+    fixture.release(1, K, 1);
+    assert!(fixture.settle().contains("c2: granted k to 2"));
 }
 
-/// A flood of verifies closes its own connection, and each later connection gets a smaller quota.
+/// A flood of verifies exhausts the quota of its own connection, and each later connection gets a smaller quota.
 fn no_connection_takes_all_tombstones<M: StateMachine>() {
     let mut config = high_limits();
     config.limits.tombstones = 64;
@@ -167,11 +169,11 @@ fn no_connection_takes_all_tombstones<M: StateMachine>() {
         for _ in 0..share {
             owner += 1;
             fixture.verify(conn, K, owner);
-            assert!(!fixture.settle().contains("overloaded"), "the verify of {owner}");
+            assert!(!fixture.settle().contains("no capacity"), "the verify of {owner}");
         }
         owner += 1;
         fixture.verify(conn, K, owner);
-        assert_eq!(fixture.responses(), format!("c{conn}: close, overloaded"));
+        assert_eq!(fixture.responses(), format!("c{conn}: no capacity to verify k for {owner}"));
     }
     fixture.verify(9, OTHER, 7);
     assert_eq!(fixture.settle(), "c9: verified other never granted to 7");

@@ -124,5 +124,5 @@ fn restored_locks_and_tombstones_count_against_the_limits<M: StateMachine>() {
     let mut fixture = Fixture::<M>::after(&config, &[(SECOND, grant(K, 1, 1)), (SECOND, tombstone)]);
     fixture.acquire(2, OTHER, 2, 30);
     fixture.verify(2, OTHER, 3);
-    assert_eq!(fixture.responses(), "c2: busy other for 2; c2: close, overloaded");
+    assert_eq!(fixture.responses(), "c2: busy other for 2; c2: no capacity to verify other for 3");
 }
