@@ -10,6 +10,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 
 use crate::client::addresses::ClientAddresses;
 use crate::client::mailbox::Message;
+use crate::client::overflow::Overflow;
 use crate::client::rejection_log::{RejectionKind, RejectionLog};
 use crate::client::revocations::Revocations;
 use crate::clock::Clock;
@@ -37,6 +38,7 @@ pub(crate) struct Shared {
     pub(crate) driver: mpsc::Sender<Message>,
     pub(crate) last_conn: AtomicU64,
     pub(crate) addresses: ClientAddresses,
+    pub(crate) overflow: Arc<Overflow>,
     pub(crate) history: History,
     pub(crate) rejection_log: RejectionLog,
     /// The protocol extensions that clients may request.
@@ -88,6 +90,7 @@ impl Shared {
             driver,
             last_conn: AtomicU64::new(0),
             addresses: ClientAddresses::default(),
+            overflow: Arc::default(),
             history: History::new(config),
             rejection_log: RejectionLog::default(),
             offered: offered(config),
@@ -130,18 +133,28 @@ impl Shared {
         Ok(())
     }
 
-    /// Whether connections use the capacity that is reserved for handshakes.
+    /// Whether connections use the capacity that is reserved for handshakes, even without the overflow.
     pub(crate) fn is_short_of_connections(&self) -> bool {
-        self.counters.connections.get() > self.limits.tenant_connections().into()
+        let open = self.counters.connections.get().saturating_sub(self.overflow.open().into());
+        open > self.limits.tenant_connections().into()
     }
 
-    /// Wakes the sessions if some have to [make room](crate::client::access::Access::evict) for other tenants.
+    /// The capacity for overflow sessions: the unused quotas, and half of the reserve for handshakes.
+    pub(crate) fn spare_connections(&self) -> u32 {
+        let Some(policy) = self.credentials.current().policy else { return 0 };
+        let capacity = self.limits.connections.midpoint(self.limits.tenant_connections());
+        policy.tenants.values().fold(capacity, |spare, tenant| spare.saturating_sub(tenant.connections()))
+    }
+
+    /// Wakes the sessions if some have to [make room](crate::client::access::Access::has_capacity) for other tenants.
     pub(crate) fn evict_excess_sessions(&self) {
         if self.is_short_of_connections()
             && let Some(policy) = self.credentials.current().policy
-            && policy.tenants.values().any(|tenant| tenant.connections() > tenant.max_connections())
         {
-            self.status.send_modify(|_| {});
+            for tenant in policy.tenants.values().filter(|it| it.connections() > it.max_connections()) {
+                tenant.state.must_shrink.store(true, Ordering::Relaxed);
+                self.status.send_modify(|_| {});
+            }
         }
     }
 

@@ -1,12 +1,17 @@
 //! A session's credential: its rights, its share of the connection quota, and their changes on a reload.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, MutexGuard, PoisonError};
 
-use ticketing_engine::Operation;
+use ticketing_engine::{Engine, Operation, Resource};
+use ticketing_protocol::Extensions;
+use tokio::sync::oneshot;
 use tracing::warn;
 
+use crate::client::mailbox::{Inspect, Mailbox, Message};
+use crate::client::overflow::OverflowSlot;
 use crate::client::rejection_log::RejectionKind;
 use crate::client::requests::Requests;
 use crate::config::SecretId;
@@ -27,6 +32,9 @@ pub(crate) struct Access {
     reloads: Option<u64>,
     /// Whether the session counts toward the tenant's connections.
     is_counted: bool,
+    /// Set for a session that does not count, unless there is no capacity for it.
+    overflow: Option<OverflowSlot>,
+    owner_prefix: Option<u32>,
 }
 
 impl Access {
@@ -49,38 +57,121 @@ impl Access {
         let tenant = Arc::clone(policy.tenants.get(&credential.tenant)?);
         let reloads = fault!(HandshakeKeepsOldPolicy).then(|| shared.credentials.reloads());
         let usage = credential.sessions.track(secret.clone());
-        Some(Box::new(Self { credential, tenant, secret, _usage: usage, sans, reloads, is_counted: false }))
+        Some(Box::new(Self {
+            credential,
+            tenant,
+            secret,
+            _usage: usage,
+            sans,
+            reloads,
+            is_counted: false,
+            overflow: None,
+            owner_prefix: None,
+        }))
     }
 
-    /// Counts the session until it is dropped. Returns `false` if the tenant is at its quota.
-    pub(crate) fn admit(&mut self, shared: &Shared, peer: SocketAddr) -> bool {
-        let (state, quota) = (&self.tenant.state, self.tenant.max_connections());
-        self.is_counted =
-            state.connections.fetch_update(Relaxed, Relaxed, |open| (open < quota).then(|| open + 1)).is_ok();
-        if !self.is_counted {
-            state.rejected_connections.add(1);
-            if shared.may_log(RejectionKind::TenantConnections) {
-                warn!(%peer, tenant = &*self.credential.tenant, quota, "connection rejected: tenant quota reached");
-            }
+    /// Returns whether the session may open: within the tenant's quota, or as [overflow](super::overflow).
+    pub(crate) async fn admit(
+        &mut self,
+        shared: &Shared,
+        peer: SocketAddr,
+        extensions: Extensions,
+        owner_prefix: Option<u32>,
+    ) -> bool {
+        self.owner_prefix = owner_prefix;
+        if self.count(shared) {
+            return true;
         }
-        self.is_counted
+        self.tenant.state.rejected_connections.add(1);
+        if shared.may_log(RejectionKind::TenantConnections) {
+            let (tenant, quota) = (&*self.credential.tenant, self.tenant.max_connections());
+            warn!(%peer, tenant, quota, "tenant connection quota reached: further sessions cannot acquire");
+        }
+        // Apart from acquiring, a session without extensions can only release.
+        shared.spare_connections() > 0 && (extensions != Extensions::NONE || self.has_locks(shared).await)
     }
 
-    /// Returns whether the session must close, because its tenant is above a lowered quota and the server is
-    /// full. Unlike memory, file descriptors cannot exceed their limit until that tenant has shrunk.
-    pub(crate) fn evict(&mut self, shared: &Shared) -> bool {
+    /// Whether this node is the leader, and the tenant holds a lock.
+    async fn has_locks(&self, shared: &Shared) -> bool {
+        let ((sender, receiver), tenant) = (oneshot::channel(), self.tenant.state.id as usize);
+        let read = move |_, engine: Option<&Engine>| {
+            let usage = engine.and_then(|engine| engine.tenant_usage().get(tenant));
+            let _ = sender.send(usage.is_some_and(|usage| usage.used[Resource::Held as usize] > 0));
+        };
+        let _ = shared.driver.send(Message::Inspect(Inspect(Box::new(read)))).await;
+        receiver.await.unwrap_or(false)
+    }
+
+    /// Counts the session toward the quota, unless the tenant has reached it.
+    fn count(&mut self, shared: &Shared) -> bool {
         let (state, quota) = (&self.tenant.state, self.tenant.max_connections());
-        if self.is_counted
-            && shared.is_short_of_connections()
-            && state
-                .connections
-                .fetch_update(Relaxed, Relaxed, |open| (open > quota).then(|| open - 1))
-                .is_ok()
+        if state.connections.fetch_update(Relaxed, Relaxed, |open| (open < quota).then(|| open + 1)).is_err()
         {
-            state.rejected_connections.add(1);
-            self.is_counted = false;
+            return false;
         }
-        !self.is_counted
+        (self.is_counted, self.overflow) = (true, None);
+        if let Some(prefix) = self.owner_prefix {
+            *self.clients().entry(prefix).or_default() += 1;
+        }
+        shared.overflow.make_room(state.id, || shared.spare_connections());
+        true
+    }
+
+    /// Completes the removal of a session from the tenant's connections.
+    fn uncount(&mut self) {
+        self.is_counted = false;
+        if let Some(prefix) = self.owner_prefix {
+            let mut clients = self.clients();
+            let others = clients.remove(&prefix).filter(|&sessions| sessions > 1);
+            clients.extend(others.map(|sessions| (prefix, sessions - 1)));
+        }
+    }
+
+    fn clients(&self) -> MutexGuard<'_, BTreeMap<u32, u32>> {
+        self.tenant.state.clients.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns whether the session may stay open. If the server is full, a tenant above a lowered quota loses its
+    /// idle sessions, and the others become overflow. Unlike memory, descriptors cannot exceed their limit.
+    pub(crate) fn has_capacity(&mut self, shared: &Shared, mailbox: &Arc<Mailbox>) -> bool {
+        let (state, quota) = (Arc::clone(&self.tenant.state), self.tenant.max_connections());
+        if !self.is_counted {
+            let join = || shared.overflow.join(state.id, mailbox, || shared.spare_connections());
+            self.overflow = self.overflow.take().or_else(join);
+            return self.overflow.is_some();
+        }
+        if !state.must_shrink.load(Relaxed) && !shared.is_short_of_connections() {
+            return true;
+        }
+        if state.connections.fetch_update(Relaxed, Relaxed, |open| (open > quota).then(|| open - 1)).is_err()
+        {
+            state.must_shrink.store(false, Relaxed);
+            return true;
+        }
+        state.rejected_connections.add(1);
+        self.uncount();
+        if mailbox.has_outstanding() {
+            // The number of sessions does not change, so none has to give way.
+            self.overflow = shared.overflow.join(state.id, mailbox, || u32::MAX);
+            self.overflow.iter_mut().for_each(|slot| slot.mark_used(shared.clock.now()));
+        }
+        self.overflow.is_some()
+    }
+
+    /// Returns whether the acquires among `requests` are within the connection quota. A client may spread them
+    /// over two sessions, so it is enough that one of its sessions counts.
+    pub(crate) fn may_acquire(&mut self, shared: &Shared, requests: &Requests) -> bool {
+        if self.is_counted || self.count(shared) {
+            return true;
+        }
+        let has_counted_session =
+            self.owner_prefix.is_some_and(|prefix| self.clients().contains_key(&prefix));
+        if let Some(slot) = &mut self.overflow
+            && (has_counted_session || requests.continues_earlier_work())
+        {
+            slot.mark_used(shared.clock.now());
+        }
+        has_counted_session
     }
 
     /// Adopts the current policy. Returns `false` if it has revoked the session.
@@ -140,7 +231,10 @@ impl Access {
 
 impl Drop for Access {
     fn drop(&mut self) {
-        self.tenant.state.connections.fetch_sub(self.is_counted.into(), Relaxed);
+        if self.is_counted {
+            self.tenant.state.connections.fetch_sub(1, Relaxed);
+            self.uncount();
+        }
     }
 }
 

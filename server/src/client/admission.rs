@@ -4,12 +4,14 @@
 //! as fast as earlier ones authenticate. Stalled unauthenticated peers must not delay them for
 //! long, so the queue has a wait budget that lasts only while permits are returned quickly.
 
-use std::sync::Arc;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::client::eviction::EvictionOrder;
 use crate::counters::{Counted, Counters};
 
 /// How long a connection waits if no permit is returned at all.
@@ -18,6 +20,9 @@ const MAX_WAIT: Duration = Duration::from_secs(1);
 /// Real clients hold a permit for less than this, even if they are distant or numerous. Stalled
 /// peers hold theirs for the full handshake timeout.
 const USUAL_HANDSHAKE: Duration = Duration::from_secs(4);
+
+/// The time that a handshake gets while stalled ones are being evicted.
+const MIN_HANDSHAKE: Duration = Duration::from_millis(100);
 
 /// Admits connections to the handshake in FIFO order.
 pub(crate) struct AdmissionQueue {
@@ -30,6 +35,8 @@ pub(crate) struct AdmissionQueue {
 
 /// A connection's handshake permit, returned on drop.
 pub(crate) struct Admission {
+    /// Set on a server with tenants.
+    pub(crate) eviction: Option<Box<Eviction>>,
     _counted: Counted,
     // Dropped after the gauge guard, so that the gauge never exceeds the quota.
     _permit: OwnedSemaphorePermit,
@@ -57,16 +64,50 @@ impl AdmissionQueue {
         };
         self.wait_budget = (self.wait_budget + self.earned).min(MAX_WAIT);
         let counted = counters.count(|counters| &counters.unauthenticated);
-        Some(Admission { _counted: counted, _permit: permit })
+        Some(Admission { eviction: None, _counted: counted, _permit: permit })
     }
 }
 
-/// Makes new connections wait while a server with tenants is full. The quotas leave a reserve for handshakes, so
-/// the usual cause is a burst from one tenant, which must not get the clients of another rejected.
+/// The connections that have no session, by host and age, with the signal that evicts each.
+#[derive(Debug, Default)]
+struct Handshakes(Mutex<EvictionOrder<IpAddr, (Instant, u64), watch::Sender<bool>>>);
+
+impl Handshakes {
+    fn lock(&self) -> MutexGuard<'_, EvictionOrder<IpAddr, (Instant, u64), watch::Sender<bool>>> {
+        // The data is consistent at all times, so poisoning is harmless.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Makes a connection a candidate for eviction, until it is dropped.
+pub(crate) struct Eviction {
+    handshakes: Arc<Handshakes>,
+    host: IpAddr,
+    rank: (Instant, u64),
+}
+
+impl Eviction {
+    /// Returns `false` if the connection has already been evicted.
+    pub(crate) fn cancel(&self) -> bool {
+        self.handshakes.lock().remove(self.host, self.rank).is_some()
+    }
+}
+
+impl Drop for Eviction {
+    fn drop(&mut self) {
+        self.cancel();
+    }
+}
+
+/// Makes room for new connections on a server with tenants. The tenant of a handshake is unknown, so rejecting
+/// the newest connection would let one tenant's burst, stalled handshakes or wrong secret lock out the others.
 pub(crate) struct ReserveQueue {
     /// As in [`AdmissionQueue`].
     earned: Duration,
     wait_budget: Duration,
+    handshakes: Arc<Handshakes>,
+    tracked: u64,
+    last_eviction: Option<Instant>,
 }
 
 impl ReserveQueue {
@@ -74,23 +115,71 @@ impl ReserveQueue {
     const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
     pub(crate) fn new(reserve: u32) -> Self {
-        Self { earned: USUAL_HANDSHAKE / reserve.max(1), wait_budget: MAX_WAIT }
+        let (earned, handshakes) = (USUAL_HANDSHAKE / reserve.max(1), Arc::default());
+        Self { earned, wait_budget: MAX_WAIT, handshakes, tracked: 0, last_eviction: None }
     }
 
-    /// Waits until `has_room` returns `true` or the wait budget is spent.
-    pub(crate) async fn wait(&mut self, has_room: impl Fn() -> bool) {
+    /// Waits until `has_room` returns `true` for a connection from `host`. Once the wait budget is spent, it
+    /// evicts handshakes, and gives up if there are none and no session `is_closing`.
+    pub(crate) async fn wait(
+        &mut self,
+        host: IpAddr,
+        has_room: impl Fn() -> bool,
+        is_closing: impl Fn() -> bool,
+    ) {
         while !has_room() {
-            let Some(left) = self.wait_budget.checked_sub(Self::POLL_INTERVAL) else { return };
-            self.wait_budget = left;
+            if self.wait_budget.is_zero() {
+                let victim = self.handshakes.lock().victim(host);
+                match victim {
+                    Some((host, rank)) if rank.0.elapsed() >= MIN_HANDSHAKE => {
+                        self.evict(host, rank).await;
+                        continue;
+                    }
+                    None if !is_closing() => return,
+                    Some(_) | None => {}
+                }
+            }
+            self.wait_budget = self.wait_budget.saturating_sub(Self::POLL_INTERVAL);
             sleep(Self::POLL_INTERVAL).await;
         }
-        self.wait_budget = (self.wait_budget + self.earned).min(MAX_WAIT);
+        if self.last_eviction.is_none_or(|at| at.elapsed() > MAX_WAIT) {
+            self.wait_budget = (self.wait_budget + self.earned).min(MAX_WAIT);
+        }
+    }
+
+    async fn evict(&mut self, host: IpAddr, rank: (Instant, u64)) {
+        let Some(signal) = self.handshakes.lock().remove(host, rank) else { return };
+        self.last_eviction = Some(Instant::now());
+        signal.send_replace(true);
+        signal.closed().await;
+    }
+
+    /// Spawns the task of a connection from `host`. It is dropped if the connection is evicted.
+    pub(crate) fn spawn<F>(&mut self, host: IpAddr, serve: impl FnOnce(Box<Eviction>) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.tracked += 1;
+        let ((signal, mut evicted), rank) = (watch::channel(false), (Instant::now(), self.tracked));
+        self.handshakes.lock().insert(host, rank, signal);
+        // Boxed, or the task would store it twice.
+        let serving =
+            Box::pin(serve(Box::new(Eviction { handshakes: Arc::clone(&self.handshakes), host, rank })));
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                () = serving => {}
+                Ok(()) = evicted.changed() => {}
+            }
+        });
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const HOST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
     /// Offers `connections` with the given handshake time to a queue with a quota of 100. Returns
     /// how many were admitted, and how long the last one waited.
@@ -125,14 +214,42 @@ mod tests {
         let mut queue = ReserveQueue::new(4);
         for _ in 0..10 {
             let completed = Instant::now() + MAX_WAIT / 2;
-            queue.wait(|| Instant::now() >= completed).await;
+            queue.wait(HOST, || Instant::now() >= completed, || false).await;
             assert!(Instant::now() >= completed);
         }
         let start = Instant::now();
         for _ in 0..10 {
-            queue.wait(|| false).await;
+            queue.wait(HOST, || false, || false).await;
         }
         assert!(start.elapsed() < 2 * MAX_WAIT);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn with_tenants_stalled_handshakes_give_way_and_displace_no_other_host() {
+        let (mut queue, permits) = (ReserveQueue::new(10), Arc::new(Semaphore::new(10)));
+        let mut connect = async |host, handshake| {
+            queue.wait(host, || permits.available_permits() > 0, || false).await;
+            let permit = Arc::clone(&permits).try_acquire_owned().unwrap();
+            let (sender, completed) = tokio::sync::oneshot::channel();
+            queue.spawn(host, |eviction| async move {
+                sleep(handshake).await;
+                let _ = sender.send(eviction.cancel());
+                drop(permit);
+            });
+            completed
+        };
+        let (start, mut clients) = (Instant::now(), Vec::new());
+        for _ in 0..5 {
+            clients.push(connect(IpAddr::from([10, 0, 0, 1]), MAX_WAIT * 2).await);
+            clients.push(connect(HOST, MIN_HANDSHAKE / 2).await);
+            for _ in 0..20 {
+                drop(connect(HOST, Duration::from_millis(5_500)).await);
+            }
+        }
+        assert!(start.elapsed() < 4 * MAX_WAIT, "{:?}", start.elapsed());
+        for completed in clients {
+            assert_eq!(completed.await, Ok(true));
+        }
     }
 
     #[tokio::test(start_paused = true)]

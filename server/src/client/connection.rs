@@ -115,9 +115,14 @@ pub(crate) async fn serve_stream<S: Transport>(
     current: Current,
     own_address: String,
 ) {
-    let Accepted { peer, at, counted, admission } = accepted;
+    let Accepted { peer, at, counted, mut admission } = accepted;
+    let eviction = admission.eviction.take();
     let (reason, pause) = match handshake(&mut stream, &shared, &current, &own_address, &peer, at).await {
         Ok(authenticated) => {
+            // An evicted task is about to be dropped, which a session must never be.
+            if eviction.is_some_and(|eviction| !eviction.cancel()) {
+                return;
+            }
             drop((admission, current));
             shared.counters.authenticated.add(1);
             let credential = authenticated.access.as_ref().map(|access| Arc::clone(&access.credential.name));
@@ -205,7 +210,8 @@ async fn handshake<S: Transport>(
             let access =
                 Access::authenticate(shared, policy, *peer, authenticated.secret.clone(), stream.peer_sans());
             let access = authenticated.access.insert(access.ok_or(Rejection::Delayed(Reason::AuthFailed))?);
-            access.admit(shared, *peer).then_some(authenticated).ok_or(Rejection::AtQuota)
+            let admit = access.admit(shared, *peer, authenticated.extensions, authenticated.owner_prefix);
+            Box::pin(admit).await.then_some(authenticated).ok_or(Rejection::AtQuota)
         }
         Err(HandshakeError::Invalid) if current.secrets.are_needed() || current.policy.is_some() => {
             Err(Rejection::AuthFailed(

@@ -71,9 +71,21 @@ pub(crate) async fn run(listener: TcpListener, shared: Arc<Shared>) {
                     failing = false;
                 }
                 if let Some(reserve) = &mut reserve {
-                    reserve.wait(|| has_room(&shared)).await;
+                    let may_start = || {
+                        has_room(&shared)
+                            && shared.counters.unauthenticated.get() < shared.limits.unauthenticated.into()
+                    };
+                    // Overflow sessions never fill the server, unless some of them are closing.
+                    reserve.wait(peer.ip(), may_start, || shared.overflow.open() > 0).await;
                 }
-                admit(tcp, peer, &mut queue, &shared).await;
+                let Some((tcp, mut accepted)) = admit(tcp, peer, &mut queue, &shared).await else { continue };
+                match &mut reserve {
+                    Some(reserve) => reserve.spawn(peer.ip(), |eviction| {
+                        accepted.admission.eviction = Some(eviction);
+                        serve(tcp, accepted, Arc::clone(&shared))
+                    }),
+                    None => drop(tokio::spawn(serve(tcp, accepted, Arc::clone(&shared)))),
+                }
             }
             // The client disconnected before it was accepted.
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
@@ -93,9 +105,14 @@ fn has_room(shared: &Shared) -> bool {
     shared.counters.connections.get() < shared.limits.connections.into()
 }
 
-/// Serves or rejects the connection. While it waits for admission, later connections stay in the
+/// Admits or rejects the connection. While it waits for admission, later connections stay in the
 /// kernel's queue, in order.
-async fn admit(tcp: TcpStream, peer: SocketAddr, queue: &mut AdmissionQueue, shared: &Arc<Shared>) {
+async fn admit(
+    tcp: TcpStream,
+    peer: SocketAddr,
+    queue: &mut AdmissionQueue,
+    shared: &Shared,
+) -> Option<(TcpStream, Accepted)> {
     let counters = &shared.counters;
     counters.accepted.add(1);
     let has_room = has_room(shared);
@@ -109,10 +126,9 @@ async fn admit(tcp: TcpStream, peer: SocketAddr, queue: &mut AdmissionQueue, sha
             warn!(%peer, setting, "connection rejected: limit reached");
         }
         reject(tcp, shared);
-        return;
+        return None;
     };
-    let accepted = Accepted { peer, at: Instant::now(), counted, admission };
-    tokio::spawn(serve(tcp, accepted, Arc::clone(shared)));
+    Some((tcp, Accepted { peer, at: Instant::now(), counted, admission }))
 }
 
 /// Rejects without a task or an allocation that lasts. A TLS client could not read the reason, so

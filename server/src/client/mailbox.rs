@@ -88,7 +88,7 @@ struct Contents {
     settled: bool,
     /// The session no longer sends what is added to `frames`.
     closed: bool,
-    /// Set when the driver wants the connection closed.
+    /// Set when the driver or an eviction closes the connection.
     ending: Option<Ending>,
     /// Wakes the session when one of these fields changes.
     session: Option<Waker>,
@@ -174,6 +174,20 @@ impl Mailbox {
     /// `leader_hint` is the leader's address, or empty if it is unknown.
     pub(crate) fn writer<'a>(&'a self, leader_hint: Option<&'a str>) -> ResponseWriter<'a> {
         ResponseWriter { contents: self.lock(), extensions: self.extensions, leader_hint }
+    }
+
+    /// Makes the session close.
+    pub(crate) fn end(&self, ending: Ending) {
+        let mut contents = self.lock();
+        contents.ending.get_or_insert(ending);
+        let session = contents.session.take();
+        drop(contents);
+        session.into_iter().for_each(Waker::wake);
+    }
+
+    /// Whether a request awaits its response.
+    pub(crate) fn has_outstanding(&self) -> bool {
+        self.lock().outstanding != Outstanding::default()
     }
 
     /// Marks the batch as finished. Returns the waker to call.

@@ -153,6 +153,30 @@ impl Requests {
         }
     }
 
+    /// Whether a request refers to a lock, a queue position or a watch. Probes have the ID 0.
+    pub(crate) fn continues_earlier_work(&self) -> bool {
+        self.items.iter().any(|Item { op, .. }| {
+            !matches!(op, Op::Acquire { .. } | Op::AcquireWithLimit { .. } | Op::Denied { .. })
+                && op.operation().is_some_and(|(_, id)| id != 0)
+        })
+    }
+
+    /// Removes the acquires, and passes the kind, owner and key of each to `reject`.
+    pub(crate) fn remove_acquires(&mut self, mut reject: impl FnMut(Operation, u64, &[u8])) {
+        let (mut items, mut texts) = (Vec::new(), Vec::new());
+        for (&op, key, payload) in self.with_texts() {
+            match op {
+                Op::Acquire { owner, .. } => reject(Operation::Acquire, owner, key),
+                Op::AcquireWithLimit { owner, .. } => reject(Operation::AcquireWithLimit, owner, key),
+                _ => {
+                    items.push(Item { op, key_bytes: u8::try_from(key.len()).unwrap_or(u8::MAX) });
+                    texts.extend(payload.iter().chain(key));
+                }
+            }
+        }
+        (self.items, self.texts) = (items, texts);
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.items.len()
     }

@@ -59,7 +59,9 @@ pub(crate) fn frame_of<'a>(
         Answer::Rejected { operation, reason, id, key } if extensions.has(Extensions::SHARES) => {
             rejected(op_of(operation), reason, id, parse_key(key)?)
         }
-        Answer::Rejected { operation, id, key, .. } => without_code(operation, id, parse_key(key)?)?,
+        Answer::Rejected { operation, reason, id, key } => {
+            without_code(operation, reason, id, parse_key(key)?)?
+        }
         Answer::NotLeader => Response::Moved { address: leader },
         Answer::CloseUnknown => return Err(Ending::Quiet),
         Answer::CloseOverloaded => return Err(Ending::Because(Reason::Overloaded.into())),
@@ -77,7 +79,12 @@ const fn rejected(op: u8, reason: Rejection, id: u64, key: Key<'_>) -> Response<
 }
 
 /// The closest response to a rejection for a session that lacks `F`.
-const fn without_code(operation: Operation, id: u64, key: Key<'_>) -> Result<Response<'_>, Ending> {
+const fn without_code(
+    operation: Operation,
+    reason: Rejection,
+    id: u64,
+    key: Key<'_>,
+) -> Result<Response<'_>, Ending> {
     match operation {
         Operation::Acquire | Operation::AcquireWithLimit | Operation::Observe => {
             Ok(Response::Busy { owner: id, key })
@@ -87,6 +94,9 @@ const fn without_code(operation: Operation, id: u64, key: Key<'_>) -> Result<Res
         }
         Operation::Attach => Ok(Response::Unknown { owner: id, key }),
         // To a verify, `B` would guarantee that the acquire is never granted.
+        Operation::Verify if matches!(reason, Rejection::QuotaExceeded) => {
+            Err(Ending::Because(ErrorReason::Base(Reason::Overloaded)))
+        }
         Operation::Verify | Operation::Place | Operation::Extend => {
             Err(Ending::Because(ErrorReason::Forbidden))
         }

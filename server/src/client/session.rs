@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use ticketing_engine::{Answer, Rejection};
 use ticketing_protocol::frame::Response;
 use ticketing_protocol::limits::PENDING_KEEP_ALIVE;
 use ticketing_protocol::{ErrorReason, Extensions, Reason};
@@ -28,6 +29,7 @@ use crate::client::members::SentMembers;
 use crate::client::notices::{Change, Notices};
 use crate::client::output::{Output, Transport};
 use crate::client::requests::{Outstanding, Requests};
+use crate::client::responses::frame_of;
 use crate::client::scratch::SCRATCH;
 use crate::shared::Shared;
 
@@ -37,6 +39,9 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a closing connection waits for decided requests to commit. The rest of [`LINGER`] is
 /// for sending the error reason.
 const SETTLE_TIMEOUT: Duration = Duration::from_millis(1_500);
+
+/// The time limit for closing an evicted session, whose connection another client needs.
+const EVICTION_LINGER: Duration = Duration::from_millis(20);
 
 /// One client connection.
 pub(crate) struct Session<S> {
@@ -149,7 +154,7 @@ impl<S: Transport> Session<S> {
             return self.drain(Ending::Because(ErrorReason::Revoked));
         }
         self.backlog.tenant = Some(Arc::clone(&access.tenant));
-        if access.evict(&self.shared) {
+        if matches!(self.stage, Stage::Open) && !access.has_capacity(&self.shared, &self.mailbox) {
             self.drain(Ending::Because(Reason::TooManyConnections.into()));
         }
     }
@@ -225,6 +230,9 @@ impl<S: Transport> Session<S> {
                 return true;
             }
             access.authorize(&self.shared, &mut self.input.requests);
+            if !access.may_acquire(&self.shared, &self.input.requests) {
+                self.reject_acquires();
+            }
         }
         let requests = mem::take(&mut self.input.requests);
         if self.notices.take_acks(&requests) {
@@ -236,6 +244,17 @@ impl<S: Transport> Session<S> {
             self.quiet_since = Instant::now();
         }
         self.shared.driver.send(Message::Requests(Arc::clone(&self.mailbox), requests)).await.is_ok()
+    }
+
+    /// Responds to the acquires of a session above its tenant's connection quota.
+    #[cold]
+    fn reject_acquires(&mut self) {
+        self.input.requests.remove_acquires(|operation, id, key| {
+            let rejected = Answer::Rejected { operation, reason: Rejection::QuotaExceeded, id, key };
+            if let Ok(frame) = frame_of(rejected, self.mailbox.extensions(), "") {
+                self.output.push(frame);
+            }
+        });
     }
 
     /// Stops reading permanently.
@@ -265,8 +284,11 @@ impl<S: Transport> Session<S> {
         let Ok(state) = self.write(cx) else {
             return Poll::Ready(Step::Finish(Ending::Broken));
         };
-        if let Some(ending) = state.ending {
-            return Poll::Ready(Step::Finish(ending));
+        match state.ending {
+            // The other requests still get their responses, or a client that reconnects could never renew.
+            Some(ending @ Ending::Because(_)) => self.drain(ending),
+            Some(ending) => return Poll::Ready(Step::Finish(ending)),
+            None => {}
         }
         if let (Some((ending, _)), false) = (self.stage.ending(), state.busy) {
             if state.settled || state.outstanding == Outstanding::default() || ending == Ending::Broken {
@@ -451,12 +473,14 @@ impl<S: Transport> Session<S> {
 
         if ending != Ending::Broken {
             let since = self.stage.ending().map_or_else(Instant::now, |(_, since)| since);
+            let is_evicted = ending == Ending::Because(Reason::TooManyConnections.into());
+            let deadline = if is_evicted { Instant::now() + EVICTION_LINGER } else { since + LINGER };
             let closing = async {
                 self.write_all().await?;
                 lingering_close(&mut self.stream).await
             };
             // A client that does not read in time misses the rest.
-            let _ = timeout_at(since + LINGER, closing).await;
+            let _ = timeout_at(deadline, closing).await;
         }
         self.return_undelivered(true).await;
     }

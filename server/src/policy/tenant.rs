@@ -1,6 +1,7 @@
 //! A tenant, and the division of the server's limits into quotas.
 
-use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use ticketing_engine::{TenantId, TenantUsage};
@@ -40,8 +41,12 @@ impl Tenant {
 #[derive(Debug, Default)]
 pub(crate) struct TenantState {
     pub(crate) id: TenantId,
-    /// Open sessions on this node.
+    /// Open sessions on this node, without the [overflow](crate::client::overflow).
     pub(crate) connections: AtomicU32,
+    /// The number of those sessions by client, which its owner prefix identifies.
+    pub(crate) clients: Mutex<BTreeMap<u32, u32>>,
+    /// Set when the node is short of connections, until the sessions are within a lowered quota.
+    pub(crate) must_shrink: AtomicBool,
     pub(crate) rejected_connections: Counter,
     /// Requests that lacked a right.
     pub(crate) denied: Counter,

@@ -530,8 +530,9 @@ async fn driver_can_close_a_connection() {
     let mut fixture = Fixture::start();
     fixture.send(&acquire(1, 0, "k")).await;
     fixture.requests().await;
-    fixture.respond(&[Answer::CloseOverloaded]);
-    fixture.expect_end(b"Lme:1\nEoverloaded\n").await;
+    let (operation, reason) = (ticketing_engine::Operation::Verify, Rejection::QuotaExceeded);
+    fixture.respond(&[Answer::Rejected { operation, reason, id: 1, key: b"k" }, granted(1)]);
+    fixture.expect_end(&[b"Lme:1\n", &granted_frame(1)[..], b"Eoverloaded\n"].concat()).await;
 }
 
 #[tokio::test(start_paused = true)]

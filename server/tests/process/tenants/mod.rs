@@ -12,6 +12,7 @@ macro_rules! scenarios {
 mod access;
 mod admin;
 pub(crate) mod fixture;
+mod quotas;
 
 use std::fs;
 use std::process::Command;
