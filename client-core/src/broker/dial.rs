@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use ticketing_protocol::handshake::Domain;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::backoff::Backoff;
 use super::shared::Shared;
 use crate::config::address::Address;
 use crate::connection::{ServerInfo, Stream, connect};
+use crate::state::quota::QuotaClass;
 use crate::types::connection_error::{At, ConnectionError, Stage, chain};
 
 /// An attempt that takes longer is reported as slow.
@@ -40,15 +41,62 @@ pub(super) struct Dialler {
 }
 
 impl Dialler {
+    /// Makes the first attempt to a configured address.
+    pub(super) async fn first_dial(&self) -> Result<Dialled, ConnectionError> {
+        self.dial_hedged(true).await
+    }
+
+    /// Makes an attempt with the current credential files.
+    pub(super) async fn redial(&self) -> Result<Dialled, ConnectionError> {
+        self.shared.config.reload().await;
+        self.dial_hedged(false).await
+    }
+
+    /// An attempt that starts during an outage can hang long after it, and so can one that a load balancer sends to a
+    /// dead server. A shorter timeout would exclude slow servers, so short attempts race the first one: while a lock
+    /// or a queue position is at risk, and while a client with a single address needs a session.
+    async fn dial_hedged(&self, is_first: bool) -> Result<Dialled, ConnectionError> {
+        let (shared, stage) = (&self.shared, watch::Sender::new(Stage::Connection));
+        let is_at_risk = || !is_first && shared.is_at_risk();
+        let may_be_dead_backend = || {
+            matches!(*stage.borrow(), Stage::Connection | Stage::Tls | Stage::Greeting)
+                && (is_first || shared.quotas.pending(QuotaClass::Acquire) > 0)
+                && shared.directory.is_only_address(self.connection)
+                && shared.directory.route().handles.is_empty()
+        };
+        tokio::select! {
+            biased;
+            outcome = self.dial(&stage) => outcome,
+            dialled = self.hedge(SLOW_CONNECT, || may_be_dead_backend() && !is_at_risk()) => Ok(dialled),
+            dialled = self.hedge(HEDGE_INTERVAL, is_at_risk) => Ok(dialled),
+            // A third pick within the second for which a try-lock waits.
+            dialled = self.hedge(SLOW_CONNECT + HEDGE_INTERVAL / 2, may_be_dead_backend) => Ok(dialled),
+        }
+    }
+
+    /// After `delay`, makes a short attempt in every interval in which one is needed.
+    async fn hedge(&self, delay: Duration, is_needed: impl Fn() -> bool) -> Dialled {
+        let mut next = Instant::now() + delay;
+        loop {
+            sleep_until(next).await;
+            next = Instant::now() + HEDGE_INTERVAL;
+            if is_needed()
+                && let Ok(Ok(dialled)) =
+                    timeout(HEDGE_INTERVAL, self.dial(&watch::Sender::new(Stage::Connection))).await
+            {
+                return dialled;
+            }
+        }
+    }
+
     /// Makes one attempt. If it is slow, records its stage for callers that time out meanwhile.
-    pub(super) async fn dial(&self) -> Result<Dialled, ConnectionError> {
+    async fn dial(&self, stage: &watch::Sender<Stage>) -> Result<Dialled, ConnectionError> {
         let Self { shared, connection, address, domain } = self;
-        let (stage, reached) = watch::channel(Stage::Connection);
-        let mut attempt = Box::pin(connect(&shared.config, address, *domain, &stage));
+        let mut attempt = Box::pin(connect(&shared.config, address, *domain, stage));
         let (stream, server_info, first) = match timeout(SLOW_CONNECT, &mut attempt).await {
             Ok(outcome) => outcome,
             Err(_elapsed) => {
-                let what = ConnectionError::NotYet(*reached.borrow());
+                let what = ConnectionError::NotYet(*stage.borrow());
                 shared
                     .directory
                     .slow(*connection, &Arc::new(At { address: Arc::clone(&address.text), what }));
@@ -58,53 +106,36 @@ impl Dialler {
         Ok(Dialled { stream, server_info, first })
     }
 
-    /// Makes an attempt with the current credential files.
-    ///
-    /// An attempt that starts during an outage can hang long after it, but a shorter timeout would exclude slow
-    /// servers. So while a lock or a queue position is at risk, short attempts race the first one.
-    pub(super) async fn redial(&self) -> Result<Dialled, ConnectionError> {
-        self.shared.config.reload().await;
-        let hedge = async {
-            let mut next = Instant::now() + HEDGE_INTERVAL;
-            loop {
-                tokio::time::sleep_until(next).await;
-                next = Instant::now() + HEDGE_INTERVAL;
-                if self.shared.is_at_risk()
-                    && let Ok(Ok(dialled)) = timeout(HEDGE_INTERVAL, self.dial()).await
-                {
-                    return dialled;
-                }
-            }
-        };
-        tokio::select! {
-            biased;
-            outcome = self.dial() => outcome,
-            dialled = hedge => Ok(dialled),
-        }
-    }
-
     /// Returns a new connection once the server has responded on it while the current session stayed silent.
     ///
     /// Silence alone does not distinguish a dead connection from a slow server, and closing a session with a
-    /// slow server would make its acquires indeterminate.
-    pub(super) async fn replacement(&self, mut is_silent: watch::Receiver<bool>) -> Option<Dialled> {
+    /// slow server would make its acquires indeterminate. A session whose acquires cannot reattach is
+    /// irreplaceable, and yields only to a lock that is at risk.
+    pub(super) async fn replacement(
+        &self,
+        mut is_silent: watch::Receiver<bool>,
+        is_irreplaceable: impl Fn() -> bool,
+    ) -> Option<Dialled> {
         loop {
             is_silent.wait_for(|&is_silent| is_silent).await.ok()?;
             tokio::select! {
                 biased;
                 changed = is_silent.changed() => changed.ok()?,
-                dialled = self.dial_replacement() => return Some(dialled),
+                dialled = self.dial_replacement(&is_irreplaceable) => return Some(dialled),
             }
         }
     }
 
-    async fn dial_replacement(&self) -> Dialled {
+    async fn dial_replacement(&self, is_irreplaceable: impl Fn() -> bool) -> Dialled {
         let mut backoff = Backoff::new(self.shared.config.environment.random);
         loop {
             match self.redial().await {
                 Ok(dialled) => {
                     // A server that was paused resumes its connections in any order.
                     sleep(REPLACEMENT_DELAY).await;
+                    while is_irreplaceable() && !self.shared.is_at_risk() {
+                        sleep(REPLACEMENT_DELAY).await;
+                    }
                     return dialled;
                 }
                 Err(error) => {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use ticketing_protocol::Extensions;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{mpsc, watch};
@@ -192,6 +193,27 @@ impl<S: Socket> Driver<S> {
     /// Whether no request is pending.
     pub(super) fn is_idle(&self) -> bool {
         self.session.is_idle()
+    }
+
+    /// Whether closing the session would make an acquire indeterminate.
+    pub(super) fn is_irreplaceable(&self) -> bool {
+        !self.handle.server_info.extensions.has(Extensions::PLACES) && self.session.awaits_acquire()
+    }
+
+    pub(super) const fn handle(&self) -> &Arc<SessionHandle> {
+        &self.handle
+    }
+
+    /// Collects the rejections that arrive after the session has closed. Completes when the socket closes.
+    pub(super) fn poll_late(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let mut buffer = ReadBuf::new(&mut self.incoming);
+        let read = std::task::ready!(Pin::new(&mut self.socket).poll_read(cx, &mut buffer));
+        let add = |owner, outcome| self.handle.late.add(owner, outcome, self.shared.quotas.max_pending());
+        if read.is_err() || buffer.filled().is_empty() || !self.session.read_late(buffer.filled(), add) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
     }
 
     /// Follows whether the session has left a probe unanswered.

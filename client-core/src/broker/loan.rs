@@ -39,6 +39,11 @@ impl<S: Socket> Loan<S> {
         Self(Arc::new(Mutex::new(State { driver, moves: 0, registered: 0, closed: None })))
     }
 
+    /// Another reference to the same driver.
+    pub(super) fn share(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+
     pub(super) fn lock(&self) -> MutexGuard<'_, State<S>> {
         lock(&self.0)
     }
@@ -90,11 +95,17 @@ impl<S: Socket> Loan<S> {
         .await;
     }
 
+    /// Reads from the socket of a closed session, until the socket closes too.
+    pub(super) fn poll_late(&self, number: u64, cx: &mut Context<'_>) -> Poll<()> {
+        let mut state = self.lock();
+        if state.register(number).is_ok() { state.driver.poll_late(cx) } else { Poll::Ready(()) }
+    }
+
     fn drive(&self, number: u64) -> impl Future<Output = Why> {
         poll_fn(move |cx| self.lock().poll(number, cx))
     }
 
-    fn next_move(&self) -> u64 {
+    pub(super) fn next_move(&self) -> u64 {
         let mut state = self.lock();
         state.moves += 1;
         state.moves

@@ -23,7 +23,8 @@
 //! # Silent connections
 //! A proxy or firewall can drop a connection's data without closing it. All sessions are probed when one stalls,
 //! while a renewal or release is overdue, and while there is no leader ([`watchdog`]). A session that does not
-//! respond is replaced, but only after its server has responded on a new connection ([`dial`]).
+//! respond is replaced, but only after its server has responded on a new connection ([`dial`]). Its socket
+//! stays open while TCP may still deliver an acquire ([`linger`]).
 
 mod affinity;
 mod backlog;
@@ -38,6 +39,7 @@ mod driver;
 mod exit;
 mod hints;
 mod leader;
+mod linger;
 mod loan;
 mod members;
 mod rotation;

@@ -15,6 +15,7 @@ use super::balancer::{Search, is_settled};
 use super::dial::{Dialled, Dialler};
 use super::directory::Phase;
 use super::driver::{Driver, Socket};
+use super::linger::linger;
 use super::loan::Loan;
 use super::shared::Shared;
 use crate::config::address::Address;
@@ -73,7 +74,7 @@ async fn reconnect(dialler: &Dialler) {
             match std::mem::replace(&mut next, Next::Backoff) {
                 Next::Replacement(dialled) => Ok(*dialled),
                 // The builder has just read the credential files.
-                Next::Backoff if failures == 0 && !is_hinted => dialler.dial().await,
+                Next::Backoff if failures == 0 && !is_hinted => dialler.first_dial().await,
                 Next::Backoff | Next::Redial => dialler.redial().await,
             }
         };
@@ -150,10 +151,10 @@ async fn serve<S: Socket>(
     let opened = Driver::open(socket, first, Arc::clone(&handle), queue, Arc::clone(&dialler.shared))?;
     let Some(driver) = opened else { return Ok(None) };
     tracing::debug!(address = %handle.address, greeting = ?handle.server_info, "session open");
-    let replacement = dialler.replacement(driver.watch_silence());
+    let (silence, loan) = (driver.watch_silence(), Loan::new(driver));
+    let replacement = dialler.replacement(silence, || loan.lock().driver.is_irreplaceable());
     // Polled only when their own wakers fire, not for every request.
     let mut replacement = FuturesUnordered::from_iter([replacement]);
-    let loan = Loan::new(driver);
     let is_idle = || loan.lock().driver.is_idle();
     let mut closed = std::pin::pin!(loan.run(&dialler.shared));
     let (why, next) = loop {
@@ -162,7 +163,7 @@ async fn serve<S: Socket>(
             biased;
             why = &mut closed => break (why, Next::Backoff),
             Some(Some(next)) = replacement.next() => {
-                return Ok(Some((loan.finish(ConnectionError::Replaced), Next::Replacement(next.into()))));
+                break (loan.finish(ConnectionError::Replaced), Next::Replacement(next.into()));
             }
             _ = attempt.next() => {}
         }
@@ -177,8 +178,12 @@ async fn serve<S: Socket>(
             break (loan.finish(what), Next::Redial);
         }
     };
-    // All requests are complete, so a graceful close is best effort.
-    let _ = timeout(SHUTDOWN_TIMEOUT, loan.shut_down()).await;
+    if handle.lingers_after(&why.what) {
+        linger(&dialler.shared, loan.share());
+    } else if !matches!(next, Next::Replacement(_)) {
+        // All requests are complete, so a graceful close is best effort.
+        let _ = timeout(SHUTDOWN_TIMEOUT, loan.shut_down()).await;
+    }
     Ok(if matches!(why.what, ConnectionError::Stopped) { None } else { Some((why, next)) })
 }
 

@@ -1,4 +1,4 @@
-//! Connection setup: name resolution, TCP, TLS and handshake, within 5 s.
+//! Connection setup: name resolution, and then TCP, TLS and handshake within 5 s.
 
 use std::io;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use tokio_rustls::client::TlsStream;
 use super::credential::Credential;
 use super::handshake::{ServerInfo, handshake};
 use super::race::first_success;
-use super::resolver::{Resolved, Resolver};
+use super::resolver::Resolver;
 use super::socket::TcpSocket;
 use crate::config::address::Address;
 use crate::config::identity::Identity;
@@ -160,14 +160,27 @@ async fn connect_with(
             Err(error) => Err(error),
         }
     };
+    // Outside the timeout, which a slow name server would use up.
+    let mut resolved = None;
+    if config.environment.connect.is_none() {
+        stage.send_replace(Stage::Lookup);
+        resolved = Some(config.sources.resolver.resolve(address).await);
+        stage.send_replace(Stage::Connection);
+    }
     let opening = async {
         if let Some(connect) = config.environment.connect {
             let mut stream = connect(&address.text).await.map_err(ConnectionError::Connect)?;
             let (server_info, rest) = handshake(&mut stream, credentials, expected, stage).await?;
             return Ok((Stream::Simulated(stream), server_info, rest));
         }
-        let Resolved { addresses, error } = config.sources.resolver.resolve(address).await;
-        match (first_success(addresses.into_iter().map(attempt)).await, error) {
+        let resolved = resolved.ok_or(ConnectionError::NoAddress)?;
+        let outcome = tokio::select! {
+            biased;
+            outcome = first_success(resolved.addresses.iter().copied().map(attempt)) => outcome,
+            // The known addresses may drop packets, as those of a deleted pod do.
+            outcome = async { first_success(resolved.moved().await.into_iter().map(attempt)).await } => outcome,
+        };
+        match (outcome, resolved.error) {
             (Err(ConnectionError::NoAddress | ConnectionError::Connect(_)), Some(error)) => {
                 Err(ConnectionError::Resolve(error))
             }

@@ -3,6 +3,7 @@
 mod connect;
 mod credential;
 mod handshake;
+mod late;
 mod race;
 mod reply;
 mod resolver;
@@ -11,9 +12,12 @@ mod socket;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ticketing_protocol::Extensions;
 use tokio::sync::mpsc;
 
 use crate::session::{Leadership, Request, Urgency};
+use crate::types::connection_error::ConnectionError;
+use late::LateResponses;
 
 pub(crate) use connect::{Config, Sources, Stream, connect};
 pub(crate) use credential::Credential;
@@ -28,6 +32,7 @@ pub(crate) struct SessionHandle {
     pub(crate) connection: usize,
     pub(crate) address: Arc<str>,
     pub(crate) server_info: ServerInfo,
+    pub(crate) late: LateResponses,
     commands: mpsc::UnboundedSender<Command>,
     is_stalled: AtomicBool,
 }
@@ -60,10 +65,14 @@ impl SessionHandle {
         server_info: ServerInfo,
     ) -> (Arc<Self>, mpsc::UnboundedReceiver<Command>) {
         let (commands, queue) = mpsc::unbounded_channel();
-        (
-            Arc::new(Self { connection, address, server_info, commands, is_stalled: AtomicBool::new(false) }),
-            queue,
-        )
+        let (late, is_stalled) = (LateResponses::default(), AtomicBool::new(false));
+        (Arc::new(Self { connection, address, server_info, late, commands, is_stalled }), queue)
+    }
+
+    /// Whether the socket stays open for [`late`](Self::late) responses if the session closes for this reason.
+    pub(crate) fn lingers_after(&self, why: &ConnectionError) -> bool {
+        matches!(why, ConnectionError::Replaced | ConnectionError::ReadTimeout)
+            && self.server_info.extensions.has(Extensions::PLACES)
     }
 
     /// Whether the session is open but has stopped responding.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::sync::SetOnce;
 use tokio::time::timeout;
@@ -13,8 +13,11 @@ use crate::config::address::Address;
 use crate::system::background::spawn;
 use crate::system::fork::{delaying_fork, without_fork};
 
-/// How long an attempt waits for a lookup if earlier addresses are known. A slower result applies to the next one.
+/// How long an attempt waits for a lookup if earlier addresses are known, and lookups have been fast.
 const REFRESH_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// How long an attempt waits for a name without known addresses. The system resolver normally fails sooner.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Members can be replaced without limit, each under a new name.
 const MAX_NAMES: usize = 256;
@@ -30,6 +33,8 @@ struct Name {
     /// The result of the last successful lookup.
     known: Vec<SocketAddr>,
     pending: Option<Arc<Lookup>>,
+    /// The pending lookup, or else the last one, has exceeded [`REFRESH_TIMEOUT`].
+    is_slow: bool,
 }
 
 /// The addresses to try.
@@ -37,20 +42,35 @@ pub(super) struct Resolved {
     pub(super) addresses: Vec<SocketAddr>,
     /// Set if the lookup failed, so that any addresses may be outdated.
     pub(super) error: Option<io::Error>,
+    /// The lookup that was too slow to wait for.
+    pending: Option<Arc<Lookup>>,
+}
+
+impl Resolved {
+    /// Completes with the new addresses if the pending lookup replaces all of these.
+    pub(super) async fn moved(&self) -> Vec<SocketAddr> {
+        if let Some(lookup) = &self.pending
+            && let Ok(new) = lookup.wait().await
+            && !new.iter().any(|address| self.addresses.contains(address))
+        {
+            return new.clone();
+        }
+        std::future::pending().await
+    }
 }
 
 impl Resolver {
     /// A resolver for a forked child, which knows the same addresses.
     pub(super) fn inherit(&self) -> Self {
         let known = |(text, name): (&Arc<str>, &Name)| {
-            (Arc::clone(text), Name { known: name.known.clone(), pending: None })
+            (Arc::clone(text), Name { known: name.known.clone(), ..Name::default() })
         };
         Self(Arc::new(Mutex::new(self.with(|names| names.iter().map(known).collect()))))
     }
 
     pub(super) async fn resolve(&self, address: &Address) -> Resolved {
         if let Ok(ip) = address.host.parse::<IpAddr>() {
-            return Resolved { addresses: vec![(ip, address.port).into()], error: None };
+            return Resolved { addresses: vec![(ip, address.port).into()], error: None, pending: None };
         }
         let (host, port) = (address.host.clone(), address.port);
         self.resolve_with(&address.text, move || Ok((&*host, port).to_socket_addrs()?.collect())).await
@@ -61,43 +81,52 @@ impl Resolver {
         text: &Arc<str>,
         call: impl FnOnce() -> io::Result<Vec<SocketAddr>> + Send + 'static,
     ) -> Resolved {
-        let (known, lookup, is_new) = self.with(|names| {
+        let (known, lookup, is_new, is_slow) = self.with(|names| {
             if names.len() >= MAX_NAMES && !names.contains_key(text) {
                 names.retain(|_, name| name.pending.is_some());
             }
             let name = names.entry(Arc::clone(text)).or_default();
             let is_new = name.pending.is_none();
-            (name.known.clone(), Arc::clone(name.pending.get_or_insert_default()), is_new)
+            (name.known.clone(), Arc::clone(name.pending.get_or_insert_default()), is_new, name.is_slow)
         });
         if is_new {
-            let (this, name) = (self.clone(), Arc::clone(text));
-            if let Err(error) = spawn(move || this.complete(&name, delaying_fork(call))) {
+            let (this, name, started) = (self.clone(), Arc::clone(text), Instant::now());
+            if let Err(error) = spawn(move || this.complete(&name, started, delaying_fork(call))) {
                 self.complete(
                     text,
+                    started,
                     Err(io::Error::new(error.kind(), format!("cannot start a thread: {error}"))),
                 );
             }
         }
         let result = if known.is_empty() {
-            Some(lookup.wait().await)
+            timeout(LOOKUP_TIMEOUT, lookup.wait()).await.ok()
+        } else if is_slow {
+            lookup.get()
         } else {
             timeout(REFRESH_TIMEOUT, lookup.wait()).await.ok()
         };
         match result {
-            Some(Ok(addresses)) => Resolved { addresses: addresses.clone(), error: None },
+            Some(Ok(addresses)) => Resolved { addresses: addresses.clone(), error: None, pending: None },
             Some(Err(error)) => {
-                Resolved { addresses: known, error: Some(io::Error::new(error.kind(), error.to_string())) }
+                let error = Some(io::Error::new(error.kind(), error.to_string()));
+                Resolved { addresses: known, error, pending: None }
             }
-            None => Resolved { addresses: known, error: None },
+            None => {
+                self.with(|names| names.get_mut(text).map(|name| name.is_slow |= name.pending.is_some()));
+                let error = known.is_empty().then(|| io::ErrorKind::TimedOut.into());
+                Resolved { addresses: known, error, pending: Some(lookup) }
+            }
         }
     }
 
-    fn complete(&self, text: &str, result: io::Result<Vec<SocketAddr>>) {
+    fn complete(&self, text: &str, started: Instant, result: io::Result<Vec<SocketAddr>>) {
         let lookup = self.with(|names| {
             let name = names.get_mut(text)?;
             if let Ok(addresses) = &result {
                 name.known.clone_from(addresses);
             }
+            name.is_slow = started.elapsed() > REFRESH_TIMEOUT;
             name.pending.take()
         });
         if let Some(lookup) = lookup {
@@ -113,6 +142,8 @@ impl Resolver {
 #[cfg(test)]
 mod tests {
     use std::sync::mpsc;
+
+    use futures_util::FutureExt as _;
 
     use super::*;
 
@@ -134,12 +165,10 @@ mod tests {
         let (resume, resumed) = mpsc::channel();
         let hang = move || resumed.recv().map(at).map_err(io::Error::other);
         assert_eq!(ports(&resolver.resolve_with(&name, hang).await), [1]);
-        assert_eq!(
-            ports(&resolver.resolve_with(&name, move || Ok(at(3))).await),
-            [1],
-            "one lookup at a time"
-        );
+        let stale = resolver.resolve_with(&name, move || Ok(at(3))).now_or_never().expect("no second wait");
+        assert_eq!(ports(&stale), [1], "one lookup at a time");
         resume.send(2).unwrap();
+        assert_eq!(stale.moved().await, at(2));
         while ports(&resolver.resolve_with(&name, fail).await) != [2] {}
     }
 }

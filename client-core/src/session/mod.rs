@@ -20,7 +20,7 @@ mod tests;
 use std::sync::Arc;
 
 use ticketing_protocol::Extensions;
-use ticketing_protocol::frame::ResponseDecoder;
+use ticketing_protocol::frame::{Response, ResponseDecoder};
 use ticketing_protocol::limits::FRAME_TIMEOUT;
 use ticketing_timers::Timers;
 
@@ -230,6 +230,26 @@ impl<R: Reply> Session<R> {
         state.redirect_outstanding(now);
         state.keepalive.pending(now, state.outstanding > 0);
         outcome.and(read.map_err(ConnectionError::Malformed))
+    }
+
+    /// Processes bytes that arrive after [`Session::end`], and reports each acquire that they reject, with its owner.
+    /// Returns `false` if they are malformed.
+    pub(crate) fn read_late(&mut self, bytes: &[u8], mut rejected: impl FnMut(u64, Outcome)) -> bool {
+        let report = |frame: Response<'_>| match frame {
+            Response::TimedOut { owner, .. } => rejected(owner, Outcome::TimedOut),
+            Response::Busy { owner, .. } => rejected(owner, Outcome::Busy),
+            Response::Rejected { op: b'A' | b'S', code, id, .. } => rejected(id, Outcome::Rejected(code)),
+            _ => {}
+        };
+        self.decoder.feed(bytes, report).is_ok()
+    }
+
+    /// Whether a caller waits for the response to an acquire that was sent.
+    pub(crate) fn awaits_acquire(&self) -> bool {
+        let requests = &self.state.requests;
+        let mut slots = requests.indices().into_iter().filter_map(|index| requests.get(index));
+        !self.state.closing
+            && slots.any(|slot| slot.is_acquire() && slot.sent().is_some_and(|sent| sent.awaited))
     }
 
     /// Fires expired timers.

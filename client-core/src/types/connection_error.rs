@@ -107,6 +107,7 @@ pub(crate) enum LeaderUnreachable {
 /// A stage of connection setup.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Stage {
+    Lookup,
     Connection,
     Tls,
     Greeting,
@@ -118,7 +119,7 @@ impl Stage {
     const fn advice(self) -> &'static str {
         match self {
             Self::Greeting => " (check the port and whether it requires TLS)",
-            Self::Connection | Self::Tls | Self::FirstFrame => "",
+            Self::Lookup | Self::Connection | Self::Tls | Self::FirstFrame => "",
         }
     }
 }
@@ -126,6 +127,7 @@ impl Stage {
 impl fmt::Display for Stage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
+            Self::Lookup => "DNS response",
             Self::Connection => "connection",
             Self::Tls => "TLS handshake",
             Self::Greeting => "greeting",

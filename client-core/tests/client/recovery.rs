@@ -14,7 +14,10 @@ use crate::common::{millis, poll_once, secs};
 
 /// A client with one or two open connections through a proxy.
 async fn proxied(connections: usize) -> (LockServer, Proxy, TicketBroker) {
-    let extensions = Extensions::RENEWALS.union(Extensions::REVOCATIONS);
+    proxied_with(Extensions::RENEWALS.union(Extensions::REVOCATIONS), connections).await
+}
+
+async fn proxied_with(extensions: Extensions, connections: usize) -> (LockServer, Proxy, TicketBroker) {
     let server = LockServer::simulated(Behaviour { extensions, ..Behaviour::default() });
     let proxy = Proxy::to(&server.address);
     let broker = connect([&proxy.address, if connections == 1 { UNREACHABLE } else { &proxy.address }]);
@@ -272,4 +275,88 @@ async fn an_idle_holder_reconnects_promptly() {
     let _ticket = broker.acquire("k", secs(1), secs(60)).await.unwrap();
     proxy.inject(Mode::Reset, secs(7)).await;
     broker.wait_ready(millis(500)).await.unwrap();
+}
+
+/// Like [`proxied`], with a server that keeps queue positions.
+async fn reattaching(connections: usize) -> (LockServer, Proxy, TicketBroker) {
+    let extensions = Extensions::RENEWALS.union(Extensions::REVOCATIONS).union(Extensions::PLACES);
+    proxied_with(extensions, connections).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn packet_loss_that_tcp_recovers_from_changes_no_outcome() {
+    for (loss, connections, is_renewing) in
+        (300..6300).step_by(500).flat_map(|loss| [(loss, 1, false), (loss, 2, false), (loss, 2, true)])
+    {
+        let (server, proxy, broker) = reattaching(connections).await;
+        let other = connect([&server.address]);
+        let held = other.acquire("held", secs(1), secs(60)).await.unwrap();
+        let released = other.acquire("released", secs(1), secs(60)).await.unwrap();
+        let own = broker.acquire("own", secs(1), secs(60)).await.unwrap();
+        let ((), free, queued, tried, (), ()) = tokio::join!(
+            proxy.inject(Mode::Loss, millis(loss)),
+            broker.acquire("free", secs(30), secs(60)),
+            broker.acquire("released", secs(30), secs(60)),
+            broker.try_acquire("held", secs(60)),
+            async {
+                sleep(secs(12)).await;
+                released.release().await.unwrap();
+            },
+            // An overdue renewal makes the client replace its connections sooner.
+            async {
+                if is_renewing {
+                    let _ = own.renew(secs(60)).await;
+                }
+            },
+        );
+        let case = format!("{loss} ms, {connections} connections, renewing: {is_renewing}");
+        for ticket in [free, queued] {
+            ticket.expect(&case).release().await.expect(&case);
+        }
+        // A try-lock waits for its response for 5 s, which the retransmission at 6.2 s misses.
+        let error = tried.expect_err(&case);
+        assert!(error.is_timeout() || loss > 3000, "{case}: {error}");
+        held.release().await.unwrap();
+        sleep(secs(2)).await;
+        assert_eq!(server.counts().connections, 2 + connections, "{case}: the old sockets are closed");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn packet_loss_does_not_close_a_session_whose_acquires_cannot_reattach() {
+    let (_server, proxy, broker) = proxied(1).await;
+    let acquire = broker.acquire("k", secs(30), secs(60));
+    tokio::join!(proxy.inject(Mode::Loss, millis(1800)), acquire).1.unwrap().release().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_acquire_that_never_arrives_is_resolved_promptly_or_else_indeterminate() {
+    let (_server, proxy, broker) = reattaching(1).await;
+    let acquire = |key| broker.acquire(key, secs(60), secs(60));
+    let ((), (resolved, took), (unresolved, waited)) = tokio::join!(
+        proxy.inject(Mode::Blackhole, millis(1)),
+        timed(acquire("a").resolve()),
+        timed(acquire("b"))
+    );
+    assert!(resolved.is_ok() && took < millis(3100), "{resolved:?} after {took:?}");
+    assert!(unresolved.unwrap_err().is_indeterminate() && waited < secs(11), "{waited:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_client_dials_again_while_a_balancer_picks_dead_backends() {
+    for (dead_picks, wait) in [(2, 0), (5, 0), (9, 2)] {
+        let balancer = Scripted::listen();
+        let broker = connect([&balancer.address]);
+        let serve = async {
+            let mut dead = Vec::new();
+            for _ in 0..dead_picks {
+                dead.push(balancer.accept_raw().await);
+            }
+            let mut peer = balancer.accept_leading().await;
+            grant(&mut peer, 7).await;
+            (dead, peer)
+        };
+        let acquire = async { broker.acquire("k", secs(wait), secs(60)).await.unwrap() };
+        drop(tokio::join!(acquire, serve));
+    }
 }

@@ -124,6 +124,8 @@ struct Reattach {
     /// The original server has confirmed that it will not decide the acquire. If the next leader does not
     /// know it, it can never be granted.
     is_settled: bool,
+    /// The session that the acquire was sent on, if its socket may still deliver it.
+    lingering: Option<Arc<SessionHandle>>,
     _recovery: Recovery,
 }
 
@@ -358,6 +360,7 @@ impl Acquire {
                     },
                     is_unknown: false,
                     is_settled: true,
+                    lingering: None,
                     _recovery: self.broker_ref.0.recovery.clone(),
                 });
                 Err(self.retry_attach(false)?)

@@ -7,9 +7,9 @@ use ticketing_protocol::RejectCode;
 
 use super::{Acquire, MIN_SESSION_WAIT, Reattach, Step};
 use crate::broker::NoSession;
-use crate::connection::Unanswered;
+use crate::connection::{SessionHandle, Unanswered};
 use crate::operation::error::{Cause, IndeterminateAcquire};
-use crate::session::UnansweredReason;
+use crate::session::{Outcome, UnansweredReason};
 use crate::state::quota::QuotaClass;
 use crate::system::clock::{SECOND, nanos};
 use crate::types::connection_error::{At, ConnectionError};
@@ -20,6 +20,10 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The minimum time that resolution has for a verify, which must outlast a failover.
 const MIN_RESOLUTION_TIME: Duration = Duration::from_secs(5);
+
+/// How long after the end of its wait an acquire may still be awaited on a lingering socket. A verify follows, and
+/// both together take no longer than a session waits for a response.
+const MAX_LATENESS: u64 = 4 * SECOND;
 
 impl Acquire {
     /// Handles a sent request that got no response. If the session was lost, the server may still have the
@@ -38,11 +42,18 @@ impl Acquire {
         if !is_session_lost || !self.handle.as_deref().is_some_and(|handle| self.can_reattach(handle)) {
             return Some(self.indeterminate(unanswered));
         }
-        let is_unknown = before.is_some_and(|lost| lost.is_unknown);
+        let is_unknown = before.as_ref().is_some_and(|lost| lost.is_unknown);
+        // Resolution need not wait: its verify rejects an acquire that arrives later.
+        let lingers = |handle: &Arc<SessionHandle>| {
+            !self.params.resolve
+                && matches!(&unanswered.why, UnansweredReason::Lost(why) if handle.lingers_after(&why.what))
+        };
+        let lingering = before.map_or_else(|| self.handle.clone().filter(lingers), |lost| lost.lingering);
         self.lost = Some(Reattach {
             unanswered,
             is_unknown,
             is_settled: false,
+            lingering,
             _recovery: self.broker_ref.0.recovery.clone(),
         });
         let shared = &self.broker_ref.0;
@@ -55,7 +66,19 @@ impl Acquire {
     /// Handles a server that does not have the queue entry. Returns the final error, or `None` to continue.
     pub(super) fn retry_attach(&mut self, is_unknown: bool) -> Option<Cause> {
         let Some(lost) = self.lost.take() else { return Some(self.runtime_shutdown()) };
-        if is_unknown && lost.is_unknown {
+        let (now, wait_ends) = (
+            self.broker_ref.0.now(),
+            self.started_at.saturating_add(u64::from(self.params.wait_secs) * SECOND),
+        );
+        let lingering = lost.lingering.as_ref().filter(|_| is_unknown);
+        let is_in_transit = lingering.zip(self.handle.as_ref()).is_some_and(|(old, new)| {
+            // Another leader cannot receive it.
+            !old.late.is_closed() && old.server_info == new.server_info && now < wait_ends + MAX_LATENESS
+        });
+        if let Some(outcome) = lingering.and_then(|old| old.late.take(self.owner)) {
+            return Some(self.late_rejection(&outcome));
+        }
+        if is_unknown && lost.is_unknown && !is_in_transit {
             let cause = self.indeterminate(lost.unanswered);
             if self.params.resolve || !self.wait_elapsed() {
                 return Some(cause);
@@ -66,10 +89,23 @@ impl Acquire {
         self.lost = Some(Reattach { is_unknown, ..lost });
         self.permit = Some(self.broker_ref.0.quotas.admit_unbounded(QuotaClass::Acquire));
         // A wait that is about to expire still needs the response of the next leader.
-        let wait_ends = self.started_at.saturating_add(u64::from(self.params.wait_secs) * SECOND);
-        self.until = self.until.max(self.broker_ref.0.now().min(wait_ends).saturating_add(MIN_SESSION_WAIT));
+        let since = if is_in_transit { now } else { now.min(wait_ends) };
+        self.until = self.until.max(since.saturating_add(MIN_SESSION_WAIT));
         self.wait(RETRY_DELAY);
         None
+    }
+
+    /// Returns the error for a rejection that arrived on the lingering socket.
+    fn late_rejection(&self, outcome: &Outcome) -> Cause {
+        if let Outcome::Rejected(code) = outcome {
+            (*code).into()
+        } else if matches!(outcome, Outcome::Busy) && !self.wait_elapsed() {
+            Cause::Busy
+        } else if self.is_cut_short() {
+            Cause::WaitNotExtended
+        } else {
+            Cause::Timeout
+        }
     }
 
     /// Starts to verify an indeterminate outcome. Returns any other cause.

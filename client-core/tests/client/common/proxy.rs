@@ -1,7 +1,10 @@
 //! A proxy on the simulated network that injects connection faults.
 
+use std::time::Duration;
+
 use tokio::io::copy_bidirectional;
 use tokio::sync::watch;
+use tokio::time::sleep;
 
 use super::simulated;
 
@@ -17,6 +20,8 @@ pub(crate) enum Mode {
     Pause,
     /// `Blackhole` for the existing connections, and `Pause` for new ones, whose handshakes are retransmitted.
     Partition,
+    /// Like `Pause`, but existing connections resume only with the next retransmission, whose delay doubles.
+    Loss,
 }
 
 pub(crate) struct Proxy {
@@ -34,14 +39,21 @@ impl Proxy {
                 let mut modes = modes.clone();
                 tokio::spawn(async move {
                     let mut copy = std::pin::pin!(copy_bidirectional(&mut near, &mut far));
-                    let is_new = *modes.borrow() == Mode::Partition;
+                    let is_new = matches!(*modes.borrow(), Mode::Partition | Mode::Loss);
                     loop {
                         let mode = *modes.borrow_and_update();
                         match mode {
                             Mode::Reset => return,
                             Mode::Blackhole => std::future::pending().await,
                             Mode::Partition if !is_new => std::future::pending().await,
-                            Mode::Forward | Mode::Pause | Mode::Partition => tokio::select! {
+                            Mode::Loss if !is_new => {
+                                let mut timeout = Duration::from_millis(200);
+                                while *modes.borrow() == Mode::Loss {
+                                    sleep(timeout).await;
+                                    timeout *= 2;
+                                }
+                            }
+                            Mode::Forward | Mode::Pause | Mode::Partition | Mode::Loss => tokio::select! {
                                 biased;
                                 changed = modes.changed() => if changed.is_err() { return },
                                 _ = &mut copy, if mode == Mode::Forward => return,
@@ -55,9 +67,9 @@ impl Proxy {
     }
 
     /// Applies a fault for `time`, which must not be zero.
-    pub(crate) async fn inject(&self, fault: Mode, time: std::time::Duration) {
+    pub(crate) async fn inject(&self, fault: Mode, time: Duration) {
         self.mode.send_replace(fault);
-        tokio::time::sleep(time).await;
+        sleep(time).await;
         self.mode.send_replace(Mode::Forward);
     }
 }
