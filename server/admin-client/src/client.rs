@@ -14,10 +14,11 @@ use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use ticketing_inputs::AdminUrl;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
+use crate::resolver::Resolver;
 use crate::secret::AdminSecret;
 use crate::text::escape;
 use crate::tls;
@@ -60,13 +61,14 @@ pub struct AdminClient {
     url: AdminUrl,
     secret: Option<AdminSecret>,
     tls: Option<Arc<ClientConfig>>,
+    resolver: Resolver,
 }
 
 impl AdminClient {
     /// Creates a client that connects directly to a server.
     #[must_use]
     pub fn new(address: SocketAddr, secret: Option<AdminSecret>) -> Self {
-        Self { url: address.into(), secret, tls: None }
+        Self { url: address.into(), secret, tls: None, resolver: Resolver::default() }
     }
 
     /// Creates one client per address, from `--admin`, `--admin-secret-file` and `--admin-tls-ca`.
@@ -85,15 +87,18 @@ impl AdminClient {
         }
         let secret = secret_file.map(AdminSecret::read).transpose()?;
         let tls = urls.iter().any(is_https).then(|| tls::config(ca_file)).transpose()?;
+        let resolver = Resolver::default();
         let client = |url: &AdminUrl| Self {
             url: url.clone(),
             secret: secret.clone(),
             tls: tls.clone().filter(|_| is_https(url)),
+            resolver: resolver.clone(),
         };
         Ok(urls.iter().map(client).collect())
     }
 
-    /// Checks within three seconds whether the server responds, so that the caller can fall back to another.
+    /// Checks whether the server responds within three seconds, so that the caller can fall back to another.
+    /// The DNS lookup counts only once another of the clients from [`Self::from_flags`] has had a response.
     ///
     /// # Errors
     /// [`AdminError::Unreachable`], with a message for the user.
@@ -106,8 +111,8 @@ impl AdminClient {
         }
     }
 
-    /// Sends a request with an empty body and returns the response body. It times out after ten seconds,
-    /// and follows no redirects.
+    /// Sends a request with an empty body and returns the response body. It times out ten seconds after
+    /// the DNS lookup, and follows no redirects.
     ///
     /// # Errors
     /// [`AdminError`], with a message for the user.
@@ -134,8 +139,12 @@ impl AdminClient {
     }
 
     async fn send(&self, method: &str, path: &str, limit: Duration) -> Result<Response<String>, AdminError> {
-        let response = timeout(limit, self.connect_and_send(method, path))
-            .await
+        let addresses = self.resolver.resolve(&self.url.target, limit).await;
+        let addresses = addresses
+            .map_err(|error| AdminError::Unreachable(format!("{self}: cannot resolve the host: {error}")))?;
+        let response = timeout(limit, self.connect_and_send(&addresses, method, path)).await;
+        self.resolver.record(&self.url.target, matches!(response, Ok(Ok(_))));
+        let response = response
             .map_err(|_| AdminError::Unreachable(format!("{self} did not respond within {limit:?}")))?
             .map_err(|cause| AdminError::Unreachable(format!("{self}: {cause}")))?;
         match response.status().as_u16() {
@@ -145,12 +154,14 @@ impl AdminClient {
         }
     }
 
-    async fn connect_and_send(&self, method: &str, path: &str) -> Result<Response<String>, Cause> {
+    async fn connect_and_send(
+        &self,
+        addresses: &[SocketAddr],
+        method: &str,
+        path: &str,
+    ) -> Result<Response<String>, Cause> {
         let url = &self.url;
-        let addresses = lookup_host(&url.target).await;
-        let addresses: Vec<_> =
-            addresses.map_err(|error| format!("cannot resolve the host: {error}"))?.collect();
-        let stream = TcpStream::connect(&*addresses).await.map_err(no_server)?;
+        let stream = TcpStream::connect(addresses).await.map_err(no_server)?;
         // A proxy routes by name. A server without an admin secret rejects names, against DNS rebinding.
         let host = match (url.scheme, addresses.first()) {
             (None, Some(address)) => address.to_string(),

@@ -20,14 +20,20 @@ pub(super) async fn call(
     path: &str,
 ) -> Result<(AdminClient, String), String> {
     let mut servers = clients(args)?;
-    let mut server = servers.remove(0);
-    for other in servers {
-        // An operation may take effect even if its response is lost, so the request is sent only once.
-        if server.reach().await.is_ok() {
-            break;
+    // An operation may take effect even if its response is lost, so the request is sent only once. The probes run
+    // concurrently, so that the lookups of dead servers do not add up.
+    let probe = |server: AdminClient| tokio::spawn(async move { server.reach().await.is_ok() });
+    let mut index = 0;
+    if servers.len() > 1 {
+        let probes = servers.iter().cloned().map(probe).collect::<Vec<_>>();
+        for probe in probes.into_iter().take(servers.len() - 1) {
+            if probe.await.unwrap_or(false) {
+                break;
+            }
+            index += 1;
         }
-        server = other;
     }
+    let server = servers.swap_remove(index);
     let response = server.request(method, path).await.map_err(|error| error.to_string())?;
     Ok((server, response))
 }
