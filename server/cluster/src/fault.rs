@@ -30,6 +30,8 @@ ticketing_engine::faults! {
     KeepsDepartedAdmissions,
     /// An admission does not consume the permission to replace a live node.
     ReusesReplacementPlan,
+    /// Every peer connection resolves its host name on the blocking pool, within the connect timeout.
+    ResolvesOnEveryDial,
 }
 
 /// Whether [`Fault::SendsLateGrants`] is active. The server's driver implements it.

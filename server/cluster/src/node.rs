@@ -22,7 +22,7 @@ use crate::storage::log::Log;
 use crate::storage::marker::Marker;
 use crate::storage::state_machine::{Raft, StateMachine};
 use crate::transport::acknowledgements::Acknowledgements;
-use crate::transport::hello::hello;
+use crate::transport::hello::prompt_hello;
 use crate::transport::peers::Peers;
 use crate::types::calls::{Form, Hello};
 use crate::types::cancelled_lease::CancelledLease;
@@ -244,7 +244,7 @@ impl Inner {
     pub(crate) async fn hellos(&self) -> Vec<(u8, Hello)> {
         let asked = self.others().map(|(index, slot)| {
             let peer = self.anonymous_peers.at_address(&slot.peer);
-            async move { Some((index, hello(&peer).await.ok()?)) }
+            async move { Some((index, prompt_hello(&peer).await.ok()?)) }
         });
         join_all(asked).await.into_iter().flatten().collect()
     }

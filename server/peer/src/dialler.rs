@@ -1,10 +1,9 @@
 //! The task behind a [`Peer`](crate::Peer). It connects on demand and passes calls to the connection.
 
+use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::net::TcpStream;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_rustls::TlsConnector;
@@ -18,6 +17,7 @@ use crate::identity::PeerIdentity;
 use crate::log_limiter::LogLimiter;
 use crate::outbound::{CloseReason, Disconnected, send_calls};
 use crate::refusal::Refusal;
+use crate::resolver::Endpoint;
 use crate::secret::Key;
 use crate::socket::{self, Stream};
 use crate::tls::server_name;
@@ -42,11 +42,14 @@ pub(crate) struct Dialler {
 
 /// The address to dial and the identities for the handshake.
 struct Target {
-    address: Arc<str>,
+    endpoint: Endpoint,
     from: PeerIdentity,
     meant: PeerIdentity,
     config: Config,
 }
+
+/// An authenticated connection, and the IP address that it leads to.
+type Connected = (Box<dyn Stream>, SocketAddr);
 
 /// The backoff state after consecutive failures.
 struct Outage {
@@ -57,13 +60,13 @@ struct Outage {
 
 impl Dialler {
     pub(crate) fn new(
-        address: Arc<str>,
+        endpoint: Endpoint,
         from: PeerIdentity,
         meant: PeerIdentity,
         config: Config,
         calls: UnboundedReceiver<QueuedCall>,
     ) -> Self {
-        let target = Target { address, from, meant, config };
+        let target = Target { endpoint, from, meant, config };
         Self { target, calls, waiting: Vec::new(), outage: None, logged: None, log: LogLimiter::default() }
     }
 
@@ -75,8 +78,8 @@ impl Dialler {
                 Some(_) | None => {
                     self.waiting.push(call);
                     match self.connect().await {
-                        Some(Ok(stream)) => {
-                            if self.exchange(stream).await.is_none() {
+                        Some(Ok(connected)) => {
+                            if self.exchange(connected).await.is_none() {
                                 return;
                             }
                         }
@@ -96,7 +99,7 @@ impl Dialler {
     ///
     /// The attempt has its own deadline. Otherwise, calls with short deadlines could never open a
     /// connection to a distant peer.
-    async fn connect(&mut self) -> Option<Result<Box<dyn Stream>, ConnectError>> {
+    async fn connect(&mut self) -> Option<Result<Connected, ConnectError>> {
         let Self { target, calls, waiting, .. } = self;
         let mut attempt = pin!(target.connect());
         loop {
@@ -116,14 +119,19 @@ impl Dialler {
     }
 
     /// Uses the connection until it closes. Returns `None` if the last [`Peer`](crate::Peer) was dropped.
-    async fn exchange(&mut self, stream: Box<dyn Stream>) -> Option<()> {
-        let Target { address, meant, config, .. } = &self.target;
+    async fn exchange(&mut self, (stream, remote): Connected) -> Option<()> {
+        let Target { endpoint, meant, config, .. } = &self.target;
+        let (address, remote) = (endpoint.as_str(), [remote]);
         debug!(peer = %address, node = meant.node, "peer connected");
         if self.logged.take().is_some() {
             info!(peer = %address, node = meant.node, "peer reconnected");
         }
-        let Disconnected { lost, has_responded } =
-            send_calls(stream, &mut self.waiting, &mut self.calls, &config.limits).await;
+        let Disconnected { lost, has_responded } = tokio::select! {
+            biased;
+            disconnected = send_calls(stream, &mut self.waiting, &mut self.calls, &config.limits) => disconnected,
+            // Without a node ID, the handshake cannot detect that a cached address now belongs to another node.
+            () = endpoint.moved_from(&remote), if meant.node == 0 => return Some(()),
+        };
         if has_responded {
             self.outage = None;
         }
@@ -142,7 +150,7 @@ impl Dialler {
     }
 
     fn failed(&mut self, error: &ConnectError) {
-        let Target { address, meant, .. } = &self.target;
+        let (address, meant) = (self.target.endpoint.as_str(), self.target.meant);
         // Log once per outage, unless the reason changes.
         if self.logged != Some(error.kind())
             && let Some(left_out) = self.log.allow(error.kind(), Instant::now())
@@ -169,7 +177,8 @@ impl Dialler {
 
 impl Target {
     /// Tries each secret until the listener accepts one. During a rotation, that may not be the first.
-    async fn connect(&self) -> Result<Box<dyn Stream>, ConnectError> {
+    async fn connect(&self) -> Result<Connected, ConnectError> {
+        self.endpoint.refresh().await;
         let timeout = self.config.limits.connect_timeout;
         for key in &*self.config.secret.keys() {
             match timeout_at(Instant::now() + timeout, self.link(key)).await {
@@ -181,18 +190,19 @@ impl Target {
         Err(ConnectError::Refused(Refusal::Secret))
     }
 
-    async fn link(&self, key: &Key) -> Result<Box<dyn Stream>, ConnectError> {
-        let tcp = TcpStream::connect(&*self.address).await.map_err(ConnectError::Connect)?;
+    async fn link(&self, key: &Key) -> Result<Connected, ConnectError> {
+        let tcp = self.endpoint.connect().await.map_err(ConnectError::Connect)?;
+        let remote = tcp.peer_addr().map_err(ConnectError::Connect)?;
         socket::tune(&tcp).and_then(|()| socket::reset_on_close(&tcp)).map_err(ConnectError::Connect)?;
         let Some(tls) = &self.config.tls else {
-            return self.prove(key, Box::new(tcp), &Binding::default()).await;
+            return Ok((self.prove(key, Box::new(tcp), &Binding::default()).await?, remote));
         };
-        let name =
-            server_name(&self.address).ok_or_else(|| ConnectError::Address(self.address.to_string()))?;
+        let address = self.endpoint.as_str();
+        let name = server_name(address).ok_or_else(|| ConnectError::Address(address.to_owned()))?;
         let connector = TlsConnector::from(tls.current().dialler);
         let stream = connector.connect(name, tcp).await.map_err(ConnectError::Tls)?;
         let binding = socket::binding(stream.get_ref().1).map_err(ConnectError::Tls)?;
-        self.prove(key, Box::new(stream), &binding).await
+        Ok((self.prove(key, Box::new(stream), &binding).await?, remote))
     }
 
     async fn prove(

@@ -13,6 +13,7 @@ use crate::config::Config;
 use crate::dialler::Dialler;
 use crate::frame::HEADER;
 use crate::identity::PeerIdentity;
+use crate::resolver::{Endpoint, Resolver};
 
 /// A connection to a peer, opened on the first call and reopened after a failure. Clones share the
 /// connection. Dropping the last clone closes it, and calls in flight fail with
@@ -27,6 +28,7 @@ pub struct Peer {
     /// Bounded by the in-flight limit.
     calls: mpsc::UnboundedSender<QueuedCall>,
     limit: Arc<InFlightLimit>,
+    endpoint: Endpoint,
 }
 
 /// The limits on calls in flight.
@@ -63,6 +65,15 @@ impl Peer {
         meant: PeerIdentity,
         config: Config,
     ) -> Self {
+        Self::at(Resolver::default().endpoint(&address.into()), from, meant, config)
+    }
+
+    /// Like [`Self::new`], with the addresses that a shared [`Resolver`] has cached.
+    ///
+    /// # Panics
+    /// Outside of a Tokio runtime.
+    #[must_use]
+    pub fn at(endpoint: Endpoint, from: PeerIdentity, meant: PeerIdentity, config: Config) -> Self {
         let limits = config.limits;
         let bytes = limits.call_bytes.max(limits.max_body as usize + HEADER);
         let semaphore = |limit: usize| Arc::new(Semaphore::new(limit.min(Semaphore::MAX_PERMITS)));
@@ -72,8 +83,14 @@ impl Peer {
             bytes: semaphore(bytes),
         };
         let (calls, queue) = mpsc::unbounded_channel();
-        tokio::spawn(Dialler::new(address.into(), from, meant, config, queue).run());
-        Self { calls, limit: Arc::new(limit) }
+        tokio::spawn(Dialler::new(endpoint.clone(), from, meant, config, queue).run());
+        Self { calls, limit: Arc::new(limit), endpoint }
+    }
+
+    /// Waits for up to 30 seconds until the first lookup of the peer's name has succeeded or failed. Before
+    /// that, a call can time out although the peer is reachable.
+    pub async fn first_lookup(&self) {
+        self.endpoint.first_lookup().await;
     }
 
     /// Makes a call. Calls are sent in order, whether or not their futures are polled. Dropping the
@@ -129,7 +146,8 @@ impl Future for PendingCall {
     type Output = CallResult;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<CallResult> {
-        let gone = |_| Err(CallError::Closed("the runtime has shut down".into()));
+        let gone =
+            |_| Err(CallError::Closed("the peer's address has changed, or the runtime has shut down".into()));
         Pin::new(&mut self.0).poll(cx).map(|result| result.unwrap_or_else(gone))
     }
 }

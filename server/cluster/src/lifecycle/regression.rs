@@ -22,7 +22,6 @@ use crate::storage::log::Log;
 use crate::storage::opened_node::OpenedNode;
 use crate::storage::state_machine::StateMachine;
 use crate::transport::hello::hello;
-use crate::transport::peers::Peers;
 use crate::types::calls::{Acknowledged, LogPosition, decode, kind};
 use crate::types::degradation::Degradation;
 use crate::types::raft::LogId;
@@ -47,7 +46,7 @@ pub(crate) enum Verdict {
 /// Checks a node that was found on disk, before it votes or acknowledges anything.
 pub(crate) async fn check_at_startup(inner: &Inner, found: &OpenedNode) -> Verdict {
     let me = PeerIdentity { cluster: found.identity.cluster_id(), node: found.identity.node };
-    let peers = Peers::new(me, inner.config.peer.clone());
+    let peers = inner.anonymous_peers.separate(me);
     // `--cluster` may predate a resize, and so may a log that has regressed.
     let logged = found.membership.nodes().filter(|(node, _)| **node != me.node).map(|(_, member)| member);
     let unlisted = logged.filter(|member| inner.config.slots.named(found.roster.name(member.slot)).is_none());
@@ -113,7 +112,7 @@ async fn position(log: &Log, state_machine: &StateMachine) -> Option<LogPosition
 
 /// Reports the regression of `node`, which this process was until now, so that the leader shows it too.
 pub(crate) async fn notify_peers(inner: &Inner, node: PeerIdentity) {
-    let peers = Peers::new(node, inner.config.peer.clone());
+    let peers = inner.anonymous_peers.separate(node);
     let calls = inner.others().map(|(_, slot)| {
         peers.at_address(&slot.peer).call(kind::REGRESSED, Vec::new(), Instant::now() + TIMEOUT)
     });

@@ -19,7 +19,6 @@ use crate::storage::opened_node::OpenedNode;
 use crate::storage::state_machine::{Raft, StateMachine};
 use crate::transport::acknowledgements::Acknowledgements;
 use crate::transport::network::Network;
-use crate::transport::peers::Peers;
 use crate::types::cluster_state::Stage;
 use crate::types::coordination::Coordination;
 use crate::types::handover::Handover;
@@ -70,7 +69,7 @@ pub(crate) async fn start_node(
         marker.enter(identity.cluster, first_token).map_err(|error| error.to_string())?;
     }
     let (identity, Identity { node, form, slots: initial_roster, .. }) = (identity.cluster_id(), identity);
-    let peers = Peers::new(PeerIdentity { cluster: identity, node }, inner.config.peer.clone());
+    let peers = inner.anonymous_peers.separate(PeerIdentity { cluster: identity, node });
     let superseded = Arc::new(Notify::new());
     let config = inner.config.timing.config().map_err(|error| error.to_string())?;
     let acknowledgements = Arc::new(Acknowledgements::default());

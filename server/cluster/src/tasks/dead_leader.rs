@@ -40,11 +40,20 @@ const NO_NODE: NodeId = 0;
 
 /// Runs until it is dropped.
 pub(crate) async fn watch(inner: Arc<Inner>, running: Arc<Running>) {
+    let mut raft_changes = running.raft_changes.clone();
     loop {
-        running.leader_disconnected.notified().await;
+        // Resolves the names in advance, because neither the probes nor an election can wait for a lookup.
+        for (_, member) in running.members() {
+            drop([&member.peer, &member.client].map(|address| running.peers.endpoint(address)));
+        }
+        tokio::select! {
+            biased;
+            () = running.leader_disconnected.notified() => {}
+            Ok(()) = raft_changes.changed() => continue,
+        }
         let Some((leader, vote)) = running.followed() else { continue };
         let Some(member) = running.member(leader) else { continue };
-        if !is_refused_soon(&member.peer).await {
+        if !is_refused_soon(&running.peers.endpoint(&member.peer)).await {
             continue;
         }
         let roster = running.roster();
@@ -73,7 +82,8 @@ async fn evidence_of_network_outage(inner: &Inner, leader: &Member) -> Option<&'
         let response = timeout(PROBE_TIME, hello(&peer)).await;
         matches!(response, Ok(Err(CallError::Unreachable(_) | CallError::Closed(_))))
     };
-    match tokio::join!(is_served(&leader.client, PROBE_TIME), own_address_fails) {
+    let client_address = inner.anonymous_peers.endpoint(&leader.client);
+    match tokio::join!(is_served(&client_address, PROBE_TIME), own_address_fails) {
         (true, _) => Some("its client address is still served"),
         (false, true) => Some("this node's own peer address is unreachable too"),
         (false, false) => None,
@@ -105,7 +115,7 @@ impl Running {
         for round in (round..).step_by(voters.len()).take(MAX_ATTEMPTS) {
             // The initial delay lets the other followers detect the failure too.
             sleep_until(began + STEP / 4 + STEP * u32::try_from(round).unwrap_or(u32::MAX)).await;
-            if round > 0 && !is_refused(address).await {
+            if round > 0 && !is_refused(&self.peers.endpoint(address)).await {
                 return;
             }
             if self.followed() != Some((leader, vote)) || self.raft.trigger().elect(true).await.is_err() {

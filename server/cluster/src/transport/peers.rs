@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use ticketing_peer::{Config, Peer, PeerIdentity};
+use ticketing_peer::{Config, Endpoint, Peer, PeerIdentity, Resolver};
 
 use crate::types::raft::{Member, NodeId};
 
@@ -12,6 +12,7 @@ use crate::types::raft::{Member, NodeId};
 pub(crate) struct Peers {
     me: PeerIdentity,
     config: Config,
+    resolver: Resolver,
     open: Arc<Mutex<Open>>,
 }
 
@@ -30,7 +31,21 @@ pub(crate) enum Use {
 
 impl Peers {
     pub(crate) fn new(me: PeerIdentity, config: Config) -> Self {
-        Self { me, config, open: Arc::default() }
+        Self { me, config, resolver: Resolver::default(), open: Arc::default() }
+    }
+
+    /// An empty pool for the identity `me`, which shares the cached addresses of this one.
+    pub(crate) fn separate(&self, me: PeerIdentity) -> Self {
+        Self { me, open: Arc::default(), ..self.clone() }
+    }
+
+    /// The endpoint for `host:port`. The first one of a host starts its lookup.
+    pub(crate) fn endpoint(&self, address: &str) -> Endpoint {
+        if fault!(ResolvesOnEveryDial) {
+            Endpoint::uncached(address)
+        } else {
+            self.resolver.endpoint(address)
+        }
     }
 
     /// The connection to `node`. It fails if a different node responds at the address.
@@ -46,7 +61,7 @@ impl Peers {
     /// A new connection to `node`, outside the pool.
     pub(crate) fn unpooled(&self, member: &Member, node: NodeId) -> Peer {
         let meant = PeerIdentity { cluster: self.me.cluster, node };
-        Peer::new(member.peer.as_str(), self.me, meant, self.config.clone())
+        Peer::at(self.endpoint(&member.peer), self.me, meant, self.config.clone())
     }
 
     /// Drops the pool's connections to `node`, which seem dead, and sends later messages on `peer`.
@@ -63,7 +78,7 @@ impl Peers {
 
     fn open(&self, address: &str, meant: PeerIdentity, purpose: Use) -> Peer {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        let make = || Peer::new(address, self.me, meant, self.config.clone());
+        let make = || Peer::at(self.endpoint(address), self.me, meant, self.config.clone());
         open.entry((address.to_owned(), meant.node, purpose)).or_insert_with(make).clone()
     }
 

@@ -3,6 +3,7 @@
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
+use ticketing_peer::Endpoint;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
@@ -13,13 +14,13 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 /// slightly before its listening sockets.
 const PAUSES: [u64; 4] = [1, 4, 15, 50];
 
-/// Whether a connection to `host:port` is refused. A timeout is not a refusal: the network may be down.
-pub(crate) async fn is_refused(address: &str) -> bool {
+/// Whether a connection to `address` is refused. A timeout is not a refusal: the network may be down.
+pub(crate) async fn is_refused(address: &Endpoint) -> bool {
     matches!(connect(address).await, Err(error) if error.kind() == ErrorKind::ConnectionRefused)
 }
 
 /// Like [`is_refused`], but retries briefly while connections are still accepted.
-pub(crate) async fn is_refused_soon(address: &str) -> bool {
+pub(crate) async fn is_refused_soon(address: &Endpoint) -> bool {
     for pause in PAUSES {
         sleep(Duration::from_millis(pause)).await;
         if let Err(error) = connect(address).await {
@@ -29,16 +30,16 @@ pub(crate) async fn is_refused_soon(address: &str) -> bool {
     false
 }
 
-/// Whether a server at `host:port` accepts a connection within `time`, and then sends data or keeps it
+/// Whether a server at `address` accepts a connection within `time`, and then sends data or keeps it
 /// open for `time`. A proxy without a backend accepts too, but closes the connection.
-pub(crate) async fn is_served(address: &str, time: Duration) -> bool {
+pub(crate) async fn is_served(address: &Endpoint, time: Duration) -> bool {
     let Ok(Ok(stream)) = timeout(time, connect(address)).await else { return false };
     // Under TLS, the server waits for the client to speak first.
     matches!(timeout(time, stream.peek(&mut [0])).await, Ok(Ok(1..)) | Err(_))
 }
 
-async fn connect(address: &str) -> io::Result<TcpStream> {
-    timeout(TIMEOUT, TcpStream::connect(address)).await?
+async fn connect(address: &Endpoint) -> io::Result<TcpStream> {
+    timeout(TIMEOUT, address.connect()).await?
 }
 
 #[cfg(test)]
@@ -51,20 +52,20 @@ mod tests {
     #[tokio::test]
     async fn only_a_refusal_counts() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap().to_string();
+        let address = Endpoint::uncached(&listener.local_addr().unwrap().to_string());
         assert!(!is_refused(&address).await && !is_refused_soon(&address).await);
         // Use a new socket rather than closing the listener: a child process that another test is
         // spawning may hold a copy of it.
         let deaf = tokio::net::TcpSocket::new_v4().unwrap();
         deaf.bind(([127, 0, 0, 1], 0).into()).unwrap();
-        assert!(is_refused_soon(&deaf.local_addr().unwrap().to_string()).await);
-        assert!(!is_refused("no-port").await);
+        assert!(is_refused_soon(&Endpoint::uncached(&deaf.local_addr().unwrap().to_string())).await);
+        assert!(!is_refused(&Endpoint::uncached("no-port")).await);
     }
 
     #[tokio::test]
     async fn a_proxy_without_a_backend_does_not_serve() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap().to_string();
+        let address = Endpoint::uncached(&listener.local_addr().unwrap().to_string());
         let respond = async |bytes: &[u8]| {
             let (mut stream, _) = listener.accept().await.unwrap();
             stream.write_all(bytes).await.unwrap();

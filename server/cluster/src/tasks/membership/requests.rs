@@ -10,7 +10,6 @@ use tracing::info;
 use crate::node::{Cluster, Inner, Running, lock};
 use crate::tasks::membership::view::View;
 use crate::transport::hello::describe;
-use crate::transport::peers::Peers;
 use crate::types::calls::{PlanRequest, encode, kind};
 use crate::types::cluster_state::Stage;
 use crate::types::plan::PlanError::{self, Rejected, Unavailable};
@@ -139,7 +138,7 @@ impl Running {
             return Ok(());
         }
         // The address is an operator's input, and must not stay in the pool of this process.
-        let peers = Peers::new(PeerIdentity::ANONYMOUS, inner.config.peer.clone());
+        let peers = inner.anonymous_peers.separate(PeerIdentity::ANONYMOUS);
         let found = describe(&peers.at_address(&slot.peer)).await?;
         found.check_identity(self.identity, slot)?;
         match voter {
