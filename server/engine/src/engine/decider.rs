@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::config::Config;
-use crate::engine::{Engine, Stats};
+use crate::engine::{Engine, Restart, Stats};
 use crate::invariant::ensure;
 use crate::quotas::Quotas;
 use crate::replication::epoch::{BatchOutcome, Epoch};
@@ -77,6 +77,12 @@ impl Decider {
         self.engine.recording = recording;
     }
 
+    /// Declares that this server restarts with its log, and has no successor meanwhile. In this and later epochs,
+    /// [`Input::Drain`] then rejects only the acquires of clients that cannot reattach.
+    pub const fn expect_restart(&mut self) {
+        self.engine.restart = Restart::Expected;
+    }
+
     /// Moves the hold events of committed batches to the end of `events`.
     pub fn take_hold_events(&mut self, events: &mut HoldEvents) {
         self.past.iter_mut().for_each(|(_, engine)| engine.pipeline.take_hold_events(events));
@@ -88,7 +94,7 @@ impl Decider {
         self.end_epoch(now);
         let mut before = std::mem::replace(&mut self.engine, engine);
         self.engine.inherit_quotas(&mut before);
-        self.engine.recording = before.recording;
+        (self.engine.recording, self.engine.restart) = (before.recording, before.restart);
         self.past_stats = self.past_stats.and_then(before.stats());
         let epoch_before = self.engine_epoch.replace(epoch);
         if !before.is_idle() {

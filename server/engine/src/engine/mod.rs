@@ -40,6 +40,15 @@ pub(crate) enum Mode {
     Retired,
 }
 
+/// Whether a drain is followed by a restart with the same log, so that it can spare the clients that reattach.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Restart {
+    NotExpected,
+    Expected,
+    /// The drain has started. The engine keeps serving, but rejects the acquires of all other clients.
+    Imminent,
+}
+
 /// An engine's gauges and counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
@@ -122,6 +131,7 @@ pub struct Engine {
     pub(crate) limits: EngineLimits,
     pub(crate) seed: Seed,
     pub(crate) mode: Mode,
+    pub(crate) restart: Restart,
     pub(crate) locks: Locks,
     pub(crate) leases: Timers<GrantId>,
     /// The entry number of each grant's [reservation](crate::engine::reservation).
@@ -159,6 +169,7 @@ impl Engine {
             limits: config.limits,
             seed,
             mode: Mode::Serving,
+            restart: Restart::NotExpected,
             locks: Locks::new(seed),
             leases: Timers::new(),
             reservations: BTreeMap::new(),

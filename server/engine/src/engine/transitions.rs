@@ -12,7 +12,7 @@
 //!
 //! The previous holder is not notified. It knows when its lease ends, and a late release gets `NotHeld`.
 
-use crate::engine::{Engine, Mode};
+use crate::engine::{Engine, Mode, Restart};
 use crate::quotas::Resource;
 use crate::replication::pipeline::{CommitDependency, PendingAnswer, if_rejected};
 use crate::state::connections::ConnState;
@@ -228,16 +228,24 @@ impl Engine {
 
     pub(crate) fn start_draining(&mut self) {
         if self.mode == Mode::Serving {
-            self.mode = Mode::Draining;
+            let restarts = self.restart != Restart::NotExpected;
+            if restarts {
+                self.restart = Restart::Imminent;
+            } else {
+                self.mode = Mode::Draining;
+            }
             for id in self.locks.ids() {
                 let queue = self.locks.get(id).and_then(|lock| lock.queue.as_deref());
                 let waits = queue.into_iter().flat_map(Queue::positions).map(|(_, waiter)| waiter);
-                let is_replicated =
-                    |waiter: &u32| self.waiters.get(*waiter).is_some_and(|waiter| waiter.is_replicated);
-                let rejected = waits.filter(|waiter| !is_replicated(waiter)).collect::<Vec<_>>();
+                let stays = |waiter: &u32| {
+                    self.waiters.get(*waiter).is_some_and(|it| it.is_replicated || restarts && it.keeps_place)
+                };
+                let rejected = waits.filter(|waiter| !stays(waiter)).collect::<Vec<_>>();
                 rejected.into_iter().for_each(|waiter| self.reject_waiter(waiter));
             }
-            self.reject_observers();
+            if !restarts {
+                self.reject_observers();
+            }
         }
     }
 

@@ -2,7 +2,7 @@
 //! proposed so far has been applied.
 
 use crate::config::EngineLimits;
-use crate::engine::{Engine, Mode};
+use crate::engine::{Engine, Mode, Restart};
 use crate::quotas::Resource;
 use crate::replication::pipeline::CommitDependency;
 use crate::requests::admission::Admitted;
@@ -99,6 +99,7 @@ impl Engine {
             return;
         }
         if self.mode == Mode::Draining
+            || self.restart == Restart::Imminent && !new_waiter.keeps_place
             || in_flight >= self.limits.in_flight_per_connection
             || adds_grant && self.locks.grant_count() >= self.limit(Resource::Held)
         {
