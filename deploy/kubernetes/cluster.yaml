@@ -27,8 +27,8 @@ metadata:
   namespace: ticketing
   labels: { app.kubernetes.io/name: ticketing }
 spec:
-  # A restarted pod can become the leader long before its first readiness probe.
-  publishNotReadyAddresses: true
+  # Only ready pods, so that a dead machine gets no connections. Clients reach a leader that is not ready yet
+  # by its own DNS name.
   selector: { app.kubernetes.io/name: ticketing }
   ports:
     - { name: clients, port: 5225 }
