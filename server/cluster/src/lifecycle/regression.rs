@@ -135,7 +135,7 @@ pub(crate) async fn report(inner: Arc<Inner>, running: Arc<Running>) {
                 name = running.member(node).map(|member| roster.name(member.slot)),
                 node,
                 "log regression: a follower has lost entries that it had acknowledged. It rejoins under a new \
-                 node ID; if it runs an earlier release, restart it with an empty data directory"
+                 node ID; if it runs an earlier release, upgrade it first"
             );
             inner.update_state(|state| state.log_regressions += 1);
         }

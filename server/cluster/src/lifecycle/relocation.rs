@@ -4,7 +4,7 @@
 //! same IDs as its original, however, and two sets of disks would be two clusters in one fencing domain. So
 //! readdressing is never automatic, and no node votes while it has evidence that the old cluster is running.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -17,6 +17,7 @@ use crate::storage::opened_node::OpenedNode;
 use crate::storage::store::Write;
 use crate::transport::hello::{describe, hello};
 use crate::transport::peers::Peers;
+use crate::types::calls::Hello;
 use crate::types::config::{Config, StartMode};
 use crate::types::raft::{Member, NodeId};
 use crate::types::relocations::Relocations;
@@ -26,8 +27,8 @@ use crate::types::slots::Slot;
 /// Interval between checks of the other members.
 const INTERVAL: Duration = Duration::from_millis(150);
 
-/// How long a conversion waits for the other members, which may have been started at the same time.
-const CONVERSION_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long to wait for other members that may have been started at the same time.
+const STARTUP_SKEW: Duration = Duration::from_secs(3);
 
 /// Checks that `mode` suits the contents of the data directory, and that a conversion can complete.
 pub(crate) async fn check_mode(
@@ -43,7 +44,7 @@ pub(crate) async fn check_mode(
         }
         (StartMode::FromStandalone, Some(stored)) if stored.member.is_standalone() => {
             let peers = Peers::new(PeerIdentity::ANONYMOUS, config.peer.clone());
-            let deadline = Instant::now() + CONVERSION_TIMEOUT;
+            let deadline = Instant::now() + STARTUP_SKEW;
             for (_, slot) in config.slots.iter().filter(|(index, _)| *index != config.slot) {
                 while let Err(problem) = check_new_member(config, &peers, stored.cluster_id(), slot).await {
                     if Instant::now() >= deadline {
@@ -74,8 +75,8 @@ async fn check_new_member(
     found.check_identity(cluster, slot)?;
     if found.node != 0 {
         return Err(
-            "it has already joined, so this data directory is an outdated copy: start this node with an \
-                    empty one, and without the flag"
+            "it has already joined, so this data directory is an outdated copy: remove the flag, and set \
+             --data-dir to the converted directory, or to an empty one if that is lost"
                 .to_owned(),
         );
     }
@@ -118,20 +119,33 @@ async fn readdress(inner: &Inner, found: &OpenedNode, cluster: ClusterId) -> Rel
         }
     }
     // Otherwise a leader has already logged these addresses, which it did after these checks.
+    let mut quorum_since = None;
     while !moved.is_empty() {
+        let unmoved = unmoved_nodes(inner, found).await;
+        let has_quorum = found.membership.get_joint_config().iter().all(|voters| {
+            voters.iter().filter(|voter| unmoved.contains_key(voter)).count() > voters.len() / 2
+        });
         let (new, old) =
             tokio::join!(check_new_addresses(inner, cluster), check_old_addresses(inner, cluster, &moved));
-        let unmoved = unmoved_nodes(inner, found).await;
-        let configs = found.membership.get_joint_config();
-        let has_quorum =
-            configs.iter().all(|voters| voters.intersection(&unmoved).count() > voters.len() / 2);
-        if has_quorum && unmoved.contains(&found.identity.node) {
-            warn!("ignoring --readdress, because a quorum has not moved: remove the flag");
-            return Relocations::default();
+        let mut agreed = old.and(new);
+        // A quorum can serve without the flag, which may be left over. So a minority moves only with all its data.
+        let is_complete = |nodes: &Vec<(NodeId, Slot)>| {
+            nodes.len() == inner.config.slots.len()
+                && nodes.iter().all(|(node, _)| found.membership.get_node(node).is_some())
+        };
+        if has_quorum && !agreed.as_ref().is_ok_and(is_complete) {
+            let has_waited = quorum_since.get_or_insert_with(Instant::now).elapsed() >= STARTUP_SKEW;
+            let is_serving = unmoved.values().any(|hello| hello.begun);
+            if unmoved.contains_key(&found.identity.node) && (is_serving || has_waited) {
+                warn!("ignoring --readdress, because a quorum has not moved: remove the flag");
+                return Relocations::default();
+            }
+            agreed =
+                Err("a quorum still runs at the old addresses: stop it, then start every member with the \
+                          same --cluster and --readdress, those with new addresses first"
+                    .to_owned());
         }
-        let still_serves = "a quorum still runs at the old addresses: stop it, or move only this member with \
-                            `ticketing-server replace` and an empty data directory";
-        match if has_quorum { Err(still_serves.to_owned()) } else { old.and(new) } {
+        match agreed {
             Ok(nodes) => {
                 info!("all members agree on the new addresses");
                 // This node's log can be too old to have the current node of a member.
@@ -150,15 +164,18 @@ async fn readdress(inner: &Inner, found: &OpenedNode, cluster: ClusterId) -> Rel
 }
 
 /// The nodes that run at their addresses in the log, and are configured with them.
-async fn unmoved_nodes(inner: &Inner, found: &OpenedNode) -> BTreeSet<NodeId> {
+async fn unmoved_nodes(inner: &Inner, found: &OpenedNode) -> BTreeMap<NodeId, Hello> {
     let probes = found.membership.nodes().map(async |(&node, logged)| {
         let hello = if node == found.identity.node {
             inner.hello()
         } else {
             hello(&inner.anonymous_peers.at_address(&logged.peer)).await.ok()?
         };
-        let configured = Member { slot: logged.slot, ..hello.member? };
-        (hello.cluster == found.identity.cluster && configured == *logged).then_some(node)
+        // Members can get each other's addresses. The node ID would not do: this log can predate a replacement.
+        let is_same_member = hello.name() == Some(found.roster.name(logged.slot));
+        let configured = Member { slot: logged.slot, ..hello.member.clone()? };
+        (hello.cluster == found.identity.cluster && is_same_member && configured == *logged)
+            .then_some((node, hello))
     });
     join_all(probes).await.into_iter().flatten().collect()
 }

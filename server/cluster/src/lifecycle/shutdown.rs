@@ -94,7 +94,12 @@ impl Running {
         let peers = self.others().map(|(_, member)| inner.anonymous_peers.at_address(&member.peer));
         let peers = peers.collect::<Vec<_>>();
         let others = join_all(peers.iter().map(hello)).await;
-        let is_reachable = |id: &NodeId| others.iter().flatten().any(|other| other.node == *id);
+        let is_reachable = |id: &NodeId| {
+            others
+                .iter()
+                .flatten()
+                .any(|other| (other.cluster.to_be_bytes(), other.node) == (self.identity.0, *id))
+        };
         let is_majority = |voters: &BTreeSet<NodeId>| {
             voters.iter().filter(|id| **id != self.node && is_reachable(id)).count() > voters.len() / 2
         };

@@ -69,7 +69,8 @@ fn explain_no_cluster(inner: &Inner, hellos: &[(u8, Hello)]) -> String {
         ),
         Some(previous_cluster) => cluster_lost_message(previous_cluster),
         None => "no node belongs to a cluster: run `ticketing-server init` to create one (if these nodes \
-                 formed a cluster before, it is permanently lost)"
+                 formed a cluster before, check their --data-dir: without its data, that cluster is permanently \
+                 lost)"
             .to_owned(),
     }
 }
@@ -77,8 +78,9 @@ fn explain_no_cluster(inner: &Inner, hellos: &[(u8, Hello)]) -> String {
 fn cluster_lost_message(cluster: u128) -> String {
     let cluster = ClusterId(cluster.to_be_bytes());
     format!(
-        "cluster {cluster} is permanently lost: a majority of its nodes lost their state. Run \
-         `ticketing-server init --new-identity` to create a new one"
+        "cluster {cluster} is permanently lost: a majority of its nodes lost their state. If their data \
+         directories still exist, correct their --data-dir. Otherwise run `ticketing-server init --new-identity` to \
+         create a new cluster"
     )
 }
 

@@ -84,8 +84,8 @@ pub enum DataDirError {
     /// The member's addresses have changed.
     #[error(
         "{}: the cluster knows node {node} as {theirs}, but this process is configured as {ours}. Restore the \
-         addresses. If a majority has moved, restart every member with the new --cluster and --readdress DOMAIN. \
-         If the others still have a quorum, this member can rejoin with an empty data directory",
+         addresses, or stop all members and start them with the new --cluster and --readdress DOMAIN. To move one \
+         member without an outage, see docs/membership.md",
         path.display()
     )]
     OtherAddress {

@@ -74,8 +74,9 @@ async fn detect_lost_state(inner: &Inner, running: &Running) {
             (Stage::Member, Majority::Lost) => {
                 error!(
                     identity = %running.identity,
-                    "the cluster is permanently lost: a majority of its nodes lost their state. Run \
-                     `ticketing-server init --new-identity` to create a new one"
+                    "the cluster is permanently lost: a majority of its nodes lost their state. If their data \
+                     directories still exist, correct their --data-dir. Otherwise run `ticketing-server init \
+                     --new-identity` to create a new cluster"
                 );
                 inner.update_state(|state| {
                     state.stage = Stage::QuorumLost;
@@ -157,7 +158,7 @@ async fn probe_voter(inner: &Inner, running: &Running, node: NodeId) -> Voter {
         return Voter::HasState;
     }
     let Some(member) = running.member(node) else { return Voter::Unreachable };
-    if inner.slot().is_some_and(|own| member.is_at(own)) {
+    if inner.slot().is_some_and(|own| member.is_at(own) && own.name == running.roster().name(member.slot)) {
         // This process is the voter's replacement and has not been promoted yet.
         return Voter::LostState;
     }

@@ -247,7 +247,9 @@ impl Drop for Node {
 pub(crate) struct Harness {
     pub(crate) slots: Slots,
     pub(crate) nodes: Vec<Option<Node>>,
-    memory: Memory,
+    /// How nodes start from now on.
+    pub(crate) mode: StartMode,
+    pub(crate) memory: Memory,
     directory: PathBuf,
     log_memory: usize,
     clock: Clock,
@@ -289,7 +291,9 @@ impl Harness {
         let temporary = tempfile::tempdir().unwrap();
         let directory = temporary.path().to_owned();
         let _temporary = Some(temporary);
-        let mut harness = Self { slots, nodes: Vec::new(), memory, directory, log_memory, clock, _temporary };
+        let mode = StartMode::Normal;
+        let mut harness =
+            Self { slots, nodes: Vec::new(), mode, memory, directory, log_memory, clock, _temporary };
         for (slot, listener) in listeners.into_iter().enumerate() {
             let node = harness.start(slot, listener).unwrap();
             harness.nodes.push(Some(node));
@@ -301,9 +305,9 @@ impl Harness {
     pub(crate) fn found(slots: Slots, directory: &Path) -> Self {
         let nodes = slots.iter().map(|_| None).collect();
         let directory = directory.to_owned();
-        let (memory, log_memory) = (Memory::Log, LOG_MEMORY);
+        let (mode, memory, log_memory) = (StartMode::Normal, Memory::Log, LOG_MEMORY);
         let mut harness =
-            Self { slots, nodes, memory, directory, log_memory, clock: Clock::Real, _temporary: None };
+            Self { slots, nodes, mode, memory, directory, log_memory, clock: Clock::Real, _temporary: None };
         harness.restart_all();
         harness
     }
@@ -316,7 +320,7 @@ impl Harness {
             clock: CLOCK_SETS[self.clock as usize][slot],
             ..config(&self.slots, u8::try_from(slot).unwrap())
         };
-        Node::start(config, listener, StartMode::Normal)
+        Node::start(config, listener, self.mode)
     }
 
     /// The data or state directory of a node.

@@ -66,7 +66,8 @@ pub enum InitError {
     },
     /// The existing cluster is permanently lost.
     #[error(
-        "cluster {identity} is permanently lost: a majority of its nodes lost their state. Use --new-identity to replace it"
+        "cluster {identity} is permanently lost: a majority of its nodes lost their state. If their data directories \
+         still exist, correct their --data-dir. Otherwise use --new-identity to replace the cluster"
     )]
     ClusterLost {
         /// The cluster ID.
