@@ -10,6 +10,10 @@ use crate::types::plan::{Goal, Plan};
 use crate::types::raft::{FIRST_REPLACEMENT_ID, Member, NodeId};
 use crate::types::roster::Roster;
 
+/// An admission of this incarnation withdraws the member's previous one. Earlier releases could not decode a
+/// command of its own. They apply this one alike, and at worst add a learner that never responds.
+pub(crate) const WITHDRAWAL: u128 = 0;
+
 /// A feature level that only a newer release supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the cluster is at feature level {0}, but this release supports at most {max}: upgrade this node", max = FeatureLevels::MAX)]
@@ -89,12 +93,12 @@ impl Registry {
 
     /// The nodes that were admitted through the log, which excludes founders.
     pub(crate) fn replacements(&self) -> impl Iterator<Item = &Replacement> {
-        self.replacements.values()
+        self.replacements.values().filter(|replacement| replacement.incarnation != WITHDRAWAL)
     }
 
     /// The node that was most recently admitted as this member.
     pub(crate) fn replacement(&self, slot: u8) -> Option<&Replacement> {
-        self.replacements.get(&slot)
+        self.replacements().find(|replacement| replacement.member.slot == slot)
     }
 
     pub(crate) const fn allows_plans(&self) -> bool {
@@ -152,7 +156,7 @@ impl Registry {
 
     /// Whether `node` is the most recently admitted node of its member.
     pub(crate) fn is_replacement(&self, node: NodeId) -> bool {
-        self.replacements.values().any(|replacement| replacement.node == node)
+        self.replacements().any(|replacement| replacement.node == node)
     }
 }
 

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use ticketing_cluster::{Config, PlanError, Slot, Slots, Stage, StartMode};
 use ticketing_peer::ClusterId;
+use ticketing_test_support::free_addr;
 
 use crate::harness::{ExpectedLocks, Harness, Memory, Node, config, eventually, free_slots, wait};
 
@@ -98,6 +99,61 @@ fn readdressed_nodes_do_not_vote_while_an_old_address_serves() {
     wait("the third member votes", || third.cluster.state().borrow().votes);
     wait("it has the locks", || third.status().state_hash == nodes[0].status().state_hash);
     held.assert_is_held_by(&third);
+}
+
+/// Each member restarts at the addresses that the member `previous_owners[index]` had.
+fn readdress_to(previous_owners: &[usize]) {
+    let (mut harness, mut held) =
+        (Harness::with(previous_owners.len(), Memory::Log), ExpectedLocks::default());
+    harness.init(false).unwrap();
+    harness.fill(&mut held, 5);
+    harness.wait_for_agreement();
+    harness.mode = StartMode::Readdress(harness.node(0).cluster.state().borrow().identity.unwrap());
+    harness.kill_all();
+    let old = members(&harness.slots);
+    let new = old.iter().zip(previous_owners);
+    let new = new.map(|(slot, owner)| Slot { name: slot.name.clone(), ..old[*owner].clone() });
+    harness.slots = Slots::new(new.collect()).unwrap();
+    // Otherwise the test would depend on how soon the last member starts.
+    let mut order = (0..old.len()).collect::<Vec<_>>();
+    order.sort_by_key(|&slot| previous_owners[slot] == slot);
+    order.into_iter().for_each(|slot| harness.restart(slot));
+    let expected = members(&harness.slots).into_iter().map(|slot| slot.client).collect::<Vec<_>>();
+    wait("the new addresses are committed", || {
+        let voters = |node: &Node| node.cluster.voters().borrow().clone();
+        harness.up().all(|node| voters(node).is_some_and(|voters| voters.addresses == expected))
+    });
+    harness.wait_for_agreement();
+    harness.up().for_each(|node| held.assert_is_held_by(node));
+}
+
+#[test]
+fn all_members_can_get_each_others_addresses() {
+    readdress_to(&[1, 2, 0]);
+}
+
+#[test]
+fn a_minority_can_swap_addresses() {
+    readdress_to(&[0, 3, 2, 1, 4]);
+}
+
+#[test]
+fn an_abort_withdraws_an_admitted_replacement() {
+    let harness = Harness::initialized(3);
+    let node = harness.node(0);
+    let runtime = node.runtime.as_ref().unwrap();
+    eventually("the replacement is planned", || runtime.block_on(node.cluster.allow_replacement("n1")).ok());
+    let mut slots = members(&harness.slots);
+    slots[1].peer = free_addr().to_string();
+    let slots = Slots::new(slots).unwrap();
+    // It listens elsewhere, so it is admitted but never catches up.
+    let (_, listeners) = free_slots(3);
+    let new = start(&slots, 1, &listeners, None, StartMode::Normal);
+    wait("it is a learner", || !node.status().learners.is_empty());
+    eventually("the abort succeeds", || runtime.block_on(node.cluster.abort_plan()).ok());
+    wait("it is removed", || node.status().learners.is_empty() && new.stage() == Stage::Superseded);
+    drop(new);
+    wait_for_reason(&start(&slots, 1, &listeners, None, StartMode::Normal), "already running as node 2");
 }
 
 #[test]

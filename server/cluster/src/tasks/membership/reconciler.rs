@@ -26,6 +26,7 @@ pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
     let mut catch_up = CatchUp::default();
     // Every node times the latest plan, so that a failover does not prolong it.
     let (mut plan, mut plan_seen) = (0, Instant::now());
+    let mut stalled_since = None;
     loop {
         running.measure(&mut catch_up);
         let view = running.view();
@@ -35,6 +36,13 @@ pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
         }
         let has_expired = view.registry.replaceable().is_some() && plan_seen.elapsed() >= REPLACEMENT_WINDOW;
         let expiry = has_expired.then_some(Step::EndPlan { is_complete: false });
+        // Otherwise a process at the address of a failed replacement could evict the voter at any later time.
+        let stalled =
+            view.moves().find(|it| view.leader_term.is_some() && it.is_old_alive && !it.is_new_alive);
+        stalled_since = stalled.as_ref().map(|_| stalled_since.unwrap_or_else(Instant::now));
+        let stalled =
+            stalled.filter(|_| stalled_since.is_some_and(|since| since.elapsed() >= REPLACEMENT_WINDOW));
+        let expiry = expiry.or(stalled.map(|stalled| Step::WithdrawReplacement(stalled.old)));
         match view.leader_term.and_then(|_| view.next_step(&inner.config.slots).or(expiry)) {
             Some(Step::SetVoters(voters)) if !voters.contains(&running.node) => {
                 running.step_down(&voters).await;
@@ -88,6 +96,7 @@ impl Running {
                     info!(plan = id, "outdated membership plan cancelled");
                 }
             }
+            Step::WithdrawReplacement(voter) => permit.withdraw_replacement(voter).await?,
             Step::AddLearner(node, member) => {
                 permit.change(ChangeMembers::AddNodes([(node, member)].into())).await?;
             }

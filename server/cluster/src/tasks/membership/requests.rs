@@ -33,7 +33,7 @@ impl Cluster {
         self.request(PlanRequest::Resize(target.to_string())).await
     }
 
-    /// Aborts the plan in progress, if there is one. Any node forwards this to the leader.
+    /// Aborts the plan in progress, and any replacement that is not a voter yet. Any node forwards this to the leader.
     ///
     /// # Errors
     /// [`PlanError`] if the voters have already changed, or there is no leader.
@@ -161,6 +161,23 @@ impl Running {
 
     async fn abort(&self, view: &View) -> Result<(), PlanError> {
         *lock(&self.coordination.takeover) = None;
+        self.end_plan(view).await?;
+        // The plan of a replacement ends with its admission. The abort of a resize leaves repairs alone.
+        let is_resize = view.resize().is_some();
+        loop {
+            let view = self.view();
+            let Some(pending) = view.moves().find(|it| it.is_old_alive || !is_resize) else { return Ok(()) };
+            if pending.is_new_alive && !pending.is_old_alive {
+                let name = view.roster.name(pending.old.slot);
+                return Err(Rejected(format!(
+                    "the old node of {name} is down: let its replacement complete"
+                )));
+            }
+            self.confirm(&view).await?.withdraw_replacement(pending.old).await?;
+        }
+    }
+
+    async fn end_plan(&self, view: &View) -> Result<(), PlanError> {
         let Some(plan) = view.registry.plan() else { return Ok(()) };
         if view.is_switching() && !fault!(AbortsAfterJointEntry) {
             let why = "the voters have already changed: let the resize complete, then resize back";

@@ -16,6 +16,8 @@ pub(super) enum Step {
     EndPlan {
         is_complete: bool,
     },
+    /// Withdraws the admission of the node that was to replace this voter.
+    WithdrawReplacement(Member),
     AddLearner(NodeId, Member),
     RemoveLearners(BTreeSet<NodeId>),
     /// A leader that is not among these voters transfers leadership instead, and its successor continues.

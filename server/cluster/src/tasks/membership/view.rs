@@ -7,10 +7,10 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::{ChangeMembers, Instant as _, Precondition, ServerState};
 use tokio::sync::MutexGuard;
 use tokio::time::timeout;
-use tracing::warn;
+use tracing::{info, warn};
 
 use crate::node::{Running, lock};
-use crate::state::registry::Registry;
+use crate::state::registry::{Registry, WITHDRAWAL};
 use crate::types::plan::{Goal, Plan, PlanError, Resize};
 use crate::types::raft::{Command, LogId, Member, NodeId, Types};
 use crate::types::roster::Roster;
@@ -42,6 +42,14 @@ pub(super) struct View {
     pub(super) ready: BTreeSet<NodeId>,
 }
 
+/// A replacement at another address that has been admitted, and is not a voter yet.
+#[derive(Debug)]
+pub(super) struct Move {
+    pub(super) old: Member,
+    pub(super) is_old_alive: bool,
+    pub(super) is_new_alive: bool,
+}
+
 impl View {
     /// The newest voter set, by member index.
     pub(super) fn voters(&self) -> BTreeMap<u8, NodeId> {
@@ -61,6 +69,18 @@ impl View {
 
     pub(super) fn is_ready(&self, slot: u8) -> bool {
         self.node_of(slot).is_some_and(|node| self.ready.contains(&node))
+    }
+
+    /// The admitted nodes that have yet to take over from a voter at another address.
+    pub(super) fn moves(&self) -> impl Iterator<Item = Move> {
+        self.voters().into_iter().filter_map(|(slot, old)| {
+            let (admitted, member) = (self.registry.replacement(slot)?, self.nodes.get(&old)?);
+            (admitted.node != old && admitted.member.peer != member.peer).then(|| Move {
+                is_old_alive: self.alive.contains(&old),
+                is_new_alive: self.alive.contains(&admitted.node),
+                old: member.clone(),
+            })
+        })
     }
 
     pub(super) fn resize(&self) -> Option<&Resize> {
@@ -144,6 +164,15 @@ impl Permit<'_> {
         let is_applied = self.running.write(self.term, command).await;
         self.running.coordination.changed.notify_one();
         is_applied.then_some(()).ok_or_else(no_quorum)
+    }
+
+    /// Retires the node that was admitted to replace `voter`.
+    pub(super) async fn withdraw_replacement(self, voter: Member) -> Result<(), PlanError> {
+        let roster = self.running.roster();
+        let name = roster.name(voter.slot);
+        self.write(Command::Admit { incarnation: WITHDRAWAL, member: voter }).await?;
+        info!(name, "replacement withdrawn");
+        Ok(())
     }
 
     /// A change of voters commits a joint configuration, and then the uniform one.
