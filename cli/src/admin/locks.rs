@@ -6,10 +6,10 @@ use comfy_table::{Table, presets};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use ticketing_admin_client::escape;
-use ticketing_inputs::is_invisible;
 
 use crate::admin::connection::{block_on, read};
 use crate::args::{Ls, Release, Show, Sort};
+pub(crate) use crate::output::escaped;
 use crate::output::exit::Exit;
 use crate::output::failure::{Failure, print_result};
 use crate::output::time_format::{duration, since};
@@ -238,13 +238,6 @@ impl Lock {
         let left = self.lease_left_seconds.and_then(|left| Duration::try_from_secs_f64(left).ok());
         left.map_or_else(|| "not yet known".to_owned(), duration)
     }
-}
-
-/// Escapes text that contains control, bidirectional or invisible characters, which could
-/// manipulate the terminal or disguise a key.
-pub(crate) fn escaped(text: &str) -> String {
-    let is_plain = |character| character == ' ' || !is_invisible(character);
-    if text.chars().all(is_plain) { text.to_owned() } else { format!("{text:?}") }
 }
 
 /// Appends the name of a credential to the description of its user.

@@ -22,7 +22,7 @@ pub(crate) fn read(
     let json = match (lock, token) {
         (Some(key), Some(token)) => return Ok((vec![PortableGrant::new(key, token)], false)),
         (None, _) if io::stdin().is_terminal() => String::new(),
-        (None | Some("-"), _) => io::read_to_string(io::stdin().take(MAX_INPUT_BYTES))
+        (None | Some("-"), _) => read_stdin()
             .map_err(|error| Failure::new(Exit::Usage, format!("cannot read a grant from stdin: {error}")))?,
         (Some(json), None) => json.to_owned(),
     };
@@ -31,4 +31,11 @@ pub(crate) fn read(
         return Err(Failure::new(Exit::Usage, format!("no grant given: {advice}")));
     }
     Ok((PortableGrant::list_from_json(json)?, json.starts_with('[')))
+}
+
+/// PowerShell saves a command's output as UTF-16.
+fn read_stdin() -> io::Result<String> {
+    let mut bytes = Vec::new();
+    io::stdin().take(MAX_INPUT_BYTES).read_to_end(&mut bytes)?;
+    ticketing_inputs::text(&bytes).map(String::from).map_err(io::Error::other)
 }

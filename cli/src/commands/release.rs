@@ -42,7 +42,7 @@ async fn release(
 ) -> Result<(), Failure> {
     broker.release(&key, token).await?;
     output::line(&match format {
-        Format::Human => format!("released {key}"),
+        Format::Human => format!("released {}", output::escaped(&key)),
         Format::Json => json!({ "released": true, "key": key, "token": token.to_string() }).to_string(),
     });
     Ok(())

@@ -4,8 +4,9 @@ use std::borrow::Cow;
 
 use comfy_table::{Table, presets};
 use ticketing::PortableGrant;
+use ticketing_inputs::is_invisible;
 
-use crate::output::Format;
+use crate::output::{Format, escaped};
 
 pub(crate) fn render(grant: &PortableGrant, format: Format) -> String {
     match format {
@@ -18,7 +19,7 @@ fn render_text(grant: &PortableGrant) -> String {
     let PortableGrant { key, token, owner, domain, remaining, .. } = grant;
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
-    table.add_row(["key", key]);
+    table.add_row(["key", &escaped(key)]);
     table.add_row(["token", &token.to_string()]);
     if let Some(share) = grant.share {
         table.add_row(["generation", &share.generation.to_string()]);
@@ -27,7 +28,12 @@ fn render_text(grant: &PortableGrant) -> String {
     table.add_row(["owner", &owner.to_string()]);
     table.add_row(["domain", &domain.map_or("unknown".to_owned(), |domain| domain.to_string())]);
     table.add_row(["remaining", &format!("{:.1} s", remaining.as_secs_f64())]);
-    table.add_row(["release", &format!("ticketing release {} --token {token}", quoted(key))]);
+    let arguments = if key.starts_with('-') {
+        format!("--token {token} -- {}", quoted(key))
+    } else {
+        format!("{} --token {token}", quoted(key))
+    };
+    table.add_row(["release", &format!("ticketing release {arguments}")]);
     table.trim_fmt()
 }
 
@@ -41,7 +47,16 @@ fn render_json(grant: &PortableGrant) -> String {
 /// Quotes a word for a POSIX shell.
 fn quoted(word: &str) -> Cow<'_, str> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:@%+,".contains(c);
-    if word.chars().all(is_plain) { word.into() } else { format!("'{}'", word.replace('\'', "'\\''")).into() }
+    if word.chars().all(is_plain) {
+        word.into()
+    } else if word.contains(is_invisible) {
+        let octal = |byte: u8| {
+            if byte.is_ascii_alphanumeric() { char::from(byte).to_string() } else { format!("\\{byte:03o}") }
+        };
+        format!(r#""$(printf '{}')""#, word.bytes().map(octal).collect::<String>()).into()
+    } else {
+        format!("'{}'", word.replace('\'', "'\\''")).into()
+    }
 }
 
 #[cfg(test)]

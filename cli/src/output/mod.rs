@@ -10,6 +10,8 @@ pub(crate) mod time_format;
 
 use std::io::{self, IsTerminal as _, Write as _};
 
+use ticketing_inputs::{escape_invisible, is_invisible};
+
 /// Output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Format {
@@ -34,7 +36,7 @@ pub(crate) fn line(text: &str) {
 /// Writes a line to stdout and flushes it.
 pub(crate) fn try_line(text: &str) -> io::Result<()> {
     let mut stdout = io::stdout().lock();
-    writeln!(stdout, "{text}")?;
+    writeln!(stdout, "{}", escape_invisible(text))?;
     stdout.flush()
 }
 
@@ -45,5 +47,12 @@ pub(crate) fn note(message: &str) {
 
 /// Writes a line to stderr.
 pub(crate) fn stderr_line(text: &str) {
-    let _ = writeln!(io::stderr().lock(), "{text}");
+    let _ = writeln!(io::stderr().lock(), "{}", escape_invisible(text));
+}
+
+/// Escapes text that contains control, bidirectional or invisible characters, which could
+/// manipulate the terminal or disguise a key.
+pub(crate) fn escaped(text: &str) -> String {
+    let is_plain = |character| character == ' ' || !is_invisible(character);
+    if text.chars().all(is_plain) { text.to_owned() } else { format!("{text:?}") }
 }

@@ -1,11 +1,13 @@
 //! Command-line parsing where any option may also come from an environment variable.
 
 use std::ffi::OsString;
+use std::path::Path;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, Error};
 
+use crate::env_file::{unquote, without_comment};
 use crate::legacy_names::legacy_fallback;
 
 /// Parses a command line together with the environment of this process.
@@ -23,6 +25,27 @@ pub fn arguments(command: Command, line: impl IntoIterator<Item = OsString>) -> 
     };
     let empty = empty_variable(&command, &found);
     empty.map_or(Ok(found), |name| Err(empty_variable_error(&mut command, &name)))
+}
+
+/// Returns each variable of `command` or its subcommands that an env file has left with quotes, surrounding whitespace or
+/// a comment, with the value that was meant. Set them before calling [`arguments`]: clap reads the environment itself.
+///
+/// A path that exists as written is not returned, because an earlier release may have stored data there.
+#[must_use]
+pub fn unquoted_variables(command: &Command) -> Vec<(String, String)> {
+    let own =
+        command.get_arguments().filter(|argument| argument.get_env().is_some()).filter_map(|argument| {
+            let name = variable(&with_legacy_name(argument.clone()))?;
+            let written = std::env::var(&name).ok()?;
+            let is_path =
+                argument.get_value_names().is_some_and(|it| it.iter().any(|it| it == "FILE" || it == "DIR"));
+            // These can contain ` #`.
+            let is_text = is_path || name == "TICKETING_CLIENT_NAME";
+            let meant = unquote(if is_text { &written } else { without_comment(&written) });
+            let is_kept = meant == written || meant.is_empty() || is_path && Path::new(&written).exists();
+            (!is_kept).then(|| (name, meant.to_owned()))
+        });
+    own.chain(command.get_subcommands().flat_map(unquoted_variables)).collect()
 }
 
 /// Binds the argument to the legacy name of its variable if only that name is set.

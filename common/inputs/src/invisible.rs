@@ -1,6 +1,7 @@
 //! Detects invisible characters, which often end up in a secret through copy and paste.
 
-use std::fmt;
+use std::borrow::Cow;
+use std::fmt::{self, Write as _};
 
 /// An invisible character and its position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,6 +76,32 @@ pub fn is_invisible(character: char) -> bool {
                 | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{2800}'
                 | '\u{3164}' | '\u{feff}' | '\u{ffa0}' | '\u{fff9}'..='\u{fffb}' | '\u{e0000}'..='\u{e007f}'
         )
+}
+
+/// Writes the invisible characters that JSON allows as `\uXXXX`, because they can control a terminal, reorder a line
+/// or split it. Valid JSON keeps its meaning.
+///
+/// ```
+/// assert_eq!(ticketing_inputs::escape_invisible("a \u{9b}ü\u{202e}\n"), "a \\u009bü\\u202e\n");
+/// ```
+#[must_use]
+pub fn escape_invisible(text: &str) -> Cow<'_, str> {
+    let needs_escape = |character: char| character > ' ' && is_invisible(character);
+    if !text.contains(needs_escape) {
+        return text.into();
+    }
+    let mut escaped = String::new();
+    for character in text.chars() {
+        if needs_escape(character) {
+            for unit in character.encode_utf16(&mut [0; 2]) {
+                // Writing to a string cannot fail.
+                let _ = write!(escaped, "\\u{unit:04x}");
+            }
+        } else {
+            escaped.push(character);
+        }
+    }
+    escaped.into()
 }
 
 #[cfg(test)]

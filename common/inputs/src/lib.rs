@@ -16,6 +16,8 @@ mod admin_url;
 mod aliases;
 #[cfg(feature = "arguments")]
 mod arguments;
+mod doubt;
+mod env_file;
 mod invisible;
 mod legacy_names;
 mod pem;
@@ -26,8 +28,10 @@ mod variables;
 
 pub use admin_url::AdminUrl;
 #[cfg(feature = "arguments")]
-pub use arguments::arguments;
-pub use invisible::{Invisible, invisible, is_invisible};
+pub use arguments::{arguments, unquoted_variables};
+pub use doubt::{Doubt, doubt};
+pub use env_file::{path_defect, unquote};
+pub use invisible::{Invisible, escape_invisible, invisible, is_invisible};
 pub use legacy_names::variable;
 pub use pem::{BadPem, Item, certificates, private_key};
 pub use secrets::{BadSecrets, MIN_SECRET_BYTES, secrets};
