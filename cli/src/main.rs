@@ -14,7 +14,7 @@ use std::io::{ErrorKind, IsTerminal as _, Write as _};
 use std::process::ExitCode;
 
 use clap::CommandFactory as _;
-use ticketing_inputs::arguments;
+use ticketing_inputs::{arguments, unquoted_variables};
 use tracing_subscriber::EnvFilter;
 
 use crate::admin::{forced_releases, history, locks, status, top};
@@ -33,8 +33,16 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let line = std::env::args_os().collect::<Vec<_>>();
-    let command = with_environment_for(Cli::command(), &line);
-    let matches = arguments(command, line.clone()).map_err(|error| with_hints(error, Cli::command(), &line));
+    let command = || with_environment_for(Cli::command(), &line);
+    for (name, value) in unquoted_variables(&command()) {
+        // SAFETY: no other thread has started yet.
+        #[allow(unsafe_code, reason = "clap reads variables only from the environment")]
+        unsafe {
+            std::env::set_var(name, value)
+        };
+    }
+    let matches =
+        arguments(command(), line.clone()).map_err(|error| with_hints(error, Cli::command(), &line));
     let cli = match matches.and_then(|matches| Cli::read(&matches)) {
         Ok(cli) => cli,
         Err(error) => {

@@ -62,3 +62,40 @@ fn client_logs_only_with_verbose() {
     assert_eq!(ticketing(&server).run_with(["lock", "k", "--", "true"]).expect(0).stderr, "");
     assert_ne!(ticketing(&server).run_with(["-vv", "lock", "k", "--", "true"]).expect(0).stderr, "");
 }
+
+#[test]
+fn a_key_cannot_control_the_terminal_and_its_release_command_works() {
+    let server = Server::start(&[]);
+    for key in ["file:\u{1b}]0;title\u{7}\u{202e}gnp.txt", "a\u{9b}31m\u{7f}%s\\'", "-1001234", "-\u{200b}1"]
+    {
+        let run = |format: &str, command: &[&str], code| {
+            let run = ticketing(&server).arg(format).args(command).run_with(["--", key]).expect(code);
+            let is_control = |c: char| c != '\n' && c != ' ' && ticketing_inputs::is_invisible(c);
+            assert!(!run.stdout.contains(is_control) && !run.stderr.contains(is_control), "{run:?}");
+            run
+        };
+        for format in ["--human", "--json"] {
+            let grant = run("--json", &["acquire"], 0).json();
+            assert_eq!(grant["key"], key);
+            let token = grant["token"].as_str().unwrap();
+            run(format, &["acquire", "--wait", "0"], 102);
+            run(format, &["renew", "--token", token], 0);
+            run(format, &["release", "--token", token], 0);
+            run(format, &["release", "--token", token], 108);
+        }
+        let grant = run("--human", &["acquire"], 0).stdout;
+        let (_, arguments) = grant.split_once("ticketing release").unwrap();
+        shell(&server, &format!(r#""$TICKETING" release{arguments}"#)).run().expect(0);
+    }
+}
+
+#[test]
+fn a_grant_and_the_server_list_are_read_as_windows_and_env_files_deliver_them() {
+    let (server, directory) = (Server::start(&[]), tempfile::tempdir().unwrap());
+    let grant = ticketing(&server).run_with(["acquire", "k"]).expect(0).stdout;
+    let utf16 = format!("\u{feff}{grant}").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
+    let file = directory.path().join("grant");
+    fs::write(&file, utf16).unwrap();
+    let mut release = shell(&server, &format!(r#""$TICKETING" release < '{}'"#, file.display()));
+    release.env("TICKETING_SERVERS", format!("\"{}\" # the locks\r", server.addr())).run().expect(0);
+}

@@ -39,6 +39,12 @@ impl Address {
     /// Parses `host`, `host:port`, `[v6]` or `[v6]:port`. The default port is 5225.
     pub(crate) fn parse(text: &str) -> Result<Self, BadAddress> {
         let bad = |rule| BadAddress { text: text.to_owned(), rule };
+        if text.contains([';', '\n']) {
+            return Err(bad("separate addresses with commas"));
+        }
+        if text.contains(['"', '\'']) {
+            return Err(bad("remove the quotes"));
+        }
         if text.bytes().any(|byte| !byte.is_ascii_graphic()) {
             return Err(bad("it contains a space or a non-ASCII character"));
         }
@@ -133,6 +139,10 @@ mod tests {
             ("tcp://[::1]:5225/", "scheme"),
             ("::1:5225", "brackets"),
             ("x:https", "port"),
+            ("a:1;b:2", "commas"),
+            ("a:1\nb:2", "commas"),
+            ("\"a:1\"", "quotes"),
+            ("'a'", "quotes"),
         ] {
             let message = Address::parse(text).unwrap_err().to_string();
             assert!(message.contains(hint), "{message}");

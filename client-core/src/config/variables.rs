@@ -6,7 +6,7 @@
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 
-use ticketing_inputs::{misspelled_connection_variable, secrets};
+use ticketing_inputs::{misspelled_connection_variable, secrets, unquote};
 use ticketing_protocol::handshake::Domain;
 
 use crate::config::address::Address;
@@ -128,12 +128,6 @@ impl Source {
             (Some(other), _) => Err(format!("{TLS} is {other:?}: expected 1 or 0")),
         }
     }
-}
-
-/// Removes the line ending and the quotes that some loaders of env files leave in a value.
-fn unquote(text: &str) -> &str {
-    let text = text.trim();
-    ['"', '\''].into_iter().find_map(|quote| text.strip_prefix(quote)?.strip_suffix(quote)).unwrap_or(text)
 }
 
 #[cfg(test)]

@@ -29,6 +29,13 @@ impl FromStr for AdminUrl {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let text = text.trim();
+        if text.contains([';', '\n']) && !text.contains('@') {
+            return Err("separate addresses with commas");
+        }
+        if text.contains(['"', '\'']) {
+            return Err("remove the quotes");
+        }
         if let Ok(address) = text.parse::<SocketAddr>() {
             return Ok(address.into());
         }

@@ -5,6 +5,7 @@ use std::ffi::{OsStr, OsString};
 use std::fmt;
 
 use crate::aliases::alias;
+use crate::invisible::is_invisible;
 use crate::legacy_names::current_name;
 
 /// The prefix of all Ticketing environment variables.
@@ -184,7 +185,9 @@ pub fn unknown_variables(
     };
     let mut unknown = Vec::new();
     for (name, value) in &environment {
-        let Some(own) = name.to_str().and_then(|name| name.strip_prefix(PREFIX)) else { continue };
+        // The first name in an env file can start with its byte order mark.
+        let Some(text) = name.to_str() else { continue };
+        let Some(own) = text.trim_matches(is_invisible).strip_prefix(PREFIX) else { continue };
         let is_exported = EXPORTED.iter().any(|given| name == *given);
         let is_read = known().any(|known| name == known);
         if is_read || (is_exported && name != TOKEN) || is_kubernetes_service_link(own, value) {
@@ -196,7 +199,11 @@ pub fn unknown_variables(
         let alias = alias(&written, value.trim(), reader.variables()).filter(|meant| !is_set(meant));
         let typo = || if is_exported { None } else { typo(&written, known) };
         if let Some(meant) = alias.or_else(typo) {
-            unknown.push(Unknown { name: format!("{PREFIX}{own}"), meant: current_name(meant), reader });
+            unknown.push(Unknown {
+                name: text.escape_debug().to_string().replace(' ', "\\u{20}"),
+                meant: current_name(meant),
+                reader,
+            });
         }
     }
     unknown.sort_by(|one, other| one.name.cmp(&other.name));

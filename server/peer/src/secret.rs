@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
-use ticketing_inputs::{BadSecrets, Invisible, MIN_SECRET_BYTES, invisible, secrets};
+use ticketing_inputs::{BadSecrets, Doubt, Invisible, MIN_SECRET_BYTES, doubt, invisible, secrets};
 
 /// Two secrets are valid during a rotation.
 const MAX_SECRETS: usize = 2;
@@ -26,6 +26,7 @@ pub(crate) const PROOF: usize = 32;
 pub struct Secret {
     keys: Arc<RwLock<Keys>>,
     invisible: Option<Invisible>,
+    doubt: Option<Doubt>,
 }
 
 /// The valid secrets, at least one, in the order in which a dialler tries them.
@@ -81,23 +82,29 @@ impl Secret {
             Ok(_) | Err(BadSecrets::Doubtful(_) | BadSecrets::NotText(_)) => Vec::new(),
         };
         let invisible = lines.iter().find_map(|line| invisible(line));
-        let lines = lines.iter().filter(|line| line.len() >= MIN_SECRET_BYTES).map(Vec::as_slice);
+        let lines = lines.into_iter().filter(|line| line.len() >= MIN_SECRET_BYTES).collect::<Vec<_>>();
         let mut keys = Vec::<Key>::new();
         // Version 0.1.0 uses the entire text as one secret, regardless of line breaks. Accept that
         // too, so that both versions interoperate and a line-wrapped secret stays valid.
-        for secret in lines.chain([written]) {
+        for secret in lines.iter().map(Vec::as_slice).chain([written]) {
             let key = Key::new(secret)?;
             if !keys.iter().any(|known| known.is(&key)) {
                 keys.push(key);
             }
         }
-        Ok(Self { keys: Arc::new(RwLock::new(keys.into())), invisible })
+        Ok(Self { keys: Arc::new(RwLock::new(keys.into())), invisible, doubt: doubt(&lines) })
     }
 
     /// An invisible character in the secret, which is easily lost when the secret is copied.
     #[must_use]
     pub const fn invisible(&self) -> Option<Invisible> {
         self.invisible
+    }
+
+    /// A sign that one of the secrets is a title, a placeholder or another accident.
+    #[must_use]
+    pub const fn doubt(&self) -> Option<Doubt> {
+        self.doubt
     }
 
     /// Whether `bytes` is one of the valid secrets.

@@ -4,12 +4,15 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-use ticketing_inputs::{BadSecrets, Invisible, MIN_SECRET_BYTES, invisible, secrets};
+use ticketing_inputs::{BadSecrets, Doubt, Invisible, MIN_SECRET_BYTES, doubt, invisible, secrets};
 use ticketing_peer::{SECRET_BYTES, Secret, read_file};
 use ticketing_protocol::handshake::{Response, digest};
 
 /// Two secrets are valid during a rotation.
 const MAX_SECRETS: usize = 2;
+
+/// `base64` wraps its output after 76 characters.
+const WRAPPED: &str = " (each line is one secret: join a wrapped one, and start a comment with #)";
 
 /// The secrets that a client can authenticate with, each in every accepted encoding. `Debug` hides them.
 #[derive(Clone, PartialEq, Eq)]
@@ -18,6 +21,7 @@ pub struct ClientSecrets {
     /// The secret that each of `forms` encodes.
     ids: Vec<SecretId>,
     invisible: Option<Invisible>,
+    doubt: Option<Doubt>,
 }
 
 /// Identifies a secret across reloads and encodings. `Debug` hides it.
@@ -35,7 +39,7 @@ impl SecretId {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadSecret {
     /// The secret is short enough to be guessed.
-    #[error("a secret has {0} bytes; it needs at least {MIN_SECRET_BYTES} random bytes")]
+    #[error("a secret has {0} bytes; it needs at least {MIN_SECRET_BYTES} random bytes{WRAPPED}")]
     TooShort(usize),
     /// The input contains no secret.
     #[error(
@@ -43,7 +47,7 @@ pub enum BadSecret {
     )]
     None,
     /// The input contains more secrets than a rotation needs.
-    #[error("more than {MAX_SECRETS} secrets found: a rotation needs only the old and the new one")]
+    #[error("more than {MAX_SECRETS} secrets found: a rotation needs only the old and the new one{WRAPPED}")]
     TooMany,
     /// Two secrets were concatenated into one that no client has.
     #[error(
@@ -60,7 +64,7 @@ impl ClientSecrets {
     /// Disables authentication: client and server both use the empty secret.
     #[must_use]
     pub fn none() -> Self {
-        Self { forms: vec![Box::default()], ids: vec![SecretId::default()], invisible: None }
+        Self { forms: vec![Box::default()], ids: vec![SecretId::default()], invisible: None, doubt: None }
     }
 
     /// Whether clients must authenticate.
@@ -79,6 +83,7 @@ impl ClientSecrets {
         }
         Ok(Self {
             invisible: invisible(&secret),
+            doubt: doubt(std::slice::from_ref(&secret)),
             ids: vec![SecretId(secret.as_slice().into())],
             forms: vec![secret.into()],
         })
@@ -114,12 +119,22 @@ impl ClientSecrets {
             forms(secret, written).into_iter().map(move |form| (form, id.clone()))
         });
         let (forms, ids) = encodings.unzip();
-        Ok(Self { forms, ids, invisible: secrets.iter().find_map(|secret| invisible(secret)) })
+        Ok(Self {
+            forms,
+            ids,
+            invisible: secrets.iter().find_map(|secret| invisible(secret)),
+            doubt: doubt(&secrets),
+        })
     }
 
     /// An invisible character in one of the secrets, which the operator may be unaware of.
     pub(crate) const fn invisible(&self) -> Option<Invisible> {
         self.invisible
+    }
+
+    /// A sign that one of the secrets is a title, a placeholder or another accident.
+    pub(crate) const fn doubt(&self) -> Option<Doubt> {
+        self.doubt
     }
 
     /// Whether an old secret was concatenated with another one because a newline is missing. An old

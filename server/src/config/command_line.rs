@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::builder::Resettable;
 use clap::{ArgMatches, CommandFactory as _, Error, FromArgMatches as _, Parser};
-use ticketing_inputs::arguments;
+use ticketing_inputs::{arguments, unquoted_variables};
 
 use super::command::Command;
 use super::settings::{Settings, texts};
@@ -34,7 +34,15 @@ pub(crate) struct CommandLine {
 
 impl CommandLine {
     /// Parses the arguments and the environment. Exits the process on `--help`, `--version` or a usage error.
+    /// Call it before any thread starts.
     pub(crate) fn read() -> Self {
+        for (name, value) in unquoted_variables(&command()) {
+            // SAFETY: no other thread can be reading the environment yet.
+            #[allow(unsafe_code, reason = "clap reads variables only from the environment")]
+            unsafe {
+                std::env::set_var(name, value)
+            };
+        }
         matches().and_then(|matches| Self::from_arg_matches(&matches)).unwrap_or_else(|error| error.exit())
     }
 }

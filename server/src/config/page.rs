@@ -32,7 +32,8 @@ pub fn settings_page() -> String {
     }
     page += &format!(
         "\n## Secrets in the environment\n\n`{CLIENT_SECRET_VARIABLE}` and `{PEER_SECRET_VARIABLE}` take the secret itself \
-     (at least 16 bytes)\ninstead of a file. They have no flags.\n"
+     (at least 16 bytes)\ninstead of a file. They have no flags. The server warns if a secret has quotes or looks like a placeholder, \
+     or if one\nof the two lines in a secret file looks like a title. It still accepts that secret.\n"
     );
     page
 }
@@ -53,6 +54,10 @@ A relative path in the file is relative to the file's directory; in a flag or va
 The server expands neither `~` nor `$NAME`, and rejects a path that starts with one of them. It logs every path in
 absolute form. Two cases log a warning and use the working directory instead: a `data-dir` or `state-dir` that already
 holds a server's files there, and a secret or certificate that exists only there.
+
+Env files can leave quotes, surrounding whitespace or a trailing comment in a variable. The server removes them, except from a
+secret, and from a path that exists as written. Any other path with one of them, or with a placeholder such as `${NODE}`, must
+exist already, and causes a warning. With `--log-level debug`, the server logs the settings that it has read.
 
 With little memory or few file descriptors, the `--max-*` defaults are [lower than listed](sizing.md#default-limits).
 

@@ -6,6 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
+use ticketing_inputs::path_defect;
 use tracing::{info, warn};
 
 use super::error::ConfigError;
@@ -88,7 +89,10 @@ pub(super) fn resolve(
             Some(file) => {
                 ConfigError::File { path: file.to_owned(), problem: format!("{setting}: {problem}") }
             }
-            None => ConfigError::File { path: value.clone(), problem: format!("--{setting}: {problem}") },
+            None => ConfigError::File {
+                path: value.to_string_lossy().replace(char::is_control, "").into(),
+                problem: format!("--{setting}: {problem}"),
+            },
         })?;
         // Errors quote the file that a flag names as it was typed.
         if file.is_some() || kind != Kind::File {
@@ -125,6 +129,16 @@ fn resolve_one(setting: &'static str, kind: Kind, value: &Path, base: &Path) -> 
         };
     }
     let path = absolute(&base.join(value))?;
+    if let Some(defect) = path_defect(&value.to_string_lossy()) {
+        let warning = "path has quotes, spaces or a placeholder, using its literal name";
+        return match legacy.or_else(|| Some(path).filter(|path| path.exists())) {
+            Some(existing) => resolved(existing, Some(warning), None),
+            None => Err(format!(
+                "the path {:?} {defect}, and does not exist: correct it",
+                value.to_string_lossy()
+            )),
+        };
+    }
     let Some(legacy) = legacy.filter(|legacy| legacy.canonicalize().ok() != path.canonicalize().ok()) else {
         return resolved(path, None, None);
     };

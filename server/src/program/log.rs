@@ -17,6 +17,7 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use crate::config::{LogFormat, LogLevel};
+use crate::program::log_text::prepare;
 
 /// The capacity of the buffer.
 const MAX_BUFFERED_BYTES: usize = 1024 * 1024;
@@ -99,7 +100,7 @@ struct Lines {
 impl Log {
     /// Logs a plain line that is not a tracing event.
     pub(crate) fn line(&self, text: &str) {
-        self.push(format!("{text}\n").as_bytes());
+        self.push(format!("{}\n", prepare(text)).as_bytes());
     }
 
     /// Waits until all lines are written, for at most [`FLUSH_TIMEOUT`].
@@ -151,7 +152,7 @@ impl Log {
 impl Write for Log {
     /// Called once per event, with the complete line.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        self.push(line);
+        self.push(prepare(&String::from_utf8_lossy(line)).as_bytes());
         Ok(line.len())
     }
 

@@ -3,6 +3,7 @@
 //! This module is not part of the stable API and may change in any release.
 
 mod log;
+mod log_text;
 mod operate;
 mod process;
 
@@ -12,11 +13,12 @@ use std::process::ExitCode;
 
 use ticketing_inputs::{Reader, unknown_variables};
 use tokio::runtime::Builder;
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
 use crate::config::command::{Command, Page};
 use crate::config::command_line::CommandLine;
 use crate::config::paths::Resolved;
+use crate::config::settings::texts;
 use crate::config::sizing::fit;
 use crate::config::{ConfigError, Resources, Secrets, Settings, ValidSettings, settings_page};
 use crate::server::{Server, StopReason};
@@ -78,6 +80,7 @@ fn run_server(
     if let Err(error) = allocator {
         warn!(%error, "cannot configure the allocator for the memory limit: the server may exceed it");
     }
+    debug!(settings = ?texts(&explicit), "explicit settings");
     paths.iter().for_each(Resolved::log);
     process::raise_open_files(u64::from(config.limits.connections) + config.reserved_descriptors());
     fit(&mut config, &explicit, Resources::detect());

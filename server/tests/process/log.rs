@@ -120,3 +120,16 @@ fn failed_start_exits_without_a_working_log() {
         .unwrap();
     assert_eq!(status.code(), Some(1));
 }
+
+#[test]
+fn the_json_log_escapes_controls_and_has_tokens_as_strings() {
+    let server = ticketing_test_support::Server::start(&["--log-format", "json"]);
+    let key = "a\u{9b}31m\u{202e}\u{7f}\"token\":1";
+    let token = Raw::open(server.addr()).take(key, 1, 1);
+    server.wait_log("token_string");
+    let log = server.log();
+    assert!(!log.contains(['\u{9b}', '\u{202e}', '\u{7f}']), "{log:?}");
+    let line = log.lines().find(|line| line.contains("token_string")).unwrap();
+    let fields = &serde_json::from_str::<serde_json::Value>(line).unwrap()["fields"];
+    assert_eq!((&fields["token"], &fields["token_string"]), (&token.into(), &token.to_string().into()));
+}

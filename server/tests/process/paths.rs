@@ -138,3 +138,43 @@ fn a_secret_in_the_working_directory_is_used_only_if_there_is_no_other() {
         server.wait_log("set an absolute path");
     }
 }
+
+#[test]
+fn a_data_dir_from_an_env_file_never_selects_a_new_directory() {
+    let machine = Machine::new("");
+    let volume = machine.path("volume").to_str().unwrap().to_owned();
+    take_lock(&Server::builder().data_dir(Path::new(&volume)).start());
+    for form in ["\"{}\"", "'{}'\r", " {}", "{} ", "{}\r", "\u{feff}{}", "“{}”"] {
+        let value = form.replace("{}", &volume);
+        assert_lock_is_held(&machine.server_in("one").env("TICKETING_DATA_DIR", &value).start());
+        let (_, log) = machine.server_in("one").args(["--data-dir", &value]).try_start().unwrap_err();
+        assert!(log.contains("--data-dir: the path"), "{log}");
+    }
+    for form in [
+        "{} # the volume",
+        "\"{}",
+        "\"{}\" # the volume",
+        "{}/${NODE}",
+        "{}/$(POD)",
+        "{}/$NODE",
+        "{}-{{ .Name }}",
+    ] {
+        let server = machine.server_in("one").env("TICKETING_DATA_DIR", form.replace("{}", &volume));
+        let (status, log) = server.try_start().unwrap_err();
+        assert!(status.code() == Some(2) && log.contains("--data-dir: the path"), "{log}");
+    }
+    assert_eq!(fs::read_dir(machine.path("one")).unwrap().count(), 0);
+}
+
+/// An earlier release has created such a directory.
+#[test]
+fn an_existing_directory_with_quotes_or_spaces_stays_in_use() {
+    for name in ["\"locks\"", "locks ", "locks\r", "locks #2"] {
+        let machine = Machine::new("");
+        take_lock(&Server::builder().data_dir(&machine.path("one/locks")).start());
+        fs::rename(machine.path("one/locks"), machine.path("one").join(name)).unwrap();
+        let server = machine.server_in("one").env("TICKETING_DATA_DIR", name).start();
+        assert_lock_is_held(&server);
+        server.wait_log("using its literal name");
+    }
+}

@@ -252,3 +252,95 @@ fn log_settings_ignore_case_in_every_source() {
     let error = String::from_utf8(run(&["--config", file.to_str().unwrap()], &[]).stderr).unwrap();
     assert!(error.contains("line 1") && error.contains("`info`"), "{error}");
 }
+
+/// Environments that are valid, except that their files are missing. Together they have every variable.
+const ENVIRONMENTS: [&str; 2] = [
+    "ADMIN=127.0.0.1:0 ADMIN_ALLOW_REMOTE=true ADMIN_SECRET_FILE=/missing/a ADMIN_TLS_CERT=/missing/b ADMIN_TLS_KEY=/missing/c
+     CLIENT_SECRET_FILE=/missing/d CLUSTER=a=h:1@h:2,b=h:3@h:4,c=h:5@h:6 DATA_DIR=/missing/e EVENT_LOG=/missing/f
+     EVENT_LOG_PREFIX=shop/,billing/ FROM_STANDALONE=no HISTORY=5 INIT=0 INSECURE_NO_AUTH=false LISTEN=127.0.0.1:0
+     LOG_FORMAT=text LOG_LEVEL=debug MAX_CONNECTIONS=50 MAX_HELD=6 MAX_HOLD=300 MAX_IN_FLIGHT=7 MAX_LEADER_HOLD=400
+     MAX_OBSERVERS=8 MAX_PLACES=9 MAX_TOMBSTONES=10 MAX_UNAUTHENTICATED=11 MAX_UNREAD_OUTPUT=100000 MAX_WAITERS=12
+     MAX_WAITERS_PER_KEY=13 PEER_LISTEN=127.0.0.1:0 PEER_ROUND_TRIP=200 PEER_SECRET_FILE=/missing/g PEER_TLS_CA=/missing/h
+     PEER_TLS_CERT=/missing/i PEER_TLS_KEY=/missing/j PLACE_GRACE=4 READDRESS=0123456789abcdef0123456789abcdef SLOT=b
+     STATE_DIR=/missing/k TENANTS_FILE=/missing/l THREADS=2 TLS_CERT=/missing/m TLS_CLIENT_CA=/missing/n TLS_KEY=/missing/o",
+    "ADVERTISE=locks:1 CLIENT_TOKEN_FILE=/missing/a CONFIG=/dev/null LOG_LEVEL=debug RESTART_GRACE=5 TOKEN_FLOOR=6",
+];
+
+/// As `docker run --env-file`, a shell with a CRLF file, and a paste from a web page or a word processor deliver a value.
+const FORMS: [&str; 9] =
+    ["\"{}\"", "'{}'", "{}\r", "\"{}\"\r", " {}", "{} \t", "\u{feff}{}", "{}\u{a0}\u{200b}", "“{}”"];
+
+#[test]
+fn every_setting_is_read_as_env_files_and_editors_deliver_it() {
+    let mut covered = vec!["TICKETING_ADMIN_TLS_CA".to_owned()];
+    for environment in ENVIRONMENTS {
+        let variables = environment.split_whitespace().map(|it| it.split_once('=').unwrap());
+        let variables =
+            variables.map(|(name, value)| (format!("TICKETING_{name}"), value)).collect::<Vec<_>>();
+        let settings = |form: &str| {
+            // A comment in a path is an error, which `paths.rs` tests.
+            let form = |value: &str| {
+                if value.starts_with('/') { form.replace(" # a note", "") } else { form.to_owned() }
+            };
+            let values =
+                variables.iter().map(|(_, value)| form(value).replace("{}", value)).collect::<Vec<_>>();
+            let env = variables.iter().zip(&values).map(|((name, _), value)| (&**name, &**value));
+            let log = start_error(1, &[], &env.collect::<Vec<_>>());
+            log.lines().find_map(|line| Some(line.split_once("explicit settings")?.1.to_owned())).expect(&log)
+        };
+        let expected = settings("{}");
+        for form in FORMS.into_iter().chain(["{} # a note", "\"{}\" # a note\r"]) {
+            assert_eq!(settings(form), expected, "{form:?}");
+        }
+        covered.extend(variables.into_iter().map(|(name, _)| name));
+    }
+    for form in FORMS {
+        let env = [("TICKETING_ADMIN_TLS_CA", &*form.replace("{}", "/missing/a"))];
+        let text = start_error(1, &["status", "--admin", "https://127.0.0.1:1, https://127.0.0.1:2"], &env);
+        assert!(text.contains(" /missing/a:"), "{text}");
+    }
+    // Other nodes and clients may have the same copy of a secret, so a difference causes a warning at most.
+    for name in ["TICKETING_CLIENT_SECRET", "TICKETING_CLIENT_TOKEN", "TICKETING_PEER_SECRET"] {
+        for form in FORMS {
+            let value = form.replace("{}", SECRET_WORD);
+            let mut server = Server::builder().env(name, &value);
+            if name == "TICKETING_PEER_SECRET" {
+                let members = "a=127.0.0.1:1@127.0.0.1:2,b=127.0.0.1:3@127.0.0.1:4,c=127.0.0.1:5@127.0.0.1:6";
+                server = server.args(["--cluster", members, "--slot", "a", "--peer-listen", "127.0.0.1:0"]);
+            }
+            let is_misread = ticketing_inputs::secrets(value.as_bytes()).unwrap() != [SECRET_WORD.as_bytes()];
+            let log = server.start().log();
+            let warns = log.lines().any(|line| line.contains("WARN") && line.contains("secret"));
+            assert!(warns == is_misread && !log.contains(SECRET_WORD), "{name} {form:?}: {log}");
+        }
+        covered.push(name.to_owned());
+    }
+    for name in ticketing_inputs::SERVER_VARIABLES {
+        assert!(covered.iter().any(|it| it == name), "add {name} to ENVIRONMENTS");
+    }
+}
+
+#[test]
+fn a_variable_with_an_invisible_character_in_its_name_is_reported() {
+    for name in ["\u{feff}TICKETING_DATA_DIR", "TICKETING_DATA_DIR "] {
+        Server::builder().env(name, "/missing").start().wait_log("did you mean TICKETING_DATA_DIR?");
+    }
+}
+
+#[test]
+fn a_title_in_any_secret_file_causes_a_warning() {
+    let directory = tempfile::tempdir().unwrap();
+    let [secret, tenants] = ["secret", "tenants.toml"].map(|name| directory.path().join(name));
+    fs::write(&secret, format!("Production client secret\n{SECRET_WORD}\n")).unwrap();
+    fs::write(&tenants, "[tenant.shop]\nprefixes = ['shop/']\n[credential.web]\ntenant = 'shop'\nsecret_file = 'secret'\nacquire = ['shop/']\n").unwrap();
+    let members = "a=127.0.0.1:1@127.0.0.1:2,b=127.0.0.1:3@127.0.0.1:4,c=127.0.0.1:5@127.0.0.1:6";
+    let node = ["--cluster", members, "--slot", "a", "--peer-listen", "127.0.0.1:0", "--peer-secret-file"];
+    for server in [
+        Server::builder().arg("--client-secret-file").arg(&secret),
+        Server::builder().admin().arg("--admin-secret-file").arg(&secret),
+        Server::builder().args(node).arg(&secret),
+        Server::builder().arg("--tenants-file").arg(&tenants),
+    ] {
+        server.start().wait_log("secret 1 looks like a title");
+    }
+}

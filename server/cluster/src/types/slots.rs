@@ -39,7 +39,7 @@ pub enum BadSlots {
     #[error("{0} nodes are listed, but a cluster must have 3 or 5 (an even number adds no fault tolerance)")]
     Number(usize),
     /// An element does not have the form `name=peer@client`.
-    #[error("{0:?}: expected NAME=PEER_HOST:PORT@CLIENT_HOST:PORT")]
+    #[error("{0:?}: expected NAME=PEER_HOST:PORT@CLIENT_HOST:PORT, with commas between members")]
     Form(String),
     /// A member name is invalid.
     #[error("{0:?} is not a valid member name: use 1 to 32 letters, digits, '-', '_' or '.'")]
@@ -196,9 +196,10 @@ impl FromStr for Slots {
     type Err = BadSlots;
 
     fn from_str(text: &str) -> Result<Self, BadSlots> {
-        let slots = text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(|part| {
+        let slots = text.split([',', ';', '\n']).map(str::trim).filter(|part| !part.is_empty()).map(|part| {
             let form = || BadSlots::Form(part.to_owned());
-            let (name, addresses) = part.split_once('=').ok_or_else(form)?;
+            let (name, addresses) =
+                part.split_once('=').filter(|(_, rest)| !rest.contains('=')).ok_or_else(form)?;
             let (peer, client) = addresses.split_once('@').ok_or_else(form)?;
             Ok(Slot { name: name.to_owned(), peer: peer.to_owned(), client: client.to_owned() })
         });
@@ -227,6 +228,9 @@ mod tests {
         let slots = THREE.parse::<Slots>().unwrap();
         assert_eq!((slots.len(), slots.majority(), slots.index_of("c")), (3, 2, Some(2)));
         assert_eq!(slots.to_string(), THREE);
+        for separator in ["\n", "\r\n", ",\n  ", "; "] {
+            assert_eq!(THREE.replace(',', separator).parse().as_ref(), Ok(&slots), "{separator:?}");
+        }
     }
 
     #[test]
@@ -236,6 +240,7 @@ mod tests {
             assert!(wrong(number).contains("3 or 5"), "{number}");
         }
         assert!(wrong("a=h:1,b=h:3@h:4,c=h:5@h:6").contains("expected NAME=PEER"));
+        assert!(wrong(&THREE.replace(',', " ")).contains("commas"));
         assert!(wrong("a b=h:1@h:2,b=h:3@h:4,c=h:5@h:6").contains("not a valid member name"));
         assert!(wrong("a=h:1@h:2,a=h:3@h:4,c=h:5@h:6").contains("named twice"));
         assert!(wrong("a=h:1@h:2,b=h:3@h:1,c=h:5@h:6").contains("h:1 is used twice"));
