@@ -30,6 +30,8 @@ ticketing_engine::faults! {
     KeepsDepartedAdmissions,
     /// An admission does not consume the permission to replace a live node.
     ReusesReplacementPlan,
+    /// The leader never purges entries that a slow follower still needs.
+    RetainsLogForSlowFollower,
     /// Every peer connection resolves its host name on the blocking pool, within the connect timeout.
     ResolvesOnEveryDial,
 }

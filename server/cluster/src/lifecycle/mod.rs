@@ -3,6 +3,7 @@
 pub(crate) mod init;
 mod member;
 mod quarantine;
+mod raft_changes;
 mod regression;
 mod relocation;
 mod run;

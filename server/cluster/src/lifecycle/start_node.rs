@@ -3,8 +3,6 @@
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
-use openraft::async_runtime::WatchReceiver as _;
-use openraft::metrics::RaftServerMetrics;
 use ticketing_peer::PeerIdentity;
 use tokio::sync::{Notify, OnceCell, watch};
 use tokio::task::spawn_blocking;
@@ -12,6 +10,7 @@ use tokio::time::Instant;
 use tracing::info;
 
 use crate::lifecycle::quarantine;
+use crate::lifecycle::raft_changes::watch_changes;
 use crate::node::{Inner, Running};
 use crate::storage::identity::Identity;
 use crate::storage::log::Log;
@@ -75,6 +74,7 @@ pub(crate) async fn start_node(
     let acknowledgements = Arc::new(Acknowledgements::default());
     let network = Network {
         peers: peers.clone(),
+        log: log.clone(),
         clock: inner.config.clock,
         timing: inner.config.timing,
         superseded: Arc::clone(&superseded),
@@ -87,7 +87,7 @@ pub(crate) async fn start_node(
     let running = Arc::new(Running {
         identity,
         node,
-        raft_changes: watch_changes(&raft),
+        raft_changes: watch_changes(raft.server_metrics()),
         raft,
         state_machine,
         log,
@@ -124,22 +124,4 @@ pub(crate) async fn start_node(
         info!(%identity, node, "Raft node started");
     }
     Ok(running)
-}
-
-/// Filters openraft's server metrics, which on a follower change with every append.
-fn watch_changes(raft: &Raft) -> watch::Receiver<()> {
-    let (sender, changes) = watch::channel(());
-    let mut metrics = raft.server_metrics();
-    tokio::spawn(async move {
-        let mut known = None;
-        while metrics.changed().await.is_ok() {
-            let latest =
-                Some(RaftServerMetrics { last_leader_contact: None, ..metrics.borrow_watched().clone() });
-            if latest != known {
-                known = latest;
-                sender.send_replace(());
-            }
-        }
-    });
-    changes
 }

@@ -2,14 +2,15 @@
 
 use std::fmt::Debug;
 use std::io;
-use std::ops::RangeBounds;
+use std::ops::{Range, RangeBounds};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 
+use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::storage::entries::Entries;
 use crate::storage::store::{RecoveredState, Write};
@@ -30,6 +31,7 @@ pub(crate) struct Log {
     io: PendingIo,
     /// Held by the one task that polls a stalled write. Every heartbeat adds a task until the disk recovers.
     stall_poller: Arc<tokio::sync::Mutex<()>>,
+    first_retained: watch::Sender<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -39,6 +41,7 @@ struct State {
     committed: Option<LogId>,
     /// The term of the last vote that was passed to `save_vote`, durable or not.
     latest_term: u64,
+    last_vote_save: Option<Range<Instant>>,
 }
 
 impl Log {
@@ -50,9 +53,9 @@ impl Log {
             entries.truncate(entries.len().saturating_sub(4));
             committed = None;
         }
-        let state = State { entries: Entries::after(purged, entries), vote, committed, latest_term: 0 };
+        let state = State { entries: Entries::after(purged, entries), vote, committed, ..State::default() };
         let state = Arc::new(Mutex::new(state));
-        Self { state, io: disk.io(), disk: Some(disk), stall_poller: Arc::default() }
+        Self { state, io: disk.io(), disk: Some(disk), ..Self::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -68,6 +71,16 @@ impl Log {
     /// The last index up to which purging leaves at least `keep` bytes.
     pub(crate) fn purge_point(&self, keep: usize) -> Option<u64> {
         self.lock().entries.purge_point(keep)
+    }
+
+    /// Announces that the entries up to and including `index` are about to be purged.
+    pub(crate) fn announce_purge(&self, index: u64) {
+        self.first_retained.send_replace(index + 1);
+    }
+
+    /// The first index that no [announced](Self::announce_purge) purge covers.
+    pub(crate) fn first_retained(&self) -> watch::Receiver<u64> {
+        self.first_retained.subscribe()
     }
 
     /// Whether the entries keep WAL files on disk that hold mostly the commits of an idle node.
@@ -124,6 +137,11 @@ impl Log {
         self.lock().latest_term
     }
 
+    /// When this process last saved a vote. The Raft core handles no message during that time.
+    pub(crate) fn last_vote_save(&self) -> Option<Range<Instant>> {
+        self.lock().last_vote_save.clone()
+    }
+
     /// Whether the log is stored on disk.
     pub(crate) fn is_durable(&self) -> bool {
         self.disk.is_some()
@@ -169,8 +187,10 @@ impl RaftLogStorage<Types> for Log {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         self.lock().latest_term = vote.leader_id.term;
+        let start = Instant::now();
         self.write(Write::Vote(*vote)).await?;
-        self.lock().vote = Some(*vote);
+        let mut state = self.lock();
+        (state.vote, state.last_vote_save) = (Some(*vote), Some(start..Instant::now()));
         Ok(())
     }
 

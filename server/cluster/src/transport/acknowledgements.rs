@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use crate::types::calls::LogPosition;
 use crate::types::raft::NodeId;
@@ -23,6 +24,16 @@ pub(crate) struct Acknowledgements {
 struct Follower {
     highest: LogPosition,
     has_regressed: bool,
+    snapshot: Option<SentSnapshot>,
+}
+
+/// A snapshot whose transfer has started.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SentSnapshot {
+    /// The index of its last entry.
+    pub(crate) index: u64,
+    /// The earliest start of the next transfer.
+    pub(crate) next_at: Instant,
 }
 
 impl Acknowledgements {
@@ -42,6 +53,15 @@ impl Acknowledgements {
                 self.changed.notify_one();
             }
         }
+    }
+
+    /// The snapshot that `node` is receiving, or has received last.
+    pub(crate) fn last_snapshot(&self, node: NodeId) -> Option<SentSnapshot> {
+        self.lock().get(&node)?.snapshot
+    }
+
+    pub(crate) fn record_snapshot(&self, node: NodeId, snapshot: SentSnapshot) {
+        self.lock().entry(node).or_default().snapshot = Some(snapshot);
     }
 
     /// Records that `node` has lost entries that it had acknowledged.

@@ -1,10 +1,13 @@
 //! RPCs to other nodes.
 
 pub(crate) mod acknowledgements;
+mod adaptive_timeout;
 pub(crate) mod append;
 pub(crate) mod hello;
 pub(crate) mod network;
 pub(crate) mod peers;
 mod piggyback;
+mod pipeline;
 pub(crate) mod probe;
+mod snapshot;
 pub(crate) mod vote;

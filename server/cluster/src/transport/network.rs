@@ -4,52 +4,43 @@ use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::{FutureExt as _, Stream, StreamExt as _, stream};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::entry::RaftEntry;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use serde::{Serialize, de::DeserializeOwned};
 use ticketing_engine::Nanos;
 use ticketing_peer::{CallError, Peer, Refusal};
 use tokio::sync::Notify;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
 use crate::state::image::{FullSnapshot, Image};
+use crate::storage::log::{Log, STALL_TIMEOUT};
 use crate::transport::acknowledgements::Acknowledgements;
+use crate::transport::adaptive_timeout::AdaptiveTimeout;
 use crate::transport::append::{Append, AppendResponse};
 use crate::transport::peers::{Peers, Use};
 use crate::transport::piggyback::Piggyback;
+use crate::transport::pipeline::{Appended, pipeline};
+use crate::transport::snapshot::{SendError, SnapshotSender};
 use crate::transport::vote::Candidacy;
-use crate::types::calls::{ChunkResponse, LogPosition, SnapshotChunk, decode, encode, kind};
+use crate::types::calls::{LogPosition, decode, encode, kind};
 use crate::types::raft::{LogId, Member, NodeId, Types, Vote};
 use crate::types::relocations::Relocations;
 use crate::types::timing::Timing;
-
-/// Timeout of one snapshot chunk. A chunk can be slow to transfer, and the response to the last one
-/// waits until the snapshot is installed.
-const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Maximum append requests in flight per peer.
-const PIPELINE: usize = 64;
-
-/// The snapshot chunk size. Chunks are sent one at a time, so large ones are faster on a
-/// high-latency link. This size still meets the timeout at 10 kB/s.
-const CHUNK_BYTES: usize = 256 * 1024;
 
 /// The connection factory of one node.
 #[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) peers: Peers,
+    pub(crate) log: Log,
     pub(crate) clock: fn() -> Nanos,
     pub(crate) timing: Timing,
     /// Notified when a peer reports that this node has been replaced.
@@ -61,18 +52,19 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    fn link(&self, target: NodeId, member: &Member, purpose: Use) -> Link {
+    fn link(&self, target: NodeId, member: &Member, connect: impl FnOnce(&Member) -> Peer) -> Link {
         let member = &self.relocations.locate(target, member);
         Link {
             target,
             member: member.clone(),
-            peer: self.peers.connection(member, target, purpose),
+            peer: connect(member),
             peers: self.peers.clone(),
-            round_trip: self.timing.round_trip(),
+            log: self.log.clone(),
+            timing: self.timing,
             clock: self.clock,
-            rpc_timeout: self.timing.rpc_timeout(),
             append_timeout: AdaptiveTimeout::new(self.timing.rpc_timeout()),
             heartbeats: None,
+            snapshots: SnapshotSender::new(target, self.clock, Arc::clone(&self.acknowledgements)),
             superseded: Arc::clone(&self.superseded),
             acknowledgements: Arc::clone(&self.acknowledgements),
             vote_floor: self.vote_floor,
@@ -84,22 +76,21 @@ impl RaftNetworkFactory<Types> for Network {
     type Network = Link;
 
     async fn new_client(&mut self, target: NodeId, member: &Member) -> Link {
-        self.link(target, member, Use::Messages)
+        self.link(target, member, |member| self.peers.to(member, target))
     }
 
     async fn new_heartbeat_client(&mut self, target: NodeId, member: &Member) -> Link {
-        let link = self.link(target, member, Use::Heartbeats);
+        let link = self.link(target, member, |member| self.peers.connection(member, target, Use::Heartbeats));
         Link { heartbeats: Some(VecDeque::new()), ..link }
     }
 
     async fn new_snapshot_client(&mut self, target: NodeId, member: &Member) -> Link {
-        self.link(target, member, Use::Snapshots)
+        // Not pooled: the follower discards an abandoned transfer when its connection closes.
+        self.link(target, member, |member| self.peers.unpooled(member, target))
     }
 }
 
 type RpcResult<A> = Result<A, RPCError<Types>>;
-
-type Appended = RpcResult<AppendResult<Types>>;
 
 /// The client for one target node.
 pub(crate) struct Link {
@@ -107,46 +98,16 @@ pub(crate) struct Link {
     member: Member,
     peer: Peer,
     peers: Peers,
-    round_trip: Duration,
+    log: Log,
+    timing: Timing,
     clock: fn() -> Nanos,
-    rpc_timeout: Duration,
     append_timeout: AdaptiveTimeout,
     /// The heartbeats in flight, oldest first. `None` if this link is not used for heartbeats.
     heartbeats: Option<VecDeque<Pin<Box<dyn Future<Output = Appended> + Send + Sync>>>>,
+    snapshots: SnapshotSender,
     superseded: Arc<Notify>,
     acknowledgements: Arc<Acknowledgements>,
     vote_floor: Option<LogId>,
-}
-
-/// The timeout of append requests. It doubles whenever a reachable peer times out, so that a
-/// follower on an arbitrarily slow link eventually catches up.
-#[derive(Clone)]
-struct AdaptiveTimeout {
-    min: Duration,
-    millis: Arc<AtomicU64>,
-}
-
-impl AdaptiveTimeout {
-    const MAX: Duration = Duration::from_secs(250);
-
-    fn new(min: Duration) -> Self {
-        Self { min, millis: Arc::default() }
-    }
-
-    fn rpc_timeout(&self) -> Duration {
-        Duration::from_millis(self.millis.load(Ordering::Relaxed)).clamp(self.min, Self::MAX)
-    }
-
-    /// Adjusts the timeout after a request with the given timeout has failed.
-    fn failed(&self, rpc_timeout: Duration, error: &CallError) {
-        let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        if *error == CallError::TimedOut {
-            self.millis.fetch_max(millis(2 * rpc_timeout), Ordering::Relaxed);
-        } else if matches!(error, CallError::Unreachable(_)) {
-            // The link is down rather than slow.
-            self.millis.store(0, Ordering::Relaxed);
-        }
-    }
 }
 
 fn failed(error: &CallError, superseded: &Notify) -> RPCError<Types> {
@@ -177,16 +138,18 @@ impl Link {
             return Err(unusable("this node lacks committed entries and cannot become the leader"));
         }
         let request = &Candidacy::new(request);
+        // A late vote still counts, and the voter may have to wait for a slow disk.
+        let timeout = self.timing.rpc_timeout().max(STALL_TIMEOUT);
         let hedge = async {
-            tokio::time::sleep(self.round_trip).await;
+            tokio::time::sleep(self.timing.round_trip()).await;
             let peer = self.peers.unpooled(&self.member, self.target);
-            let response = self.call(&peer, kind, request).await.ok()?;
+            let response = self.call(&peer, kind, request, timeout).await.ok()?;
             self.peers.replace(&self.member, self.target, peer);
             Some(response)
         };
         tokio::select! {
             biased;
-            response = self.call(&self.peer, kind, request) => response,
+            response = self.call(&self.peer, kind, request, timeout) => response,
             Some(response) = hedge => Ok(response),
         }
     }
@@ -196,8 +159,9 @@ impl Link {
         peer: &Peer,
         kind: u8,
         message: &impl Serialize,
+        timeout: Duration,
     ) -> RpcResult<A> {
-        let response = peer.call(kind, encode(message), Instant::now() + self.rpc_timeout);
+        let response = peer.call(kind, encode(message), Instant::now() + timeout);
         let response = response.await.map_err(|error| failed(&error, &self.superseded))?;
         decode(&response).map_err(|problem| invalid_response(&problem))
     }
@@ -215,12 +179,12 @@ impl Link {
         // Read before sending: an acknowledgement that overtakes this append proves nothing about it.
         let acknowledged = acknowledgements.highest(target);
         let message = Append::new(request, (self.clock)()).encode();
-        let (append_timeout, rpc_timeout) = (self.append_timeout.clone(), self.append_timeout.rpc_timeout());
+        let (append_timeout, rpc_timeout) = (self.append_timeout.clone(), self.append_timeout.get());
         let response = self.peer.call_in_row(kind::APPEND, message, Instant::now() + rpc_timeout);
         let superseded = Arc::clone(&self.superseded);
         async move {
             let response = response.await.map_err(|error| {
-                append_timeout.failed(rpc_timeout, &error);
+                append_timeout.failed(Instant::now(), rpc_timeout, &error);
                 failed(&error, &superseded)
             })?;
             let last = match decode(&response).map_err(|problem| invalid_response(&problem))? {
@@ -270,37 +234,6 @@ impl Link {
         }
         last.unwrap_or_else(|| Err(invalid_response("no heartbeat in flight")))
     }
-
-    async fn send_chunks(&self, vote: Vote, snapshot: FullSnapshot) -> RpcResult<SnapshotResponse<Types>> {
-        let (image, clock) = (snapshot.snapshot, self.clock);
-        let write = spawn_blocking(move || Bytes::from(image.write(clock())));
-        let whole = write.await.map_err(|error| RPCError::Network(NetworkError::new(&error)))?;
-        let total = whole.len();
-        let mut offset = 0;
-        loop {
-            let end = (offset + CHUNK_BYTES).min(total);
-            let bytes: Bytes = whole.slice(offset..end);
-            let chunk = SnapshotChunk {
-                vote,
-                meta: snapshot.meta.clone(),
-                total: total as u64,
-                offset: offset as u64,
-                bytes,
-            };
-            let response = self.peer.call(kind::SNAPSHOT, encode(&chunk), Instant::now() + SNAPSHOT_TIMEOUT);
-            let response = response.await.map_err(|error| failed(&error, &self.superseded))?;
-            match decode(&response).map_err(|problem| invalid_response(&problem))? {
-                ChunkResponse::Whole(vote) => return Ok(SnapshotResponse::new(vote)),
-                ChunkResponse::More if end < total => offset = end,
-                ChunkResponse::More => {
-                    return Err(invalid_response("the peer requested data past the end of the snapshot"));
-                }
-                ChunkResponse::Again(why) => {
-                    return Err(RPCError::Network(NetworkError::from_string(why)));
-                }
-            }
-        }
-    }
 }
 
 impl RaftNetworkV2<Types> for Link {
@@ -328,7 +261,11 @@ impl RaftNetworkV2<Types> for Link {
             }))
         } else {
             let link = &*self;
-            Box::pin(Piggyback::new(requests).map(|request| link.append(request)).buffered(PIPELINE))
+            Box::pin(pipeline(
+                Piggyback::new(requests),
+                |request| link.append(request),
+                link.log.first_retained(),
+            ))
         };
         Box::pin(async move { Ok(responses) })
     }
@@ -342,6 +279,15 @@ impl RaftNetworkV2<Types> for Link {
         request: VoteRequest<Types>,
         _: RPCOption,
     ) -> RpcResult<VoteResponse<Types>> {
+        // The election timeout also runs while this node saves its vote. With a slow disk, it would depose every
+        // leader that it has just voted for.
+        if self
+            .log
+            .last_vote_save()
+            .is_some_and(|save| Instant::now() < save.end + self.timing.campaign_delay(save.end - save.start))
+        {
+            return Err(unusable("this node has only just saved its vote"));
+        }
         self.request_vote(kind::PRE_VOTE, &request).await
     }
 
@@ -352,15 +298,18 @@ impl RaftNetworkV2<Types> for Link {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        tokio::select! {
-            sent = self.send_chunks(vote, snapshot) => sent.map_err(|error| match error {
-                RPCError::Timeout(error) => StreamingError::Timeout(error),
-                RPCError::Unreachable(error) => StreamingError::Unreachable(error),
-                RPCError::Network(error) => StreamingError::Network(error),
-                RPCError::RemoteError(error) => StreamingError::Network(NetworkError::new(&error)),
-            }),
-            closed = cancel => Err(StreamingError::Closed(closed)),
-        }
+        let sent = tokio::select! {
+            sent = self.snapshots.send(&self.peer, vote, snapshot) => sent,
+            closed = cancel => return Err(StreamingError::Closed(closed)),
+        };
+        sent.map(SnapshotResponse::new).map_err(|error| {
+            if let SendError::Call(error) = &error
+                && let RPCError::Unreachable(unreachable) = failed(error, &self.superseded)
+            {
+                return StreamingError::Unreachable(unreachable);
+            }
+            StreamingError::Network(NetworkError::new(&error))
+        })
     }
 
     async fn transfer_leader(
@@ -368,6 +317,6 @@ impl RaftNetworkV2<Types> for Link {
         request: TransferLeaderRequest<Types>,
         _option: RPCOption,
     ) -> RpcResult<TransferLeaderResponse<Types>> {
-        self.call(&self.peer, kind::TRANSFER, &request).await
+        self.call(&self.peer, kind::TRANSFER, &request, self.timing.rpc_timeout()).await
     }
 }

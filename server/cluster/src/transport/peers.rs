@@ -26,7 +26,6 @@ pub(crate) enum Use {
     Messages,
     /// Heartbeats must not queue behind entries on a slow link.
     Heartbeats,
-    Snapshots,
 }
 
 impl Peers {

@@ -112,6 +112,12 @@ impl Timing {
         2 * (self.round_trip() + SLACK)
     }
 
+    /// How long a node does not campaign after a vote that took `save_time` to persist. The limit outlasts the
+    /// period in which a leader without a quorum sends no heartbeats.
+    pub(crate) fn campaign_delay(self, save_time: Duration) -> Duration {
+        (2 * save_time).min(3 * self.leader_lease())
+    }
+
     /// The connection limits. Opening a connection takes up to six round trips.
     fn limits(self, limits: Limits) -> Limits {
         let opened = 6 * self.round_trip() + SLACK;

@@ -33,6 +33,7 @@ const fn expected(fault: Fault) -> Option<(Scenario, Rule)> {
         | Fault::AbortsAfterJointEntry
         | Fault::KeepsDepartedAdmissions
         | Fault::ReusesReplacementPlan
+        | Fault::RetainsLogForSlowFollower
         | Fault::ResolvesOnEveryDial
         | Fault::ReadsUptimeBeforeRecovery => return None,
     })
