@@ -13,13 +13,13 @@ use tokio::time::{Instant, sleep_until};
 use tracing::{error, warn};
 
 use crate::lifecycle::{quarantine, regression};
-use crate::node::{FoundingRequest, Inner, Running};
+use crate::node::{FoundingRequest, Inner, Running, lock};
 use crate::storage::store::Write;
 use crate::tasks::membership::{invitation, reconciler, voters};
 use crate::tasks::{compaction, dead_leader, epoch, grace, quorum, records, round_trip};
 use crate::types::cluster_state::Stage;
 
-/// A founder aborts if its cluster has not started within this time.
+/// A new node that does not know its cluster's members yet aborts if no leader contacts it for this long.
 const FORMING_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The reason why a node exits.
@@ -32,7 +32,7 @@ enum Exit {
     Superseded,
     /// It has lost entries that it had acknowledged.
     Regressed,
-    /// Initialization did not complete and can be retried.
+    /// Initialization or joining did not complete, and can be retried.
     NotFormed,
     /// A fatal error.
     Broken(String),
@@ -91,7 +91,13 @@ pub(crate) async fn run_node(
         }
         Exit::NotFormed => {
             discard_node_files(inner).await;
-            "cluster initialization did not complete: restart the server, then run `init` again".to_owned()
+            if running.form.is_some() {
+                "cluster initialization did not complete: restart the server, then run `init` again"
+            } else {
+                "cannot join the cluster, because no leader contacts this node: check that the other nodes can reach its \
+                 peer address, then restart the server"
+            }
+            .to_owned()
         }
         Exit::Broken(problem) => problem,
     };
@@ -126,7 +132,8 @@ async fn wait_for_exit(
 ) -> Exit {
     let mut state = inner.state.subscribe();
     let mut replication = running.raft_changes.clone();
-    let forming_until = Instant::now() + FORMING_TIMEOUT;
+    // A snapshot can take arbitrarily long, and only then does a joining node know the members.
+    let forming_until = || *lock(&running.last_leader_contact) + FORMING_TIMEOUT;
     let mut regressed = pin!(regression::detected(running));
     loop {
         let stage = inner.stage();
@@ -163,8 +170,10 @@ async fn wait_for_exit(
                     return end_of_replication(running);
                 }
             }
-            () = sleep_until(forming_until), if stage == Stage::Forming && running.may_abort() => {
-                return Exit::NotFormed;
+            () = sleep_until(forming_until()), if stage == Stage::Forming && running.may_abort() => {
+                if forming_until() <= Instant::now() && running.may_abort() {
+                    return Exit::NotFormed;
+                }
             }
             Some(ended) = tasks.join_next() => {
                 if let Err(error) = ended && error.is_panic() {
