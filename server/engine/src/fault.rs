@@ -72,6 +72,8 @@ faults! {
     HandOffKeepsTheAge,
     /// A snapshot makes every lease three minutes older.
     SnapshotsAgeLeases,
+    /// A snapshot omits the hold times, which the table's hash does not cover.
+    SnapshotsDropHoldTimes,
     /// Queue entries are removed with their connection, without a grace period.
     SkipsGracePeriod,
     /// Queue entries remain long after the grace period.

@@ -83,11 +83,12 @@ impl Simulator<'_> {
     }
 }
 
-fn arguments(seed: u64, Setup { script, bug, checkers }: Setup) -> Vec<String> {
+fn arguments(seed: u64, Setup { script, mix, bug, checkers }: Setup) -> Vec<String> {
     let checkers = checkers.to_possible_value().filter(|_| checkers != Checkers::default());
     let arguments = [
         Some(format!("--seed={seed}")),
         script.and_then(|it| it.to_possible_value()).map(|it| format!("--script={}", it.get_name())),
+        mix.and_then(|it| it.to_possible_value()).map(|it| format!("--mix={}", it.get_name())),
         bug.map(|bug| format!("--bug={bug}")),
         checkers.map(|it| format!("--checkers={}", it.get_name())),
     ];
@@ -133,34 +134,5 @@ impl fmt::Display for Failure {
         };
         let arguments = arguments(self.seed, self.setup).join(" ");
         write!(f, "to replay: cargo run -p ticketing-simulation{features} -- {arguments}")
-    }
-}
-
-impl std::ops::AddAssign for Count {
-    fn add_assign(&mut self, other: Self) {
-        self.asked += other.asked;
-        self.granted += other.granted;
-        self.timed_out += other.timed_out;
-        self.busy += other.busy;
-        self.uncertain += other.uncertain;
-        self.verified += other.verified;
-        self.renewed += other.renewed;
-        self.places += other.places;
-        self.expired += other.expired;
-        self.handed_off += other.handed_off;
-        self.claimed += other.claimed;
-        self.superseded += other.superseded;
-        self.shared += other.shared;
-        self.extended += other.extended;
-        self.declared += other.declared;
-        self.observed += other.observed;
-        self.committed += other.committed;
-        self.skipped += other.skipped;
-        self.epochs += other.epochs;
-        self.snapshots += other.snapshots;
-        self.lost += other.lost;
-        self.replaced += other.replaced;
-        self.plans += other.plans;
-        self.faults += other.faults;
     }
 }

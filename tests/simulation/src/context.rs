@@ -10,9 +10,11 @@ use ticketing_kernel as kernel;
 use crate::availability::Availability;
 use crate::lease_mutants::Extensions;
 use crate::ledger::Ledger;
+use crate::mix::Mix;
 use crate::plan::Plan;
 use crate::random::Random;
 use crate::record::Record;
+use crate::tenants::Policy;
 use crate::time::{SECOND, Time};
 
 /// The key of the election in an extended run.
@@ -40,6 +42,8 @@ pub(crate) struct Context {
     pub(crate) forbids_errors: bool,
     pub(crate) workload: Workload,
     pub(crate) extensions: Extensions,
+    /// Every version of the tenants file, if there is one.
+    pub(crate) policies: Vec<Policy>,
     /// Tokens that their clients must have used or released by the given time.
     pub(crate) received: VecDeque<(Time, u64)>,
     /// The controller is woken after this many more writes between nodes.
@@ -70,6 +74,7 @@ pub(crate) fn start(plan: Plan, random: Random) {
     CONTEXT.get_or_init(|| {
         Mutex::new(Context {
             now: 0,
+            policies: Vec::from_iter((plan.mix == Mix::Tenants).then_some(Policy::AMPLE)),
             plan,
             random,
             ledger: Ledger::default(),
@@ -106,10 +111,15 @@ pub(crate) fn with<R>(act: impl FnOnce(&mut Context) -> R) -> R {
 impl Context {
     /// Records that a client received a grant.
     pub(crate) fn received(&mut self, owner: u64, token: u64, ends_ms: u32) {
-        self.ledger.received(owner, token);
+        self.ledger.received(self.now, owner, token);
         if let Some(until) = self.extensions.granted(self.plan.mutant, owner, ends_ms) {
             self.ledger.check_lease_end(token, until);
         }
+        self.expect_use(token);
+    }
+
+    /// Without faults, the client must soon use or release this grant.
+    pub(crate) fn expect_use(&mut self, token: u64) {
         if self.fair {
             self.received.push_back((self.now + RELEASE_TIMEOUT, token));
         }

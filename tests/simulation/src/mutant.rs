@@ -19,6 +19,18 @@ pub enum Mutant {
     ActsAfterRelease,
     /// A grant that arrives after its caller has left is not released.
     KeepsLateGrant,
+    /// A `hold` succeeds although the server reports that its lock is not held.
+    HoldIgnoresLoss,
+    /// A `hold` that is cancelled during its final confirmation does not release its lock.
+    CancelledHoldLeaks,
+    /// A `hold` ignores its minimum.
+    ReleasesBeforeMinHold,
+    /// The server ignores `--max-hold`.
+    IgnoresMaxHold,
+    /// The server does not serve the renewals of a tenant that is at its quota.
+    QuotaBlocksRenewals,
+    /// The same for releases.
+    QuotaBlocksReleases,
 }
 
 impl Mutant {
@@ -32,5 +44,11 @@ impl Mutant {
         Self::DriftBeyondMargin,
         Self::ActsAfterRelease,
         Self::KeepsLateGrant,
+        Self::HoldIgnoresLoss,
+        Self::CancelledHoldLeaks,
+        Self::ReleasesBeforeMinHold,
+        Self::IgnoresMaxHold,
+        Self::QuotaBlocksRenewals,
+        Self::QuotaBlocksReleases,
     ];
 }

@@ -1,9 +1,11 @@
 //! The parameters of a run, generated from its seed.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::ValueEnum;
 
+use crate::mix::Mix;
 use crate::mutant::Mutant;
 use crate::random::Random;
 use crate::time::{MICROSECOND, MILLISECOND, MINUTE, SECOND, Time};
@@ -32,6 +34,9 @@ pub enum Checkers {
 pub(crate) struct Plan {
     pub(crate) mutant: Option<Mutant>,
     pub(crate) checkers: Checkers,
+    pub(crate) mix: Mix,
+    /// The directory with the tenants file and its secrets.
+    pub(crate) tenants_directory: Option<PathBuf>,
     /// The run lasts long enough for the longest leases, waits and tombstones.
     pub(crate) is_long: bool,
     /// Callers use shares, long waits, limit changes and an election.
@@ -69,7 +74,12 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    pub(crate) fn generate(random: &mut Random, mutant: Option<Mutant>, checkers: Checkers) -> Self {
+    pub(crate) fn generate(
+        random: &mut Random,
+        mutant: Option<Mutant>,
+        checkers: Checkers,
+        mix: Mix,
+    ) -> Self {
         let is_long = random.chance(0.04);
         let nodes = if random.chance(0.7) { 3 } else { 5 };
         let durable = random.chance(0.4);
@@ -79,6 +89,8 @@ impl Plan {
         Self {
             mutant,
             checkers,
+            mix,
+            tenants_directory: None,
             is_long,
             is_extended: random.chance(0.6),
             nodes,

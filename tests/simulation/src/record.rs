@@ -38,6 +38,11 @@ impl Record {
         index
     }
 
+    /// The index of this owner's acquire.
+    pub(crate) fn acquire_of(&self, owner: u64) -> Option<usize> {
+        self.acquires.get(&owner).copied()
+    }
+
     /// When a request started.
     pub(crate) fn invoked(&self, index: usize) -> Time {
         self.history.ops[index].invoked

@@ -10,6 +10,8 @@ use ticketing_kernel as kernel;
 
 use crate::bug::Bug;
 use crate::ledger::Count;
+use crate::mix::Mix;
+use crate::operator::Operator;
 use crate::plan::{Checkers, Plan};
 use crate::random::Random;
 use crate::world::World;
@@ -22,6 +24,9 @@ pub struct Setup {
     /// Run only this script, without the random faults that follow it.
     #[arg(long)]
     pub script: Option<Script>,
+    /// The workload. By default, the seed chooses it, and a run of only a script uses `basic`.
+    #[arg(long)]
+    pub mix: Option<Mix>,
     /// Inject this bug, to check that it is detected.
     #[arg(long)]
     pub bug: Option<Bug>,
@@ -69,13 +74,16 @@ pub(crate) fn run(
     trace::start(lines);
 
     let (mut random, script) = (Random::new(seed), setup.script.unwrap_or(Script::of(seed)));
-    let mut plan = Plan::generate(&mut random, setup.bug.and_then(Bug::inject), setup.checkers);
+    let mix = setup.mix.unwrap_or(if setup.script.is_some() { Mix::Basic } else { Mix::of(seed) });
+    let mut plan = Plan::generate(&mut random, setup.bug.and_then(Bug::inject), setup.checkers, mix);
     script.adjust(&mut plan);
+    let operator = Operator::new(&mut plan, &mut random);
     trace::note(format_args!("{script:?}, {plan:?}"));
     context::start(plan.clone(), Random::new(random.any()));
     let completed = World::start(plan, random).and_then(|mut world| {
         world.perform(script)?;
         if setup.script.is_none() {
+            operator.into_iter().for_each(Operator::start);
             world.inject_faults()?;
             world.check_recovery()?;
         }

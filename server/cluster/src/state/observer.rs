@@ -1,6 +1,7 @@
 //! Reports the applied log and the acknowledgements to a simulation's checkers. A server sets no observer.
 
 use std::collections::BTreeSet;
+use std::fmt::Debug;
 use std::sync::OnceLock;
 
 use bytes::Bytes;
@@ -9,9 +10,11 @@ use ticketing_engine::{Epoch, Replica, Seq};
 
 use crate::types::raft;
 
-/// Called after each change of any replica in this process, with the log index and the new state. It must
-/// not call into the node.
-pub static OBSERVER: OnceLock<fn(u64, Change, &Replica)> = OnceLock::new();
+/// Called after each change of any replica in this process. It must not call into the node.
+pub static OBSERVER: OnceLock<Observer> = OnceLock::new();
+
+/// Receives the log index and the new state: the locks, and the rest, which is the membership and the registry.
+pub type Observer = fn(u64, Change, &Replica, &dyn Debug);
 
 /// Called by the node with this ID when it stores or acknowledges a position. It must not call into the node.
 pub static DURABILITY_OBSERVER: OnceLock<fn(raft::NodeId, Milestone, Position)> = OnceLock::new();

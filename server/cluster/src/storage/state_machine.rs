@@ -157,7 +157,7 @@ impl StateMachine {
         if let Some((observe, entry)) = observed {
             let change =
                 if applied == Applied::Skipped { Change::Skipped(entry) } else { Change::Applied(entry) };
-            observe(log_id.index, change, &state.image.replica);
+            observe(log_id.index, change, &state.image.replica, &(&state.membership, &state.image.registry));
         }
         Ok(applied)
     }
@@ -166,7 +166,7 @@ impl StateMachine {
 impl State {
     fn install(&mut self, meta: &SnapshotMeta, image: Image) {
         if let Some((observe, last)) = OBSERVER.get().zip(meta.last_log_id) {
-            observe(last.index, Change::Snapshot, &image.replica);
+            observe(last.index, Change::Snapshot, &image.replica, &(&meta.last_membership, &image.registry));
         }
         self.image = image.clone();
         (self.applied, self.membership) = (meta.last_log_id, meta.last_membership.clone());

@@ -14,6 +14,7 @@ use tokio::sync::watch;
 
 use crate::context::{self, Context, Workload};
 use crate::machine::Machine;
+use crate::tenants::Tenant;
 use crate::time::Time;
 
 pub(crate) use params::ScriptedAcquire;
@@ -39,7 +40,8 @@ pub(crate) struct Client {
 #[derive(Debug)]
 struct Process {
     runtime: Handle,
-    broker: TicketBroker,
+    /// One client for each tenant, the default one first.
+    brokers: Vec<(Tenant, TicketBroker)>,
     workload: watch::Sender<Workload>,
 }
 

@@ -1,6 +1,7 @@
 //! The parameters of a caller's acquire.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::context::{Context, Workload};
 use crate::plan::MAX_LONG_WAIT_SECS;
@@ -106,6 +107,11 @@ impl AcquireParams {
                 |_| (random.around(usual_secs * SECOND / 10), random.pick(&SHARE_LIMITS).unwrap_or(2));
             self.limit_changes = (0..changes).map(change).collect();
         }
+    }
+
+    /// The wait for a call that does not handle a response which misses the client's grace period.
+    pub(super) fn short_wait(&self) -> Duration {
+        Duration::from_secs(self.wait_secs.min(200).into())
     }
 
     /// The lowest limit that the acquire has at any time.

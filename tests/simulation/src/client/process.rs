@@ -9,7 +9,9 @@ use tokio::sync::watch;
 use super::params::ScriptedAcquire;
 use super::worker::Worker;
 use super::{Client, Process, with};
-use crate::address::{CLIENT_PORT, address};
+use crate::address::{CLIENT_PORT, advertised};
+use crate::mix::Mix;
+use crate::tenants::Tenant;
 
 impl Client {
     /// Starts a client with the addresses of these machines.
@@ -17,34 +19,50 @@ impl Client {
         self.incarnation += 1;
         let number = self.number;
         self.machine.pid = Some(self.machine.spawn(format!("client {number}"), async move {
-            let broker = TicketBroker::builder()
-                .addresses(seeds.into_iter().map(|slot| address(slot, CLIENT_PORT).to_string()))
-                // The default name depends on the real machine.
-                .client_name("simulation")
-                .threadless()
-                .build()
-                .expect("valid settings");
+            let mix = with(number, |ctx, _| ctx.plan.mix);
+            let connect = |&tenant: &Tenant| {
+                let builder = TicketBroker::builder()
+                    .addresses(seeds.iter().map(|&slot| advertised(slot, CLIENT_PORT)))
+                    // The default name depends on the real machine.
+                    .client_name("simulation")
+                    .threadless();
+                let builder = if mix == Mix::Tenants { builder.secret(tenant.secret()) } else { builder };
+                (tenant, builder.build().expect("valid settings"))
+            };
+            let tenants = if mix == Mix::Tenants { &Tenant::ALL[..] } else { &[Tenant::Default] };
+            let brokers = tenants.iter().map(connect).collect();
             with(number, |ctx, client| {
                 let workload = watch::Sender::new(ctx.workload);
-                client.process = Some(Process { runtime: Handle::current(), broker, workload });
-                (0..ctx.plan.workers).for_each(|_| client.spawn(Worker::run));
-                client.spawn(Worker::run_holder);
+                client.process = Some(Process { runtime: Handle::current(), brokers, workload });
+                for &tenant in tenants.iter().cycle().skip(number.into()).take(ctx.plan.workers.into()) {
+                    client.spawn(tenant, Worker::run);
+                }
+                for &tenant in tenants {
+                    client.spawn(tenant, Worker::run_holder);
+                    if mix.has_limits() {
+                        client.spawn(tenant, Worker::run_watcher);
+                    }
+                }
             });
             pending::<()>().await;
         }));
     }
 
     pub(crate) fn start_scripted(&self, acquire: ScriptedAcquire) {
-        self.spawn(|worker| worker.run_scripted(acquire));
+        self.spawn(Tenant::Default, |worker| worker.run_scripted(acquire));
     }
 
     pub(crate) fn start_probe(&self) {
-        self.spawn(Worker::probe);
+        self.spawn(Tenant::Default, Worker::probe);
     }
 
-    fn spawn<F: Future<Output = ()> + Send + 'static>(&self, work: impl FnOnce(Worker) -> F) {
-        if let Some(Process { runtime, broker, workload }) = &self.process {
-            runtime.spawn(work(Worker::new(self.who(), broker.clone(), workload.subscribe())));
+    fn spawn<F: Future<Output = ()> + Send + 'static>(&self, tenant: Tenant, work: impl FnOnce(Worker) -> F) {
+        if let Some(Process { runtime, brokers, workload }) = &self.process {
+            runtime.spawn(work(Worker::new(
+                self.who(),
+                brokers[tenant as usize].clone(),
+                workload.subscribe(),
+            )));
         }
     }
 }

@@ -1,7 +1,12 @@
 //! A simulated caller that uses one lock at a time.
 
+mod adoption;
+mod block;
 mod election;
 mod holder;
+mod release;
+mod sets;
+mod trespass;
 
 use std::future::pending;
 use std::ops::RangeInclusive;
@@ -17,7 +22,9 @@ use super::params::{AcquireParams, ScriptedAcquire};
 use super::{Client, with};
 use crate::context::{self, Context, Workload};
 use crate::ledger::Rejection;
+use crate::mix::Mix;
 use crate::mutant::Mutant;
+use crate::tenants::Tenant;
 use crate::time::{MILLISECOND, SECOND, Time};
 use crate::trace::note;
 
@@ -34,6 +41,7 @@ const UNRELIABLE_WAITS_SECS: RangeInclusive<u32> = 241..=255;
 #[derive(Debug)]
 pub(super) struct Worker {
     who: (u8, u32),
+    tenant: Tenant,
     broker: TicketBroker,
     workload: watch::Receiver<Workload>,
 }
@@ -45,33 +53,51 @@ enum End {
     NotGranted,
     /// An immediate retry would be rejected again.
     Refused,
+    /// The same, because of a limit or a quota.
+    Limited,
 }
 
 impl Worker {
-    pub(super) const fn new(
+    pub(super) fn new(
         who: (u8, u32),
-        broker: TicketBroker,
+        (tenant, broker): (Tenant, TicketBroker),
         workload: watch::Receiver<Workload>,
     ) -> Self {
-        Self { who, broker, workload }
+        Self { who, tenant, broker, workload }
     }
 
     fn with<R>(&self, act: impl FnOnce(&mut Context, &mut Client) -> R) -> R {
         with(self.who.0, act)
     }
 
+    /// The key with this name in the caller's tenant.
+    fn key(&self, name: &str) -> Arc<str> {
+        format!("{}{name}", self.tenant.prefix()).into()
+    }
+
     pub(super) async fn run(mut self) {
         let mut end = End::Granted;
         loop {
             self.think(end).await;
-            let params = self.with(|ctx, client| {
+            let (mut params, extended, feature) = self.with(|ctx, client| {
                 client.waiting += 1;
-                (AcquireParams::random(ctx), ctx.plan.is_extended.then(|| ctx.random.between(1, 100)))
+                let params = AcquireParams::random(ctx);
+                let mut percentile = |is_used: bool| is_used.then(|| ctx.random.between(1, 100));
+                (params, percentile(ctx.plan.is_extended), percentile(ctx.plan.mix != Mix::Basic))
             });
-            end = match params {
-                (params, Some(1..=12)) => self.campaign(&params).await,
-                (params, Some(13..=20)) => self.observe(params.lease_secs).await,
-                (params, _) => self.acquire_and_hold(&params).await,
+            params.key = self.key(&params.key);
+            end = match (extended, feature) {
+                (Some(1..=12), _) if self.tenant == Tenant::Default => self.campaign(&params).await,
+                (Some(13..=20), _) => self.observe(params.lease_secs).await,
+                (_, Some(1..=25)) => self.run_block(&params, None).await,
+                (_, Some(26..=32)) => self.run_block(&params, Some(self.random_keys())).await,
+                (_, Some(33..=39)) => self.acquire_set(&params).await,
+                (_, Some(40..=44)) if self.tenant == Tenant::Shop => self.trespass().await,
+                (_, Some(45..)) => match self.take_detached() {
+                    Some(grant) => self.adopt(grant, &params).await,
+                    None => self.acquire_and_hold(&params).await,
+                },
+                _ => self.acquire_and_hold(&params).await,
             };
             self.with(|_, client| client.waiting -= 1);
         }
@@ -86,11 +112,11 @@ impl Worker {
         }
     }
 
-    /// Acquires a private key, which must be granted if the cluster is available.
+    /// Acquires a private key, which must be granted if the cluster is available and not at a limit.
     pub(super) async fn probe(mut self) {
         let key = format!("probe-{}", self.who.0).into();
         let end = self.acquire_and_hold(&AcquireParams::exclusive(key, 5, 5)).await;
-        self.with(|_, client| client.probe = Some(end == End::Granted));
+        self.with(|_, client| client.probe = Some(matches!(end, End::Granted | End::Limited)));
     }
 
     /// Idles between acquires.
@@ -99,7 +125,9 @@ impl Worker {
             let workload = *self.workload.borrow_and_update();
             let pause = self.with(|ctx, _| match workload {
                 Workload::Quiet => Time::MAX / 2,
-                _ if last == End::Refused => ctx.random.around(ctx.plan.think.max(SECOND)),
+                _ if matches!(last, End::Refused | End::Limited) => {
+                    ctx.random.around(ctx.plan.think.max(SECOND))
+                }
                 Workload::Burst => ctx.random.around(20 * MILLISECOND),
                 Workload::Normal => ctx.random.around(ctx.plan.think),
             });
@@ -202,6 +230,7 @@ impl Worker {
                 && (params.lease_secs < 3 || ctx.leader_paused_at >= invoked);
             if still_waits
                 && !is_spent
+                && !ctx.ledger.is_forced_owner(owner)
                 && ctx.ledger.had_place(owner)
                 && ctx.availability(client).disturbed_at + DETECTION_TIME < invoked
             {
@@ -212,6 +241,7 @@ impl Worker {
             if (fair || ctx.forbids_errors)
                 && !matches!(kind, ErrorKind::Timeout | ErrorKind::InsufficientLease)
                 && !is_late
+                && !ctx.ledger.is_limited(owner)
             {
                 let text = format!("without any fault, {owner:x} received: {error}");
                 ctx.ledger.fail("Liveness", text);
@@ -222,8 +252,32 @@ impl Worker {
         if verifies {
             return self.verify(error, params).await;
         }
-        let refused = matches!(kind, ErrorKind::Busy | ErrorKind::NotConnected);
-        if refused { End::Refused } else { End::NotGranted }
+        self.end_of(error)
+    }
+
+    /// Handles the failure of a call that hides its acquires, and so resolves or releases them itself.
+    fn failed(&self, error: &TicketError, fair: bool) -> End {
+        note(format_args!("fails: {error}"));
+        let end = self.end_of(error);
+        self.with(|ctx, _| {
+            let is_usual = matches!(error.kind(), ErrorKind::Timeout | ErrorKind::InsufficientLease);
+            let is_fault =
+                matches!(error.kind(), ErrorKind::Busy | ErrorKind::NotConnected | ErrorKind::Indeterminate);
+            if !is_usual && end != End::Limited && (!is_fault || fair || ctx.forbids_errors) {
+                ctx.ledger.fail("Answer", format!("without a cause, a call failed: {error}"));
+            }
+        });
+        end
+    }
+
+    fn end_of(&self, error: &TicketError) -> End {
+        if self.with(|ctx, _| error.owner().is_some_and(|owner| ctx.ledger.is_limited(owner))) {
+            End::Limited
+        } else if matches!(error.kind(), ErrorKind::Busy | ErrorKind::NotConnected) {
+            End::Refused
+        } else {
+            End::NotGranted
+        }
     }
 
     /// Resolves an indeterminate acquire.
@@ -252,7 +306,6 @@ impl Worker {
         End::NotGranted
     }
 
-    /// Holds a lock, sometimes beyond its lease, and releases it.
     async fn hold(&mut self, ticket: Ticket, params: &AcquireParams, op: usize, verified: bool) {
         let lease = u64::from(params.lease_secs) * SECOND;
         self.accept(&ticket, lease, op, verified);
@@ -260,6 +313,12 @@ impl Worker {
             sleep(Duration::from_nanos(hold)).await;
             return self.release(ticket).await;
         }
+        self.use_lock(ticket, params).await;
+    }
+
+    /// Holds a lock, sometimes beyond its lease, and releases or detaches it.
+    async fn use_lock(&mut self, ticket: Ticket, params: &AcquireParams) {
+        let (lease, started) = (u64::from(params.lease_secs) * SECOND, ticketing_kernel::now());
         let pause = self.with(|ctx, _| {
             match ctx.workload {
                 Workload::Burst => ctx.random.around(10 * MILLISECOND),
@@ -273,12 +332,20 @@ impl Worker {
             _ = workload.wait_for(|&workload| workload == Workload::Quiet) => {}
             () = self.work(&ticket, params, pause) => {}
         }
-        // Some holders let the lease expire.
+        // Unless another client adopts the grant, its lease expires.
         if self.with(|ctx, _| ctx.workload != Workload::Quiet && ctx.random.chance(0.15)) {
-            let _ = ticket.detach();
-            return;
+            return self.detach(ticket);
+        }
+        if self.with(|ctx, _| ctx.plan.mix != Mix::Basic && ctx.random.chance(0.1)) {
+            return self.release_after_minimum(ticket, started).await;
         }
         self.release(ticket).await;
+    }
+
+    /// Like [`Self::accept`], for an acquire that the checkers know only from its frame.
+    fn accept_hidden(&self, ticket: &Ticket) {
+        let op = self.with(|ctx, _| ctx.record.acquire_of(ticket.owner())).expect("an acquire that was sent");
+        self.accept(ticket, 0, op, false);
     }
 
     /// Reports a new ticket to the checkers.
@@ -286,7 +353,8 @@ impl Worker {
         let (owner, token, left) = (ticket.owner(), ticket.token(), ticket.remaining());
         self.with(|ctx, client| {
             let left = u64::try_from(left.as_nanos()).unwrap_or(u64::MAX);
-            let left = if ctx.plan.is(Mutant::CountsFromAnswer) { lease / 1_000 * 995 } else { left };
+            let left =
+                if ctx.plan.is(Mutant::CountsFromAnswer) { left.max(lease / 1_000 * 995) } else { left };
             let until = ctx.now + client.machine.true_duration(left);
             let left_ms = left / MILLISECOND;
             note(format_args!("{owner:x} holds {token}, {left_ms} ms left, verified: {verified}"));
@@ -300,24 +368,6 @@ impl Worker {
             let share = share.map(|(generation, slot, limit)| Share { generation, slot, limit });
             ctx.record.ends(ctx.now, op, Outcome::grant(token, until, share));
         });
-    }
-
-    /// Releases token 0, or the ticket's token under another key. Neither is ever held.
-    async fn release_foreign_token(&self, ticket: &Ticket) {
-        let choice = self.with(|ctx, _| {
-            let other = ctx
-                .plan
-                .keys
-                .get(ctx.random.index(ctx.plan.keys.len()))
-                .filter(|other| ***other != *ticket.key());
-            other.map_or_else(|| (ticket.key().into(), 0), |other| (Arc::clone(other), ticket.token()))
-        });
-        let (key, token) = choice;
-        if self.broker.release(&key, token).await.is_ok() {
-            self.with(|ctx, _| {
-                ctx.ledger.fail("Answer", format!("{token} was released, but never held {key}"));
-            });
-        }
     }
 
     /// Works under the lock, sometimes renewing it.
@@ -381,43 +431,6 @@ impl Worker {
                 let until = ctx.now + client.machine.true_duration(left);
                 ctx.ledger.holds_on(ctx.now, ticket.token(), until);
             }
-        });
-    }
-
-    async fn release(&mut self, ticket: Ticket) {
-        let token = ticket.token();
-        let begins = |ctx: &mut Context, client: &mut Client| {
-            if !ctx.plan.is(Mutant::ActsAfterRelease) {
-                ctx.ledger.releases(ctx.now, token);
-            }
-            note(format_args!("releases {token}"));
-            ctx.record.begins(ctx.now, client.who(), ticket.key(), Call::Release { token }, None)
-        };
-        let op = self.with(begins);
-        let outcome = ticket.release().await.map_err(|error| error.kind());
-        self.with(|ctx, _| {
-            let (outcome, how) = match outcome {
-                Ok(()) => {
-                    ctx.ledger.released(token);
-                    (Outcome::Released, "released")
-                }
-                Err(ErrorKind::NotHeld) => {
-                    ctx.ledger.not_held(ctx.now, token, true);
-                    // As with a resent release, one of the client's own requests ended the grant.
-                    (Outcome::NotHeld { retried: ctx.ledger.is_superseded(token) }, "was not held")
-                }
-                Err(kind) => {
-                    if ctx.fair {
-                        ctx.ledger.fail(
-                            "Liveness",
-                            format!("without any fault, the release of {token} failed: {kind}"),
-                        );
-                    }
-                    (Outcome::Indeterminate, "release unconfirmed")
-                }
-            };
-            ctx.record.ends(ctx.now, op, outcome);
-            note(format_args!("{token} {how}"));
         });
     }
 }

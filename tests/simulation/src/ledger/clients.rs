@@ -55,7 +55,7 @@ impl Ledger {
     }
 
     /// A client received a grant.
-    pub(crate) fn received(&mut self, owner: u64, token: u64) {
+    pub(crate) fn received(&mut self, now: Time, owner: u64, token: u64) {
         let Some(ask) = self.asks.get(&owner) else {
             return self.fail("Owner", format!("{token} was sent to {owner:x}, which never requested it"));
         };
@@ -74,7 +74,9 @@ impl Ledger {
         let Some(grant) = self.grants.get_mut(&token) else {
             return self.fail("Commit", format!("{owner:x} received {token}, which has not committed"));
         };
-        grant.received = true;
+        if !std::mem::replace(&mut grant.received, true) {
+            grant.received_at = now;
+        }
         if grant.owner != owner || *grant.key != *key.as_bytes() {
             let text = format!("{owner:x} received {token}, which belongs to {:x}", grant.owner);
             self.fail("Commit", text);
@@ -97,12 +99,16 @@ impl Ledger {
         if grant.ended == Some(End::Released) {
             return self.fail("Lost lock", format!("{token} was released before {owner:x} received it"));
         }
-        if grant.holder.replace((client, until)).is_some() {
+        // After a forced release, only fencing protects the resource.
+        let acts_until = if grant.ended == Some(End::Forced) { now } else { until };
+        if grant.holder.replace((client, acts_until)).is_some() {
             return self.fail("Once", format!("two callers both hold {token}"));
         }
         let key = grant.key.clone();
-        self.holders.push(token);
-        self.check_exclusion(now, &key, token);
+        if acts_until == until {
+            self.holders.push(token);
+            self.check_exclusion(now, &key, token);
+        }
         self.check_lease_end(token, until);
     }
 
@@ -128,6 +134,9 @@ impl Ledger {
     /// A caller's lease was renewed: it now holds the lock with certainty until `until`.
     pub(crate) fn holds_on(&mut self, now: Time, token: u64, until: Time) {
         let Some(grant) = self.grants.get_mut(&token) else { return };
+        if grant.ended == Some(End::Forced) {
+            return self.check_lease_end(token, until);
+        }
         let Some((_, known)) = &mut grant.holder else { return };
         if *known >= until {
             return;
@@ -148,15 +157,7 @@ impl Ledger {
     /// A client sent a release, for its caller or as compensation.
     pub(crate) fn release_sent(&mut self, token: u64) {
         if let Some(grant) = self.grants.get_mut(&token) {
-            grant.release_sent = true;
-        }
-    }
-
-    /// Checks that a client has used or released a grant that it received some time ago.
-    pub(crate) fn check_wanted(&mut self, token: u64) {
-        let Some(grant) = self.grants.get(&token) else { return };
-        if grant.holder.is_none() && !grant.release_sent {
-            self.fail("Orphan", format!("{token} is unwanted but was not released"));
+            grant.releases_sent += 1;
         }
     }
 
@@ -230,7 +231,7 @@ impl Ledger {
         if grant.ended.is_none() {
             self.fail("Answer", format!("{token} was reported as not held, but it is held"));
         } else if first
-            && grant.ended != Some(End::Superseded)
+            && !matches!(grant.ended, Some(End::Superseded | End::Forced))
             && grant.holder.is_some_and(|(_, until)| until >= now)
         {
             self.fail("Lost lock", format!("{token} was lost while its holder could act"));

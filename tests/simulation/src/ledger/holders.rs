@@ -41,6 +41,11 @@ impl Holders {
         holders
     }
 
+    /// The number of holders of the selected keys.
+    pub(super) fn count(&self, is_selected: impl Fn(&[u8]) -> bool) -> usize {
+        self.keys.iter().filter(|(key, _)| is_selected(key)).map(|(_, holders)| holders.len()).sum()
+    }
+
     fn of_key(&self, key: &[u8]) -> &[Holder] {
         self.keys.get(key).map_or(&[], Vec::as_slice)
     }

@@ -147,8 +147,9 @@ impl Ledger {
                         progress,
                     );
                 }
-                Effect::Renew { token, lease_secs, .. } => {
+                Effect::Renew { token, lease_secs, held_secs, .. } => {
                     if let Some(grant) = self.grants.get_mut(&token) {
+                        grant.held_secs = held_secs;
                         grant.lease = u64::from(lease_secs) * SECOND;
                         // A delayed grant can be renewed before it commits.
                         if !grant.received {
@@ -226,6 +227,8 @@ impl Ledger {
             }
         }
         let lease = u64::from(lease_secs) * SECOND;
+        let replaced = instead_of.and_then(|token| self.grants.get(&token));
+        let proposed = self.proposals.get(&(epoch, token)).copied().unwrap_or(now);
         let grant = Grant {
             key: key.into(),
             owner,
@@ -234,6 +237,12 @@ impl Ledger {
             first_end: now + lease,
             epoch,
             ended: None,
+            ended_at: 0,
+            held_since: replaced.map_or(proposed, |grant| grant.held_since),
+            held_secs: replaced.filter(|grant| grant.received).map_or(0, |grant| grant.held_secs),
+            not_before: 0,
+            forced_releases: 0,
+            has_stale_confirmation: false,
             applied_at: now,
             expired_at: None,
             renewed_until: None,
@@ -241,7 +250,8 @@ impl Ledger {
             undelivered: None,
             kept: None,
             received: false,
-            release_sent: false,
+            received_at: 0,
+            releases_sent: 0,
             is_claim: instead_of.is_some(),
             holder: None,
         };
@@ -251,7 +261,12 @@ impl Ledger {
     fn end(&mut self, now: Time, key: &[u8], token: u64, end: End, epoch: Epoch) {
         self.end_term(now, key, token);
         let Some(grant) = self.grants.get_mut(&token) else { return };
-        grant.ended = Some(end);
+        let end = if end == End::Released && grant.forced_releases > 0 { End::Forced } else { end };
+        (grant.ended, grant.ended_at) = (Some(end), now);
+        if end == End::Forced {
+            grant.holder = grant.holder.map(|(client, until)| (client, until.min(now)));
+        }
+        let early = grant.not_before.saturating_sub(now);
         let is_orphan = grant.undelivered == Some(epoch) && grant.epoch == epoch;
         // Its owner may be working under the token of a grant that this one superseded.
         let kept = self.asks.get(&grant.owner).and_then(|ask| ask.kept);
@@ -263,7 +278,11 @@ impl Ledger {
             End::Released if held => {
                 self.fail("Lost lock", format!("{token} is released while its holder may act"));
             }
+            End::Released if early > 0 => {
+                self.fail("Minimum hold", format!("{token} is released {} ms early", early / 1_000_000));
+            }
             End::Released => {}
+            End::Forced => self.count.forced += 1,
             End::Expired if held => self.fail("Lease", format!("{token} expires while its holder may act")),
             End::Expired if is_orphan => {
                 self.fail(
@@ -320,7 +339,7 @@ impl Ledger {
     /// `false` if a client knows of the grant.
     pub(crate) fn keeps(&mut self, now: Time, token: u64, until: Time, ready: Time) -> bool {
         let Some(grant) = self.grants.get(&token) else { return true };
-        if grant.received || grant.release_sent || grant.is_claim || self.is_verified(grant.owner) {
+        if grant.received || grant.releases_sent > 0 || grant.is_claim || self.is_verified(grant.owner) {
             return false;
         }
         // The grace period starts no earlier than the commit.

@@ -6,25 +6,33 @@
 
 mod broken;
 mod clients;
+mod count;
 mod elections;
+mod forced;
 pub(crate) mod holders;
+mod holds;
 pub(crate) mod log;
 mod membership;
 pub(crate) mod queues;
+pub(crate) mod quotas;
+mod sets;
+mod snapshots;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
 use ticketing_cluster::observer::Entry;
 use ticketing_engine::{Epoch, Share};
 
 use crate::time::{MILLISECOND, SECOND, Time};
 pub(crate) use broken::Broken;
+pub use count::Count;
 use holders::Holders;
 use membership::Membership;
+use sets::Set;
+use snapshots::Reference;
 
 /// The maximum delay between a deadline and an available server's decision, for internal messages
 /// and batching.
@@ -32,59 +40,6 @@ pub(crate) const PROMPT: Time = 250 * MILLISECOND;
 
 /// The default grace period of queue entries after their connection closes.
 pub(crate) const PLACE_GRACE: Time = 3 * SECOND;
-
-/// Event counts, to check that a run exercised enough to be meaningful.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Count {
-    /// Acquires that clients started.
-    pub asked: u64,
-    /// Acquires granted to a caller in time, including verified ones.
-    pub granted: u64,
-    /// Acquires that timed out.
-    pub timed_out: u64,
-    /// Acquires rejected as busy.
-    pub busy: u64,
-    /// Indeterminate acquires.
-    pub uncertain: u64,
-    /// Renewals.
-    pub renewed: u64,
-    /// Queue entries written to the log.
-    pub places: u64,
-    /// Indeterminate acquires that a verify resolved.
-    pub verified: u64,
-    /// Expired leases.
-    pub expired: u64,
-    /// Locks handed directly to the next waiter.
-    pub handed_off: u64,
-    /// Grants that their owners claimed on another connection.
-    pub claimed: u64,
-    /// Claims by an attach so late that the owner was already using the lock.
-    pub superseded: u64,
-    /// Shares granted while the key had other holders.
-    pub shared: u64,
-    /// Extensions that found their waiter.
-    pub extended: u64,
-    /// Values that were declared.
-    pub declared: u64,
-    /// Observations that returned a result.
-    pub observed: u64,
-    /// Entries that committed.
-    pub committed: u64,
-    /// Committed batches that were skipped.
-    pub skipped: u64,
-    /// Epochs started.
-    pub epochs: u64,
-    /// Snapshots that were installed.
-    pub snapshots: u64,
-    /// Auto-renewed locks that were lost.
-    pub lost: u64,
-    /// Nodes that joined under a new ID.
-    pub replaced: u64,
-    /// Membership plans that were committed.
-    pub plans: u64,
-    /// Faults of all kinds.
-    pub faults: u64,
-}
 
 /// A definitive failure of an acquire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,6 +91,18 @@ struct Grant {
     first_end: Time,
     epoch: Epoch,
     ended: Option<End>,
+    /// When a node first applied its end.
+    ended_at: Time,
+    /// When the first grant of its acquire was proposed. The hold starts no earlier.
+    held_since: Time,
+    /// The hold time in its last renewal record.
+    held_secs: u32,
+    /// The end of its minimum hold.
+    not_before: Time,
+    /// The operator's requests that may have released it.
+    forced_releases: u32,
+    /// A deposed leader has confirmed it after its end.
+    has_stale_confirmation: bool,
     /// When a node first applied it.
     applied_at: Time,
     /// When a server first decided that its lease had expired, and in which epoch.
@@ -150,8 +117,10 @@ struct Grant {
     kept: Option<(Time, Epoch)>,
     /// Its client received the grant.
     received: bool,
-    /// Its client has sent a release.
-    release_sent: bool,
+    /// When that first happened.
+    received_at: Time,
+    /// How often a client has sent a release.
+    releases_sent: u32,
     /// It replaced a grant that the same owner may still be using, so it may last its whole lease
     /// even if its response was never sent.
     is_claim: bool,
@@ -172,6 +141,8 @@ struct Term {
 enum End {
     Expired,
     Released,
+    /// Released while a request of the operator was in flight.
+    Forced,
     /// An attach, possibly a late one, was granted the key again. The holder of the old grant can
     /// neither renew nor release it, and the new grant must exclude others for as long as the old
     /// one would have.
@@ -207,6 +178,16 @@ pub(crate) struct Ledger {
     running: BTreeMap<u8, BTreeMap<u64, Time>>,
     /// The highest token that any client has received.
     max_observed: u64,
+    /// The calls for several keys that are in progress, by ID.
+    sets: BTreeMap<u64, Set>,
+    last_set: u64,
+    /// The `--max-hold` that some nodes have.
+    pub(crate) max_hold_secs: Option<u32>,
+    /// The requests that a limit or a quota has rejected.
+    limited: BTreeSet<u64>,
+    /// The keys for which a leader has admitted a waiting observer.
+    watches: BTreeSet<Box<[u8]>>,
+    reference: Reference,
     pub(crate) membership: Membership,
     /// An operator has abandoned the cluster. The log of its successor is not recorded.
     pub(crate) is_closed: bool,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ticketing_engine::{Answer, Nanos, QueueEntryRef, SECOND, Table};
+use ticketing_engine::{Answer, Nanos, Operation, QueueEntryRef, SECOND, Table};
 
 use super::holders::Holders;
 use super::{Ledger, PLACE_GRACE, PROMPT};
@@ -31,6 +31,16 @@ pub(crate) struct Queues {
     /// The owners that reattached in this batch, once per attach. An owner that was already granted
     /// its key gets a new grant each time.
     claims: Vec<u64>,
+    /// The engine's last input, if a limit may have rejected it, and the number of waiters before it.
+    tentative: Option<(Tentative, u64)>,
+}
+
+/// A request of this owner that changes no queue if a limit rejects it. The response can come too late to show
+/// that, because it follows the earlier ones for its key.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Tentative {
+    Acquire(u64),
+    Verify(u64),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -125,6 +135,26 @@ impl Queues {
             was_late: false,
         };
         self.keys.entry(key.into()).or_default().push(waiter);
+    }
+
+    /// A request enters an engine that has this many waiters.
+    pub(crate) const fn may_reject(&mut self, request: Tentative, waiters: u64) {
+        self.tentative = Some((request, waiters));
+    }
+
+    /// After its last input, the engine has this many waiters.
+    pub(crate) fn resolve(&mut self, waiters: u64) {
+        match self.tentative.take() {
+            Some((Tentative::Acquire(owner), before)) if waiters == before => {
+                self.keys
+                    .values_mut()
+                    .flatten()
+                    .filter(|it| it.owner == owner)
+                    .for_each(|it| it.queues = false);
+            }
+            Some((Tentative::Verify(owner), before)) if waiters < before => self.withdrawn(None, owner),
+            Some(_) | None => {}
+        }
     }
 
     /// Sets the limit of the key's latest acquire.
@@ -266,7 +296,13 @@ impl Queues {
             }
             Answer::Busy { owner, key }
             | Answer::Elsewhere { owner, key }
-            | Answer::AcquireRejected { owner, key, .. } => {
+            | Answer::AcquireRejected { owner, key, .. }
+            | Answer::Rejected {
+                operation: Operation::Acquire | Operation::AcquireWithLimit,
+                id: owner,
+                key,
+                ..
+            } => {
                 self.take(key, |waiter| (waiter.conn, waiter.owner) == (conn, owner));
             }
             Answer::Unknown { owner, key } => {

@@ -1,5 +1,7 @@
 //! Violates each rule once.
 
+mod features;
+
 use std::sync::Arc;
 
 use ticketing_cluster::observer::{Command, Entry};
@@ -75,7 +77,7 @@ impl Fixture {
     }
 
     fn receives(&mut self, owner: u64, token: u64) {
-        self.ledger.received(owner, token);
+        self.ledger.received(SECOND, owner, token);
         self.ledger.holds(self.now, owner, token, self.now + 9 * SECOND);
     }
 
@@ -172,7 +174,7 @@ fn a_late_grant_counts_as_not_acquired() {
     let mut fixture = Fixture::new();
     fixture.asks(1);
     fixture.grants(1, 1);
-    fixture.ledger.received(1, 1);
+    fixture.ledger.received(SECOND, 1, 1);
     fixture.ledger.refused(1, Rejection::NotAcquired);
     fixture.passes();
 }
@@ -188,7 +190,7 @@ fn an_old_response_may_follow_a_verdict() {
             fixture.effect(Effect::Expire { key: KEY, token: 1 });
         }
         fixture.ledger.refused(1, Rejection::NotAcquired);
-        fixture.ledger.received(1, 1);
+        fixture.ledger.received(SECOND, 1, 1);
         match rule {
             Some(rule) => fixture.violates(rule),
             None => fixture.passes(),
@@ -295,7 +297,7 @@ fn an_orphaned_grant_is_released() {
     fixture.ledger.releases(fixture.now, 1);
     fixture.releases(1);
     fixture.grants(2, 2);
-    fixture.ledger.received(2, 2);
+    fixture.ledger.received(SECOND, 2, 2);
     fixture.passes();
     fixture.ledger.check_wanted(2);
     fixture.violates("Orphan");

@@ -7,17 +7,19 @@ mod process;
 pub(crate) mod replica;
 mod tap;
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use ticketing_cluster::{Cluster, Stage, StartMode};
 use ticketing_engine::{Epoch, Stats, Table};
 use ticketing_kernel::Pid;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 use crate::address::{CLIENT_PORT, PEER_PORT, advertised, ip};
 use crate::context::{self, Context};
 use crate::ledger::holders::Holders;
 use crate::ledger::queues::Queues;
+use crate::ledger::quotas::Usage;
+use crate::limits::Limits;
 use crate::machine::Machine;
 use crate::time::{Clock, Time};
 
@@ -35,6 +37,8 @@ pub(crate) struct Node {
     pub(crate) member_list: Option<String>,
     pub(crate) mode: StartMode,
     pub(crate) misconfiguration: Option<Misconfiguration>,
+    /// The limits of its next start.
+    pub(crate) limits: Limits,
     pub(crate) machine: Machine,
     /// The server's lease clock.
     clock: Clock,
@@ -53,6 +57,12 @@ pub(crate) struct Server {
     /// Set from the end of startup until shutdown begins.
     pub(crate) cluster: Option<Cluster>,
     stop: Option<oneshot::Sender<()>>,
+    /// Acts like SIGHUP.
+    pub(crate) reload: Arc<Notify>,
+    limits: Limits,
+    /// The index of the oldest version of the tenants file that may be in effect.
+    oldest_policy: usize,
+    usage: Usage,
     /// The table at the start of the latest epoch, from which its leader restores the engine.
     epoch_table: Option<Table>,
     /// The server could not meet deadlines before this time.
@@ -111,6 +121,7 @@ impl Node {
             member_list: None,
             mode: StartMode::Normal,
             misconfiguration: None,
+            limits: Limits::default(),
             may_fail: false,
             may_retire: false,
             is_retired: false,

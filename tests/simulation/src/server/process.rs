@@ -1,9 +1,9 @@
 //! The processes on a node's machine: the server, and an operator's commands.
 
 use std::future::pending;
+use std::sync::Arc;
 use std::time::Duration;
 
-use ticketing_admin_client::AdminClient;
 use ticketing_cluster::{Init, RESTART_GRACE_SECS, StartMode};
 use ticketing_kernel::Pid;
 use ticketing_peer::{Config, Limits, Secret};
@@ -14,9 +14,10 @@ use tokio::sync::oneshot;
 use super::tap::Tap;
 use super::{Node, with};
 use crate::address::{ADMIN_PORT, CLIENT_PORT, PEER_PORT, address};
+use crate::operator::admin_client;
 use crate::plan::Plan;
 use crate::time::Clock;
-use crate::{context, trace};
+use crate::{context, tenants, trace};
 
 pub(super) const PEER_SECRET: &[u8] = b"the simulated peer secret";
 
@@ -25,10 +26,11 @@ impl Node {
     pub(crate) fn start(&mut self, plan: &Plan) {
         let (slot, config) = (self.slot, self.config(plan));
         let (stop, stopped) = oneshot::channel();
-        self.server.stop = Some(stop);
+        (self.server.stop, self.server.limits) = (Some(stop), self.limits);
         self.machine.pid = Some(self.machine.spawn(format!("node {slot}"), async move {
             with(slot, |ctx, node| {
                 node.clock = Clock::new(simulation::now(), ctx.now, node.machine.drift_ppm);
+                node.server.oldest_policy = ctx.policies.len().saturating_sub(1);
             });
             let result = serve(slot, config, stopped).await;
             trace::note(format_args!("exits: {result:?}"));
@@ -51,6 +53,10 @@ impl Node {
         settings.admin = Some(address(self.slot, ADMIN_PORT));
         settings.data_dir = plan.durable.then(|| disk.join("data"));
         let mut secrets = Secrets::default();
+        self.limits.apply(plan, &mut settings);
+        if let Some(directory) = &plan.tenants_directory {
+            tenants::configure(directory, &mut settings, &mut secrets);
+        }
         settings.cluster.clone_from(&self.member_list);
         match self.mode {
             StartMode::Normal => {}
@@ -79,7 +85,7 @@ impl Node {
         if self.machine.is_up() {
             self.machine.spawn(format!("operator {}", self.slot), async move {
                 trace::note(&path);
-                let response = AdminClient::new(admin, None).request("POST", &path).await;
+                let response = admin_client(admin).request("POST", &path).await;
                 trace::note(format_args!("{path}: {response:?}"));
                 context::with(|ctx| ctx.last_response = response.ok());
             });
@@ -104,7 +110,7 @@ impl Node {
     }
 }
 
-async fn serve(slot: u8, config: ValidSettings, stopped: oneshot::Receiver<()>) -> Result<(), String> {
+async fn serve(slot: u8, config: ValidSettings, mut stopped: oneshot::Receiver<()>) -> Result<(), String> {
     let retires = || {
         with(slot, |_, node| {
             node.is_retired = node.may_retire;
@@ -119,9 +125,15 @@ async fn serve(slot: u8, config: ValidSettings, stopped: oneshot::Receiver<()>) 
             started => started?,
         };
     with(slot, |_, node| node.server.cluster = cluster);
-    let failure = tokio::select! {
-        reason = server.failed() => Some(reason),
-        _ = stopped => None,
+    let reload = with(slot, |_, node| Arc::clone(&node.server.reload));
+    let failure = loop {
+        tokio::select! {
+            reason = server.failed() => break Some(reason),
+            _ = &mut stopped => break None,
+            () = reload.notified() => {}
+        }
+        server.reload();
+        tokio::spawn(expect_policy(slot));
     };
     drop(with(slot, |_, node| node.server.cluster.take()));
     match failure {
@@ -130,4 +142,13 @@ async fn serve(slot: u8, config: ValidSettings, stopped: oneshot::Receiver<()>) 
         Some(reason) => return Err(format!("stopped: {reason:?}")),
     }
     Ok(())
+}
+
+/// Requires that the latest tenants file is in effect after a second in which the process runs.
+async fn expect_policy(slot: u8) {
+    let latest = context::with(|ctx| ctx.policies.len() - 1);
+    for _ in 0..5 {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+    with(slot, |_, node| node.server.oldest_policy = latest);
 }

@@ -1,5 +1,7 @@
 //! Reports the entries and snapshots that nodes apply to the ledger.
 
+use std::fmt::Debug;
+
 use ticketing_cluster::observer::{Change, Command};
 use ticketing_engine::Replica;
 use ticketing_kernel::Pid;
@@ -9,7 +11,10 @@ use crate::ledger::log::describe;
 use crate::plan::Checkers;
 use crate::trace;
 
-pub(crate) fn observe(index: u64, change: Change, replica: &Replica) {
+/// Each node encodes and decodes its table after one in this many entries.
+const ROUND_TRIP_INTERVAL: u64 = 256;
+
+pub(crate) fn observe(index: u64, change: Change, replica: &Replica, metadata: &dyn Debug) {
     let Some(slot) = current() else { return };
     let mut crashes = false;
     with(slot, |ctx, node| {
@@ -21,11 +26,21 @@ pub(crate) fn observe(index: u64, change: Change, replica: &Replica) {
         {
             ctx.ledger.fail("Invariant", format!("node {}: violated: {invariant}", node.slot));
         }
+        let local = node.clock.at(ctx.now);
+        if ctx.plan.checkers == Checkers::All && index % ROUND_TRIP_INTERVAL == u64::from(node.slot) {
+            ctx.ledger.check_round_trip(local, replica.table());
+        }
+        if !matches!(&change, Change::Applied(entry) | Change::Skipped(entry) if matches!(entry.command, Command::Batch { .. }))
+        {
+            ctx.ledger.check_metadata((index, node.slot), format!("{metadata:?}"));
+        }
         let (entry, counts) = match change {
             Change::Applied(entry) => (entry, true),
             Change::Skipped(entry) => (entry, false),
             Change::Snapshot => {
                 trace::note(format_args!("snapshot of entry {index}"));
+                ctx.ledger.count.purges += u64::from(node.server.cluster.is_some());
+                ctx.ledger.check_snapshot((ctx.now, local), (index, node.slot), replica);
                 return ctx.ledger.installed(ctx.now, (index, node.slot), replica);
             }
         };

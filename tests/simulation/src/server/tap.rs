@@ -7,7 +7,9 @@ use ticketing_server::simulation::{Interceptor, now};
 use super::{Node, with};
 use crate::context::Context;
 use crate::ledger::holders::Holders;
-use crate::ledger::{Broken, PLACE_GRACE};
+use crate::ledger::queues::Tentative;
+use crate::ledger::{Broken, PLACE_GRACE, PROMPT};
+use crate::mix::Mix;
 use crate::mutant::Mutant;
 use crate::plan::Checkers;
 use crate::time::{SECOND, Time};
@@ -28,6 +30,8 @@ impl Interceptor for Tap {
     fn input(&mut self, decider: &Decider, input: Input<'_>) -> bool {
         with(self.0, |ctx, node| {
             node.note_epoch(ctx, decider);
+            node.note_usage(ctx, decider);
+            node.server.usage.input(input);
             // The effects of a tick appear as a response or in a batch.
             node.server.has_decided |= !matches!(input, Input::Tick);
             node.note_input(ctx, decider, input)
@@ -37,6 +41,7 @@ impl Interceptor for Tap {
     fn batch(&mut self, epoch: Epoch, batch: &Batch) {
         with(self.0, |ctx, node| {
             node.server.has_decided = true;
+            ctx.ledger.proposed_batch(ctx.now, epoch, batch.seq());
             let mut handed_off = None;
             for effect in batch.effects() {
                 if let Err(Broken { rule, text }) = node.server.holders.apply(effect) {
@@ -60,12 +65,17 @@ impl Interceptor for Tap {
             node.server.has_decided = true;
             let ready = node.clock.at(node.ready());
             node.server.queues.answered(&mut ctx.ledger, (now, ready), to, answer);
+            node.server.usage.answered(&mut ctx.ledger, answer, ctx.plan.mix == Mix::Tenants);
+            if let Answer::Renewed { token, .. } = answer {
+                ctx.ledger.confirms(node.server.deciding, token);
+            }
         });
     }
 
     fn turn(&mut self, decider: &Decider, waits: bool) {
         with(self.0, |ctx, node| {
             node.note_epoch(ctx, decider);
+            node.note_usage(ctx, decider);
             let ready = node.clock.at(node.ready());
             let server = &mut node.server;
             // Without an epoch nothing more is proposed.
@@ -81,6 +91,9 @@ impl Interceptor for Tap {
             if is_settled && decider.epoch().is_some() && !server.draining {
                 server.queues.check_deadlines(&mut ctx.ledger, (now(), ready));
                 server.queues.check_admission(&mut ctx.ledger, now(), &server.holders);
+                if ctx.plan.mix.has_limits() {
+                    server.usage.settle(&mut ctx.ledger, &server.holders);
+                }
             }
             // The connection of a waiter with an unknown outcome takes a moment to close.
             let is_deposed = decider.epoch().is_none() && now() > ready + DEPOSED;
@@ -114,8 +127,24 @@ impl Node {
         }
     }
 
+    /// Examines the effect of the previous input.
+    fn note_usage(&mut self, ctx: &mut Context, decider: &Decider) {
+        if !ctx.plan.mix.has_limits() {
+            return;
+        }
+        let server = &mut self.server;
+        server.usage.sample(&mut ctx.ledger, decider, server.limits, &ctx.policies[server.oldest_policy..]);
+        server.queues.resolve(decider.stats().waiters);
+    }
+
     fn note_input(&mut self, ctx: &mut Context, decider: &Decider, input: Input<'_>) -> bool {
         match input {
+            Input::Request(_, Request::Renew { key, .. }) if ctx.plan.is(Mutant::QuotaBlocksRenewals) => {
+                return !self.server.usage.is_full(key);
+            }
+            Input::Request(_, Request::Release { key, .. }) if ctx.plan.is(Mutant::QuotaBlocksReleases) => {
+                return !self.server.usage.is_full(key);
+            }
             Input::Request(ConnId(id), request) => self.note_request(ctx, decider, id, request),
             Input::HalfClosed(ConnId(id)) | Input::Closed(ConnId(id)) => {
                 self.server.queues.closed(id);
@@ -162,6 +191,9 @@ impl Node {
                 let queues = wait_secs > 0 && !ctx.ledger.is_verified(owner);
                 let until = received + u64::from(wait_secs) * SECOND;
                 self.server.queues.asked(id, owner, key, until, (queues, keeps_place));
+                if ctx.plan.mix.has_limits() {
+                    self.server.queues.may_reject(Tentative::Acquire(owner), decider.stats().waiters);
+                }
                 if let Request::AcquireWithLimit { limit, .. } = request {
                     self.server.queues.has_limit(key, limit);
                 }
@@ -172,7 +204,11 @@ impl Node {
             }
             Request::Verify { owner, .. } => {
                 ctx.ledger.verified(owner);
-                self.server.queues.withdrawn(None, owner);
+                if ctx.plan.mix.has_limits() {
+                    self.server.queues.may_reject(Tentative::Verify(owner), decider.stats().waiters);
+                } else {
+                    self.server.queues.withdrawn(None, owner);
+                }
             }
             Request::Cancel { owner, .. } => self.server.queues.withdrawn(Some(id), owner),
             Request::Attach { owner, key, .. } if decider.epoch().is_some() => {
@@ -197,8 +233,12 @@ impl Node {
         if let Effect::Expire { token, .. } | Effect::HandOff { ended: token, expired: true, .. } = effect {
             ctx.ledger.expires(ctx.now, (self.slot, Some(epoch)), token, ready);
         }
-        if let Effect::Renew { token, lease_secs, .. } = effect {
+        if let Effect::Renew { token, lease_secs, held_secs, .. } = effect {
             ctx.ledger.renews(ctx.now, epoch, token, lease_secs);
+            if !self.server.waits && ctx.now > self.machine.awake_since + PROMPT {
+                let leader = (self.slot, epoch, self.server.limits.hold_secs);
+                ctx.ledger.check_hold_time(ctx.now, leader, token, (held_secs, lease_secs));
+            }
         }
         let from = match effect {
             // A lease can expire before the grace period of its connection does.

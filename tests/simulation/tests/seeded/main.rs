@@ -12,7 +12,7 @@ use std::path::Path;
 use ticketing_cluster::fault::Fault as ClusterFault;
 use ticketing_engine::fault::Fault;
 use ticketing_history::{Rule, Violation};
-use ticketing_simulation::{Bug, Checkers, Mutant, Script, Setup, Simulator};
+use ticketing_simulation::{Bug, Checkers, Mix, Mutant, Script, Setup, Simulator};
 
 use stepped_server::SteppedServer;
 
@@ -50,6 +50,31 @@ const fn script(bug: Bug) -> Option<Script> {
         Cluster(ClusterFault::ReusesReplacementPlan) => Script::Replacement,
         _ => return None,
     })
+}
+
+/// The workload that a bug needs, and the rule that must report it. The others need only the basic workload.
+const fn feature(bug: Bug) -> Option<(Mix, &'static str)> {
+    Some(match bug {
+        Bug::Mutant(Mutant::HoldIgnoresLoss) => (Mix::Blocks, "Hold"),
+        Bug::Mutant(Mutant::CancelledHoldLeaks) => (Mix::Blocks, "Healthy holder"),
+        Bug::Mutant(Mutant::ReleasesBeforeMinHold) => (Mix::Blocks, "Minimum hold"),
+        Bug::Mutant(Mutant::IgnoresMaxHold) => (Mix::Blocks, "Maximum hold"),
+        Bug::Mutant(Mutant::QuotaBlocksRenewals | Mutant::QuotaBlocksReleases) => {
+            (Mix::Tenants, "Healthy holder")
+        }
+        Bug::Engine(Fault::RestoreForgetsUsage | Fault::QuotaLeaks) => (Mix::Tenants, "Quota"),
+        Bug::Engine(Fault::SnapshotsDropHoldTimes) => (Mix::Basic, "Snapshot"),
+        _ => return None,
+    })
+}
+
+/// The run that exposes a bug, without the bug.
+fn setup(bug: Bug) -> Setup {
+    Setup {
+        script: script(bug),
+        mix: Some(feature(bug).map_or(Mix::Basic, |(mix, _)| mix)),
+        ..Setup::default()
+    }
 }
 
 /// The rule that the history checker must report on its own.
@@ -102,7 +127,7 @@ const fn scenario(fault: Fault) -> Option<(Scenario, Rule)> {
 /// Returns the first seed whose run violates `rule`, or any rule.
 fn detect(bug: Bug, checkers: Checkers, rule: Option<&str>) -> Option<u64> {
     (1..=RUNS).find(|&seed| {
-        let outcome = simulator().run(seed, Setup { bug: Some(bug), script: script(bug), checkers });
+        let outcome = simulator().run(seed, Setup { bug: Some(bug), checkers, ..setup(bug) });
         let found = outcome.violations.iter().find(|(name, _)| rule.is_none_or(|rule| rule == name));
         found.inspect(|(name, _)| println!("{bug}: seed {seed}, {checkers:?}, {name}")).is_some()
     })
@@ -118,11 +143,11 @@ fn assert_detected(results: impl Iterator<Item = (Bug, Option<u64>)>) {
     for (bug, seed) in results {
         match seed {
             None => escaped.push(bug),
-            Some(seed) if checked.contains(&(seed, script(bug))) => {}
+            Some(seed) if checked.contains(&(seed, script(bug), setup(bug).mix)) => {}
             Some(seed) => {
-                let outcome = simulator().run(seed, Setup { script: script(bug), ..Setup::default() });
+                let outcome = simulator().run(seed, setup(bug));
                 assert_eq!(outcome.violations, [], "seed {seed}, without {bug}");
-                checked.push((seed, script(bug)));
+                checked.push((seed, script(bug), setup(bug).mix));
             }
         }
     }
@@ -135,13 +160,13 @@ fn the_simulation_detects_every_bug() {
         // It needs an unreplicated waiter ahead of a replicated one, as in its scenario. The production client
         // cannot cause that.
         Bug::Engine(Fault::NoAdmissionOnRestore) => None,
-        // The simulation has no tenants. The engine's own scenarios detect these.
-        Bug::Engine(Fault::DeniedVerifyBuries | Fault::RestoreForgetsUsage | Fault::QuotaLeaks) => None,
+        // The production client verifies only its own acquires. The engine's own scenarios detect it.
+        Bug::Engine(Fault::DeniedVerifyBuries) => None,
         // It has no observable effect.
         Bug::Engine(Fault::CountsQueueEntriesTwice) => {
             Some((bug, detect(bug, Checkers::All, Some("Invariant"))))
         }
-        _ => Some((bug, detect(bug, Checkers::Ledger, None))),
+        _ => Some((bug, detect(bug, Checkers::Ledger, feature(bug).map(|(_, rule)| rule)))),
     }));
 }
 

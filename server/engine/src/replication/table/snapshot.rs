@@ -175,6 +175,7 @@ impl Table {
 fn put_lock(out: &mut Vec<u8>, now: Nanos, version: u8, held: LockRef<'_>) {
     let LockRef { key, owner, token, lease_secs, since, held_secs } = held;
     let now = if fault!(SnapshotsAgeLeases) { now + 180 * SECOND } else { now };
+    let held_secs = if fault!(SnapshotsDropHoldTimes) { 0 } else { held_secs };
     put_u64(out, now.saturating_sub(since));
     put_u64(out, owner);
     put_u64(out, token);

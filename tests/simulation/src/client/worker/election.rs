@@ -34,9 +34,10 @@ impl Worker {
                 let may_fail = !fair || UNRELIABLE_WAITS_SECS.contains(&wait_secs);
                 let is_valid =
                     error.is_timeout() || may_fail && (error.is_transient() || error.is_not_held());
+                let is_limited = self.end_of(&error) == End::Limited;
                 self.with(|ctx, _| {
                     ctx.record.ends(ctx.now, op, Outcome::Abandoned);
-                    if !is_valid {
+                    if !is_valid && !is_limited {
                         ctx.ledger.fail("Answer", format!("the campaign for {value} failed: {error}"));
                     }
                 });
@@ -82,6 +83,23 @@ impl Worker {
         }
     }
 
+    /// Watches a key of its own for as long as it can. Every failover and every minute brings a new poll.
+    pub(in crate::client) async fn run_watcher(self) {
+        for attempt in 0_u32.. {
+            let key = self.key(&format!("watch-{}-{}-{attempt}", self.who.0, self.who.1));
+            let mut watch = self.broker.watch(&key);
+            let error = loop {
+                if let Err(error) = watch.next().await {
+                    break error;
+                }
+            };
+            if error.is_busy() {
+                self.with(|ctx, _| ctx.ledger.watch_rejected(&key));
+            }
+            sleep(Duration::from_secs(5)).await;
+        }
+    }
+
     /// Returns whether the observation succeeded.
     async fn record_observation(
         &self,
@@ -99,7 +117,10 @@ impl Worker {
                     leader.as_ref().map_or((0, 0), |it| (it.token, it.value.parse().unwrap_or(0)));
                 ctx.record.ends(ctx.now, op, Outcome::Observed { token, value });
             }
-            Err(error) if error.kind() == ErrorKind::NotConnected && !fair => {
+            Err(error)
+                if error.kind() == ErrorKind::NotConnected && !fair
+                    || error.is_busy() && ctx.ledger.has_limited() =>
+            {
                 ctx.record.ends(ctx.now, op, Outcome::Indeterminate);
             }
             Err(error) => ctx.ledger.fail("Answer", format!("an observation failed: {error}")),

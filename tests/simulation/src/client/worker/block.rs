@@ -1,0 +1,197 @@
+//! A caller of `hold`.
+
+use std::future::pending;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ticketing::{Block, HoldOptions, Kept, LossReason, TicketError};
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::{End, Worker, cancel_after};
+use crate::client::params::AcquireParams;
+use crate::context::{Context, Workload};
+use crate::mutant::Mutant;
+use crate::time::{MILLISECOND, SECOND, Time};
+use crate::trace::note;
+
+/// The behaviour of the caller.
+#[derive(Clone, Copy, Debug)]
+struct BlockParams {
+    duration: Time,
+    min_hold_secs: u8,
+    /// The lease, raised to the minimum hold.
+    lease: Time,
+    /// The caller cancels this long after the end of the block, during the confirmation or the release.
+    cancels_after_end: Option<Time>,
+    /// The block leaks its handle, so the call can only confirm the grant.
+    leaks_handle: bool,
+}
+
+impl BlockParams {
+    fn random(ctx: &mut Context, lease_secs: u8) -> Self {
+        let random = &mut ctx.random;
+        let min_hold_secs =
+            if random.chance(0.25) { random.between(1, u64::from(lease_secs.min(9)) + 2) } else { 0 };
+        let lease = min_hold_secs.max(lease_secs.into()) * SECOND;
+        let is_short = ctx.workload != Workload::Normal || random.chance(0.25);
+        Self {
+            duration: random
+                .between(0, if is_short { 150 * MILLISECOND } else { (lease * 3 / 2).min(20 * SECOND) }),
+            min_hold_secs: u8::try_from(min_hold_secs).unwrap_or(0),
+            lease,
+            cancels_after_end: random.chance(0.25).then(|| random.between(0, 4 * ctx.plan.delay)),
+            leaks_handle: random.chance(0.1),
+        }
+    }
+}
+
+/// A block that has started.
+#[derive(Clone, Debug)]
+struct Section {
+    locks: Vec<(String, u64)>,
+    monitor: Kept,
+    started: Time,
+    ended: Option<Time>,
+    leaked: Option<Block>,
+}
+
+/// Reports the end of a block, also if the client cancels it.
+struct ExitGuard<'a> {
+    worker: &'a Worker,
+    section: &'a watch::Sender<Option<Section>>,
+    params: BlockParams,
+}
+
+impl Drop for ExitGuard<'_> {
+    fn drop(&mut self) {
+        let Some(section) = self.section.borrow().clone() else { return };
+        let not_before = section.started + u64::from(self.params.min_hold_secs) * SECOND;
+        for (key, token) in &section.locks {
+            self.worker.leaves(key, *token, not_before, Some(section.monitor.clone()));
+        }
+        let ended = Some(ticketing_kernel::now());
+        self.section.send_replace(Some(Section { ended, ..section }));
+    }
+}
+
+impl Worker {
+    /// Runs a block under the key of `acquire`, or under several keys.
+    pub(super) async fn run_block(&self, acquire: &AcquireParams, keys: Option<Vec<Arc<str>>>) -> End {
+        let (params, fair) = self.with(|ctx, _| (BlockParams::random(ctx, acquire.lease_secs), ctx.fair));
+        note(format_args!("holds {:?} or {keys:?}: {params:?}", acquire.key));
+        let forgets_minimum = self.with(|ctx, _| ctx.plan.is(Mutant::ReleasesBeforeMinHold));
+        let options = HoldOptions::default()
+            .with_wait(acquire.short_wait())
+            .with_lease(Duration::from_secs(acquire.lease_secs.into()))
+            .with_hold_at_least(Duration::from_secs(if forgets_minimum {
+                0
+            } else {
+                params.min_hold_secs.into()
+            }));
+        let set = keys.as_deref().map(|keys| self.start_set(keys));
+        let section = watch::Sender::new(None);
+        let work = |block| self.enter(block, set, &section, params);
+        let mut call: Pin<Box<dyn Future<Output = Result<(), TicketError>> + Send>> = match &keys {
+            Some(keys) => Box::pin(self.broker.hold_all(keys, options, work)),
+            None => Box::pin(self.broker.hold_with(&acquire.key, options.with_limit(acquire.limit), work)),
+        };
+        let cancels_at_end = async {
+            let Some(pause) = params.cancels_after_end else { return pending().await };
+            let mut changes = section.subscribe();
+            drop(changes.wait_for(|section| section.as_ref().is_some_and(|it| it.ended.is_some())).await);
+            cancel_after(Some(pause)).await;
+        };
+        let result = tokio::select! {
+            biased;
+            result = &mut call => Some(result),
+            () = cancel_after(acquire.cancel_after) => None,
+            () = cancels_at_end => None,
+        };
+        let has_ended = section.borrow().as_ref().is_some_and(|section| section.ended.is_some());
+        let leaks = self.with(|ctx, _| {
+            ctx.ledger.count.cancelled_exits += u64::from(result.is_none() && has_ended);
+            result.is_none() && has_ended && ctx.plan.is(Mutant::CancelledHoldLeaks)
+        });
+        if leaks {
+            std::mem::forget(call);
+        } else {
+            drop(call);
+        }
+        set.inspect(|&set| self.end_set(set));
+        match (result, section.send_replace(None)) {
+            (Some(result), Some(section)) => {
+                self.check_outcome(result, &section, params.lease);
+                End::Granted
+            }
+            (Some(Err(error)), None) => self.failed(&error, fair),
+            (Some(Ok(())) | None, _) => End::NotGranted,
+        }
+    }
+
+    /// Reports the grants at once, because the client may cancel the block before its first poll.
+    fn enter<'a>(
+        &'a self,
+        block: Block,
+        set: Option<u64>,
+        section: &'a watch::Sender<Option<Section>>,
+        params: BlockParams,
+    ) -> impl Future<Output = ()> + Send + 'a {
+        let locks: Vec<_> = block.tickets().iter().map(|it| (it.key().to_owned(), it.token())).collect();
+        block.tickets().iter().for_each(|ticket| self.accept_hidden(ticket));
+        let min_hold = u64::from(params.min_hold_secs) * SECOND;
+        let started = self.with(|ctx, client| {
+            let tickets: Vec<_> = locks.iter().map(|(key, token)| (key.as_str(), *token)).collect();
+            set.inspect(|&set| ctx.ledger.check_set(set, &tickets));
+            if min_hold > 0 {
+                let tokens: Vec<_> = tickets.iter().map(|&(_, token)| token).collect();
+                ctx.ledger.holds_at_least(&tokens, client.machine.true_duration(min_hold));
+                tokens.iter().for_each(|&token| ctx.ledger.check_first_lease(token, min_hold));
+            }
+            ctx.now
+        });
+        let (monitor, leaked) = (block.monitor().loss_only(), params.leaks_handle.then(|| block.clone()));
+        section.send_replace(Some(Section { locks, monitor, started, ended: None, leaked }));
+        let guard = ExitGuard { worker: self, section, params };
+        async move {
+            let _guard = guard;
+            let steps = params.duration.div_ceil(params.lease / 5);
+            for _ in 0..steps {
+                sleep(Duration::from_nanos(params.duration / steps)).await;
+                for ticket in block.tickets() {
+                    self.holds_on(ticket);
+                    if ticket.remaining().is_zero() {
+                        let text = format!("a block runs after the lease of {}", ticket.token());
+                        self.with(|ctx, _| ctx.ledger.fail("Hold", text));
+                    }
+                }
+            }
+        }
+    }
+
+    /// A `hold` fails if, and only if, a lock was lost.
+    fn check_outcome(&self, result: Result<(), TicketError>, section: &Section, lease: Time) {
+        let tokens: Vec<_> = section.locks.iter().map(|&(_, token)| token).collect();
+        note(format_args!("the hold of {tokens:?} returns {result:?}, leaked: {}", section.leaked.is_some()));
+        self.with(|ctx, client| {
+            let block = section.started..section.ended.unwrap_or(ctx.now);
+            ctx.ledger.count.blocks += 1;
+            ctx.ledger.count.lost_blocks += u64::from(result.is_err());
+            let ignores = |error: &TicketError| {
+                ctx.plan.is(Mutant::HoldIgnoresLoss) && error.loss_reason() == Some(LossReason::NotHeld)
+            };
+            match result.err().filter(|error| !ignores(error)) {
+                None => tokens.iter().for_each(|&token| ctx.ledger.check_success(ctx.now, token, &block)),
+                Some(error) => match error.loss_reason().filter(|_| error.is_not_held()) {
+                    Some(reason) => {
+                        super::holder::check_loss(ctx, client, &tokens, (section.started, lease), reason)
+                    }
+                    None => ctx
+                        .ledger
+                        .fail("Hold", format!("the hold of {tokens:?} failed without a loss: {error}")),
+                },
+            }
+        });
+    }
+}

@@ -1,0 +1,121 @@
+//! The ways in which a caller ends its hold.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ticketing::{ErrorKind, Kept, Ticket};
+use ticketing_history::{Call, Outcome};
+use tokio::time::sleep;
+
+use super::Worker;
+use super::holder::RENEWAL_TIME;
+use crate::client::{Client, with};
+use crate::context::Context;
+use crate::mutant::Mutant;
+use crate::time::{MILLISECOND, SECOND, Time};
+use crate::trace::note;
+
+/// The time for which a client certainly retries a release.
+const RETRY_TIME: Time = 4_500 * MILLISECOND;
+
+impl Worker {
+    pub(super) async fn release(&self, ticket: Ticket) {
+        let token = ticket.token();
+        let begins = |ctx: &mut Context, client: &mut Client| {
+            if !ctx.plan.is(Mutant::ActsAfterRelease) {
+                ctx.ledger.releases(ctx.now, token);
+            }
+            note(format_args!("releases {token}"));
+            ctx.record.begins(ctx.now, client.who(), ticket.key(), Call::Release { token }, None)
+        };
+        let op = self.with(begins);
+        let outcome = ticket.release().await.map_err(|error| error.kind());
+        self.with(|ctx, client| {
+            let (outcome, how) = match outcome {
+                Ok(()) => {
+                    ctx.ledger.released(token);
+                    (Outcome::Released, "released")
+                }
+                Err(ErrorKind::NotHeld) => {
+                    ctx.ledger.not_held(ctx.now, token, true);
+                    // As with a resent release, one of the client's own requests ended the grant.
+                    (Outcome::NotHeld { retried: ctx.ledger.is_superseded(token) }, "was not held")
+                }
+                Err(kind) => {
+                    if ctx.fair {
+                        ctx.ledger.fail(
+                            "Liveness",
+                            format!("without any fault, the release of {token} failed: {kind}"),
+                        );
+                    }
+                    check_release(ctx, client.number, token, ctx.record.invoked(op));
+                    (Outcome::Indeterminate, "release unconfirmed")
+                }
+            };
+            ctx.record.ends(ctx.now, op, outcome);
+            note(format_args!("{token} {how}"));
+        });
+    }
+
+    /// Releases the lock, with effect from the end of a minimum hold.
+    pub(super) async fn release_after_minimum(&self, ticket: Ticket, granted_by: Time) {
+        let secs = self.with(|ctx, _| ctx.random.between(1, 6));
+        if ticket.hold_at_least(Duration::from_secs(secs)).await.is_err() {
+            return self.release(ticket).await;
+        }
+        self.holds_on(&ticket);
+        self.with(|ctx, client| {
+            ctx.ledger.holds_at_least(&[ticket.token()], client.machine.true_duration(secs * SECOND));
+        });
+        self.leaves(ticket.key(), ticket.token(), granted_by + secs * SECOND, None);
+        drop(ticket.release().await);
+    }
+
+    /// The caller stops acting on a lock, without learning the outcome of its release. The client must release
+    /// it now or at `not_before`, unless `monitor` reports a loss.
+    pub(super) fn leaves(&self, key: &str, token: u64, not_before: Time, monitor: Option<Kept>) {
+        let (now, number) = self.with(|ctx, client| {
+            ctx.ledger.releases(ctx.now, token);
+            ctx.record.begins(ctx.now, client.who(), key, Call::Release { token }, None);
+            (ctx.now, client.number)
+        });
+        // The client's clock may be slow.
+        let since = now + not_before.saturating_sub(now) / 100 * 101;
+        tokio::spawn(async move {
+            sleep(Duration::from_nanos(since - now + RETRY_TIME)).await;
+            if !monitor.is_some_and(|monitor| monitor.is_lost()) {
+                with(number, |ctx, _| check_release(ctx, number, token, since));
+            }
+        });
+    }
+
+    /// Releases token 0, or the ticket's token under another key. Neither is ever held.
+    pub(super) async fn release_foreign_token(&self, ticket: &Ticket) {
+        let choice = self.with(|ctx, _| {
+            let other = ctx
+                .plan
+                .keys
+                .get(ctx.random.index(ctx.plan.keys.len()))
+                .filter(|other| ***other != *ticket.key());
+            other.map_or_else(|| (ticket.key().into(), 0), |other| (Arc::clone(other), ticket.token()))
+        });
+        let (key, token) = choice;
+        if self.broker.release(&key, token).await.is_ok() {
+            self.with(|ctx, _| {
+                ctx.ledger.fail("Answer", format!("{token} was released, but never held {key}"));
+            });
+        }
+    }
+}
+
+/// A release that started at `since` has taken effect, if the leader was reachable.
+fn check_release(ctx: &mut Context, client: u8, token: u64, since: Time) {
+    let available = ctx.availability(client).longest_since(since);
+    if available >= RENEWAL_TIME && ctx.ledger.is_held(token) {
+        let millis = available / MILLISECOND;
+        ctx.ledger.fail(
+            "Healthy holder",
+            format!("{token} is not released, but the leader was reachable for {millis} ms"),
+        );
+    }
+}
