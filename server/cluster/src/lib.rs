@@ -96,6 +96,7 @@ pub use {
     node::Cluster,
     storage::error::DataDirError,
     storage::marker::StateDirError,
+    tasks::history::NoHistory,
     tasks::membership::progress::PlanStatus,
     tasks::secrets::CLIENT_SECRET,
     tasks::status::{AppliedLocks, MemberProgress, MemberStatus, ROLES, Status},

@@ -66,6 +66,8 @@ pub(crate) struct Inner {
     pub(crate) runs: AtomicU64,
     /// The admin address of this process, if it has one.
     pub(crate) admin: OnceLock<SocketAddr>,
+    /// Receives the other members' queries of the lock history, if this process serves them.
+    pub(crate) history_queries: OnceLock<mpsc::Sender<ticketing_peer::Call>>,
     /// The digest of this node's access policy, if it has one.
     pub(crate) policy: watch::Sender<Option<String>>,
     /// The secrets that the members compare, once the server has announced them.

@@ -101,6 +101,7 @@ impl Cluster {
             invitation: Mutex::new(None),
             runs: AtomicU64::new(0),
             admin: OnceLock::new(),
+            history_queries: OnceLock::new(),
             policy: watch::Sender::new(None),
             secrets: watch::Sender::new(None),
             config,

@@ -6,6 +6,7 @@ pub(crate) mod dead_leader;
 pub(crate) mod epoch;
 pub(crate) mod grace;
 mod handover;
+pub(crate) mod history;
 pub(crate) mod membership;
 pub(crate) mod peer_service;
 mod proposal;

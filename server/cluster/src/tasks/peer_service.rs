@@ -124,6 +124,10 @@ impl Handler for PeerConnection {
             kind::ROUND_TRIP => {
                 call.reply.send(encode(&self.inner.config.timing.round_trip_millis()));
             }
+            kind::HISTORY => match self.same_cluster() {
+                Some(_) => self.inner.queue_history_query(call),
+                None => call.reply.fail("this process is not a node of the caller's cluster"),
+            },
             kind::ACKNOWLEDGED | kind::REGRESSED => match self.same_cluster() {
                 Some(running) => self.regression(&running, call),
                 None => call.reply.fail("this process is not a node of the caller's cluster"),

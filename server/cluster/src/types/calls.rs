@@ -44,6 +44,8 @@ pub(crate) mod kind {
     pub(crate) const POLICY: u8 = 37;
     /// Queries MACs of the secrets, to compare them. To any process.
     pub(crate) const SECRETS: u8 = 44;
+    /// Queries the lock history. To any node of the caller's cluster.
+    pub(crate) const HISTORY: u8 = 46;
     /// Raft `AppendEntries`.
     pub(crate) const APPEND: u8 = 16;
     /// Raft `RequestVote`.
