@@ -22,6 +22,9 @@ const MAX_RENEWAL_SHORTFALL: Duration = Duration::from_millis(1500);
 /// The shortest renewal confirms a grant without prolonging its lease.
 const CONFIRMATION_LEASE: Duration = Duration::from_secs(1);
 
+/// How long a finished command waits to report its end during a minimum hold.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// Held locks and the schedule of their lease.
 #[derive(Debug)]
 pub(crate) struct CommandLease {
@@ -201,6 +204,8 @@ impl CommandLease {
             output::note(&format!("{} {state} when the command exited: {reason}", self.held.names()));
             self.let_expire();
         } else if self.started.elapsed() < self.plan.min_hold {
+            // Without this, the server's history would record a crash.
+            let _ = timeout(REPORT_TIMEOUT, self.held.renew(CONFIRMATION_LEASE)).await;
             self.let_expire();
         } else if let Err(error) = self.held.release().await {
             output::note(Failure::from(error).message());

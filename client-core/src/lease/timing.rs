@@ -89,9 +89,17 @@ impl Lease {
     }
 
     /// Checks that the server still has the grant, for a `hold` that ends without a release. The shortest
-    /// renewal does that, and does not prolong a lease that the holder may rely on.
+    /// renewal does that, and does not prolong a lease that the holder may rely on. The server's history takes it
+    /// as the end of the work, and reports a later expiry as a release.
     pub(crate) async fn confirm(&self, permit: Permit) -> Result<(), TicketError> {
         self.request(permit, 1).await.map_err(|cause| cause.for_token(&self.key, self.token))
+    }
+
+    /// Like [`confirm`](Self::confirm) while other work continues under a lease of `lease_secs`.
+    pub(crate) async fn confirm_in_use(&self, permit: Permit, lease_secs: u8) -> Result<(), TicketError> {
+        self.request(permit, lease_secs.clamp(1, 2))
+            .await
+            .map_err(|cause| cause.for_token(&self.key, self.token))
     }
 
     pub(crate) fn left(&self) -> Duration {

@@ -14,11 +14,16 @@ use tokio::sync::mpsc;
 
 use crate::broker::{Phase, Shared};
 use crate::connection::Response;
+use crate::lease::timing::Lease;
 use crate::lock::orphan::resolve;
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::retry::{NoResponse, Retry};
 use crate::state::held_locks::Lock;
 use crate::state::quota::{Background, Compensation, Permit, QuotaClass, Release};
+use crate::system::clock::MILLISECOND;
+
+/// How long a close waits to report the end of the work during a minimum hold.
+const REPORT_TIMEOUT: u64 = 250 * MILLISECOND;
 
 /// Maximum number of background releases in flight.
 const MAX_BACKGROUND_RELEASES: usize = 512;
@@ -89,7 +94,15 @@ impl Drop for ExplicitRelease {
 
 /// Releases a lock in the background at the end of its minimum hold. Its lease covers that time, so if the
 /// client closes first, the lease simply expires. With `delays_close`, a close waits instead, if its drain timeout allows.
-pub(crate) fn release_at(shared: &Arc<Shared>, lock: Lock, at: u64, delays_close: bool) {
+/// Otherwise it briefly tries to report the end of the work under the `unreported` lease, so that the server does not
+/// record a crash.
+pub(crate) fn release_at(
+    shared: &Arc<Shared>,
+    lock: Lock,
+    at: u64,
+    delays_close: bool,
+    unreported: Option<Lease>,
+) {
     let Some(permit) = shared.quotas.admit(QuotaClass::Deferred) else {
         let (key, token) = (&*lock.key, lock.token);
         return tracing::warn!(key, token, "too many minimum holds; lock stays held until its lease expires");
@@ -105,6 +118,13 @@ pub(crate) fn release_at(shared: &Arc<Shared>, lock: Lock, at: u64, delays_close
         if !is_closing || waits && pause_until(&client, at).await {
             client.quotas.release_in_background(lock);
         } else {
+            if let Some(lease) = unreported {
+                tokio::select! {
+                    biased;
+                    _ = lease.confirm(client.quotas.admit_unbounded(QuotaClass::Renewal)) => {}
+                    _ = pause_until(&client, client.now().saturating_add(REPORT_TIMEOUT)) => {}
+                }
+            }
             tracing::info!(
                 key = &*lock.key,
                 token = lock.token,

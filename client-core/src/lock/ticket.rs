@@ -142,7 +142,9 @@ impl Ticket {
             return Some(lock);
         }
         let delays_close = self.is_hold() && self.lease.expiry() > not_before.saturating_add(SECOND);
-        release_at(&self.broker_ref.0, lock, not_before, delays_close);
+        // A `hold` has already reported its end.
+        let unreported = (!self.is_hold()).then(|| self.lease());
+        release_at(&self.broker_ref.0, lock, not_before, delays_close, unreported);
         None
     }
 

@@ -49,8 +49,8 @@ impl Ticket {
 
     /// Like [`exit_hold`](Self::exit_hold), for a lock that stays held.
     pub(crate) fn confirm_hold(&self) -> impl Future<Output = Result<(), TicketError>> + use<> {
-        let (lease, permit) = (self.lease(), self.hold_permit());
-        async move { lease.confirm(permit).await.or_else(|error| outcome(&lease, &error)) }
+        let (lease, permit, lease_secs) = (self.lease(), self.hold_permit(), self.params.lease_secs);
+        async move { lease.confirm_in_use(permit, lease_secs).await.or_else(|error| outcome(&lease, &error)) }
     }
 
     pub(crate) fn lost(&self, reason: LossReason) -> TicketError {

@@ -22,6 +22,41 @@ impl Engine {
         self.pipeline.record(HoldEvent { record, key: &lock.key, value });
     }
 
+    /// Visits the committed grants of `key`, each as a [`HoldChange::Granted`] event at `now`.
+    pub fn holds_of(&self, now: Nanos, key: &[u8], mut visit: impl FnMut(HoldEvent<'_>)) {
+        self.locks.find(key).into_iter().for_each(|lock| self.visit_holds(now, lock, &mut visit));
+    }
+
+    /// Like [`Self::holds_of`] for about `count` grants, with the cursor of [`Self::held_keys`].
+    pub fn scan_holds(
+        &self,
+        now: Nanos,
+        from: u32,
+        count: u32,
+        mut visit: impl FnMut(HoldEvent<'_>),
+    ) -> Option<u32> {
+        let mut visited = 0;
+        (from..self.locks.end()).find(|&lock| {
+            let is_done = visited >= count;
+            if !is_done {
+                self.visit_holds(now, lock, &mut visit);
+                visited += self.locks.get(lock).map_or(1, |lock| lock.holder_count().max(1));
+            }
+            is_done
+        })
+    }
+
+    fn visit_holds(&self, now: Nanos, lock_id: u32, visit: &mut impl FnMut(HoldEvent<'_>)) {
+        let Some(lock) = self.locks.get(lock_id) else { return };
+        let value = self.locks.value(lock_id).unwrap_or_default();
+        for id in self.locks.grants_of(lock_id) {
+            if let Some(grant) = self.locks.grant(id).filter(|grant| grant.lease.is_some()) {
+                let record = &HoldRecord::new(now, HoldChange::Granted, grant, !id.is_exclusive(), None);
+                visit(HoldEvent { record, key: &lock.key, value });
+            }
+        }
+    }
+
     /// Returns the recorded events that the caller has not taken yet, committed or not.
     pub fn pending_hold_events(&self) -> impl Iterator<Item = &HoldRecord> {
         self.pipeline.hold_records()
@@ -63,8 +98,7 @@ mod tests {
         decider.drain(|_, _| {});
         decider.take_hold_events(&mut events);
         let text = |HoldEvent { record, value, .. }| {
-            let (change, wait, value) =
-                (record.change.name(), record.wait_ms().unwrap(), value.escape_ascii());
+            let (change, wait, value) = (record.name(), record.wait_ms().unwrap(), value.escape_ascii());
             format!("{change} {} {wait}+{}{value}", record.token, record.held_ms())
         };
         events.iter().map(text).collect::<Vec<_>>().join(", ")
@@ -74,6 +108,7 @@ mod tests {
     fn every_change_is_reported_after_its_commit_with_wait_and_hold_time() {
         let (key, received) = (KEY, 8_500 * MILLISECOND);
         let from = |connection, request| Input::Request(ConnId(connection), request);
+        let renew = |token, lease_secs| from(token, Request::Renew { lease_secs, token, key, received });
         let mut decider = leader();
         for (ms, input, expected) in [
             (1_250, acquire(1, 1_250), "granted 1 0+0"),
@@ -91,6 +126,13 @@ mod tests {
             (12_001, Input::Undelivered { token: 4, key }, "undelivered 4 0+1"),
             (13_000, acquire(5, 13_000), "granted 5 0+0"),
             (13_002, from(ConnId(6).for_operator().0, Request::Release { token: 5, key }), "forced 5 0+2"),
+            (20_000, acquire(6, 20_000), "granted 6 0+0"),
+            (20_001, renew(6, 1), ""),
+            (30_000, Input::Tick, "released 6 0+10000"),
+            (30_000, acquire(7, 30_000), "granted 7 0+0"),
+            (30_001, renew(7, 1), ""),
+            (30_002, renew(7, 2), ""),
+            (40_000, Input::Tick, "expired 7 0+10000"),
         ] {
             decider.handle(ms * MILLISECOND, input);
             while let Some((epoch, batch)) = decider.seal() {

@@ -70,9 +70,10 @@ impl Engine {
         std::mem::take(&mut self.expired)
     }
 
-    /// Adds an expiring lease to the sample.
+    /// Adds an expiring lease to the sample, unless its holder had finished.
     pub(crate) fn sample_expired(&mut self, now: Nanos, id: GrantId) {
         if self.expired.len() < MAX_EXPIRED_SAMPLE
+            && self.locks.grant(id).is_some_and(|grant| !grant.timing.is_finished())
             && let Some(lock) = self.locks.lock_of(id).and_then(|lock| self.locks.get(lock))
             && let Some(Holding { owner, token, connection, held_secs, .. }) = self.holding(now, id)
         {

@@ -31,6 +31,7 @@ use crate::types::{Nanos, Seq};
 pub struct Replica {
     table: Table,
     progress: Progress,
+    previous: Progress,
 }
 
 /// The position of a replica: its epoch and the number of batches applied.
@@ -66,7 +67,7 @@ impl Replica {
     /// Creates a replica from a snapshot.
     #[must_use]
     pub const fn restore(table: Table, progress: Progress) -> Self {
-        Self { table, progress }
+        Self { table, progress, previous: Progress { epoch: None, batches: 0, first_token: 0 } }
     }
 
     /// Returns the lock table.
@@ -79,6 +80,13 @@ impl Replica {
     #[must_use]
     pub const fn progress(&self) -> Progress {
         self.progress
+    }
+
+    /// Returns the position at which the previous epoch ended. It is not replicated state: without an epoch,
+    /// it is unknown, as after a snapshot.
+    #[must_use]
+    pub const fn previous(&self) -> Progress {
+        self.previous
     }
 
     /// Checks all invariants by scanning the whole state. Used only by tests.
@@ -98,6 +106,7 @@ impl Replica {
             return false;
         }
         let first_token = self.progress.first_token.max(first_token);
+        self.previous = self.progress;
         self.progress = Progress { epoch: Some(epoch), batches: 0, first_token };
         true
     }

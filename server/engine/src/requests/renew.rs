@@ -38,6 +38,8 @@ impl Engine {
         // holder's, since a new leader has no other.
         grant.verified = true;
         grant.connection = connection;
+        // Clients send the shortest renewal when their work has ended and they may leave the lease to expire.
+        grant.timing.set_finished(lease_secs == 1 && grant.lease_secs > 1);
 
         let (held_secs, room_secs) = grant.hold_budget(now, max_hold_secs);
         let secs = lease_secs.min(room_secs);

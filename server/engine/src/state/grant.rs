@@ -29,17 +29,19 @@ pub(crate) struct Grant {
     pub(crate) lease: Option<TimerId>,
 }
 
-/// The milliseconds within `held_since` (10 bits) and the wait (22 bits), for the history. They are
-/// packed into what would otherwise be padding.
+/// For the history: the milliseconds within `held_since` (10 bits), whether the holder has finished (1 bit), and
+/// the wait (21 bits). They are packed into what would otherwise be padding.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HoldTiming(u32);
 
 impl HoldTiming {
     /// A previous leader made the grant.
-    const UNKNOWN: Self = Self(u32::MAX << 10);
+    const UNKNOWN: Self = Self(u32::MAX << 11);
 
-    /// A wait of at least this many milliseconds (35 minutes) is stored in seconds, above this value.
-    const LONG_WAIT: u32 = 1 << 21;
+    const FINISHED: u32 = 1 << 10;
+
+    /// A wait of at least this many milliseconds (17 minutes) is stored in seconds, above this value.
+    const LONG_WAIT: u32 = 1 << 20;
 
     pub(crate) fn new(now: Nanos, wait_ms: u64) -> Self {
         let wait_ms = u32::try_from(wait_ms).unwrap_or(u32::MAX);
@@ -48,16 +50,24 @@ impl HoldTiming {
         } else {
             Self::LONG_WAIT + (wait_ms / 1000).min(Self::LONG_WAIT - 2)
         };
-        Self(wait << 10 | (now / MILLISECOND % 1000) as u32)
+        Self(wait << 11 | (now / MILLISECOND % 1000) as u32)
     }
 
     pub(crate) const fn start_subsec_ms(self) -> u32 {
         self.0 & 0x3ff
     }
 
+    pub(crate) const fn is_finished(self) -> bool {
+        self.0 & Self::FINISHED != 0
+    }
+
+    pub(crate) const fn set_finished(&mut self, is_finished: bool) {
+        self.0 = self.0 & !Self::FINISHED | if is_finished { Self::FINISHED } else { 0 };
+    }
+
     pub(crate) const fn wait_ms(self) -> Option<u64> {
-        match self.0 >> 10 {
-            _ if self.0 == Self::UNKNOWN.0 => None,
+        match self.0 >> 11 {
+            _ if self.0 >= Self::UNKNOWN.0 => None,
             wait @ ..Self::LONG_WAIT => Some(wait as u64),
             wait => Some((wait - Self::LONG_WAIT) as u64 * 1000),
         }
@@ -161,7 +171,7 @@ mod tests {
 
     #[test]
     fn long_waits_lose_precision_and_then_saturate() {
-        let stored = [2_097_151, 2_097_152, u64::MAX].map(|wait_ms| HoldTiming::new(0, wait_ms).wait_ms());
-        assert_eq!(stored, [2_097_151, 2_097_000, 2_097_150_000].map(Some));
+        let stored = [1_048_575, 1_048_576, u64::MAX].map(|wait_ms| HoldTiming::new(0, wait_ms).wait_ms());
+        assert_eq!(stored, [1_048_575, 1_048_000, 1_048_574_000].map(Some));
     }
 }

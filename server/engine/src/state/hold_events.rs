@@ -105,6 +105,24 @@ impl HoldRecord {
         }
     }
 
+    /// Returns whether the holder has reported the end of its work, by renewing a longer lease for one second.
+    #[must_use]
+    pub const fn is_finished(&self) -> bool {
+        self.timing.is_finished()
+    }
+
+    /// Returns whether the lease of a finished holder has expired, as it does after a minimum hold.
+    #[must_use]
+    pub const fn is_deferred(&self) -> bool {
+        matches!(self.change, HoldChange::Expired) && self.is_finished()
+    }
+
+    /// Returns the name of the change. A deferred end counts as a release.
+    #[must_use]
+    pub const fn name(&self) -> &'static str {
+        if self.is_deferred() { HoldChange::Released } else { self.change }.name()
+    }
+
     /// Returns the holder's connection, or `None` if it has had none to this leader.
     #[must_use]
     pub fn connection(&self) -> Option<ConnId> {
