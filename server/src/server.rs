@@ -17,7 +17,7 @@ use tracing::{error, info, warn};
 use crate::admin::forced_releases::ForcedReleases;
 use crate::admin::member_health::HealthTracker;
 use crate::admin::state::Admin;
-use crate::admin::{disk_space, pages};
+use crate::admin::{disk_space, history_parts, pages};
 use crate::client::listener::{self, bind};
 use crate::client::mailbox::Message;
 use crate::clock::Clock;
@@ -28,6 +28,7 @@ use crate::driver::recorder::Recorder;
 use crate::driver::{Driver, Published, QueueWriter};
 use crate::engine::{engine, random};
 use crate::expired_leases;
+use crate::history::archiver::Archiver;
 use crate::history::sweep;
 use crate::history::writer::Writer;
 use crate::mode::Mode;
@@ -178,6 +179,7 @@ struct Instance {
     admin: Option<JoinHandle<()>>,
     reload: Arc<Notify>,
     event_log: Option<Writer>,
+    archiver: Archiver,
     /// The replicated log; `None` for an in-memory standalone server.
     cluster: Option<Cluster>,
     has_peers: bool,
@@ -205,6 +207,7 @@ impl Instance {
 
         let event_log = start_history(&config, &shared)?;
         let published = Published::default();
+        let archiver = Archiver::start(&shared, &published);
         let (expired, expired_receiver) = expired_leases::channel();
         log_start(&config, mode.status.domain);
         let cluster = mode.cluster();
@@ -262,6 +265,7 @@ impl Instance {
                 forced: ForcedReleases::default(),
                 disk_space,
             };
+            tokio::spawn(history_parts::serve_members(admin.clone()));
             tokio::spawn(pages::serve(socket, admin))
         });
 
@@ -291,6 +295,7 @@ impl Instance {
             admin,
             reload,
             event_log,
+            archiver,
             cluster,
             has_peers,
         })
@@ -338,6 +343,7 @@ impl Instance {
 
     async fn shutdown(self, hurry: impl Future<Output = ()>) {
         let (shared, start) = (&self.shared, Instant::now());
+        self.archiver.save_holders().await;
         // Before the drain, so that no client is rejected during the transfer.
         if let Some(cluster) = self.cluster.as_ref().filter(|_| self.has_peers) {
             cluster.hand_over(TRANSFER_TIMEOUT).await;
@@ -374,9 +380,12 @@ impl Instance {
             // Everything that was acknowledged is already on disk.
             let _ = timeout(LOG_CLOSE_TIMEOUT, cluster.shutdown()).await;
         }
-        if let Some(event_log) = &self.event_log {
-            event_log.flush().await;
-        }
+        let event_log = async {
+            if let Some(event_log) = &self.event_log {
+                event_log.flush().await;
+            }
+        };
+        tokio::join!(event_log, self.archiver.flush());
     }
 }
 

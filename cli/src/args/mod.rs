@@ -8,6 +8,7 @@ mod hold;
 pub(crate) mod ignored_env;
 mod loss_signal;
 mod operator;
+pub(crate) mod time;
 mod validate;
 
 use std::ffi::OsString;

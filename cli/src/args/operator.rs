@@ -96,15 +96,33 @@ pub(crate) struct Show {
 /// List a key's recent holds: the holder, the wait, the hold time and how each ended.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Each server records the holds that end while it is the leader. For a cluster,
-list all members in --admin. Periods that none of them covers are reported.
+One admin address covers the whole cluster. Unreachable members, and periods from
+which holds may be missing, are reported.
 
-Example:
-  ticketing history payroll")]
+TIME is local (see TZ) unless it has a zone: 03:12, 'yesterday 23:50',
+'2026-12-29 03:12', '03:12 UTC', 2026-12-29T03:12:00Z, now, or an age such as 2h.
+
+Examples:
+  Show the holder at 03:12 last night:
+    ticketing history payroll --at 03:12
+  List the holds of the last two hours:
+    ticketing history payroll --since 2h")]
 pub(crate) struct History {
     /// Lock key.
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub(crate) key: String,
+
+    /// List the holders at this time, including those that still hold the key.
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, conflicts_with_all = ["since", "until"])]
+    pub(crate) at: Option<String>,
+
+    /// List only holds that lasted until this time or later, including current ones.
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    pub(crate) since: Option<String>,
+
+    /// List only holds that started at this time or earlier, including current ones.
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    pub(crate) until: Option<String>,
 
     /// Maximum number of holds: 1 to 1000.
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=1000))]
@@ -120,7 +138,7 @@ pub(crate) struct History {
 
 /// List forced releases with their time, reason and holder.
 ///
-/// Each server reports its last 20 since it started. The server log has all of them.
+/// Each server reports its last 20 of each tenant since it started. The server log has all of them.
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Example:

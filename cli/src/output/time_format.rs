@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use time::UtcDateTime;
+use jiff::Timestamp;
 
 /// `3 s`, `4 min 7 s`, `2 h 5 min`.
 pub(crate) fn duration(time: Duration) -> String {
@@ -17,12 +17,8 @@ pub(crate) fn duration(time: Duration) -> String {
 /// Formats Unix milliseconds as `2026-12-24 16:11:20 UTC`. UTC matches the server logs in any local
 /// time zone.
 pub(crate) fn timestamp(unix_millis: u64) -> String {
-    let secs = i64::try_from(unix_millis / 1000).ok();
-    let Some(time) = secs.and_then(|secs| UtcDateTime::from_unix_timestamp(secs).ok()) else {
-        return "unknown".to_owned();
-    };
-    let (hour, minute, second) = time.as_hms();
-    format!("{} {hour:02}:{minute:02}:{second:02} UTC", time.date())
+    let time = i64::try_from(unix_millis).ok().and_then(|millis| Timestamp::from_millisecond(millis).ok());
+    time.map_or_else(|| "unknown".to_owned(), |time| time.strftime("%F %T UTC").to_string())
 }
 
 /// `2026-12-24 16:11:20 UTC, for 35 s`.

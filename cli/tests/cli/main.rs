@@ -11,6 +11,7 @@ mod descendants;
 mod election;
 mod exit_codes;
 mod failover;
+mod history;
 mod hold;
 mod lease;
 mod lock;

@@ -1,11 +1,15 @@
 //! The most recent forced releases on this server. The server's log records all of them.
 
-use std::collections::VecDeque;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use serde::Serialize;
 
-/// The number of releases to keep.
+use crate::history::layout::Layout;
+use crate::policy::Policy;
+
+/// The number of releases to keep for each tenant.
 const CAPACITY: usize = 20;
 
 /// A lock that an operator released by force.
@@ -26,19 +30,31 @@ pub(crate) struct ForcedRelease {
     pub(crate) credential: Option<String>,
 }
 
-/// The most recent releases, newest first.
+/// The most recent releases of each tenant's keys, each with its number in the order of all releases.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ForcedReleases(Arc<Mutex<VecDeque<ForcedRelease>>>);
+pub(crate) struct ForcedReleases(Arc<Mutex<(u64, ByTenant)>>);
+
+type ByTenant = BTreeMap<String, VecDeque<(u64, ForcedRelease)>>;
 
 impl ForcedReleases {
-    pub(crate) fn record(&self, release: ForcedRelease) {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        last.push_front(release);
+    pub(crate) fn record(&self, policy: Option<&Policy>, release: ForcedRelease) {
+        self.record_for(Layout::of(policy).tenant_of(release.key.as_bytes()), release);
+    }
+
+    fn record_for(&self, tenant: &str, release: ForcedRelease) {
+        let (count, by_tenant) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = by_tenant.entry(tenant.into()).or_default();
+        *count += 1;
+        last.push_front((*count, release));
         last.truncate(CAPACITY);
     }
 
+    /// The releases of all tenants, newest first.
     pub(crate) fn last(&self) -> Vec<ForcedRelease> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+        let (_, by_tenant) = &*self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = by_tenant.values().flatten().collect::<Vec<_>>();
+        all.sort_unstable_by_key(|(number, _)| Reverse(*number));
+        all.into_iter().map(|(_, release)| release.clone()).collect()
     }
 }
 
@@ -47,10 +63,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_most_recent_are_kept() {
+    fn only_the_most_recent_of_each_tenant_are_kept() {
         let releases = ForcedReleases::default();
-        (0..100).for_each(|at_ms| releases.record(ForcedRelease { at_ms, ..ForcedRelease::default() }));
+        for at_ms in 0..100 {
+            let tenant = if at_ms == 0 { "quiet" } else { "busy" };
+            releases.record_for(tenant, ForcedRelease { at_ms, ..ForcedRelease::default() });
+        }
         let times = releases.last().iter().map(|release| release.at_ms).collect::<Vec<_>>();
-        assert_eq!(times, (80..100).rev().collect::<Vec<_>>());
+        assert_eq!(times, (80..100).rev().chain([0]).collect::<Vec<_>>());
     }
 }

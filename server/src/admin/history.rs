@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::{ConnectInfo, Query, State};
 use axum::http::{HeaderMap, StatusCode};
@@ -10,18 +10,21 @@ use axum::routing::get;
 use axum::{Json, Router};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use ticketing_engine::{HoldChange, HoldEvent};
+use ticketing_cluster::NoHistory;
+use ticketing_engine::HoldChange;
 use ticketing_protocol::Key;
-use tokio::task::spawn_blocking;
 
 use crate::admin::caller::{Caller, ErrorResponse};
+use crate::admin::history_parts::{local_part, remote_parts, search_ring};
 use crate::admin::selection::{check_limit, default_limit};
 use crate::admin::state::Admin;
-use crate::client::addresses::Client;
-use crate::clock::WallClock;
-use crate::history::ring::Ring;
+use crate::history::coverage::{Coverage, Gap, ONGOING, gaps};
+use crate::history::hold::{Hold, Identity};
+use crate::history::search::{self, Page};
 use crate::policy::Right;
-use crate::shared::Shared;
+
+/// A query that waits longer than this, for a slow member or disk, lets the next one start.
+const MAX_EXCLUSIVE: Duration = Duration::from_millis(500);
 
 pub(crate) fn router() -> Router<Admin> {
     Router::new().route("/history", get(history)).route("/contention", get(contention))
@@ -35,6 +38,26 @@ struct HistoryParams {
     limit: usize,
     /// Selects the holds with a smaller token.
     before: Option<String>,
+    since_ms: Option<u64>,
+    until_ms: Option<u64>,
+    /// Whether to query the other members too.
+    #[serde(default)]
+    cluster: bool,
+}
+
+impl HistoryParams {
+    fn query(self) -> Result<search::Query, ErrorResponse> {
+        let Self { key, limit, before, since_ms, until_ms, .. } = self;
+        let bad_request = |message: String| (StatusCode::BAD_REQUEST, message);
+        check_limit(limit)?;
+        Key::new(&key).map_err(|error| bad_request(format!("invalid key: {error}\n")))?;
+        let before = before.map_or(Ok(u128::MAX), |token| token.parse());
+        let before = before.map_err(|_| bad_request("before must be a fencing token\n".to_owned()))?;
+        // 0 is never a token.
+        let max_token = before.saturating_sub(1).try_into().unwrap_or(u64::MAX);
+        let window = since_ms.or(until_ms).map(|_| (since_ms.unwrap_or(0), until_ms.unwrap_or(u64::MAX)));
+        Ok(search::Query { key, limit, max_token, window })
+    }
 }
 
 /// `GET /history`
@@ -42,49 +65,80 @@ async fn history(
     State(admin): State<Admin>,
     ConnectInfo(caller): ConnectInfo<Caller>,
     headers: HeaderMap,
-    Query(HistoryParams { key, limit, before }): Query<HistoryParams>,
+    Query(params): Query<HistoryParams>,
 ) -> Result<Json<Value>, ErrorResponse> {
     caller.check(&headers)?;
-    caller.require(Right::Observe, &key)?;
-    check_limit(limit)?;
-    Key::new(&key).map_err(|error| (StatusCode::BAD_REQUEST, format!("invalid key: {error}\n")))?;
-    let before = before.map_or(Ok(u128::MAX), |token| token.parse());
-    let before =
-        before.map_err(|_| (StatusCode::BAD_REQUEST, "before must be a fencing token\n".to_owned()))?;
-    let page = search(&admin, move |ring, shared, wall| {
-        let is_selected =
-            |hold: &HoldEvent<'_>| hold.key == key.as_bytes() && u128::from(hold.record.token) < before;
-        let mut holds = ring.holds().filter(is_selected).collect::<Vec<_>>();
-        holds.sort_unstable_by_key(|hold| Reverse(hold.record.token));
-        let next = holds.get(limit).and(holds.get(limit - 1)).map(|last| last.record.token.to_string());
-        let holds = holds.into_iter().take(limit).map(|hold| hold_json(hold, shared, wall));
-        json!({ "key": key, "holds": holds.collect::<Value>(), "next": next })
+    caller.require(Right::Observe, &params.key)?;
+    let (is_for_cluster, query) = (params.cluster, params.query()?);
+    let permit = admin.history_permit.acquire().await;
+    let mut parts = std::pin::pin!(async {
+        let remote = async { if is_for_cluster { remote_parts(&admin, &query).await } else { Vec::new() } };
+        tokio::join!(local_part(&admin, &query), remote)
     });
-    page.await.map(Json)
+    let early = tokio::time::timeout(MAX_EXCLUSIVE, &mut parts).await;
+    drop(permit);
+    let (local, remote) = if let Ok(parts) = early { parts } else { parts.await };
+
+    let (mut all, mut missing) = (local.ok_or_else(disabled)?, Vec::new());
+    for (member, part) in remote {
+        match part {
+            Ok(part) => all.merge(part),
+            Err(cause) => missing.push(missing_json(&member, cause)),
+        }
+    }
+    let Page { holds, has_more, gaps } = all.into_page(&query);
+    Ok(Json(json!({
+        "key": query.key,
+        "holds": holds.iter().map(hold_json).collect::<Value>(),
+        "next": holds.last().filter(|_| has_more).map(|last| last.token.to_string()),
+        "gaps": gaps_json(&gaps),
+        "missing": missing,
+    })))
 }
 
-fn hold_json(HoldEvent { record, value, .. }: HoldEvent<'_>, shared: &Shared, wall: WallClock) -> Value {
-    let mut hold = client_json(shared.addresses.holder(record).as_ref());
-    let released_by = record.released_by().map(|by| client_json(shared.addresses.of(Some(by), 0).as_ref()));
+fn disabled() -> ErrorResponse {
+    (StatusCode::CONFLICT, "lock history is disabled (--history 0)\n".to_owned())
+}
+
+fn hold_json(hold: &Hold) -> Value {
+    let mut json = client_json(&hold.holder);
     // A string, because JSON parsers round 64-bit numbers.
-    hold["token"] = record.token.to_string().into();
-    hold["granted_at_ms"] = wall.unix_ms(record.at).saturating_sub(record.held_ms()).into();
-    hold["wait_ms"] = record.wait_ms().into();
-    hold["held_ms"] = record.held_ms().into();
-    hold["end"] = record.change.name().into();
-    hold["released_by"] = released_by.into();
-    hold["inherited"] = record.wait_ms().is_none().into();
-    hold["shared"] = record.is_shared.into();
-    hold["value"] = (!value.is_empty()).then(|| String::from_utf8_lossy(value)).into();
-    hold
+    json["token"] = hold.token.to_string().into();
+    json["granted_at_ms"] = hold.granted_at_ms.into();
+    json["wait_ms"] = hold.wait_ms.filter(|_| !hold.inherited).into();
+    json["held_ms"] = hold.held_ms.into();
+    json["end"] = hold.end.as_str().into();
+    json["deferred"] = (hold.deferred && hold.end == "released").into();
+    json["released_by"] = hold.released_by.as_ref().map(client_json).into();
+    json["inherited"] = hold.inherited.into();
+    json["shared"] = hold.shared.into();
+    json["value"] = hold.value.as_deref().into();
+    json
 }
 
-fn client_json(client: Option<&Client>) -> Value {
-    json!({
-        "client": client.map(|client| client.address.to_string()),
-        "client_name": client.and_then(|client| client.name.as_deref()),
-        "credential": client.and_then(|client| client.credential.as_deref()),
-    })
+fn client_json(Identity { client, name, credential }: &Identity) -> Value {
+    json!({ "client": client, "client_name": name, "credential": credential })
+}
+
+fn gaps_json(gaps: &[Gap]) -> Value {
+    let gap_json = |&Gap { from, to, coverage }: &Gap| {
+        json!({
+            "from_ms": (from > 0).then_some(from),
+            "to_ms": (to < ONGOING).then_some(to),
+            "reason": if coverage == Coverage::NotLeader { "not_leader" } else { "evicted" },
+            "has_notable": coverage == Coverage::Notable,
+        })
+    };
+    gaps.iter().map(gap_json).collect()
+}
+
+fn missing_json(member: &str, cause: NoHistory) -> Value {
+    let cause = match cause {
+        NoHistory::Unreachable => "unreachable",
+        NoHistory::Unsupported => "unsupported",
+        NoHistory::Disabled => "disabled",
+    };
+    json!({ "member": member, "cause": cause })
 }
 
 #[derive(Debug, Deserialize)]
@@ -105,6 +159,7 @@ async fn contention(
 ) -> Result<Json<Value>, ErrorResponse> {
     caller.check(&headers)?;
     check_limit(limit)?;
+    let _permit = admin.history_permit.acquire().await;
     let is_selected = move |key: &[u8]| key.starts_with(prefix.as_bytes()) && caller.may(Right::Observe, key);
     most_waited(&admin, limit, is_selected).await.map(Json)
 }
@@ -115,7 +170,8 @@ pub(crate) async fn most_waited(
     limit: usize,
     is_selected: impl Fn(&[u8]) -> bool + Send + 'static,
 ) -> Result<Value, ErrorResponse> {
-    let page = search(admin, move |ring, _, _| {
+    let (wall, has_quorum) = (admin.shared.clock.wall(), admin.can_commit());
+    let page = search_ring(admin, move |ring| {
         let mut by_key = BTreeMap::<_, (u64, u64, u64)>::new();
         // The successor of a replaced hold reports the same wait.
         for hold in ring.holds().filter(|hold| hold.record.change != HoldChange::Replaced) {
@@ -132,30 +188,15 @@ pub(crate) async fn most_waited(
             let key = String::from_utf8_lossy(key);
             json!({ "key": key, "total_wait_ms": total, "max_wait_ms": max, "waits": waits })
         });
-        json!({ "keys": keys.collect::<Value>() })
+        // One key of each tenant that the caller may see: the gaps of another would reveal its load.
+        let prefixes = ring.layout.prefixes.iter().map(|prefix| prefix.text.as_bytes()).chain([&[][..]]);
+        let holds = ring.holds().map(|hold| hold.key);
+        let mut by_tenant = BTreeMap::new();
+        for key in prefixes.chain(holds).filter(|key| is_selected(key)) {
+            by_tenant.insert(ring.layout.tenant_of(key), key);
+        }
+        let source = ring.source(&Vec::from_iter(by_tenant.into_values()), has_quorum, wall);
+        json!({ "keys": keys.collect::<Value>(), "gaps": gaps_json(&gaps(&[source])) })
     });
-    page.await
-}
-
-/// Builds a response off the threads that serve clients, and adds the gaps to it.
-async fn search(
-    admin: &Admin,
-    respond: impl FnOnce(&Ring, &Shared, WallClock) -> Value + Send + 'static,
-) -> Result<Value, ErrorResponse> {
-    // A snapshot keeps evicted segments alive, so searches run one at a time.
-    let permit = Arc::clone(&admin.history_permit).acquire_owned().await;
-    let disabled = || (StatusCode::CONFLICT, "lock history is disabled (--history 0)\n".to_owned());
-    let (ring, shared) = (admin.shared.history.snapshot().ok_or_else(disabled)?, Arc::clone(&admin.shared));
-    let page = spawn_blocking(move || {
-        let (_permit, wall) = (permit, shared.clock.wall());
-        let gaps = ring.gaps().map(|gap| {
-            let [from, to] = [gap.from, gap.to].map(|at| at.map(|at| wall.unix_ms(at)));
-            json!({ "from_ms": from, "to_ms": to, "reason": gap.reason })
-        });
-        let mut page = respond(&ring, &shared, wall);
-        page["gaps"] = gaps.collect();
-        page
-    });
-    page.await
-        .map_err(|error| (StatusCode::INTERNAL_SERVER_ERROR, format!("history search failed: {error}\n")))
+    page.await.ok_or_else(disabled)
 }

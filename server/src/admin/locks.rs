@@ -166,16 +166,10 @@ async fn release(
             warn!(key, token, holder, name, reason, by, credential, "lock released by an operator");
             let (at_ms, token, reason) =
                 (unix_millis(SystemTime::now()), token.to_string(), reason.to_owned());
-            admin.forced.record(ForcedRelease {
-                at_ms,
-                key,
-                token,
-                client,
-                client_name,
-                reason,
-                by,
-                credential,
-            });
+            admin.forced.record(
+                admin.shared.credentials.current().policy.as_deref(),
+                ForcedRelease { at_ms, key, token, client, client_name, reason, by, credential },
+            );
             Ok(String::new())
         }
         Outcome::NotHeld => Err((StatusCode::NOT_FOUND, format!("{key:?} is not held with that token\n"))),

@@ -8,6 +8,7 @@ mod commit;
 pub(crate) mod disk_space;
 pub(crate) mod forced_releases;
 mod history;
+pub(crate) mod history_parts;
 mod limits;
 mod listener;
 mod locks;

@@ -210,6 +210,7 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
             Event::Settled(settlement) => {
                 let Commit::Log(proposals) = &mut self.commit else { return };
                 proposals.late.settle(&mut self.decider, now, settlement);
+                self.recorder.settled(settlement, proposals.late.is_renewing());
                 if settlement.outcome != BatchOutcome::Applied {
                     proposals.log.abandon_epoch(settlement.epoch);
                 }
@@ -254,6 +255,7 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
             let mut engine = Engine::restore(now, config, replica.table());
             proposals.late.prolong(&mut engine, now, replica.table());
             self.decider.begin_epoch(now, epoch, engine);
+            self.recorder.restored(&replica);
         }
     }
 

@@ -43,7 +43,7 @@ pub(crate) fn format(entry: &Entry, wall: WallClock, addresses: &ClientAddresses
 }
 
 fn hold(HoldEvent { record, key, value }: HoldEvent<'_>, clients: &mut Clients<'_>, out: &mut Vec<u8>) {
-    out.extend_from_slice(record.change.name().as_bytes());
+    out.extend_from_slice(record.name().as_bytes());
     text(out, r#"","key":"#, key);
     // A string, because JSON parsers round 64-bit numbers.
     number(out, r#","token":""#, record.token);
@@ -58,6 +58,9 @@ fn hold(HoldEvent { record, key, value }: HoldEvent<'_>, clients: &mut Clients<'
     }
     if record.change.is_end() {
         number(out, r#","held_ms":"#, record.held_ms());
+    }
+    if record.is_deferred() {
+        out.extend_from_slice(br#","deferred":true"#);
     }
     if record.is_shared {
         out.extend_from_slice(br#","shared":true"#);

@@ -1,93 +1,245 @@
-//! The most recent finished holds, and the periods that they do not cover.
+//! The most recent finished holds of each tenant, and the periods in which they were recorded.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use ticketing_engine::{HoldChange, HoldEvent, HoldEvents, HoldRecord, Nanos};
+use ticketing_engine::{Epoch, HoldChange, HoldEvent, HoldEvents, HoldRecord, Nanos};
+
+use crate::clock::WallClock;
+use crate::history::coverage::{Coverage, Gap, ONGOING, Period, Position, Source};
+use crate::history::layout::Layout;
+use crate::policy::tenant::DEFAULT;
 
 /// Holds are evicted in segments of about this size, which readers share instead of copying.
 const SEGMENT_HOLDS: usize = 256;
 
 /// A hold is notable if its wait and hold time add up to this.
-const NOTABLE_MS: u64 = 1000;
+pub(crate) const NOTABLE_MS: u64 = 1000;
 
-/// The number of leadership gaps to remember. Older ones are merged.
-const MAX_GAPS: usize = 16;
+/// The number of leadership epochs to remember.
+const MAX_PERIODS: usize = 32;
 
-/// A period from which finished holds may be missing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Gap {
-    /// `None` if the gap has no start.
-    pub(crate) from: Option<Nanos>,
-    /// `None` if the gap is ongoing.
-    pub(crate) to: Option<Nanos>,
-    pub(crate) reason: &'static str,
-}
+/// The tenants share this much memory for holds that are not in the files yet: about 60,000 with short keys.
+const MAX_UNSAVED_BYTES: usize = 4 << 20;
 
-/// A node's lock history.
+/// A node's lock history in memory.
 #[derive(Clone, Debug)]
 pub(crate) struct Ring {
+    capacity: usize,
+    pub(crate) layout: Layout,
+    /// One for each tenant. The first is that of the default tenant.
+    partitions: Vec<Partition>,
+    /// The partition of each prefix of the layout.
+    owners: Vec<usize>,
+    /// When the holds of a removed tenant were last dropped.
+    removed_at: Nanos,
+    periods: VecDeque<Period>,
+    is_leading: bool,
+}
+
+/// One tenant's holds.
+#[derive(Clone, Debug, Default)]
+struct Partition {
+    tenant: String,
     recent: Segments,
     /// Notable holds that were evicted from `recent`. Without this tier, one busy key would erase the
     /// evidence of an incident within seconds.
     notable: Segments,
-    evicted_until: Option<Nanos>,
-    leadership_gaps: VecDeque<Gap>,
+}
+
+/// The holds that wait to be written to the files, by partition. It ignores all holds unless it is enabled.
+#[derive(Debug, Default)]
+pub(crate) struct Unsaved {
+    pub(crate) is_enabled: bool,
+    pub(crate) tenants: Vec<UnsavedHolds>,
+}
+
+/// One tenant's part of [`Unsaved`].
+#[derive(Debug, Default)]
+pub(crate) struct UnsavedHolds {
+    pub(crate) tenant: String,
+    pub(crate) holds: HoldEvents,
+    /// The times of the first and last holds that did not fit.
+    pub(crate) dropped: Option<(Nanos, Nanos)>,
+}
+
+impl Unsaved {
+    fn push(&mut self, tenant: &str, tenants: usize, event: HoldEvent<'_>) {
+        if !self.is_enabled {
+            return;
+        }
+        let index = self.tenants.iter().rposition(|it| it.tenant == tenant).unwrap_or_else(|| {
+            self.tenants.push(UnsavedHolds { tenant: tenant.into(), ..UnsavedHolds::default() });
+            self.tenants.len() - 1
+        });
+        let Some(UnsavedHolds { holds, dropped, .. }) = self.tenants.get_mut(index) else { return };
+        if holds.bytes() < MAX_UNSAVED_BYTES / tenants {
+            holds.push(event);
+        } else if event.record.change.is_end() {
+            *dropped = Some((dropped.map_or(event.record.at, |(first, _)| first), event.record.at));
+        }
+    }
 }
 
 impl Ring {
     pub(crate) fn new(capacity: usize) -> Self {
-        let segments = Segments { capacity, ..Segments::default() };
-        let leadership_gaps = [Gap { from: None, to: None, reason: "not_leader" }].into();
-        Self { recent: segments.clone(), notable: segments, evicted_until: None, leadership_gaps }
+        let (layout, partitions, owners, periods) = Default::default();
+        let mut ring =
+            Self { capacity, layout, partitions, owners, removed_at: 0, periods, is_leading: false };
+        ring.divide(0);
+        ring
     }
 
-    pub(crate) fn record(&mut self, events: &HoldEvents) {
-        let Self { recent, notable, evicted_until, .. } = self;
-        if events.ends() == events.records().len() {
-            recent.open.extend(events);
-        } else {
-            events
-                .iter()
-                .filter(|event| event.record.change.is_end())
-                .for_each(|event| recent.open.push(event));
+    /// Divides the capacity equally among the tenants of `layout`.
+    pub(crate) fn set_layout(&mut self, layout: &Layout, now: Nanos) {
+        if self.layout.update(layout, now) {
+            self.divide(now);
         }
-        recent.rotate(|evicted| {
-            *evicted_until = evicted.records().last().map(|record| record.at);
-            if evicted.records().iter().any(is_notable) {
-                evicted
-                    .iter()
-                    .filter(|event| is_notable(event.record))
-                    .for_each(|event| notable.open.push(event));
+    }
+
+    fn divide(&mut self, now: Nanos) {
+        let tenants = || self.layout.prefixes.iter().map(|prefix| &*prefix.tenant);
+        let others = tenants().filter(|&tenant| tenant != DEFAULT).collect::<BTreeSet<_>>();
+        let (share, mut old) =
+            ((self.capacity / (others.len() + 1)).max(1), std::mem::take(&mut self.partitions));
+        for tenant in [DEFAULT].into_iter().chain(others) {
+            let mut partition = old.extract_if(.., |it| it.tenant == tenant).next().unwrap_or_default();
+            partition.tenant = tenant.into();
+            (partition.recent.capacity, partition.notable.capacity) = (share, share);
+            self.partitions.push(partition);
+        }
+        let index = |tenant| self.partitions.iter().position(|it| it.tenant == tenant).unwrap_or(0);
+        self.owners = tenants().map(index).collect();
+        if !old.is_empty() {
+            self.removed_at = now;
+        }
+    }
+
+    /// Adds the ends among `events`, and queues the notable ones in `unsaved`.
+    pub(crate) fn record(&mut self, events: &HoldEvents, unsaved: &mut Unsaved) {
+        let tenants = self.partitions.len();
+        if events.ends() == events.records().len()
+            && !events.records().iter().any(is_notable)
+            && let Some(partition) =
+                self.common_owner(events).and_then(|index| self.partitions.get_mut(index))
+        {
+            partition.recent.open.extend(events);
+            return partition.rotate();
+        }
+        for event in events.iter().filter(|event| event.record.change.is_end()) {
+            let index = self.owner(event.key);
+            let Some(partition) = self.partitions.get_mut(index) else { continue };
+            partition.recent.open.push(event);
+            if is_notable(event.record) {
+                partition.recent.has_notable = true;
+                unsaved.push(&partition.tenant, tenants, event);
+            }
+            partition.rotate();
+        }
+    }
+
+    /// Queues the start record of a hold that has not ended.
+    pub(crate) fn record_start(&self, event: HoldEvent<'_>, unsaved: &mut Unsaved) {
+        unsaved.push(self.layout.tenant_of(event.key), self.partitions.len(), event);
+    }
+
+    #[inline]
+    fn owner(&self, key: &[u8]) -> usize {
+        if self.owners.is_empty() {
+            return 0;
+        }
+        self.layout.find(key).and_then(|prefix| self.owners.get(prefix).copied()).unwrap_or(0)
+    }
+
+    /// The partition of all `events`, if they obviously have the same. Most batches come from one connection.
+    fn common_owner(&self, events: &HoldEvents) -> Option<usize> {
+        if self.owners.is_empty() {
+            return Some(0);
+        }
+        let index = self.layout.find(events.iter().next()?.key)?;
+        let prefix = self.layout.prefixes.get(index)?.text.as_bytes();
+        self.owners.get(index).copied().filter(|_| events.iter().all(|event| event.key.starts_with(prefix)))
+    }
+
+    /// Starts a leadership epoch.
+    pub(crate) fn begin(&mut self, period: Period) {
+        self.periods.push_back(period);
+        self.is_leading = true;
+        if self.periods.len() > MAX_PERIODS {
+            self.periods.pop_front();
+        }
+    }
+
+    pub(crate) const fn end(&mut self) {
+        self.is_leading = false;
+    }
+
+    /// Notes that the holds of a batch, which was proposed at `at`, and of all earlier ones are recorded.
+    pub(crate) fn confirm(&mut self, Epoch { term, run }: Epoch, batches: u64, at: Nanos) {
+        for period in self.periods.iter_mut().rev() {
+            if let Some(Position { epoch, batches: reached }) = &mut period.reached
+                && (epoch.0, epoch.1) == (term, run)
+            {
+                (*reached, period.to) = (batches.max(*reached), at.max(period.to));
+                return;
+            }
+        }
+    }
+
+    /// The leadership epochs, oldest first. The current one ends at its last commit.
+    pub(crate) fn periods(&self) -> Vec<Period> {
+        self.periods.iter().copied().collect()
+    }
+
+    /// All holds. Those of one tenant are in the order in which they ended.
+    pub(crate) fn holds(&self) -> impl Iterator<Item = HoldEvent<'_>> {
+        self.partitions.iter().flat_map(|partition| partition.notable.iter().chain(partition.recent.iter()))
+    }
+
+    /// The coverage of `keys`. A leader without a quorum may have been deposed, so its epoch is not ongoing.
+    pub(crate) fn source(&self, keys: &[&[u8]], has_quorum: bool, wall: WallClock) -> Source {
+        let mut periods = self.periods.iter().map(|&period| in_wall_time(period, wall)).collect::<Vec<_>>();
+        if let Some(current) = periods.last_mut().filter(|_| self.is_leading && has_quorum) {
+            current.to = ONGOING;
+        }
+        let tiers = self.partitions.iter().flat_map(|Partition { tenant, recent, notable }| {
+            [
+                (&**tenant, recent.evicted_until, Coverage::Notable),
+                (tenant, notable.evicted_until, Coverage::Evicted),
+            ]
+        });
+        let loss = |(tenant, until, coverage): (&str, Nanos, _)| {
+            let until = keys.iter().map(|key| self.layout.counted_until(key, tenant)).max()?.min(until);
+            (until > 0).then(|| Gap { coverage, ..Gap::lost(0, wall.unix_ms(until)) })
+        };
+        Source {
+            periods,
+            losses: tiers.chain([("", self.removed_at, Coverage::Evicted)]).filter_map(loss).collect(),
+        }
+    }
+}
+
+/// Converts the times of a period of the ring.
+pub(crate) const fn in_wall_time(period: Period, wall: WallClock) -> Period {
+    Period { from: wall.unix_ms(period.from), to: wall.unix_ms(period.to), ..period }
+}
+
+impl Partition {
+    #[inline]
+    fn rotate(&mut self) {
+        if !self.recent.is_full() {
+            return;
+        }
+        let notable = &mut self.notable;
+        self.recent.rotate(|evicted| {
+            evicted
+                .iter()
+                .filter(|event| is_notable(event.record))
+                .for_each(|event| notable.open.push(event));
+            if notable.is_full() {
                 notable.rotate(|_| {});
             }
         });
-    }
-
-    pub(crate) fn set_leading(&mut self, now: Nanos, is_leading: bool) {
-        let gaps = &mut self.leadership_gaps;
-        if !is_leading {
-            gaps.push_back(Gap { from: Some(now), to: None, reason: "not_leader" });
-        } else if let Some(ongoing) = gaps.back_mut() {
-            ongoing.to = Some(now);
-        }
-        if gaps.len() > MAX_GAPS {
-            gaps.pop_front();
-            gaps.iter_mut().take(1).for_each(|oldest| oldest.from = None);
-        }
-    }
-
-    /// The holds in the order in which they ended.
-    pub(crate) fn holds(&self) -> impl Iterator<Item = HoldEvent<'_>> {
-        self.notable.iter().chain(self.recent.iter())
-    }
-
-    /// The gaps, oldest first. They do not overlap.
-    pub(crate) fn gaps(&self) -> impl Iterator<Item = Gap> {
-        let until = self.evicted_until;
-        let later = self.leadership_gaps.iter().filter(move |gap| gap.to.is_none() || gap.to > until);
-        let evicted = until.map(|_| Gap { from: None, to: until, reason: "evicted" });
-        evicted.into_iter().chain(later.map(move |gap| Gap { from: gap.from.max(until), ..*gap }))
     }
 }
 
@@ -100,23 +252,33 @@ fn is_notable(record: &HoldRecord) -> bool {
 #[derive(Clone, Debug, Default)]
 struct Segments {
     capacity: usize,
-    sealed: VecDeque<Arc<HoldEvents>>,
+    /// Each with the value of `has_notable` when it was sealed.
+    sealed: VecDeque<(Arc<HoldEvents>, bool)>,
     sealed_holds: usize,
     open: HoldEvents,
+    has_notable: bool,
+    /// The end of the last hold that was evicted, or 0.
+    evicted_until: Nanos,
 }
 
 impl Segments {
-    /// Seals the open segment if it is full, and reuses the buffers of an evicted one.
-    fn rotate(&mut self, mut on_evicted: impl FnMut(&HoldEvents)) {
-        if self.open.ends() < SEGMENT_HOLDS.min(self.capacity) {
-            return;
-        }
+    fn is_full(&self) -> bool {
+        self.open.ends() >= SEGMENT_HOLDS.min(self.capacity)
+    }
+
+    /// Seals the open segment, and reuses the buffers of an evicted one.
+    fn rotate(&mut self, mut on_notable_evicted: impl FnMut(&HoldEvents)) {
         self.sealed_holds += self.open.ends();
-        self.sealed.push_back(Arc::new(std::mem::take(&mut self.open)));
-        while let Some(oldest) = self.sealed.pop_front_if(|it| self.sealed_holds - it.ends() >= self.capacity)
+        self.sealed
+            .push_back((Arc::new(std::mem::take(&mut self.open)), std::mem::take(&mut self.has_notable)));
+        while let Some((oldest, has_notable)) =
+            self.sealed.pop_front_if(|(it, _)| self.sealed_holds - it.ends() >= self.capacity)
         {
             self.sealed_holds -= oldest.ends();
-            on_evicted(&oldest);
+            self.evicted_until = oldest.records().last().map_or(self.evicted_until, |record| record.at);
+            if has_notable {
+                on_notable_evicted(&oldest);
+            }
             // Otherwise every segment would eventually have the capacity of the largest burst.
             if oldest.ends() <= 4 * SEGMENT_HOLDS {
                 self.open = Arc::into_inner(oldest).unwrap_or_default();
@@ -126,7 +288,7 @@ impl Segments {
     }
 
     fn iter(&self) -> impl Iterator<Item = HoldEvent<'_>> {
-        self.sealed.iter().flat_map(|segment| segment.iter()).chain(self.open.iter())
+        self.sealed.iter().flat_map(|(segment, _)| segment.iter()).chain(self.open.iter())
     }
 }
 
@@ -135,27 +297,71 @@ mod tests {
     use ticketing_engine::SECOND;
 
     use super::*;
+    use crate::clock::Clock;
+    use crate::history::coverage::gaps;
     use crate::history::testing::hold;
+
+    const START: Period = Period { from: 0, to: 0, follows: None, reached: None };
+
+    /// The gaps of `key` after the start, each with its length in seconds.
+    fn gaps_of(ring: &Ring, key: &str) -> Vec<(u64, Coverage)> {
+        let gaps = gaps(&[ring.source(&[key.as_bytes()], true, Clock::SYSTEM.wall())]);
+        gaps.iter().skip(1).map(|gap| ((gap.to - gap.from) / 1000, gap.coverage)).collect()
+    }
+
+    fn end(key: &str, from: Nanos, to: Nanos) -> HoldEvents {
+        let mut end = HoldEvents::default();
+        hold(key, from, to).iter().skip(1).for_each(|event| end.push(event));
+        end
+    }
 
     #[test]
     fn a_busy_key_evicts_only_short_holds_and_both_tiers_are_bounded() {
-        let mut ring = Ring::new(2);
-        ring.set_leading(0, true);
+        let (mut ring, unsaved) = (Ring::new(2), &mut Unsaved::default());
+        ring.begin(START);
         for key in ["a", "b", "c", "d"] {
-            ring.record(&hold(key, 0, SECOND));
+            ring.record(&hold(key, 0, SECOND), unsaved);
         }
-        (1..=10).for_each(|nanos| ring.record(&hold("busy", SECOND, SECOND + nanos)));
+        (1..=10).for_each(|at| ring.record(&end("busy", at * SECOND, at * SECOND), unsaved));
         let keys = ring.holds().map(|hold| hold.key).collect::<Vec<_>>();
         assert_eq!(keys, ["c", "d", "busy", "busy"].map(str::as_bytes));
-        assert!(ring.gaps().eq([Gap { from: None, to: Some(SECOND + 8), reason: "evicted" }]));
+        assert_eq!(gaps_of(&ring, "a"), [(1, Coverage::Evicted), (7, Coverage::Notable)]);
+    }
+
+    #[test]
+    fn a_busy_tenant_evicts_and_drops_only_its_own_holds() {
+        let (mut ring, unsaved) = (Ring::new(6), &mut Unsaved { is_enabled: true, tenants: Vec::new() });
+        ring.set_layout(&Layout::new([("busy/", "busy"), ("quiet/", "quiet")]), 0);
+        ring.begin(START);
+        let mut mixed = end("busy/k", 0, 1);
+        ["quiet/short", "other"].iter().for_each(|key| mixed.extend(&end(key, 0, 1)));
+        ring.record(&mixed, unsaved);
+        let (long, short) = (end("busy/k", 0, SECOND), end("busy/k", SECOND, SECOND));
+        for _ in 0..=MAX_UNSAVED_BYTES / 3 / long.bytes() + 1 {
+            ring.record(&long, unsaved);
+            ring.record(&short, unsaved);
+        }
+        ring.record(&end("quiet/long", 0, SECOND), unsaved);
+
+        let keys = ring.holds().map(|hold| hold.key).filter(|key| !key.starts_with(b"busy/"));
+        assert!(keys.eq(["other", "quiet/short", "quiet/long"].map(str::as_bytes)));
+        assert_eq!(["quiet/k", "other", "busy/k"].map(|key| gaps_of(&ring, key).len()), [0, 0, 1]);
+        let [busy, quiet] = &unsaved.tenants[..] else { panic!("{unsaved:?}") };
+        assert_eq!((busy.dropped, quiet.dropped, quiet.holds.ends()), (Some((SECOND, SECOND)), None, 1));
+
+        ring.set_layout(&Layout::new([("busy/", "busy")]), 5 * SECOND);
+        assert_eq!(gaps_of(&ring, "quiet/k"), [(5, Coverage::Evicted)]);
     }
 
     #[test]
     fn gaps_cover_all_time_without_leadership() {
         let mut ring = Ring::new(2);
-        (1..=100).for_each(|now| ring.set_leading(now, now % 2 == 1));
-        let gaps = ring.gaps().map(|gap| (gap.from, gap.to)).collect::<Vec<_>>();
-        assert_eq!(gaps[..2], [(None, Some(71)), (Some(72), Some(73))]);
-        assert_eq!(gaps[MAX_GAPS - 1..], [(Some(100), None)]);
+        for at in 1..=100 {
+            ring.begin(Period { from: 3 * at * SECOND, to: (3 * at + 1) * SECOND, ..START });
+            ring.end();
+        }
+        let gaps = gaps_of(&ring, "k");
+        assert_eq!(gaps[..MAX_PERIODS - 1], [(2, Coverage::NotLeader); MAX_PERIODS - 1]);
+        assert!(matches!(gaps[MAX_PERIODS - 1..], [(1_000_000.., Coverage::NotLeader)]));
     }
 }

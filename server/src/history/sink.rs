@@ -81,8 +81,22 @@ fn open_for_append(path: &Path) -> io::Result<File> {
         Err(rustix::io::Errno::NXIO) if fs::metadata(path)?.file_type().is_fifo() => {
             Err(io::Error::new(ErrorKind::BrokenPipe, "the pipe has no reader"))
         }
+        Err(rustix::io::Errno::NXIO) => standard_stream(path),
         opened => Ok(opened?.into()),
     }
+}
+
+/// A socket cannot be opened, not even as `/dev/stdout`, and systemd connects the standard streams to one. Writes
+/// to the duplicate block, because the server's log shares its flags.
+#[cfg(unix)]
+fn standard_stream(path: &Path) -> io::Result<File> {
+    use std::os::fd::AsFd as _;
+
+    let wanted = identity(&fs::metadata(path)?);
+    let streams = [io::stdout().as_fd().try_clone_to_owned(), io::stderr().as_fd().try_clone_to_owned()];
+    let mut streams = streams.into_iter().flatten().map(File::from);
+    let stream = streams.find(|stream| stream.metadata().is_ok_and(|it| identity(&it) == wanted));
+    stream.ok_or_else(|| rustix::io::Errno::NXIO.into())
 }
 
 #[cfg(unix)]

@@ -2,12 +2,16 @@
 
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
-use ticketing_test_support::{Cluster, Raw, Server, ServerBuilder, Signal, TIMEOUT, wait_until, wire};
+use ticketing_test_support::{
+    Cluster, Raw, Server, ServerBuilder, Signal, TIMEOUT, binary, wait_until, wire,
+};
 
 fn with_event_log() -> (TempDir, PathBuf, ServerBuilder) {
     let directory = tempfile::tempdir().unwrap();
@@ -141,4 +145,61 @@ fn bad_settings_prevent_startup() {
         let (_, log) = Server::builder().args([flag, value]).try_start().unwrap_err();
         assert!(log.contains(cause), "{log}");
     }
+}
+
+/// The page of `key` for the whole cluster, with more parameters.
+fn cluster_history(node: &Server, key: &str, more: &str) -> Value {
+    serde_json::from_str(&node.admin_get(&format!("/history?cluster=true&key={key}{more}")).1).unwrap()
+}
+
+/// Whether a line of the history files contains `text`.
+fn is_saved(data_dir: &Path, text: &str) -> bool {
+    let files = fs::read_dir(data_dir.join("history")).into_iter().flatten().flatten();
+    files.filter_map(|file| fs::read_to_string(file.path()).ok()).any(|lines| lines.contains(text))
+}
+
+#[test]
+fn notable_holds_and_current_holders_survive_a_crash_and_corrupt_files_only_leave_a_gap() {
+    let directory = tempfile::tempdir().unwrap();
+    let builder = Server::builder().admin().data_dir(directory.path());
+    let server = builder.start();
+    let mut client = Raw::open(server.addr());
+    let address = client.tcp().local_addr().unwrap().to_string();
+    client.take("crashed", 1, 1);
+    client.take("current", 2, 250);
+    wait_until("the holds are saved", TIMEOUT, || {
+        is_saved(directory.path(), "expired") && is_saved(directory.path(), "current")
+    });
+    let granted_at = cluster_history(&server, "crashed", "")["holds"][0]["granted_at_ms"].as_u64().unwrap();
+    server.kill();
+
+    let mut server = builder.start();
+    let at = |ms: u64| format!("&since_ms={ms}&until_ms={ms}");
+    for (key, at, end) in [("crashed", at(granted_at + 500), "expired"), ("current", at(u64::MAX), "held")] {
+        let page = cluster_history(&server, key, &at);
+        assert!(page["holds"][0]["client"] == address && page["holds"][0]["end"] == end, "{page}");
+    }
+    assert_eq!(cluster_history(&server, "crashed", &at(granted_at - 500))["holds"], json!([]));
+    drop(client);
+    stop(&mut server);
+
+    for file in fs::read_dir(directory.path().join("history")).unwrap() {
+        fs::write(file.unwrap().path(), [0xff; 100]).unwrap();
+    }
+    let page = cluster_history(&builder.start(), "crashed", &at(granted_at + 500));
+    assert!(page["holds"] == json!([]) && page["gaps"][0]["to_ms"].as_u64() > Some(granted_at), "{page}");
+}
+
+#[test]
+fn standard_output_can_be_a_socket() {
+    let (output, reader) = UnixStream::pair().unwrap();
+    let mut server = Command::new(binary("ticketing-server", "ticketing-server"));
+    server.args(["--listen", "127.0.0.1:0", "--event-log", "/dev/stdout"]).stderr(Stdio::null());
+    let mut child = server.stdout(OwnedFd::from(output)).spawn().unwrap();
+    drop(server);
+    reader.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let has_event =
+        BufReader::new(reader).lines().map_while(Result::ok).any(|it| it.contains("recording_started"));
+    child.kill().and_then(|()| child.wait()).unwrap();
+    assert!(has_event);
 }

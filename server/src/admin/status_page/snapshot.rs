@@ -20,6 +20,9 @@ use crate::admin::timestamp::unix_millis;
 use crate::admin::warnings::warnings;
 use crate::driver::Report;
 
+/// The page lists only the newest forced releases of all tenants.
+const MAX_FORCED_RELEASES: usize = 20;
+
 /// One update of the status page.
 #[derive(Debug, Serialize)]
 pub(crate) struct Snapshot {
@@ -106,7 +109,7 @@ impl Snapshot {
             locks,
             charts: history.charts(),
             refusals: history.rejections(),
-            forced_releases: admin.forced.last(),
+            forced_releases: admin.forced.last().into_iter().take(MAX_FORCED_RELEASES).collect(),
             elections,
         }
     }

@@ -8,6 +8,9 @@ const TABLE_HOLDS = 10;
 /** Further clients share the last lane. */
 const MAX_LANES = 8;
 
+/** Older gaps appear only on the timeline. */
+const MAX_GAP_LABELS = 4;
+
 const END_STATES = { released: 'ok', replaced: 'ok', undelivered: 'warning', forced: 'error', expired: 'error' };
 
 /** `40 ms`, `1.5 s`, `4 min 7 s`. */
@@ -18,19 +21,29 @@ const credentialLabel = (client) => clientLabel(client) + (client.credential ? `
 /** Identifies a program across its connections. */
 const laneOf = ({ client, client_name }) => (client_name ? visible(client_name) : (client?.replace(/:\d+$/, '') ?? 'unknown client'));
 
-function gapLabel({ from_ms, to_ms, reason }) {
+function gapLabel({ from_ms, to_ms, reason, has_notable }) {
   const period = [from_ms && ` from ${clock(from_ms)}`, to_ms && ` until ${clock(to_ms)}`].filter(Boolean).join('');
-  return reason === 'evicted' ? `Incomplete${period}: older holds were evicted.` : `Not recorded${period}: this process was not the leader.`;
+  if (reason !== 'evicted') return `Not recorded${period}: no member has a record.`;
+  return `Incomplete${period}: ${has_notable ? 'only notable holds remain' : 'holds were evicted or lost'}.`;
 }
+
+const MISSING_CAUSES = { unreachable: 'is unreachable', unsupported: 'runs an earlier release', disabled: 'has no history' };
+
+const missingLabel = ({ member, cause }) => `Member ${visible(member)} ${MISSING_CAUSES[cause]}.`;
+
+/** The key whose history is being fetched. A slow member delays that for longer than one refresh. */
+let pendingHistory;
 
 /** Shows the history of `key`, up to its current holders. */
 async function refreshHistory(key, holders) {
-  if (!last?.locks.most_waited) return;
-  const response = await fetchLatest('history', `/history?limit=${TIMELINE_HOLDS}&key=${encodeURIComponent(key)}`);
+  if (!last?.locks.most_waited || key === pendingHistory) return;
+  pendingHistory = key;
+  const response = await fetchLatest('history', `/history?cluster=true&limit=${TIMELINE_HOLDS}&key=${encodeURIComponent(key)}`);
+  if (response) pendingHistory = undefined;
   if (!response || key !== shown) return;
-  const { holds, gaps } = response.found ?? { holds: [], gaps: [] };
+  const { holds, gaps, missing } = response.found ?? { holds: [], gaps: [], missing: [] };
   byId('history').hidden = false;
-  setText(byId('gaps'), response.problem ?? gaps.map(gapLabel).join(' '));
+  setText(byId('gaps'), response.problem ?? [...missing.map(missingLabel), ...gaps.slice(-MAX_GAP_LABELS).map(gapLabel)].join(' '));
   drawTimeline([...currentHolds(holders, holds), ...holds], gaps);
   fill('holds', holds.slice(0, TABLE_HOLDS).map(holdRow), 'No finished holds.');
 }
@@ -49,7 +62,7 @@ function holdRow(hold) {
   const state = element('span', hold.end, { className: 'state' });
   state.dataset.state = END_STATES[hold.end];
   const end = titled(state, hold.released_by ? `by ${credentialLabel(hold.released_by)}` : '');
-  const notes = [clock(hold.granted_at_ms), hold.token, hold.inherited && 'inherited', hold.value && `leader value ${visible(hold.value)}`];
+  const notes = [clock(hold.granted_at_ms), hold.token, hold.inherited && 'inherited', hold.deferred && 'minimum hold', hold.value && `leader value ${visible(hold.value)}`];
   const holder = titled(credentialLabel(hold), notes.filter(Boolean).join(' · '));
   return { key: hold.token, cells: [holder, hold.inherited ? '–' : millis(hold.wait_ms), millis(hold.held_ms), end] };
 }

@@ -1,0 +1,89 @@
+//! `ticketing history`.
+
+use std::process::Command;
+
+use serde_json::{Value, json};
+use ticketing_test_support::{Cluster, Raw, Server, TIMEOUT, binary, wait_until};
+
+use crate::common::{CommandRunExt as _, bare};
+
+fn history(server: &Server, args: &[&str]) -> Command {
+    let mut command = bare();
+    command.env("TZ", "JST-9").args(["history", "--admin", &server.admin_addr().to_string()]).args(args);
+    command
+}
+
+fn page(server: &Server, args: &[&str]) -> Value {
+    history(server, args).run_with(["--json"]).expect(0).json()
+}
+
+#[test]
+fn one_address_covers_the_cluster_and_a_transfer_leaves_no_gap() {
+    let mut cluster = Cluster::steady(3, false);
+    wait_until("all nodes are ready", TIMEOUT, || {
+        (0..3).all(|it| cluster.status_contains(it, "\"ready\":true"))
+    });
+    let first = cluster.leader();
+    let (second, third) = ((first + 1) % 3, (first + 2) % 3);
+    let mut client = Raw::open(cluster.node(first).addr());
+    client.acquire_and_release("k");
+    let token = client.take("k", 7, 250);
+    let mut transfer = Command::new(binary("ticketing-server", "ticketing-server"));
+    transfer.args([
+        "transfer",
+        ["a", "b", "c"][second],
+        "--admin",
+        &cluster.node(first).admin_addr().to_string(),
+    ]);
+    wait_until("leadership has moved", TIMEOUT, || transfer.output().unwrap().status.success());
+
+    let mut all = Value::Null;
+    wait_until("the third node reports both leaders", TIMEOUT, || {
+        all = page(cluster.node(third), &["k", "--since", "1h"]);
+        all["holds"].as_array().unwrap().len() == 2 && all["missing"] == json!([])
+    });
+    let (current, released) = (&all["holds"][0], &all["holds"][1]);
+    assert_eq!(
+        [&current["token"], &current["end"], &released["end"]],
+        [&token.to_string(), "held", "released"]
+    );
+    let is_later = |gap: &Value| gap["from_ms"].as_u64() >= released["granted_at_ms"].as_u64();
+    assert!(!all["gaps"].as_array().unwrap().iter().any(is_later), "{all}");
+
+    cluster.kill(first);
+    let run = history(cluster.node(third), &["k", "--at", "now"]).run_with(["--human"]).expect(0);
+    assert!(run.stderr.contains(&format!("member {} are missing", ["a", "b", "c"][first])), "{run:?}");
+    assert!(run.stdout.contains("time zone JST"), "{run:?}");
+}
+
+#[test]
+fn a_job_that_ends_within_its_minimum_hold_is_not_reported_as_expired() {
+    let server = Server::builder().admin().start();
+    let address = server.addr().to_string();
+    for command in ["lock", "hold"] {
+        bare()
+            .run_with(["--server", &address, command, command, "--hold-at-least", "2", "--", "true"])
+            .expect(0);
+    }
+    for key in ["lock", "hold"] {
+        let mut hold = Value::Null;
+        wait_until("the hold has ended", TIMEOUT, || {
+            hold = page(&server, &[key])["holds"][0].take();
+            !hold.is_null()
+        });
+        assert_eq!(hold["end"], "released", "{hold}");
+    }
+}
+
+#[test]
+fn invalid_times_are_usage_errors() {
+    for (args, problem) in [
+        (&["--at", "3"][..], "--at \"3\": expected a time"),
+        (&["--at", "2999-01-01"], "is in the future"),
+        (&["--since", "1h", "--until", "2h"], "ends before it starts"),
+        (&["--at", "1h", "--since", "2h"], "cannot be used with"),
+    ] {
+        let run = bare().args(["history", "k"]).run_with(args).expect(64);
+        assert!(run.stderr.contains(problem), "{run:?}");
+    }
+}
