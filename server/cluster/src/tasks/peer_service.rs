@@ -1,6 +1,7 @@
 //! Handles RPCs from peers.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_util::FutureExt as _;
@@ -12,7 +13,7 @@ use serde::de::DeserializeOwned;
 use ticketing_engine::Nanos;
 use ticketing_peer::{Call, Handler, Link, PeerIdentity, Refusal, Service};
 use tokio::task::spawn_blocking;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tracing::debug;
 
 use crate::node::{Inner, Running, lock};
@@ -31,6 +32,11 @@ use crate::types::raft::{SnapshotMeta, Types, Vote};
 
 /// Larger snapshots are rejected. A million locks take a tenth of this.
 const MAX_SNAPSHOT_BYTES: u64 = 1 << 31;
+
+/// A heartbeat waits this long for a stalled disk. Without a limit, they would accumulate while the disk hangs.
+const MAX_STALL_WAIT: Duration = Duration::from_secs(10);
+
+const DISK_STALLED: &str = "the disk of this node is stalled";
 
 /// The service on the peer port.
 pub(crate) struct PeerService(pub(crate) Arc<Inner>);
@@ -220,7 +226,9 @@ impl PeerConnection {
                 }
                 // Otherwise the leader would count this node towards its quorum although it can store nothing.
                 if is_heartbeat && result.is_ok() {
-                    running.log.wait_while_stalled().await;
+                    timeout(MAX_STALL_WAIT, running.log.wait_while_stalled())
+                        .await
+                        .map_err(|_| DISK_STALLED)?;
                 }
                 Ok(AppendResponse::from(result))
             }),
@@ -252,6 +260,14 @@ impl PeerConnection {
             Ok(chunk) => chunk,
             Err(problem) => return call.reply.fail(&problem),
         };
+        // Each snapshot would wait in memory for the disk.
+        if chunk.offset == 0 && running.log.io().overdue().is_some() {
+            return call.reply.fail(DISK_STALLED);
+        }
+        // The transfer may delay the heartbeats of a slow link.
+        if chunk.vote >= running.raft.server_metrics().borrow_watched().vote {
+            *lock(&running.last_leader_contact) = Instant::now();
+        }
         match self.take(now, &chunk) {
             Ok(None) => call.reply.send(encode(&ChunkResponse::More)),
             Err(why) => call.reply.send(encode(&ChunkResponse::Again(why))),
@@ -279,7 +295,7 @@ impl PeerConnection {
         let incoming = self.incoming.as_mut().ok_or("the first snapshot chunk is missing")?;
         let same =
             incoming.vote == chunk.vote && incoming.meta == chunk.meta && incoming.total == chunk.total;
-        let after = chunk.offset + chunk.bytes.len() as u64;
+        let after = chunk.offset.saturating_add(chunk.bytes.len() as u64);
         if !same || chunk.offset != incoming.bytes.len() as u64 || after > incoming.total {
             self.incoming = None;
             return Err("snapshot chunk is out of sequence".to_owned());

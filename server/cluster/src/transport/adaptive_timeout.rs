@@ -13,11 +13,14 @@ const MAX: Duration = Duration::from_secs(250);
 /// elapsed. That is no evidence of an outage.
 const RECONNECT_TIME: Duration = Duration::from_secs(1);
 
+/// The timeout is reset when the peer has been fast for this long, so that a dead connection is detected promptly.
+const RECOVERY_TIME: Duration = Duration::from_secs(10);
+
 /// Clones share the same state.
 #[derive(Clone, Debug)]
 pub(super) struct AdaptiveTimeout {
     min: Duration,
-    /// The raised timeout, and when a request last timed out.
+    /// The raised timeout, and when a request was last slow.
     raised: Arc<Mutex<Option<(Duration, Instant)>>>,
 }
 
@@ -28,6 +31,20 @@ impl AdaptiveTimeout {
 
     pub(super) fn get(&self) -> Duration {
         self.lock().map_or(self.min, |(timeout, _)| timeout)
+    }
+
+    /// Adjusts a raised timeout after the response to a request that was `sent` at that time.
+    pub(super) fn succeeded(&self, now: Instant, sent: Instant) {
+        let mut raised = self.lock();
+        if now - sent < self.min {
+            raised.take_if(|(_, since)| now >= *since + RECOVERY_TIME);
+        } else if let Some((_, since)) = &mut *raised {
+            *since = now;
+        }
+    }
+
+    pub(super) fn is_raised(&self, timeout: Duration) -> bool {
+        timeout > self.min
     }
 
     /// Adjusts the timeout after a request with the given timeout has failed.
@@ -64,5 +81,17 @@ mod tests {
         }
         timeout.failed(now + RECONNECT_TIME, timeout.get(), &unreachable);
         assert_eq!(timeout.get(), min);
+    }
+
+    #[test]
+    fn it_is_reset_once_the_peer_has_been_fast_for_a_while() {
+        let (min, start) = (Duration::from_millis(500), Instant::now());
+        let timeout = AdaptiveTimeout::new(min);
+        timeout.failed(start, min, &CallError::TimedOut);
+        for (secs, latency, expected) in [(1, 0, 2), (20, 1, 2), (29, 0, 2), (30, 0, 1)] {
+            let now = start + Duration::from_secs(secs);
+            timeout.succeeded(now, now - latency * min);
+            assert_eq!(timeout.get(), expected * min, "after {secs} s");
+        }
     }
 }

@@ -180,13 +180,17 @@ impl Link {
         let acknowledged = acknowledgements.highest(target);
         let message = Append::new(request, (self.clock)()).encode();
         let (append_timeout, rpc_timeout) = (self.append_timeout.clone(), self.append_timeout.get());
-        let response = self.peer.call_in_row(kind::APPEND, message, Instant::now() + rpc_timeout);
+        let sent = Instant::now();
+        let response = self.peer.call_in_row(kind::APPEND, message, sent + rpc_timeout);
         let superseded = Arc::clone(&self.superseded);
         async move {
             let response = response.await.map_err(|error| {
                 append_timeout.failed(Instant::now(), rpc_timeout, &error);
                 failed(&error, &superseded)
             })?;
+            if append_timeout.is_raised(rpc_timeout) {
+                append_timeout.succeeded(Instant::now(), sent);
+            }
             let last = match decode(&response).map_err(|problem| invalid_response(&problem))? {
                 AppendResponse::Success => last,
                 AppendResponse::PartialSuccess(last) => last,
