@@ -37,7 +37,12 @@
 //! | A leader rejects writes while its lease has lapsed | Writes are retried | `tasks/{proposal,epoch,reads}.rs` |
 //! | A leader that waits for its disk reports no change of role | The epoch is abandoned | `tasks/quorum/disk.rs` |
 //! | Its snapshot policy counts entries, not bytes | Snapshots and purges are triggered | `tasks/compaction.rs` |
-//! | A follower's server metrics change with every append | Tasks watch a filtered channel | `lifecycle/start_node.rs` |
+//! | It defers a purge while a replication stream needs the entries | The stream is failed | `transport/pipeline.rs` |
+//! | It cancels a snapshot transfer when the leader lease lapses | The next attempt resumes it | `transport/snapshot.rs` |
+//! | It sends one snapshot after another, also to a follower that is down | Transfers are paced | `transport/snapshot.rs` |
+//! | The election timeout runs while a vote is being saved | The next pre-vote is delayed | `transport/network.rs` |
+//! | A follower waits for an election timeout after the leader lease | The election is triggered | `tasks/silent_leader.rs` |
+//! | A follower's server metrics change with every append | Tasks watch a filtered channel | `lifecycle/raft_changes.rs` |
 
 #![cfg_attr(not(feature = "raft"), allow(dead_code, unused_macros, reason = "used by the upper layers"))]
 

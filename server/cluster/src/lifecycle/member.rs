@@ -16,7 +16,9 @@ use crate::lifecycle::{quarantine, regression};
 use crate::node::{FoundingRequest, Inner, Running, lock};
 use crate::storage::store::Write;
 use crate::tasks::membership::{invitation, reconciler, voters};
-use crate::tasks::{compaction, dead_leader, epoch, grace, quorum, records, round_trip};
+use crate::tasks::{
+    compaction, dead_leader, epoch, grace, preconnect, quorum, records, round_trip, silent_leader,
+};
 use crate::types::cluster_state::Stage;
 
 /// A new node that does not know its cluster's members yet aborts if no leader contacts it for this long.
@@ -117,6 +119,8 @@ fn spawn_tasks(inner: &Arc<Inner>, running: &Arc<Running>) -> JoinSet<()> {
         tasks.spawn(invitation::run(Arc::clone(inner), Arc::clone(running)));
         tasks.spawn(voters::run(Arc::clone(inner), Arc::clone(running)));
         tasks.spawn(dead_leader::watch(Arc::clone(inner), Arc::clone(running)));
+        tasks.spawn(silent_leader::watch(Arc::clone(inner), Arc::clone(running)));
+        tasks.spawn(preconnect::run(Arc::clone(running)));
         tasks.spawn(regression::report(Arc::clone(inner), Arc::clone(running)));
         tasks.spawn(round_trip::watch(Arc::clone(inner), Arc::clone(running)));
         tasks.spawn(grace::watch(Arc::clone(inner), Arc::clone(running)));
