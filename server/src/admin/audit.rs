@@ -11,6 +11,7 @@ use tokio::sync::Semaphore;
 use tracing::warn;
 
 use crate::admin::caller::Caller;
+use crate::admin::listener::lanes::TenantPermit;
 
 /// Mutations in flight. They outlive their connections, so the connection limit does not bound them.
 const MAX_IN_FLIGHT: usize = 256;
@@ -50,13 +51,15 @@ pub(crate) async fn audit(
         return (StatusCode::SERVICE_UNAVAILABLE, message).into_response();
     };
     warn!(operation, by, credential, "admin operation started");
+    // Otherwise a tenant that disconnects after each request could take all permits.
+    let tenant_permit = request.extensions().get::<Arc<TenantPermit>>().cloned();
     let task = tokio::spawn(async move {
         let (head, body) = next.run(request).await.into_parts();
         // Handlers respond with one line from memory.
         let body = to_bytes(body, usize::MAX).await.unwrap_or_default();
         let response = truncated(String::from_utf8_lossy(&body).trim_end());
         warn!(operation, by, credential, status = head.status.as_u16(), response, "admin operation finished");
-        drop(permit);
+        drop((permit, tenant_permit));
         Response::from_parts(head, Body::from(body))
     });
     task.await.unwrap_or_else(|_| StatusCode::INTERNAL_SERVER_ERROR.into_response())

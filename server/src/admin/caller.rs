@@ -9,6 +9,7 @@ use axum::serve::IncomingStream;
 use ticketing_admin_client::OPERATOR_HEADER;
 
 use crate::admin::listener::BoundedListener;
+use crate::admin::listener::pool::Connection;
 use crate::client::addresses::Client;
 use crate::policy::{Credential, Right};
 
@@ -36,6 +37,7 @@ pub(crate) fn check_change(headers: &HeaderMap) -> Result<(), ErrorResponse> {
 pub(crate) struct Caller {
     pub(crate) from: SocketAddr,
     to: Option<SocketAddr>,
+    pub(super) connection: Arc<Connection>,
     /// Whether the caller authenticated with a secret.
     pub(crate) is_authenticated: bool,
     /// A tenant's credential, which limits the caller to its keys.
@@ -46,7 +48,8 @@ impl Connected<IncomingStream<'_, BoundedListener>> for Caller {
     fn connect_info(stream: IncomingStream<'_, BoundedListener>) -> Self {
         Self {
             from: *stream.remote_addr(),
-            to: stream.io().local_addr(),
+            to: stream.io().local_addr,
+            connection: Arc::clone(&stream.io().connection),
             is_authenticated: false,
             credential: None,
         }

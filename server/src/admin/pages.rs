@@ -17,6 +17,7 @@ use crate::admin::caller::Caller;
 use crate::admin::certificates::certificates;
 use crate::admin::limits::limits as limits_of;
 use crate::admin::listener::BoundedListener;
+use crate::admin::listener::lanes::{Lanes, queue, track};
 use crate::admin::secret::authenticate;
 use crate::admin::state::Admin;
 use crate::admin::warnings::warnings;
@@ -41,12 +42,14 @@ pub(crate) async fn serve(listener: TcpListener, admin: Admin) {
         // Inside the audit layer, so that denied mutations are logged.
         .route_layer(from_fn(authorize))
         .route_layer(from_fn_with_state(MutationLimit::default(), audit))
+        .route_layer(from_fn_with_state(Lanes::new(admin.shared.clone()), queue))
         .route_layer(from_fn_with_state(admin.clone(), authenticate));
     let pages = Router::new()
         .route("/healthz", get(healthz))
         .route("/readyz", get(readyz))
         .route("/leaderz", get(leaderz))
         .merge(guarded)
+        .layer(from_fn(track))
         .with_state(admin)
         .into_make_service_with_connect_info::<Caller>();
     // `serve` never returns.

@@ -1,6 +1,6 @@
 //! The admin API.
 
-use std::io::Write as _;
+use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
 use ticketing_test_support::{Raw, Reply, Server, TIMEOUT, wait_until};
@@ -98,10 +98,34 @@ fn admin_api_is_disabled_by_default() {
     assert!(!server.log().contains("admin="), "{}", server.log());
 }
 
+#[test]
+fn an_oversized_request_gets_a_status() {
+    let server = Server::builder().admin().start();
+    for size in [40_000, 4 << 20] {
+        let (long, length) = ("x".repeat(size), format!("content-length: {size}"));
+        for (request, status) in [
+            (format!("GET /locks/{long} HTTP/1.1\r\n\r\n"), "414"),
+            (format!("GET /status HTTP/1.1\r\ncookie: {long}\r\n\r\n"), "431"),
+            (
+                format!("POST /resize HTTP/1.1\r\ncontent-type: application/json\r\n{length}\r\n\r\n{long}"),
+                "4",
+            ),
+            // The handler does not read the body.
+            (format!("GET /healthz HTTP/1.1\r\nconnection: close\r\n{length}\r\n\r\n{long}"), ""),
+        ] {
+            let (mut stream, mut response) =
+                (TcpStream::connect(server.admin_addr()).unwrap(), String::new());
+            stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+            stream.write_all(request.as_bytes()).unwrap();
+            stream.read_to_string(&mut response).unwrap();
+            assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{}: {response}", &request[..20]);
+        }
+    }
+}
+
 /// Without eviction, 200 stalled connections would occupy the 64 slots for three lifetimes of 10 seconds,
 /// and the health check would exceed its read timeout.
 #[test]
-#[ignore = "slow: each round of evictions takes a second"]
 fn stalled_connections_are_evicted() {
     let server = Server::builder().admin().start();
     let connect = || TcpStream::connect(server.admin_addr()).unwrap();

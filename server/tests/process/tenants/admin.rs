@@ -11,7 +11,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value;
 use ticketing_test_support::{ADMIN_SECRET, TIMEOUT, wait_for_queue};
 
-use super::fixture::{Fixture, POLICY, secret, take};
+use super::fixture::{Fixture, POLICY, connect, directory, secret, take};
 
 pub(crate) const ONCALL: &str = "[credential.oncall]
 tenant = 'shop'
@@ -167,6 +167,37 @@ pub(crate) fn listing_is_filtered_before_paging() {
     assert_eq!([&first["locks"][0]["key"], &second["locks"][0]["key"]], ["shop/a", "shop/b"]);
     assert_eq!(second["next"], Value::Null);
     assert_eq!(first["locks"][0]["credential"], "shop");
+}
+
+#[test]
+fn a_tenant_that_reads_no_responses_blocks_only_its_own_requests() {
+    let mail =
+        "[credential.mail-oncall]\ntenant = 'mail'\nadmin_secret_file = 'mail-oncall'\nobserve = ['mail/']";
+    let directory = directory(&format!("{POLICY}{ONCALL}{mail}"));
+    fs::write(directory.path().join("mail-oncall"), secret("mail-oncall")).unwrap();
+    let server = super::server(&directory).admin_secret(directory.path()).start();
+    // A page of these locks exceeds the socket buffers.
+    let mut client = connect(server.addr(), "shop", "").unwrap();
+    (0..1000).for_each(|index| client.acquire(format!("shop/{index:\u{1}>120}"), 1, 0, 200));
+    (0..1000).for_each(|_| drop(client.read()));
+
+    let basic = BASE64_STANDARD.encode([b":", &secret("spare")[..]].concat());
+    let request = |_| {
+        let mut stream = TcpStream::connect(server.admin_addr()).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        write!(stream, "GET /locks?limit=1000 HTTP/1.1\r\nauthorization: Basic {basic}\r\n\r\n").unwrap();
+        stream
+    };
+    let unread: Vec<_> = (0..200).map(request).collect();
+    for path in ["/healthz", "/readyz", "/metrics", "/locks?limit=1000"] {
+        assert_eq!(server.admin_get(path).0, 200, "{path}");
+    }
+    assert_eq!(send(server.admin_addr(), &secret("mail-oncall"), "GET /locks").0, 200);
+    let is_rejected = |mut stream: &TcpStream| {
+        let mut start = [0; 12];
+        stream.read_exact(&mut start).is_ok() && start == *b"HTTP/1.1 429"
+    };
+    assert!(unread[..100].iter().any(is_rejected));
 }
 
 scenarios!(every_route_has_a_rule, every_route_obeys_its_rule, listing_is_filtered_before_paging);
