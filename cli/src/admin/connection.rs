@@ -117,7 +117,8 @@ pub(crate) fn read<T: for<'a> Deserialize<'a>>(response: &str) -> Result<T, Fail
         .map_err(|error| Failure::new(Exit::Unavailable, format!("invalid response from server: {error}")))
 }
 
-fn failure(error: &AdminError) -> Failure {
+/// Converts an error to the exit code of its cause.
+pub(crate) fn failure(error: &AdminError) -> Failure {
     let exit = match error {
         AdminError::Unreachable(_) => Exit::NotConnected,
         AdminError::Refused { status, .. } => match *status {

@@ -5,10 +5,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use crate::admin::connection::{block_on, read};
+use crate::admin::connection::{block_on, failure, read};
 use crate::admin::locks::{Page, table};
 use crate::args::Top;
-use crate::output::exit::Exit;
 use crate::output::failure::{Failure, print_result};
 use crate::output::{self, Format};
 
@@ -74,7 +73,7 @@ async fn take_snapshot(args: &Top, path: &str) -> Result<Snapshot, Failure> {
     let (server, locks) = args.admin.request_leader("GET", path).await?;
     let get = async |path| {
         let response = server.request("GET", path).await;
-        response.map_err(|error| Failure::new(Exit::NotConnected, error.to_string()))
+        response.map_err(|error| failure(&error))
     };
     let counters = Counters::at(server.to_string(), &get("/metrics").await?);
     Ok(Snapshot { counters, status: read(&get("/status").await?)?, locks })

@@ -6,6 +6,7 @@
 //! * [`wire`] and [`Reply`]: request encoding and response decoding. They are written from the protocol
 //!   specification, so that they cannot share a bug with the product's codec.
 //! * [`Authority`]: test certificates.
+//! * [`noise`]: a tenant that exhausts a shared resource.
 //! * [`play_matrix`]: runs every request against every key state.
 //! * [`wait_until`]: polls for a condition, in place of a fixed sleep.
 //! * [`binary`]: the path of a workspace binary, rebuilt if it is missing or stale.
@@ -35,6 +36,7 @@ mod binary;
 mod certificate;
 mod cluster;
 mod matrix;
+pub mod noise;
 mod operator;
 mod ports;
 mod process;

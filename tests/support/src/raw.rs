@@ -125,10 +125,16 @@ impl Raw {
     /// Like [`Self::open`], but returns `None` if the connection or the handshake fails.
     #[must_use]
     pub fn try_open(addr: SocketAddr) -> Option<Self> {
+        Self::try_open_with(addr, b"", "")
+    }
+
+    /// Like [`Raw::try_open`], with a secret and the `fields` of the handshake response.
+    #[must_use]
+    pub fn try_open_with(addr: SocketAddr, secret: &[u8], fields: &str) -> Option<Self> {
         let mut raw = Self::try_connect(addr).ok()?;
         let line = raw.try_read_line()?;
-        let answer = digest(b"", Greeting::parse(line.as_bytes()).ok()?.nonce);
-        raw.try_send(format!("{answer}\n")).ok()?;
+        let answer = digest(secret, Greeting::parse(line.as_bytes()).ok()?.nonce);
+        raw.try_send(format!("{answer}{fields}\n")).ok()?;
         raw.greeting = line;
         matches!(raw.read_within(TIMEOUT)?, Reply::Leader(_)).then_some(raw)
     }
