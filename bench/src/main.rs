@@ -17,6 +17,7 @@ mod report;
 mod scale;
 mod sizing;
 mod stage;
+mod tenants;
 
 use std::io::{Write as _, stderr, stdout};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -154,6 +155,8 @@ enum Part {
     Blocks,
     /// This server version vs. another. Requires `--other-server`.
     Releases,
+    /// Latency of a tenant while another exhausts each shared resource. Not run by default.
+    Tenants,
     /// Total memory of servers under load. Not run by default.
     Memory,
     /// Write volume and data directory size. Not run by default.
@@ -176,6 +179,7 @@ impl Part {
             Self::Held => 1 + plan.rounds,
             Self::Waiters => 4,
             Self::Places => 2,
+            Self::Tenants => tenants::rounds(plan.rounds),
             Self::Idle | Self::Memory | Self::DiskUsage | Self::Network => 1,
             Self::Cluster => 2 * plan.rounds,
             Self::Durable => plan.rounds,
@@ -188,7 +192,7 @@ impl Part {
 
     /// Whether it runs only if `--only` names it.
     const fn is_optional(self) -> bool {
-        matches!(self, Self::Blocks | Self::Memory | Self::DiskUsage | Self::Network)
+        matches!(self, Self::Blocks | Self::Tenants | Self::Memory | Self::DiskUsage | Self::Network)
     }
 
     /// Whether to run without spinners. They delay the kernel threads that complete disk I/O, which
@@ -197,7 +201,7 @@ impl Part {
         matches!(
             self,
             Self::Places | Self::Cluster | Self::Durable | Self::Failover | Self::Languages | Self::Releases
-        ) || self.is_optional()
+        ) || self.is_optional() && !matches!(self, Self::Tenants)
     }
 
     fn measure(self, stage: &Stage, report: &mut Report, others: &Others, keep_awake: bool) -> Result<()> {
@@ -216,6 +220,7 @@ impl Part {
             Self::Failover => report.findings.extend(failover::measure(stage)?),
             Self::Languages => report.findings.extend(languages::measure(stage, &others.clients)?),
             Self::Blocks => report.findings.extend(blocks::measure(stage, &others.clients)?),
+            Self::Tenants => report.findings.extend(tenants::measure(stage)?),
             Self::Memory => report.findings.extend(sizing::memory::measure(stage)?),
             Self::DiskUsage => report.findings.extend(sizing::disk::measure(stage)?),
             Self::Network => report.findings.extend(sizing::network::measure(stage)?),

@@ -51,7 +51,11 @@ impl Stage {
 
     /// Starts a server with default settings on the servers' half of the cores.
     pub(crate) fn server(&self) -> Result<Server> {
-        let server = Server::start(&[]);
+        self.pin(Server::start(&[]))
+    }
+
+    /// Moves a server to the servers' half of the cores.
+    pub(crate) fn pin(&self, server: Server) -> Result<Server> {
         self.cores.give_to_server(server.pid())?;
         Ok(server)
     }
