@@ -22,8 +22,12 @@ impl Senders {
         Sender(self.clone())
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.0.load(Ordering::SeqCst)
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.load(Ordering::SeqCst) == 0
+        self.len() == 0
     }
 }
 

@@ -40,10 +40,10 @@ impl Mode {
             clock: || Clock::SYSTEM.now(),
             hash_seed: engine.hash_seed,
         };
-        Ok(Self::of(
-            Cluster::standalone_with_log_memory(standalone, config.limits.log_memory()).await?,
-            engine,
-        ))
+        let cluster = Cluster::standalone_with_log_memory(standalone, config.limits.log_memory()).await?;
+        let mut mode = Self::of(cluster, engine);
+        mode.decider.expect_restart();
+        Ok(mode)
     }
 
     /// A cluster node.

@@ -1,6 +1,7 @@
 //! Server startup and shutdown.
 
 mod reload;
+mod restart;
 mod runtime;
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -142,7 +143,8 @@ impl Server {
     }
 
     /// Stops gracefully: transfers leadership, rejects new acquires, serves releases for up to 2 seconds or
-    /// until `hurry` completes, then closes every connection. Takes less than 5 seconds, even with a hung
+    /// until `hurry` completes, then closes every connection. A standalone server with a data directory rejects
+    /// only clients that cannot reattach after a restart. Takes less than 5 seconds, even with a hung
     /// disk, and releases everything that [dropping the server](Self) releases.
     pub async fn shutdown(self, hurry: impl Future<Output = ()>) {
         let (Self { instance, runtime }, start) = (self, Instant::now());
@@ -352,13 +354,19 @@ impl Instance {
         shared.phase.send_replace(Phase::Draining);
         let _ = shared.driver.send(Message::Drain).await;
         let draining = Instant::now();
+        let restarts = self.cluster.is_some() && !self.has_peers;
+        // The clients that can reattach need no drain: they release their locks after the restart.
+        let spared = || if restarts { shared.senders.len() as u64 } else { 0 };
         let drained = async {
-            while shared.counters.connections.get() > 0
+            while shared.counters.connections.get() > spared()
                 && (self.published.read().engine.held > 0 || draining.elapsed() < MIN_DRAIN)
                 && draining.elapsed() < MAX_DRAIN
                 && start.elapsed() < SERVING_TIMEOUT
             {
                 sleep(Duration::from_millis(10)).await;
+            }
+            if restarts {
+                restart::pause_clients(shared, &self.published, start + SERVING_TIMEOUT).await;
             }
         };
         let peers_rejoined = async {

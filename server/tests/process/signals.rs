@@ -1,6 +1,6 @@
 //! Graceful shutdown.
 
-use ticketing_test_support::{Raw, Reply, Server, Signal, TIMEOUT, wait_until};
+use ticketing_test_support::{Raw, Reply, Server, Signal, TIMEOUT, wait_until, wire};
 
 #[test]
 fn idle_server_stops_on_sigterm_and_sigint() {
@@ -40,6 +40,36 @@ fn draining_server_rejects_acquires_and_serves_releases() {
     }
     drop((holder, waiter, idle));
     assert!(server.wait_exit().success(), "{}", server.log());
+}
+
+#[test]
+fn durable_server_rejects_only_the_clients_that_cannot_reattach() {
+    let directory = tempfile::tempdir().unwrap();
+    let builder = Server::builder().admin().data_dir(directory.path()).args(["--place-grace", "30"]);
+    let mut server = builder.start();
+    let (mut plain, mut client) = (Raw::open(server.addr()), Raw::open_keeping_places(server.addr()));
+    let token = plain.take("k", 1, 250);
+    plain.acquire("k", 2, 60, 10);
+    client.acquire("k", 3, 60, 10);
+    wait_until("two waiters", TIMEOUT, || server.metric("ticketing_waiters") == Some(2.0));
+    server.signal(Signal::TERM);
+    plain.expect(&Reply::busy(2, "k"));
+    plain.acquire("free", 4, 60, 10);
+    client.acquire("free", 5, 60, 10);
+    client.acquire("k", 6, 60, 10);
+    plain.expect(&Reply::busy(4, "free"));
+    client.expect_granted_until("free", 5);
+    assert_eq!(client.read_to_end(), [Reply::Leader(String::new()), Reply::error("shutting_down")]);
+    assert_eq!(plain.read_to_end(), [Reply::error("shutting_down")]);
+    drop((plain, client));
+    assert!(server.wait_exit().success(), "{}", server.log());
+
+    let server = builder.start();
+    let mut client = Raw::open_keeping_places(server.addr());
+    client.send([wire::attach("k", 3, 10), wire::attach("k", 6, 10), wire::place("k", 6)].concat());
+    client.expect(&Reply::place(6, 2, 2, "k"));
+    Raw::open(server.addr()).release_held("k", token);
+    client.expect_granted_until("k", 3);
 }
 
 #[test]
