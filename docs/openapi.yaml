@@ -26,6 +26,9 @@ info:
     send. A mutation runs to completion even if the caller disconnects, and the server logs its start
     and outcome. At most 256 run at a time; more are rejected with 503.
 
+    **Limits.** A request of more than 32 KiB gets 413, 414 or 431. A caller's concurrent requests are queued, and
+    get 429 if other callers need their connections. Such a request was not started.
+
     **Reads of locks** are linearizable: the leader responds only after a quorum has committed everything
     that the read saw. In a list this holds for each lock, but the list is not an atomic snapshot.
 
