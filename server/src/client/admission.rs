@@ -5,6 +5,7 @@
 //! long, so the queue has a wait budget that lasts only while permits are returned quickly.
 
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -68,14 +69,18 @@ impl AdmissionQueue {
     }
 }
 
-/// The connections that have no session, by host and age, with the signal that evicts each.
 #[derive(Debug, Default)]
-struct Handshakes(Mutex<EvictionOrder<IpAddr, (Instant, u64), watch::Sender<bool>>>);
+struct Handshakes {
+    /// The connections that have no session, by host and age, with the signal that evicts each.
+    pending: Mutex<EvictionOrder<IpAddr, (Instant, u64), watch::Sender<bool>>>,
+    /// Successful handshakes that have not added to the wait budget yet.
+    succeeded: AtomicU32,
+}
 
 impl Handshakes {
     fn lock(&self) -> MutexGuard<'_, EvictionOrder<IpAddr, (Instant, u64), watch::Sender<bool>>> {
         // The data is consistent at all times, so poisoning is harmless.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -87,22 +92,24 @@ pub(crate) struct Eviction {
 }
 
 impl Eviction {
-    /// Returns `false` if the connection has already been evicted.
+    /// Records that the handshake has succeeded. Returns `false` if the connection has already been evicted.
     pub(crate) fn cancel(&self) -> bool {
+        self.handshakes.succeeded.fetch_add(1, Relaxed);
         self.handshakes.lock().remove(self.host, self.rank).is_some()
     }
 }
 
 impl Drop for Eviction {
     fn drop(&mut self) {
-        self.cancel();
+        self.handshakes.lock().remove(self.host, self.rank);
     }
 }
 
 /// Makes room for new connections on a server with tenants. The tenant of a handshake is unknown, so rejecting
 /// the newest connection would let one tenant's burst, stalled handshakes or wrong secret lock out the others.
 pub(crate) struct ReserveQueue {
-    /// As in [`AdmissionQueue`].
+    /// As in [`AdmissionQueue`], but for each successful handshake. Failures free their capacity slowly enough
+    /// to build a backlog, and must not postpone evictions.
     earned: Duration,
     wait_budget: Duration,
     handshakes: Arc<Handshakes>,
@@ -127,6 +134,10 @@ impl ReserveQueue {
         has_room: impl Fn() -> bool,
         is_closing: impl Fn() -> bool,
     ) {
+        let succeeded = self.handshakes.succeeded.swap(0, Relaxed);
+        if self.last_eviction.is_none_or(|at| at.elapsed() > MAX_WAIT) {
+            self.wait_budget = (self.wait_budget + self.earned.saturating_mul(succeeded)).min(MAX_WAIT);
+        }
         while !has_room() {
             if self.wait_budget.is_zero() {
                 let victim = self.handshakes.lock().victim(host);
@@ -141,9 +152,6 @@ impl ReserveQueue {
             }
             self.wait_budget = self.wait_budget.saturating_sub(Self::POLL_INTERVAL);
             sleep(Self::POLL_INTERVAL).await;
-        }
-        if self.last_eviction.is_none_or(|at| at.elapsed() > MAX_WAIT) {
-            self.wait_budget = (self.wait_budget + self.earned).min(MAX_WAIT);
         }
     }
 
@@ -216,6 +224,7 @@ mod tests {
             let completed = Instant::now() + MAX_WAIT / 2;
             queue.wait(HOST, || Instant::now() >= completed, || false).await;
             assert!(Instant::now() >= completed);
+            queue.handshakes.succeeded.fetch_add(1, Relaxed);
         }
         let start = Instant::now();
         for _ in 0..10 {
@@ -225,30 +234,33 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn with_tenants_stalled_handshakes_give_way_and_displace_no_other_host() {
-        let (mut queue, permits) = (ReserveQueue::new(10), Arc::new(Semaphore::new(10)));
-        let mut connect = async |host, handshake| {
-            queue.wait(host, || permits.available_permits() > 0, || false).await;
-            let permit = Arc::clone(&permits).try_acquire_owned().unwrap();
-            let (sender, completed) = tokio::sync::oneshot::channel();
-            queue.spawn(host, |eviction| async move {
-                sleep(handshake).await;
-                let _ = sender.send(eviction.cancel());
-                drop(permit);
-            });
-            completed
-        };
-        let (start, mut clients) = (Instant::now(), Vec::new());
-        for _ in 0..5 {
-            clients.push(connect(IpAddr::from([10, 0, 0, 1]), MAX_WAIT * 2).await);
-            clients.push(connect(HOST, MIN_HANDSHAKE / 2).await);
-            for _ in 0..20 {
-                drop(connect(HOST, Duration::from_millis(5_500)).await);
+    async fn with_tenants_stalled_and_failed_handshakes_give_way_and_displace_no_other_host() {
+        // A wrong secret, and a silent connection.
+        for failure in [500, 5_500].map(Duration::from_millis) {
+            let (mut queue, permits) = (ReserveQueue::new(10), Arc::new(Semaphore::new(10)));
+            let mut connect = async |host, handshake| {
+                queue.wait(host, || permits.available_permits() > 0, || false).await;
+                let permit = Arc::clone(&permits).try_acquire_owned().unwrap();
+                let (sender, completed) = tokio::sync::oneshot::channel();
+                queue.spawn(host, |eviction| async move {
+                    sleep(handshake).await;
+                    let _ = sender.send(handshake != failure && eviction.cancel());
+                    drop(permit);
+                });
+                completed
+            };
+            let (start, mut clients) = (Instant::now(), Vec::new());
+            for _ in 0..4 {
+                clients.push(connect(IpAddr::from([10, 0, 0, 1]), MAX_WAIT * 2).await);
+                clients.push(connect(HOST, MIN_HANDSHAKE / 2).await);
+                for _ in 0..50 {
+                    drop(connect(HOST, failure).await);
+                }
             }
-        }
-        assert!(start.elapsed() < 4 * MAX_WAIT, "{:?}", start.elapsed());
-        for completed in clients {
-            assert_eq!(completed.await, Ok(true));
+            assert!(start.elapsed() < 6 * MAX_WAIT, "{failure:?}: {:?}", start.elapsed());
+            for completed in clients {
+                assert_eq!(completed.await, Ok(true));
+            }
         }
     }
 
