@@ -136,7 +136,7 @@ impl IndeterminateAcquire {
                     return Err(self.still_unknown(Some(Arc::new(why))));
                 }
                 Ok(Response::Rejected(RejectCode::QUOTA_EXCEEDED)) => {
-                    let what = ConnectionError::Refused("tombstone quota reached".into());
+                    let what = ConnectionError::TombstoneQuota;
                     why = Some(Arc::new(At { address: Arc::clone(&handle.address), what }));
                     shared.pause(QUOTA_RETRY_DELAY.min(shared.left(until))).await;
                 }

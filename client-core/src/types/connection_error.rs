@@ -43,6 +43,10 @@ pub(crate) enum ConnectionError {
     Revoked,
     #[error("access denied: the client's credential has no right to the key of a request")]
     Forbidden,
+    #[error(
+        "the server cannot verify the acquire: it is at --max-tombstones or at the tenant's max_tombstones"
+    )]
+    TombstoneQuota,
     #[error("wrong fencing domain: the server has {found}, expected {expected}")]
     WrongDomain { expected: Domain, found: DomainText },
     #[error(
@@ -193,6 +197,7 @@ impl ConnectionError {
             | Self::Refused(_)
             | Self::Revoked
             | Self::Forbidden
+            | Self::TombstoneQuota
             | Self::Closed
             | Self::Io(_)
             | Self::Malformed(_)

@@ -485,8 +485,6 @@ pub enum Answer<'a> {
     NotLeader,
     /// The outcome is indeterminate, which the wire protocol signals by closing the connection.
     CloseUnknown,
-    /// The tombstone limit was reached, and the connection is closed as overloaded.
-    CloseOverloaded,
 }
 
 /// One change to the replicated state. Effects are applied in log order.

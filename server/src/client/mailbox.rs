@@ -241,8 +241,7 @@ impl ResponseWriter<'_> {
                 | Answer::ObserveRejected { .. }
                 | Answer::Rejected { .. }
                 | Answer::NotLeader
-                | Answer::CloseUnknown
-                | Answer::CloseOverloaded => Ok(()),
+                | Answer::CloseUnknown => Ok(()),
             };
         }
         let outstanding = match answer {
@@ -266,8 +265,7 @@ impl ResponseWriter<'_> {
             | Answer::Declared { .. }
             | Answer::DeclareRejected { .. }
             | Answer::NotLeader
-            | Answer::CloseUnknown
-            | Answer::CloseOverloaded => &mut contents.outstanding.others,
+            | Answer::CloseUnknown => &mut contents.outstanding.others,
         };
         *outstanding = outstanding.saturating_sub(1);
         match frame_of(answer, self.extensions, self.leader_hint.unwrap_or_default()) {

@@ -64,7 +64,6 @@ pub(crate) fn frame_of<'a>(
         }
         Answer::NotLeader => Response::Moved { address: leader },
         Answer::CloseUnknown => return Err(Ending::Quiet),
-        Answer::CloseOverloaded => return Err(Ending::Because(Reason::Overloaded.into())),
     })
 }
 

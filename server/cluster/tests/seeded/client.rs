@@ -141,8 +141,7 @@ impl Client {
                 | Answer::DeclareRejected { .. }
                 | Answer::Observed { .. }
                 | Answer::ObserveRejected { .. }
-                | Answer::Rejected { .. }
-                | Answer::CloseOverloaded => Outcome::Indeterminate,
+                | Answer::Rejected { .. } => Outcome::Indeterminate,
             }
         });
         outcome

@@ -157,7 +157,7 @@ impl Keyed for Answer<'_> {
             | Self::Claimed { key, .. }
             | Self::Elsewhere { key, .. }
             | Self::Unknown { key, .. } => key,
-            Self::NotLeader | Self::CloseUnknown | Self::CloseOverloaded => &[],
+            Self::NotLeader | Self::CloseUnknown => &[],
         }
     }
 
@@ -196,7 +196,6 @@ impl Keyed for Answer<'_> {
             Self::Unknown { owner, .. } => Answer::Unknown { owner, key },
             Self::NotLeader => Answer::NotLeader,
             Self::CloseUnknown => Answer::CloseUnknown,
-            Self::CloseOverloaded => Answer::CloseOverloaded,
         }
     }
 }

@@ -308,8 +308,7 @@ mod tests {
                     | Answer::VerifiedBusy { .. }
                     | Answer::Claimed { .. }
                     | Answer::Elsewhere { .. }
-                    | Answer::Unknown { .. }
-                    | Answer::CloseOverloaded => "else",
+                    | Answer::Unknown { .. } => "else",
                 },
             ));
         });

@@ -630,8 +630,7 @@ pub(crate) fn if_rejected(original: PendingAnswer) -> Answer<'static> {
         | Answer::VerifiedBusy { .. }
         | Answer::Elsewhere { .. }
         | Answer::NotLeader
-        | Answer::CloseUnknown
-        | Answer::CloseOverloaded => Answer::NotLeader,
+        | Answer::CloseUnknown => Answer::NotLeader,
     }
 }
 

@@ -140,7 +140,6 @@ pub(crate) fn answer(ConnId(conn): ConnId, answer: Answer<'_>) -> String {
         Answer::ObserveRejected { id, key } => format!("not leader of {} for {id}", name(key)),
         Answer::NotLeader => "not leader".to_owned(),
         Answer::CloseUnknown => "close, unknown".to_owned(),
-        Answer::CloseOverloaded => "close, overloaded".to_owned(),
     };
     format!("c{conn}: {text}")
 }
@@ -306,7 +305,6 @@ pub(crate) fn kind_of_answer(answer: &Answer<'_>) -> &'static str {
         Answer::Unknown { .. } => "unknown",
         Answer::NotLeader => "not leader",
         Answer::CloseUnknown => "close unknown",
-        Answer::CloseOverloaded => "close overloaded",
     }
 }
 

@@ -327,8 +327,7 @@ impl Queues {
             | Answer::ObserveRejected { .. }
             | Answer::Rejected { .. }
             | Answer::NotLeader
-            | Answer::CloseUnknown
-            | Answer::CloseOverloaded => {}
+            | Answer::CloseUnknown => {}
         }
     }
 

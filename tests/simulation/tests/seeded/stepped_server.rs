@@ -288,8 +288,7 @@ impl SteppedServer {
                 | Answer::AcquireRejected { .. }
                 | Answer::DeclareRejected { .. }
                 | Answer::Rejected { .. }
-                | Answer::NotLeader
-                | Answer::CloseOverloaded => {
+                | Answer::NotLeader => {
                     panic!("{answer:?} in a scenario")
                 }
             });

@@ -125,7 +125,7 @@ impl Checker {
                 self.answered(to, RequestId::Acquire { owner: id, key: own(key) });
             }
             Answer::NotLeader => *self.not_leader.entry(to).or_default() += 1,
-            Answer::CloseUnknown | Answer::CloseOverloaded => *self.closes_sent.entry(to).or_default() += 1,
+            Answer::CloseUnknown => *self.closes_sent.entry(to).or_default() += 1,
         }
     }
 
