@@ -34,6 +34,16 @@ ticketing_engine::faults! {
     RetainsLogForSlowFollower,
     /// Every peer connection resolves its host name on the blocking pool, within the connect timeout.
     ResolvesOnEveryDial,
+    /// `--readdress` mistakes any member at an old address for the node that had it.
+    IdentifiesMembersByAddress,
+    /// An append is acknowledged while it is being written.
+    AcknowledgesBeforeSync,
+    /// A vote is granted while it is being written.
+    VotesBeforeSync,
+    /// A WAL commit is not synced.
+    SkipsWalSync,
+    /// The content of a snapshot is not synced.
+    SkipsSnapshotSync,
 }
 
 /// Whether [`Fault::SendsLateGrants`] is active. The server's driver implements it.

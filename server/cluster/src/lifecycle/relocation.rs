@@ -133,7 +133,7 @@ async fn readdress(inner: &Inner, found: &OpenedNode, cluster: ClusterId) -> Rel
             nodes.len() == inner.config.slots.len()
                 && nodes.iter().all(|(node, _)| found.membership.get_node(node).is_some())
         };
-        if has_quorum && !agreed.as_ref().is_ok_and(is_complete) {
+        if has_quorum && (fault!(IdentifiesMembersByAddress) || !agreed.as_ref().is_ok_and(is_complete)) {
             let has_waited = quorum_since.get_or_insert_with(Instant::now).elapsed() >= STARTUP_SKEW;
             let is_serving = unmoved.values().any(|hello| hello.begun);
             if unmoved.contains_key(&found.identity.node) && (is_serving || has_waited) {
@@ -172,7 +172,8 @@ async fn unmoved_nodes(inner: &Inner, found: &OpenedNode) -> BTreeMap<NodeId, He
             hello(&inner.anonymous_peers.at_address(&logged.peer)).await.ok()?
         };
         // Members can get each other's addresses. The node ID would not do: this log can predate a replacement.
-        let is_same_member = hello.name() == Some(found.roster.name(logged.slot));
+        let is_same_member =
+            hello.name() == Some(found.roster.name(logged.slot)) || fault!(IdentifiesMembersByAddress);
         let configured = Member { slot: logged.slot, ..hello.member.clone()? };
         (hello.cluster == found.identity.cluster && is_same_member && configured == *logged)
             .then_some((node, hello))

@@ -188,7 +188,10 @@ impl RaftLogStorage<Types> for Log {
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         self.lock().latest_term = vote.leader_id.term;
         let start = Instant::now();
-        self.write(Write::Vote(*vote)).await?;
+        match &self.disk {
+            Some(disk) if fault!(VotesBeforeSync) => disk.note(Write::Vote(*vote)),
+            _ => self.write(Write::Vote(*vote)).await?,
+        }
         let mut state = self.lock();
         (state.vote, state.last_vote_save) = (Some(*vote), Some(start..Instant::now()));
         Ok(())
@@ -216,6 +219,10 @@ impl RaftLogStorage<Types> for Log {
         let entries = entries.into_iter().collect::<Vec<_>>();
         self.lock().entries.extend(entries.iter().cloned());
         match &self.disk {
+            Some(disk) if fault!(AcknowledgesBeforeSync) => {
+                disk.note(Write::Append(entries));
+                callback.io_completed(Ok(()));
+            }
             Some(disk) => disk.write(Write::Append(entries), Completion::Flushed(callback)).await,
             None => callback.io_completed(Ok(())),
         }

@@ -124,7 +124,9 @@ impl Snapshots {
             }
         }
         file.write_all(&hasher.finalize().to_le_bytes())?;
-        file.sync_all()?;
+        if !fault!(SkipsSnapshotSync) {
+            file.sync_all()?;
+        }
         fs::rename(&new, self.path(next))?;
         sync(directory)
     }

@@ -290,7 +290,7 @@ impl Wal {
                 output.write(page, &ZEROS)?;
             }
         }
-        output.sync()
+        if fault!(SkipsWalSync) { Ok(()) } else { output.sync() }
     }
 
     fn start_file(&mut self, first: u64) -> Result<(), DataDirError> {

@@ -35,6 +35,11 @@ const fn expected(fault: Fault) -> Option<(Scenario, Rule)> {
         | Fault::ReusesReplacementPlan
         | Fault::RetainsLogForSlowFollower
         | Fault::ResolvesOnEveryDial
+        | Fault::IdentifiesMembersByAddress
+        | Fault::AcknowledgesBeforeSync
+        | Fault::VotesBeforeSync
+        | Fault::SkipsWalSync
+        | Fault::SkipsSnapshotSync
         | Fault::ReadsUptimeBeforeRecovery => return None,
     })
 }
