@@ -217,14 +217,22 @@ fn tls_error(error: io::Error) -> ConnectionError {
 fn certificate_rejection(error: &io::Error) -> Option<ConnectionError> {
     let rustls::Error::AlertReceived(alert) = error.get_ref()?.downcast_ref()? else { return None };
     Some(ConnectionError::CertificateRejected(match alert {
-        // `DecryptError` occurs when a different CA has the same name as a trusted one.
-        AlertDescription::UnknownCA | AlertDescription::DecryptError => {
+        AlertDescription::UnknownCA => {
             "it is not signed by a CA in --tls-client-ca, or an intermediate certificate is missing"
+        }
+        // An alert cannot tell an unsupported signature from one by another CA with a trusted name.
+        AlertDescription::DecryptError => {
+            "its chain has an unsupported key type or signature algorithm, such as P-521 or SHA-1, or it is not signed \
+             by a CA in --tls-client-ca; the server log says which"
         }
         AlertDescription::CertificateExpired => "it has expired or is not valid yet",
         AlertDescription::UnsupportedCertificate => "its extended key usage must include clientAuth",
         AlertDescription::CertificateRequired => "none is set",
-        AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => "see the server log",
+        AlertDescription::CertificateUnknown => {
+            "its CA has a name constraint that is violated or unsupported, such as one on URIs, or it is a CA or X.509 \
+             version 1 certificate, or has an unknown critical extension; the server log says which"
+        }
+        AlertDescription::BadCertificate => "see the server log",
         _ => return None,
     }))
 }

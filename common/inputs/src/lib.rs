@@ -23,6 +23,7 @@ mod legacy_names;
 mod pem;
 mod secrets;
 mod text;
+mod tls_errors;
 mod trusted;
 mod variables;
 
@@ -36,6 +37,7 @@ pub use legacy_names::variable;
 pub use pem::{BadPem, Item, certificates, private_key};
 pub use secrets::{BadSecrets, MIN_SECRET_BYTES, secrets};
 pub use text::{NotText, text};
+pub use tls_errors::{describe_handshake_error, describe_tls_error, unsupported_certificate};
 pub use variables::{
     CLIENT_VARIABLES, Reader, SERVER_VARIABLES, Unknown, misspelled_connection_variable, unknown_variables,
 };

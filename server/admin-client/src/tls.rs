@@ -41,6 +41,6 @@ pub(crate) fn describe(error: &io::Error) -> String {
         Some(Error::InvalidMessage(_)) => {
             "this port does not use TLS: omit https://, or start the server with --admin-tls-cert".to_owned()
         }
-        _ => format!("TLS handshake failed: {error}"),
+        _ => format!("TLS handshake failed: {}", ticketing_inputs::describe_handshake_error(error)),
     }
 }

@@ -190,7 +190,7 @@ impl PendingConnection {
                 self.log_failure(&AcceptError::Gone(error));
                 return None;
             }
-            Ok(Err(error)) => error.to_string(),
+            Ok(Err(error)) => ticketing_inputs::describe_handshake_error(&error),
             Err(_) => "timed out".to_owned(),
         };
         if let Some(left_out) = self.state.allow("TLS failed") {

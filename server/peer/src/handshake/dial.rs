@@ -19,7 +19,8 @@ pub(crate) enum ConnectError {
     #[error("cannot connect: {0}")]
     Connect(io::Error),
     #[error(
-        "TLS failed: {0} (check that both nodes use TLS, and that each certificate is valid for its host and signed by a CA that the other node trusts)"
+        "TLS failed: {} (check that both nodes use TLS, and that each certificate is valid for its host and signed by a CA that the other node trusts)",
+        ticketing_inputs::describe_handshake_error(.0)
     )]
     Tls(io::Error),
     #[error("connection timed out after {0:?}")]
