@@ -16,11 +16,10 @@ use crate::client::revocations::Revocations;
 use crate::clock::Clock;
 use crate::config::{ServerLimits, ValidSettings};
 use crate::counters::Counters;
-use crate::credentials::{Credentials, CredentialsError};
+use crate::credentials::Credentials;
 use crate::handover::{Handover, Senders};
 use crate::history::History;
 use crate::phase::Phase;
-use crate::policy::Policy;
 use crate::status::Status;
 
 /// State shared by the client connections and the admin API.
@@ -116,21 +115,6 @@ impl Shared {
         }
         // Every session already waits for the status, so no second waker per connection is needed.
         self.status.send_modify(|_| {});
-    }
-
-    /// Reloads the secrets, the certificates and the policy. If one is invalid, nothing changes.
-    pub(crate) async fn reload(&self) -> Result<(), CredentialsError> {
-        let permit = self.driver.reserve().await.ok();
-        // The engine must know a new tenant before its first request.
-        let send_quotas = |policy: &Policy| {
-            if let Some(permit) = permit {
-                permit.send(Message::Quotas(Arc::clone(&policy.quotas)));
-            }
-        };
-        self.credentials.reload(send_quotas).await?;
-        // Wakes the idle sessions, which may have been revoked.
-        self.status.send_if_modified(|_| self.credentials.current().policy.is_some());
-        Ok(())
     }
 
     /// Whether connections use the capacity that is reserved for handshakes, even without the overflow.

@@ -14,6 +14,9 @@ pub const SECRET_BYTES: u64 = 64 * 1024;
 /// The maximum size of a PEM file in bytes, enough for a system's whole CA bundle.
 const PEM_BYTES: u64 = 1024 * 1024;
 
+/// Returns the contents of a file of at most the given size, like [`read_file`].
+pub type ReadFile<'a> = &'a mut dyn FnMut(&Path, u64) -> io::Result<Vec<u8>>;
+
 /// The reason why a file is unusable.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {problem}", path.display())]
@@ -51,20 +54,24 @@ pub fn read_file(path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
 ///
 /// # Errors
 /// [`FileError`] with the path and the cause. It calls the contents `what`.
-pub fn read_certificates(path: &Path, what: &'static str) -> Result<Vec<CertificateDer<'static>>, FileError> {
+pub fn read_certificates(
+    path: &Path,
+    what: &'static str,
+    read: ReadFile<'_>,
+) -> Result<Vec<CertificateDer<'static>>, FileError> {
     let bad = |error| FileError::new(path, Problem::Pem { what, error });
-    ticketing_inputs::certificates(&read_pem(path, what)?).map_err(bad)
+    ticketing_inputs::certificates(&read_pem(path, what, read)?).map_err(bad)
 }
 
 /// Reads a private key.
-pub(crate) fn read_private_key(path: &Path) -> Result<PrivateKeyDer<'static>, FileError> {
+pub(crate) fn read_private_key(path: &Path, read: ReadFile<'_>) -> Result<PrivateKeyDer<'static>, FileError> {
     let what = "private key (PEM)";
     let bad = |error| FileError::new(path, Problem::Pem { what, error });
-    ticketing_inputs::private_key(&read_pem(path, what)?).map_err(bad)
+    ticketing_inputs::private_key(&read_pem(path, what, read)?).map_err(bad)
 }
 
-fn read_pem(path: &Path, what: &'static str) -> Result<Vec<u8>, FileError> {
-    read_file(path, PEM_BYTES).map_err(|error| FileError::new(path, Problem::Read { what, error }))
+fn read_pem(path: &Path, what: &'static str, read: ReadFile<'_>) -> Result<Vec<u8>, FileError> {
+    read(path, PEM_BYTES).map_err(|error| FileError::new(path, Problem::Read { what, error }))
 }
 
 impl FileError {
@@ -88,7 +95,7 @@ mod tests {
         for path in [Path::new("/dev/zero"), &pipe, directory.path()] {
             let error = read_file(path, SECRET_BYTES).unwrap_err().to_string();
             assert!(error.contains("not a regular file"), "{}: {error}", path.display());
-            let error = read_private_key(path).unwrap_err().to_string();
+            let error = read_private_key(path, &mut read_file).unwrap_err().to_string();
             assert!(
                 error.contains("not a regular file") && error.contains(path.to_str().unwrap()),
                 "{error}"
@@ -114,8 +121,8 @@ mod tests {
         let path = directory.path().join("file.pem");
         let pair = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
         fs::write(&path, pair.cert.pem()).unwrap();
-        assert_eq!(read_certificates(&path, "chain").unwrap().len(), 1);
-        let error = read_private_key(&path).unwrap_err().to_string();
+        assert_eq!(read_certificates(&path, "chain", &mut read_file).unwrap().len(), 1);
+        let error = read_private_key(&path, &mut read_file).unwrap_err().to_string();
         assert!(error.starts_with(path.to_str().unwrap()) && error.contains("swapped"), "{error}");
     }
 }

@@ -79,7 +79,7 @@ mod tls;
 
 pub use call::{CallError, CallResult};
 pub use config::{Config, Limits};
-pub use files::{FileError, SECRET_BYTES, read_certificates, read_file};
+pub use files::{FileError, ReadFile, SECRET_BYTES, read_certificates, read_file};
 pub use identity::{ClusterId, Link, PeerIdentity};
 pub use pair::{CertifiedPair, PairError};
 pub use peer::{Peer, PendingCall};

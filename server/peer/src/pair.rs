@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use crate::files::{FileError, read_certificates, read_private_key};
+use crate::files::{FileError, ReadFile, read_certificates, read_private_key};
 
 /// A certificate chain and its private key, loaded from two PEM files.
 #[derive(Debug)]
@@ -43,19 +43,25 @@ fn describe(error: &rustls::Error) -> String {
         rustls::Error::General(_) => "unsupported private key type: use P-256, P-384, \
              Ed25519, or RSA with 2048 to 8192 bits (P-521 is not supported)"
             .to_owned(),
-        _ => error.to_string(),
+        _ => ticketing_inputs::describe_tls_error(error),
     }
 }
 
 impl CertifiedPair {
-    /// Reads the files.
+    /// Reads both files, also if the first is unusable.
     ///
     /// # Errors
     /// [`FileError`] with the path and the cause.
-    pub fn read(cert: &Path, key: &Path) -> Result<Self, FileError> {
-        let chain = read_certificates(cert, "certificate chain (PEM)")?;
-        let private = read_private_key(key)?;
-        Ok(Self { cert: cert.to_owned(), key: key.to_owned(), chain, private })
+    pub fn read(cert: &Path, key: &Path, read: ReadFile<'_>) -> Result<Self, FileError> {
+        let (chain, private) =
+            (read_certificates(cert, "certificate chain (PEM)", read), read_private_key(key, read));
+        Ok(Self { cert: cert.to_owned(), key: key.to_owned(), chain: chain?, private: private? })
+    }
+
+    /// The certificate, followed by any intermediates.
+    #[must_use]
+    pub fn chain(&self) -> &[CertificateDer<'static>] {
+        &self.chain
     }
 
     /// Copies of the chain and the key, for a TLS configuration.

@@ -12,7 +12,7 @@ use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use rustls_platform_verifier::BuilderVerifierExt as _;
 
-use crate::files::{FileError, read_certificates};
+use crate::files::{FileError, ReadFile, read_certificates, read_file};
 use crate::pair::{CertifiedPair, PairError};
 
 /// The PEM files of a node's TLS configuration.
@@ -80,9 +80,9 @@ pub enum PeerTlsError {
     },
     /// The node's certificate fails verification against its own CA file, so its peers would reject it.
     #[error(
-        "{}: verification against {} failed ({problem}), so the other nodes would reject this one: add the new CA to \
+        "{}: verification against {} failed ({}), so the other nodes would reject this one. To change the CA, add the new CA to \
          that file on every node first, then replace certificates and keys, and remove the old CA last",
-        cert.display(), ca.display()
+        cert.display(), ca.display(), ticketing_inputs::describe_tls_error(problem)
     )]
     Foreign {
         /// The certificate file.
@@ -103,7 +103,30 @@ impl PeerTls {
     /// # Errors
     /// [`PeerTlsError`] with the path and the cause.
     pub fn load(files: PeerTlsFiles) -> Result<Self, PeerTlsError> {
-        Ok(Self(Arc::new(RwLock::new(read(files)?))))
+        Self::load_with(files, &mut read_file)
+    }
+
+    /// Like [`PeerTls::load`], but gets the contents from `read`. It requests every file, also if one is unusable.
+    ///
+    /// # Errors
+    /// As for [`PeerTls::load`].
+    pub fn load_with(files: PeerTlsFiles, read: ReadFile<'_>) -> Result<Self, PeerTlsError> {
+        Ok(Self(Arc::new(RwLock::new(build(files, read)?))))
+    }
+
+    /// Checks that a node can switch from `old` to this configuration while its peers still use `old`.
+    ///
+    /// # Errors
+    /// [`PeerTlsError::Foreign`] if its own CA file no longer accepts its certificate.
+    pub fn check_change(&self, old: &Self) -> Result<(), PeerTlsError> {
+        let PeerTlsFiles { cert, ca, .. } = PeerTlsFiles::clone(&self.current().files);
+        match (ca, self.verify_own()) {
+            // Some clusters never verify against their own CA file; only a regression is an error.
+            (Some(ca), Err(problem)) if old.verify_own().is_ok() => {
+                Err(PeerTlsError::Foreign { cert, ca, problem })
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Reloads the files for new connections. If any file is invalid, the current configuration is kept.
@@ -153,17 +176,15 @@ pub(crate) fn server_name(address: &str) -> Option<ServerName<'static>> {
     ServerName::try_from(host.to_owned()).ok()
 }
 
-fn read(files: PeerTlsFiles) -> Result<Ends, PeerTlsError> {
+fn build(files: PeerTlsFiles, read: ReadFile<'_>) -> Result<Ends, PeerTlsError> {
     let PeerTlsFiles { cert, key, ca } = files.clone();
-    let pair = CertifiedPair::read(&cert, &key).map_err(PairError::from)?;
+    let trusted = ca.as_ref().map(|path| read_certificates(path, "CA certificate (PEM)", read));
+    let pair = CertifiedPair::read(&cert, &key, read).map_err(PairError::from)?;
     let unfit = |source| pair.unfit(source);
     let (chain, private) = pair.parts();
     #[allow(deprecated)] // Since rustls 0.23.48. client-core/Cargo.toml explains the choice of `ring`.
     let provider = Arc::new(ring::default_provider());
-    let trusted = match &ca {
-        Some(path) => read_certificates(path, "CA certificate (PEM)")?,
-        None => Vec::new(),
-    };
+    let trusted = trusted.transpose()?.unwrap_or_default();
     let roots = ca.as_deref().map(|path| roots(path, &trusted, &provider)).transpose()?;
     let verifier = roots.as_ref().map(|roots| Arc::clone(&roots.clients));
     let certificates = Arc::new(PeerCertificates { own: chain.clone(), ca: trusted });

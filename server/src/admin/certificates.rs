@@ -1,11 +1,8 @@
 //! Certificate expiry times for the admin API.
 
-use std::time::SystemTime;
-
 use serde::Serialize;
 
-use crate::admin::timestamp::unix_millis;
-use crate::credentials::expiry::Expiry;
+use crate::credentials::expiry::{self, Expiry};
 use crate::shared::Shared;
 
 /// The earliest expiry among the certificates in one file.
@@ -13,13 +10,13 @@ use crate::shared::Shared;
 pub(crate) struct Certificate {
     pub(crate) setting: &'static str,
     pub(crate) ends_ms: i64,
-    /// Whole days left, negative after expiry; `None` if 30 or more remain.
+    /// Whole days left, negative after expiry; `None` before the warning period.
     pub(crate) days_left: Option<i64>,
 }
 
 /// All configured certificates, ordered by expiry.
 pub(crate) fn certificates(shared: &Shared) -> Vec<Certificate> {
-    let now = i64::try_from(unix_millis(SystemTime::now()) / 1000).unwrap_or(i64::MAX);
+    let now = expiry::now();
     let certificate = |expiry: Expiry| Certificate {
         setting: expiry.setting,
         ends_ms: expiry.not_after.saturating_mul(1000),

@@ -13,6 +13,7 @@ use prometheus::proto::MetricType::{COUNTER, GAUGE};
 use ticketing_cluster::{Cluster, Degradation, Status};
 use ticketing_protocol::ErrorReason;
 
+use crate::admin::credentials;
 use crate::admin::metrics::page::Page;
 use crate::admin::state::Admin;
 use crate::admin::tenants::{self, QuotaStatus};
@@ -33,7 +34,7 @@ pub(crate) fn render(admin: &Admin) -> prometheus::Result<String> {
     feature_level(page, admin, cluster);
     disk_space(page, admin);
     connections(page, shared);
-    secrets(page, shared);
+    secrets(page, admin);
     policy(page, admin);
     certificates(page, shared);
     event_log(page, shared);
@@ -120,10 +121,13 @@ fn histograms(page: &mut Page, report: &Report, cluster: Option<&Status>) {
     }
 }
 
-fn secrets(page: &mut Page, shared: &Shared) {
+fn secrets(page: &mut Page, admin: &Admin) {
+    let (shared, differing) = (&admin.shared, credentials::differing_members(admin));
+    let help = "Members whose secrets or CAs differ from this node's.";
+    page.gauge("ticketing_secret_differing_members", help, differing.len() as u64);
     page.gauge(
         "ticketing_last_reload_failed",
-        "1 if the last reload of secrets, certificates and the tenants file failed, else 0.",
+        "1 while a secret, a certificate or the tenants file is unusable, else 0.",
         shared.counters.last_reload_failed.load(Ordering::Relaxed).into(),
     );
     let help = "Open sessions by client secret: the first or second in the file, or a removed one.";
@@ -223,8 +227,11 @@ fn connections(page: &mut Page, shared: &Shared) {
 fn certificates(page: &mut Page, shared: &Shared) {
     let help = "Earliest certificate expiry in this setting's file, as a Unix timestamp.";
     let expiries = shared.credentials.expiries();
-    let expiries = expiries.iter().map(|expiry| (expiry.setting, expiry.not_after as f64));
-    page.labelled(GAUGE, "ticketing_certificate_expiry_timestamp_seconds", help, "setting", expiries);
+    let ends = expiries.iter().map(|expiry| (expiry.setting, expiry.not_after as f64));
+    page.labelled(GAUGE, "ticketing_certificate_expiry_timestamp_seconds", help, "setting", ends);
+    let help = "Validity period of the certificate that expires first in this setting's file.";
+    let lifetimes = expiries.iter().map(|expiry| (expiry.setting, expiry.lifetime_secs as f64));
+    page.labelled(GAUGE, "ticketing_certificate_lifetime_seconds", help, "setting", lifetimes);
 }
 
 fn locks(page: &mut Page, shared: &Shared, report: &Report) {

@@ -5,6 +5,7 @@ mod audit;
 pub(crate) mod caller;
 mod certificates;
 mod commit;
+mod credentials;
 pub(crate) mod disk_space;
 pub(crate) mod forced_releases;
 mod history;

@@ -1,7 +1,6 @@
 //! The policy and each tenant's usage, for the status and the metrics.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use ticketing_engine::{Engine, PerResource, TenantUsage};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
+use crate::admin::credentials;
 use crate::admin::state::Admin;
 use crate::client::mailbox::{Inspect, Message};
 use crate::policy::tenant::{RESOURCES, Tenant};
@@ -85,15 +85,12 @@ fn tenant_status(name: &str, tenant: &Tenant) -> TenantStatus {
     }
 }
 
-/// Operator warnings about the policy, most urgent first.
+/// Operator warnings about the credentials and the policy, most urgent first.
 pub(crate) fn warnings(admin: &Admin) -> Vec<String> {
     let Some((policy, status)) = admin.shared.credentials.current().policy.zip(status(admin)) else {
-        return Vec::new();
+        return credentials::warnings(admin);
     };
-    let mut warnings = Vec::new();
-    if admin.shared.counters.last_reload_failed.load(Ordering::Relaxed) {
-        warnings.push("The last reload failed: the previous tenants file is still in force".to_owned());
-    }
+    let mut warnings = credentials::warnings(admin);
     warnings.extend(
         status.differing_members.iter().map(|name| format!("Member {name} has a different tenants file")),
     );

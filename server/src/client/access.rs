@@ -15,6 +15,7 @@ use crate::client::overflow::OverflowSlot;
 use crate::client::rejection_log::RejectionKind;
 use crate::client::requests::Requests;
 use crate::config::SecretId;
+use crate::credentials::issuer::ClientCertificate;
 use crate::policy::tenant::Tenant;
 use crate::policy::{Credential, Policy, Right};
 use crate::shared::Shared;
@@ -27,7 +28,7 @@ pub(crate) struct Access {
     secret: SecretId,
     /// Counts the session under its secret.
     _usage: Arc<()>,
-    sans: Vec<String>,
+    certificate: ClientCertificate,
     /// The number of reloads that `credential` reflects; `None` until the session has checked.
     reloads: Option<u64>,
     /// Whether the session counts toward the tenant's connections.
@@ -38,16 +39,17 @@ pub(crate) struct Access {
 }
 
 impl Access {
-    /// Finds the credential of a client that has proved `secret`, with a verified certificate for `sans`.
+    /// Finds the credential of a client that has proved `secret`, and presented `certificate`.
     /// Logs the cause if there is none.
     pub(crate) fn authenticate(
         shared: &Shared,
         policy: &Policy,
         peer: SocketAddr,
         secret: SecretId,
-        sans: Vec<String>,
+        certificate: ClientCertificate,
     ) -> Option<Box<Self>> {
-        let credential = policy.client(&secret, &sans).inspect_err(|cause| {
+        let credential = policy.client(&secret, &certificate).inspect_err(|cause| {
+            let sans = &certificate.sans;
             let kind = if sans.is_empty() { RejectionKind::AuthFailed } else { RejectionKind::UnmatchedSan };
             if shared.may_log(kind) {
                 warn!(%peer, ?sans, "client authentication failed: {cause} (further occurrences are suppressed for 10 s)");
@@ -62,7 +64,7 @@ impl Access {
             tenant,
             secret,
             _usage: usage,
-            sans,
+            certificate,
             reloads,
             is_counted: false,
             overflow: None,
@@ -180,7 +182,7 @@ impl Access {
         let reloads = Some(shared.credentials.reloads());
         if self.reloads != reloads
             && let Some(policy) = shared.credentials.current().policy
-            && let Some(credential) = policy.successor(&self.credential, &self.secret, &self.sans)
+            && let Some(credential) = policy.successor(&self.credential, &self.secret, &self.certificate)
             && let Some(tenant) = policy.tenants.get(&credential.tenant)
             // These differ if one reload removed the name and the next added it again.
             && Arc::ptr_eq(&tenant.state, &self.tenant.state)

@@ -23,6 +23,7 @@ use crate::client::rejection_log::RejectionKind;
 use crate::client::session::Session;
 use crate::counters::Counted;
 use crate::credentials::Current;
+use crate::credentials::issuer::ClientCertificate;
 use crate::phase::{Phase, reached};
 use crate::policy::tenant::DEFAULT;
 use crate::shared::Shared;
@@ -67,7 +68,7 @@ pub(crate) async fn serve(tcp: TcpStream, accepted: Accepted, shared: Arc<Shared
             }
             _ => "check that the client uses TLS and trusts the certificate",
         };
-        warn!(peer = %accepted.peer, problem = problem.to_string(), "TLS handshake failed: {advice}");
+        warn!(peer = %accepted.peer, problem = ticketing_inputs::describe_handshake_error(&problem), "TLS handshake failed: {advice}");
     }
 }
 
@@ -207,8 +208,13 @@ async fn handshake<S: Transport>(
         }
         Ok(mut authenticated) => {
             let Some(policy) = &current.policy else { return Ok(authenticated) };
-            let access =
-                Access::authenticate(shared, policy, *peer, authenticated.secret.clone(), stream.peer_sans());
+            let access = Access::authenticate(
+                shared,
+                policy,
+                *peer,
+                authenticated.secret.clone(),
+                ClientCertificate::new(stream.peer_certificates()),
+            );
             let access = authenticated.access.insert(access.ok_or(Rejection::Delayed(Reason::AuthFailed))?);
             let admit = access.admit(shared, *peer, authenticated.extensions, authenticated.owner_prefix);
             Box::pin(admit).await.then_some(authenticated).ok_or(Rejection::AtQuota)

@@ -4,6 +4,7 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use rustls::pki_types::CertificateDer;
 use ticketing_protocol::frame::{Response, ResponseDecoder};
 use ticketing_protocol::{ErrorReason, Extensions};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -11,15 +12,14 @@ use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 
 use crate::client::mailbox::{IDLE_CAPACITY, UndeliveredGrant};
-use crate::credentials::certificate::sans;
 
 /// The byte stream of a session.
 pub trait Transport: AsyncRead + AsyncWrite + Unpin {
     /// Whether a failed write may have sent some of its bytes.
     const FAILED_WRITE_MAY_SEND: bool;
 
-    /// The URI and DNS subject alternative names of the verified client certificate, if there is one.
-    fn peer_sans(&self) -> Vec<String> {
+    /// The verified client certificate and its intermediates, if there is one.
+    fn peer_certificates(&self) -> Vec<CertificateDer<'static>> {
         Vec::new()
     }
 }
@@ -34,8 +34,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Transport for TlsStream<S> {
     /// the failure of the whole write.
     const FAILED_WRITE_MAY_SEND: bool = true;
 
-    fn peer_sans(&self) -> Vec<String> {
-        self.get_ref().1.peer_certificates().and_then(<[_]>::first).map(sans).unwrap_or_default()
+    fn peer_certificates(&self) -> Vec<CertificateDer<'static>> {
+        self.get_ref().1.peer_certificates().unwrap_or_default().to_vec()
     }
 }
 

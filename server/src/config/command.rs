@@ -93,8 +93,9 @@ no longer starts. A cluster that was initialized with this release does not need
     },
     /// Validate a tenants file and print each tenant's quotas
     #[command(after_help = "\
-Also reads the secret files that it names. Without --config, it assumes a standalone server with the default limits \
-and no client secret. A server that lowers its limits to fit its machine has smaller default quotas.")]
+Also reads the secret files that it names. Without --config, it assumes a standalone server without a client secret. \
+Like a server, it reads the TICKETING_MAX_* variables and lowers the other limits to fit this machine, so run it where \
+the server runs.")]
     CheckTenants {
         /// The tenants file
         #[arg(value_name = "FILE")]

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 
 use ticketing_cluster::{RESTART_GRACE_SECS, Slots, StartMode, Timing};
 use ticketing_peer::{
-    ClusterId, Limits, PeerTls, PeerTlsError, PeerTlsFiles, SECRET_BYTES, Secret, SecretTooShort, read_file,
+    ClusterId, Limits, PeerTls, PeerTlsError, PeerTlsFiles, ReadFile, SECRET_BYTES, Secret, SecretTooShort,
+    read_file,
 };
 
 use super::environment::PEER_SECRET_VARIABLE;
@@ -224,44 +225,32 @@ impl PeerFiles {
         read_with_timeout(move || files.read()).await?
     }
 
-    pub(crate) fn read(&self) -> Result<ticketing_peer::Config, PeerConfigError> {
-        let secret = match &self.secret {
-            PeerSecret::Environment(secret) => secret.clone(),
-            PeerSecret::File(path) => {
-                let wrong = |problem: String| PeerConfigError::Secret { path: path.clone(), problem };
-                let bytes = read_file(path, SECRET_BYTES).map_err(|error| wrong(error.to_string()))?;
-                Secret::new(bytes.trim_ascii_end())
-                    .map_err(|short: SecretTooShort| wrong(short.to_string()))?
-            }
-        };
+    fn read(&self) -> Result<ticketing_peer::Config, PeerConfigError> {
+        let secret = self.read_secret(None, &mut read_file)?;
         let tls = self.tls.clone().map(PeerTls::load).transpose()?;
         Ok(ticketing_peer::Config { secret, tls, limits: Limits::default() })
     }
 
-    /// Checks that the node can switch from `old` to `new` while its peers still use `old`.
-    pub(crate) fn check_change(
+    /// Reads the secret, and checks that the node can switch to it while its peers still use `old`.
+    pub(crate) fn read_secret(
         &self,
-        old: &ticketing_peer::Config,
-        new: &ticketing_peer::Config,
-    ) -> Result<(), PeerConfigError> {
-        if let Some(PeerTlsFiles { cert, ca: Some(ca), .. }) = &self.tls
-            && let (Some(old), Some(new)) = (&old.tls, &new.tls)
-            // Some clusters never verify against their own CA file; only a regression is an error.
-            && old.verify_own().is_ok()
-            && let Err(problem) = new.verify_own()
-        {
-            return Err(PeerTlsError::Foreign { cert: cert.clone(), ca: ca.clone(), problem }.into());
+        old: Option<&Secret>,
+        read: ReadFile<'_>,
+    ) -> Result<Secret, PeerConfigError> {
+        let path = match &self.secret {
+            PeerSecret::Environment(secret) => return Ok(secret.clone()),
+            PeerSecret::File(path) => path,
+        };
+        let wrong = |problem: String| PeerConfigError::Secret { path: path.clone(), problem };
+        let bytes = read(path, SECRET_BYTES).map_err(|error| wrong(error.to_string()))?;
+        let secret =
+            Secret::new(bytes.trim_ascii_end()).map_err(|short: SecretTooShort| wrong(short.to_string()))?;
+        if old.is_some_and(|old| !old.fits(&secret)) {
+            let problem = "the current secret is missing, so the peers would reject this node: keep the old \
+                           secret on its own line until every node has the new one";
+            return Err(wrong(problem.to_owned()));
         }
-        match &self.secret {
-            PeerSecret::File(path) if !old.secret.fits(&new.secret) => {
-                let problem =
-                    "the current secret is missing, so the peers would reject this node: keep the old \
-                               secret on its own line until every node has the new one"
-                        .to_owned();
-                Err(PeerConfigError::Secret { path: path.clone(), problem })
-            }
-            PeerSecret::File(_) | PeerSecret::Environment(_) => Ok(()),
-        }
+        Ok(secret)
     }
 
     /// Returns a warning if the node's own CA file rejects its certificate. This is not an error:
@@ -270,21 +259,12 @@ impl PeerFiles {
     pub fn foreign(&self, current: &ticketing_peer::Config) -> Option<String> {
         let PeerTlsFiles { cert, ca, .. } = self.tls.as_ref()?;
         let (ca, problem) = (ca.as_ref()?, current.tls.as_ref()?.verify_own().err()?);
+        let problem = ticketing_inputs::describe_tls_error(&problem);
         Some(format!(
             "--peer-tls-cert {}: not trusted by {} ({problem}), so nodes with that CA file will reject this node: use \
              a certificate from that CA, or add this certificate's CA to the file on every node; then send SIGHUP",
             cert.display(),
             ca.display()
         ))
-    }
-
-    /// The paths of all credential files.
-    pub(crate) fn paths(&self) -> impl Iterator<Item = &PathBuf> {
-        let secret = match &self.secret {
-            PeerSecret::File(path) => Some(path),
-            PeerSecret::Environment(_) => None,
-        };
-        let tls = self.tls.iter().flat_map(|tls| [Some(&tls.cert), Some(&tls.key), tls.ca.as_ref()]);
-        secret.into_iter().chain(tls.flatten())
     }
 }

@@ -74,6 +74,12 @@ pub struct Settings {
     #[arg(long, env = "TICKETING_TLS_CLIENT_CA", help_heading = CLIENTS, value_name = "FILE")]
     pub tls_client_ca: Option<PathBuf>,
 
+    /// Reload a secret, certificate or tenants file without SIGHUP once it has been replaced by a rename
+    /// or a symbolic link. A file that is edited in place still needs SIGHUP
+    #[arg(long, env = "TICKETING_AUTO_RELOAD", help_heading = CLIENTS, num_args = 0..=1, require_equals = true,
+        default_missing_value = "true", value_parser = BoolishValueParser::new(), value_name = "BOOL")]
+    pub auto_reload: Option<bool>,
+
     /// Data directory. Grants and releases are fsynced before they are acknowledged. Without it,
     /// locks are kept in memory only
     #[arg(long, env = "TICKETING_DATA_DIR", help_heading = STORAGE, value_name = "DIR")]
@@ -291,6 +297,7 @@ impl Settings {
         Self {
             listen: Some(SocketAddr::from(([127, 0, 0, 1], ticketing_protocol::limits::DEFAULT_PORT))),
             insecure_no_auth: Some(false),
+            auto_reload: Some(false),
             restart_grace: Some(0),
             place_grace: Some(3),
             max_hold: Some(86_400),
@@ -332,7 +339,7 @@ impl Settings {
         merge! {
             listen advertise client_token_file insecure_no_auth tls_cert tls_key data_dir
             restart_grace place_grace max_hold cluster slot peer_listen peer_secret_file peer_tls_cert peer_tls_key
-            tls_client_ca admin_tls_cert admin_tls_key
+            tls_client_ca admin_tls_cert admin_tls_key auto_reload
             peer_tls_ca peer_round_trip state_dir init token_floor from_standalone readdress log_memory admin
             admin_allow_remote admin_secret_file log_format log_level threads max_connections max_unauthenticated
             max_in_flight max_waiters_per_key max_waiters max_places max_held max_tombstones max_unread_output

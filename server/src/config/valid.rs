@@ -36,6 +36,8 @@ pub struct ValidSettings {
     pub(crate) tls_client_ca: Option<PathBuf>,
     /// The certificate of the admin listener; `None` means plain HTTP.
     pub(crate) admin_tls: Option<TlsFiles>,
+    /// Whether replaced credential files are reloaded without a signal.
+    pub(crate) auto_reload: bool,
     /// The data directory; `None` keeps all state in memory.
     pub(crate) data_dir: Option<PathBuf>,
     /// The cluster settings; `None` for a standalone server.
@@ -157,7 +159,7 @@ impl Settings {
         let Self {
             listen, advertise, client_token_file, insecure_no_auth, tls_cert, tls_key, data_dir, restart_grace,
             place_grace, max_hold, admin, admin_allow_remote, admin_secret_file, log_format, log_level, threads, end_with_stdin,
-            tls_client_ca, admin_tls_cert, admin_tls_key,
+            tls_client_ca, admin_tls_cert, admin_tls_key, auto_reload,
             max_connections, max_unauthenticated, max_in_flight, max_waiters_per_key, max_waiters, max_places,
             max_held, max_tombstones, max_unread_output, max_leader_hold, max_observers, token_floor, tenants_file,
             history, event_log, event_log_prefix,
@@ -233,6 +235,7 @@ impl Settings {
             tenants_file,
             tls: TlsFiles::pair(("--tls-cert", tls_cert), ("--tls-key", tls_key))?,
             tls_client_ca,
+            auto_reload: auto_reload == Some(true),
             admin_tls: TlsFiles::pair(
                 ("--admin-tls-cert", admin_tls_cert),
                 ("--admin-tls-key", admin_tls_key),

@@ -1,31 +1,34 @@
-//! The certificates of the client and admin listeners, and the verification of client certificates.
+//! The certificates of the listeners, and the checks that a replaced certificate file must pass.
 
-use std::error::Error;
-use std::path::Path;
 use std::sync::Arc;
 
+use rustls::ServerConfig;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::CertificateDer;
-use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
-use rustls::{RootCertStore, ServerConfig};
-use ticketing_peer::{CertifiedPair, PairError, read_certificates};
-use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
+use ticketing_peer::{CertifiedPair, PairError, ReadFile};
+use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::config::TlsFiles;
-use crate::credentials::expiry::Expiry;
 
-type Verifier = Arc<dyn ClientCertVerifier>;
+/// A certificate that was issued a moment ago can appear to be from the future.
+const MAX_CLOCK_SKEW_SECS: i64 = 300;
 
-/// Builds a listener's TLS configuration, and returns it with the expiry of the certificate in `setting`.
-pub(crate) fn load(
-    setting: &'static str,
-    files: &TlsFiles,
+type Verifier = Arc<dyn rustls::server::danger::ClientCertVerifier>;
+
+/// Reads a certificate and its key, and checks that they match.
+pub(super) fn read_pair(files: &TlsFiles, read: ReadFile<'_>) -> Result<CertifiedPair, PairError> {
+    let pair = CertifiedPair::read(&files.cert, &files.key, read)?;
+    listener_config(&pair, None)?;
+    Ok(pair)
+}
+
+/// Builds a listener's TLS configuration. With `clients`, it requests client certificates.
+pub(super) fn listener_config(
+    pair: &CertifiedPair,
     clients: Option<Verifier>,
-) -> Result<(Arc<ServerConfig>, Option<Expiry>), PairError> {
-    let pair = CertifiedPair::read(&files.cert, &files.key)?;
+) -> Result<Arc<ServerConfig>, PairError> {
     let (chain, private) = pair.parts();
-    let expiry = Expiry::of(setting, &chain);
     let verifies_clients = clients.is_some();
     let verifier = clients.unwrap_or_else(WebPkiClientVerifier::no_client_auth);
     let mut config = ServerConfig::builder_with_provider(provider())
@@ -37,44 +40,48 @@ pub(crate) fn load(
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
     }
-    Ok((Arc::new(config), expiry))
+    Ok(Arc::new(config))
 }
 
-/// Builds a verifier that accepts a valid client certificate or none, and returns it with the CA's expiry.
-pub(crate) fn client_verifier(
-    path: &Path,
-    peer_ca: &[CertificateDer<'static>],
-) -> Result<(Verifier, Option<Expiry>), Box<dyn Error>> {
-    let certificates = read_certificates(path, "CA certificate (PEM)")?;
-    let (path, expiry) = (path.display(), Expiry::of("tls-client-ca", &certificates));
-    let (mut clients, mut peers) = (RootCertStore::empty(), RootCertStore::empty());
-    for certificate in certificates {
-        clients.add(certificate).map_err(|error| format!("{path}: invalid CA certificate: {error}"))?;
+/// Rejects a chain that is not valid at `now`, in Unix seconds. Only the certificate and its issuer count, because
+/// verifiers ignore an expired cross-signature further up.
+pub(super) fn check_chain(chain: &[CertificateDer<'_>], now: i64) -> Result<(), String> {
+    for (certificate, what) in parse(chain).zip(["the certificate", "its intermediate certificate"]) {
+        let validity = certificate.validity();
+        if validity.not_after.timestamp() < now {
+            return Err(format!("{what} has expired (on {})", validity.not_after));
+        }
+        if validity.not_before.timestamp() > now.saturating_add(MAX_CLOCK_SKEW_SECS) {
+            return Err(format!("{what} is not valid yet (until {})", validity.not_before));
+        }
     }
-    peers.add_parsable_certificates(peer_ca.iter().cloned());
-    // Keys are compared, because a reissued CA certificate verifies the same signatures.
-    let is_peer_key = |key| peers.roots.iter().any(|peer| peer.subject_public_key_info == key);
-    if clients.roots.iter().any(|root| is_peer_key(root.subject_public_key_info.clone())) {
-        let problem = "contains a CA of --peer-tls-ca, so nodes would trust client certificates";
-        return Err(format!("{path} {problem}: use a separate CA").into());
-    }
-    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(clients), provider());
-    Ok((verifier.allow_unauthenticated().build()?, expiry))
+    Ok(())
 }
 
-/// The URI and DNS subject alternative names of a certificate, verbatim.
-pub(crate) fn sans(certificate: &CertificateDer<'_>) -> Vec<String> {
-    let Ok((_, certificate)) = X509Certificate::from_der(certificate) else { return Vec::new() };
-    let Ok(Some(extension)) = certificate.subject_alternative_name() else { return Vec::new() };
-    let text = |name: &GeneralName<'_>| {
-        let (GeneralName::DNSName(text) | GeneralName::URI(text)) = *name else { return None };
-        // A CA's name constraints apply by type, so a name of one type must not pass as the other.
-        (text.contains(':') == matches!(name, GeneralName::URI(_))).then(|| text.to_owned())
+/// Rejects a CA file that has no usable certificate at `now`. A bundle commonly contains some that are not.
+pub(crate) fn check_cas(cas: &[CertificateDer<'_>], now: i64) -> Result<(), String> {
+    let algorithms = provider().signature_verification_algorithms.all;
+    let is_supported = |ca: &X509Certificate<'_>| {
+        let mut ids = algorithms.iter().map(|algorithm| algorithm.public_key_alg_id());
+        ids.any(|id| ca.public_key().raw.windows(id.len()).any(|part| *part == *id))
     };
-    extension.value.general_names.iter().filter_map(text).collect()
+    let current: Vec<_> = parse(cas).filter(|ca| ca.validity().not_after.timestamp() >= now).collect();
+    if current.is_empty() && parse(cas).next().is_some() {
+        Err("every CA certificate has expired".to_owned())
+    } else if !current.is_empty() && !current.iter().any(is_supported) {
+        Err("the CA has an unsupported key type: use P-256, P-384, Ed25519 or RSA (P-521 is not supported)"
+            .to_owned())
+    } else {
+        Ok(())
+    }
 }
 
-fn provider() -> Arc<CryptoProvider> {
+/// Skips a certificate that only the TLS library can parse.
+pub(super) fn parse<'a>(certificates: &'a [CertificateDer<'_>]) -> impl Iterator<Item = X509Certificate<'a>> {
+    certificates.iter().filter_map(|certificate| Some(X509Certificate::from_der(certificate).ok()?.1))
+}
+
+pub(super) fn provider() -> Arc<CryptoProvider> {
     #[allow(deprecated)] // Since rustls 0.23.48. client-core/Cargo.toml explains the choice of `ring`.
     Arc::new(rustls::crypto::ring::default_provider())
 }
@@ -82,23 +89,40 @@ fn provider() -> Arc<CryptoProvider> {
 #[cfg(test)]
 mod tests {
     use std::fs;
+    use std::path::Path;
 
-    use rcgen::SanType;
+    use ticketing_peer::read_file;
 
     use super::*;
 
+    fn certificate(from: i32, until: i32) -> CertificateDer<'static> {
+        let mut params = rcgen::CertificateParams::default();
+        (params.not_before, params.not_after) =
+            (rcgen::date_time_ymd(from, 1, 1), rcgen::date_time_ymd(until, 1, 1));
+        params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().der().clone()
+    }
+
     #[test]
-    fn only_uri_and_dns_names_identify_a_client() {
-        let mut params = rcgen::CertificateParams::new(["web.shop".into(), "127.0.0.1".into()]).unwrap();
-        params.distinguished_name.push(rcgen::DnType::CommonName, "common.name");
-        params.subject_alt_names.extend([
-            SanType::URI("spiffe://shop/web".try_into().unwrap()),
-            SanType::Rfc822Name("web@shop".try_into().unwrap()),
-            SanType::URI("not.a.uri".try_into().unwrap()),
-            SanType::DnsName("spiffe://not/dns".try_into().unwrap()),
-        ]);
-        let certificate = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
-        assert_eq!(sans(certificate.der()), ["web.shop", "spiffe://shop/web"]);
+    fn a_file_is_rejected_only_if_it_cannot_work() {
+        let now = 1_893_456_000; // date -d 2030-01-01Z +%s
+        let (valid, expired) = (|| certificate(2020, 2040), || certificate(2020, 2029));
+        assert_eq!(check_chain(&[valid(), valid(), expired()], now), Ok(()));
+        assert_eq!(check_chain(&[certificate(2030, 2040)], now - MAX_CLOCK_SKEW_SECS), Ok(()));
+        assert_eq!(check_cas(&[expired(), valid()], now), Ok(()));
+
+        // The last byte of the OID of P-256, changed to that of another curve.
+        let mut other_curve = valid().to_vec();
+        let at = other_curve.windows(5).position(|part| part == [0xce, 0x3d, 3, 1, 7]).unwrap();
+        other_curve[at + 4] = 1;
+        for (result, cause) in [
+            (check_chain(&[expired(), valid()], now), "the certificate has expired"),
+            (check_chain(&[valid(), expired()], now), "intermediate certificate has expired"),
+            (check_chain(&[certificate(2031, 2040)], now), "not valid yet"),
+            (check_cas(&[expired()], now), "has expired"),
+            (check_cas(&[expired(), other_curve.into()], now), "unsupported key type"),
+        ] {
+            assert!(result.as_ref().is_err_and(|error| error.contains(cause)), "{cause}: {result:?}");
+        }
     }
 
     #[test]
@@ -107,7 +131,7 @@ mod tests {
         let (cert, key) = (directory.path().join("chain.pem"), directory.path().join("key.pem"));
         let files = TlsFiles { cert: cert.clone(), key: key.clone() };
         let assert_rejected = |path: &Path, what: &str| {
-            let error = load("tls-cert", &files, None).unwrap_err().to_string();
+            let error = read_pair(&files, &mut read_file).unwrap_err().to_string();
             assert!(error.contains(path.to_str().unwrap()) && error.contains(what), "{error}");
         };
         assert_rejected(&cert, "No such file");
@@ -123,6 +147,6 @@ mod tests {
         fs::write(&key, other.signing_key.serialize_pem()).unwrap();
         assert_rejected(&key, "the private key does not match");
         fs::write(&key, ours.signing_key.serialize_pem()).unwrap();
-        assert!(load("tls-cert", &files, None).is_ok());
+        assert!(read_pair(&files, &mut read_file).is_ok());
     }
 }

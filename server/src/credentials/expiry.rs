@@ -1,12 +1,14 @@
-//! Certificate expiry. The server logs warnings from 30 days before it.
+//! Certificate expiry. Warnings start 30 days before it, or in the last third of a shorter lifetime.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use rustls::pki_types::CertificateDer;
 use tracing::{error, warn};
-use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-pub(crate) const DAY: Duration = Duration::from_secs(24 * 3600);
+use crate::credentials::certificate::parse;
+
+pub(crate) const DAY: std::time::Duration = std::time::Duration::from_secs(24 * 3600);
+pub(crate) const DAY_SECS: i64 = 24 * 3600;
 
 /// Warnings start this many days before expiry.
 const WARNING_DAYS: i64 = 30;
@@ -18,25 +20,28 @@ pub(crate) struct Expiry {
     pub(crate) setting: &'static str,
     /// Unix time in seconds.
     pub(crate) not_after: i64,
+    /// The length of that certificate's validity period.
+    pub(crate) lifetime_secs: i64,
 }
 
 impl Expiry {
     /// The earliest expiry of certificates that the TLS library has accepted; `None` if there are none.
     pub(crate) fn of(setting: &'static str, certificates: &[CertificateDer<'_>]) -> Option<Self> {
-        let end = |certificate: &CertificateDer<'_>| {
-            let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
-            Some(certificate.validity().not_after.timestamp())
-        };
-        certificates.iter().filter_map(end).min().map(|not_after| Self { setting, not_after })
+        let periods = parse(certificates)
+            .map(|it| (it.validity().not_after.timestamp(), it.validity().not_before.timestamp()));
+        let (not_after, not_before) = periods.min()?;
+        Some(Self { setting, not_after, lifetime_secs: not_after.saturating_sub(not_before) })
     }
 
     /// Whole days left, negative after expiry; `None` before the warning period.
     pub(crate) fn days_left(self, now: i64) -> Option<i64> {
-        let days = self.not_after.saturating_sub(now).div_euclid(DAY.as_secs().cast_signed());
-        (days < WARNING_DAYS).then_some(days)
+        let left = self.not_after.saturating_sub(now);
+        // Issuers of short-lived certificates renew them before the last third.
+        (left < (self.lifetime_secs / 3).clamp(0, WARNING_DAYS * DAY_SECS)).then(|| left.div_euclid(DAY_SECS))
     }
 
-    fn log(self, now: i64) {
+    /// Logs the certificate if it has expired or expires soon.
+    pub(crate) fn log(self, now: i64) {
         let setting = self.setting;
         match self.days_left(now) {
             None => {}
@@ -50,11 +55,10 @@ impl Expiry {
     }
 }
 
-/// Logs each certificate that has expired or expires soon.
-pub(crate) fn log(certificates: &[Expiry]) {
+/// The Unix time in seconds.
+pub(crate) fn now() -> i64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-    certificates.iter().for_each(|certificate| certificate.log(now));
+    i64::try_from(now.as_secs()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]
@@ -71,14 +75,18 @@ mod tests {
         };
         let chain = [certificate(2031), certificate(2030), certificate(2055)];
         let not_after = 1_893_542_400; // date -d 2030-01-02Z +%s
-        assert_eq!(Expiry::of("tls-cert", &chain), Some(Expiry { setting: "tls-cert", not_after }));
+        let lifetime_secs = not_after - 157_766_400; // date -d 1975-01-01Z +%s
+        assert_eq!(
+            Expiry::of("tls-cert", &chain),
+            Some(Expiry { setting: "tls-cert", not_after, lifetime_secs })
+        );
         assert_eq!(Expiry::of("tls-cert", &[]), None);
     }
 
     #[test]
     fn warnings_start_thirty_days_before_expiry() {
         let day = 24 * 3600;
-        let expiry = Expiry { setting: "tls-cert", not_after: 100 * day };
+        let expiry = Expiry { setting: "tls-cert", not_after: 100 * day, lifetime_secs: 365 * day };
         for (now, left) in [
             (70 * day, None),
             (70 * day + 1, Some(29)),
@@ -87,6 +95,17 @@ mod tests {
             (200 * day, Some(-100)),
         ] {
             assert_eq!(expiry.days_left(now), left, "{now}");
+        }
+    }
+
+    #[test]
+    fn a_short_lived_certificate_causes_warnings_only_in_its_last_third() {
+        for lifetime_secs in [3600, DAY_SECS, 7 * DAY_SECS, 47 * DAY_SECS] {
+            let expiry = Expiry { setting: "tls-cert", not_after: lifetime_secs, lifetime_secs };
+            let last_third = lifetime_secs / 3 * 2;
+            let warns =
+                [0, last_third, last_third + 1, lifetime_secs + 1].map(|now| expiry.days_left(now).is_some());
+            assert_eq!(warns, [false, false, true, true], "{lifetime_secs}");
         }
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::client::revocations::Revocations;
 use crate::config::{ClientSecrets, SecretId};
+use crate::credentials::issuer::{ClientCertificate, Issuers};
 use crate::credentials::usage::SecretUsage;
 
 /// What a credential may do with a key.
@@ -28,7 +29,18 @@ pub(super) struct Scope {
 impl Scope {
     /// The keys that start with one of the prefixes.
     pub(super) fn of<'a>(prefixes: impl Iterator<Item = &'a str>) -> Self {
-        let mut prefixes: Vec<Box<[u8]>> = prefixes.map(|prefix| prefix.as_bytes().into()).collect();
+        Self::normalized(prefixes.map(|prefix| prefix.as_bytes().into()).collect())
+    }
+
+    /// The keys that are in both sets, neither of which is a complement.
+    pub(super) fn intersection(&self, other: &Self) -> Self {
+        let own = self.prefixes.iter().filter(|prefix| other.contains(prefix));
+        Self::normalized(
+            own.chain(other.prefixes.iter().filter(|prefix| self.contains(prefix))).cloned().collect(),
+        )
+    }
+
+    fn normalized(mut prefixes: Vec<Box<[u8]>>) -> Self {
         prefixes.sort_unstable();
         prefixes.dedup_by(|later, earlier| later.starts_with(earlier));
         Self { prefixes, is_complement: false }
@@ -54,9 +66,13 @@ pub(crate) struct Credential {
     pub(crate) revocations: Arc<Revocations>,
     /// Its open sessions. They survive a reload too.
     pub(crate) sessions: Arc<SecretUsage>,
+    /// A file that its clients need is unusable, so it admits none.
+    pub(super) is_disabled: bool,
     pub(super) secrets: Option<ClientSecrets>,
     pub(super) admin_secrets: Option<ClientSecrets>,
     pub(super) san: Option<String>,
+    /// The CAs that may issue `san`; `None` allows all of `--tls-client-ca`.
+    pub(super) issuers: Option<Arc<Issuers>>,
     pub(super) acquire: Scope,
     pub(super) observe: Scope,
     pub(super) force_release: Scope,
@@ -71,14 +87,22 @@ impl Credential {
         }
     }
 
-    /// Whether a client that has proved `secret`, with a verified certificate for `sans`, has this credential.
+    /// Whether a client that has proved `secret`, with a verified certificate for `sans`, identifies this credential.
+    /// A DNS name matches in any case.
     pub(super) fn matches(&self, secret: &SecretId, sans: &[String]) -> bool {
         let has_secret = match &self.secrets {
             Some(secrets) => secrets.ids().contains(&Some(secret)),
             None => self.san.is_some() && secret.bytes().is_empty(),
         };
-        let has_san = |san| sans.contains(san) || fault!(AcceptsAnySan) && !sans.is_empty();
-        has_secret && self.san.as_ref().is_none_or(has_san)
+        let is_same = |one: &String, other: &String| {
+            one == other || !one.contains(':') && one.eq_ignore_ascii_case(other)
+        };
+        let has_san = |san| sans.iter().any(|other| is_same(san, other) || fault!(AcceptsAnySan));
+        !self.is_disabled && has_secret && self.san.as_ref().is_none_or(has_san)
+    }
+
+    pub(super) fn accepts_issuer(&self, certificate: &ClientCertificate) -> bool {
+        self.issuers.as_ref().is_none_or(|issuers| issuers.have_issued(certificate))
     }
 }
 

@@ -53,6 +53,7 @@ pub(super) struct CredentialEntry {
     pub(super) secret_file: Option<Spanned<PathBuf>>,
     pub(super) admin_secret_file: Option<Spanned<PathBuf>>,
     pub(super) certificate_san: Option<Text>,
+    pub(super) certificate_issuer_file: Option<Spanned<PathBuf>>,
     #[serde(default)]
     pub(super) acquire: Vec<Text>,
     #[serde(default)]
@@ -82,7 +83,7 @@ impl Problem {
         let at = error.span().map_or(0, |span| span.start);
         // Other hints quote the line, so they are limited to fields that cannot be a secret.
         let is_safe = |hint: &String| {
-            ["invisible character", ": tenant = ", ": certificate_san = ", "secret_file = "]
+            ["invisible character", ": tenant = ", ": certificate_san = ", "secret_file = ", "issuer_file = "]
                 .iter()
                 .any(|part| hint.contains(part))
         };
@@ -195,6 +196,9 @@ impl File {
         if let (None, Some(prefix)) = (admin_secret_file, entry.force_release.first()) {
             return Err(Problem::at(prefix, "force_release needs admin_secret_file"));
         }
+        if let (None, Some(file)) = (certificate_san, &entry.certificate_issuer_file) {
+            return Err(Problem::at(file, "certificate_issuer_file needs certificate_san"));
+        }
         let Some(san) = certificate_san else { return Ok(()) };
         check_san(san)?;
         let mut earlier = self.credentials.iter().take_while(|(other, _)| *other != name);
@@ -241,6 +245,8 @@ impl File {
                 [entry.certificate_san.as_slice(), &entry.acquire, &entry.observe, &entry.force_release]
                     .map(list),
             );
+            // Only if it is set, so that earlier releases compute the same digest for the files that they accept.
+            lines.extend(entry.certificate_issuer_file.as_ref().map(|_| "issuer".to_owned()));
         }
         digest(lines.join("\n").as_bytes(), "").chars().take(16).collect()
     }

@@ -1,17 +1,19 @@
 //! Builds a policy from the tenants file, the secret files that it names, and the server's settings.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use ticketing_engine::{DEFAULT_TENANT, Quotas, TenantId};
-use ticketing_peer::{Secret, read_file};
-use toml::Spanned;
+use ticketing_peer::ReadFile;
 
-use crate::config::{BadSecret, ClientSecrets, ValidSettings};
+use crate::config::ValidSettings;
+use crate::credentials::distinct::{CLIENT_SECRET, Claim, resolve};
+use crate::credentials::failure::Failure;
 use crate::policy::Policy;
 use crate::policy::credential::{Credential, Scope};
 use crate::policy::file::{File, Problem, TenantEntry, texts};
+use crate::policy::secrets::{Draft, Location};
 use crate::policy::tenant::{Capacity, DEFAULT, RESOURCES, Tenant, TenantState};
 
 const MAX_FILE_BYTES: u64 = 1024 * 1024;
@@ -25,12 +27,10 @@ pub(crate) struct PolicySource {
     pub(crate) has_client_ca: bool,
 }
 
-/// The server's own secrets, which no credential may reuse.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct ServerSecrets<'a> {
-    pub(crate) client: Option<&'a ClientSecrets>,
-    pub(crate) admin: Option<&'a ClientSecrets>,
-    pub(crate) peer: Option<&'a Secret>,
+/// A valid tenants file, without the files that it names.
+pub(crate) struct Rules {
+    text: String,
+    file: File,
 }
 
 type ByName<T> = BTreeMap<Arc<str>, Arc<T>>;
@@ -41,73 +41,62 @@ impl PolicySource {
         Some(Self { path: config.tenants_file.clone()?, capacities: Capacity::all(config), has_client_ca })
     }
 
-    /// Reads the files. Tenants and credentials keep the counters and notices that they have in `previous`.
+    /// Reads the tenants file.
     ///
     /// # Errors
     /// The line and the cause.
-    pub(crate) fn read(
-        &self,
-        secrets: ServerSecrets<'_>,
-        previous: Option<&Policy>,
-    ) -> Result<Policy, String> {
-        let bytes =
-            read_file(&self.path, MAX_FILE_BYTES).map_err(|error| format!("cannot be read: {error}"))?;
-        let text = ticketing_inputs::text(&bytes).map_err(|problem| problem.to_string())?;
-        let describe = |problem: Problem| problem.describe(&text);
-        let file = File::parse(&text).map_err(describe)?;
-        let credentials = self.credentials(&file, secrets, previous).map_err(describe)?;
-        let tenants = self.tenants(&file, secrets.client.is_some(), previous);
-        let (quotas, warnings) = (Arc::new(quotas(&tenants)), self.warnings(&tenants));
-        Ok(Policy { tenants, credentials, quotas, digest: file.digest(), warnings })
+    pub(crate) fn rules(&self, read: ReadFile<'_>) -> Result<Rules, String> {
+        let bytes = read(&self.path, MAX_FILE_BYTES).map_err(|error| format!("cannot be read: {error}"))?;
+        let text = ticketing_inputs::text(&bytes).map_err(|problem| problem.to_string())?.into_owned();
+        let file = File::parse(&text).map_err(|problem| problem.describe(&text))?;
+        match file.credentials.values().find_map(|entry| entry.certificate_san.as_ref()) {
+            Some(san) if !self.has_client_ca => {
+                Err(Problem::at(san, "certificate_san needs --tls-client-ca").describe(&text))
+            }
+            Some(_) | None => Ok(Rules { text, file }),
+        }
     }
 
-    fn credentials(
+    /// Reads the files that the rules name, and adds the unusable ones to `failures`. It adds their secrets to `claims`,
+    /// which has the server's own, and resolves all conflicts. Tenants and credentials keep the counters and notices
+    /// that they have in `previous`.
+    pub(crate) fn build(
         &self,
-        file: &File,
-        secrets: ServerSecrets<'_>,
+        Rules { text, file }: &Rules,
+        claims: &mut Vec<Claim>,
+        read: ReadFile<'_>,
         previous: Option<&Policy>,
-    ) -> Result<ByName<Credential>, Problem> {
-        let old = |name: &str| previous.and_then(|policy| policy.credentials.get(name));
-        let revocations = |name: &str| old(name).map(|old| Arc::clone(&old.revocations)).unwrap_or_default();
+        failures: &mut Vec<Failure>,
+    ) -> Policy {
+        let old = |name: &str| previous.and_then(|policy| policy.credentials.get(name)).map(Arc::as_ref);
+        let location = Location { path: &self.path, text };
+        let drafts = file.credentials.iter().map(|(name, entry)| Draft {
+            name: name.get_ref(),
+            entry,
+            old: old(name.get_ref()),
+            location,
+        });
+        claims.extend(drafts.clone().flat_map(|draft| draft.claims(read)));
+        resolve(claims);
+
+        let client =
+            claims.iter().find(|claim| claim.label == CLIENT_SECRET).and_then(|it| it.effective()?.client());
         let isolated =
             file.tenants.values().filter(|tenant| !(tenant.allow_default || fault!(DefaultOwnsEverything)));
-        let mut all = vec![Credential {
+        let default = Credential {
             name: DEFAULT.into(),
             tenant: DEFAULT.into(),
-            revocations: revocations(DEFAULT),
-            secrets: secrets.client.cloned(),
+            revocations: old(DEFAULT).map(|old| Arc::clone(&old.revocations)).unwrap_or_default(),
+            secrets: client.cloned(),
             acquire: Scope::except(isolated.flat_map(|tenant| texts(&tenant.prefixes))),
             ..Credential::default()
-        }];
-        let directory = self.path.parent().unwrap_or(Path::new(""));
-        let mut files = SecretFiles { directory, server: secrets, earlier: Vec::new() };
-        for (name, entry) in &file.credentials {
-            if let Some(san) = entry.certificate_san.as_ref().filter(|_| !self.has_client_ca) {
-                return Err(Problem::at(san, "certificate_san needs --tls-client-ca"));
-            }
-            let (name, old) = (name.get_ref().as_str(), old(name.get_ref()));
-            all.push(Credential {
-                name: name.into(),
-                tenant: entry.tenant.get_ref().as_str().into(),
-                revocations: revocations(name),
-                sessions: old.map(|old| Arc::clone(&old.sessions)).unwrap_or_default(),
-                secrets: files.read(
-                    name,
-                    entry.secret_file.as_ref(),
-                    old.and_then(|old| old.secrets.as_ref()),
-                )?,
-                admin_secrets: files.read(
-                    name,
-                    entry.admin_secret_file.as_ref(),
-                    old.and_then(|old| old.admin_secrets.as_ref()),
-                )?,
-                san: entry.certificate_san.clone().map(Spanned::into_inner),
-                acquire: Scope::of(texts(&entry.acquire)),
-                observe: Scope::of(texts(&entry.observe)),
-                force_release: Scope::of(texts(&entry.force_release)),
-            });
-        }
-        Ok(all.into_iter().map(|credential| (Arc::clone(&credential.name), Arc::new(credential))).collect())
+        };
+        let all = drafts.map(|draft| draft.finish(claims, read, failures)).chain([default]);
+        let credentials =
+            all.map(|credential| (Arc::clone(&credential.name), Arc::new(credential))).collect();
+        let tenants = self.tenants(file, client.is_some(), previous);
+        let (quotas, warnings) = (Arc::new(quotas(&tenants)), self.warnings(&tenants));
+        Policy { tenants, credentials, quotas, digest: file.digest(), warnings }
     }
 
     fn tenants(&self, file: &File, has_client_secret: bool, previous: Option<&Policy>) -> ByName<Tenant> {
@@ -174,51 +163,4 @@ fn quotas(tenants: &ByName<Tenant>) -> Quotas {
         limits[id as usize] = of_engine;
     }
     Quotas::new(prefixes, limits)
-}
-
-/// Reads the secret files. A secret identifies its credential, so all must differ.
-struct SecretFiles<'a> {
-    directory: &'a Path,
-    server: ServerSecrets<'a>,
-    /// With the name of the credential.
-    earlier: Vec<(&'a str, ClientSecrets)>,
-}
-
-impl<'a> SecretFiles<'a> {
-    fn read(
-        &mut self,
-        credential: &'a str,
-        file: Option<&Spanned<PathBuf>>,
-        old: Option<&ClientSecrets>,
-    ) -> Result<Option<ClientSecrets>, Problem> {
-        let Some(file) = file else { return Ok(None) };
-        let path = self.directory.join(file.get_ref());
-        let invalid = |cause: String| Problem::at(file, format!("{}: {cause}", path.display()));
-        let secrets = ClientSecrets::read(&path).map_err(|problem| invalid(problem.to_string()))?;
-        if let Some(invisible) = secrets.invisible() {
-            return Err(invalid(format!("a secret contains an invisible character: {invisible}")));
-        }
-        if old.is_some_and(|old| secrets.is_concatenation_of(old)) {
-            return Err(invalid(BadSecret::Joined.to_string()));
-        }
-        if let Some(other) = self.other_use(&secrets) {
-            return Err(invalid(format!("this is also {other}: use a separate secret")));
-        }
-        self.earlier.push((credential, secrets.clone()));
-        Ok(Some(secrets))
-    }
-
-    fn other_use(&self, secrets: &ClientSecrets) -> Option<String> {
-        let ServerSecrets { client, admin, peer } = self.server;
-        let uses = [
-            ("client", client.is_some_and(|client| secrets.overlap(client))),
-            ("admin", admin.is_some_and(|admin| secrets.overlap(admin))),
-            ("peer", peer.is_some_and(|peer| secrets.include(peer))),
-        ];
-        if let Some((kind, _)) = uses.into_iter().find(|&(_, is_same)| is_same) {
-            return Some(format!("the {kind} secret"));
-        }
-        let (name, _) = self.earlier.iter().find(|(_, other)| secrets.overlap(other))?;
-        Some(format!("a secret of credential `{name}`"))
-    }
 }

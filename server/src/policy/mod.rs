@@ -6,6 +6,7 @@
 mod credential;
 mod file;
 pub(crate) mod load;
+mod secrets;
 pub(crate) mod tenant;
 
 use std::collections::BTreeMap;
@@ -15,6 +16,7 @@ use ticketing_engine::Quotas;
 use ticketing_protocol::handshake::Response;
 
 use crate::config::{ClientSecrets, SecretId};
+use crate::credentials::issuer::{ClientCertificate, Issuers};
 pub(crate) use credential::{Credential, Right};
 use tenant::{DEFAULT, Tenant};
 
@@ -46,26 +48,37 @@ impl Policy {
             .cloned()
     }
 
-    /// Returns the credential of a client that has proved `secret`, with a verified certificate for `sans`.
+    /// Returns the credential of a client that has proved `secret`, and presented `certificate`.
     ///
     /// # Errors
     /// The cause, for the operator only.
     pub(crate) fn client(
         &self,
         secret: &SecretId,
-        sans: &[String],
+        certificate: &ClientCertificate,
     ) -> Result<&Arc<Credential>, &'static str> {
-        let mut matching = self.credentials.values().filter(|credential| credential.matches(secret, sans));
-        match (matching.next(), matching.next()) {
-            (Some(credential), None) => Ok(credential),
-            (Some(_), Some(_)) => Err("the certificate matches several credentials"),
-            (None, _) if !secret.bytes().is_empty() => {
+        let sans = &certificate.sans;
+        let is_exact =
+            |credential: &Credential| credential.san.as_ref().is_some_and(|san| sans.contains(san));
+        let mut matching: Vec<_> = self.credentials.values().filter(|it| it.matches(secret, sans)).collect();
+        // Earlier releases allow two credentials whose DNS names differ only in case.
+        if matching.iter().any(|credential| is_exact(credential)) {
+            matching.retain(|credential| is_exact(credential));
+        }
+        match matching[..] {
+            [credential] if credential.accepts_issuer(certificate) => Ok(credential),
+            [_] => Err("the certificate is not issued by a CA in the credential's certificate_issuer_file"),
+            [_, _, ..] => Err("the certificate matches several credentials"),
+            [] if self.credentials.values().any(|it| it.is_disabled && is_exact(it)) => {
+                Err("the credential is disabled, because one of its files is unusable")
+            }
+            [] if !secret.bytes().is_empty() => {
                 Err("the secret is valid, but its certificate_san was not presented")
             }
-            (None, _) if sans.is_empty() => {
+            [] if sans.is_empty() => {
                 Err("the client has no secret, and no certificate with a URI or DNS SAN")
             }
-            (None, _) => Err("no credential without a secret_file has one of the certificate's SANs"),
+            [] => Err("no credential without a secret_file has one of the certificate's SANs"),
         }
     }
 
@@ -74,11 +87,18 @@ impl Policy {
         &self,
         old: &Credential,
         secret: &SecretId,
-        sans: &[String],
+        certificate: &ClientCertificate,
     ) -> Option<&Arc<Credential>> {
+        let is_valid = |new: &Credential| {
+            // Unchanged issuers are shared between versions, which saves a signature check for each session.
+            let has_same_issuers =
+                new.issuers.as_ref().map(Arc::as_ptr) == old.issuers.as_ref().map(Arc::as_ptr);
+            new.matches(secret, &certificate.sans) && (has_same_issuers || new.accepts_issuer(certificate))
+        };
         // As without tenants, a rotation of the client secret leaves its sessions open.
-        let is_valid = |new: &Credential| *new.name == *DEFAULT || new.matches(secret, sans);
-        self.credentials.get(&old.name).filter(|new| new.tenant == old.tenant && is_valid(new))
+        self.credentials
+            .get(&old.name)
+            .filter(|new| new.tenant == old.tenant && (*new.name == *DEFAULT || is_valid(new)))
     }
 
     /// Returns the credential with this admin secret. All are tried, so that timing does not reveal which one matched.
@@ -88,13 +108,42 @@ impl Policy {
         self.credentials.values().fold(None, |found, it| has(it).then_some(it).or(found)).cloned()
     }
 
-    /// The credentials that needed both a secret and a certificate in `previous`, and now need only one of them.
-    pub(crate) fn weakened_since<'a>(&'a self, previous: &'a Self) -> impl Iterator<Item = &'a str> {
-        let needed_both = |name: &str| {
-            previous.credentials.get(name).is_some_and(|old| old.secrets.is_some() && old.san.is_some())
-        };
-        let need_one = self.credentials.values().filter(|new| new.secrets.is_some() != new.san.is_some());
-        need_one.map(|new| &*new.name).filter(move |name| needed_both(name))
+    /// The credentials that have lost a requirement since `previous`, each with a description.
+    pub(crate) fn weakened_since<'a>(
+        &'a self,
+        previous: &'a Self,
+    ) -> impl Iterator<Item = (&'a str, &'static str)> {
+        self.credentials.values().filter(|new| !new.is_disabled).filter_map(|new| {
+            let old = previous.credentials.get(&new.name)?;
+            if old.secrets.is_some() && old.san.is_some() && new.secrets.is_some() != new.san.is_some() {
+                return Some((&*new.name, "both a secret and a certificate"));
+            }
+            let has_lost_issuers = old.issuers.is_some() && new.issuers.is_none() && new.san.is_some();
+            has_lost_issuers.then_some((&*new.name, "a specific certificate issuer"))
+        })
+    }
+
+    /// The credentials that name their issuers.
+    pub(crate) fn issuers(&self) -> impl Iterator<Item = (&str, &Issuers)> {
+        self.credentials
+            .values()
+            .filter_map(|credential| Some((&*credential.name, credential.issuers.as_deref()?)))
+    }
+
+    /// A warning if one tenant's CA could issue a certificate that is all that another tenant's client needs.
+    pub(crate) fn issuer_warning(&self) -> Option<String> {
+        let with_san = || self.credentials.values().filter(|credential| credential.san.is_some());
+        let exposed = with_san().find(|it| {
+            !it.is_disabled
+                && it.secrets.is_none()
+                && it.issuers.is_none()
+                && with_san().any(|other| other.tenant != it.tenant)
+        })?;
+        Some(format!(
+            "any CA under --tls-client-ca can issue the certificate of credential {}: if tenants have their own CAs, set \
+             certificate_issuer_file",
+            exposed.name
+        ))
     }
 
     /// The tenants' credentials that have two secrets, with the number of sessions that still use the first.

@@ -2,12 +2,14 @@
 
 use std::fs;
 
+use ticketing_peer::read_file;
 use ticketing_protocol::handshake::digest;
 
-use super::load::{PolicySource, ServerSecrets};
+use super::load::PolicySource;
 use super::tenant::Capacity;
 use super::*;
 use crate::config::ValidSettings;
+use crate::credentials::distinct::{Claim, SecretSet};
 use crate::testing::config;
 
 const VALID: &str = "[tenant.shop]
@@ -34,10 +36,25 @@ fn load_with(text: impl AsRef<[u8]>, config: &ValidSettings, has_client_ca: bool
     fs::write(directory.path().join("short"), "short").unwrap();
     let path = directory.path().join("tenants.toml");
     fs::write(&path, text).unwrap();
-    let [client, admin] = ["client", "admin"].map(|name| ClientSecrets::single(secret(name).into()).unwrap());
-    let peer = ticketing_peer::Secret::new(secret("peer").as_bytes()).unwrap();
-    let secrets = ServerSecrets { client: Some(&client), admin: Some(&admin), peer: Some(&peer) };
-    PolicySource { path, capacities: Capacity::all(config), has_client_ca }.read(secrets, None)
+    let claims = ["client", "admin", "peer"].map(|name| {
+        let secrets = match name {
+            "peer" => SecretSet::Peer(ticketing_peer::Secret::new(secret(name).as_bytes()).unwrap()),
+            _ => SecretSet::Client(ClientSecrets::single(secret(name).into()).unwrap()),
+        };
+        Claim {
+            label: format!("{name} secret"),
+            origin: String::new(),
+            previous: Some(secrets.clone()),
+            wanted: Ok(secrets),
+        }
+    });
+    let (source, mut failures) =
+        (PolicySource { path, capacities: Capacity::all(config), has_client_ca }, Vec::new());
+    let policy =
+        source.build(&source.rules(&mut read_file)?, &mut claims.into(), &mut read_file, None, &mut failures);
+    failures
+        .pop()
+        .map_or(Ok(policy), |failure| Err(failure.cause.split_once(".toml: ").unwrap().1.to_owned()))
 }
 
 fn by_certificate(name: &str, san: &str) -> String {
@@ -71,7 +88,9 @@ fn an_invalid_policy_names_the_line_and_the_cause() {
         (changed("'web'", "'client'"), 5, "also the client secret"),
         (changed("'web'", "'admin'"), 5, "also the admin secret"),
         (changed("'web'", "'peer'"), 5, "also the peer secret"),
-        (extended("admin_secret_file = 'web'"), 7, "also a secret of credential `web`"),
+        (extended("admin_secret_file = 'web'"), 7, "also the secret of credential web"),
+        (extended("certificate_issuer_file = 'web'"), 7, "needs certificate_san"),
+        (extended("certificate_san = 'x'\ncertificate_issuer_file = 'web'"), 8, "no certificate found"),
         (extended("force_release = ['shop/']"), 7, "needs admin_secret_file"),
         (extended("observe = ['', 'payroll', 'shop/seat', 'shop']"), 7, "`shop` also matches longer words"),
         (extended("certificate_san = 'URI:spiffe://shop/web'"), 7, "remove `URI:`"),
@@ -131,7 +150,7 @@ fn a_client_needs_the_secret_and_the_san_of_exactly_one_credential() {
     let name = |secret: &str, sans: &str| {
         let proof = digest(secret.as_bytes(), "nonce");
         let secret = policy.identify(&Response::parse(proof.as_bytes()).unwrap(), "nonce")?;
-        let sans: Vec<_> = sans.chars().map(String::from).collect();
+        let sans = ClientCertificate::named(sans.chars().map(String::from).collect());
         policy.client(&secret, &sans).ok().map(|credential| &*credential.name)
     };
     for (secret, sans, expected) in [
@@ -143,6 +162,9 @@ fn a_client_needs_the_secret_and_the_san_of_exactly_one_credential() {
         (secret("other"), "x", None),
         (String::new(), "zx", Some("a")),
         (String::new(), "xy", None),
+        (String::new(), "X", Some("a")),
+        (String::new(), "Xy", Some("b")),
+        (secret("web"), "W", Some("web")),
         (String::new(), "w", None),
         (String::new(), "", None),
     ] {
@@ -150,6 +172,15 @@ fn a_client_needs_the_secret_and_the_san_of_exactly_one_credential() {
     }
     assert_eq!(&*policy.admin(secret("other").as_bytes()).unwrap().name, "oncall");
     assert!(policy.admin(secret("web").as_bytes()).is_none() && policy.admin(b"").is_none());
+}
+
+#[test]
+fn the_case_of_a_uri_matters_and_a_released_file_keeps_its_digest() {
+    let policy = load(VALID.to_owned() + &by_certificate("a", "spiffe://shop/web")).unwrap();
+    let accepts =
+        |san: &str| policy.client(&SecretId::default(), &ClientCertificate::named(vec![san.into()])).is_ok();
+    assert!(accepts("spiffe://shop/web") && !accepts("spiffe://shop/Web"));
+    assert_eq!(load(VALID).unwrap().digest, "cBIKb-aYn7XEtiDR");
 }
 
 #[test]

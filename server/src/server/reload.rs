@@ -1,50 +1,131 @@
-//! Reloads the secrets, the certificates and the tenants file on request.
+//! Reloads the secrets, the certificates and the tenants file on request, and when one of them is replaced.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use ticketing_cluster::Cluster;
 use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 
+use crate::client::mailbox::Message;
+use crate::credentials::failure::Failure;
+use crate::credentials::{Loaded, Trigger, expiry};
 use crate::shared::Shared;
 
+/// The interval between reads of the files, with `--auto-reload`.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The interval between checks that depend on the time of day.
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Runs until it is dropped.
 pub(super) async fn reload_on_request(shared: Arc<Shared>, cluster: Option<Cluster>, requested: Arc<Notify>) {
-    announce_policy(&shared, cluster.as_ref());
+    let credentials = &shared.credentials;
+    announce(&shared, cluster.as_ref(), None);
+    let interval = if credentials.is_polled { POLL_INTERVAL } else { CHECK_INTERVAL };
+    let (mut checked, mut logged) = (Instant::now(), certificate_state(&shared));
     loop {
-        requested.notified().await;
-        let previous = shared.credentials.current().policy;
-        let reloaded = shared.reload().await;
-        shared.counters.last_reload_failed.store(reloaded.is_err(), Ordering::Relaxed);
-        match reloaded {
-            Ok(()) => {
-                announce_policy(&shared, cluster.as_ref());
-                if let Some((policy, previous)) = shared.credentials.current().policy.zip(previous) {
-                    for credential in policy.weakened_since(&previous) {
-                        warn!(credential, "credential no longer needs both a secret and a certificate");
-                    }
-                }
-                info!("reloaded all secrets and certificates");
-                let sessions = shared.credentials.sessions_by_secret().removed;
-                if sessions > 0 {
-                    warn!(
-                        sessions,
-                        "sessions use a removed client secret; they need the new one to reconnect"
-                    );
-                }
-                shared.credentials.log_certificate_problems();
+        let is_requested = tokio::select! {
+            () = requested.notified() => true,
+            () = sleep(interval) => false,
+        };
+        let is_check_due = checked.elapsed() >= CHECK_INTERVAL;
+        let trigger = match (is_requested, is_check_due && !credentials.active().failures.is_empty()) {
+            (true, _) => Trigger::Signal,
+            (false, true) => Trigger::Retry,
+            (false, false) => Trigger::Poll,
+        };
+        if (is_requested || credentials.is_polled) && reload(&shared, cluster.as_ref(), trigger).await {
+            logged = certificate_state(&shared);
+        }
+        if is_check_due {
+            checked = Instant::now();
+            let state = certificate_state(&shared);
+            if std::mem::replace(&mut logged, state) != logged {
+                credentials.log_certificate_problems();
             }
-            Err(error) => error!(%error, "reload failed; keeping the previous secrets and certificates"),
         }
     }
 }
 
-/// Logs the active policy, and lets the other members compare theirs with it.
-fn announce_policy(shared: &Shared, cluster: Option<&Cluster>) {
-    let Some(policy) = shared.credentials.current().policy else { return };
-    if let Some(cluster) = cluster {
-        cluster.announce_policy(policy.digest.clone());
+/// Changes once a day, and when a certificate enters its warning period or expires.
+fn certificate_state(shared: &Shared) -> (i64, Vec<Option<i64>>) {
+    let now = expiry::now();
+    (now / expiry::DAY_SECS, shared.credentials.expiries().iter().map(|it| it.days_left(now)).collect())
+}
+
+/// Returns whether a new version is in effect.
+async fn reload(shared: &Shared, cluster: Option<&Cluster>, trigger: Trigger) -> bool {
+    let (previous, edited) = (shared.credentials.active(), shared.credentials.edited());
+    let loaded = shared.credentials.read(trigger).await;
+    for path in shared.credentials.edited().iter().filter(|path| !edited.contains(path)) {
+        warn!(?path, "file was edited in place and is not in effect: send SIGHUP, or replace it by a rename");
     }
-    info!(digest = policy.digest, tenants = policy.tenants.len(), "loaded the tenants file");
-    policy.warnings.iter().for_each(|warning| warn!("{warning}"));
+    match loaded {
+        Ok(Some(loaded)) => {
+            activate(shared, loaded).await;
+            announce(shared, cluster, Some(&previous));
+            return true;
+        }
+        Err(error) if trigger == Trigger::Signal => {
+            shared.counters.last_reload_failed.store(true, Ordering::Relaxed);
+            error!(%error, "reload failed; keeping the previous secrets and certificates");
+        }
+        // The next poll tries again.
+        Ok(None) | Err(_) => {}
+    }
+    false
+}
+
+async fn activate(shared: &Shared, loaded: Loaded) {
+    let policy = loaded.current.policy.clone();
+    // The engine must know a new tenant before its first request.
+    if let Some(policy) = &policy {
+        // This fails only while the server is stopping.
+        let _ = shared.driver.send(Message::Quotas(Arc::clone(&policy.quotas))).await;
+    }
+    shared.credentials.activate(loaded);
+    // Wakes the idle sessions, which may have been revoked.
+    shared.status.send_if_modified(|_| policy.is_some());
+}
+
+/// Reports the active credentials to the operator, and lets the other members compare theirs with them.
+fn announce(shared: &Shared, cluster: Option<&Cluster>, previous: Option<&Loaded>) {
+    let active = shared.credentials.active();
+    shared.counters.last_reload_failed.store(!active.failures.is_empty(), Ordering::Relaxed);
+    if let Some(cluster) = cluster {
+        cluster.announce_secrets(active.compared.clone());
+    }
+    if let Some(policy) = &active.current.policy {
+        if let Some(cluster) = cluster {
+            cluster.announce_policy(policy.digest.clone());
+        }
+        info!(digest = policy.digest, tenants = policy.tenants.len(), "loaded the tenants file");
+        policy.warnings.iter().chain(&policy.issuer_warning()).for_each(|warning| warn!("{warning}"));
+        let previous = previous.and_then(|it| it.current.policy.as_ref());
+        for (credential, requirement) in previous.iter().flat_map(|it| policy.weakened_since(it)) {
+            warn!(credential, "credential no longer needs {requirement}");
+        }
+    }
+    let sessions = shared.credentials.sessions_by_secret().removed;
+    if sessions > 0 {
+        warn!(sessions, "sessions use a removed client secret; they need the new one to reconnect");
+    }
+    if previous.is_some() {
+        shared.credentials.log_certificate_problems();
+    }
+    active.failures.iter().for_each(Failure::log);
+    if previous.is_some() && active.failures.is_empty() {
+        info!("reloaded all secrets and certificates");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_cluster_recognizes_the_label_of_the_client_secret() {
+        assert_eq!(crate::credentials::distinct::CLIENT_SECRET, ticketing_cluster::CLIENT_SECRET);
+    }
 }

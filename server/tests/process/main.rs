@@ -12,6 +12,7 @@ mod package;
 mod paths;
 mod primitives;
 mod released_names;
+mod reload;
 mod restart;
 mod rotation;
 mod settings;

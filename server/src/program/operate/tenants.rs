@@ -1,44 +1,89 @@
 //! `check-tenants`.
 
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::Path;
 
+use clap::builder::Resettable;
+use clap::{Args as _, FromArgMatches as _};
 use ticketing_cluster::Slots;
 
-use crate::config::{ConfigError, Secrets, Settings, ValidSettings};
+use crate::config::sizing::fit;
+use crate::config::{ConfigError, Resources, Secrets, Settings, ValidSettings};
 use crate::credentials::Credentials;
-use crate::files::read_with_timeout;
+use crate::credentials::distinct::Claim;
+use crate::credentials::failure::Failure;
+use crate::credentials::store::FileStore;
 use crate::policy::Policy;
-use crate::policy::load::{PolicySource, ServerSecrets};
+use crate::policy::load::PolicySource;
 use crate::policy::tenant::{Capacity, RESOURCES};
+use crate::program::process::raise_open_files;
 
-/// Loads a tenants file as the server with the settings in `config` would, and describes the result.
-pub(crate) async fn check(path: PathBuf, config: Option<&Path>) -> Result<String, String> {
-    let policy = if config.is_some() {
-        let settings = settings(path, config).map_err(|error| error.to_string())?;
-        Credentials::load(&settings).await.map_err(|error| error.to_string())?.current().policy
-    } else {
-        let capacities = Capacity::all(&ValidSettings::default());
-        let source = PolicySource { path: path.clone(), capacities, has_client_ca: true };
-        let read = read_with_timeout(move || source.read(ServerSecrets::default(), None)).await;
-        let read = read.unwrap_or_else(|failure| Err(failure.to_string()));
-        Some(Arc::new(read.map_err(|problem| format!("{}: {problem}", path.display()))?))
-    };
-    Ok(policy.as_deref().map(describe).unwrap_or_default())
-}
+/// Besides the `max_*` limits, these settings determine the quotas of a standalone server.
+const SIZING: [&str; 5] = ["data_dir", "place_grace", "threads", "history", "event_log"];
 
-fn settings(path: PathBuf, config: Option<&Path>) -> Result<ValidSettings, ConfigError> {
-    let (mut settings, _) = Settings { tenants_file: Some(path), ..Settings::default() }.or_file(config)?;
-    // A file that all nodes share names no member and no local addresses. Neither affects the policy.
-    if let Some(members) = &settings.cluster {
-        settings.slot = members.parse::<Slots>()?.get(0).map(|member| member.name.clone());
-        settings.listen.get_or_insert(([127, 0, 0, 1], 0).into());
-        settings.peer_listen.get_or_insert(([127, 0, 0, 1], 0).into());
+/// A container gets these from its environment, and the rest from the file in `TICKETING_CONFIG`.
+const DEPLOYMENT: [&str; 4] = ["cluster", "peer_secret_file", "client_token_file", "admin_secret_file"];
+
+/// Loads a tenants file as a server on this machine would, and describes the result. Unlike a server, it fails if any
+/// file is unusable. This blocks.
+pub(crate) async fn check(path: std::path::PathBuf, config: Option<&Path>) -> Result<String, String> {
+    let (path, flags) = (&*path, Settings::default());
+    let given = Settings { tenants_file: Some(path.to_owned()), ..flags }.or(environment()?);
+    let settings = effective_settings(given, config).map_err(|error| error.to_string())?;
+    if config.is_none() {
+        return check_alone(path, &settings);
     }
-    settings.validate(Secrets::read())
+    let loaded = Credentials::load_blocking(&settings).map_err(|error| error.to_string())?.active();
+    let Some(policy) = &loaded.current.policy else { return Ok(String::new()) };
+    describe(policy, &settings, &loaded.failures, &loaded.warnings)
 }
 
-fn describe(policy: &Policy) -> String {
+/// Without a server's secrets, and assuming that it has `--tls-client-ca`.
+fn check_alone(path: &Path, settings: &ValidSettings) -> Result<String, String> {
+    let source =
+        PolicySource { path: path.to_owned(), capacities: Capacity::all(settings), has_client_ca: true };
+    let (mut store, mut claims, mut failures) = (FileStore::new(false), Vec::new(), Vec::new());
+    let read = &mut |path: &Path, max_bytes| store.read(path, max_bytes);
+    let rules = source.rules(read).map_err(|problem| format!("{}: {problem}", path.display()))?;
+    let policy = source.build(&rules, &mut claims, read, None, &mut failures);
+    describe(&policy, settings, &failures, &claims.iter().flat_map(Claim::warnings).collect::<Vec<_>>())
+}
+
+/// The variables that affect the quotas. In an operator's shell, those of the secrets may name a tenant's.
+fn environment() -> Result<Settings, String> {
+    let has_config = std::env::var_os("TICKETING_CONFIG").is_some();
+    let is_relevant =
+        |id: &str| id.starts_with("max_") || SIZING.contains(&id) || has_config && DEPLOYMENT.contains(&id);
+    let command = Settings::augment_args(clap::Command::new("ticketing-server"))
+        .mut_args(|arg| if is_relevant(arg.get_id().as_str()) { arg } else { arg.env(Resettable::Reset) });
+    let settings =
+        command.try_get_matches_from([""]).and_then(|matches| Settings::from_arg_matches(&matches));
+    settings.map_err(|error| error.to_string().trim_start_matches("error: ").trim_end().to_owned())
+}
+
+fn effective_settings(given: Settings, config: Option<&Path>) -> Result<ValidSettings, ConfigError> {
+    let (mut explicit, _) = given.or_file(config)?;
+    // A file that all nodes share names no member and no local addresses. Neither affects the policy.
+    if let Some(members) = &explicit.cluster {
+        explicit.slot = members.parse::<Slots>()?.get(0).map(|member| member.name.clone());
+        explicit.listen.get_or_insert(([127, 0, 0, 1], 0).into());
+        explicit.peer_listen.get_or_insert(([127, 0, 0, 1], 0).into());
+    }
+    let secrets = if config.is_some() { Secrets::read() } else { Secrets::default() };
+    let mut settings = explicit.clone().validate(secrets)?;
+    raise_open_files(u64::from(settings.limits.connections) + settings.reserved_descriptors());
+    fit(&mut settings, &explicit, Resources::detect());
+    Ok(settings)
+}
+
+fn describe(
+    policy: &Policy,
+    settings: &ValidSettings,
+    failures: &[Failure],
+    warnings: &[String],
+) -> Result<String, String> {
+    if !failures.is_empty() {
+        return Err(failures.iter().map(|failure| &*failure.cause).collect::<Vec<_>>().join("\nerror: "));
+    }
     let width = policy.tenants.keys().map(|name| name.len()).max().unwrap_or_default();
     let row = |name: &str, quotas: [String; RESOURCES.len()], prefixes: &str| {
         let quotas = quotas.map(|quota| format!("{quota:>12}")).concat();
@@ -51,6 +96,19 @@ fn describe(policy: &Policy) -> String {
     for (name, tenant) in &policy.tenants {
         lines.push(row(name, tenant.quotas.map(|quota| quota.to_string()), &tenant.prefixes.join(" ")));
     }
-    lines.extend(policy.warnings.iter().map(|warning| format!("warning: {warning}")));
-    lines.join("\n") + "\n"
+    let (connections, engine) = (settings.limits.connections, &settings.limits.engine);
+    lines.push(format!(
+        "limits on this machine: --max-held {} --max-waiters {} --max-places {} --max-observers {} --max-tombstones {} \
+         --max-connections {connections}",
+        engine.held, engine.waiters, engine.places, engine.observers, engine.tombstones
+    ));
+    lines.extend(
+        policy
+            .warnings
+            .iter()
+            .chain(&policy.issuer_warning())
+            .chain(warnings)
+            .map(|warning| format!("warning: {warning}")),
+    );
+    Ok(lines.join("\n") + "\n")
 }
