@@ -23,7 +23,7 @@ use crate::client::listener::{self, bind};
 use crate::client::mailbox::Message;
 use crate::clock::Clock;
 use crate::config::{ClusterSettings, SecretSource, ValidSettings};
-use crate::credentials::{Credentials, expiry};
+use crate::credentials::Credentials;
 use crate::driver::interceptor::Interceptor;
 use crate::driver::recorder::Recorder;
 use crate::driver::{Driver, Published, QueueWriter};
@@ -34,7 +34,6 @@ use crate::history::sweep;
 use crate::history::writer::Writer;
 use crate::mode::Mode;
 use crate::phase::Phase;
-use crate::server::reload::reload_on_request;
 use crate::server::runtime::ServerRuntime;
 use crate::shared::Shared;
 use crate::start_error::StartError;
@@ -131,8 +130,8 @@ impl Server {
         self.instance.admin_addr
     }
 
-    /// Reloads secrets, certificates and the tenants file in the background and logs the result. If one of them
-    /// is invalid, the previous credentials stay in use.
+    /// Reloads secrets, certificates and the tenants file in the background and logs the result. If a file is
+    /// invalid, its previous version stays in use, and the others are reloaded.
     pub fn reload(&self) {
         self.instance.reload.notify_one();
     }
@@ -272,8 +271,7 @@ impl Instance {
         });
 
         let reload = Arc::new(Notify::new());
-        tokio::spawn(check_certificates_daily(Arc::clone(&shared)));
-        tokio::spawn(reload_on_request(Arc::clone(&shared), cluster.clone(), Arc::clone(&reload)));
+        tokio::spawn(reload::run(Arc::clone(&shared), cluster.clone(), Arc::clone(&reload)));
         if !grace.is_zero() {
             tokio::spawn(end_grace(Arc::clone(&shared), grace));
         }
@@ -431,14 +429,6 @@ async fn initialize(membership: ClusterSettings) {
             info!(%identity, "cluster is already initialized");
         }
         Err(error) => warn!(%error, "cluster initialization failed"),
-    }
-}
-
-/// Warns about expiring or untrusted certificates, at startup and once a day.
-async fn check_certificates_daily(shared: Arc<Shared>) {
-    loop {
-        shared.credentials.log_certificate_problems();
-        sleep(expiry::DAY).await;
     }
 }
 

@@ -7,7 +7,6 @@ use tracing::{error, warn};
 
 use crate::credentials::certificate::parse;
 
-pub(crate) const DAY: std::time::Duration = std::time::Duration::from_secs(24 * 3600);
 pub(crate) const DAY_SECS: i64 = 24 * 3600;
 
 /// Warnings start this many days before expiry.

@@ -21,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Runs until it is dropped.
-pub(super) async fn reload_on_request(shared: Arc<Shared>, cluster: Option<Cluster>, requested: Arc<Notify>) {
+pub(super) async fn run(shared: Arc<Shared>, cluster: Option<Cluster>, requested: Arc<Notify>) {
     let credentials = &shared.credentials;
     announce(&shared, cluster.as_ref(), None);
     let interval = if credentials.is_polled { POLL_INTERVAL } else { CHECK_INTERVAL };
@@ -113,9 +113,7 @@ fn announce(shared: &Shared, cluster: Option<&Cluster>, previous: Option<&Loaded
     if sessions > 0 {
         warn!(sessions, "sessions use a removed client secret; they need the new one to reconnect");
     }
-    if previous.is_some() {
-        shared.credentials.log_certificate_problems();
-    }
+    shared.credentials.log_certificate_problems();
     active.failures.iter().for_each(Failure::log);
     if previous.is_some() && active.failures.is_empty() {
         info!("reloaded all secrets and certificates");
