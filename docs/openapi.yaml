@@ -1160,7 +1160,7 @@ components:
             description: The earliest expiry in the file, as Unix time in milliseconds
             type: integer
           days_left:
-            description: Whole days until expiry, if fewer than 30. Negative after expiry
+            description: Whole days until expiry, if fewer than 30 and less than a third of the lifetime remain. Negative after expiry
             type: [integer, "null"]
             maximum: 29
 

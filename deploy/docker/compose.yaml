@@ -8,6 +8,9 @@
 #   docker compose run --rm init        # initializes the cluster, after the first start only
 #
 # Clients on the network `ticketing` connect to ticketing-a:5225,ticketing-b:5225,ticketing-c:5225.
+#
+# Compose mounts each secret as a single file, which hides a rename from the container. To rotate one, edit it in
+# place and run `docker compose kill --signal HUP`.
 name: ticketing
 
 x-node: &node

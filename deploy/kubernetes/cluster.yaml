@@ -18,6 +18,8 @@ data:
     ticketing-0=ticketing-0.ticketing.ticketing.svc:5235@ticketing-0.ticketing.ticketing.svc:5225,ticketing-1=ticketing-1.ticketing.ticketing.svc:5235@ticketing-1.ticketing.ticketing.svc:5225,ticketing-2=ticketing-2.ticketing.ticketing.svc:5235@ticketing-2.ticketing.ticketing.svc:5225
   TICKETING_CLIENT_SECRET_FILE: /etc/ticketing/secrets/client-secret
   TICKETING_PEER_SECRET_FILE: /etc/ticketing/secrets/peer-secret
+  # An updated Secret takes effect without a restart, unless it is mounted with subPath.
+  TICKETING_AUTO_RELOAD: "true"
 ---
 # The address for clients, which find the leader through any node: see docs/load-balancer.md.
 apiVersion: v1

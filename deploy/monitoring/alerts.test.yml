@@ -55,12 +55,16 @@ tests:
       - { series: 'ticketing_accept_failures_total{job="ticketing",instance="a"}', values: 3x60 }
       - { series: 'ticketing_last_reload_failed{job="ticketing",instance="a"}', values: 0x60 }
       - { series: 'ticketing_policy_differing_members{job="ticketing",instance="a"}', values: 0x51 1x8 }
+      - { series: 'ticketing_secret_differing_members{job="ticketing",instance="a"}', values: 0x51 1x8 }
       - { series: 'ticketing_tenant_rejected_total{job="ticketing",instance="a",tenant="shop",resource="held"}', values: 3x60 }
       - { series: 'ticketing_event_log_stalled{job="ticketing",instance="a"}', values: 0x59 1 }
       - { series: 'ticketing_event_log_dropped_total{job="ticketing",instance="a"}', values: 3x60 }
       # Expires in 15 days. The test clock starts at 0.
       - series: 'ticketing_certificate_expiry_timestamp_seconds{job="ticketing",instance="a",setting="tls-cert"}'
         values: 1299600x60
+      # A 24-hour certificate that expires in 5 hours.
+      - { series: 'ticketing_certificate_expiry_timestamp_seconds{job="ticketing",instance="a",setting="peer-tls-cert"}', values: 21600x60 }
+      - { series: 'ticketing_certificate_lifetime_seconds{job="ticketing",instance="a",setting="peer-tls-cert"}', values: 86400x60 }
       - { series: 'ticketing_errors_total{job="ticketing",instance="a",reason="auth_failed"}', values: 0x55 4x5 }
       - { series: 'ticketing_errors_total{job="ticketing",instance="a",reason="idle"}', values: 0+100x60 }
     promql_expr_test:
@@ -68,13 +72,16 @@ tests:
       # The outage above was observed: its alert was pending.
       - { expr: 'count(ALERTS{alertname="TicketingDown"})', eval_time: 57m, exp_samples: [{ labels: '{}', value: 1 }] }
 
-  - name: a failed reload, different policies and a tenant at its quota
+  - name: a failed reload, different policies and secrets, a short-lived certificate and a tenant at its quota
     interval: 1m
     input_series:
       - { series: 'up{job="ticketing",instance="a"}', values: 1x15 }
       - { series: 'ticketing_leading{job="ticketing",instance="a"}', values: 1x15 }
       - { series: 'ticketing_last_reload_failed{job="ticketing",instance="a"}', values: 1x15 }
       - { series: 'ticketing_policy_differing_members{job="ticketing",instance="a"}', values: 1x15 }
+      - { series: 'ticketing_secret_differing_members{job="ticketing",instance="a"}', values: 1x15 }
+      - { series: 'ticketing_certificate_expiry_timestamp_seconds{job="ticketing",instance="a",setting="tls-cert"}', values: 10800x15 }
+      - { series: 'ticketing_certificate_lifetime_seconds{job="ticketing",instance="a",setting="tls-cert"}', values: 86400x15 }
       - { series: 'ticketing_tenant_rejected_total{job="ticketing",instance="a",tenant="shop",resource="held"}', values: 0x10 1x4 }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -82,6 +89,8 @@ tests:
         exp_samples:
           - { labels: '{alertname="TicketingReloadFailed"}', value: 1 }
           - { labels: '{alertname="TicketingPolicyMismatch"}', value: 1 }
+          - { labels: '{alertname="TicketingSecretMismatch"}', value: 1 }
+          - { labels: '{alertname="TicketingCertificateEnds"}', value: 1 }
           - { labels: '{alertname="TicketingTenantAtQuota"}', value: 1 }
 
   - name: one event log stalls and another drops events

@@ -164,7 +164,10 @@ groups:
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingacceptfailures
 
       - alert: TicketingCertificateEnds
-        expr: ticketing_certificate_expiry_timestamp_seconds - time() < 14 * 24 * 3600
+        # A short-lived certificate counts only in the last sixth of its lifetime.
+        expr: >-
+          ticketing_certificate_expiry_timestamp_seconds - time() < 14 * 24 * 3600
+          unless ticketing_certificate_expiry_timestamp_seconds - time() > ticketing_certificate_lifetime_seconds / 6
         labels:
           severity: warning
         annotations:
@@ -253,7 +256,7 @@ groups:
           severity: warning
         annotations:
           summary: A reload failed
-          description: "{{ $labels.instance }} still uses its previous secrets, certificates and tenants file."
+          description: "{{ $labels.instance }} cannot use a secret, a certificate or its tenants file."
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingreloadfailed
 
       - alert: TicketingPolicyMismatch
@@ -265,6 +268,16 @@ groups:
           summary: Nodes have different tenants files
           description: A failover in {{ $labels.job }} would change rights or quotas.
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingpolicymismatch
+
+      - alert: TicketingSecretMismatch
+        expr: max by (job) (ticketing_secret_differing_members) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: Nodes have different secrets or CAs
+          description: A failover in {{ $labels.job }} could reject valid clients, or admit a revoked one.
+          runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingsecretmismatch
 
       - alert: TicketingTenantAtQuota
         expr: sum by (job, tenant, resource) (increase(ticketing_tenant_rejected_total[10m])) > 0
