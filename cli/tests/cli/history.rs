@@ -1,6 +1,7 @@
 //! `ticketing history`.
 
 use std::process::Command;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use ticketing_test_support::{Cluster, Raw, Server, TIMEOUT, binary, wait_until};
@@ -65,10 +66,17 @@ fn a_job_that_ends_within_its_minimum_hold_is_not_reported_as_expired() {
             .run_with(["--server", &address, command, command, "--hold-at-least", "2", "--", "true"])
             .expect(0);
     }
-    for key in ["lock", "hold"] {
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let (broker, lease) = (ticketing::TicketBroker::connect([&address]).unwrap(), Duration::from_secs(3));
+        let ticket = broker.acquire("sdk", Duration::ZERO, lease).await.unwrap();
+        ticket.hold_at_least(lease).await.unwrap();
+        ticket.release().await.unwrap();
+        broker.close().await;
+    });
+    for key in ["lock", "hold", "sdk"] {
         let mut hold = Value::Null;
         wait_until("the hold has ended", TIMEOUT, || {
-            hold = page(&server, &[key])["holds"][0].take();
+            hold = page(&server, &[key])["holds"][0].clone();
             !hold.is_null()
         });
         assert_eq!(hold["end"], "released", "{hold}");

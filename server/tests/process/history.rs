@@ -191,6 +191,23 @@ fn notable_holds_and_current_holders_survive_a_crash_and_corrupt_files_only_leav
 }
 
 #[test]
+fn a_hung_write_of_the_history_blocks_neither_grants_nor_queries_nor_shutdown() {
+    let directory = tempfile::tempdir().unwrap();
+    let history = directory.path().join("history");
+    fs::create_dir(&history).unwrap();
+    // Opening a pipe without a reader never returns.
+    assert!(Command::new("mkfifo").arg(history.join("manifest.new")).status().unwrap().success());
+    let mut server = Server::builder().admin().data_dir(directory.path()).start();
+    Raw::open(server.addr()).take("k", 1, 1);
+    wait_until("the hold has expired", TIMEOUT, || {
+        cluster_history(&server, "k", "")["holds"][0]["end"] == "expired"
+    });
+    Raw::open(server.addr()).acquire_and_release("k");
+    stop(&mut server);
+    server.wait_log("history files are incomplete at shutdown");
+}
+
+#[test]
 fn standard_output_can_be_a_socket() {
     let (output, reader) = UnixStream::pair().unwrap();
     let mut server = Command::new(binary("ticketing-server", "ticketing-server"));
