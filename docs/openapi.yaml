@@ -399,8 +399,10 @@ paths:
     get:
       operationId: getHistory
       tags: [locks]
-      summary: List a key's finished holds
-      description: Every node serves this, with the recent holds that ended while it was the leader.
+      summary: List a key's holds
+      description: |
+        Every node serves this, with the holds that ended while it was the leader. With `since_ms` or `until_ms`, the
+        response has the holds that overlap that period, including current ones.
       parameters:
         - name: key
           in: query
@@ -415,6 +417,18 @@ paths:
           in: query
           description: Return only holds with a smaller token
           schema: { $ref: "#/components/schemas/Number64" }
+        - name: since_ms
+          in: query
+          description: Return only holds that lasted until this Unix time or later
+          schema: { type: integer, minimum: 0, maximum: 9007199254740991 }
+        - name: until_ms
+          in: query
+          description: Return only holds that started at this Unix time or earlier
+          schema: { type: integer, minimum: 0, maximum: 9007199254740991 }
+        - name: cluster
+          in: query
+          description: Include the holds that the other members have recorded
+          schema: { type: boolean, default: false }
       responses:
         "200":
           description: One page of holds, greatest token first.
@@ -422,7 +436,7 @@ paths:
             application/json:
               schema:
                 type: object
-                required: [key, holds, next, gaps]
+                required: [key, holds, next, gaps, missing]
                 properties:
                   key: { $ref: "#/components/schemas/Key" }
                   holds:
@@ -435,6 +449,17 @@ paths:
                       - $ref: "#/components/schemas/Number64"
                       - type: "null"
                   gaps: { $ref: "#/components/schemas/Gaps" }
+                  missing:
+                    description: With `cluster`, the members that have not contributed
+                    type: array
+                    items:
+                      type: object
+                      required: [member, cause]
+                      properties:
+                        member: { type: string }
+                        cause:
+                          description: "`unsupported`: it runs an earlier release. `disabled`: it records no history"
+                          enum: [unreachable, unsupported, disabled]
               example:
                 key: payroll
                 holds:
@@ -446,12 +471,14 @@ paths:
                     wait_ms: 12
                     held_ms: 30000
                     end: expired
+                    deferred: false
                     released_by: null
                     inherited: false
                     shared: false
                     value: null
                 next: null
-                gaps: [{ from_ms: null, to_ms: 1798128000000, reason: not_leader }]
+                gaps: [{ from_ms: null, to_ms: 1798128000000, reason: not_leader, has_notable: false }]
+                missing: []
         "400": { $ref: "#/components/responses/BadRequest" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "409": { $ref: "#/components/responses/NoHistory" }
@@ -484,7 +511,7 @@ paths:
                   gaps: { $ref: "#/components/schemas/Gaps" }
               example:
                 keys: [{ key: payroll, total_wait_ms: 4200, max_wait_ms: 3000, waits: 2 }]
-                gaps: [{ from_ms: null, to_ms: 1798128000000, reason: evicted }]
+                gaps: [{ from_ms: null, to_ms: 1798128000000, reason: evicted, has_notable: true }]
         "400": { $ref: "#/components/responses/BadRequest" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "409": { $ref: "#/components/responses/NoHistory" }
@@ -1266,9 +1293,9 @@ components:
       type: [string, "null"]
 
     Hold:
-      description: A finished hold
+      description: One hold of a key
       type: object
-      required: [token, client, client_name, credential, granted_at_ms, wait_ms, held_ms, end, released_by, inherited, shared, value]
+      required: [token, client, client_name, credential, granted_at_ms, wait_ms, held_ms, end, deferred, released_by, inherited, shared, value]
       properties:
         token: { $ref: "#/components/schemas/Number64" }
         client: { $ref: "#/components/schemas/ClientAddress" }
@@ -1280,8 +1307,10 @@ components:
         end:
           description: |
             `forced`: released by an operator. `undelivered`: the client disconnected before it received the
-            grant. `replaced`: the client reattached and received a new token
-          enum: [released, expired, forced, undelivered, replaced]
+            grant. `replaced`: the client reattached and received a new token. Only in a selection by time:
+            `held`, which has not ended, and `unknown`, whose end is in a gap
+          enum: [released, expired, forced, undelivered, replaced, held, unknown]
+        deferred: { type: boolean, description: "The holder finished during a minimum hold, and left its lease to expire" }
         released_by:
           description: The operator or client that released the lock, unless that was the holder's connection
           type: [object, "null"]
@@ -1290,7 +1319,7 @@ components:
             client: { $ref: "#/components/schemas/ClientAddress" }
             client_name: { type: [string, "null"], description: The self-reported name }
             credential: { $ref: "#/components/schemas/CredentialName" }
-        inherited: { type: boolean, description: Granted before a failover or restart. The start is approximate }
+        inherited: { type: boolean, description: Granted before a failover or restart. The start may be approximate }
         shared: { type: boolean, description: A share of a shared lock or semaphore }
         value: { type: [string, "null"], description: The value of an elected leader }
 
@@ -1299,11 +1328,12 @@ components:
       type: array
       items:
         type: object
-        required: [from_ms, to_ms, reason]
+        required: [from_ms, to_ms, reason, has_notable]
         properties:
           from_ms: { type: [integer, "null"], minimum: 0, description: "Unix time, or `null` if the gap has no start" }
           to_ms: { type: [integer, "null"], minimum: 0, description: "Unix time, or `null` if the gap is ongoing" }
           reason: { enum: [evicted, not_leader] }
+          has_notable: { type: boolean, description: Only holds that were released within a second may be missing }
 
     ContendedKeys:
       type: array
@@ -1336,9 +1366,8 @@ components:
         plan_summary: { type: [string, "null"], description: "The membership change in progress, as text" }
 
     ForcedReleases:
-      description: The last 20 forced releases on this server, newest first
+      description: The last 20 forced releases of each tenant's keys on this server, newest first
       type: array
-      maxItems: 20
       items:
         type: object
         required: [at_ms, key, token, client, client_name, reason, by]
