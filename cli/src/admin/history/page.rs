@@ -89,7 +89,13 @@ impl Page {
             )
         };
         self.holds.sort_by_key(order);
-        self.holds.dedup_by(|one, other| one.token == other.token);
+        self.holds.dedup_by(|other, best| {
+            // An earlier release that has inherited a hold may not know its holder.
+            if other.token == best.token && best.holder.client.is_none() {
+                best.holder = std::mem::take(&mut other.holder);
+            }
+            other.token == best.token
+        });
         let has_more = self.holds.len() > limit || self.next.is_some();
         self.holds.truncate(limit);
         self.next = self.holds.last().filter(|_| has_more).map(|last| last.token.clone());
