@@ -11,6 +11,7 @@ use std::io::{self, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
 
+use ticketing_cluster::DataDirError;
 use ticketing_inputs::{Reader, unknown_variables};
 use tokio::runtime::Builder;
 use tracing::{debug, info, warn};
@@ -22,6 +23,7 @@ use crate::config::settings::texts;
 use crate::config::sizing::fit;
 use crate::config::{ConfigError, Resources, Secrets, Settings, ValidSettings, settings_page};
 use crate::server::{Server, StopReason};
+use crate::start_error::StartError;
 use process::{Signal, Signals};
 
 /// The exit code for an invalid setting, which matches clap's code for a usage error.
@@ -109,7 +111,15 @@ async fn serve(config: ValidSettings) -> Result<(), String> {
     let mut reload = false;
     let mut server = loop {
         tokio::select! {
-            server = &mut starting => break server.map_err(|error| error.to_string())?,
+            server = &mut starting => match server {
+                Ok(server) => break server,
+                // systemd would restart it forever, and cannot tell this failure from a transient one.
+                Err(error) if is_removed(&error) && process::is_systemd_service() => {
+                    warn!("{error}");
+                    return Ok(());
+                }
+                Err(error) => return Err(error.to_string()),
+            },
             signal = signals.next() => match signal {
                 Signal::Reload => reload = true,
                 Signal::Stop => return Ok(()),
@@ -136,6 +146,13 @@ async fn serve(config: ValidSettings) -> Result<(), String> {
     info!("stopping: rejecting new acquires and draining releases (a second signal skips the drain)");
     server.shutdown(async move { while signals.next().await != Signal::Stop {} }).await;
     Ok(())
+}
+
+const fn is_removed(error: &StartError) -> bool {
+    matches!(
+        error,
+        StartError::Cluster(ticketing_cluster::StartError::DataDir(DataDirError::Superseded { .. }))
+    )
 }
 
 fn operate(operation: impl Future<Output = Result<String, String>>) -> ExitCode {

@@ -90,6 +90,11 @@ pub(crate) fn end_with_stdin() {
 #[cfg(windows)]
 static STDIN_ENDED: tokio::sync::Notify = tokio::sync::Notify::const_new();
 
+/// Whether systemd has started this very process. Its other variables are inherited by every descendant of a service.
+pub(crate) fn is_systemd_service() -> bool {
+    std::env::var("SYSTEMD_EXEC_PID").is_ok_and(|pid| pid.parse() == Ok(std::process::id()))
+}
+
 /// The action that a signal requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Signal {
