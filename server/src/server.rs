@@ -1,5 +1,6 @@
 //! Server startup and shutdown.
 
+mod client_port;
 mod reload;
 mod restart;
 mod runtime;
@@ -234,6 +235,7 @@ impl Instance {
         tokio::spawn(expired_leases::log(expired_receiver, Arc::clone(&shared), published.clone()));
         if let Some(cluster) = cluster.as_ref().filter(|_| has_peers) {
             tokio::spawn(Arc::clone(&shared).announce_voters(cluster.voters()));
+            tokio::spawn(client_port::announce(Arc::clone(&shared), cluster.clone(), client_addr));
         }
         let driver = tokio::spawn(driver.run());
         if let Some(cluster) = cluster.as_ref().filter(|_| !has_peers) {
@@ -423,10 +425,10 @@ async fn initialize(membership: ClusterSettings) {
         restart_grace_secs: membership.restart_grace_secs,
         wait: Duration::from_secs(3600),
     };
-    match init.run().await {
+    match init.run_unattended().await {
         Ok(identity) => info!(%identity, "initialized the cluster"),
         Err(InitError::Exists { identity, .. }) => {
-            info!(%identity, "cluster is already initialized");
+            info!(%identity, "cluster is already initialized: remove --init");
         }
         Err(error) => warn!(%error, "cluster initialization failed"),
     }

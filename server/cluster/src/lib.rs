@@ -105,5 +105,6 @@ pub use {
     tasks::membership::progress::PlanStatus,
     tasks::secrets::CLIENT_SECRET,
     tasks::status::{AppliedLocks, MemberProgress, MemberStatus, ROLES, Status},
+    types::fitness::ClientPort,
     types::plan::PlanError,
 };

@@ -30,6 +30,7 @@ use crate::types::cluster_state::{ClusterState, Secrets, Stage, Voters};
 use crate::types::config::{Config, StartMode};
 use crate::types::coordination::Coordination;
 use crate::types::degradation::Degradation;
+use crate::types::fitness::Fitness;
 use crate::types::handover::Handover;
 use crate::types::raft::{LogId, Member, NodeId};
 use crate::types::relocations::Relocations;
@@ -62,6 +63,9 @@ pub(crate) struct Inner {
     pub(crate) founding_requests: mpsc::Sender<FoundingRequest>,
     /// The leader that has most recently invited this process to join.
     pub(crate) invitation: Mutex<Option<Member>>,
+    /// The cluster whose node has most recently dialled this process as one of its members.
+    pub(crate) expected_by: watch::Sender<Option<ClusterId>>,
+    pub(crate) fitness: Mutex<Fitness>,
     /// The number of epochs that this process has attempted to start.
     pub(crate) runs: AtomicU64,
     /// The admin address of this process, if it has one.
@@ -118,9 +122,11 @@ pub(crate) struct Running {
     pub(crate) is_upgraded: AtomicBool,
     /// Another node has reported an earlier release at some point.
     pub(crate) has_seen_older: AtomicBool,
-    /// The time of the last successful append from a leader.
+    /// The time of the last successful append from a leader; at first, `started`.
     pub(crate) last_leader_contact: Mutex<Instant>,
-    /// When this process started the node, on the process clock.
+    /// When this process started the node.
+    pub(crate) started: Instant,
+    /// The same, on the process clock.
     pub(crate) since: Nanos,
     /// What the followers have acknowledged while this node was the leader.
     pub(crate) acknowledgements: Arc<Acknowledgements>,

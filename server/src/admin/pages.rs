@@ -87,6 +87,7 @@ async fn status(State(admin): State<Admin>) -> Json<Value> {
     let degraded = admin.degraded();
     let by_secret = shared.credentials.sessions_by_secret();
     let mut warnings = warnings(&degraded, members.as_ref(), &nearly_reached, &certificates, by_secret);
+    warnings.extend(admin.member_warnings());
     warnings.extend(tenants::warnings(&admin));
     warnings.extend(admin.storage_warnings());
     Json(json!({

@@ -83,6 +83,11 @@ impl Admin {
             .collect()
     }
 
+    /// The members whose settings do not suit the cluster, each with its problem.
+    pub(crate) fn member_warnings(&self) -> Vec<String> {
+        self.cluster.as_ref().map(Cluster::misconfigured_members).unwrap_or_default()
+    }
+
     /// How many log regressions this process has detected.
     pub(crate) fn log_regressions(&self) -> u64 {
         self.cluster.as_ref().map_or(0, |cluster| cluster.state().borrow().log_regressions)
@@ -151,7 +156,9 @@ fn obstacle_in_cluster(cluster: &Cluster, is_granting: bool) -> Option<Cow<'stat
     let fixed = match state.stage {
         Stage::Blank if state.why_blank.is_empty() => "not in a cluster: contacting peers",
         Stage::Blank => return Some(format!("not in a cluster: {}", state.why_blank).into()),
-        Stage::Forming if !state.why_blank.is_empty() => return Some(state.why_blank.into()),
+        Stage::Forming | Stage::QuorumLost if !state.why_blank.is_empty() => {
+            return Some(state.why_blank.into());
+        }
         Stage::Forming => "the cluster is still forming",
         Stage::QuorumLost => "the cluster is permanently lost: a majority of its nodes lost their state",
         Stage::Superseded => "replaced by another process, or removed from the cluster",
@@ -159,9 +166,13 @@ fn obstacle_in_cluster(cluster: &Cluster, is_granting: bool) -> Option<Cow<'stat
         Stage::Member if state.degraded.contains(&Degradation::DiskStalled) => "the disk is stalled",
         Stage::Member if cluster.out_of_touch() > QUORUM_TIMEOUT => "cannot reach a quorum",
         Stage::Member if state.leader.is_none() => "no leader is known",
+        Stage::Member if !cluster.has_reached_leader() => {
+            "no contact with the leader since this node started"
+        }
         Stage::Member if grace.is_some() => return grace.map(in_grace),
         // Rolling restarts depend on this: the next node may stop only once this one votes.
         Stage::Member if !state.votes => "catching up: not a voter yet",
+        Stage::Member if cluster.has_uncommitted_addresses() => "the new addresses are not committed yet",
         Stage::Member if is_leader && !is_granting => "elected leader, but not granting locks yet",
         Stage::Member => return None,
     };

@@ -106,6 +106,12 @@ impl ClientAddresses {
         Some(Client { credential: record.connection().and(client.credential), ..client })
     }
 
+    /// The number of open sessions.
+    pub(crate) fn sessions(&self) -> usize {
+        let registry = self.registry();
+        registry.by_connection.len().saturating_sub(registry.closed.len() + registry.retained.len())
+    }
+
     /// Leaves the removal of closed connections to [`Self::sweep`].
     pub(crate) fn enable_sweeps(&self) {
         self.registry().has_sweeps = true;

@@ -4,7 +4,8 @@ use std::process::Command;
 
 use rustix::process::Signal;
 use ticketing_test_support::{
-    Cluster, PEER_SECRET, Raw, Reply, Server, TIMEOUT, binary, wait_for_queue, wait_until,
+    Cluster, PEER_SECRET, Raw, Reply, Server, ServerBuilder, TIMEOUT, binary, free_addr, wait_for_queue,
+    wait_until,
 };
 
 fn run(args: &[&str]) -> (bool, String) {
@@ -194,6 +195,61 @@ fn rolling_restart_can_proceed_once_a_node_is_ready() {
         cluster.restart(index);
         wait_until("the node is ready", TIMEOUT, || cluster.node(index).admin_get("/readyz").0 == 200);
     });
+}
+
+#[test]
+fn restarted_follower_is_not_ready_without_its_leader() {
+    let mut cluster = Cluster::start(3, true);
+    let follower = (cluster.leader() + 1) % 3;
+    wait_until("the node is ready", TIMEOUT, || cluster.node(follower).admin_get("/readyz").0 == 200);
+    cluster.kill(follower);
+    (0..3).for_each(|index| cluster.kill(index));
+    cluster.restart(follower);
+    wait_until("the node reports the outage", TIMEOUT, || {
+        let (code, body) = cluster.node(follower).admin_get("/readyz");
+        assert_eq!(code, 503);
+        body.contains("cannot reach a quorum")
+    });
+}
+
+#[test]
+#[ignore = "slow: waits for several polls of the members"]
+fn node_that_clients_cannot_use_is_reported_and_does_not_lead() {
+    let changes: [(fn(ServerBuilder) -> ServerBuilder, _); 2] = [
+        (|node| node.secret("an outdated client secret"), "Member b has no client secret in common"),
+        (|node| node.listen(free_addr()), "Member b does not accept clients at its address"),
+    ];
+    for (change, warning) in changes {
+        let mut cluster = Cluster::steady(3, true);
+        cluster.reconfigure(1, change);
+        wait_until(warning, TIMEOUT, || {
+            (0..3).all(|index| cluster.status_contains(index, warning))
+                && (0..3).all(|index| cluster.status_contains(index, "member_misconfigured"))
+                && cluster.leader() != 1
+        });
+        let (success, text) = run(&["transfer", "b", "--admin", &cluster.node(0).admin_addr().to_string()]);
+        assert!(!success && text.contains(&warning["Member b".len()..]), "{text}");
+    }
+}
+
+#[test]
+#[ignore = "slow: waits for a replacement, and for the old node to exit"]
+fn replaced_node_does_not_fail_its_systemd_service() {
+    let mut cluster = Cluster::steady(3, false);
+    let (directory, mut in_memory) = (tempfile::tempdir().unwrap(), Server::builder());
+    cluster.reconfigure(1, |node| {
+        in_memory = node.clone();
+        node.data_dir(directory.path())
+    });
+    let replaced = in_memory.clone().data_dir(directory.path());
+    cluster.reconfigure(1, |_| in_memory);
+    cluster.kill(1);
+    assert!(replaced.start().wait_exit().success());
+    let service = replaced.clone().under(&["sh", "-c", "SYSTEMD_EXEC_PID=$$ exec \"$@\"", "sh"]);
+    for (node, code) in [(replaced.env("SYSTEMD_EXEC_PID", "1"), 1), (service, 0)] {
+        let (status, text) = node.try_start().unwrap_err();
+        assert!(status.code() == Some(code) && text.contains("has been replaced"), "{status}: {text}");
+    }
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! every member.
 //!
 //! 1. Each process is queried for its state. All must be uninitialized, or belong to the lost
-//!    cluster that is being replaced.
+//!    cluster that is being replaced. No running cluster may be waiting for one of them to rejoin.
 //! 2. Each process receives the new cluster ID and the list of founders. Founders are identified by
 //!    incarnation, so a process that has restarted since step 1 rejects the request.
 //! 3. When all have accepted, the first founder initializes Raft.
@@ -68,7 +68,25 @@ impl Init {
     /// # Errors
     /// [`InitError`]. Processes that had already accepted abort after 30 seconds.
     pub async fn run(&self) -> Result<ClusterId, InitError> {
-        self.initialize(&self.find().await?).await
+        self.run_checked(false).await
+    }
+
+    /// As [`Self::run`], for a flag that may be left over and that runs right after the processes have started. It
+    /// first gives an existing cluster about two seconds to contact them.
+    ///
+    /// # Errors
+    /// As for [`Self::run`].
+    pub async fn run_unattended(&self) -> Result<ClusterId, InitError> {
+        self.run_checked(true).await
+    }
+
+    async fn run_checked(&self, is_unattended: bool) -> Result<ClusterId, InitError> {
+        let candidates = self.find().await?;
+        if !self.new_identity {
+            self.validate(&candidates)?;
+            try_join_all(candidates.iter().map(|candidate| candidate.confirm_unused(is_unattended))).await?;
+        }
+        self.initialize(&candidates).await
     }
 
     /// As [`Self::run`] with `new_identity`, for a cluster whose majority is lost for good. `slots` names
@@ -206,6 +224,21 @@ impl Init {
 }
 
 impl Candidate {
+    /// Checks that the process is not a member that has restarted and is about to rejoin its cluster.
+    async fn confirm_unused(&self, always_waits: bool) -> Result<(), InitError> {
+        let name = self.name.clone();
+        match self.call(kind::EXPECTED_BY, encode(&always_waits)).await {
+            Err(InitError::Refused { problem, .. }) if problem.ends_with(UNKNOWN_KIND_SUFFIX) => Ok(()),
+            response => match decode::<Option<u128>>(&response?) {
+                Ok(None) => Ok(()),
+                Ok(Some(cluster)) => {
+                    Err(InitError::Exists { name, identity: ClusterId(cluster.to_be_bytes()) })
+                }
+                Err(problem) => Err(InitError::Refused { name, problem }),
+            },
+        }
+    }
+
     async fn confirm_force(&mut self) -> Result<(), InitError> {
         let refused = |problem| InitError::Refused { name: self.name.clone(), problem };
         let token_floor: u64 = match self.call(kind::CHECK_FORCE, Vec::new()).await {

@@ -15,7 +15,7 @@ use tracing::{error, warn};
 use crate::lifecycle::{quarantine, regression};
 use crate::node::{FoundingRequest, Inner, Running, lock};
 use crate::storage::store::Write;
-use crate::tasks::membership::{invitation, reconciler, voters};
+use crate::tasks::membership::{fitness, invitation, reconciler, voters};
 use crate::tasks::{
     compaction, dead_leader, epoch, grace, preconnect, quorum, records, round_trip, silent_leader,
 };
@@ -118,6 +118,8 @@ fn spawn_tasks(inner: &Arc<Inner>, running: &Arc<Running>) -> JoinSet<()> {
         tasks.spawn(reconciler::run(Arc::clone(inner), Arc::clone(running)));
         tasks.spawn(invitation::run(Arc::clone(inner), Arc::clone(running)));
         tasks.spawn(voters::run(Arc::clone(inner), Arc::clone(running)));
+        tasks.spawn(Arc::clone(inner).watch_initialization(Arc::clone(running)));
+        tasks.spawn(fitness::run(Arc::clone(inner), Arc::clone(running)));
         tasks.spawn(dead_leader::watch(Arc::clone(inner), Arc::clone(running)));
         tasks.spawn(silent_leader::watch(Arc::clone(inner), Arc::clone(running)));
         tasks.spawn(preconnect::run(Arc::clone(running)));
@@ -146,7 +148,7 @@ async fn wait_for_exit(
                 let succeeds = form.predecessor == u128::from_be_bytes(running.identity.0);
                 match (stage, &running.form) {
                     (Stage::QuorumLost, _) if succeeds => return Exit::Successor((form, done)),
-                    (Stage::Member, _) if succeeds && form.is_forced => return Exit::Successor((form, done)),
+                    (Stage::Forming | Stage::Member, _) if succeeds && form.is_forced => return Exit::Successor((form, done)),
                     (Stage::Forming, Some(current)) if *current == form => {
                         let _ = done.send(Ok(()));
                     }

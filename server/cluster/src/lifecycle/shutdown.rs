@@ -30,7 +30,7 @@ impl Cluster {
     /// after `time`.
     pub async fn hand_over(&self, time: Duration) {
         if let Some(running) = self.0.running().filter(|running| !running.is_sole_voter()) {
-            running.hand_over(time, || running.transfer_targets()).await;
+            running.hand_over(time, || self.0.fittest(&running.transfer_targets())).await;
         }
     }
 

@@ -99,6 +99,8 @@ impl Cluster {
             running: Mutex::new(None),
             founding_requests,
             invitation: Mutex::new(None),
+            expected_by: watch::Sender::new(None),
+            fitness: Mutex::default(),
             runs: AtomicU64::new(0),
             admin: OnceLock::new(),
             history_queries: OnceLock::new(),

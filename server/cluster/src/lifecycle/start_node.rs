@@ -84,6 +84,7 @@ pub(crate) async fn start_node(
     };
     let raft = Raft::new(node, config, network, log.clone(), state_machine.clone());
     let raft = raft.await.map_err(|error| error.to_string())?;
+    let started = Instant::now();
     let running = Arc::new(Running {
         identity,
         node,
@@ -103,7 +104,8 @@ pub(crate) async fn start_node(
         cancelled_lease: Mutex::default(),
         is_upgraded: AtomicBool::new(is_upgraded),
         has_seen_older: AtomicBool::new(false),
-        last_leader_contact: Mutex::new(Instant::now()),
+        last_leader_contact: Mutex::new(started),
+        started,
         since: (inner.config.clock)(),
         acknowledgements,
         append_rejected: Notify::new(),

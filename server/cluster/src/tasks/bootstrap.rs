@@ -1,12 +1,13 @@
 //! The founder's side of cluster initialization.
 
 mod force;
+mod stalled;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tracing::info;
 
 use crate::node::Inner;
@@ -20,7 +21,29 @@ const FORM_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long the initialization waits for the first election.
 const ELECTION_WAIT: Duration = Duration::from_secs(5);
 
+/// A node redials an unreachable member within this time, plus the round trips of a handshake.
+const REDIAL_TIME: Duration = Duration::from_millis(1500);
+
 impl Inner {
+    /// The ID of a running cluster that expects one of its members at this empty process's address. Only its dials
+    /// reveal it, because after a resize `--cluster` may list none of its other members.
+    ///
+    /// An earlier dial may have come from a cluster that is gone now, so this waits for another. Without an earlier
+    /// one, it waits only if `always_waits`.
+    pub(crate) async fn expecting_cluster(&self, always_waits: bool) -> Option<u128> {
+        let mut dials = self.expected_by.subscribe();
+        let mut state = self.state.subscribe();
+        let is_expected = dials.borrow().is_some();
+        let wait = REDIAL_TIME + 4 * self.config.timing.round_trip();
+        let cluster = tokio::select! {
+            biased;
+            Ok(joined) = state.wait_for(|state| state.identity.is_some()) => joined.identity,
+            Ok(()) = dials.changed() => *dials.borrow(),
+            () = sleep(if always_waits || is_expected { wait } else { Duration::ZERO }) => None,
+        };
+        cluster.map(|cluster| u128::from_be_bytes(cluster.0))
+    }
+
     /// Passes the request to the lifecycle task and waits for the result.
     pub(crate) async fn form(&self, form: Form) -> Result<(), String> {
         let (done, outcome) = oneshot::channel();

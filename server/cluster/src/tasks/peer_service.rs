@@ -50,8 +50,13 @@ impl Service for PeerService {
         }
     }
 
-    fn admit(&self, from: PeerIdentity, _meant: PeerIdentity) -> Result<(), Refusal> {
-        let Some(running) = self.0.running() else { return Ok(()) };
+    fn admit(&self, from: PeerIdentity, meant: PeerIdentity) -> Result<(), Refusal> {
+        let Some(running) = self.0.running() else {
+            if meant.node != 0 {
+                self.0.expected_by.send_replace(Some(meant.cluster));
+            }
+            return Ok(());
+        };
         if from.node != 0 && running.is_removed(from.node) {
             return Err(Refusal::Retired);
         }
@@ -111,6 +116,9 @@ impl Handler for PeerConnection {
             kind::DESCRIBE => {
                 call.reply.send(encode(&self.inner.describe()));
             }
+            kind::PROFILE => {
+                call.reply.send(encode(&self.inner.profile()));
+            }
             kind::INVITE => {
                 *lock(&self.inner.invitation) = decode(&call.body).ok();
                 call.reply.send(Vec::new());
@@ -140,6 +148,7 @@ impl Handler for PeerConnection {
             },
             kind::FORM
             | kind::FORM_IN_GRACE
+            | kind::EXPECTED_BY
             | kind::CHECK_FORCE
             | kind::FORCE_FORM
             | kind::BEGIN
@@ -361,6 +370,7 @@ async fn response(inner: &Inner, call: &Call) -> Result<Vec<u8>, String> {
             let (form, secs) = decode::<(Form, u8)>(&call.body)?;
             inner.form(Form { restart_grace_secs: Some(secs), ..form }).await?;
         }
+        kind::EXPECTED_BY => return Ok(encode(&inner.expecting_cluster(decode(&call.body)?).await)),
         kind::CHECK_FORCE => return Ok(encode(&inner.check_force().await?)),
         kind::FORCE_FORM => {
             let (form, secs) = decode::<(Form, u8)>(&call.body)?;

@@ -78,7 +78,13 @@ impl Inner {
         if slot.is_some() && fits(&running.node) {
             return Ok(());
         }
-        let candidates = || running.transfer_targets().into_iter().filter(&fits).collect::<Vec<_>>();
+        let is_worse = |node: &u64| slot.is_some() && fits(node) && self.should_yield(*node, running.node);
+        if let Some(target) = running.voters().into_iter().flatten().find(is_worse) {
+            let defects = self.profile_of(target).unwrap_or_default().defects;
+            return Err(format!("the target node {}", defects.join("; it ")));
+        }
+        let candidates =
+            || self.fittest(&running.transfer_targets().into_iter().filter(&fits).collect::<Vec<_>>());
         if let Some(node) = candidates().into_iter().min() {
             info!(node, "transferring leadership");
             running.hand_over(TRANSFER_TIMEOUT, candidates).await;

@@ -46,6 +46,10 @@ pub(crate) mod kind {
     pub(crate) const SECRETS: u8 = 44;
     /// Queries the lock history. To any node of the caller's cluster.
     pub(crate) const HISTORY: u8 = 46;
+    /// Queries whether a running cluster expects a member at this address. To an uninitialized process.
+    pub(crate) const EXPECTED_BY: u8 = 38;
+    /// Queries the [profile](crate::types::fitness::Profile). To any process.
+    pub(crate) const PROFILE: u8 = 39;
     /// Raft `AppendEntries`.
     pub(crate) const APPEND: u8 = 16;
     /// Raft `RequestVote`.

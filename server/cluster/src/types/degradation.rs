@@ -17,12 +17,19 @@ pub enum Degradation {
     QuorumLost,
     /// Renewals and replicated queues are disabled, or a member cannot read the cluster's feature level.
     FeaturesDisabled,
+    /// A member keeps its state in memory although others are durable, or clients could not use it as the leader.
+    MemberMisconfigured,
 }
 
 impl Degradation {
     /// Every degradation.
-    pub const ALL: &[Self] =
-        &[Self::DiskStalled, Self::LogRegression, Self::QuorumLost, Self::FeaturesDisabled];
+    pub const ALL: &[Self] = &[
+        Self::DiskStalled,
+        Self::LogRegression,
+        Self::QuorumLost,
+        Self::FeaturesDisabled,
+        Self::MemberMisconfigured,
+    ];
 
     /// The stable identifier in `/status` and in the `reason` label of `ticketing_degraded`.
     #[must_use]
@@ -32,6 +39,7 @@ impl Degradation {
             Self::LogRegression => "log_regression",
             Self::QuorumLost => "quorum_lost",
             Self::FeaturesDisabled => "features_disabled",
+            Self::MemberMisconfigured => "member_misconfigured",
         }
     }
 
@@ -42,6 +50,9 @@ impl Degradation {
             Self::DiskStalled => "Disk stalled: a write on this server has not completed",
             Self::LogRegression => "Log regression: a member has lost log entries that it had acknowledged",
             Self::QuorumLost => "Quorum lost: this node cannot reach a quorum",
+            Self::MemberMisconfigured => {
+                "Member misconfigured: its settings do not suit those of the other members"
+            }
             Self::FeaturesDisabled => {
                 "Features disabled: renewals and replicated queues are off, or a member does not support them"
             }

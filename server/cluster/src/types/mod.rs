@@ -13,6 +13,8 @@ pub(crate) mod degradation;
 pub(crate) mod description;
 pub(crate) mod feature_levels;
 #[cfg(feature = "raft")]
+pub(crate) mod fitness;
+#[cfg(feature = "raft")]
 pub(crate) mod handover;
 pub(crate) mod histogram;
 #[cfg(feature = "raft")]

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
 
 mod durable;
+mod fitness;
 mod forced;
 mod full;
 mod grace;

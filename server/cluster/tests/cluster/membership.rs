@@ -3,11 +3,12 @@
 use std::net::TcpListener;
 use std::path::Path;
 
-use ticketing_cluster::{Config, PlanError, Slot, Slots, Stage, StartMode};
+use ticketing_cluster::{Config, InitError, PlanError, Slot, Slots, Stage, StartMode, Timing};
 use ticketing_peer::ClusterId;
-use ticketing_test_support::free_addr;
 
-use crate::harness::{ExpectedLocks, Harness, Memory, Node, config, eventually, free_slots, wait};
+use crate::harness::{
+    ExpectedLocks, Harness, Memory, Node, block_on, config, eventually, free_slots, init, wait,
+};
 
 fn members(slots: &Slots) -> Vec<Slot> {
     slots.iter().map(|(_, slot)| slot.clone()).collect()
@@ -142,18 +143,41 @@ fn an_abort_withdraws_an_admitted_replacement() {
     let harness = Harness::initialized(3);
     let node = harness.node(0);
     let runtime = node.runtime.as_ref().unwrap();
-    eventually("the replacement is planned", || runtime.block_on(node.cluster.allow_replacement("n1")).ok());
+    let (spare, listeners) = free_slots(3);
     let mut slots = members(&harness.slots);
-    slots[1].peer = free_addr().to_string();
+    slots[1] = members(&spare).swap_remove(1);
     let slots = Slots::new(slots).unwrap();
-    // It listens elsewhere, so it is admitted but never catches up.
-    let (_, listeners) = free_slots(3);
-    let new = start(&slots, 1, &listeners, None, StartMode::Normal);
+    // Its disk fails, so it is admitted but never catches up.
+    let directory = tempfile::NamedTempFile::new().unwrap().into_temp_path();
+    std::fs::remove_file(&directory).unwrap();
+    let new = start(&slots, 1, &listeners, Some(&directory), StartMode::Normal);
+    std::fs::remove_dir_all(&directory).unwrap();
+    std::fs::write(&directory, "").unwrap();
+    eventually("the replacement is planned", || runtime.block_on(node.cluster.allow_replacement("n1")).ok());
     wait("it is a learner", || !node.status().learners.is_empty());
     eventually("the abort succeeds", || runtime.block_on(node.cluster.abort_plan()).ok());
-    wait("it is removed", || node.status().learners.is_empty() && new.stage() == Stage::Superseded);
+    wait("it is removed", || node.status().learners.is_empty());
     drop(new);
     wait_for_reason(&start(&slots, 1, &listeners, None, StartMode::Normal), "already running as node 2");
+}
+
+#[test]
+fn a_leftover_init_does_not_capture_a_restarted_member() {
+    let mut harness = Harness::initialized(3);
+    harness.wait_for_agreement();
+    let identity = harness.node(0).cluster.state().borrow().identity.unwrap();
+    // The member's own list has only processes that a resize has removed.
+    let (spare, listeners) = free_slots(3);
+    let outdated = Slots::new([&members(&spare)[..2], &members(&harness.slots)[2..]].concat()).unwrap();
+    let _removed = [0, 1].map(|slot| start(&outdated, slot, &listeners, None, StartMode::Normal));
+    harness.kill(2);
+    let address = &outdated.get(2).unwrap().peer;
+    let listener = eventually("the address is free again", || TcpListener::bind(address).ok());
+    // This also lengthens the wait, for a busy machine.
+    let config = Config { timing: Timing::of_round_trip(500).unwrap(), ..config(&outdated, 2) };
+    let _member = Node::reopen(&config, &listener, StartMode::Normal).unwrap();
+    let error = block_on(init(&outdated).run_unattended()).unwrap_err();
+    assert!(matches!(error, InitError::Exists { identity: found, .. } if found == identity), "{error}");
 }
 
 #[test]

@@ -99,6 +99,7 @@ impl Snapshot {
             decides: report.is_leader,
             warnings: [
                 warnings(&admin.degraded(), cluster.as_ref(), &limits, &certificates, sessions),
+                admin.member_warnings(),
                 tenants::warnings(admin),
                 admin.storage_warnings(),
             ]

@@ -1,8 +1,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use openraft::raft::VoteRequest;
 use ticketing_peer::{Call, Handler, Link, Refusal, Service};
 use tokio::net::TcpListener;
+use tokio::time::timeout;
 
 use super::*;
 use crate::lifecycle::start::StartError;
@@ -11,6 +13,7 @@ use crate::storage::error::DataDirError;
 use crate::storage::tests::config;
 use crate::types::cluster_state::Stage;
 use crate::types::config::Config;
+use crate::types::raft::{LogId, Vote};
 
 /// An `init` with default parameters.
 fn init(slots: Slots) -> Init {
@@ -161,6 +164,46 @@ async fn an_interrupted_replacement_keeps_the_token_floor() {
     let form = retry.form(&retry.find().await.unwrap(), 0).unwrap();
     three.end_third();
     assert!(form.first_token > FLOOR);
+}
+
+/// The first founder is empty again, and the others have voted for it but received no entry.
+async fn stalled() -> Three {
+    let three = Three::blank().await;
+    let init = three.init();
+    let candidates = init.find().await.unwrap();
+    let form = init.form(&candidates, 0).unwrap();
+    for (candidate, cluster) in candidates[1..].iter().zip([&three.two[1], &three.third.as_ref().unwrap().0])
+    {
+        candidate.found(&form, 0).await.unwrap();
+        let (vote, last_log_id) = (Vote::new(1, 1), Some(LogId::new(0.into(), 0)));
+        let request = VoteRequest { vote, last_log_id, leadership_transfer_from: None };
+        let running = cluster.0.running().unwrap();
+        running.raft.vote(request).await.unwrap();
+        assert!(!running.may_abort());
+    }
+    three
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_stalled_initialization_can_be_forced() {
+    let mut three = stalled().await;
+    three.init().force().await.unwrap();
+    three.wait_for(Stage::Member).await;
+    three.end_third();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_initialization_that_cannot_complete_is_reported_and_replaced() {
+    let mut three = stalled().await;
+    for cluster in [&three.two[1], &three.third.as_ref().unwrap().0] {
+        let mut state = cluster.state();
+        let lost = state.wait_for(|state| state.stage == Stage::QuorumLost);
+        let reason = timeout(Duration::from_secs(60), lost).await.unwrap().unwrap().why_blank.clone();
+        assert!(reason.contains("init --new-identity`"), "{reason}");
+    }
+    Init { new_identity: true, ..three.init() }.run().await.unwrap();
+    three.wait_for(Stage::Member).await;
+    three.end_third();
 }
 
 /// A node of a release without the restart grace period.

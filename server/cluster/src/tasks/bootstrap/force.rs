@@ -35,7 +35,10 @@ impl Inner {
         let voters = configs.iter().flatten().copied().collect::<BTreeSet<_>>();
         let probes = voters.into_iter().map(async |node| self.is_alive(&running, node).await.then_some(node));
         let alive = join_all(probes).await.into_iter().flatten().collect::<BTreeSet<_>>();
-        if configs.iter().all(|voters| voters.intersection(&alive).count() > voters.len() / 2) {
+        // A node that has not received the membership yet has no evidence but its contact with a leader.
+        if !configs.is_empty()
+            && configs.iter().all(|voters| voters.intersection(&alive).count() > voters.len() / 2)
+        {
             return Err(quorum_is_alive(&running));
         }
         let first_token = running.form.as_ref().map_or(0, |form| form.first_token);
@@ -45,12 +48,14 @@ impl Inner {
     async fn wait_for_outage(&self) -> Result<Arc<Running>, String> {
         let deadline = Instant::now() + TIMEOUT;
         loop {
-            let has_begun = matches!(self.stage(), Stage::Member | Stage::QuorumLost);
-            match self.running().filter(|_| has_begun) {
+            let is_running = matches!(self.stage(), Stage::Forming | Stage::Member | Stage::QuorumLost);
+            match self.running().filter(|_| is_running) {
                 Some(running) if running.out_of_touch() >= MIN_OUTAGE => return Ok(running),
                 _ if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
                 Some(running) => return Err(quorum_is_alive(&running)),
-                None => return Err("it is still starting or being initialized; retry in a minute".to_owned()),
+                None => {
+                    return Err("it is still starting, or waits for --readdress: see its status".to_owned());
+                }
             }
         }
     }

@@ -66,6 +66,11 @@ impl Running {
         if let Some(why) = self.rejection_reason(inner, &member).await {
             return Err(why);
         }
+        // A misconfigured voter is better than none, and an operator may be changing a setting node by node.
+        let is_repair = view.voters().get(&slot).is_some_and(|voter| !view.alive.contains(voter));
+        if !is_repair {
+            inner.check_joiner(&inner.anonymous_peers.at_address(&member.peer)).await?;
+        }
         let write = async { self.confirm(view).await?.write(Command::Admit { incarnation, member }).await };
         write.await.map_err(|error| error.to_string())?;
         lock(&self.coordination.takeover).take_if(|(allowed, _)| *allowed == slot);

@@ -8,8 +8,10 @@
 
 mod admission;
 mod catch_up;
+pub(crate) mod fitness;
 pub(crate) mod invitation;
 pub(crate) mod progress;
+mod readiness;
 pub(crate) mod reconciler;
 mod requests;
 mod step;

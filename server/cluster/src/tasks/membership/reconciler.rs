@@ -45,7 +45,7 @@ pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
         let expiry = expiry.or(stalled.map(|stalled| Step::WithdrawReplacement(stalled.old)));
         match view.leader_term.and_then(|_| view.next_step(&inner.config.slots).or(expiry)) {
             Some(Step::SetVoters(voters)) if !voters.contains(&running.node) => {
-                running.step_down(&voters).await;
+                running.step_down(&inner, &voters).await;
                 sleep(INTERVAL).await;
             }
             Some(step) => {
@@ -69,9 +69,10 @@ impl Running {
     }
 
     /// A leader that removed itself would stop without draining its clients.
-    async fn step_down(&self, remaining: &BTreeSet<NodeId>) {
+    async fn step_down(&self, inner: &Inner, remaining: &BTreeSet<NodeId>) {
         let candidates = || {
-            self.transfer_targets().into_iter().filter(|node| remaining.contains(node)).collect::<Vec<_>>()
+            let targets = self.transfer_targets().into_iter().filter(|node| remaining.contains(node));
+            inner.fittest(&targets.collect::<Vec<_>>())
         };
         if let Some(heir) = candidates().into_iter().min() {
             info!(heir, "transferring leadership before this node is replaced or removed");

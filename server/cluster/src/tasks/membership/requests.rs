@@ -156,7 +156,7 @@ impl Running {
         if self.log.is_durable() && !found.is_durable {
             return Err("the cluster is durable: restart this member with --data-dir".to_owned());
         }
-        Ok(())
+        if voter.is_none() { inner.check_joiner(&peers.at_address(&slot.peer)).await } else { Ok(()) }
     }
 
     async fn abort(&self, view: &View) -> Result<(), PlanError> {

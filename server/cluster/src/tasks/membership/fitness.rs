@@ -1,0 +1,207 @@
+//! Reports members whose [settings](crate::types::fitness) do not suit the cluster, and steers leadership away
+//! from them.
+//!
+//! Such a node still votes and campaigns, and hands leadership on once it is elected. Barring it would leave the
+//! cluster without a leader whenever only that node has the whole log.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use ticketing_peer::{CallError, Peer};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{info, warn};
+
+use crate::node::{Cluster, Inner, Running, lock};
+use crate::tasks::secrets::CLIENT_SECRET;
+use crate::tasks::transfer::TRANSFER_TIMEOUT;
+use crate::transport::hello::describe;
+use crate::types::calls::{decode, kind};
+use crate::types::cluster_state::{Difference, SecretDifferences};
+use crate::types::degradation::Degradation;
+use crate::types::fitness::{ClientPort, Profile};
+use crate::types::raft::NodeId;
+
+/// Interval between polls of the members, and the timeout of each.
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// The pause after a transfer. Nodes with different information must not keep passing leadership back and forth.
+const TRANSFER_PAUSE: Duration = Duration::from_secs(10);
+
+impl Cluster {
+    /// Publishes the state of this node's client port to its peers.
+    pub fn announce_client_port(&self, port: ClientPort) {
+        lock(&self.0.fitness).port = Some(port);
+    }
+
+    /// One sentence for each problem of a member's settings, including this one's. It can be ten seconds out of date.
+    #[must_use]
+    pub fn misconfigured_members(&self) -> Vec<String> {
+        self.0.misconfigured_members()
+    }
+}
+
+/// Runs until it is dropped.
+pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
+    // Those of an earlier cluster have the same node IDs.
+    lock(&inner.fitness).members.clear();
+    tokio::join!(monitor(&inner, &running), yield_leadership(&inner, &running));
+}
+
+async fn monitor(inner: &Inner, running: &Running) {
+    let mut raft_changes = running.raft_changes.clone();
+    let mut reported = Vec::new();
+    loop {
+        poll(inner, running).await;
+        let problems = inner.misconfigured_members();
+        for problem in problems.iter().filter(|problem| !reported.contains(*problem)) {
+            warn!(problem, "member misconfigured");
+        }
+        if inner.set_degraded(Degradation::MemberMisconfigured, !problems.is_empty()) && problems.is_empty() {
+            info!("no member is misconfigured any more");
+        }
+        reported = problems;
+        if let Ok(Err(_stopped)) = timeout(INTERVAL, raft_changes.changed()).await {
+            return;
+        }
+    }
+}
+
+async fn poll(inner: &Inner, running: &Running) {
+    let polls = running.others().map(async |(node, member)| {
+        let profile = query_profile(&inner.anonymous_peers.at_address(&member.peer)).await.ok().flatten();
+        let is_member = |it: &Profile| (it.cluster.to_be_bytes(), it.node) == (running.identity.0, node);
+        (node, (member.slot, profile.filter(is_member)))
+    });
+    let polled = join_all(polls).await.into_iter().collect::<BTreeMap<_, _>>();
+    let (roster, voters, secrets) =
+        (running.roster(), running.voters(), inner.state.borrow().secrets.clone());
+    let members = &mut lock(&inner.fitness).members;
+    members.retain(|node, _| polled.contains_key(node));
+    for (node, (slot, profile)) in polled {
+        let Some(profile) = profile else { continue };
+        let (report, name) = (members.entry(node).or_default(), roster.name(slot));
+        name.clone_into(&mut report.name);
+        report.is_voter = voters.last().is_some_and(|voters| voters.contains(&node));
+        report.shares_secret = secrets.get(name).map(shares_secret).or(report.shares_secret);
+        report.profile = profile;
+    }
+}
+
+async fn yield_leadership(inner: &Inner, running: &Running) {
+    let mut raft_changes = running.raft_changes.clone();
+    loop {
+        let is_better = |node: &NodeId| inner.should_yield(running.node, *node);
+        if running.is_leader() && running.voters().iter().flatten().any(is_better) {
+            warn!("transferring leadership, because clients cannot use this node: see its status");
+            let candidates = || running.transfer_targets().into_iter().filter(is_better).collect::<Vec<_>>();
+            running.hand_over(TRANSFER_TIMEOUT, candidates).await;
+            sleep(TRANSFER_PAUSE).await;
+        } else if let Ok(Err(_stopped)) = timeout(INTERVAL / 2, raft_changes.changed()).await {
+            return;
+        }
+    }
+}
+
+impl Inner {
+    /// The response to [`kind::PROFILE`].
+    pub(crate) fn profile(&self) -> Profile {
+        let (identity, node) = {
+            let state = self.state.borrow();
+            (state.identity, state.node)
+        };
+        let fitness = lock(&self.fitness);
+        Profile {
+            cluster: identity.map_or(0, |identity| u128::from_be_bytes(identity.0)),
+            node: node.unwrap_or(0),
+            is_durable: self.data_dir.is_some(),
+            port: fitness.port.clone(),
+            defects: fitness.defects(),
+            is_partial: false,
+        }
+    }
+
+    /// The last known profile of this node or another.
+    pub(crate) fn profile_of(&self, node: NodeId) -> Option<Profile> {
+        let own = Some(self.profile()).filter(|own| own.node == node);
+        own.or_else(|| Some(lock(&self.fitness).members.get(&node)?.profile.clone()))
+    }
+
+    /// Whether `other` is known to be a better leader than `node`.
+    pub(crate) fn should_yield(&self, node: NodeId, other: NodeId) -> bool {
+        self.profile_of(node)
+            .zip(self.profile_of(other))
+            .is_some_and(|(node, other)| node.should_yield_to(&other))
+    }
+
+    /// The targets of a transfer, without those that should yield to another of them.
+    pub(crate) fn fittest(&self, targets: &[NodeId]) -> Vec<NodeId> {
+        let is_best = |node: &NodeId| !targets.iter().any(|other| self.should_yield(*node, *other));
+        targets.iter().copied().filter(is_best).collect()
+    }
+
+    /// Checks the settings of an empty process against those of this node, the leader.
+    pub(crate) async fn check_joiner(&self, peer: &Peer) -> Result<(), String> {
+        let theirs = query_profile(peer).await.map_err(|error| {
+            format!("the leader cannot reach this node ({error}): check its peer address and --peer-listen")
+        })?;
+        let (own, Some(theirs)) = (self.profile(), theirs) else { return Ok(()) };
+        if own.is_durable && !theirs.is_durable {
+            return Err("the cluster is durable: restart this node with --data-dir".to_owned());
+        }
+        let Some(port) = own.port.filter(|_| own.defects.is_empty() && !theirs.is_partial) else {
+            return Ok(());
+        };
+        let their_port = theirs.port.ok_or("this node is still starting")?;
+        if let Some(flag) = port.flags.symmetric_difference(&their_port.flags).next() {
+            return Err(format!(
+                "only one of this node and the leader has {flag}: give them the same settings"
+            ));
+        }
+        if self.compare_secrets(peer).await.is_some_and(|differences| !shares_secret(&differences)) {
+            return Err(
+                "this node has no client secret in common with the leader: check its secret".to_owned()
+            );
+        }
+        Ok(())
+    }
+
+    fn misconfigured_members(&self) -> Vec<String> {
+        let own = self.slot().map(|slot| (slot.name.clone(), self.profile()));
+        let mut members = Vec::from_iter(own);
+        members.extend(lock(&self.fitness).members.values().map(|it| (it.name.clone(), it.profile.clone())));
+        members.sort_by(|(one, _), (other, _)| one.cmp(other));
+        let is_durable = members.iter().any(|(_, profile)| profile.is_durable);
+        let mut problems = Vec::new();
+        for (name, Profile { is_durable: has_directory, defects, .. }) in members {
+            if is_durable && !has_directory {
+                problems.push(format!(
+                    "Member {name} has no --data-dir, unlike other members: a power loss erases its state"
+                ));
+            }
+            problems.extend(defects.iter().map(|defect| format!("Member {name} {defect}")));
+        }
+        problems.dedup();
+        problems
+    }
+}
+
+fn shares_secret(differences: &SecretDifferences) -> bool {
+    differences.get(CLIENT_SECRET) != Some(&Difference::Disjoint)
+}
+
+/// `None` if the process is too old to describe itself.
+async fn query_profile(peer: &Peer) -> Result<Option<Profile>, CallError> {
+    match peer.call(kind::PROFILE, Vec::new(), Instant::now() + INTERVAL).await {
+        Ok(response) => Ok(decode(&response).ok()),
+        Err(CallError::Failed(_)) => Ok(describe(peer).await.ok().map(|found| Profile {
+            cluster: found.cluster,
+            node: found.node,
+            is_durable: found.is_durable,
+            is_partial: true,
+            ..Profile::default()
+        })),
+        Err(error) => Err(error),
+    }
+}

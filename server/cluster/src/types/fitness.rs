@@ -1,0 +1,153 @@
+//! Decides whether a node's settings suit its cluster.
+//!
+//! No node knows which settings are the right ones, so each compares its own with those of the other voters. The
+//! minority can be right, as during a change node by node. The number of client sessions therefore has the last word.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::types::cluster_state::NodeId;
+
+/// What clients find at a node's client port.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClientPort {
+    /// The flags in use that a client's configuration depends on, such as `--tls-cert`.
+    pub flags: BTreeSet<String>,
+    /// Whether the advertised address leads from the node to itself. `None` if that is unknown or irrelevant.
+    pub is_reachable: Option<bool>,
+    /// The number of authenticated sessions.
+    pub sessions: u64,
+}
+
+/// The response to [`PROFILE`](super::calls::kind::PROFILE).
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Profile {
+    /// Zero if the process is empty, like `node`.
+    pub(crate) cluster: u128,
+    pub(crate) node: NodeId,
+    pub(crate) is_durable: bool,
+    /// `None` until the server has announced it.
+    pub(crate) port: Option<ClientPort>,
+    /// Why clients could not use the node as the leader. Each continues a sentence that starts with its name.
+    pub(crate) defects: Vec<String>,
+    /// The process runs an earlier release, which reports neither a port nor defects.
+    #[serde(skip)]
+    pub(crate) is_partial: bool,
+}
+
+impl Profile {
+    /// Whether clients are better served if `other` is the leader instead of this node.
+    pub(crate) fn should_yield_to(&self, other: &Self) -> bool {
+        let sessions = |profile: &Self| profile.port.as_ref().map_or(0, |port| port.sessions);
+        !self.defects.is_empty()
+            && (sessions(other) > sessions(self) || sessions(self) == 0 && other.defects.is_empty())
+    }
+}
+
+/// The last known facts about another node. They outlast its crash, after which they matter most.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct MemberReport {
+    pub(crate) name: String,
+    pub(crate) is_voter: bool,
+    pub(crate) profile: Profile,
+    /// Whether it has a client secret in common with this node.
+    pub(crate) shares_secret: Option<bool>,
+}
+
+/// This node's client port, and what it knows about the other nodes.
+#[derive(Debug, Default)]
+pub(crate) struct Fitness {
+    pub(crate) port: Option<ClientPort>,
+    pub(crate) members: BTreeMap<NodeId, MemberReport>,
+}
+
+impl Fitness {
+    /// The value of [`Profile::defects`] for this node.
+    pub(crate) fn defects(&self) -> Vec<String> {
+        let Some(own) = &self.port else { return Vec::new() };
+        let voters = || self.members.values().filter(|member| member.is_voter);
+        let ports = || voters().filter_map(|member| member.profile.port.as_ref());
+        let mut defects = Vec::new();
+        if is_outvoted(voters().filter_map(|member| member.shares_secret)) {
+            defects
+                .push("has no client secret in common with most other members: check its secret".to_owned());
+        }
+        let flags = ports().chain([own]).flat_map(|port| &port.flags).collect::<BTreeSet<_>>();
+        for flag in flags {
+            let is_set = own.flags.contains(flag);
+            if is_outvoted(ports().map(|port| port.flags.contains(flag) == is_set)) {
+                let verb = if is_set { "has" } else { "lacks" };
+                defects.push(format!(
+                    "{verb} {flag}, unlike most other members, so their clients cannot use it"
+                ));
+            }
+        }
+        // Behind NAT or a load balancer, it is normal that no node reaches its advertised address.
+        let reachable = ports().filter(|port| port.is_reachable == Some(true)).count();
+        if own.is_reachable == Some(false) && reachable * 2 > voters().count() + 1 {
+            defects
+                .push("does not accept clients at its address in --cluster: check its --listen".to_owned());
+        }
+        defects
+    }
+}
+
+/// Whether more of the other voters disagree with this node than agree.
+fn is_outvoted(agreements: impl Iterator<Item = bool>) -> bool {
+    agreements.map(|agrees| if agrees { 1 } else { -1 }).sum::<i32>() < 0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The number of defects of the first node. A letter describes each: `g`ood, other `s`ecret, with `t`ls,
+    /// `u`nreachable, or an `e`arlier release.
+    fn defects(nodes: &str) -> usize {
+        let port = |node| ClientPort {
+            flags: (node == b't').then(|| "--tls-cert".to_owned()).into_iter().collect(),
+            is_reachable: Some(node != b'u'),
+            sessions: 0,
+        };
+        let (&own, others) = nodes.as_bytes().split_first().unwrap();
+        let members = others.iter().map(|&other| MemberReport {
+            is_voter: true,
+            profile: Profile { port: (other != b'e').then(|| port(other)), ..Profile::default() },
+            shares_secret: (other != b'e').then_some((other == b's') == (own == b's')),
+            ..MemberReport::default()
+        });
+        Fitness { port: Some(port(own)), members: (1..).zip(members).collect() }.defects().len()
+    }
+
+    #[test]
+    fn only_a_minority_is_unfit() {
+        for fit in
+            ["g", "ggg", "gsg", "gtg", "gug", "gssgg", "sss", "ssg", "ttg", "uuu", "uug", "ug", "see", "uee"]
+        {
+            assert_eq!(defects(fit), 0, "{fit}");
+        }
+        for unfit in ["sgg", "ssggg", "sge", "gss", "tgg", "gtt", "ugg", "uuggg"] {
+            assert_eq!(defects(unfit), 1, "{unfit}");
+        }
+    }
+
+    #[test]
+    fn an_unfit_leader_stays_while_it_has_the_clients() {
+        let profile = |(is_fit, sessions): (bool, u64)| Profile {
+            port: Some(ClientPort { sessions, ..ClientPort::default() }),
+            defects: if is_fit { Vec::new() } else { vec![String::new()] },
+            ..Profile::default()
+        };
+        for (leader, other, expected) in [
+            ((true, 0), (true, 9), false),
+            ((false, 0), (true, 0), true),
+            ((false, 1), (true, 9), true),
+            ((false, 9), (true, 9), false),
+            ((false, 0), (false, 0), false),
+            ((false, 0), (false, 1), true),
+        ] {
+            assert_eq!(profile(leader).should_yield_to(&profile(other)), expected, "{leader:?} {other:?}");
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Members whose settings do not suit the cluster.
+
+use ticketing_cluster::{ClientPort, Config, Degradation, Slot, Slots, StartMode};
+
+use crate::harness::{Harness, Memory, Node, config, eventually, free_slots, wait};
+
+fn port(flags: &[&str]) -> ClientPort {
+    ClientPort { flags: flags.iter().map(|&flag| flag.to_owned()).collect(), ..ClientPort::default() }
+}
+
+fn wait_for_warning(harness: &Harness, text: &str) {
+    wait(text, || {
+        harness.up().all(|node| {
+            matches!(&node.cluster.misconfigured_members()[..], [warning] if warning.starts_with(text))
+                && node.cluster.state().borrow().degraded.contains(&Degradation::MemberMisconfigured)
+        })
+    });
+}
+
+#[test]
+fn an_unfit_process_does_not_evict_a_live_node() {
+    let harness = Harness::with(3, Memory::Log);
+    harness.up().for_each(|node| node.cluster.announce_client_port(port(&[])));
+    harness.init(false).unwrap();
+    let node = harness.node(0);
+    eventually("the replacement is planned", || {
+        node.runtime.as_ref().unwrap().block_on(node.cluster.allow_replacement("n1")).ok()
+    });
+    let (spare, listeners) = free_slots(3);
+    let slots = harness.slots.iter().map(|(index, old)| if index == 1 { spare.get(1).unwrap() } else { old });
+    let slots = Slots::new(slots.cloned().collect::<Vec<Slot>>()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    for (data_dir, reason) in
+        [(None, "with --data-dir"), (Some(directory.path().to_owned()), "has --tls-cert")]
+    {
+        let new = Node::reopen(&Config { data_dir, ..config(&slots, 1) }, &listeners[1], StartMode::Normal)
+            .unwrap();
+        new.cluster.announce_client_port(port(&["--tls-cert"]));
+        wait(reason, || new.cluster.state().borrow().why_blank.contains(reason));
+    }
+}
+
+/// This is also how an operator converts a cluster, in either direction.
+#[test]
+fn a_member_that_restarts_without_its_data_directory_is_reported() {
+    let mut harness = Harness::with(3, Memory::Log);
+    harness.init(false).unwrap();
+    harness.wait_for_agreement();
+    let slot = (harness.leader().0 + 1) % 3;
+    harness.kill(slot);
+    harness.memory = Memory::Nothing;
+    harness.restart(slot);
+    harness.wait_for_vote(slot);
+    wait_for_warning(&harness, &format!("Member n{slot} has no --data-dir"));
+}
+
+#[test]
+fn an_unfit_leader_hands_over_and_is_no_transfer_target() {
+    let harness = Harness::uninitialized(3);
+    // The first founder becomes the first leader.
+    for (slot, node) in harness.up().enumerate() {
+        node.cluster.announce_client_port(port(if slot == 0 { &[] } else { &["--tls-cert"] }));
+    }
+    harness.init(false).unwrap();
+    wait_for_warning(&harness, "Member n0 lacks --tls-cert");
+    wait("another node is the leader, and stays it", || {
+        let (leader, _) = harness.leader();
+        let node = harness.node(leader);
+        let transfer =
+            || node.runtime.as_ref().unwrap().block_on(node.cluster.transfer_leadership(Some("n0")));
+        leader != 0 && transfer().is_err_and(|why| why.contains("lacks --tls-cert"))
+    });
+}

@@ -1,0 +1,90 @@
+//! Tells the other members what clients find at this node's client port.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use ticketing_cluster::{ClientPort, Cluster};
+use ticketing_peer::{Endpoint, Resolver};
+use tokio::time::{sleep, timeout};
+
+use crate::shared::Shared;
+
+/// Interval between announcements.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Timeout of a probe, and the pause before the next one.
+const PROBE_TIME: Duration = Duration::from_secs(3);
+
+/// Runs until it is dropped. `bound` is the address of the client listener.
+pub(super) async fn announce(shared: Arc<Shared>, cluster: Cluster, bound: SocketAddr) {
+    let probed = Mutex::new(None);
+    let result = || probed.lock().unwrap_or_else(PoisonError::into_inner);
+    let probe = async {
+        let Some(advertised) = &shared.advertise else { return };
+        if !is_bound_at(bound, advertised) {
+            let endpoint = Resolver::default().endpoint(advertised);
+            while timeout(PROBE_TIME, dial_self(&shared, &endpoint)).await != Ok(true) {
+                *result() = Some(false);
+                sleep(PROBE_TIME).await;
+            }
+        }
+        *result() = Some(true);
+    };
+    let announce = async {
+        loop {
+            let current = shared.credentials.current();
+            let flags = [("--tls-cert", current.tls.is_some()), ("--tenants-file", current.policy.is_some())];
+            let flags = flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag.to_owned());
+            let sessions = shared.addresses.sessions() as u64;
+            // Behind NAT, clients can reach an address that the node itself cannot.
+            let has_remote_clients = sessions > 0 && !bound.ip().is_loopback();
+            let is_reachable = result().filter(|is_reachable| *is_reachable || !has_remote_clients);
+            cluster.announce_client_port(ClientPort { flags: flags.collect(), is_reachable, sessions });
+            sleep(INTERVAL).await;
+        }
+    };
+    tokio::join!(probe, announce);
+}
+
+/// Whether the listener evidently covers the advertised address, so that no probe is needed.
+fn is_bound_at(bound: SocketAddr, advertised: &str) -> bool {
+    let is_any = bound.ip().is_unspecified();
+    match advertised.parse::<SocketAddr>() {
+        Ok(address) => {
+            address == bound
+                || is_any && (address.port(), address.is_ipv4()) == (bound.port(), bound.is_ipv4())
+        }
+        Err(_) => is_any && advertised.ends_with(&format!(":{}", bound.port())),
+    }
+}
+
+/// Returns `false` if the connection fails, and never completes if another process has accepted it.
+async fn dial_self(shared: &Shared, advertised: &Endpoint) -> bool {
+    let before = shared.counters.accepted.get();
+    let Ok(_connection) = advertised.connect().await else { return false };
+    while shared.counters.accepted.get() == before {
+        sleep(Duration::from_millis(20)).await;
+    }
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_differing_address_is_probed() {
+        for (bound, advertised, expected) in [
+            ("10.0.0.1:5225", "10.0.0.1:5225", true),
+            ("0.0.0.0:5225", "10.0.0.1:5225", true),
+            ("0.0.0.0:5225", "node-a:5225", true),
+            ("0.0.0.0:5225", "node-a:15225", false),
+            ("0.0.0.0:5225", "[fd00::1]:5225", false),
+            ("127.0.0.1:5225", "10.0.0.1:5225", false),
+            ("127.0.0.1:5225", "node-a:5225", false),
+        ] {
+            assert_eq!(is_bound_at(bound.parse().unwrap(), advertised), expected, "{bound} {advertised}");
+        }
+    }
+}
