@@ -604,7 +604,7 @@ paths:
       operationId: abortPlan
       tags: [cluster]
       summary: Abort the resize or replacement in progress
-      description: Rejected in the phase `switching`. Any node accepts the request.
+      description: Rejected in the phase `switching`, and while a replacement catches up for a node that is down. Any node accepts the request.
       parameters:
         - $ref: "#/components/parameters/Operator"
       responses:
@@ -928,8 +928,8 @@ components:
         obstacle: { type: [string, "null"], description: The reason why the server is not ready }
         degraded:
           description: |
-            The ways in which this server is degraded: `disk_stalled`, `log_regression`, `quorum_lost` or
-            `features_disabled`. Later releases may add more. Each also has a line in `warnings`
+            The ways in which this server is degraded: `disk_stalled`, `log_regression`, `quorum_lost`,
+            `features_disabled` or `member_misconfigured`. Later releases may add more. Each also has a line in `warnings`
           type: array
           items: { type: string }
         log_regressions:

@@ -21,6 +21,7 @@ tests:
       - { series: 'ticketing_degraded{job="ticketing",instance="a",reason="log_regression"}', values: 0x60 }
       - { series: 'ticketing_degraded{job="ticketing",instance="a",reason="quorum_lost"}', values: 0x60 }
       - { series: 'ticketing_degraded{job="ticketing",instance="a",reason="features_disabled"}', values: 0x60 }
+      - { series: 'ticketing_degraded{job="ticketing",instance="a",reason="member_misconfigured"}', values: 0x20 1x5 0x35 }
       - { series: 'ticketing_log_regressions_total{job="ticketing",instance="a"}', values: 1x60 }
       # A rolling upgrade of three nodes.
       - { series: 'ticketing_leader_changes_total{job="ticketing",instance="a"}', values: 0x20 1x5 2x5 3x30 }
@@ -151,6 +152,7 @@ tests:
       - { series: 'ticketing_degraded{job="ticketing",instance="b",reason="log_regression"}', values: 1x60 }
       - { series: 'ticketing_degraded{job="ticketing",instance="b",reason="quorum_lost"}', values: 1x60 }
       - { series: 'ticketing_degraded{job="ticketing",instance="b",reason="features_disabled"}', values: 1x60 }
+      - { series: 'ticketing_degraded{job="ticketing",instance="b",reason="member_misconfigured"}', values: 1x60 }
       - { series: 'ticketing_member_silence_seconds{job="ticketing",instance="a",member="b"}', values: 0+60x60 }
       - { series: 'ticketing_member_lag_entries{job="ticketing",instance="a",member="b"}', values: 0+1000x60 }
       - { series: 'ticketing_leader_changes_total{job="ticketing",instance="a"}', values: 0+1x60 }
@@ -207,3 +209,4 @@ tests:
           - { labels: '{alertname="TicketingDiskStalled"}', value: 1 }
           - { labels: '{alertname="TicketingLogRegression"}', value: 1 }
           - { labels: '{alertname="TicketingFeaturesDisabled"}', value: 1 }
+          - { labels: '{alertname="TicketingMemberMisconfigured"}', value: 1 }

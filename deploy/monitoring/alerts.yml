@@ -250,6 +250,16 @@ groups:
           description: "{{ $labels.instance }} reports that the features are off, or that a member does not support them."
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingfeaturesdisabled
 
+      - alert: TicketingMemberMisconfigured
+        expr: max by (job) (ticketing_degraded{reason="member_misconfigured"}) == 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: A member's settings do not suit its cluster
+          description: Clients cannot use the member as the leader, or it has no data directory. The status names it.
+          runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingmembermisconfigured
+
       - alert: TicketingReloadFailed
         expr: ticketing_last_reload_failed == 1
         labels:
