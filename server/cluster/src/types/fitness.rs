@@ -102,8 +102,8 @@ fn is_outvoted(agreements: impl Iterator<Item = bool>) -> bool {
 mod tests {
     use super::*;
 
-    /// The number of defects of the first node. A letter describes each: `g`ood, other `s`ecret, with `t`ls,
-    /// `u`nreachable, or an `e`arlier release.
+    /// The number of defects of the first node. A letter describes each node: `g` is good, `s` has another
+    /// secret, `t` has TLS, `u` is unreachable, and `e` runs an earlier release.
     fn defects(nodes: &str) -> usize {
         let port = |node| ClientPort {
             flags: (node == b't').then(|| "--tls-cert".to_owned()).into_iter().collect(),
