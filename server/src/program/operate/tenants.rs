@@ -1,6 +1,6 @@
 //! `check-tenants`.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use clap::builder::Resettable;
 use clap::{Args as _, FromArgMatches as _};
@@ -24,15 +24,14 @@ const SIZING: [&str; 5] = ["data_dir", "place_grace", "threads", "history", "eve
 const DEPLOYMENT: [&str; 4] = ["cluster", "peer_secret_file", "client_token_file", "admin_secret_file"];
 
 /// Loads a tenants file as a server on this machine would, and describes the result. Unlike a server, it fails if any
-/// file is unusable. This blocks.
-pub(crate) async fn check(path: std::path::PathBuf, config: Option<&Path>) -> Result<String, String> {
-    let (path, flags) = (&*path, Settings::default());
-    let given = Settings { tenants_file: Some(path.to_owned()), ..flags }.or(environment()?);
+/// file is unusable.
+pub(crate) async fn check(path: PathBuf, config: Option<&Path>) -> Result<String, String> {
+    let given = Settings { tenants_file: Some(path.clone()), ..environment()? };
     let settings = effective_settings(given, config).map_err(|error| error.to_string())?;
     if config.is_none() {
-        return check_alone(path, &settings);
+        return check_alone(&path, &settings);
     }
-    let loaded = Credentials::load_blocking(&settings).map_err(|error| error.to_string())?.active();
+    let loaded = Credentials::load(&settings).await.map_err(|error| error.to_string())?.active();
     let Some(policy) = &loaded.current.policy else { return Ok(String::new()) };
     describe(policy, &settings, &loaded.failures, &loaded.warnings)
 }
