@@ -110,13 +110,15 @@ pub(super) fn leads(connections: &[Connection], connection: &Connection) -> Opti
 }
 
 /// Whether the server of an open session knows no leader, and will send a notice when it does. Until then
-/// it would reject an acquire with `Busy`, which the client must not retry.
+/// it would reject an acquire with `Busy`, which the client must not retry. A standalone server names no leader
+/// before it stops.
 pub(super) fn is_awaiting_election(connection: &Connection) -> bool {
     let has_no_leader = |(notice, _): &(LeaderNotice, u64)| {
         let (LeaderNotice::Leader(named) | LeaderNotice::Moved(named)) = notice;
         named.is_empty()
     };
-    connection.handle.as_ref().is_some_and(|handle| handle.server_info.wants_acks)
+    let server = connection.handle.as_ref().map(|handle| &handle.server_info);
+    server.is_some_and(|server| server.wants_acks || server.run.is_some())
         && connection.notice.as_ref().is_some_and(has_no_leader)
 }
 

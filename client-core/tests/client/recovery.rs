@@ -360,3 +360,20 @@ async fn a_new_client_dials_again_while_a_balancer_picks_dead_backends() {
         drop(tokio::join!(acquire, serve));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_acquire_is_not_sent_to_a_standalone_server_that_is_stopping() {
+    let server = Scripted::listen();
+    let (address, broker) = (server.address.clone(), connect([&server.address, UNREACHABLE]));
+    let mut peer = server.accept(&Intro::standalone(&address, Domain([1; 16]), 1)).await;
+    peer.send(Response::Leader { address: "" }).await;
+    sleep(millis(10)).await;
+    let restart = async {
+        peer.quiet_for(millis(200)).await;
+        drop(peer);
+        let mut peer = server.accept(&Intro::standalone(&address, Domain([1; 16]), 2)).await;
+        grant(&mut peer, 7).await;
+        peer
+    };
+    assert_eq!(tokio::join!(broker.acquire("k", secs(5), secs(60)), restart).0.unwrap().token(), 7);
+}
