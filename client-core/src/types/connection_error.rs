@@ -122,8 +122,11 @@ impl Stage {
     /// A suffix for errors at this stage.
     const fn advice(self) -> &'static str {
         match self {
-            Self::Greeting => " (check the port and whether it requires TLS)",
-            Self::Lookup | Self::Connection | Self::Tls | Self::FirstFrame => "",
+            Self::Greeting => {
+                " (check the port and whether it requires TLS), or the server is at a connection limit"
+            }
+            Self::Tls => " (the server may be at a connection limit)",
+            Self::Lookup | Self::Connection | Self::FirstFrame => "",
         }
     }
 }
