@@ -9,7 +9,7 @@ import { promisify } from 'node:util';
 
 import axe from 'axe-core';
 
-import { acquire, built, findChromium, hold, openBrowser, TIMEOUT_MS, startCluster, until } from './support.mjs';
+import { acquire, built, findChromium, hold, openBrowser, secretOf, TIMEOUT_MS, startCluster, startWithTenants, until } from './support.mjs';
 
 /** A key with markup, shell metacharacters and control characters. */
 const HOSTILE = `<img/src=x/onerror=alert(1)>it's"$HOME"\u202e\u001b[31m`;
@@ -54,8 +54,8 @@ async function leaderOf(cluster) {
 }
 
 /** Opens a node's page, and collects its console errors, dialogs and foreign requests. */
-async function open(browser, node) {
-  const page = await browser.newPage({ viewport: { width: 1280, height: 900 } });
+async function open(browser, node, httpCredentials) {
+  const page = await browser.newPage({ viewport: { width: 1280, height: 900 }, httpCredentials });
   page.setDefaultTimeout(TIMEOUT_MS);
   const errors = [];
   page.on('console', (message) => message.type() !== 'log' && errors.push(message.text()));
@@ -107,7 +107,7 @@ test('the status page', async (t) => {
     await atFollower.page.locator('#members tr', { hasText: '(this node)' }).locator('[data-state=ok]').waitFor();
     await atFollower.page.locator('#advice', { hasText: new RegExp(`Node ${leader.slot} .*${leader.client}.* ${leader.admin}/ on the same machine`) }).waitFor();
     assert.equal(await atFollower.page.locator('#advice a').getAttribute('href'), `${leader.admin}/`);
-    for (const part of ['#locks', '#skip']) assert.ok(await atFollower.page.locator(part).isHidden(), part);
+    for (const part of ['#locks', '#skip', '#tenants']) assert.ok(await atFollower.page.locator(part).isHidden(), part);
   });
 
   await t.test('renders a key as text, with a command that releases only that grant', async () => {
@@ -245,4 +245,33 @@ test('the status page', async (t) => {
     await page.locator('#headline', { hasText: /This node is (the leader|a follower)/ }).waitFor();
     assert.deepEqual(atFollower.errors, []);
   });
+});
+
+test('the status page with tenants', async (t) => {
+  assert.ok(chromium, 'requires Chromium on PATH, or its path in CHROMIUM');
+  const policy = `
+    tenant.mail = { prefixes = ['mail/'], max_held = 1000 }
+    tenant.shop = { prefixes = ['shop/'], max_held = 1, max_waiters = 5 }
+    credential.shop-web = { tenant = 'shop', secret_file = 'shop', acquire = ['shop/'] }`;
+  const server = await startWithTenants(t, policy, ['shop']);
+  const { page, errors } = await open(await openBrowser(t, chromium), server, { username: 'any', password: secretOf('admin') });
+  const lock = (key) => hold(t, server, '--secret-file', server.secretFile('shop'), 'lock', '--wait', '200', '--lease', '200', key);
+  const quota = (tenant, column, hasText) => page.locator(`#quotas tr[data-key=${tenant}] td:nth-of-type(${column})`, { hasText });
+  lock('shop/seat');
+  await page.locator('#oldest tr', { hasText: /shop\/seat.*\(shop-web\)/ }).waitFor();
+  for (const key of ['shop/seat', 'shop/other']) lock(key);
+
+  await quota('shop', 1, /^1 of 1\s*\d+ rejected$/).locator('.bar[data-state=error]').waitFor();
+  await quota('shop', 2, /^1 of 5$/).waitFor();
+  await quota('mail', 1, /^0 of 1.000$/).waitFor();
+  assert.equal(await page.locator('#quotas tbody tr').first().getAttribute('data-key'), 'shop');
+  await page.locator('#oldest a').click();
+  await page.locator('#credential', { hasText: 'shop-web' }).waitFor();
+  await page.locator('#queue tr', { hasText: '(shop-web)' }).waitFor();
+  for (const width of [1280, 360]) {
+    await page.setViewportSize({ width, height: 900 });
+    await checkAccessibility(page, `${width} pixels`);
+    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `the page fits ${width} pixels`);
+  }
+  assert.deepEqual(errors, []);
 });

@@ -2,7 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
-import { accessSync, constants } from 'node:fs';
+import { accessSync, constants, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -43,6 +44,26 @@ export async function startCluster(t) {
   assert.ok(line, 'the cluster did not start');
   const nodes = JSON.parse(line).nodes.map(({ name, client, admin, pid }) => ({ slot: name, client, admin: `http://${admin}`, pid }));
   return { nodes, supervisor: child, clients: nodes.map((node) => node.client).join(',') };
+}
+
+/** The secret in the file `name` of `startWithTenants`. */
+export const secretOf = (name) => `the-test-secret-of-${name}`;
+
+/** Starts a standalone server with this tenants file. Its admin secret is `admin`, and `secrets` are further files. */
+export async function startWithTenants(t, policy, secrets) {
+  const cwd = mkdtempSync(path.join(tmpdir(), 'ticketing-'));
+  writeFileSync(path.join(cwd, 'tenants.toml'), policy);
+  for (const name of ['admin', ...secrets]) writeFileSync(path.join(cwd, name), secretOf(name), { mode: 0o600 });
+  const args = ['--listen', '127.0.0.1:0', '--admin', '127.0.0.1:0', '--tenants-file', 'tenants.toml', '--admin-secret-file', 'admin'];
+  const child = spawn(path.join(built, 'ticketing-server'), args, { cwd, stdio: ['ignore', 'ignore', 'pipe'] });
+  t.after(() => {
+    child.kill('SIGKILL');
+    rmSync(cwd, { recursive: true });
+  });
+  let log = '';
+  child.stderr.on('data', (text) => (log += text));
+  const [, clients, admin] = await until('the server listens', () => /listening.* client=(\S+).* admin=(\S+)\s/.exec(log));
+  return { clients, admin: `http://${admin}`, secretFile: (name) => path.join(cwd, name) };
 }
 
 /** Acquires a lock until its lease expires, or waits for it until the test ends. */

@@ -41,6 +41,8 @@ pub(crate) struct Snapshot {
     pub(crate) locks: Locks,
     pub(crate) charts: Charts,
     pub(crate) limits: Vec<Limit>,
+    /// `None` without tenants.
+    pub(crate) policy: Option<tenants::PolicyStatus>,
     pub(crate) certificates: Vec<Certificate>,
     pub(crate) refusals: Vec<RejectionCount>,
     /// Recent forced releases on this server, newest first.
@@ -106,6 +108,7 @@ impl Snapshot {
             .concat(),
             cluster,
             limits,
+            policy: tenants::status(admin),
             certificates,
             locks,
             charts: history.charts(),

@@ -16,8 +16,6 @@ const END_STATES = { released: 'ok', replaced: 'ok', undelivered: 'warning', for
 /** `40 ms`, `1.5 s`, `4 min 7 s`. */
 const millis = (ms) => (ms < 1000 ? `${ms} ms` : ms < 60_000 ? `${count(ms / 1000)} s` : duration(ms / 1000));
 
-const credentialLabel = (client) => clientLabel(client) + (client.credential ? ` (${visible(client.credential)})` : '');
-
 /** Identifies a program across its connections. */
 const laneOf = ({ client, client_name }) => (client_name ? visible(client_name) : (client?.replace(/:\d+$/, '') ?? 'unknown client'));
 

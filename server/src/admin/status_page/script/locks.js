@@ -10,12 +10,15 @@ function clientLabel({ client, client_name }) {
   return client_name === null ? client : `${visible(client_name)} at ${client}`;
 }
 
+/** Like `clientLabel`, with the credential if it is known. */
+const credentialLabel = (holder) => clientLabel(holder) + (holder.credential ? ` (${visible(holder.credential)})` : '');
+
 /** The limit of a reader. */
 const UNLIMITED = 65535;
 
 /** Describes all holders of a lock in one line. */
 function holdersLabel(lock) {
-  return lock.holder_count > 1 ? `${clientLabel(lock)} and ${count(lock.holder_count - 1)} more` : clientLabel(lock);
+  return lock.holder_count > 1 ? `${credentialLabel(lock)} and ${count(lock.holder_count - 1)} more` : credentialLabel(lock);
 }
 
 /** The selected key, and whether it was held at the last refresh. */
@@ -128,10 +131,12 @@ async function refreshLock() {
     [grant, grantBefore] = [lock.token, grant];
   }
   const free = `${forcedReleaseNote(grant)}Not held as of ${clock(Date.now())}.`;
-  const passed = () => (grantBefore ? `${forcedReleaseNote(grantBefore) || 'The holder changed. '}Now held by ${clientLabel(lock)}.` : '');
+  const passed = () => (grantBefore ? `${forcedReleaseNote(grantBefore) || 'The holder changed. '}Now held by ${credentialLabel(lock)}.` : '');
   setText(byId('lock-state'), lock ? passed() : isHeld ? `Cannot read this lock: ${response.problem}` : free);
   if (!lock) return;
   setText(byId('holder'), holdersLabel(lock));
+  byId('identity').hidden = !last?.policy && !lock.credential;
+  setText(byId('credential'), lock.credential ? visible(lock.credential) : 'unknown until the holder renews');
   drawHolders(lock);
   setText(byId('since'), `${clock(Date.now() - 1000 * lock.held_seconds)}, for ${duration(lock.held_seconds)}`);
   setText(byId('left'), lock.lease_left_seconds === null ? 'grant in progress' : `${leaseLeft(lock)}, unless renewed`);
@@ -139,7 +144,7 @@ async function refreshLock() {
   setText(byId('token'), lock.token);
   drawCommand();
   const waiting = lock.queue.slice(0, 10).map((waiter) => {
-    return { key: waiter.owner, cells: [clientLabel(waiter), duration(waiter.wait_left_seconds)] };
+    return { key: waiter.owner, cells: [credentialLabel(waiter), duration(waiter.wait_left_seconds)] };
   });
   fill('queue', waiting, 'No waiters.');
 }
@@ -152,7 +157,7 @@ function drawHolders({ holders, holder_count, limit, value }) {
   byId('elected').hidden = value === null;
   setText(byId('value'), visible(value ?? ''));
   const rows = holders.slice(0, 10).map((holder) => {
-    const cells = [titled(clientLabel(holder), holder.token), `${holder.slot ?? '–'}`, duration(holder.held_seconds), leaseLeft(holder)];
+    const cells = [titled(credentialLabel(holder), holder.token), `${holder.slot ?? '–'}`, duration(holder.held_seconds), leaseLeft(holder)];
     return { key: holder.token, cells };
   });
   fill('holders', rows, '');

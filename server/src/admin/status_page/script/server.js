@@ -1,5 +1,5 @@
 
-// The header, and the cluster, limit and error tables.
+// The header, and the cluster, tenant, limit and error tables.
 
 /** The utilization at which a limit is highlighted. */
 const NEAR = 0.8;
@@ -22,6 +22,8 @@ function drawServer(server) {
 
   byId('cluster').hidden = byId('others').hidden = !cluster;
   if (cluster) drawCluster(cluster, elections);
+  byId('tenants').hidden = !server.policy;
+  if (server.policy) drawTenants(server.policy.tenants, server.decides);
 
   const expiries = certificates.map(({ setting, ends_ms, days_left }) => {
     const left = (ends_ms - server.at_ms) / 1000;
@@ -55,6 +57,27 @@ function drawCluster({ own, members, upgrade_unfinished, plan_summary }, electio
   byId('upgrade').hidden = !upgrade_unfinished;
   byId('plan').hidden = !plan_summary;
   setText(byId('plan-summary'), plan_summary ?? '');
+}
+
+/** The columns of the tenant table. */
+const RESOURCES = ['held', 'waiters', 'observers', 'tombstones', 'connections'];
+
+/** Only the leader knows the usage of resources other than connections. */
+function drawTenants(tenants, isLeader) {
+  byId('tenants-elsewhere').hidden = isLeader;
+  const cell = (resource, { used, max, rejected }) => {
+    if (!isLeader && resource !== 'connections') return `– of ${count(max)}`;
+    const usage = element('div', `${count(used)} of ${count(max)}`);
+    usage.append(bar(used, max));
+    return rejected > 0 ? titled(usage, `${count(rejected)} rejected`) : usage;
+  };
+  // Only tenants near a quota change their position, so that the table stays readable.
+  const isNear = ({ quotas }) => Object.values(quotas).some(({ used, max }) => used > 0 && used >= NEAR * max);
+  const rows = [...tenants.filter(isNear), ...tenants.filter((tenant) => !isNear(tenant))].map(({ name, isolated, denied, quotas }) => {
+    const notes = [isolated ? '' : 'not isolated', denied > 0 ? `${count(denied)} denied` : ''];
+    return { key: name, cells: [titled(visible(name), notes.filter(Boolean).join(', ')), ...RESOURCES.map((resource) => cell(resource, quotas[resource]))] };
+  });
+  fill('quotas', rows, '');
 }
 
 function stateOf(text, state) {
