@@ -20,7 +20,9 @@ impl Mix {
     #[must_use]
     pub const fn of(seed: u64) -> Self {
         match (seed % 4 + seed / 13) % 4 {
-            1 => Self::Blocks,
+            0 => Self::Blocks,
+            1 => Self::Limits,
+            2 => Self::Tenants,
             _ => Self::Basic,
         }
     }

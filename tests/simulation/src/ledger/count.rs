@@ -89,6 +89,10 @@ counts! {
     over_limit,
     /// Requests rejected at a quota.
     over_quota,
+    /// Those that were polls of an established watch.
+    watches_over_quota,
+    /// Acquires rejected because their session was above the tenant's quota of connections.
+    overflow_acquires,
     /// Faults of all kinds.
     faults,
 }

@@ -94,12 +94,16 @@ impl Usage {
         // The response does not name the observer's tenant.
         let blocks_watch = self.reached.iter().any(|reached| reached[OBSERVERS]);
         if let Answer::Rejected { operation, reason: Rejection::QuotaExceeded, id, key } = answer {
-            ledger.count.over_quota += 1;
+            let count = if has_tenants { &mut ledger.count.over_quota } else { &mut ledger.count.over_limit };
+            *count += 1;
             let is_justified = match operation {
                 Operation::Acquire | Operation::AcquireWithLimit => {
                     blocks_acquire(Tenant::of(key)) && !ledger.had_place(id)
                 }
-                Operation::Observe => blocks_watch,
+                Operation::Observe => {
+                    ledger.count.watches_over_quota += u64::from(ledger.watches.contains(key));
+                    blocks_watch
+                }
                 // The caller keeps its indeterminate outcome.
                 Operation::Verify => true,
                 Operation::Extend
@@ -142,6 +146,18 @@ impl Ledger {
     /// Whether a limit or a quota has rejected this request.
     pub(crate) fn is_limited(&self, id: u64) -> bool {
         self.limited.contains(&id)
+    }
+
+    /// A client has received a rejection at a quota. Unless the engine sent it, the session is above the quota of
+    /// connections, which affects only acquires.
+    pub(crate) fn quota_exceeded(&mut self, operation: u8, id: u64) {
+        if self.is_limited(id) {
+            return;
+        }
+        self.count.overflow_acquires += 1;
+        if !matches!(operation, b'A' | b'S') {
+            self.fail("Quota", format!("a session rejects {} of {id:x}", char::from(operation)));
+        }
     }
 
     /// Whether a limit or a quota has rejected any request.

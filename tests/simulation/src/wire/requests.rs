@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use ticketing_history::Call;
+use ticketing_protocol::RejectCode;
 use ticketing_protocol::frame::{Request, Response};
 
 use crate::context::{Context, ELECTION};
@@ -73,6 +74,10 @@ impl OpenRequests {
             Response::TimedOut { owner, .. } => {
                 ctx.ledger.timed_out(owner);
             }
+            Response::Rejected { op, code: RejectCode::QUOTA_EXCEEDED, id, .. } => {
+                self.observations.remove(&id);
+                ctx.ledger.quota_exceeded(op, id);
+            }
             Response::Busy { owner, .. } | Response::Rejected { id: owner, .. } => {
                 self.observations.remove(&owner);
             }
@@ -90,9 +95,9 @@ impl OpenRequests {
             },
             Response::Member { position, count, .. } => self.has_partial_list = position + 1 < count,
             Response::Revoked { token } => ctx.ledger.revoked(token),
-            // No client here reads too slowly, so the cause is a limit, and the session's other requests suffer too.
-            Response::Error { reason: "overloaded" } => {
-                ctx.ledger.fail("Quota", format!("connection {} is closed at a limit", self.conn));
+            // No client reads too slowly, and no server is full. A quota must leave a session to its earlier work.
+            Response::Error { reason: reason @ ("overloaded" | "too_many_connections") } => {
+                ctx.ledger.fail("Quota", format!("connection {} is closed: {reason}", self.conn));
             }
             Response::Released { .. }
             | Response::NotHeld { .. }

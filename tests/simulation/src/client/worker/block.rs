@@ -179,7 +179,8 @@ impl Worker {
             ctx.ledger.count.blocks += 1;
             ctx.ledger.count.lost_blocks += u64::from(result.is_err());
             let ignores = |error: &TicketError| {
-                ctx.plan.is(Mutant::HoldIgnoresLoss) && error.loss_reason() == Some(LossReason::NotHeld)
+                ctx.plan.is(Mutant::HoldIgnoresLoss)
+                    && matches!(error.loss_reason(), Some(LossReason::NotHeld | LossReason::Revoked))
             };
             match result.err().filter(|error| !ignores(error)) {
                 None => tokens.iter().for_each(|&token| ctx.ledger.check_success(ctx.now, token, &block)),
