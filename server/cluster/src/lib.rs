@@ -40,7 +40,7 @@
 //! | It defers a purge while a replication stream needs the entries | The stream is failed | `transport/pipeline.rs` |
 //! | It cancels a snapshot transfer when the leader lease lapses | The next attempt resumes it | `transport/snapshot.rs` |
 //! | It sends one snapshot after another, also to a follower that is down | Transfers are paced | `transport/snapshot.rs` |
-//! | The election timeout runs while a vote is being saved | The next pre-vote is delayed | `transport/network.rs` |
+//! | The election timeout runs while a vote is being saved | Pre-votes are delayed or rejected | `transport/network.rs`, `tasks/peer_service.rs` |
 //! | A follower waits for an election timeout after the leader lease | The election is triggered | `tasks/silent_leader.rs` |
 //! | A follower's server metrics change with every append | Tasks watch a filtered channel | `lifecycle/raft_changes.rs` |
 

@@ -255,7 +255,13 @@ impl PeerConnection {
                 if lock(&running.cancelled_lease).is_valid(now, lease) {
                     return Err("the leader lease has not expired".to_owned());
                 }
-                running.raft.pre_vote(request).await.map_err(|error| error.to_string())
+                let arrived = Instant::now();
+                let response = running.raft.pre_vote(request).await.map_err(|error| error.to_string())?;
+                // The response could overtake the vote, and make the candidate abandon an election that it has won.
+                if running.log.last_vote_save().is_some_and(|save| save.end > arrived) {
+                    return Err("this node was saving its vote".to_owned());
+                }
+                Ok(response)
             }),
             kind::TRANSFER => forward_to_raft::<TransferLeaderRequest<_>, _, _>(call, |request| async move {
                 running.raft.handle_transfer_leader(request).await.map_err(|error| error.to_string())

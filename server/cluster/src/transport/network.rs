@@ -36,6 +36,9 @@ use crate::types::raft::{LogId, Member, NodeId, Types, Vote};
 use crate::types::relocations::Relocations;
 use crate::types::timing::Timing;
 
+/// A late vote still counts, and a voter with a slow disk may first have to save its own.
+const VOTE_TIMEOUT: Duration = STALL_TIMEOUT.saturating_mul(2);
+
 /// The connection factory of one node.
 #[derive(Clone)]
 pub(crate) struct Network {
@@ -138,18 +141,17 @@ impl Link {
             return Err(unusable("this node lacks committed entries and cannot become the leader"));
         }
         let request = &Candidacy::new(request);
-        // A late vote still counts, and the voter may have to wait for a slow disk.
-        let timeout = self.timing.rpc_timeout().max(STALL_TIMEOUT);
         let hedge = async {
             tokio::time::sleep(self.timing.round_trip()).await;
             let peer = self.peers.unpooled(&self.member, self.target);
-            let response = self.call(&peer, kind, request, timeout).await.ok()?;
+            // The short timeout limits the number of these connections.
+            let response = self.call(&peer, kind, request, self.timing.rpc_timeout()).await.ok()?;
             self.peers.replace(&self.member, self.target, peer);
             Some(response)
         };
         tokio::select! {
             biased;
-            response = self.call(&self.peer, kind, request, timeout) => response,
+            response = self.call(&self.peer, kind, request, VOTE_TIMEOUT) => response,
             Some(response) = hedge => Ok(response),
         }
     }

@@ -170,6 +170,35 @@ fn the_disk_of_a_follower_is_slow() {
     assert_leader_stayed(&cluster, leader, term);
 }
 
+/// Each vote of the slow follower takes longer than an election timeout.
+#[test]
+#[ignore = "slow: waits for many fsyncs of 1.2 s"]
+fn slow_followers_cause_no_elections_and_can_elect_a_leader() {
+    const DELAY: Duration = Duration::from_millis(1200);
+    let (mut cluster, disks) = on_faulty_disks(Cluster::builder());
+    let leader = cluster.wait_leader();
+    let term = cluster.status(leader).unwrap().term;
+    let followers = cluster.hosts().filter(|&host| host != leader).collect::<Vec<_>>();
+    let commit = |cluster: &Cluster, prefix: &str| {
+        let mut client = Client::new(cluster);
+        for number in 0..4 {
+            client.take(&format!("{prefix}-{number}"), 0, 250);
+        }
+    };
+    followers.iter().for_each(|host| disks[host.0].slow_down(DELAY));
+    commit(&cluster, "before");
+    assert_leader_stayed(&cluster, leader, term);
+
+    disks[followers[0].0].repair();
+    cluster.node(leader).kill();
+    let successor = cluster.wait_leader_other_than(leader);
+    let new_term = cluster.status(successor).unwrap().term;
+    commit(&cluster, "after");
+    assert_leader_stayed(&cluster, successor, new_term);
+    // The slow follower may have been the first candidate.
+    assert!(new_term <= term + 3, "term {new_term} after {term}");
+}
+
 /// Every grant waits for an fsync, and a leader that waits for its disk is not deposed.
 #[test]
 fn all_disks_are_slow() {

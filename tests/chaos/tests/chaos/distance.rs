@@ -80,3 +80,28 @@ fn a_follower_behind_a_slow_link_catches_up() {
     assert!(Client::new(&cluster).is_held(&format!("{:0128}", 1)));
     wait_converged(&cluster);
 }
+
+/// The node learns the members only from the snapshot, which takes longer than initialization may.
+#[test]
+#[ignore = "slow: transfers a snapshot for 40 s"]
+fn a_node_joins_through_a_slow_snapshot() {
+    const KEYS: u64 = 3 * BATCH;
+    let builder = Cluster::builder().stable_leader().arg("--log-memory").arg("65536");
+    let mut cluster = builder.peer_delay(Duration::ZERO).start();
+    cluster.wait_all_voters();
+    let leader = cluster.wait_leader();
+    let joiner = cluster.hosts().find(|&host| host != leader).unwrap();
+    let mut session = cluster.session(leader);
+    for batch in 0..KEYS / BATCH {
+        for number in batch * BATCH..(batch + 1) * BATCH {
+            session.acquire(format!("{number:0128}"), number, 0, 250);
+        }
+        (0..BATCH).for_each(|_| drop(session.read()));
+    }
+    cluster.node(joiner).kill();
+    cluster.proxy_to(joiner).rate(Direction::Upstream, Some(SLOW_RATE / 3));
+    cluster.node(joiner).start();
+    let has_all_keys = || cluster.status(joiner).is_some_and(|status| status.held == KEYS);
+    wait_until("the snapshot to be installed", Duration::from_secs(150), has_all_keys);
+    cluster.wait_all_voters();
+}
