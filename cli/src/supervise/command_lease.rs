@@ -202,10 +202,14 @@ impl CommandLease {
         if let Some(reason) = self.loss() {
             let state = if self.held.remaining().is_zero() { "not held" } else { "about to expire" };
             output::note(&format!("{} {state} when the command exited: {reason}", self.held.names()));
-            self.let_expire();
-        } else if self.started.elapsed() < self.plan.min_hold {
+            return self.let_expire();
+        }
+        if self.started.elapsed() < self.plan.min_hold && self.held.remaining() > CONFIRMATION_LEASE {
             // Without this, the server's history would record a crash.
             let _ = timeout(REPORT_TIMEOUT, self.held.renew(CONFIRMATION_LEASE)).await;
+        }
+        // If the minimum hold has passed meanwhile, auto-renewal may have requested the full lease.
+        if self.started.elapsed() < self.plan.min_hold {
             self.let_expire();
         } else if let Err(error) = self.held.release().await {
             output::note(Failure::from(error).message());

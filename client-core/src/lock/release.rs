@@ -20,7 +20,7 @@ use crate::operation::error::{Cause, TicketError};
 use crate::operation::retry::{NoResponse, Retry};
 use crate::state::held_locks::Lock;
 use crate::state::quota::{Background, Compensation, Permit, QuotaClass, Release};
-use crate::system::clock::MILLISECOND;
+use crate::system::clock::{MILLISECOND, SECOND};
 
 /// How long a close waits to report the end of the work during a minimum hold.
 const REPORT_TIMEOUT: u64 = 250 * MILLISECOND;
@@ -118,7 +118,9 @@ pub(crate) fn release_at(
         if !is_closing || waits && pause_until(&client, at).await {
             client.quotas.release_in_background(lock);
         } else {
-            if let Some(lease) = unreported {
+            // In the last second of the lease, the report would prolong it.
+            let outlasts_report = |lease: &Lease| lease.state.expiry() > client.now().saturating_add(SECOND);
+            if let Some(lease) = unreported.filter(outlasts_report) {
                 tokio::select! {
                     biased;
                     _ = lease.confirm(client.quotas.admit_unbounded(QuotaClass::Renewal)) => {}

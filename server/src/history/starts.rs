@@ -26,7 +26,8 @@ pub(super) struct Starts {
     next: Option<u32>,
     /// This pass saves the holds that started in this range, in milliseconds of the engine's clock.
     started_ms: Range<u64>,
-    /// The tokens of the finished holders in the previous pass, and in this one. Each is saved once more.
+    /// The tokens of the finished holders in the previous pass, and in this one. A hold is saved again when it
+    /// enters or leaves the set, because a renewal withdraws the report.
     finished: [HashSet<u64>; 2],
     /// Whether holds of any age are saved.
     is_final: bool,
@@ -66,13 +67,11 @@ impl Starts {
         }
         self.next = engine.scan_holds(now, self.next.unwrap_or(0), STEP, |event| {
             let (record, held_ms) = (event.record, event.record.held_ms());
-            let has_finished = record.is_finished()
-                && held_ms >= min_age_ms
-                && finished.insert(record.token)
-                && !previous.contains(&record.token);
+            let is_finished = record.is_finished() && held_ms >= min_age_ms;
+            finished.extend(is_finished.then_some(record.token));
             let is_new =
                 self.started_ms.contains(&now_ms.saturating_sub(held_ms)) && record.wait_ms().is_some();
-            if is_new || has_finished {
+            if is_new || is_finished != previous.contains(&record.token) {
                 found.push(event);
             }
         });

@@ -133,6 +133,9 @@ mod tests {
             (30_001, renew(7, 1), ""),
             (30_002, renew(7, 2), ""),
             (40_000, Input::Tick, "expired 7 0+10000"),
+            (40_000, acquire(8, 40_000), "granted 8 0+0"),
+            (49_500, renew(8, 1), ""),
+            (50_500, Input::Tick, "expired 8 0+10500"),
         ] {
             decider.handle(ms * MILLISECOND, input);
             while let Some((epoch, batch)) = decider.seal() {

@@ -38,14 +38,16 @@ impl Engine {
         // holder's, since a new leader has no other.
         grant.verified = true;
         grant.connection = connection;
-        // Clients send the shortest renewal when their work has ended and they may leave the lease to expire.
-        grant.timing.set_finished(lease_secs == 1 && grant.lease_secs > 1);
 
         let (held_secs, room_secs) = grant.hold_budget(now, max_hold_secs);
         let secs = lease_secs.min(room_secs);
         // An uncommitted grant has no lease timer yet.
         let timer = grant.lease.and_then(|timer| Some((timer, self.leases.get(timer)?.0)));
         let ends_at = now.saturating_add(u64::from(secs) * SECOND);
+        // Clients send the shortest renewal when their work has ended and they may leave the lease to expire.
+        // If it would extend the lease, it may just as well come from a holder that is still working.
+        let is_redundant = grant.lease_secs > 1 && timer.is_some_and(|(_, deadline)| deadline >= ends_at);
+        grant.timing.set_finished(lease_secs == 1 && is_redundant);
         // Only a grace period outlasts a restart of the whole lease, and no client knows about that time.
         let restarts = secs >= grant.lease_secs;
         let is_longer =

@@ -105,7 +105,7 @@ impl HoldRecord {
         }
     }
 
-    /// Returns whether the holder has reported the end of its work, by renewing a longer lease for one second.
+    /// Returns whether the holder has reported the end of its work, by a one-second renewal that it did not need.
     #[must_use]
     pub const fn is_finished(&self) -> bool {
         self.timing.is_finished()
