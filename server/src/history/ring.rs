@@ -25,6 +25,7 @@ const MAX_UNSAVED_BYTES: usize = 4 << 20;
 /// A node's lock history in memory.
 #[derive(Clone, Debug)]
 pub(crate) struct Ring {
+    /// The number of holds in each tier. It is exceeded by less than two segments per tenant.
     capacity: usize,
     pub(crate) layout: Layout,
     /// One for each tenant. The first is that of the default tenant.
@@ -90,7 +91,7 @@ impl Ring {
         ring
     }
 
-    /// Divides the capacity equally among the tenants of `layout`.
+    /// Gives each tenant of `layout` a partition.
     pub(crate) fn set_layout(&mut self, layout: &Layout, now: Nanos) {
         if self.layout.update(layout, now) {
             self.divide(now);
@@ -100,12 +101,10 @@ impl Ring {
     fn divide(&mut self, now: Nanos) {
         let tenants = || self.layout.prefixes.iter().map(|prefix| &*prefix.tenant);
         let others = tenants().filter(|&tenant| tenant != DEFAULT).collect::<BTreeSet<_>>();
-        let (share, mut old) =
-            ((self.capacity / (others.len() + 1)).max(1), std::mem::take(&mut self.partitions));
+        let mut old = std::mem::take(&mut self.partitions);
         for tenant in [DEFAULT].into_iter().chain(others) {
             let mut partition = old.extract_if(.., |it| it.tenant == tenant).next().unwrap_or_default();
             partition.tenant = tenant.into();
-            (partition.recent.capacity, partition.notable.capacity) = (share, share);
             self.partitions.push(partition);
         }
         let index = |tenant| self.partitions.iter().position(|it| it.tenant == tenant).unwrap_or(0);
@@ -120,11 +119,14 @@ impl Ring {
         let tenants = self.partitions.len();
         if events.ends() == events.records().len()
             && !events.records().iter().any(is_notable)
-            && let Some(partition) =
-                self.common_owner(events).and_then(|index| self.partitions.get_mut(index))
+            && let Some(index) = self.common_owner(events)
+            && let Some(partition) = self.partitions.get_mut(index)
         {
             partition.recent.open.extend(events);
-            return partition.rotate();
+            if partition.recent.seal(self.capacity) {
+                self.trim(index);
+            }
+            return;
         }
         for event in events.iter().filter(|event| event.record.change.is_end()) {
             let index = self.owner(event.key);
@@ -134,8 +136,48 @@ impl Ring {
                 partition.recent.has_notable = true;
                 unsaved.push(&partition.tenant, tenants, event);
             }
-            partition.rotate();
+            if partition.recent.seal(self.capacity) {
+                self.trim(index);
+            }
         }
+    }
+
+    /// Evicts the holds beyond the capacity. The partition that has just `sealed` a segment reuses their buffers.
+    fn trim(&mut self, sealed: usize) {
+        let capacity = self.capacity;
+        while let Some((Partition { notable, .. }, evicted, has_notable)) = self.evict(|it| &mut it.recent) {
+            if has_notable {
+                evicted.iter().filter(|it| is_notable(it.record)).for_each(|it| notable.open.push(it));
+                if notable.seal(capacity) {
+                    while self.evict(|it| &mut it.notable).is_some() {}
+                }
+            }
+            // Otherwise every segment would eventually have the capacity of the largest burst.
+            if evicted.ends() <= 4 * SEGMENT_HOLDS
+                && let Some(Partition { recent, .. }) = self.partitions.get_mut(sealed)
+            {
+                recent.open = Arc::into_inner(evicted).unwrap_or_default();
+                recent.open.clear();
+            }
+        }
+    }
+
+    /// Removes the oldest segment of the tenant that has most, if the tier stays full and that tenant keeps an
+    /// equal share of it. A fixed share would let idle tenants shorten the history of a busy one.
+    fn evict(
+        &mut self,
+        tier: impl Fn(&mut Partition) -> &mut Segments,
+    ) -> Option<(&mut Partition, Arc<HoldEvents>, bool)> {
+        let (capacity, share) = (self.capacity, (self.capacity / self.partitions.len()).max(1));
+        let total = self.partitions.iter_mut().map(|it| tier(it).sealed_holds).sum::<usize>();
+        let sizes = self.partitions.iter_mut().map(|it| (tier(it).after_eviction(), it));
+        let (remaining, partition) = sizes.max_by_key(|&(remaining, _)| remaining)?;
+        let Segments { sealed, sealed_holds, evicted_until, .. } = tier(partition);
+        let (oldest, has_notable) =
+            sealed.pop_front_if(|(it, _)| remaining >= share && total - it.ends() >= capacity)?;
+        *sealed_holds = remaining;
+        *evicted_until = oldest.records().last().map_or(*evicted_until, |record| record.at);
+        Some((partition, oldest, has_notable))
     }
 
     /// Queues the start record of a hold that has not ended.
@@ -224,34 +266,14 @@ pub(crate) const fn in_wall_time(period: Period, wall: WallClock) -> Period {
     Period { from: wall.unix_ms(period.from), to: wall.unix_ms(period.to), ..period }
 }
 
-impl Partition {
-    #[inline]
-    fn rotate(&mut self) {
-        if !self.recent.is_full() {
-            return;
-        }
-        let notable = &mut self.notable;
-        self.recent.rotate(|evicted| {
-            evicted
-                .iter()
-                .filter(|event| is_notable(event.record))
-                .for_each(|event| notable.open.push(event));
-            if notable.is_full() {
-                notable.rotate(|_| {});
-            }
-        });
-    }
-}
-
 fn is_notable(record: &HoldRecord) -> bool {
     record.change != HoldChange::Released
         || record.wait_ms().is_none_or(|wait_ms| wait_ms + record.held_ms() >= NOTABLE_MS)
 }
 
-/// At least the last `capacity` holds, and less than two segments more.
+/// One tier of a partition.
 #[derive(Clone, Debug, Default)]
 struct Segments {
-    capacity: usize,
     /// Each with the value of `has_notable` when it was sealed.
     sealed: VecDeque<(Arc<HoldEvents>, bool)>,
     sealed_holds: usize,
@@ -262,29 +284,21 @@ struct Segments {
 }
 
 impl Segments {
-    fn is_full(&self) -> bool {
-        self.open.ends() >= SEGMENT_HOLDS.min(self.capacity)
+    /// Seals the open segment if it is full. Returns whether it was.
+    #[inline]
+    fn seal(&mut self, capacity: usize) -> bool {
+        let is_full = self.open.ends() >= SEGMENT_HOLDS.min(capacity);
+        if is_full {
+            self.sealed_holds += self.open.ends();
+            let segment = Arc::new(std::mem::take(&mut self.open));
+            self.sealed.push_back((segment, std::mem::take(&mut self.has_notable)));
+        }
+        is_full
     }
 
-    /// Seals the open segment, and reuses the buffers of an evicted one.
-    fn rotate(&mut self, mut on_notable_evicted: impl FnMut(&HoldEvents)) {
-        self.sealed_holds += self.open.ends();
-        self.sealed
-            .push_back((Arc::new(std::mem::take(&mut self.open)), std::mem::take(&mut self.has_notable)));
-        while let Some((oldest, has_notable)) =
-            self.sealed.pop_front_if(|(it, _)| self.sealed_holds - it.ends() >= self.capacity)
-        {
-            self.sealed_holds -= oldest.ends();
-            self.evicted_until = oldest.records().last().map_or(self.evicted_until, |record| record.at);
-            if has_notable {
-                on_notable_evicted(&oldest);
-            }
-            // Otherwise every segment would eventually have the capacity of the largest burst.
-            if oldest.ends() <= 4 * SEGMENT_HOLDS {
-                self.open = Arc::into_inner(oldest).unwrap_or_default();
-                self.open.clear();
-            }
-        }
+    /// The number of sealed holds without the oldest segment.
+    fn after_eviction(&self) -> usize {
+        self.sealed_holds - self.sealed.front().map_or(0, |(oldest, _)| oldest.ends())
     }
 
     fn iter(&self) -> impl Iterator<Item = HoldEvent<'_>> {
@@ -351,6 +365,22 @@ mod tests {
 
         ring.set_layout(&Layout::new([("busy/", "busy")]), 5 * SECOND);
         assert_eq!(gaps_of(&ring, "quiet/k"), [(5, Coverage::Evicted)]);
+    }
+
+    #[test]
+    fn idle_tenants_leave_their_share_to_the_others() {
+        let (capacity, unsaved) = (8 * SEGMENT_HOLDS, &mut Unsaved::default());
+        // Short holds fill one tier, and notable ones both.
+        for (held, tiers) in [(1, 1), (SECOND, 2)] {
+            let mut ring = Ring::new(capacity);
+            ring.set_layout(&Layout::new([("a/", "a"), ("b/", "b"), ("c/", "c")]), 0);
+            for (key, expected) in [("a/k", [8, 0]), ("b/k", [4, 4])] {
+                let hold = end(key, 0, held);
+                (0..4 * capacity).for_each(|_| ring.record(&hold, unsaved));
+                let count = |key: &[u8; 3]| ring.holds().filter(|hold| hold.key == key).count();
+                assert_eq!([b"a/k", b"b/k"].map(count), expected.map(|it| it * tiers * SEGMENT_HOLDS));
+            }
+        }
     }
 
     #[test]
