@@ -120,8 +120,8 @@ def test_every_documented_response_occurs(standalone: str, in_grace: str, cluste
     }
     assert documented - client.covered == TIMED_OUT | OVERLOADED
     # Learners have the schema of `voters`. The chaos tests check the strings in `degraded`, and the tests of
-    # the manual those in `adding` and `removing`.
-    assert client.always_empty == {"learners", "degraded", "adding", "removing"}
+    # the manual those in `adding` and `removing`. `missing` needs a member that is down, as in the CLI's history tests.
+    assert client.always_empty == {"learners", "degraded", "adding", "removing", "missing"}
 
 
 def test_every_route_is_in_the_document() -> None:
