@@ -473,6 +473,7 @@ paths:
                     end: expired
                     deferred: false
                     released_by: null
+                    reason: null
                     inherited: false
                     shared: false
                     value: null
@@ -1295,7 +1296,7 @@ components:
     Hold:
       description: One hold of a key
       type: object
-      required: [token, client, client_name, credential, granted_at_ms, wait_ms, held_ms, end, deferred, released_by, inherited, shared, value]
+      required: [token, client, client_name, credential, granted_at_ms, wait_ms, held_ms, end, deferred, released_by, reason, inherited, shared, value]
       properties:
         token: { $ref: "#/components/schemas/Number64" }
         client: { $ref: "#/components/schemas/ClientAddress" }
@@ -1319,6 +1320,7 @@ components:
             client: { $ref: "#/components/schemas/ClientAddress" }
             client_name: { type: [string, "null"], description: The self-reported name }
             credential: { $ref: "#/components/schemas/CredentialName" }
+        reason: { type: [string, "null"], description: The operator's reason for a forced release }
         inherited: { type: boolean, description: Granted before a failover or restart. The start may be approximate }
         shared: { type: boolean, description: A share of a shared lock or semaphore }
         value: { type: [string, "null"], description: The value of an elected leader }

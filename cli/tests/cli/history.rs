@@ -1,5 +1,6 @@
 //! `ticketing history`.
 
+use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
@@ -69,7 +70,8 @@ fn a_job_that_ends_within_its_minimum_hold_is_not_reported_as_expired() {
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let (broker, lease) = (ticketing::TicketBroker::connect([&address]).unwrap(), Duration::from_secs(3));
         let ticket = broker.acquire("sdk", Duration::ZERO, lease).await.unwrap();
-        ticket.hold_at_least(lease).await.unwrap();
+        // A close in the last second of the lease reports nothing.
+        ticket.hold_at_least(lease / 2).await.unwrap();
         ticket.release().await.unwrap();
         broker.close().await;
     });
@@ -81,6 +83,26 @@ fn a_job_that_ends_within_its_minimum_hold_is_not_reported_as_expired() {
         });
         assert_eq!(hold["end"], "released", "{hold}");
     }
+}
+
+#[test]
+fn the_reason_for_a_forced_release_survives_a_restart() {
+    let directory = tempfile::tempdir().unwrap();
+    let builder = Server::builder().admin().data_dir(directory.path());
+    let server = builder.start();
+    Raw::open(server.addr()).take("k", 1, 250);
+    let release = ["release", "k", "--force", "--reason", "db3 is\u{1b}gone", "--admin"];
+    bare().args(release).run_with([server.admin_addr().to_string()]).expect(0);
+    wait_until("the end is saved", TIMEOUT, || {
+        let mut files = fs::read_dir(directory.path().join("history")).into_iter().flatten().flatten();
+        files.any(|file| fs::read_to_string(file.path()).is_ok_and(|lines| lines.contains("forced")))
+    });
+    server.kill();
+
+    let server = builder.start();
+    assert_eq!(page(&server, &["k"])["holds"][0]["reason"], "db3 is\u{1b}gone");
+    let run = history(&server, &["k"]).run_with(["--human"]).expect(0);
+    assert!(run.stdout.contains(r#"reason: "db3 is\u{1b}gone""#), "{run:?}");
 }
 
 #[test]

@@ -110,6 +110,7 @@ fn hold_json(hold: &Hold) -> Value {
     json["end"] = hold.end.as_str().into();
     json["deferred"] = (hold.deferred && hold.end == "released").into();
     json["released_by"] = hold.released_by.as_ref().map(client_json).into();
+    json["reason"] = hold.reason.as_deref().into();
     json["inherited"] = hold.inherited.into();
     json["shared"] = hold.shared.into();
     json["value"] = hold.value.as_deref().into();

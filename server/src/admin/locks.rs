@@ -160,6 +160,7 @@ async fn release(
     let credential = caller.credential_name().map(str::to_owned);
     let operator =
         admin.shared.addresses.opened(admin.shared.next_conn().for_operator(), caller.client(&headers));
+    operator.set_reason(reason);
     match commit::release(&admin, operator.connection(), valid_key, token).await {
         Outcome::Released => {
             admin.shared.announce_revocation(token, key.as_bytes(), held_by.as_deref());

@@ -57,6 +57,8 @@ pub(crate) struct ClientAddresses {
 struct Registry {
     by_connection: HashMap<ConnId, Client>,
     by_owner_prefix: BTreeSet<(u32, u64)>,
+    /// The reasons of the operators' connections, each of which makes one forced release.
+    reasons: HashMap<ConnId, Box<str>>,
     /// Closed connections, oldest first.
     closed: VecDeque<ConnId>,
     /// Older closed connections that were referenced at the last sweep.
@@ -76,6 +78,7 @@ impl Registry {
     }
 
     fn remove(&mut self, connection: ConnId) {
+        self.reasons.remove(&connection);
         if let Some(Client { owner_prefix: Some(prefix), .. }) = self.by_connection.remove(&connection) {
             self.by_owner_prefix.remove(&(prefix, connection.0));
         }
@@ -110,6 +113,11 @@ impl ClientAddresses {
     pub(crate) fn sessions(&self) -> usize {
         let registry = self.registry();
         registry.by_connection.len().saturating_sub(registry.closed.len() + registry.retained.len())
+    }
+
+    /// The reason for the forced release that an operator made on `connection`.
+    pub(crate) fn reason(&self, connection: ConnId) -> Option<String> {
+        self.registry().reasons.get(&connection).cloned().map(Into::into)
     }
 
     /// Leaves the removal of closed connections to [`Self::sweep`].
@@ -147,6 +155,10 @@ impl ClientAddresses {
 impl OpenConnection<'_> {
     pub(crate) const fn connection(&self) -> ConnId {
         self.1
+    }
+
+    pub(crate) fn set_reason(&self, reason: &str) {
+        self.0.registry().reasons.insert(self.1, reason.into());
     }
 }
 

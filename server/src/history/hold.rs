@@ -53,6 +53,9 @@ pub(crate) struct Hold {
     pub(crate) deferred: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) released_by: Option<Identity>,
+    /// The operator's reason for a forced release.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) reason: Option<String>,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) shared: bool,
     #[serde(skip_serializing_if = "is_default")]
@@ -77,6 +80,7 @@ impl Hold {
             inherited: record.wait_ms().is_none(),
             deferred: record.is_deferred() || record.is_finished() && !record.change.is_end(),
             released_by: record.released_by().map(|by| Identity::of(addresses.of(Some(by), 0))),
+            reason: record.released_by().and_then(|by| addresses.reason(by)),
             shared: record.is_shared,
             value: (!value.is_empty()).then(|| String::from_utf8_lossy(value).into()),
         }

@@ -145,6 +145,7 @@ fn table(holds: &[Hold], window: &Window) -> Table {
     for hold in holds {
         let value = hold.value.as_ref().map(|value| format!("\nleader value: {}", escaped(value)));
         let by = hold.released_by.as_ref().map(|by| format!("\nby {}", by.describe()));
+        let reason = hold.reason.as_ref().map(|reason| format!("\nreason: {}", escaped(reason)));
         let end = match &*hold.end {
             HELD => "still held".into(),
             end if hold.deferred => escaped(end) + "\nafter a minimum hold",
@@ -155,7 +156,7 @@ fn table(holds: &[Hold], window: &Window) -> Table {
             hold.holder.describe() + &value.unwrap_or_default(),
             hold.wait_ms.map_or_else(|| "unknown".to_owned(), millis),
             millis(hold.held_ms) + if hold.end == page::UNKNOWN { " or more" } else { "" },
-            end + &by.unwrap_or_default(),
+            end + &by.unwrap_or_default() + &reason.unwrap_or_default(),
             hold.token.clone(),
         ]);
     }

@@ -32,6 +32,7 @@ pub(super) struct Hold {
     #[serde(default)]
     pub(super) deferred: bool,
     pub(super) released_by: Option<Identity>,
+    pub(super) reason: Option<String>,
     pub(super) inherited: bool,
     pub(super) shared: bool,
     pub(super) value: Option<String>,
