@@ -5,13 +5,21 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
+import sys
+import threading
 
 #: Bounds the search if a process that cannot be stopped keeps forking.
 _MAX_SCANS = 20
+#: The audit events that precede a new process.
+_SPAWN_EVENTS = frozenset({"subprocess.Popen", "os.fork", "os.forkpty", "os.posix_spawn", "os.system"})
 
 
 def kill_descendants() -> None:
-    """Kills every descendant that has not called `setsid`. Without Linux's `/proc`, it finds none."""
+    """Kills every descendant that has not called `setsid`. Without Linux's `/proc`, it finds none.
+
+    The process must exit soon, because any other thread that starts a process now blocks forever.
+    """
+    _block_other_threads_from_spawning()
     stopped: set[int] = set()
     # A stopped process cannot fork, and its children keep their parent.
     for _ in range(_MAX_SCANS):
@@ -20,6 +28,17 @@ def kill_descendants() -> None:
         _send(signal.SIGSTOP, found)
         stopped |= found
     _send(signal.SIGKILL, stopped)
+
+
+def _block_other_threads_from_spawning() -> None:
+    """A pool would otherwise replace each killed child with its next task, which would outlive the lock."""
+    caller = threading.get_ident()
+
+    def block(event: str, _arguments: object) -> None:
+        if event in _SPAWN_EVENTS and threading.get_ident() != caller:
+            threading.Event().wait()
+
+    sys.addaudithook(block)
 
 
 def _send(number: int, processes: set[int]) -> None:

@@ -181,15 +181,16 @@ def test_forced_exit_kills_the_child_and_does_not_release(server: Server, broker
         assert not is_free(broker, "job")
 
 
+def is_running(process: int) -> bool:
+    try:
+        return ") Z " not in Path(f"/proc/{process}/stat").read_text()
+    except OSError:
+        return False
+
+
 @pytest.mark.skipif(sys.platform != "linux", reason="requires /proc")
 @pytest.mark.parametrize("wait", ["step.wait()", "block_in_c()", "ThreadPoolExecutor().submit(step.wait).result()"])
 def test_forced_exit_kills_the_descendants_of_its_session(server: Server, tmp_path: Path, wait: str) -> None:
-    def is_running(process: int) -> bool:
-        try:
-            return ") Z " not in Path(f"/proc/{process}/stat").read_text()
-        except OSError:
-            return False
-
     with Project(tmp_path, server.address) as project:
         command = start_command(project, f"""
             daemon = subprocess.Popen(["sleep", "600"], start_new_session=True, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
@@ -205,6 +206,28 @@ def test_forced_exit_kills_the_descendants_of_its_session(server: Server, tmp_pa
             assert is_running(daemon)
         finally:
             for process in filter(is_running, (daemon, grandchild)):
+                os.kill(process, signal.SIGKILL)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="requires /proc")
+def test_forced_exit_keeps_a_pool_from_starting_its_next_process(server: Server, tmp_path: Path) -> None:
+    steps = tmp_path / "steps"
+    with Project(tmp_path, server.address) as project:
+        command = start_command(project, f"""
+            from multiprocessing.pool import ThreadPool
+            step = lambda _: subprocess.run("echo $$ >> {steps}; exec sleep 600 >/dev/null 2>&1", shell=True)
+            try:
+                ThreadPool(1).map(step, range(2), 1)
+            finally:
+                time.sleep(0.3)
+        """)
+        try:
+            eventually(lambda: steps.exists() and steps.read_text() != "")
+            command.process.terminate()
+            assert command.process.wait(TIMEOUT) == 128 + signal.SIGTERM
+            assert len(steps.read_text().split()) == 1
+        finally:
+            for process in filter(is_running, map(int, steps.read_text().split())):
                 os.kill(process, signal.SIGKILL)
 
 
