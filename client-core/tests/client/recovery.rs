@@ -323,6 +323,24 @@ async fn packet_loss_that_tcp_recovers_from_changes_no_outcome() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_acquire_that_arrives_after_the_close_is_not_granted() {
+    let (server, proxy, broker) = reattaching(1).await;
+    // A new connection works after 3.5 s, and the old one after 6.2 s.
+    let ((), acquired, ()) = tokio::join!(
+        proxy.inject(Mode::Loss, millis(3500)),
+        broker.acquire("k", secs(30), secs(60)),
+        async {
+            sleep(millis(5050)).await;
+            broker.close().await;
+        },
+    );
+    assert!(acquired.is_err());
+    sleep(secs(2)).await;
+    let counts = server.counts();
+    assert_eq!((counts.acquires, counts.granted), (1, 0));
+}
+
+#[tokio::test(start_paused = true)]
 async fn packet_loss_does_not_close_a_session_whose_acquires_cannot_reattach() {
     let (_server, proxy, broker) = proxied(1).await;
     let acquire = broker.acquire("k", secs(30), secs(60));

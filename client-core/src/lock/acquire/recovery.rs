@@ -6,7 +6,7 @@ use std::time::Duration;
 use ticketing_protocol::RejectCode;
 
 use super::{Acquire, MIN_SESSION_WAIT, Reattach, Step};
-use crate::broker::NoSession;
+use crate::broker::{NoSession, Phase};
 use crate::connection::{SessionHandle, Unanswered};
 use crate::operation::error::{Cause, IndeterminateAcquire};
 use crate::session::{Outcome, UnansweredReason};
@@ -43,9 +43,10 @@ impl Acquire {
             return Some(self.indeterminate(unanswered));
         }
         let is_unknown = before.as_ref().is_some_and(|lost| lost.is_unknown);
-        // Resolution need not wait: its verify rejects an acquire that arrives later.
+        // Resolution need not wait: its verify rejects an acquire that arrives later. So does that of a closing session.
         let lingers = |handle: &Arc<SessionHandle>| {
             !self.params.resolve
+                && self.broker_ref.0.directory.route().phase == Phase::Open
                 && matches!(&unanswered.why, UnansweredReason::Lost(why) if handle.lingers_after(&why.what))
         };
         let lingering = before.map_or_else(|| self.handle.clone().filter(lingers), |lost| lost.lingering);
@@ -156,7 +157,13 @@ impl Acquire {
     /// Returns the error for when no session is available.
     pub(super) fn no_session_error(&mut self, no_session: NoSession) -> Cause {
         match (self.lost.take(), no_session) {
-            (Some(lost), _) => self.indeterminate(lost.unanswered),
+            (Some(lost), no_session) => {
+                // TCP may still deliver the acquire, and the caller cannot verify it on a closed client.
+                if matches!(no_session, NoSession::Closed) && lost.lingering.is_some() {
+                    self.broker_ref.0.quotas.resolve_orphan(&self.key, self.owner);
+                }
+                self.indeterminate(lost.unanswered)
+            }
             (None, no_session) => no_session.into(),
         }
     }
