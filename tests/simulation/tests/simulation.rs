@@ -25,7 +25,9 @@ fn simulate(seeds: Range<u64>, script: Option<Script>) -> Count {
 #[test]
 #[ignore = "slow: CI runs it with --profile simulation"]
 fn every_script_passes() {
-    for &script in Script::value_variants() {
+    // These write megabytes of log, and are left to the long test.
+    let is_heavy = |script: &Script| matches!(script, Script::SlowLink | Script::SmallVolume);
+    for &script in Script::value_variants().iter().filter(|script| !is_heavy(script)) {
         assert!(simulate(1..3, Some(script)).granted > 0, "{script:?}");
     }
 }

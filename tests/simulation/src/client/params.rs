@@ -13,6 +13,7 @@ const SHARE_LIMITS: [u16; 6] = [2, 2, 3, 5, u16::MAX, u16::MAX];
 /// An acquire of a script. It is verified if its outcome is indeterminate.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ScriptedAcquire {
+    pub(crate) key: &'static str,
     pub(crate) limit: u16,
     pub(crate) wait_secs: u32,
     pub(crate) lease_secs: u8,
@@ -58,7 +59,7 @@ impl AcquireParams {
     }
 
     pub(super) fn scripted(
-        ScriptedAcquire { limit, wait_secs, lease_secs, hold, later_limits, granted_by }: ScriptedAcquire,
+        ScriptedAcquire { key, limit, wait_secs, lease_secs, hold, later_limits, granted_by }: ScriptedAcquire,
     ) -> Self {
         let limit_changes = later_limits.iter().map(|&limit| (SECOND, limit)).collect();
         Self {
@@ -66,7 +67,7 @@ impl AcquireParams {
             limit_changes,
             scripted_hold: Some(hold),
             cancel_after: granted_by.map(|at| at.saturating_sub(ticketing_kernel::now())),
-            ..Self::exclusive("script".into(), wait_secs, lease_secs)
+            ..Self::exclusive(key.into(), wait_secs, lease_secs)
         }
     }
 

@@ -16,9 +16,6 @@ pub(crate) enum Misconfiguration {
 }
 
 impl Misconfiguration {
-    pub(crate) const ALL: [Self; 5] =
-        [Self::NoDataDir, Self::PeerSecret, Self::ClientSecret, Self::Listen, Self::Init];
-
     pub(super) fn apply(self, settings: &mut Settings, secrets: &mut Secrets) {
         let outdated = Some(b"an-outdated-secret-0123456789".to_vec());
         match self {

@@ -223,6 +223,11 @@ impl World {
         leader.or(self.random.pick(&self.members)).unwrap_or(0)
     }
 
+    pub(super) fn any_follower(&mut self, leader: u8) -> u8 {
+        let followers: Vec<_> = self.members.iter().copied().filter(|&slot| slot != leader).collect();
+        self.random.pick(&followers).unwrap_or(leader)
+    }
+
     pub(super) fn any_crash(&mut self) -> Crash {
         if self.random.chance(0.6) { Crash::Process } else { Crash::Power }
     }

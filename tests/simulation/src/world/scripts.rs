@@ -1,8 +1,11 @@
 //! Interleavings that random faults rarely produce, or that have a stricter expected outcome. Each run starts
 //! with one of them, on a key of its own, and the seed still chooses all delays.
 
+mod addresses;
+mod degraded;
 mod membership;
 mod nodes;
+mod settings;
 mod waiters;
 
 use clap::ValueEnum;
@@ -103,9 +106,34 @@ pub enum Script {
     FaultyReaddress,
     /// Random faults while a member moves to another machine.
     FaultyReplacement,
+    /// The leader crashes and rejoins while all lookups are slow or fail.
+    SlowDns,
+    /// The lookups of a dead member's name hang, while the others reconnect.
+    DeadName,
+    /// A follower's link is slower than the write rate.
+    SlowLink,
+    /// A follower loses packets, and a client loses all of them for up to two seconds.
+    PacketLoss,
+    /// A node with a long log restarts on a volume that has little free space.
+    SmallVolume,
+    /// A node's disk is full while it runs, stops and starts.
+    FullDisk,
+    /// Members restart at each other's IP addresses.
+    SwappedAddresses,
+    /// A follower's name leads to another node or cluster.
+    RepointedName,
+    /// A client's only address is switched to another cluster.
+    RepointedBalancer,
+    /// A node restarts with a wrong setting, and is asked to become the leader.
+    WrongSettings,
+    /// The replacement of a member has a wrong setting, which the operator then corrects.
+    UnfitReplacement,
+    /// After two founders were removed, all three restart with their first flags, including `--init`.
+    LeftoverInit,
 }
 
 const READER: ScriptedAcquire = ScriptedAcquire {
+    key: "script",
     limit: 5,
     wait_secs: 30,
     lease_secs: 30,
@@ -155,6 +183,11 @@ impl Script {
                     | Self::StaleIdentity
                     | Self::FaultyReaddress
                     | Self::InterruptedForce
+                    | Self::SmallVolume
+                    | Self::FullDisk
+                    | Self::SwappedAddresses
+                    | Self::WrongSettings
+                    | Self::UnfitReplacement
             )
         {
             (plan.durable, plan.loses_quorum, plan.has_state_dir) = (true, false, false);
@@ -162,11 +195,20 @@ impl Script {
         if Self::LONG.contains(&self) {
             (plan.clients, plan.workers) = (2, 0);
         }
-        plan.durable &= self != Self::JointMajorityLost;
+        plan.durable &= !matches!(self, Self::JointMajorityLost | Self::LeftoverInit);
+        plan.uses_names |= matches!(self, Self::SlowDns | Self::DeadName | Self::RepointedName);
+        if matches!(self, Self::SlowLink | Self::FullDisk) {
+            plan.log_memory = Some(degraded::LOG_MEMORY);
+        } else if self == Self::SmallVolume {
+            plan.log_memory = None;
+        }
         plan.has_one_address = matches!(self, Self::Migration | Self::PartialMemberList);
         if is_standalone {
             plan.nodes = 1;
-        } else if matches!(self, Self::LearnerCrash | Self::AbortedResize | Self::PartialMemberList) {
+        } else if matches!(
+            self,
+            Self::LearnerCrash | Self::AbortedResize | Self::PartialMemberList | Self::LeftoverInit
+        ) {
             plan.nodes = 3;
         } else if self == Self::OfflineRemoval {
             plan.nodes = 5;
@@ -223,6 +265,18 @@ impl World {
             Script::FaultyConversion => self.faulty_conversion(),
             Script::FaultyReaddress => self.faulty_readdress(),
             Script::FaultyReplacement => self.faulty_replacement(),
+            Script::SlowDns => self.without_loss(|world| world.slow_dns(leader)),
+            Script::DeadName => self.without_loss(|world| world.dead_name(leader)),
+            Script::SlowLink => self.without_loss(|world| world.slow_link(leader)),
+            Script::PacketLoss => self.packet_loss(leader),
+            Script::SmallVolume => self.without_loss(Self::small_volume),
+            Script::FullDisk => self.without_loss(Self::full_disk),
+            Script::SwappedAddresses => self.swapped_addresses(),
+            Script::RepointedName => self.without_loss(|world| world.repointed_name(leader)),
+            Script::RepointedBalancer => self.repointed_balancer(),
+            Script::WrongSettings => self.without_loss(Self::wrong_settings),
+            Script::UnfitReplacement => self.without_loss(Self::unfit_replacement),
+            Script::LeftoverInit => self.without_loss(Self::leftover_init),
         }
     }
 

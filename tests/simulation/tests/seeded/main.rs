@@ -48,6 +48,14 @@ const fn script(bug: Bug) -> Option<Script> {
         Cluster(ClusterFault::AbortsAfterJointEntry) => Script::CommittedJoint,
         Cluster(ClusterFault::KeepsDepartedAdmissions) => Script::AbortedResize,
         Cluster(ClusterFault::ReusesReplacementPlan) => Script::Replacement,
+        Cluster(ClusterFault::ResolvesOnEveryDial) => Script::SlowDns,
+        Cluster(ClusterFault::RetainsLogForSlowFollower) => Script::SlowLink,
+        Cluster(ClusterFault::IdentifiesMembersByAddress) => Script::SwappedAddresses,
+        // Neither script loses power.
+        Cluster(
+            ClusterFault::AcknowledgesBeforeSync | ClusterFault::VotesBeforeSync | ClusterFault::SkipsWalSync,
+        ) => Script::StalledFollower,
+        Cluster(ClusterFault::SkipsSnapshotSync) => Script::FullDisk,
         _ => return None,
     })
 }
@@ -64,6 +72,13 @@ const fn feature(bug: Bug) -> Option<(Mix, &'static str)> {
         }
         Bug::Engine(Fault::RestoreForgetsUsage | Fault::QuotaLeaks) => (Mix::Tenants, "Quota"),
         Bug::Engine(Fault::SnapshotsDropHoldTimes) => (Mix::Basic, "Snapshot"),
+        Bug::Cluster(ClusterFault::RetainsLogForSlowFollower) => (Mix::Basic, "Memory"),
+        Bug::Cluster(
+            ClusterFault::AcknowledgesBeforeSync
+            | ClusterFault::VotesBeforeSync
+            | ClusterFault::SkipsWalSync
+            | ClusterFault::SkipsSnapshotSync,
+        ) => (Mix::Basic, "Durability"),
         _ => return None,
     })
 }

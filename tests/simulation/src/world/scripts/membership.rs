@@ -24,7 +24,7 @@ fn is_uniform(command: &Command) -> bool {
     matches!(command, Command::Membership { voters, learners: 0 } if voters.len() == 1)
 }
 
-fn admissions() -> u64 {
+pub(super) fn admissions() -> u64 {
     context::with(|ctx| ctx.ledger.count.replaced)
 }
 
@@ -63,7 +63,7 @@ impl World {
     }
 
     /// Requires that the condition stays true for this long.
-    fn expect_for(&mut self, what: &str, time: Time, condition: impl Fn(&Self) -> bool) -> Step {
+    pub(super) fn expect_for(&mut self, what: &str, time: Time, condition: impl Fn(&Self) -> bool) -> Step {
         self.wait(time, |world| !condition(world))?;
         self.expect(what, 0, condition)
     }
@@ -74,7 +74,7 @@ impl World {
         Ok(())
     }
 
-    fn allow_replacement(&mut self, slot: u8) -> Step {
+    pub(super) fn allow_replacement(&mut self, slot: u8) -> Step {
         self.start_plan(&format!("/replace/n{}", member_of(slot)))
     }
 
