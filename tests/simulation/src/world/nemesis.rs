@@ -2,6 +2,7 @@
 
 use ticketing_kernel::{self as kernel, ConnId, Side};
 
+use super::degradations::LOOKUP_FAULTS;
 use super::faults::{ConnectionFault, Crash};
 use super::{Endpoint, Step, World, between};
 use crate::context::{self, Workload};
@@ -24,6 +25,10 @@ enum Fault {
     CutClient,
     SlowMachine,
     SlowDisk,
+    SlowLink,
+    PacketLoss,
+    Lookups,
+    FullDisk,
     FailedSync,
     Transfer,
     WallClockStep,
@@ -49,6 +54,10 @@ const FAULTS: &[(u32, Fault)] = &[
     (7, Fault::CutClient),
     (5, Fault::SlowMachine),
     (6, Fault::SlowDisk),
+    (4, Fault::SlowLink),
+    (5, Fault::PacketLoss),
+    (6, Fault::Lookups),
+    (5, Fault::FullDisk),
     (4, Fault::FailedSync),
     (7, Fault::Transfer),
     (1, Fault::WallClockStep),
@@ -162,6 +171,10 @@ impl World {
                 let sync_time = self.random.pick(&[40 * MILLISECOND, SECOND / 2, 60 * MINUTE]).unwrap_or(0);
                 self.slow_disk(slot, sync_time, 2 * lasts);
             }
+            Fault::SlowLink | Fault::PacketLoss | Fault::Lookups | Fault::FullDisk => {
+                let endpoint = if self.random.chance(0.7) { node } else { client };
+                self.inject_degradation(fault, endpoint, lasts);
+            }
             Fault::FailedSync if self.plan.durable => server::with(slot, |_, node| {
                 if !std::mem::replace(&mut node.may_fail, true) {
                     note(format_args!("the next fsync fails on node {slot}"));
@@ -207,6 +220,31 @@ impl World {
             Fault::PowerLoss | Fault::StopNode | Fault::FailedSync => {}
         }
         Ok(())
+    }
+
+    fn inject_degradation(&mut self, fault: Fault, endpoint: Endpoint, lasts: Time) {
+        match (fault, endpoint) {
+            (Fault::SlowLink, _) => {
+                let bytes_per_second = self.random.pick(&[5_000, 20_000, 1_250_000]).unwrap_or(0);
+                self.limit_bandwidth(endpoint, bytes_per_second, 2 * lasts);
+            }
+            (Fault::PacketLoss, _) => {
+                let percent = self.random.pick(&[5, 30, 100]).unwrap_or(0);
+                self.lose_packets(endpoint, percent, lasts.min(8 * SECOND));
+            }
+            (Fault::Lookups, _) if self.plan.uses_names => {
+                let endpoints = if self.random.chance(0.5) { vec![endpoint] } else { self.endpoints() };
+                let slots =
+                    if self.random.chance(0.3) { vec![self.any_node()] } else { self.members.clone() };
+                let lookup = self.random.pick(&LOOKUP_FAULTS).unwrap_or_default();
+                self.disturb_lookups(endpoints, slots, lookup, 2 * lasts);
+            }
+            (Fault::FullDisk, Endpoint::Node(slot)) if self.plan.durable => {
+                let free_bytes = self.random.pick(&[0, 0, 4 << 10, 100 << 10]).unwrap_or(0);
+                self.limit_disk(slot, free_bytes, 2 * lasts);
+            }
+            _ => {}
+        }
     }
 
     /// Crashes a node, unless the cluster could not recover from that.
