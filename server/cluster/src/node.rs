@@ -21,12 +21,13 @@ use crate::storage::identity::Identity;
 use crate::storage::log::Log;
 use crate::storage::marker::Marker;
 use crate::storage::state_machine::{Raft, StateMachine};
+use crate::tasks::secrets::Announcement;
 use crate::transport::acknowledgements::Acknowledgements;
 use crate::transport::hello::prompt_hello;
 use crate::transport::peers::Peers;
 use crate::types::calls::{Form, Hello};
 use crate::types::cancelled_lease::CancelledLease;
-use crate::types::cluster_state::{ClusterState, Secrets, Stage, Voters};
+use crate::types::cluster_state::{ClusterState, Stage, Voters};
 use crate::types::config::{Config, StartMode};
 use crate::types::coordination::Coordination;
 use crate::types::degradation::Degradation;
@@ -75,7 +76,7 @@ pub(crate) struct Inner {
     /// The digest of this node's access policy, if it has one.
     pub(crate) policy: watch::Sender<Option<String>>,
     /// The secrets that the members compare, once the server has announced them.
-    pub(crate) secrets: watch::Sender<Option<Arc<Secrets>>>,
+    pub(crate) secrets: watch::Sender<Option<Arc<Announcement>>>,
     /// Declared last, so that the directory stays locked until the log in `running` is closed.
     pub(crate) data_dir: Option<Arc<DataDir>>,
 }

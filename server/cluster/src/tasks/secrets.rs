@@ -23,7 +23,28 @@ const PEER_SECRET: &str = "peer secret";
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The number of removed values that a node remembers for each label.
+const MAX_REMOVED: usize = 4;
+
 type Tags = BTreeMap<String, BTreeSet<u128>>;
+
+/// This node's secrets.
+#[derive(Default)]
+pub(crate) struct Announcement {
+    valid: Secrets,
+    /// Those that reloads of this process have removed, newest first. They show which of two nodes is behind.
+    removed: Secrets,
+}
+
+impl Announcement {
+    fn followed_by(&self, valid: Secrets) -> Self {
+        let removed = valid.iter().map(|(label, values)| {
+            let earlier = [&self.valid, &self.removed].into_iter().filter_map(|it| it.get(label)).flatten();
+            (label.clone(), earlier.filter(|it| !values.contains(it)).take(MAX_REMOVED).cloned().collect())
+        });
+        Self { removed: removed.collect(), valid }
+    }
+}
 
 /// The request of [`kind::SECRETS`].
 #[derive(Serialize, Deserialize)]
@@ -42,13 +63,16 @@ enum Response {
     Tags {
         key: u128,
         tags: Tags,
+        removed: Tags,
     },
 }
 
 impl Cluster {
     /// Sets the secrets that the members compare. The peer secret is always compared too.
     pub fn announce_secrets(&self, secrets: Secrets) {
-        self.0.secrets.send_replace(Some(Arc::new(secrets)));
+        self.0
+            .secrets
+            .send_modify(|own| *own = Some(Arc::new(own.take().unwrap_or_default().followed_by(secrets))));
     }
 }
 
@@ -58,7 +82,7 @@ impl Inner {
         let (own, secret) = (self.secrets.borrow().clone()?, &self.config.peer.secret);
         let challenge = Challenge::new(secret, random().ok()?);
         let response = peer.call(kind::SECRETS, encode(&challenge), Instant::now() + TIMEOUT).await.ok()?;
-        challenge.evaluate(secret, &own, decode(&response).ok()?)
+        challenge.evaluate(secret, &own.valid, decode(&response).ok()?)
     }
 
     /// Handles [`kind::SECRETS`].
@@ -76,26 +100,36 @@ impl Challenge {
         Self { nonce, keys: peer.taggers().iter().map(|tagger| key_id(tagger, nonce)).collect() }
     }
 
-    fn respond(&self, peer: &Secret, own: &Secrets) -> Response {
+    fn respond(&self, peer: &Secret, own: &Announcement) -> Response {
         match peer.taggers().iter().find(|tagger| self.keys.contains(&key_id(tagger, self.nonce))) {
-            Some(tagger) => {
-                Response::Tags { key: key_id(tagger, self.nonce), tags: self.tags(tagger, peer, own) }
-            }
+            Some(tagger) => Response::Tags {
+                key: key_id(tagger, self.nonce),
+                tags: self.tags(tagger, peer, &own.valid),
+                removed: self.tags(tagger, peer, &own.removed),
+            },
             None => Response::NoCommonKey,
         }
     }
 
     /// A label that only one side has is skipped: that is a difference of the settings or the tenants file.
     fn evaluate(&self, peer: &Secret, own: &Secrets, response: Response) -> Option<SecretDifferences> {
-        let (key, theirs) = match response {
+        let (key, theirs, removed) = match response {
             Response::NotAnnounced => return None,
             Response::NoCommonKey => return Some([(PEER_SECRET.to_owned(), Difference::Disjoint)].into()),
-            Response::Tags { key, tags } => (key, tags),
+            Response::Tags { key, tags, removed } => (key, tags, removed),
         };
         let tagger = peer.taggers().into_iter().find(|tagger| key_id(tagger, self.nonce) == key)?;
         let differences = self.tags(&tagger, peer, own).into_iter().filter_map(|(label, ours)| {
             let theirs = theirs.get(&label).filter(|theirs| **theirs != ours)?;
-            Some((label, if ours.is_disjoint(theirs) { Difference::Disjoint } else { Difference::Partial }))
+            let difference = if !ours.is_disjoint(theirs) {
+                Difference::Partial
+            } else if ours.is_empty() || removed.get(&label).is_some_and(|removed| !ours.is_disjoint(removed))
+            {
+                Difference::Outdated
+            } else {
+                Difference::Disjoint
+            };
+            Some((label, difference))
         });
         Some(differences.collect())
     }
@@ -136,7 +170,7 @@ mod tests {
             (node(OLD, &["a", "b"]), node(&commented, &["b", "a"]), None),
             (node(OLD, &["a"]), (node(OLD, &[]).0, Secrets::new()), None),
             (node(OLD, &["a"]), node(OLD, &["b"]), Some((CLIENT_SECRET, Disjoint))),
-            (node(OLD, &["a"]), node(OLD, &[]), Some((CLIENT_SECRET, Disjoint))),
+            (node(OLD, &["a"]), node(OLD, &[""]), Some((CLIENT_SECRET, Disjoint))),
             (node(OLD, &["a"]), node(OLD, &["a", "b"]), Some((CLIENT_SECRET, Partial))),
             (node(OLD, &["a"]), node(&both, &["a"]), Some((PEER_SECRET, Partial))),
             (node(OLD, &["a"]), node(NEW, &["a"]), Some((PEER_SECRET, Disjoint))),
@@ -145,9 +179,32 @@ mod tests {
                 expected.into_iter().map(|(label, difference)| (label.to_owned(), difference)).collect();
             for (caller, responder) in [(&one, &other), (&other, &one)] {
                 let challenge = Challenge::new(&caller.0, 7);
-                let response = decode(&encode(&challenge.respond(&responder.0, &responder.1))).unwrap();
+                let announced = Announcement::default().followed_by(responder.1.clone());
+                let response = decode(&encode(&challenge.respond(&responder.0, &announced))).unwrap();
                 assert_eq!(challenge.evaluate(&caller.0, &caller.1, response), Some(expected.clone()));
             }
+        }
+    }
+
+    #[test]
+    fn only_the_node_that_missed_a_replacement_is_outdated() {
+        use Difference::{Disjoint, Outdated, Partial};
+
+        // The caller's secrets, and the responder's after each of its reloads. Each letter is a secret.
+        for (own, versions, expected) in [
+            ("a", &["a", "b"][..], Outdated),
+            ("a", &["a", "ab", "b", "b", "c"], Outdated),
+            ("", &["a"], Outdated),
+            ("b", &["a"], Disjoint),
+            ("a", &[""], Disjoint),
+            ("ab", &["ab", "b"], Partial),
+        ] {
+            let secrets = |letters: &str| node(OLD, &letters.split_inclusive(|_| true).collect::<Vec<_>>());
+            let ((peer, own), challenge) = (secrets(own), Challenge::new(&secrets("").0, 7));
+            let announced =
+                versions.iter().fold(Announcement::default(), |old, new| old.followed_by(secrets(new).1));
+            let differences = challenge.evaluate(&peer, &own, challenge.respond(&peer, &announced)).unwrap();
+            assert_eq!(differences[CLIENT_SECRET], expected, "{versions:?}");
         }
     }
 

@@ -80,7 +80,7 @@ impl Inner {
         }
         let is_worse = |node: &u64| slot.is_some() && fits(node) && self.should_yield(*node, running.node);
         if let Some(target) = running.voters().into_iter().flatten().find(is_worse) {
-            let defects = self.profile_of(target).unwrap_or_default().defects;
+            let defects = self.profile_of(target).unwrap_or_default().problems().collect::<Vec<_>>();
             return Err(format!("the target node {}", defects.join("; it ")));
         }
         let candidates =

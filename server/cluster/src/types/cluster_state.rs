@@ -24,6 +24,9 @@ pub enum Difference {
     Partial,
     /// No value is valid on both.
     Disjoint,
+    /// No value is valid on both, and this node is the one that is behind: the other has replaced one of its values,
+    /// or it has none.
+    Outdated,
 }
 
 /// The lifecycle stage of this process.

@@ -31,17 +31,29 @@ pub(crate) struct Profile {
     pub(crate) port: Option<ClientPort>,
     /// Why clients could not use the node as the leader. Each continues a sentence that starts with its name.
     pub(crate) defects: Vec<String>,
+    /// The label of a secret that a quorum has replaced, but this node has not.
+    pub(crate) outdated_secret: Option<String>,
     /// The process runs an earlier release, which reports neither a port nor defects.
     #[serde(skip)]
     pub(crate) is_partial: bool,
 }
 
 impl Profile {
+    /// The reasons why it should not be the leader. Each continues a sentence that starts with its name.
+    pub(crate) fn problems(self) -> impl Iterator<Item = String> {
+        let outdated =
+            self.outdated_secret.map(|label| format!("lacks the current {label}: deploy and reload it"));
+        self.defects.into_iter().chain(outdated)
+    }
+
     /// Whether clients are better served if `other` is the leader instead of this node.
     pub(crate) fn should_yield_to(&self, other: &Self) -> bool {
         let sessions = |profile: &Self| profile.port.as_ref().map_or(0, |port| port.sessions);
-        !self.defects.is_empty()
-            && (sessions(other) > sessions(self) || sessions(self) == 0 && other.defects.is_empty())
+        let is_unusable = !self.defects.is_empty()
+            && (sessions(other) > sessions(self) || sessions(self) == 0 && other.defects.is_empty());
+        // Sessions do not count here, because they may use the revoked secret. The target has no reason to yield again.
+        let is_sound = other.defects.is_empty() && other.outdated_secret.is_none() && !other.is_partial;
+        is_unusable || self.outdated_secret.is_some() && is_sound
     }
 }
 
@@ -53,6 +65,8 @@ pub(crate) struct MemberReport {
     pub(crate) profile: Profile,
     /// Whether it has a client secret in common with this node.
     pub(crate) shares_secret: Option<bool>,
+    /// The labels of the other secrets in which this node is behind it.
+    pub(crate) newer_secrets: BTreeSet<String>,
 }
 
 /// This node's client port, and what it knows about the other nodes.
@@ -63,6 +77,16 @@ pub(crate) struct Fitness {
 }
 
 impl Fitness {
+    /// The value of [`Profile::outdated_secret`] for this node. It takes a quorum, so that a wrong file on one node does
+    /// not attract the leadership.
+    pub(crate) fn outdated_secret(&self) -> Option<String> {
+        let voters = || self.members.values().filter(|member| member.is_voter);
+        let has_quorum = |label: &&String| {
+            voters().filter(|member| member.newer_secrets.contains(*label)).count() * 2 > voters().count() + 1
+        };
+        voters().flat_map(|member| &member.newer_secrets).find(has_quorum).cloned()
+    }
+
     /// The value of [`Profile::defects`] for this node.
     pub(crate) fn defects(&self) -> Vec<String> {
         let Some(own) = &self.port else { return Vec::new() };
@@ -130,6 +154,31 @@ mod tests {
         for unfit in ["sgg", "ssggg", "sge", "gss", "tgg", "gtt", "ugg", "uuggg"] {
             assert_eq!(defects(unfit), 1, "{unfit}");
         }
+    }
+
+    #[test]
+    fn a_node_that_is_behind_a_quorum_yields_only_to_one_that_will_stay() {
+        // For each other voter, a letter is the secret that it has replaced, and `-` is none.
+        let profile = |others: &str| {
+            let members = others.chars().map(|label| MemberReport {
+                is_voter: true,
+                newer_secrets: (label != '-').then(|| label.to_string()).into_iter().collect(),
+                ..MemberReport::default()
+            });
+            let fitness = Fitness { port: None, members: (1..).zip(members).collect() };
+            Profile { outdated_secret: fitness.outdated_secret(), ..Profile::default() }
+        };
+        for (leader, other, expected) in [
+            ("aa", "--", true),
+            ("aaa-", "----", true),
+            ("a-", "--", false),
+            ("ab", "--", false),
+            ("aa--", "----", false),
+            ("aa", "bb", false),
+        ] {
+            assert_eq!(profile(leader).should_yield_to(&profile(other)), expected, "{leader} {other}");
+        }
+        assert!(!profile("aa").should_yield_to(&Profile { defects: vec![String::new()], ..profile("--") }));
     }
 
     #[test]

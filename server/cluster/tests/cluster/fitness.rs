@@ -71,3 +71,18 @@ fn an_unfit_leader_hands_over_and_is_no_transfer_target() {
         leader != 0 && transfer().is_err_and(|why| why.contains("lacks --tls-cert"))
     });
 }
+
+#[test]
+#[ignore = "slow: nodes compare their secrets every five seconds"]
+fn a_leader_that_has_missed_a_replaced_secret_hands_over() {
+    let secrets = |value: &str| [("secret of shop".to_owned(), vec![value.into()])].into();
+    let harness = Harness::uninitialized(3);
+    // The first founder becomes the first leader.
+    for (slot, node) in harness.up().enumerate() {
+        node.cluster.announce_secrets(secrets("old"));
+        node.cluster.announce_secrets(secrets(if slot == 0 { "old" } else { "new" }));
+    }
+    harness.init(false).unwrap();
+    wait_for_warning(&harness, "Member n0 lacks the current secret of shop");
+    wait("another node is the leader", || harness.leader().0 != 0);
+}

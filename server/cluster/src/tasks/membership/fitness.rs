@@ -85,6 +85,13 @@ async fn poll(inner: &Inner, running: &Running) {
         name.clone_into(&mut report.name);
         report.is_voter = voters.last().is_some_and(|voters| voters.contains(&node));
         report.shares_secret = secrets.get(name).map(shares_secret).or(report.shares_secret);
+        if let Some(differences) = secrets.get(name) {
+            // A replaced client secret leaves its sessions open, so their number decides about it.
+            let newer = differences
+                .iter()
+                .filter(|&(label, it)| *it == Difference::Outdated && label != CLIENT_SECRET);
+            report.newer_secrets = newer.map(|(label, _)| label.clone()).collect();
+        }
         report.profile = profile;
     }
 }
@@ -118,6 +125,7 @@ impl Inner {
             is_durable: self.data_dir.is_some(),
             port: fitness.port.clone(),
             defects: fitness.defects(),
+            outdated_secret: fitness.outdated_secret(),
             is_partial: false,
         }
     }
@@ -174,13 +182,13 @@ impl Inner {
         members.sort_by(|(one, _), (other, _)| one.cmp(other));
         let is_durable = members.iter().any(|(_, profile)| profile.is_durable);
         let mut problems = Vec::new();
-        for (name, Profile { is_durable: has_directory, defects, .. }) in members {
-            if is_durable && !has_directory {
+        for (name, profile) in members {
+            if is_durable && !profile.is_durable {
                 problems.push(format!(
                     "Member {name} has no --data-dir, unlike other members: a power loss erases its state"
                 ));
             }
-            problems.extend(defects.iter().map(|defect| format!("Member {name} {defect}")));
+            problems.extend(profile.problems().map(|defect| format!("Member {name} {defect}")));
         }
         problems.dedup();
         problems
@@ -188,7 +196,7 @@ impl Inner {
 }
 
 fn shares_secret(differences: &SecretDifferences) -> bool {
-    differences.get(CLIENT_SECRET) != Some(&Difference::Disjoint)
+    differences.get(CLIENT_SECRET).is_none_or(|difference| *difference == Difference::Partial)
 }
 
 /// `None` if the process is too old to describe itself.
