@@ -9,8 +9,8 @@
 #
 # Clients on the network `ticketing` connect to ticketing-a:5225,ticketing-b:5225,ticketing-c:5225.
 #
-# Compose mounts each secret as a single file, which hides a rename from the container. To rotate one, edit it in
-# place and run `docker compose kill --signal HUP`.
+# Compose mounts each secret as a single file, because the nodes' user cannot enter `secrets`. To rotate one, edit it in
+# place and run `docker compose kill --signal HUP`. After a rename, the nodes warn, and need a restart, one at a time.
 name: ticketing
 
 x-node: &node

@@ -25,8 +25,9 @@ pub(crate) fn warnings(admin: &Admin) -> Vec<String> {
     for (member, differences) in differing_members(admin) {
         warnings.extend(differences.keys().map(|label| format!("Member {member} has a different {label}")));
     }
-    let edited = credentials.edited().into_iter();
-    warnings.extend(edited.map(|path| format!("{} was edited in place, and needs SIGHUP", path.display())));
+    warnings
+        .extend(credentials.ignored().into_iter().map(|(path, cause)| format!("{} {cause}", path.display())));
+    warnings.extend(credentials.active().ca_warning.clone());
     if warnings.len() > MAX_WARNINGS + 1 {
         let omitted = warnings.drain(MAX_WARNINGS..).count();
         warnings.push(format!("Further warnings about secrets and certificates: {omitted}"));

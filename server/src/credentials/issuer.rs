@@ -1,5 +1,6 @@
 //! Sets of CAs, and the client certificates that they verify.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -46,21 +47,27 @@ impl Issuers {
         })
     }
 
-    /// Whether a node that trusts `roots` would trust certificates from one of these CAs. The chain to a root may lead
-    /// through `intermediates`.
-    pub(super) fn are_under(
+    /// Whether one of these CAs is among `roots`.
+    pub(super) fn include_any(&self, roots: &[CertificateDer<'_>]) -> bool {
+        parse(&self.certificates)
+            .any(|own| parse(roots).any(|root| root.public_key().raw == own.public_key().raw))
+    }
+
+    /// The public keys of those CAs whose certificates a node that trusts `roots` would trust. The chain to a root may
+    /// lead through `intermediates`.
+    pub(super) fn keys_under(
         &self,
         roots: &[CertificateDer<'_>],
         intermediates: &[CertificateDer<'_>],
-    ) -> bool {
+    ) -> BTreeSet<Vec<u8>> {
         let mut trusted: Vec<_> = parse(roots).collect();
         let mut others: Vec<_> = parse(&self.certificates).chain(parse(intermediates)).collect();
         while let Some(at) = others.iter().position(|other| trusted.iter().any(|ca| has_signed(ca, other))) {
             trusted.push(others.swap_remove(at));
         }
         // Keys are compared, because a reissued CA certificate verifies the same signatures.
-        parse(&self.certificates)
-            .any(|own| trusted.iter().any(|ca| ca.public_key().raw == own.public_key().raw))
+        let keys = parse(&self.certificates).map(|own| own.public_key().raw.to_vec());
+        keys.filter(|key| trusted.iter().any(|ca| ca.public_key().raw == key.as_slice())).collect()
     }
 }
 
@@ -145,7 +152,7 @@ mod tests {
         {
             let chain = chain.map(|ca: &Ca| ca.der().clone());
             assert_eq!(
-                issuers(clients).are_under(&[peers.der().clone()], chain.as_slice()),
+                !issuers(clients).keys_under(&[peers.der().clone()], chain.as_slice()).is_empty(),
                 expected,
                 "{number}"
             );

@@ -3,7 +3,7 @@
 //! Each one is loaded on its own. At a reload, an unusable one keeps its previous version and delays no other. At
 //! startup there is none, so only a tenant's credential can fail without preventing the start.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -29,6 +29,9 @@ use crate::policy::Policy;
 use crate::policy::load::{PolicySource, Rules};
 
 const PEER_TLS: &str = "peer TLS configuration";
+const TENANTS_FILE: &str = "tenants file";
+
+const CA_WARNING: &str = "--tls-client-ca contains an intermediate of --peer-tls-ca, so nodes trust client certificates: use a separate CA";
 
 /// The sources of the credentials.
 #[derive(Clone, Debug)]
@@ -50,8 +53,10 @@ pub(crate) struct Loaded {
     pub(super) expiries: Vec<Expiry>,
     /// The files that are not in effect.
     pub(crate) failures: Vec<Failure>,
-    /// About secrets that are in effect, but may not be what the operator meant.
+    /// About files that are in effect, but may not be what the operator meant.
     pub(crate) warnings: Vec<String>,
+    /// The one among `warnings` that the status shows too. The others would help to guess a secret.
+    pub(crate) ca_warning: Option<String>,
     /// What must be equal on all nodes, by label.
     pub(crate) compared: ticketing_cluster::Secrets,
     rules: Option<Arc<Rules>>,
@@ -131,7 +136,7 @@ impl Pass<'_> {
         self.failures.extend(own.iter().flatten().filter_map(|claim| claim.failure()));
         let [client, admin, peer] = own.map(|claim| claim?.effective());
 
-        let certificates = self.certificates()?;
+        let certificates = self.certificates(policy.as_deref())?;
         let Certificates { pair, client_ca, admin_pair, peer: peer_tls } = &certificates;
         let verifier = client_ca.as_ref().map(|ca| Arc::clone(&ca.verifier));
         let current = Current {
@@ -144,12 +149,14 @@ impl Pass<'_> {
         };
         let tls = peer_tls.as_ref().map(|peer| peer.tls.clone());
         let peer = peer.and_then(SecretSet::peer).cloned();
+        let ca_warning = (!certificates.client_cas_of_peers().is_empty()).then(|| CA_WARNING.to_owned());
         Ok(Loaded {
             admin_tls: admin_pair.as_ref().map(|pair| listener_config(pair, None)).transpose()?,
             peer: peer.map(|secret| ticketing_peer::Config { secret, tls, limits: Limits::default() }),
             expiries: certificates.expiries(),
             failures: self.failures,
-            warnings: claims.iter().flat_map(Claim::warnings).collect(),
+            warnings: claims.iter().flat_map(Claim::warnings).chain(ca_warning.clone()).collect(),
+            ca_warning,
             compared: compared(&claims, &certificates, current.policy.as_deref()),
             current,
             rules,
@@ -224,19 +231,29 @@ impl Pass<'_> {
         let setting = format!("--tenants-file {}", source.path.display());
         let rules =
             source.rules(self.read).map(Arc::new).map_err(|cause| CredentialsError::invalid(&setting, cause));
-        let rules = self.or_previous("tenants file", rules, self.previous.and_then(|it| it.rules.clone()))?;
+        let rules = self.or_previous(TENANTS_FILE, rules, self.previous.and_then(|it| it.rules.clone()))?;
         let previous = self.previous.and_then(|it| it.current.policy.as_deref());
         let policy = source.build(&rules, claims, self.read, previous, &mut self.failures);
         Ok(Some((rules, Arc::new(policy))))
     }
 
-    fn certificates(&mut self) -> Result<Certificates, CredentialsError> {
+    fn certificates(&mut self, policy: Option<&Policy>) -> Result<Certificates, CredentialsError> {
         let (sources, old) = (self.sources, self.previous.map(|it| &it.certificates));
         let mut new =
             Certificates { pair: None, client_ca: None, admin_pair: None, peer: self.peer_certificates()? };
         if let Some(path) = &sources.tls_client_ca {
             let old = old.and_then(|old| old.client_ca.clone());
+            // The new tenants file may be the one that restricts what an added CA can issue.
+            let may_add = !(self.failures.iter().any(|failure| failure.subject == TENANTS_FILE)
+                && policy.is_some_and(Policy::trusts_every_client_ca));
             let ca = Issuers::read(path, self.read).and_then(|ca| {
+                let is_known = |it| old.as_ref().is_none_or(|old| old.certificates.contains(it));
+                if !may_add && !ca.certificates.iter().all(is_known) {
+                    return Err(format!(
+                        "{}: a CA is added only while the tenants file is valid",
+                        path.display()
+                    ));
+                }
                 check_replaced(
                     path,
                     &ca.certificates,
@@ -267,7 +284,8 @@ impl Pass<'_> {
 
     /// Reverts the CA file that has made the nodes trust client certificates.
     fn separate_cas(&mut self, path: &Path, new: &mut Certificates) -> Result<(), CredentialsError> {
-        if new.are_separate() {
+        let old = self.previous.map(|it| &it.certificates);
+        if new.are_separate(old) {
             return Ok(());
         }
         let problem = "contains a CA of --peer-tls-ca, or an intermediate of one, so nodes would trust client certificates";
@@ -275,7 +293,6 @@ impl Pass<'_> {
             "--tls-client-ca",
             format!("{} {problem}: use a separate CA", path.display()),
         );
-        let old = self.previous.map(|it| &it.certificates);
         let choices = old.into_iter().flat_map(|old| {
             [
                 ("client CA", Certificates { client_ca: old.client_ca.clone(), ..new.clone() }),
@@ -283,7 +300,7 @@ impl Pass<'_> {
                 ("pair of CA files", old.clone()),
             ]
         });
-        let (subject, separate) = { choices }.find(|(_, choice)| choice.are_separate()).unzip();
+        let (subject, separate) = { choices }.find(|(_, choice)| choice.are_separate(old)).unzip();
         *new = self.or_previous(subject.unwrap_or_default(), Err(error), separate)?;
         Ok(())
     }
@@ -328,11 +345,18 @@ impl Pass<'_> {
 }
 
 impl Certificates {
-    fn are_separate(&self) -> bool {
-        !self.client_ca.as_ref().zip(self.peer.as_ref()).is_some_and(|(clients, peer)| {
-            let peer = peer.tls.certificates();
-            clients.are_under(&peer.ca, &peer.own)
-        })
+    /// An intermediate of the peer CA is tolerated at startup, and then for as long as it stays.
+    fn are_separate(&self, old: Option<&Self>) -> bool {
+        let both = self.client_ca.as_ref().zip(self.peer.as_ref());
+        !both.is_some_and(|(clients, peer)| clients.include_any(&peer.tls.certificates().ca))
+            && old.is_none_or(|old| self.client_cas_of_peers().is_subset(&old.client_cas_of_peers()))
+    }
+
+    /// The public keys of the client CAs that the nodes trust too.
+    fn client_cas_of_peers(&self) -> BTreeSet<Vec<u8>> {
+        let (Some(clients), Some(peer)) = (&self.client_ca, &self.peer) else { return BTreeSet::new() };
+        let peer = peer.tls.certificates();
+        clients.keys_under(&peer.ca, &peer.own)
     }
 
     fn expiries(&self) -> Vec<Expiry> {

@@ -15,7 +15,6 @@ pub(crate) mod store;
 pub(crate) mod usage;
 mod writes;
 
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::thread;
@@ -30,7 +29,7 @@ pub use crate::credentials::error::CredentialsError;
 use crate::credentials::expiry::Expiry;
 pub(crate) use crate::credentials::loader::Loaded;
 use crate::credentials::loader::Sources;
-use crate::credentials::store::FileStore;
+use crate::credentials::store::{FileStore, IgnoredChange};
 use crate::credentials::usage::{SecretUsage, SessionsBySecret};
 use crate::policy::Policy;
 
@@ -43,8 +42,7 @@ pub(crate) struct Credentials {
     /// Whether replaced files are reloaded without a signal.
     pub(crate) is_polled: bool,
     active: RwLock<Arc<Loaded>>,
-    /// The files that were edited in place, and are not in effect.
-    edited: Mutex<Vec<PathBuf>>,
+    ignored: Mutex<Vec<IgnoredChange>>,
     /// The peer credentials of a cluster node, shared by all peer connections.
     peer: Option<ticketing_peer::Config>,
     pub(crate) usage: SecretUsage,
@@ -102,7 +100,7 @@ impl Credentials {
             is_polled: config.auto_reload,
             peer: loaded.peer.clone(),
             active: RwLock::new(Arc::new(loaded)),
-            edited: Mutex::default(),
+            ignored: Mutex::default(),
             usage: SecretUsage::default(),
             reloads: AtomicU64::new(0),
         })
@@ -139,9 +137,9 @@ impl Credentials {
         self.active().expiries.clone()
     }
 
-    /// The files that were edited in place, and need SIGHUP.
-    pub(crate) fn edited(&self) -> Vec<PathBuf> {
-        self.edited.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    /// The changed files that need an action of the operator.
+    pub(crate) fn ignored(&self) -> Vec<IgnoredChange> {
+        self.ignored.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Logs expired, expiring and untrusted certificates.
@@ -160,7 +158,7 @@ impl Credentials {
     /// If no thread can be started. An unusable file is one of the result's failures instead.
     pub(crate) async fn read(&self, trigger: Trigger) -> Result<Option<Loaded>, CredentialsError> {
         let (sources, store, previous) = (Arc::clone(&self.sources), Arc::clone(&self.store), self.active());
-        let (loaded, edited) = on_own_thread(move || {
+        let (loaded, ignored) = on_own_thread(move || {
             let mut store = store.lock().unwrap_or_else(PoisonError::into_inner);
             if trigger == Trigger::Signal {
                 store.accept_all();
@@ -168,10 +166,10 @@ impl Credentials {
             let has_changed = trigger == Trigger::Signal || store.poll();
             let is_due = has_changed || trigger == Trigger::Retry;
             let loaded = is_due.then(|| sources.load(&mut store, Some(&previous))).transpose()?;
-            Ok((loaded.filter(|new| has_changed || new.failures != previous.failures), store.edited()))
+            Ok((loaded.filter(|new| has_changed || new.failures != previous.failures), store.ignored()))
         })
         .await?;
-        *self.edited.lock().unwrap_or_else(PoisonError::into_inner) = edited;
+        *self.ignored.lock().unwrap_or_else(PoisonError::into_inner) = ignored;
         Ok(loaded)
     }
 

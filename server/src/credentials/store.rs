@@ -21,6 +21,12 @@ const SETTLE_POLLS: u32 = 2;
 /// A settled file waits this many polls for the others to settle, so that a certificate and its key change together.
 const MAX_DEFERRED_POLLS: u32 = 5;
 
+const EDITED: &str = "was edited in place, and needs SIGHUP or a replacement by a rename";
+const DETACHED: &str = "was replaced outside its mount, and needs a restart: mount its directory instead";
+
+/// A file whose change is not in effect, and the rest of a sentence that starts with its path.
+pub(crate) type IgnoredChange = (PathBuf, &'static str);
+
 /// The credential files, by path.
 pub(crate) struct FileStore {
     files: BTreeMap<PathBuf, TrackedFile>,
@@ -46,6 +52,8 @@ struct Observation {
     entry: Option<DirectoryEntry>,
     /// The file was replaced during the read, so the contents may belong to another ID.
     is_torn: bool,
+    /// The number of its hard links, if that is known.
+    links: Option<u64>,
 }
 
 #[derive(Default)]
@@ -68,6 +76,8 @@ struct TrackedFile {
     /// Whether `entry` was written since a file was last renamed to it.
     is_written: bool,
     unchanged_polls: u32,
+    /// The last known number of hard links, if it has ever had one. A mount of a single file outlives the last link.
+    links: Option<u64>,
 }
 
 impl FileStore {
@@ -121,12 +131,14 @@ impl FileStore {
         is_due
     }
 
-    /// The files whose contents were changed in place, and are not in effect.
-    pub(super) fn edited(&self) -> Vec<PathBuf> {
-        let is_ignored = |file: &TrackedFile| {
-            file.is_edited() && file.is_settled() && file.error.is_none() && file.contents != file.accepted
+    /// The changes that no poll will accept.
+    pub(super) fn ignored(&self) -> Vec<IgnoredChange> {
+        let cause = |file: &TrackedFile| match file.links {
+            _ if file.error.is_some() => None,
+            Some(0) => Some(DETACHED),
+            _ => (file.is_edited() && file.is_settled() && file.contents != file.accepted).then_some(EDITED),
         };
-        self.files.iter().filter(|(_, file)| is_ignored(file)).map(|(path, _)| path.clone()).collect()
+        self.files.iter().filter_map(|(path, file)| Some((path.clone(), cause(file)?))).collect()
     }
 
     fn scan(&mut self) {
@@ -153,9 +165,10 @@ impl FileStore {
             let target = id.as_ref().map(|id| id.target.clone()).or_else(|| std::path::absolute(&file).ok());
             let entry = monitor.zip(target).and_then(|(monitor, target)| monitor.watch(&target));
             let contents = read_file(&file, max_bytes).map_err(|error| error.to_string());
-            Observation { contents, is_torn: identify() != id, id, entry }
+            Observation { contents, is_torn: identify() != id, id, entry, links: links(&file) }
         };
-        let failed = |error| Observation { contents: Err(error), id: None, entry: None, is_torn: false };
+        let failed =
+            |error| Observation { contents: Err(error), id: None, entry: None, is_torn: false, links: None };
         self.reader.run(path, read).unwrap_or_else(failed)
     }
 }
@@ -179,6 +192,16 @@ impl FileId {
     }
 }
 
+#[cfg(unix)]
+fn links(path: &Path) -> Option<u64> {
+    fs::metadata(path).ok().map(|metadata| std::os::unix::fs::MetadataExt::nlink(&metadata))
+}
+
+#[cfg(not(unix))]
+const fn links(_: &Path) -> Option<u64> {
+    None
+}
+
 impl TrackedFile {
     fn notice(&mut self, event: &Event) {
         match event {
@@ -189,7 +212,8 @@ impl TrackedFile {
         self.unchanged_polls = 0;
     }
 
-    fn update(&mut self, Observation { contents, id, entry, is_torn }: Observation) {
+    fn update(&mut self, Observation { contents, id, entry, is_torn, links }: Observation) {
+        self.links = links.filter(|links| *links > 0 || self.links.is_some()).or(self.links);
         let mut has_changed = is_torn || contents.as_ref().err() != self.error.as_ref();
         if entry != self.entry && (id.is_some() || self.entry.is_none()) {
             (self.entry, self.is_written) = (entry, false);

@@ -259,6 +259,40 @@ async fn neither_ca_file_can_take_the_other_ones_ca() {
 }
 
 #[tokio::test]
+async fn an_intermediate_of_the_peer_ca_is_rejected_only_by_the_reload_that_adds_it() {
+    let mut params = rcgen::CertificateParams::default();
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let key = || rcgen::KeyPair::generate().unwrap();
+    let root = rcgen::CertifiedIssuer::self_signed(params.clone(), key()).unwrap();
+    let [first, second] = [(); 2].map(|()| params.signed_by(&key(), &root).unwrap().pem());
+    let node = Node::new();
+    node.write("peer-ca", root.pem());
+    let separate = node.start().unwrap();
+    node.write("client-ca", &first);
+    assert!(reload(&separate).await.contains("use a separate CA") && separate.active().ca_warning.is_none());
+
+    let credentials = node.start().unwrap();
+    node.install("peer-tls", &node.peers.issue("node", &["localhost"]));
+    assert_eq!(reload(&credentials).await, "");
+    assert!(credentials.active().ca_warning.is_some());
+    node.write("client-ca", first + &second);
+    assert!(reload(&credentials).await.contains("use a separate CA"));
+}
+
+#[tokio::test]
+async fn a_client_ca_is_not_added_without_the_tenants_file_that_may_restrict_it() {
+    let (node, other) = (Node::new(), Authority::new());
+    node.write("tenants", POLICY.replace("certificate_issuer", "#"));
+    let credentials = node.start().unwrap();
+    let trusted = || credentials.active().compared["client CA"].len();
+    node.write("tenants", POLICY.replace("issuer_file", "issuer_fil"));
+    node.write("client-ca", [&node.shop, &other].map(|ca| fs::read(ca.root_file()).unwrap()).concat());
+    assert!(reload(&credentials).await.contains("client-ca") && trusted() == 1);
+    node.write("tenants", POLICY);
+    assert!(reload(&credentials).await.is_empty() && trusted() == 2);
+}
+
+#[tokio::test]
 async fn only_the_issuer_of_a_credential_can_issue_its_identity() {
     let (node, other) = (Node::new(), Authority::new());
     let credentials = node.start().unwrap();
@@ -307,5 +341,5 @@ async fn no_replacement_picks_up_an_edit_of_another_file() {
         replace(name, &good).await;
         assert_eq!(causes(&credentials), "");
     }
-    assert_eq!(credentials.edited().len(), files.len() - replaced.len());
+    assert_eq!(credentials.ignored().len(), files.len() - replaced.len());
 }

@@ -130,6 +130,11 @@ impl Policy {
             .filter_map(|credential| Some((&*credential.name, credential.issuers.as_deref()?)))
     }
 
+    /// Whether any CA in `--tls-client-ca` can issue the certificate of some credential.
+    pub(crate) fn trusts_every_client_ca(&self) -> bool {
+        self.credentials.values().any(|it| !it.is_disabled && it.san.is_some() && it.issuers.is_none())
+    }
+
     /// A warning if one tenant's CA could issue a certificate that is all that another tenant's client needs.
     pub(crate) fn issuer_warning(&self) -> Option<String> {
         let with_san = || self.credentials.values().filter(|credential| credential.san.is_some());

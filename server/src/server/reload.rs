@@ -58,10 +58,10 @@ fn certificate_state(shared: &Shared) -> (i64, Vec<Option<i64>>) {
 
 /// Returns whether a new version is in effect.
 async fn reload(shared: &Shared, cluster: Option<&Cluster>, trigger: Trigger) -> bool {
-    let (previous, edited) = (shared.credentials.active(), shared.credentials.edited());
+    let (previous, ignored) = (shared.credentials.active(), shared.credentials.ignored());
     let loaded = shared.credentials.read(trigger).await;
-    for path in shared.credentials.edited().iter().filter(|path| !edited.contains(path)) {
-        warn!(?path, "file was edited in place and is not in effect: send SIGHUP, or replace it by a rename");
+    for (path, cause) in shared.credentials.ignored().iter().filter(|file| !ignored.contains(file)) {
+        warn!(?path, "file {cause}");
     }
     match loaded {
         Ok(Some(loaded)) => {

@@ -61,7 +61,10 @@ impl Fixture {
         }
         assert!(!self.store.poll());
         assert_eq!([self.read("a"), self.read("b")], contents);
-        assert_eq!(self.store.edited(), edited.iter().map(|name| self.path(name)).collect::<Vec<_>>());
+        assert_eq!(
+            self.store.ignored(),
+            edited.iter().map(|name| (self.path(name), EDITED)).collect::<Vec<_>>()
+        );
     }
 }
 
@@ -168,4 +171,20 @@ fn an_inode_number_does_not_decide_between_an_edit_and_a_replacement() {
     files.replace("b", "newest");
     files.write("b", "half");
     files.expect(["old", "newer"], &["a", "b"]);
+}
+
+/// The path of a descriptor behaves like a mount of a single file.
+#[test]
+#[cfg(target_os = "linux")]
+fn a_replacement_that_a_mount_hides_is_reported() {
+    let mut files = Fixture::new();
+    let open = [(); 2].map(|()| fs::File::open(files.path("a")).unwrap());
+    let [mounted, unlinked] =
+        open.each_ref().map(|file| format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(file)));
+    files.read(&mounted);
+    files.replace("a", "new");
+    // A program can pass a secret in a file that has no name.
+    files.read(&unlinked);
+    files.store.accept_all();
+    assert_eq!(files.store.ignored(), [(mounted.into(), DETACHED)]);
 }
