@@ -205,7 +205,8 @@ fn tls_error(error: io::Error) -> ConnectionError {
         rejection
     } else if let Some(refused) = refused {
         ConnectionError::Tls(io::Error::new(error.kind(), Unverified(refused.clone())))
-    } else if error.kind() == io::ErrorKind::UnexpectedEof {
+    } else if matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) {
+        // A server that closes without reading the hello causes a reset.
         ConnectionError::ClosedBefore(Stage::Tls)
     } else {
         ConnectionError::Io(error)
@@ -235,4 +236,16 @@ fn certificate_rejection(error: &io::Error) -> Option<ConnectionError> {
         AlertDescription::BadCertificate => "see the server log",
         _ => return None,
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_close_during_the_tls_handshake_suggests_a_connection_limit() {
+        for kind in [io::ErrorKind::UnexpectedEof, io::ErrorKind::ConnectionReset] {
+            assert!(tls_error(kind.into()).to_string().contains("connection limit"), "{kind}");
+        }
+    }
 }
