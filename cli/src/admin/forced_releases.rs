@@ -6,8 +6,9 @@ use comfy_table::{Table, presets};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::admin::locks::{client, escaped, with_credential};
+use crate::admin::locks::{client, with_credential};
 use crate::args::ForcedReleases;
+use crate::output::escaped;
 use crate::output::failure::{Failure, print_result};
 use crate::output::time_format::timestamp;
 use crate::output::{self, Format};

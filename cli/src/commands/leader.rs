@@ -6,8 +6,8 @@ use std::pin::pin;
 use serde_json::{Value, json};
 use ticketing::{KeyStatus, Leader, TicketBroker};
 
-use crate::admin::locks::escaped;
 use crate::args::{self, Connection};
+use crate::output::escaped;
 use crate::output::exit::Exit;
 use crate::output::failure::{Failure, print_result};
 use crate::output::{self, Format};

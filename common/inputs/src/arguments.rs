@@ -39,8 +39,10 @@ pub fn unquoted_variables(command: &Command) -> Vec<(String, String)> {
             let written = std::env::var(&name).ok()?;
             let is_path =
                 argument.get_value_names().is_some_and(|it| it.iter().any(|it| it == "FILE" || it == "DIR"));
-            // These can contain ` #`.
-            let is_text = is_path || name == "TICKETING_CLIENT_NAME";
+            // These can contain ` #`. In a list of key prefixes, `#` may start the next one.
+            let is_text = is_path
+                || name == "TICKETING_CLIENT_NAME"
+                || name == "TICKETING_EVENT_LOG_PREFIX" && !written.contains(" # ");
             let meant = unquote(if is_text { &written } else { without_comment(&written) });
             let is_kept = meant == written || meant.is_empty() || is_path && Path::new(&written).exists();
             (!is_kept).then(|| (name, meant.to_owned()))

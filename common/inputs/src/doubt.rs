@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::env_file::QUOTES;
+use crate::env_file::{QUOTES, without_comment};
 
 /// The reason to doubt a secret. It reveals no part of the secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +42,8 @@ pub fn doubt(secrets: &[Vec<u8>]) -> Option<Doubt> {
             "includes a name, as in NAME=value, so a copy without it is rejected: remove it everywhere"
         } else if is_one_of_several && is_prose(&line) {
             "looks like a title or a note, and anyone who types it is accepted: start a comment with # and a space"
+        } else if without_comment(&line) != line {
+            "includes a trailing comment, so a copy without it is rejected: remove it everywhere"
         } else {
             return None;
         };
@@ -81,8 +83,11 @@ fn is_prose(line: &str) -> bool {
         part.chars().all(char::is_alphabetic)
             && (capitals * 5 <= part.len() + 4 || capitals == part.len() && capitals <= 12)
     };
+    // These are common in generated passwords.
+    let has_symbol = line.contains(|c| "!\"$%&'<>?@\\^`{|};".contains(c));
     line.contains(char::is_whitespace)
-        || line.split(|c: char| !c.is_alphanumeric()).all(|part| is_word(part) || is_number(part))
+        || !has_symbol
+            && line.split(|c: char| !c.is_alphanumeric()).all(|part| is_word(part) || is_number(part))
 }
 
 #[cfg(test)]
@@ -127,6 +132,7 @@ mod tests {
             ("CHANGE_ME_IN_PRODUCTION", "placeholder"),
             ("\"k3Jt9xQ2mZ7wP4vL\"", "quotes"),
             ("TICKETING_CLIENT_SECRET=k3Jt9xQ2mZ7wP4vL", "a name"),
+            ("k3Jt9xQ2mZ7wP4vL # production", "comment"),
             ("password: k3Jt9xQ2mZ7wP4vL", "a name"),
         ] {
             let message = message(&[line]).unwrap_or_default();
@@ -144,6 +150,7 @@ mod tests {
             "JBSWYDPEHPKPXPJBSWYDPEHPKP",
             "19294382498107228161",
             "$x9!Qm2#vL7@pZ4^",
+            "q!Rt@7^mz&Kp?w;4",
         ] {
             assert_eq!(message(&[RANDOM, line]), None, "{line}");
         }

@@ -16,13 +16,12 @@ pub fn unquote(text: &str) -> &str {
     QUOTES.into_iter().find_map(|(open, close)| text.strip_prefix(open)?.strip_suffix(close)).unwrap_or(text)
 }
 
-/// Returns the text before a trailing comment.
+/// Returns the text before a trailing comment. A comment that further lines follow stays, so that a list loses nothing.
 pub(crate) fn without_comment(text: &str) -> &str {
-    [" #", "\t#"]
-        .into_iter()
-        .filter_map(|mark| text.find(mark))
-        .min()
-        .map_or(text, |end| text.split_at(end).0)
+    let start = [" #", "\t#"].into_iter().filter_map(|mark| text.find(mark)).min();
+    let parts =
+        start.map(|start| text.split_at(start)).filter(|(_, comment)| !comment.trim_end().contains('\n'));
+    parts.map_or(text, |(before, _)| before)
 }
 
 /// Returns why a path is probably not the one that was meant, as in "the path has quotes".
@@ -36,7 +35,8 @@ pub(crate) fn without_comment(text: &str) -> &str {
 pub fn path_defect(path: &str) -> Option<&'static str> {
     let is_quote = |c: char| c == '`' || QUOTES.iter().any(|&(open, close)| c == open || c == close);
     let is_hidden = |c: char| c != ' ' && is_invisible(c);
-    let has_variable = path.rsplit_once('/').is_some_and(|(_, name)| name.starts_with('$'))
+    let has_variable = path.split('/').any(|name| name.starts_with('$'))
+        || path.split('$').skip(1).any(|name| name.bytes().take_while(u8::is_ascii_uppercase).count() > 1)
         || path.starts_with('%') && path.matches('%').count() > 1;
     if path.starts_with(is_quote) || path.ends_with(is_quote) {
         Some("has quotes")
@@ -50,5 +50,16 @@ pub fn path_defect(path: &str) -> Option<&'static str> {
         Some("has an unexpanded placeholder")
     } else {
         None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_comment_never_hides_the_following_lines() {
+        assert_eq!(without_comment("a,\nb # the last\r\n"), "a,\nb");
+        assert_eq!(without_comment("a, # the first\nb"), "a, # the first\nb");
     }
 }

@@ -131,7 +131,7 @@ fn resolve_one(setting: &'static str, kind: Kind, value: &Path, base: &Path) -> 
     let path = absolute(&base.join(value))?;
     if let Some(defect) = path_defect(&value.to_string_lossy()) {
         let warning = "path has quotes, spaces or a placeholder, using its literal name";
-        return match legacy.or_else(|| Some(path).filter(|path| path.exists())) {
+        return match legacy.or_else(|| Some(path).filter(|path| has_only_existing_defects(path))) {
             Some(existing) => resolved(existing, Some(warning), None),
             None => Err(format!(
                 "the path {:?} {defect}, and does not exist: correct it",
@@ -149,6 +149,12 @@ fn resolve_one(setting: &'static str, kind: Kind, value: &Path, base: &Path) -> 
     }
     let warning = "using the existing path relative to the working directory, not to the config file";
     resolved(legacy, Some(warning), both.then_some(path))
+}
+
+/// Whether the part of the path that does not exist yet is ordinary. The name of an existing directory is no accident.
+fn has_only_existing_defects(path: &Path) -> bool {
+    let new = path.ancestors().find(|it| it.exists()).and_then(|existing| path.strip_prefix(existing).ok());
+    new.is_some_and(|new| path_defect(&new.to_string_lossy()).is_none())
 }
 
 #[cfg(test)]

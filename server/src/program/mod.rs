@@ -12,7 +12,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use ticketing_cluster::DataDirError;
-use ticketing_inputs::{Reader, unknown_variables};
+use ticketing_inputs::{Reader, path_defect, unknown_variables};
 use tokio::runtime::Builder;
 use tracing::{debug, info, warn};
 
@@ -84,6 +84,11 @@ fn run_server(
     }
     debug!(settings = ?texts(&explicit), "explicit settings");
     paths.iter().for_each(Resolved::log);
+    for prefix in &config.event_log_prefixes {
+        if let Some(defect) = path_defect(prefix) {
+            warn!(prefix, "--event-log-prefix {defect}, so it may match no key");
+        }
+    }
     process::raise_open_files(u64::from(config.limits.connections) + config.reserved_descriptors());
     fit(&mut config, &explicit, Resources::detect());
     let outcome = run(config);

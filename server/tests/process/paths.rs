@@ -72,6 +72,7 @@ fn a_data_dir_of_an_earlier_release_stays_in_use() {
     for name in ["locks", "~/locks", "$HOME/locks"] {
         let machine = Machine::new(&format!("data-dir = '{name}'"));
         let legacy = machine.path("one").join(name);
+        fs::create_dir_all(legacy.parent().unwrap()).unwrap();
         take_lock(&Server::builder().data_dir(&legacy).start());
         let server = machine.server_in("one").start();
         assert_lock_is_held(&server);
@@ -157,6 +158,8 @@ fn a_data_dir_from_an_env_file_never_selects_a_new_directory() {
         "{}/${NODE}",
         "{}/$(POD)",
         "{}/$NODE",
+        "{}/$NODE/locks",
+        "{}/node-$ID",
         "{}-{{ .Name }}",
     ] {
         let server = machine.server_in("one").env("TICKETING_DATA_DIR", form.replace("{}", &volume));
@@ -176,5 +179,14 @@ fn an_existing_directory_with_quotes_or_spaces_stays_in_use() {
         let server = machine.server_in("one").env("TICKETING_DATA_DIR", name).start();
         assert_lock_is_held(&server);
         server.wait_log("using its literal name");
+    }
+}
+
+#[test]
+fn a_new_directory_can_be_in_an_existing_one_of_any_name() {
+    for name in ["disk #2", "نیم\u{200c}فاصله", "$HOME"] {
+        let machine = Machine::new("");
+        fs::create_dir(machine.path(name)).unwrap();
+        take_lock(&Server::builder().data_dir(&machine.path(name).join("locks")).start());
     }
 }
