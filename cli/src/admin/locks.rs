@@ -9,7 +9,7 @@ use ticketing_admin_client::escape;
 
 use crate::admin::connection::{block_on, read};
 use crate::args::{Ls, Release, Show, Sort};
-pub(crate) use crate::output::escaped;
+use crate::output::escaped;
 use crate::output::exit::Exit;
 use crate::output::failure::{Failure, print_result};
 use crate::output::time_format::{duration, since};
