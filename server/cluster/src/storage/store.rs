@@ -280,7 +280,11 @@ impl Store {
             return;
         }
         let closed = self.replay().and_then(|contents| {
-            if contents.changed_weight() <= MAX_CHECKPOINT_BYTES { self.end_wal(contents) } else { Ok(()) }
+            if contents.changed_weight() <= MAX_CHECKPOINT_BYTES {
+                return self.end_wal(contents);
+            }
+            warn!("the WAL is too long to checkpoint: restart this node before a rollback to a release without a WAL");
+            Ok(())
         });
         if let Err(problem) = closed {
             warn!(%problem, "cannot checkpoint the WAL: earlier releases cannot open this data directory");

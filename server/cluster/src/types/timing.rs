@@ -153,7 +153,8 @@ impl Timing {
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: u64::MAX,
             purge_batch_size: 1,
-            backoff: Some("100ms".to_owned()),
+            // A single value would double. A purge waits for a stream that is backing off.
+            backoff: Some("100ms 100ms 100ms".to_owned()),
             ..openraft::Config::default()
         };
         config.validate().map(Arc::new)
