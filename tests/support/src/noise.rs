@@ -1,4 +1,4 @@
-//! A tenant that keeps one shared resource exhausted, for tests and benchmarks of isolation.
+//! A tenant that keeps one shared resource exhausted, for benchmarks of isolation, and a server for its tests.
 
 use std::collections::VecDeque;
 use std::io::{BufRead as _, BufReader, ErrorKind, Read as _, Write as _};
@@ -17,14 +17,16 @@ use crate::{Reply, Server, ServerBuilder, TIMEOUT, operator, wait_until, wire};
 
 /// The client secret of the tenant `quiet`, which owns the prefix `quiet/`.
 pub const QUIET_SECRET: &str = "the-secret-of-the-quiet-tenant";
-const NOISY_SECRET: &str = "the-secret-of-the-noisy-tenant";
+/// The same for the tenant `noisy`.
+pub const NOISY_SECRET: &str = "the-secret-of-the-noisy-tenant";
 
-/// HTTP basic authentication with the admin secrets that [`two_tenants`] writes.
-const QUIET_ADMIN: &str = "authorization: Basic OnRoZS1hZG1pbi1zZWNyZXQtb2YtcXVpZXQ=\r\n";
-const NOISY_ADMIN: &str = "authorization: Basic OnRoZS1hZG1pbi1zZWNyZXQtb2Ytbm9pc3k=\r\n";
+/// The HTTP header that authenticates the admin credential of `quiet`.
+pub const QUIET_ADMIN: &str = "authorization: Basic OnRoZS1hZG1pbi1zZWNyZXQtb2YtcXVpZXQ=\r\n";
+/// The same for `noisy`.
+pub const NOISY_ADMIN: &str = "authorization: Basic OnRoZS1hZG1pbi1zZWNyZXQtb2Ytbm9pc3k=\r\n";
 
 /// The server's limit of each resource, of which each tenant gets about half.
-const LIMIT: u64 = 64;
+pub const LIMIT: u64 = 64;
 
 /// The connections that a [`Noise`] keeps open to one node: more than any of its limits.
 const CONNECTIONS: usize = 150;

@@ -1,5 +1,7 @@
 //! The instructions and the isolation guarantee in `docs/tenants.md`, on real clusters with the real client.
 
+mod noisy;
+
 use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -7,7 +9,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use ticketing::blocking::TicketBroker;
-use ticketing_test_support::noise::{Noise, QUIET_SECRET, Resource, quiet_request, two_tenants};
+use ticketing_test_support::noise::{NOISY_SECRET, two_tenants};
 use ticketing_test_support::{Cluster, Raw, Reply, Server, Signal, TIMEOUT, wait_until, wire};
 
 use super::{Sandbox, block, blocks};
@@ -122,8 +124,6 @@ fn the_migration_runbook_causes_no_client_error() {
     wait_until("the policies match", TIMEOUT, || cluster.status_contains(2, "\"differing_members\":[]"));
 }
 
-const NOISY_SECRET: &str = "the-secret-of-the-noisy-tenant";
-
 /// The global limit of each resource but connections, of which each of two tenants gets half.
 const LIMIT: u64 = 8;
 
@@ -211,99 +211,6 @@ fn a_tenant_at_all_its_quotas_causes_no_error_for_another_across_a_failover() {
     held.renew(LONG).unwrap();
     held.release().unwrap();
     waiting.join().unwrap();
-}
-
-/// Uses every resource as the quiet tenant, on a new connection, and runs the health checks.
-fn expect_service(cluster: &Cluster, id: u64) {
-    let (leader, key) = (cluster.node(cluster.leader()), format!("quiet/{id}"));
-    // A flood from the same host can evict a handshake, so this retries like a client.
-    let mut opened = None;
-    wait_until("a session opens", TIMEOUT, || {
-        opened = Raw::try_open_with(leader.addr(), QUIET_SECRET.as_bytes(), ";ext=1;ext=2;ext=3;ext=4;ext=5");
-        opened.is_some()
-    });
-    let mut session = opened.unwrap();
-    session.send([wire::observe(&key, 1, 200, 0), wire::verify(&key, 2)].concat());
-    session.expect(&Reply::busy(2, &key));
-    session.send([3, 4].map(|owner| wire::acquire(&key, owner, 200, 200)).concat());
-    let (token, _) = session.expect_granted_until(&key, 3);
-    session.send(wire::declare(&key, token, "value"));
-    assert!(matches!([session.read(), session.read()], [Reply::Declared { .. }, Reply::Observed { .. }]));
-    session.release_held(&key, token);
-    let (token, _) = session.expect_granted_until(&key, 4);
-    session.release_held(&key, token);
-
-    assert_eq!(quiet_request(leader, "GET /locks").0, 200);
-    for node in cluster.nodes.iter().flatten() {
-        for path in ["/healthz", "/readyz", "/metrics"] {
-            assert_eq!(node.admin_get(path).0, 200, "{path}");
-        }
-    }
-}
-
-#[test]
-#[ignore = "slow: a failover for each resource"]
-fn a_noisy_tenant_causes_no_error_and_no_loss_for_another() {
-    for resource in Resource::ALL {
-        eprintln!("exhausting {resource:?}");
-        let directory = tempfile::tempdir().unwrap();
-        let server = two_tenants(directory.path()).args([
-            "--history=400",
-            "--place-grace=30",
-            "--peer-round-trip=500",
-        ]);
-        let mut cluster = Cluster::start_with(&server, 3, true);
-        let first = cluster.leader();
-
-        let [holder, other] = [(); 2].map(|()| client(&cluster, QUIET_SECRET));
-        let held = holder.try_acquire("quiet/seat", Duration::from_secs(15)).unwrap();
-        let kept = held.keep(LONG).unwrap();
-        let mut watch = other.watch("quiet/leader");
-        assert_eq!(watch.next().unwrap().unwrap(), None);
-        let watching = thread::spawn(move || watch.next().unwrap().unwrap().unwrap().value);
-        let waiting =
-            thread::spawn(move || other.acquire("quiet/seat", LONG, LONG).unwrap().release().unwrap());
-        wait_until("the waiter is in the log", TIMEOUT, || {
-            cluster.node(first).metric("ticketing_places") == Some(1.0)
-        });
-        expect_service(&cluster, 0);
-
-        let noise = [0, 1, 2].map(|node| Noise::start(resource, cluster.node(node)));
-        let exhaust = |cluster: &Cluster, earlier: u64| {
-            let leader = cluster.leader();
-            expect_service(cluster, earlier);
-            noise[leader].wait_exhausted();
-            expect_service(cluster, earlier + 1);
-            let history = quiet_request(cluster.node(leader), &format!("GET /history?key=quiet/{earlier}")).1;
-            assert!(history.contains("\"released\""), "{history}");
-            let quota = format!("{resource:?}").to_lowercase();
-            if matches!(
-                resource,
-                Resource::Connections | Resource::Waiters | Resource::Tombstones | Resource::Observers
-            ) {
-                let is_rejected =
-                    || tenant_metric(cluster.node(leader), "rejected_total", "noisy", &quota) > 0.0;
-                wait_until("the noisy tenant is at its quota", TIMEOUT, is_rejected);
-            }
-        };
-        exhaust(&cluster, 10);
-        cluster.kill(first);
-        exhaust(&cluster, 20);
-        // The clients reconnect to a node that is already under load.
-        cluster.restart(first);
-        let restarted = Noise::start(resource, cluster.node(first));
-        restarted.wait_exhausted();
-        wait_until("the node is ready", TIMEOUT, || cluster.node(first).admin_get("/readyz").0 == 200);
-        expect_service(&cluster, 30);
-
-        let leadership = client(&cluster, QUIET_SECRET).campaign("quiet/leader", "value").unwrap();
-        assert_eq!(watching.join().unwrap(), "value");
-        leadership.resign().unwrap();
-        held.renew(LONG).unwrap();
-        assert!(!kept.is_lost() && !waiting.is_finished());
-        held.release().unwrap();
-        waiting.join().unwrap();
-    }
 }
 
 #[test]
