@@ -719,7 +719,7 @@ paths:
                   "locks": {"unseen": null, "longest_queues": [], "oldest": [], "ending_first": []},
                   "charts": {"ago": [0.0], "rates": [], "times": []},
                   "limits": [{"what": "Locks held", "used": 0, "max": 1000000, "setting": "max-held"}],
-                  "certificates": [], "refusals": [], "elections": []}
+                  "policy": null, "certificates": [], "refusals": [], "elections": []}
         "403": { $ref: "#/components/responses/Forbidden" }
 
 components:
@@ -1000,40 +1000,42 @@ components:
           properties:
             standing: { type: integer, minimum: 0 }
             max: { type: integer, minimum: 0 }
-        policy:
-          description: The tenants file in force; null without `--tenants-file`
-          type: [object, "null"]
-          required: [digest, differing_members, tenants]
-          properties:
-            digest: { type: string, description: Equal on nodes with the same policy. It excludes secrets }
-            differing_members:
-              description: Reachable members that have another policy, or none
-              type: array
-              items: { type: string }
-            tenants:
-              type: array
-              items:
-                type: object
-                required: [name, isolated, denied, quotas]
-                properties:
-                  name: { type: string }
-                  isolated: { type: boolean, description: False while `allow_default` is set }
-                  denied: { type: integer, minimum: 0, description: Requests of its clients that lacked a right }
-                  quotas:
-                    description: |
-                      By resource: `held`, `waiters`, `observers`, `tombstones` and `connections`. Followers
-                      report only the usage of connections
-                    type: object
-                    additionalProperties:
-                      type: object
-                      required: [used, max, rejected]
-                      properties:
-                        used: { type: integer, minimum: 0 }
-                        max: { type: integer, minimum: 0 }
-                        rejected: { type: integer, minimum: 0 }
+        policy: { $ref: "#/components/schemas/Policy" }
         next_token:
           description: A lower bound for the next fencing token
           $ref: "#/components/schemas/Number64"
+
+    Policy:
+      description: The tenants file in force; null without `--tenants-file`
+      type: [object, "null"]
+      required: [digest, differing_members, tenants]
+      properties:
+        digest: { type: string, description: Equal on nodes with the same policy. It excludes secrets }
+        differing_members:
+          description: Reachable members that have another policy, or none
+          type: array
+          items: { type: string }
+        tenants:
+          type: array
+          items:
+            type: object
+            required: [name, isolated, denied, quotas]
+            properties:
+              name: { type: string }
+              isolated: { type: boolean, description: False while `allow_default` is set }
+              denied: { type: integer, minimum: 0, description: Requests of its clients that lacked a right }
+              quotas:
+                description: |
+                  By resource: `held`, `waiters`, `observers`, `tombstones` and `connections`. Followers
+                  report only the usage of connections
+                type: object
+                additionalProperties:
+                  type: object
+                  required: [used, max, rejected]
+                  properties:
+                    used: { type: integer, minimum: 0 }
+                    max: { type: integer, minimum: 0 }
+                    rejected: { type: integer, minimum: 0 }
 
     Cluster:
       description: The cluster as this node sees it
@@ -1206,6 +1208,7 @@ components:
         - locks
         - charts
         - limits
+        - policy
         - certificates
         - refusals
         - forced_releases
@@ -1255,6 +1258,7 @@ components:
               used: { type: integer, minimum: 0 }
               max: { type: integer, minimum: 0 }
               setting: { type: string, description: The flag without its dashes }
+        policy: { $ref: "#/components/schemas/Policy" }
         certificates: { $ref: "#/components/schemas/Certificates" }
         refusals:
           description: Counts of errors and rejections, by cause
