@@ -68,8 +68,19 @@ impl Load {
 fn the_example_policy_has_the_documented_quotas() {
     let sandbox = Sandbox::new(&[]);
     fs::write(sandbox.0.path().join("tenants.toml"), &blocks(PAGE, "toml")[0]).unwrap();
-    let output = sandbox.shell(&block(PAGE, "oncall.secret")).run().expect(0).stdout;
-    assert_eq!(output.trim_end(), blocks(PAGE, "text")[0]);
+    let mut check = sandbox.shell(&block(PAGE, "oncall.secret"));
+    // The defaults are lower on a small machine.
+    let limits = [
+        ("HELD", 1_000_000),
+        ("WAITERS", 1_000_000),
+        ("OBSERVERS", 100_000),
+        ("TOMBSTONES", 100_000),
+        ("CONNECTIONS", 10_000),
+    ];
+    check.envs(limits.map(|(name, limit)| (format!("TICKETING_MAX_{name}"), limit.to_string())));
+    let output = check.run().expect(0).stdout;
+    let (shown, _) = output.split_once("--max-places").unwrap();
+    assert_eq!(format!("{shown}…"), blocks(PAGE, "text")[0]);
 }
 
 #[test]
