@@ -87,11 +87,14 @@ impl Engine {
 
     /// Every waiter is in its key's queue exactly once, and the limits hold.
     fn check_queues(&self) -> Result<(), &'static str> {
-        let mut queued = 0;
+        let (mut queued, (longest_restored, restored)) = (0, self.restored_queues);
         for (id, lock) in self.locks.iter() {
             let Some(queue) = lock.queue.as_deref() else { continue };
             queue.check()?;
-            ensure(queue.len() <= self.limits.waiters_per_key, "no queue is longer than its limit")?;
+            ensure(
+                queue.len() <= self.limits.waiters_per_key.max(longest_restored),
+                "no queue is longer than its limit",
+            )?;
             queued += queue.len() as usize;
             for (position, waiter) in queue.positions() {
                 let waiter = self.waiters.get(waiter).ok_or("each queue entry refers to a waiter")?;
@@ -108,7 +111,10 @@ impl Engine {
             }
         }
         ensure(queued == self.waiters.len(), "each waiter is in exactly one queue")?;
-        ensure(queued <= self.limit(Resource::Waiters), "the number of waiters is within the limit")
+        ensure(
+            queued <= self.limit(Resource::Waiters).max(restored),
+            "the number of waiters is within the limit",
+        )
     }
 
     /// No waiter that fits is overlooked, and none that does not fit is about to be admitted.

@@ -143,6 +143,8 @@ pub struct Engine {
     pub(crate) observers: Observers,
     /// The time of the last input that left admissions or notifications for the next one.
     pub(crate) backlog_at: Nanos,
+    /// The longest restored queue, and the number of restored waiters. The previous leader may have had higher limits.
+    pub(crate) restored_queues: (u32, usize),
     pub(crate) connections: Connections,
     pub(crate) place_grace_secs: u8,
     pub(crate) max_hold_secs: u32,
@@ -177,6 +179,7 @@ impl Engine {
             admissible: BTreeSet::new(),
             observers: Observers::default(),
             backlog_at: 0,
+            restored_queues: (0, 0),
             connections: Connections::new(),
             place_grace_secs: config.place_grace_secs,
             max_hold_secs: config.max_hold_secs,

@@ -15,7 +15,7 @@
 //! | Waiter: an extended deadline | Lost. The wait restarts at the maximum, and the client enforces its own deadline. |
 //! | Waiter: `position`, `keeps_place`, `is_replicated` | Derived from the entries and their order. |
 //! | `tombstones`, `next_token` | Replicated. Tombstone quotas end with their connections. |
-//! | `leases`, `admissible`, `backlog_at`, occupancy, indexes | Derived. |
+//! | `leases`, `admissible`, `backlog_at`, `restored_queues`, occupancy, indexes | Derived. |
 //! | `tenants` | The quotas are local to each node, and the usage is derived. |
 //! | `connections` | Lost. Waiters and reserved grants get a new grace period to find the leader. |
 //! | `observers` | Lost. Clients repeat the request with the last token that they have seen. |
@@ -31,6 +31,7 @@ use crate::engine::Engine;
 use crate::replication::table::{LockRef, QueueEntryRef, Table};
 use crate::state::grant::{Grant, GrantId, Holder};
 use crate::state::lease::seconds;
+use crate::state::locks::Lock;
 use crate::state::waiters::NewWaiter;
 use crate::types::{ConnId, Effect, Nanos, Share};
 
@@ -143,6 +144,8 @@ impl Engine {
             };
             let Some(id) = self.join(lock, new_waiter) else { continue };
             self.waiters.restored(id, place);
+            let length = self.locks.get(lock).map_or(0, Lock::waiters);
+            self.restored_queues = (self.restored_queues.0.max(length), self.waiters.len());
             with_limit.extend((limit > 0).then_some((id, lock)));
         }
         // A second pass, because no wait starts before that of an earlier insertion.
