@@ -38,7 +38,7 @@ fn main() -> ExitCode {
         // SAFETY: no other thread has started yet.
         #[allow(unsafe_code, reason = "clap reads variables only from the environment")]
         unsafe {
-            std::env::set_var(name, value)
+            std::env::set_var(name, value);
         };
     }
     let matches =

@@ -235,6 +235,10 @@ impl<R: Reply> Session<R> {
     /// Processes bytes that arrive after [`Session::end`], and reports each acquire that they reject, with its owner.
     /// Returns `false` if they are malformed.
     pub(crate) fn read_late(&mut self, bytes: &[u8], mut rejected: impl FnMut(u64, Outcome)) -> bool {
+        #[expect(
+            clippy::wildcard_enum_match_arm,
+            reason = "no other frame is acted on after the session's end"
+        )]
         let report = |frame: Response<'_>| match frame {
             Response::TimedOut { owner, .. } => rejected(owner, Outcome::TimedOut),
             Response::Busy { owner, .. } => rejected(owner, Outcome::Busy),

@@ -138,7 +138,7 @@ impl Host {
         if is_stale(&self.state.borrow()) != was_stale {
             match error {
                 Some(error) => {
-                    warn!(host = self.name, error, "DNS lookup failed; using the last known addresses")
+                    warn!(host = self.name, error, "DNS lookup failed; using the last known addresses");
                 }
                 None => info!(host = self.name, "DNS lookup succeeded again"),
             }

@@ -238,6 +238,7 @@ mod tests {
         // A wrong secret, and a silent connection.
         for failure in [500, 5_500].map(Duration::from_millis) {
             let (mut queue, permits) = (ReserveQueue::new(10), Arc::new(Semaphore::new(10)));
+            #[expect(clippy::async_yields_async, reason = "the handshakes run concurrently")]
             let mut connect = async |host, handshake| {
                 queue.wait(host, || permits.available_permits() > 0, || false).await;
                 let permit = Arc::clone(&permits).try_acquire_owned().unwrap();

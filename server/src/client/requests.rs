@@ -165,6 +165,7 @@ impl Requests {
     pub(crate) fn remove_acquires(&mut self, mut reject: impl FnMut(Operation, u64, &[u8])) {
         let (mut items, mut texts) = (Vec::new(), Vec::new());
         for (&op, key, payload) in self.with_texts() {
+            #[expect(clippy::wildcard_enum_match_arm, reason = "every other request continues earlier work")]
             match op {
                 Op::Acquire { owner, .. } => reject(Operation::Acquire, owner, key),
                 Op::AcquireWithLimit { owner, .. } => reject(Operation::AcquireWithLimit, owner, key),

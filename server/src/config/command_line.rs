@@ -40,7 +40,7 @@ impl CommandLine {
             // SAFETY: no other thread can be reading the environment yet.
             #[allow(unsafe_code, reason = "clap reads variables only from the environment")]
             unsafe {
-                std::env::set_var(name, value)
+                std::env::set_var(name, value);
             };
         }
         matches().and_then(|matches| Self::from_arg_matches(&matches)).unwrap_or_else(|error| error.exit())

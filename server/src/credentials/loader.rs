@@ -33,6 +33,9 @@ const TENANTS_FILE: &str = "tenants file";
 
 const CA_WARNING: &str = "--tls-client-ca contains an intermediate of --peer-tls-ca, so nodes trust client certificates: use a separate CA";
 
+/// A tenants file, and the policy that results from it and its secret files.
+type LoadedPolicy = (Arc<Rules>, Arc<Policy>);
+
 /// The sources of the credentials.
 #[derive(Clone, Debug)]
 pub(super) struct Sources {
@@ -223,10 +226,7 @@ impl Pass<'_> {
     }
 
     /// The secret files of the previous tenants file still apply while the new one is invalid.
-    fn policy(
-        &mut self,
-        claims: &mut Vec<Claim>,
-    ) -> Result<Option<(Arc<Rules>, Arc<Policy>)>, CredentialsError> {
+    fn policy(&mut self, claims: &mut Vec<Claim>) -> Result<Option<LoadedPolicy>, CredentialsError> {
         let Some(source) = &self.sources.policy else { return Ok(None) };
         let setting = format!("--tenants-file {}", source.path.display());
         let rules =

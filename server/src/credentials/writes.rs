@@ -84,7 +84,7 @@ mod system {
                 let name = event.file_name().map(|name| OsStr::from_bytes(name.to_bytes()).to_owned());
                 match name.map(|name| DirectoryEntry { watch: event.wd(), name }) {
                     Some(entry) if event.events().contains(ReadFlags::MOVED_TO) => {
-                        visit(Event::RenamedTo(entry))
+                        visit(Event::RenamedTo(entry));
                     }
                     Some(entry) => visit(Event::Written(entry)),
                     None if event.events().contains(ReadFlags::QUEUE_OVERFLOW) => visit(Event::Overflow),

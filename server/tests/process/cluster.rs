@@ -215,7 +215,8 @@ fn restarted_follower_is_not_ready_without_its_leader() {
 #[test]
 #[ignore = "slow: waits for several polls of the members"]
 fn node_that_clients_cannot_use_is_reported_and_does_not_lead() {
-    let changes: [(fn(ServerBuilder) -> ServerBuilder, _); 2] = [
+    type Change = fn(ServerBuilder) -> ServerBuilder;
+    let changes: [(Change, _); 2] = [
         (|node| node.secret("an outdated client secret"), "Member b has no client secret in common"),
         (|node| node.listen(free_addr()), "Member b does not accept clients at its address"),
     ];

@@ -161,9 +161,10 @@ impl World {
         for endpoint in self.endpoints() {
             let stays_down = matches!(endpoint, Endpoint::Node(slot) if server::with(slot, |ctx, node| node.is_retired || ctx.crashed == Some(slot)));
             let machine = endpoint.machine();
+            let is_delayed = machine.has_run_out_of_space() && now < machine.started_at + RESTART_DELAY;
             if !machine.is_up()
                 && !stays_down
-                && !(machine.has_run_out_of_space() && now < machine.started_at + RESTART_DELAY)
+                && !is_delayed
                 && self.down_until.get(&endpoint).is_none_or(|&at| at <= now)
             {
                 self.start_process(endpoint);

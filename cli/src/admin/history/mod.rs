@@ -39,7 +39,7 @@ pub(crate) fn run(args: &History, format: Format) -> Result<u8, Failure> {
     match (page.holds.is_empty(), window.is_set()) {
         (true, true) => print_result(&format!("no recorded holds {} (time zone {zone})", window.describe()))?,
         (true, false) => {
-            output::note("no finished holds are recorded for this exact key; --at now shows its holders")
+            output::note("no finished holds are recorded for this exact key; --at now shows its holders");
         }
         (false, true) => print_result(&format!("holds {} (time zone {zone})", window.describe()))?,
         (false, false) => {}

@@ -164,7 +164,7 @@ impl Connection {
         (state.group, state.stage, state.since) = (group, stage, Instant::now());
         match stage {
             Stage::Transferring | Stage::Queued => {
-                evictable.insert(group, (state.since, self.id), Arc::clone(self))
+                evictable.insert(group, (state.since, self.id), Arc::clone(self));
             }
             Stage::Running => state.is_evicted = false,
             Stage::Closed => state.permit = None,

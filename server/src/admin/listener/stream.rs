@@ -116,7 +116,7 @@ impl DeadlineStream {
             self.rejection = Some(unsent.split_off(written));
         }
         if !self.is_shut_down {
-            ready!(self.poll_io(cx, |stream, cx| stream.poll_shutdown(cx)))?;
+            ready!(self.poll_io(cx, AsyncWrite::poll_shutdown))?;
             self.is_shut_down = true;
             let deadline = self.end.deadline().min(Instant::now() + LINGER);
             self.end.as_mut().reset(deadline);
@@ -212,7 +212,7 @@ impl AsyncWrite for DeadlineStream {
             state.permit = None;
         }
         drop(state);
-        self.poll_io(cx, |stream, cx| stream.poll_flush(cx))
+        self.poll_io(cx, AsyncWrite::poll_flush)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -60,7 +60,8 @@ fn the_limit_evicts_only_the_oldest_holds_of_the_largest_tenant() {
 
 #[test]
 fn any_damage_to_any_file_becomes_a_gap_and_recording_continues() {
-    let damages: [fn(&Path, Vec<u8>) -> io::Result<()>; 7] = [
+    type Damage = fn(&Path, Vec<u8>) -> io::Result<()>;
+    let damages: [Damage; 7] = [
         |path, _| fs::remove_file(path),
         |path, _| fs::write(path, ""),
         |path, bytes| fs::write(path, &bytes[..bytes.len() / 2]),

@@ -175,7 +175,7 @@ fn a_tenant_that_reads_no_responses_blocks_only_its_own_requests() {
         "[credential.mail-oncall]\ntenant = 'mail'\nadmin_secret_file = 'mail-oncall'\nobserve = ['mail/']";
     let directory = directory(&format!("{POLICY}{ONCALL}{mail}"));
     fs::write(directory.path().join("mail-oncall"), secret("mail-oncall")).unwrap();
-    let server = super::server(&directory).admin_secret(directory.path()).start();
+    let server = super::fixture::server(&directory).admin_secret(directory.path()).start();
     // A page of these locks exceeds the socket buffers.
     let mut client = connect(server.addr(), "shop", "").unwrap();
     (0..1000).for_each(|index| client.acquire(format!("shop/{index:\u{1}>120}"), 1, 0, 200));

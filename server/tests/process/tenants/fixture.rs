@@ -108,3 +108,8 @@ impl Fixture {
         wait_until("the policy is reloaded", TIMEOUT, || digest() != before);
     }
 }
+
+/// A server process with the tenants file of `directory`.
+pub(crate) fn server(directory: &TempDir) -> ticketing_test_support::ServerBuilder {
+    ticketing_test_support::Server::builder().arg("--tenants-file").arg(directory.path().join(FILE))
+}

@@ -22,11 +22,8 @@ use ticketing_test_support::{
     Authority, Raw, Reply, Server, ServerBuilder, Signal, TIMEOUT, metric, wait_until, wire,
 };
 
+pub(crate) use fixture::server;
 use fixture::{EXTENSIONS, FILE, Fixture, POLICY, connect, directory, expect_denied, take};
-
-pub(crate) fn server(directory: &TempDir) -> ServerBuilder {
-    Server::builder().arg("--tenants-file").arg(directory.path().join(FILE))
-}
 
 #[test]
 fn a_bad_policy_fails_the_check_and_the_start_and_a_reload_keeps_the_previous_one() {

@@ -186,7 +186,7 @@ impl Worker {
                 None => tokens.iter().for_each(|&token| ctx.ledger.check_success(ctx.now, token, &block)),
                 Some(error) => match error.loss_reason().filter(|_| error.is_not_held()) {
                     Some(reason) => {
-                        super::holder::check_loss(ctx, client, &tokens, (section.started, lease), reason)
+                        super::holder::check_loss(ctx, client, &tokens, (section.started, lease), reason);
                     }
                     None => ctx
                         .ledger

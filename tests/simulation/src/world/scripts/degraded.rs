@@ -113,9 +113,9 @@ impl World {
         self.limit_disk(slot, RESTART_BYTES, 60 * MINUTE);
         for _ in 0..2 {
             if self.random.chance(0.7) {
-                self.stop(slot, 0)
+                self.stop(slot, 0);
             } else {
-                self.crash_node(slot, 0)
+                self.crash_node(slot, 0);
             }
             self.expect("the node starts on its volume", 20 * SECOND, Self::is_complete)?;
             self.pass(SECOND)?;

@@ -81,7 +81,7 @@ impl World {
         server::with(0, |_, node| node.misconfiguration = Some(Misconfiguration::Init));
         for slot in 0..3 {
             server::with(slot, |_, node| {
-                (node.member_list, node.is_retired) = (Some(first_list.clone()), false)
+                (node.member_list, node.is_retired) = (Some(first_list.clone()), false);
             });
             let lasts = self.random.between(0, SECOND);
             self.crash(Endpoint::Node(slot), Crash::Process, lasts);
