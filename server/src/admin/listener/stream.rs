@@ -110,13 +110,17 @@ impl DeadlineStream {
 
     /// Sends any rejection, and discards input until the caller closes. Closing with an unread request would
     /// reset the connection, and could discard the response.
+    #[expect(
+        clippy::redundant_closure_for_method_calls,
+        reason = "the method is not generic over the lifetime"
+    )]
     fn poll_close(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while let Some(mut unsent) = self.rejection.clone().filter(|unsent| !unsent.is_empty()) {
             let written = ready!(self.poll_io(cx, |stream, cx| stream.poll_write(cx, &unsent)))?;
             self.rejection = Some(unsent.split_off(written));
         }
         if !self.is_shut_down {
-            ready!(self.poll_io(cx, AsyncWrite::poll_shutdown))?;
+            ready!(self.poll_io(cx, |stream, cx| stream.poll_shutdown(cx)))?;
             self.is_shut_down = true;
             let deadline = self.end.deadline().min(Instant::now() + LINGER);
             self.end.as_mut().reset(deadline);
@@ -205,6 +209,10 @@ impl AsyncWrite for DeadlineStream {
         true
     }
 
+    #[expect(
+        clippy::redundant_closure_for_method_calls,
+        reason = "the method is not generic over the lifetime"
+    )]
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.blocked.clear();
         let mut state = self.connection.state();
@@ -212,7 +220,7 @@ impl AsyncWrite for DeadlineStream {
             state.permit = None;
         }
         drop(state);
-        self.poll_io(cx, AsyncWrite::poll_flush)
+        self.poll_io(cx, |stream, cx| stream.poll_flush(cx))
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
