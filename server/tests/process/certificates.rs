@@ -7,7 +7,9 @@ use std::process::Command;
 use std::sync::Arc;
 
 use rustls::{ClientConfig, ClientConnection, HandshakeKind, StreamOwned};
-use ticketing_test_support::{Authority, PEER_SECRET, Raw, Server, Signal, TIMEOUT, free_addr};
+use ticketing_test_support::{
+    Authority, Cluster, PEER_SECRET, Raw, Server, Signal, TIMEOUT, binary, free_addr, run, wait_until,
+};
 
 fn connect(address: SocketAddr, config: &Arc<ClientConfig>) -> StreamOwned<ClientConnection, TcpStream> {
     let tcp = TcpStream::connect(address).unwrap();
@@ -68,6 +70,23 @@ fn invalid_certificate_settings_prevent_startup() {
         let Err((_, log)) = builder.try_start() else { panic!("started despite: {expected}") };
         assert!(log.contains(expected), "{expected}: {log}");
     }
+}
+
+#[test]
+fn a_member_with_an_expired_certificate_is_no_transfer_target() {
+    let ca = Authority::new();
+    let (valid, expired) = (ca.issue("valid", &["localhost"]), ca.issue_expired("expired", &["localhost"]));
+    let mut cluster = Cluster::start_with(&Server::builder().tls(&valid), 3, true);
+    fs::copy(&expired.certificate, &valid.certificate).unwrap();
+    fs::copy(&expired.key, &valid.key).unwrap();
+    cluster.kill(0);
+    cluster.restart(0);
+    wait_until("a transfer to it is rejected", TIMEOUT, || {
+        let mut transfer = Command::new(binary("ticketing-server", "ticketing-server"));
+        let admin = cluster.node(cluster.leader()).admin_addr().to_string();
+        let (is_done, output) = run(transfer.args(["transfer", "a", "--admin", &admin]));
+        !is_done && output.contains("--tls-cert that has expired")
+    });
 }
 
 #[test]

@@ -16,6 +16,8 @@ pub struct ClientPort {
     pub flags: BTreeSet<String>,
     /// Whether the advertised address leads from the node to itself. `None` if that is unknown or irrelevant.
     pub is_reachable: Option<bool>,
+    /// Whether its certificate has expired or is not valid yet, by the node's own clock.
+    pub has_invalid_certificate: bool,
     /// The number of authenticated sessions.
     pub sessions: u64,
 }
@@ -41,9 +43,16 @@ pub(crate) struct Profile {
 impl Profile {
     /// The reasons why it should not be the leader. Each continues a sentence that starts with its name.
     pub(crate) fn problems(self) -> impl Iterator<Item = String> {
-        let outdated =
-            self.outdated_secret.map(|label| format!("lacks the current {label}: deploy and reload it"));
+        let outdated = self.outdated_credential();
         self.defects.into_iter().chain(outdated)
+    }
+
+    /// A problem that rejects new sessions, but leaves the existing ones open.
+    fn outdated_credential(&self) -> Option<String> {
+        if self.port.as_ref().is_some_and(|port| port.has_invalid_certificate) {
+            return Some("has a --tls-cert that has expired or is not valid yet: replace it".to_owned());
+        }
+        self.outdated_secret.as_ref().map(|label| format!("lacks the current {label}: deploy and reload it"))
     }
 
     /// Whether clients are better served if `other` is the leader instead of this node.
@@ -51,9 +60,9 @@ impl Profile {
         let sessions = |profile: &Self| profile.port.as_ref().map_or(0, |port| port.sessions);
         let is_unusable = !self.defects.is_empty()
             && (sessions(other) > sessions(self) || sessions(self) == 0 && other.defects.is_empty());
-        // Sessions do not count here, because they may use the revoked secret. The target has no reason to yield again.
-        let is_sound = other.defects.is_empty() && other.outdated_secret.is_none() && !other.is_partial;
-        is_unusable || self.outdated_secret.is_some() && is_sound
+        // Sessions do not count here, because they may predate the problem. The target has no reason to yield again.
+        let is_sound = other.defects.is_empty() && other.outdated_credential().is_none() && !other.is_partial;
+        is_unusable || self.outdated_credential().is_some() && is_sound
     }
 }
 
@@ -132,7 +141,7 @@ mod tests {
         let port = |node| ClientPort {
             flags: (node == b't').then(|| "--tls-cert".to_owned()).into_iter().collect(),
             is_reachable: Some(node != b'u'),
-            sessions: 0,
+            ..ClientPort::default()
         };
         let (&own, others) = nodes.as_bytes().split_first().unwrap();
         let members = others.iter().map(|&other| MemberReport {
@@ -179,6 +188,18 @@ mod tests {
             assert_eq!(profile(leader).should_yield_to(&profile(other)), expected, "{leader} {other}");
         }
         assert!(!profile("aa").should_yield_to(&Profile { defects: vec![String::new()], ..profile("--") }));
+    }
+
+    #[test]
+    fn a_leader_with_an_invalid_certificate_yields_only_to_a_valid_one() {
+        let profile = |has_invalid_certificate, sessions| Profile {
+            port: Some(ClientPort { has_invalid_certificate, sessions, ..ClientPort::default() }),
+            ..Profile::default()
+        };
+        for (leader, other) in [(true, false), (true, true), (false, true), (false, false)] {
+            assert_eq!(profile(leader, 9).should_yield_to(&profile(other, 0)), leader && !other);
+            assert_eq!(profile(leader, 0).problems().count(), usize::from(leader));
+        }
     }
 
     #[test]
