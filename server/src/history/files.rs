@@ -15,6 +15,7 @@ use std::io::{self, BufRead as _, BufReader, ErrorKind, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+use tracing::warn;
 
 use crate::history::coverage::{Coverage, Gap, ONGOING, Period, Source};
 use crate::history::hold::Hold;
@@ -86,11 +87,18 @@ impl Archive {
     /// Continues with whatever can be read.
     pub(crate) fn open(data_dir: &Path, now_ms: u64) -> Self {
         let directory = data_dir.join(DIRECTORY);
-        let mut manifest = Manifest::read(&directory).unwrap_or_default();
+        let (manifest, found) = (Manifest::read(&directory), segments(&directory));
+        let is_damaged = manifest.as_ref().map_or(!found.is_empty(), |manifest| {
+            manifest.segments.iter().any(|(name, it)| found.get(name).is_none_or(|&bytes| bytes < it.bytes))
+        });
+        if is_damaged {
+            warn!(?directory, "history files are incomplete; searches report the missing holds as gaps");
+        }
+        let mut manifest = manifest.unwrap_or_default();
         let (earlier, mut listed) = (manifest.periods.clone(), std::mem::take(&mut manifest.segments));
         let mut archive =
             Self { directory, manifest, earlier, open: BTreeMap::new(), next_number: 0, is_changed: false };
-        for (name, bytes) in segments(&archive.directory) {
+        for (name, bytes) in found {
             let Some((number, tenant)) = parse(&name) else { continue };
             archive.next_number = number.saturating_add(1);
             archive.open.remove(tenant);

@@ -102,9 +102,12 @@ fn announce(shared: &Shared, cluster: Option<&Cluster>, previous: Option<&Loaded
         if let Some(cluster) = cluster {
             cluster.announce_policy(policy.digest.clone());
         }
-        info!(digest = policy.digest, tenants = policy.tenants.len(), "loaded the tenants file");
-        policy.warnings.iter().chain(&policy.issuer_warning()).for_each(|warning| warn!("{warning}"));
         let previous = previous.and_then(|it| it.current.policy.as_ref());
+        // After a failure, an unchanged digest can be that of the previous file.
+        if active.failures.is_empty() || previous.is_none_or(|it| it.digest != policy.digest) {
+            info!(digest = policy.digest, tenants = policy.tenants.len(), "loaded the tenants file");
+        }
+        policy.warnings.iter().chain(&policy.issuer_warning()).for_each(|warning| warn!("{warning}"));
         for (credential, requirement) in previous.iter().flat_map(|it| policy.weakened_since(it)) {
             warn!(credential, "credential no longer needs {requirement}");
         }
