@@ -28,6 +28,7 @@ pub(crate) fn without_comment(text: &str) -> &str {
 ///
 /// ```
 /// assert_eq!(ticketing_inputs::path_defect("/data/${NODE}"), Some("has an unexpanded placeholder"));
+/// assert_eq!(ticketing_inputs::path_defect("%S/ticketing"), Some("has an unexpanded placeholder"));
 /// assert_eq!(ticketing_inputs::path_defect("/home/o'neil/lock data #2"), Some("has a trailing comment"));
 /// assert_eq!(ticketing_inputs::path_defect("/home/o'neil/lock data"), None);
 /// ```
@@ -37,7 +38,8 @@ pub fn path_defect(path: &str) -> Option<&'static str> {
     let is_hidden = |c: char| c != ' ' && is_invisible(c);
     let has_variable = path.split('/').any(|name| name.starts_with('$'))
         || path.split('$').skip(1).any(|name| name.bytes().take_while(u8::is_ascii_uppercase).count() > 1)
-        || path.starts_with('%') && path.matches('%').count() > 1;
+        // A Windows variable, or a systemd specifier such as `%S`.
+        || path.starts_with('%');
     if path.starts_with(is_quote) || path.ends_with(is_quote) {
         Some("has quotes")
     } else if path.starts_with(' ') || path.ends_with(' ') {
