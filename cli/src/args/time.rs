@@ -87,14 +87,22 @@ impl Clock {
     pub(crate) fn format(&self, unix_ms: u64) -> String {
         let time = i64::try_from(unix_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
         let Some(time) = time else { return "unknown".to_owned() };
-        let info = self.zone.to_offset_info(time);
-        format!("{} {}", self.zone.to_datetime(time).strftime("%F %T%.3f"), info.abbreviation())
+        format!("{} {}", self.zone.to_datetime(time).strftime("%F %T%.3f"), abbreviation(&self.zone, time))
     }
 }
 
 /// The IANA name of a zone, or else its abbreviation.
 pub(crate) fn zone_name(zone: &TimeZone, now: Timestamp) -> String {
-    zone.iana_name().map_or_else(|| zone.to_offset_info(now).abbreviation().to_owned(), str::to_owned)
+    zone.iana_name().map_or_else(|| abbreviation(zone, now), str::to_owned)
+}
+
+/// `TZ=UTC+1` gives the name UTC to another offset, so that offset is shown instead.
+fn abbreviation(zone: &TimeZone, time: Timestamp) -> String {
+    let info = zone.to_offset_info(time);
+    match info.abbreviation() {
+        "UTC" | "GMT" if !info.offset().is_zero() => info.offset().to_string(),
+        name => name.to_owned(),
+    }
 }
 
 /// The parts of a time that is not an age.
@@ -220,9 +228,11 @@ mod tests {
         }
         let since = "2026-01-29T22:00:00Z".parse().ok();
         assert_eq!(clock().parse("01:00", since), Ok("2026-01-30T00:00:00Z".parse().unwrap()));
-        for ms in [1_792_888_200_123, 1_792_891_800_123] {
-            let parsed = clock().parse(&clock().format(ms), None).unwrap();
-            assert_eq!(parsed.as_millisecond().unsigned_abs(), ms);
+        for clock in [clock(), Clock { zone: TimeZone::posix("UTC+1").unwrap(), ..clock() }] {
+            for ms in [1_792_888_200_123, 1_792_891_800_123] {
+                let parsed = clock.parse(&clock.format(ms), None).unwrap();
+                assert_eq!(parsed.as_millisecond().unsigned_abs(), ms);
+            }
         }
     }
 

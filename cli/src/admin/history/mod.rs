@@ -37,7 +37,12 @@ pub(crate) fn run(args: &History, format: Format) -> Result<u8, Failure> {
         return print_result(&json.to_string()).map(|()| 0);
     }
     match (page.holds.is_empty(), window.is_set()) {
-        (true, true) => print_result(&format!("no recorded holds {} (time zone {zone})", window.describe()))?,
+        (true, true) => {
+            print_result(&format!("no recorded holds {} (time zone {zone})", window.describe()))?;
+            if window.since_ms == window.until_ms {
+                output::note("this is one instant; for a period, use --since and a later --until");
+            }
+        }
         (true, false) => {
             output::note("no finished holds are recorded for this exact key; --at now shows its holders");
         }
