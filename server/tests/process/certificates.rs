@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use rustls::{ClientConfig, ClientConnection, HandshakeKind, StreamOwned};
 use ticketing_test_support::{
-    Authority, Cluster, PEER_SECRET, Raw, Server, Signal, TIMEOUT, binary, free_addr, run, wait_until,
+    Authority, Cluster, PEER_SECRET, Raw, Server, Signal, TIMEOUT, binary, free_addr, wait_until,
 };
 
 fn connect(address: SocketAddr, config: &Arc<ClientConfig>) -> StreamOwned<ClientConnection, TcpStream> {
@@ -84,8 +84,9 @@ fn a_member_with_an_expired_certificate_is_no_transfer_target() {
     wait_until("a transfer to it is rejected", TIMEOUT, || {
         let mut transfer = Command::new(binary("ticketing-server", "ticketing-server"));
         let admin = cluster.node(cluster.leader()).admin_addr().to_string();
-        let (is_done, output) = run(transfer.args(["transfer", "a", "--admin", &admin]));
-        !is_done && output.contains("--tls-cert that has expired")
+        let output = transfer.args(["transfer", "a", "--admin", &admin]).output().unwrap();
+        !output.status.success()
+            && String::from_utf8_lossy(&output.stderr).contains("--tls-cert that has expired")
     });
 }
 
