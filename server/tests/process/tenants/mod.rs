@@ -17,10 +17,7 @@ mod quotas;
 use std::fs;
 use std::process::Command;
 
-use tempfile::TempDir;
-use ticketing_test_support::{
-    Authority, Raw, Reply, Server, ServerBuilder, Signal, TIMEOUT, metric, wait_until, wire,
-};
+use ticketing_test_support::{Authority, Raw, Reply, Signal, TIMEOUT, metric, wait_until, wire};
 
 pub(crate) use fixture::server;
 use fixture::{EXTENSIONS, FILE, Fixture, POLICY, connect, directory, expect_denied, take};
