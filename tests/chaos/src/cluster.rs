@@ -31,6 +31,7 @@ pub struct ClusterBuilder {
     nodes: usize,
     durable: bool,
     state_dir: bool,
+    host_names: bool,
     args: Vec<String>,
     env: Vec<(Host, &'static str, OsString)>,
     peer_delay: Option<Duration>,
@@ -106,6 +107,8 @@ pub struct Cluster {
     /// The hosts in the member list.
     members: Vec<Host>,
     client: Host,
+    /// Whether the member list has host names instead of IP addresses.
+    host_names: bool,
     /// The proxy in front of each node's peer port. Empty unless a peer delay is configured.
     peer_proxies: Vec<Proxy>,
     dir: ClusterDir,
@@ -118,6 +121,7 @@ impl Default for ClusterBuilder {
             nodes: 3,
             durable: false,
             state_dir: false,
+            host_names: false,
             args: Vec::new(),
             env: Vec::new(),
             peer_delay: None,
@@ -143,6 +147,12 @@ impl ClusterBuilder {
     /// Gives every node a `--state-dir`, in which it records its cluster ID.
     pub const fn state_dir(mut self) -> Self {
         self.state_dir = true;
+        self
+    }
+
+    /// Lists the members by [`Host::name`]. The caller must make these names resolve.
+    pub const fn host_names(mut self) -> Self {
+        self.host_names = true;
         self
     }
 
@@ -215,7 +225,16 @@ impl ClusterBuilder {
         let peer_proxies =
             self.peer_delay.map(|one_way| peer_proxies(&network, self.nodes, one_way)).unwrap_or_default();
         let (members, client) = ((0..self.nodes).map(Host).collect(), Host(self.nodes));
-        let mut cluster = Cluster { nodes: Vec::new(), slots, members, client, peer_proxies, dir, network };
+        let mut cluster = Cluster {
+            nodes: Vec::new(),
+            slots,
+            members,
+            client,
+            host_names: self.host_names,
+            peer_proxies,
+            dir,
+            network,
+        };
         for index in 0..self.nodes {
             let node = self.node(&cluster, index, Host(index));
             cluster.nodes.push(node);
@@ -306,7 +325,11 @@ impl Cluster {
             let slot = &self.slots[index];
             let host = if index == moved { to } else { Host(index) };
             let peer = self.peer_proxies.get(host.0).map_or_else(|| self.peer_address(host), Proxy::addr);
-            format!("{slot}={peer}@{}", self.address(host))
+            if self.host_names {
+                format!("{slot}={name}:{}@{name}:{CLIENT}", peer.port(), name = host.name())
+            } else {
+                format!("{slot}={peer}@{}", self.address(host))
+            }
         };
         self.hosts().map(addresses).collect::<Vec<_>>().join(",")
     }

@@ -13,6 +13,14 @@ use crate::{Lab, Partition};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Host(pub usize);
 
+impl Host {
+    /// The host's name, in a reserved domain that no public name server resolves.
+    #[must_use]
+    pub fn name(self) -> String {
+        format!("host{}.test", self.0)
+    }
+}
+
 /// The network namespace in which a process or thread runs.
 #[derive(Clone, Debug, Default)]
 pub struct Location {
