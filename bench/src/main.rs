@@ -5,6 +5,7 @@ mod blocks;
 mod cluster;
 mod comparison;
 mod cores;
+mod degraded;
 mod disks;
 mod failover;
 mod figures;
@@ -163,6 +164,10 @@ enum Part {
     DiskUsage,
     /// Throughput by round-trip time between nodes. Not run by default.
     Network,
+    /// Restart time by number of locks. Not run by default.
+    Recovery,
+    /// Three nodes with a slow follower, without DNS or with a frozen leader. Requires root. Not run by default.
+    Degraded,
 }
 
 /// External programs to measure.
@@ -181,6 +186,8 @@ impl Part {
             Self::Places => 2,
             Self::Tenants => tenants::rounds(plan.rounds),
             Self::Idle | Self::Memory | Self::DiskUsage | Self::Network => 1,
+            Self::Recovery => sizing::recovery::rounds(plan.rounds),
+            Self::Degraded => degraded::STEPS,
             Self::Cluster => 2 * plan.rounds,
             Self::Durable => plan.rounds,
             Self::Failover => plan.failovers,
@@ -192,7 +199,16 @@ impl Part {
 
     /// Whether it runs only if `--only` names it.
     const fn is_optional(self) -> bool {
-        matches!(self, Self::Blocks | Self::Tenants | Self::Memory | Self::DiskUsage | Self::Network)
+        matches!(
+            self,
+            Self::Blocks
+                | Self::Tenants
+                | Self::Memory
+                | Self::DiskUsage
+                | Self::Network
+                | Self::Recovery
+                | Self::Degraded
+        )
     }
 
     /// Whether to run without spinners. They delay the kernel threads that complete disk I/O, which
@@ -224,6 +240,8 @@ impl Part {
             Self::Memory => report.findings.extend(sizing::memory::measure(stage)?),
             Self::DiskUsage => report.findings.extend(sizing::disk::measure(stage)?),
             Self::Network => report.findings.extend(sizing::network::measure(stage)?),
+            Self::Recovery => report.findings.extend(sizing::recovery::measure(stage)?),
+            Self::Degraded => report.findings.extend(degraded::measure(stage)?),
             Self::Releases => {
                 let other =
                     others.release.as_ref().context("--only releases requires --other-server FILE")?;

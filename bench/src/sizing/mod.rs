@@ -4,3 +4,4 @@ pub(crate) mod disk;
 mod load;
 pub(crate) mod memory;
 pub(crate) mod network;
+pub(crate) mod recovery;
