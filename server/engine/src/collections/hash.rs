@@ -70,3 +70,24 @@ impl Hasher for DenseHasher {
         self.0 ^ self.0 >> 32
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A hash that ignores an input is still correct, but lets a client fill one bucket.
+    #[test]
+    fn every_keyed_hash_depends_on_the_seed_and_all_inputs() {
+        let hashes: [fn(Seed, u8, u8) -> u64; 4] = [
+            |seed, first, second| seed.of_key(&[first, second]),
+            |seed, owner, lock| seed.of_owner(owner.into(), lock.into()),
+            |seed, connection, key| seed.of_connection(ConnId(connection.into()), &[key]),
+            |seed, owner, key| seed.of_tombstone(owner.into(), &[key]),
+        ];
+        for hash in hashes {
+            for (seed, first, second) in [([1, 0], 0, 0), ([0, 1], 0, 0), ([0, 0], 1, 0), ([0, 0], 0, 1)] {
+                assert_ne!(hash(Seed(seed), first, second), hash(Seed([0, 0]), 0, 0));
+            }
+        }
+    }
+}

@@ -124,5 +124,6 @@ mod tests {
         assert_eq!(store.remove(first, |_| 1), Some('a'));
         assert_eq!(store.remove(first, |_| 1), None);
         assert_eq!(store.with_hash(1).collect::<Vec<_>>(), [(second, &'b')]);
+        assert_eq!([1, u64::MAX].map(|hash| store.first_with_hash(hash)), [Some(second), None]);
     }
 }

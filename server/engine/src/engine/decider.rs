@@ -464,4 +464,50 @@ mod tests {
         assert_eq!(answers(&mut decider), []);
         assert!(decider.past.is_empty());
     }
+
+    #[test]
+    fn a_drain_before_a_restart_serves_only_the_clients_that_can_reattach() {
+        for (keeps_place, expected) in [(true, "granted"), (false, "busy")] {
+            let mut decider = leading();
+            decider.expect_restart();
+            decider.handle(0, Input::Drain);
+            let request = Request::Acquire {
+                wait_secs: 9,
+                lease_secs: 9,
+                owner: 1,
+                key: b"k",
+                received: 0,
+                keeps_place,
+            };
+            decider.handle(0, Input::Request(ConnId(1), request));
+            if let Some((epoch, batch)) = decider.seal() {
+                decider.settle(0, epoch, batch.seq(), BatchOutcome::Applied);
+            }
+            assert_eq!(answers(&mut decider), [(1, expected)]);
+        }
+    }
+
+    #[test]
+    fn counters_accumulate_across_epochs_and_gauges_do_not() {
+        let stats = |gauge, counter| Stats {
+            held: gauge,
+            holders: gauge,
+            shares: gauge,
+            observers: gauge,
+            waiters: gauge,
+            places: gauge,
+            tombstones: gauge,
+            connections: gauge,
+            granted: counter,
+            released: 2 * counter,
+            renewed: 3 * counter,
+            given_back: 4 * counter,
+            expired: 5 * counter,
+            timed_out: 6 * counter,
+            busy: 7 * counter,
+            observers_rejected: 8 * counter,
+            not_held: 9 * counter,
+        };
+        assert_eq!(stats(1, 10).and_then(stats(2, 3)), stats(2, 13));
+    }
 }

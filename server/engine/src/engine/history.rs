@@ -159,4 +159,17 @@ mod tests {
             assert_eq!(events(&mut decider), expected);
         }
     }
+
+    /// The server bounds its queue of events by this size.
+    #[test]
+    fn the_size_of_events_includes_their_keys_and_values() {
+        let (mut decider, mut events) = (leader(), HoldEvents::default());
+        decider.handle(0, acquire(1, 0));
+        decider
+            .handle(0, Input::Request(ConnId(1), Request::Declare { token: 1, key: KEY, value: b"value" }));
+        let (epoch, batch) = decider.seal().unwrap();
+        decider.settle(0, epoch, batch.seq(), BatchOutcome::Applied);
+        decider.take_hold_events(&mut events);
+        assert_eq!(events.bytes(), 2 * (size_of::<HoldRecord>() + KEY.len()) + b"value".len());
+    }
 }

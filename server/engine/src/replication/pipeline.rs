@@ -660,4 +660,12 @@ mod tests {
         assert!(visits.get() <= 4 * ROUNDS, "{} visits", visits.get());
         assert!(batch.answers.iter().map(|(_, key)| key).eq((0..ROUNDS).map(u64::to_be_bytes)));
     }
+
+    #[test]
+    fn a_bounded_number_of_buffers_is_retained_for_reuse() {
+        let mut pipeline = Pipeline::new(Seed([1, 2]));
+        let batches = (0..2 * SPARES).map(|_| pipeline.end()).collect::<Vec<_>>();
+        batches.into_iter().for_each(|batch| pipeline.recycle(batch));
+        assert_eq!(pipeline.spare_effects.len(), SPARES);
+    }
 }

@@ -191,3 +191,23 @@ impl Connections {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_table_shrinks_and_leaves_room_to_grow() {
+        let mut connections = Connections::new();
+        for id in 0..10_000 {
+            connections.entry(ConnId(id));
+        }
+        let mut capacity = connections.by_id.capacity();
+        for id in 0..10_000 {
+            connections.close(ConnId(id));
+            let before = std::mem::replace(&mut capacity, connections.by_id.capacity());
+            assert!(capacity >= before / 2 || capacity >= 2 * connections.len(), "{capacity} after {before}");
+        }
+        assert!(capacity <= 1024);
+    }
+}

@@ -193,6 +193,20 @@ mod tests {
         assert_eq!((queue.head(), queue.len(), queue.ahead_of(position)), (None, 0, 0));
     }
 
+    #[test]
+    fn only_a_long_queue_with_few_waiters_is_compacted() {
+        for (slots, is_sparse) in [(COMPACTION_THRESHOLD, false), (COMPACTION_THRESHOLD + 1, true)] {
+            let mut queue = Queue::default();
+            let positions = (0..).take(slots).map(|waiter| queue.push(waiter)).collect::<Vec<_>>();
+            positions[1..slots - 1].iter().for_each(|position| queue.remove(*position));
+            assert_eq!(queue.is_sparse(), is_sparse, "{slots} slots");
+
+            let mut moved = Vec::new();
+            queue.compact(|waiter, position| moved.push((waiter as usize, position)));
+            assert_eq!((moved, queue.slots.len()), (vec![(0, 0), (slots - 1, 1)], 2));
+        }
+    }
+
     proptest! {
         /// Each step is large enough to fill or empty whole blocks.
         #[test]
