@@ -125,6 +125,8 @@ pub(crate) struct Running {
     pub(crate) has_seen_older: AtomicBool,
     /// The time of the last successful append from a leader; at first, `started`.
     pub(crate) last_leader_contact: Mutex<Instant>,
+    /// A leader that has reported to this follower that it has no quorum, and the time of its last contact with one.
+    pub(crate) stranded_leader: Mutex<Option<(NodeId, Instant)>>,
     /// When this process started the node.
     pub(crate) started: Instant,
     /// The same, on the process clock.
@@ -319,9 +321,11 @@ impl Running {
             return Duration::ZERO;
         }
         let last_leader_contact = lock(&self.last_leader_contact).elapsed();
+        let stranded =
+            lock(&self.stranded_leader).filter(|(leader, _)| metrics.current_leader == Some(*leader));
         match metrics.last_quorum_acked.as_ref().filter(|_| metrics.state == ServerState::Leader) {
             Some(acknowledged) => acknowledged.elapsed(),
-            None => last_leader_contact,
+            None => stranded.map_or(Duration::ZERO, |(_, since)| since.elapsed()).max(last_leader_contact),
         }
     }
 }

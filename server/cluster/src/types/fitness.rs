@@ -4,6 +4,7 @@
 //! minority can be right, as during a change node by node. The number of client sessions therefore has the last word.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +30,10 @@ pub(crate) struct Profile {
     pub(crate) cluster: u128,
     pub(crate) node: NodeId,
     pub(crate) is_durable: bool,
+    /// Only an in-memory node needs `--state-dir`, so the flag shows that `--data-dir` was not just forgotten.
+    pub(crate) has_state_dir: bool,
+    /// On a leader, the time since its last contact with a quorum.
+    pub(crate) quorum_silence: Option<Duration>,
     /// `None` until the server has announced it.
     pub(crate) port: Option<ClientPort>,
     /// Why clients could not use the node as the leader. Each continues a sentence that starts with its name.

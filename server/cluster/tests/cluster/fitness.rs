@@ -40,15 +40,49 @@ fn an_unfit_process_does_not_evict_a_live_node() {
     }
 }
 
-/// This is also how an operator converts a cluster, in either direction.
+/// Otherwise a rolling restart would carry the mistake to every node, and the last one would clear the warning.
 #[test]
-fn a_member_that_restarts_without_its_data_directory_is_reported() {
+fn a_member_that_restarts_without_its_data_directory_waits_for_it() {
+    let mut harness = Harness::with(3, Memory::Log);
+    harness.init(false).unwrap();
+    harness.wait_for_agreement();
+    let slot = (harness.leader().0 + 1) % 3;
+    let before = harness.node(slot).status().node;
+    harness.kill(slot);
+    harness.memory = Memory::Nothing;
+    harness.restart(slot);
+    wait("the node reports why it cannot join", || {
+        let state = harness.node(slot).cluster.state().borrow().clone();
+        assert_eq!(state.node, None);
+        state.why_blank.contains("with its --data-dir")
+    });
+    harness.kill(slot);
+    harness.memory = Memory::Log;
+    harness.restart(slot);
+    harness.wait_for_vote(slot);
+    assert_eq!(harness.node(slot).status().node, before);
+}
+
+#[test]
+fn an_in_memory_member_can_restart_while_the_others_become_durable() {
+    let mut harness = Harness::initialized(3);
+    for (slot, memory) in [(1, Memory::Log), (2, Memory::Log), (0, Memory::Nothing)] {
+        harness.wait_for_agreement();
+        harness.kill(slot);
+        harness.memory = memory;
+        harness.restart(slot);
+        harness.wait_for_vote(slot);
+    }
+}
+
+#[test]
+fn a_member_that_is_converted_to_in_memory_mode_is_reported() {
     let mut harness = Harness::with(3, Memory::Log);
     harness.init(false).unwrap();
     harness.wait_for_agreement();
     let slot = (harness.leader().0 + 1) % 3;
     harness.kill(slot);
-    harness.memory = Memory::Nothing;
+    harness.memory = Memory::Marker;
     harness.restart(slot);
     harness.wait_for_vote(slot);
     wait_for_warning(&harness, &format!("Member n{slot} has no --data-dir"));

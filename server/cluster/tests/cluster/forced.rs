@@ -3,9 +3,9 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use ticketing_cluster::{Init, InitError};
+use ticketing_cluster::{Degradation, Init, InitError};
 
-use crate::harness::{ExpectedLocks, Harness, Memory, block_on, init};
+use crate::harness::{ExpectedLocks, Harness, Memory, block_on, init, wait};
 
 /// Far above the wall clock, so that only the survivors can know the old tokens.
 const OLD_TOKEN_FLOOR: u64 = 1 << 62;
@@ -72,6 +72,30 @@ fn one_of_three_nodes_survives_with_its_disk() {
 #[test]
 fn two_of_five_nodes_survive_in_memory() {
     recover(5, Memory::Nothing, &[0, 1, 3], 4);
+}
+
+/// The leader keeps sending heartbeats to its last follower, which must not take them for a quorum.
+#[test]
+fn the_leader_and_one_of_four_followers_survive() {
+    let mut harness = Harness::initialized(5);
+    let old = harness.wait_for_agreement().identity;
+    let leader = harness.leader().0;
+    replace_machines(&mut harness, &[1, 2, 3].map(|offset| (leader + offset) % 5));
+    assert_ne!(Some(force(&harness).unwrap()), old);
+}
+
+#[test]
+fn a_follower_reports_that_its_leader_has_no_quorum_until_it_returns() {
+    let mut harness = Harness::with(5, Memory::Log);
+    harness.init(false).unwrap();
+    harness.wait_for_agreement();
+    let leader = harness.leader().0;
+    (1..=3).for_each(|offset| harness.kill((leader + offset) % 5));
+    let state = harness.node((leader + 4) % 5).cluster.state();
+    let is_reported = || state.borrow().degraded.contains(&Degradation::QuorumLost);
+    wait("the follower reports the outage", is_reported);
+    harness.restart((leader + 1) % 5);
+    wait("the follower reports the recovery", || !is_reported());
 }
 
 #[test]

@@ -66,10 +66,14 @@ impl Running {
         if let Some(why) = self.rejection_reason(inner, &member).await {
             return Err(why);
         }
+        let (voters, joiner) = (view.voters(), inner.anonymous_peers.at_address(&member.peer));
         // A misconfigured voter is better than none, and an operator may be changing a setting node by node.
-        let is_repair = view.voters().get(&slot).is_some_and(|voter| !view.alive.contains(voter));
+        let is_repair = voters.get(&slot).is_some_and(|voter| !view.alive.contains(voter));
         if !is_repair {
-            inner.check_joiner(&inner.anonymous_peers.at_address(&member.peer)).await?;
+            inner.check_joiner(&joiner).await?;
+        }
+        if let Some(&voter) = voters.get(&slot).filter(|_| !is_durable) {
+            inner.check_in_memory_joiner(&joiner, voter, &voters.into_values().collect::<Vec<_>>()).await?;
         }
         let write = async { self.confirm(view).await?.write(Command::Admit { incarnation, member }).await };
         write.await.map_err(|error| error.to_string())?;

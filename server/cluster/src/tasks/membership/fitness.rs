@@ -69,11 +69,9 @@ async fn monitor(inner: &Inner, running: &Running) {
 }
 
 async fn poll(inner: &Inner, running: &Running) {
-    let polls = running.others().map(async |(node, member)| {
-        let profile = query_profile(&inner.anonymous_peers.at_address(&member.peer)).await.ok().flatten();
-        let is_member = |it: &Profile| (it.cluster.to_be_bytes(), it.node) == (running.identity.0, node);
-        (node, (member.slot, profile.filter(is_member)))
-    });
+    let polls = running
+        .others()
+        .map(async |(node, member)| (node, (member.slot, inner.query_member(running, node).await)));
     let polled = join_all(polls).await.into_iter().collect::<BTreeMap<_, _>>();
     let (roster, voters, secrets) =
         (running.roster(), running.voters(), inner.state.borrow().secrets.clone());
@@ -100,9 +98,10 @@ async fn yield_leadership(inner: &Inner, running: &Running) {
     let mut raft_changes = running.raft_changes.clone();
     loop {
         let is_better = |node: &NodeId| inner.should_yield(running.node, *node);
-        if running.is_leader() && running.voters().iter().flatten().any(is_better) {
+        let candidates = || running.transfer_targets().into_iter().filter(is_better).collect::<Vec<_>>();
+        // The profile of a dead node stays known, and a futile attempt would delay the transfer of a shutdown.
+        if running.is_leader() && !candidates().is_empty() {
             warn!("transferring leadership, because clients cannot use this node: see its status");
-            let candidates = || running.transfer_targets().into_iter().filter(is_better).collect::<Vec<_>>();
             running.hand_over(TRANSFER_TIMEOUT, candidates).await;
             sleep(TRANSFER_PAUSE).await;
         } else if let Ok(Err(_stopped)) = timeout(INTERVAL / 2, raft_changes.changed()).await {
@@ -118,16 +117,27 @@ impl Inner {
             let state = self.state.borrow();
             (state.identity, state.node)
         };
+        let leader = self.running().filter(|running| running.is_leader());
+        let quorum_silence = leader.map(|running| running.out_of_touch());
         let fitness = lock(&self.fitness);
         Profile {
             cluster: identity.map_or(0, |identity| u128::from_be_bytes(identity.0)),
             node: node.unwrap_or(0),
             is_durable: self.data_dir.is_some(),
+            has_state_dir: self.marker.is_some(),
+            quorum_silence,
             port: fitness.port.clone(),
             defects: fitness.defects(),
             outdated_secret: fitness.outdated_secret(),
             is_partial: false,
         }
+    }
+
+    /// The current profile of another node, if it responds.
+    pub(crate) async fn query_member(&self, running: &Running, node: NodeId) -> Option<Profile> {
+        let peer = self.anonymous_peers.at_address(&running.member(node)?.peer);
+        let profile = query_profile(&peer).await.ok()??;
+        ((profile.cluster.to_be_bytes(), profile.node) == (running.identity.0, node)).then_some(profile)
     }
 
     /// The last known profile of this node or another.
@@ -151,10 +161,8 @@ impl Inner {
 
     /// Checks the settings of an empty process against those of this node, the leader.
     pub(crate) async fn check_joiner(&self, peer: &Peer) -> Result<(), String> {
-        let theirs = query_profile(peer).await.map_err(|error| {
-            format!("the leader cannot reach this node ({error}): check its peer address and --peer-listen")
-        })?;
-        let (own, Some(theirs)) = (self.profile(), theirs) else { return Ok(()) };
+        let Some(theirs) = query_joiner(peer).await? else { return Ok(()) };
+        let own = self.profile();
         if own.is_durable && !theirs.is_durable {
             return Err("the cluster is durable: restart this node with --data-dir".to_owned());
         }
@@ -173,6 +181,28 @@ impl Inner {
             );
         }
         Ok(())
+    }
+
+    /// Checks an in-memory process that would replace `voter`. Its admission retires the voter's data directory for
+    /// good, and a rolling restart would repeat the mistake on every node.
+    pub(crate) async fn check_in_memory_joiner(
+        &self,
+        peer: &Peer,
+        voter: NodeId,
+        voters: &[NodeId],
+    ) -> Result<(), String> {
+        let is_durable = |node| self.profile_of(node).map_or(self.data_dir.is_some(), |it| it.is_durable);
+        if !is_durable(voter) || voters.iter().filter(|node| is_durable(**node)).count() * 2 <= voters.len() {
+            return Ok(());
+        }
+        match query_joiner(peer).await? {
+            Some(theirs) if !theirs.is_durable && !theirs.has_state_dir && !theirs.is_partial => {
+                Err("the cluster is durable: restart this node with its --data-dir, or with --state-dir to \
+                     convert it to in-memory mode"
+                    .to_owned())
+            }
+            Some(_) | None => Ok(()),
+        }
     }
 
     fn misconfigured_members(&self) -> Vec<String> {
@@ -197,6 +227,12 @@ impl Inner {
 
 fn shares_secret(differences: &SecretDifferences) -> bool {
     differences.get(CLIENT_SECRET).is_none_or(|difference| *difference == Difference::Partial)
+}
+
+async fn query_joiner(peer: &Peer) -> Result<Option<Profile>, String> {
+    query_profile(peer).await.map_err(|error| {
+        format!("the leader cannot reach this node ({error}): check its peer address and --peer-listen")
+    })
 }
 
 /// `None` if the process is too old to describe itself.
