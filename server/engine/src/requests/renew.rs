@@ -54,8 +54,8 @@ impl Engine {
             |deadline| deadline < ends_at || restarts && deadline > ends_at || fault!(RenewalsShortenLeases);
         match timer.filter(|&(_, deadline)| self.renews && secs > 0 && is_longer(deadline)) {
             None => {
-                let unchanged = Answer::Renewed { token, ends_ms: 0, key };
-                self.pipeline.answer_immediately(&mut self.connections, connection, unchanged);
+                // The response confirms the grant, which a deposed leader must not do.
+                self.answer(connection, Answer::Renewed { token, ends_ms: 0, key }, CommitDependency::Commit);
             }
             Some((timer, _)) => {
                 self.leases.cancel(timer);

@@ -236,7 +236,7 @@ impl Model {
             is_prolonged || lease.due < now + secs * SECOND
         });
         if !self.renews || secs == 0 || !is_longer {
-            return self.respond_in_order(conn, key, Answer::Renewed { token, ends_ms: 0, key });
+            return self.respond_after_commit(conn, key, Answer::Renewed { token, ends_ms: 0, key });
         }
         let lease = self.timer(now, Kind::Lease, secs.try_into().unwrap());
         self.lock_mut(key, token).unwrap().lease = Some(lease);

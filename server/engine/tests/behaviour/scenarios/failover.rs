@@ -100,7 +100,7 @@ fn grace_period_does_not_prevent_a_renewal<M: StateMachine>() {
         for (lease_secs, is_renewed) in [(1, false), (LEASE_SECS, true), (20, true), (LEASE_SECS, false)] {
             fixture.advance(SECOND);
             fixture.renew(7, K, 2, lease_secs);
-            assert_eq!(fixture.seal() != NOTHING, is_renewed, "{lease_secs} s");
+            assert_eq!(fixture.seal() != "barrier", is_renewed, "{lease_secs} s");
         }
     }
 }

@@ -9,6 +9,7 @@ use crate::state_machine::StateMachine;
 scenarios![
     renewal_restarts_the_lease_and_keeps_the_token,
     renewal_never_shortens_a_lease,
+    a_deposed_leader_confirms_no_grant,
     renewal_requires_the_current_token,
     a_grant_that_has_not_committed_is_not_renewed,
     no_lock_is_held_for_longer_than_the_limit,
@@ -51,7 +52,8 @@ fn renewal_never_shortens_a_lease<M: StateMachine>() {
     let mut fixture = held::<M>(&high_limits());
     renew(&mut fixture, 1, 10);
     renew(&mut fixture, 1, 3);
-    assert_eq!(fixture.seal(), NOTHING);
+    assert_eq!(fixture.seal(), "barrier");
+    fixture.commit();
     assert_eq!(
         fixture.responses(),
         "c1: renewed k 1 for 0 ms; c1: renewed k 1 for 0 ms",
@@ -60,6 +62,18 @@ fn renewal_never_shortens_a_lease<M: StateMachine>() {
     fixture.advance(LEASE);
     fixture.tick();
     assert_eq!(fixture.seal(), "expire k 1");
+}
+
+/// Its successor may have released the lock, also if the renewal would change nothing.
+fn a_deposed_leader_confirms_no_grant<M: StateMachine>() {
+    let at_limit = Config { max_hold_secs: 1, ..high_limits() };
+    let disabled = Config { renews: false, ..high_limits() };
+    for (config, lease_secs) in [(high_limits(), 20), (high_limits(), 1), (at_limit, 20), (disabled, 20)] {
+        let mut fixture = held::<M>(&config);
+        renew(&mut fixture, 1, lease_secs);
+        assert_ne!(fixture.seal(), NOTHING);
+        assert_eq!(fixture.responses(), NOTHING);
+    }
 }
 
 fn renewal_requires_the_current_token<M: StateMachine>() {
