@@ -75,8 +75,8 @@ pub(super) trait Directory: Send {
     /// Creates or truncates a file. Its directory entry is durable when this returns.
     fn create(&self, name: &str) -> Result<Box<dyn Output>, io::Error>;
 
-    /// See [`rewrite`].
-    fn rewrite(&self, name: &str) -> Result<(), io::Error>;
+    /// Opens a file, and [rewrites](rewrite) it.
+    fn rewrite(&self, name: &str) -> Result<Box<dyn Output>, io::Error>;
 
     fn remove(&self, name: &str) -> Result<(), io::Error>;
 }
@@ -110,8 +110,10 @@ impl Directory for PathBuf {
         Ok(Box::new(file))
     }
 
-    fn rewrite(&self, name: &str) -> Result<(), io::Error> {
-        rewrite(&mut File::options().read(true).write(true).open(self.join(name))?)
+    fn rewrite(&self, name: &str) -> Result<Box<dyn Output>, io::Error> {
+        let mut file = File::options().read(true).write(true).open(self.join(name))?;
+        rewrite(&mut file)?;
+        Ok(Box::new(file))
     }
 
     fn remove(&self, name: &str) -> Result<(), io::Error> {

@@ -4,11 +4,12 @@
 //! record  = commit (u64) length (u32) checksum (u32) body, then zeros up to a multiple of 8
 //! ```
 //!
-//! Integers are little-endian. A file is named `wal-N` after its first commit. It is
+//! Integers are little-endian. A file is named `journal-N` after its first commit. It is
 //! preallocated with zeros, because an fsync takes several times as long if the file has grown. A
 //! new file is started when the current one is full, and an old file is deleted once all its
 //! entries are purged. Every record includes the complete hard state, so old files contain nothing
-//! else of value.
+//! else of value. Recovery continues the newest file unless its last commit is torn, so that a
+//! crash loop needs no more space than one run.
 //!
 //! A commit starts only after the previous one is durable. The bytes after the last complete record
 //! are therefore at most one torn commit, and a valid record after them proves corruption.
@@ -17,7 +18,7 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -97,11 +98,13 @@ pub(super) struct File {
     last: Option<u64>,
     /// The total weight of its entries.
     weight: u64,
+    /// The preallocated region as it was read, if it follows a record and contains only zeros.
+    unused: Option<Range<u64>>,
 }
 
 impl File {
     fn new(first: u64) -> Self {
-        Self { first, bytes: 0, last: None, weight: 0 }
+        Self { first, bytes: 0, last: None, weight: 0, unused: None }
     }
 
     fn name(&self) -> String {
@@ -133,11 +136,15 @@ impl Wal {
         };
         // The previous process may have been killed before its last fsync, or that fsync may have failed.
         // Older files were durable before the next one was created.
-        if let Some(&first) = wal.names()?.last() {
+        let newest = wal.names()?.last().map(|&first| {
             let name = File::new(first).name();
-            wal.directory.rewrite(&name).map_err(DataDirError::io(&wal.directory.path(&name), "rewrite"))?;
-        }
+            wal.directory.rewrite(&name).map_err(DataDirError::io(&wal.directory.path(&name), "rewrite"))
+        });
+        let newest = newest.transpose()?;
         wal.files = wal.replay(contents)?;
+        if let Some(unused) = wal.files.back().and_then(|file| file.unused.clone()) {
+            (wal.output, wal.offset, wal.filled) = (newest, unused.start, unused.end);
+        }
         Ok(wal)
     }
 
@@ -146,7 +153,7 @@ impl Wal {
         let mut files = VecDeque::new();
         let mut found = Vec::new();
         for first in self.names()? {
-            found.push((File::new(first), self.records(first)?));
+            found.push(self.read_file(first)?);
         }
         let last = found.iter().rev().find_map(|(_, records)| records.last());
         // A crash can leave files of a WAL that was already checkpointed. They add nothing.
@@ -198,7 +205,7 @@ impl Wal {
         Ok(files)
     }
 
-    fn records(&self, first: u64) -> Result<Vec<DecodedRecord>, DataDirError> {
+    fn read_file(&self, first: u64) -> Result<(File, Vec<DecodedRecord>), DataDirError> {
         let path = self.directory.path(&File::new(first).name());
         let bytes = self.directory.read(&File::new(first).name()).map_err(DataDirError::io(&path, "read"))?;
         let (mut records, mut rest, mut next) = (Vec::new(), &bytes[..], first);
@@ -214,7 +221,11 @@ impl Wal {
             let problem = format!("it is unreadable, but the later commit {commit} is intact");
             return Err(DataDirError::damaged(&path, format!("commit {next}"), problem));
         }
-        Ok(records)
+        let used = bytes.len() - rest.len();
+        // Without a record, the file's directory entry may not be durable.
+        let is_clean = used > 0 && used.is_multiple_of(ALIGNMENT) && rest.iter().all(|byte| *byte == 0);
+        let unused = is_clean.then_some(used as u64..bytes.len() as u64);
+        Ok((File { unused, ..File::new(first) }, records))
     }
 
     /// Parses a record whose commit number is in `commits`. Returns that number, the body and the

@@ -221,10 +221,11 @@ impl Directory for Disk {
         Ok(Box::new(self.file(name)))
     }
 
-    fn rewrite(&self, name: &str) -> Result<(), io::Error> {
+    fn rewrite(&self, name: &str) -> Result<Box<dyn Output>, io::Error> {
         let file = self.file(name);
         StorageBackend::write(&file, 0, &Directory::read(self, name)?)?;
-        file.sync_data()
+        file.sync_data()?;
+        Ok(Box::new(file))
     }
 
     fn remove(&self, name: &str) -> Result<(), io::Error> {

@@ -85,6 +85,13 @@ fn state(opened: &mut OpenedNode) -> (Option<Vote>, Option<LogId>, bool) {
     })
 }
 
+/// Leaves a part of a commit at the end of the WAL, so that the next run starts a file.
+fn tear_wal(directory: &Path) {
+    let wal = files(directory).into_iter().filter(|file| file.to_str().unwrap().contains("journal-"));
+    let path = directory.join(wal.max_by_key(|file| (file.as_os_str().len(), file.clone())).unwrap());
+    fs::write(&path, [fs::read(&path).unwrap(), vec![1]].concat()).unwrap();
+}
+
 /// Three runs, each of which starts a WAL file; all but the last one are killed.
 fn populate(snapshot: Snapshot, is_killed: bool) -> (TempDir, LogId) {
     let mut directory = tempfile::tempdir().unwrap();
@@ -112,6 +119,7 @@ fn populate(snapshot: Snapshot, is_killed: bool) -> (TempDir, LogId) {
             log.save_vote(&vote(3)).await.unwrap();
         });
         let killed = (run < 2 || is_killed).then(|| copy_directory(directory.path()));
+        killed.iter().for_each(|killed| tear_wal(killed.path()));
         drop((log, state_machine, dir));
         directory = killed.unwrap_or(directory);
     }

@@ -107,6 +107,39 @@ fn the_commits_of_an_idle_node_do_not_accumulate_behind_its_log() {
     });
 }
 
+#[test]
+fn a_torn_commit_is_not_overwritten() {
+    let disk = backend::Disk::default();
+    backend::initialize(&disk).commit(&[Write::Vote(vote(1))], None).unwrap();
+    let mut files = disk.synced();
+    *files.get_mut("journal-1").unwrap().last_mut().unwrap() = 1;
+    let disk = backend::Disk::holding(files.clone());
+    backend::open(&disk, Some(1)).unwrap().0.commit(&[Write::Vote(vote(2))], None).unwrap();
+    assert_eq!(disk.synced()["journal-1"], files["journal-1"]);
+    assert_eq!(backend::find(disk.synced(), Some(2)).unwrap().1.vote, Some(vote(2)));
+}
+
+#[test]
+fn a_crash_loop_takes_no_more_space_than_one_run() {
+    let space = |crashes: bool| {
+        let disk = backend::Disk::default();
+        let mut store = backend::initialize(&disk);
+        // Enough for several WAL files.
+        for index in 0..40 {
+            store.commit(&[Write::Append(vec![entry(1, index)])], None).unwrap();
+            if crashes {
+                drop(store);
+                store = backend::open(&disk, Some(index + 1)).unwrap().0;
+            }
+        }
+        let entries = (0..40).map(|index| entry(1, index)).collect::<Vec<_>>();
+        assert!(same(&backend::find(disk.synced(), Some(40)).unwrap().1.entries, &entries));
+        let wal = disk.seen().into_iter().filter(|(name, _)| name.starts_with("journal-"));
+        wal.map(|(_, bytes)| bytes.len()).sum::<usize>()
+    };
+    assert_eq!(space(true), space(false));
+}
+
 /// An earlier release leaves such a database if it is interrupted while it copies a long log.
 #[test]
 fn the_unused_space_of_a_database_is_released_at_startup() {
