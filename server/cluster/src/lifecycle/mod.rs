@@ -1,5 +1,7 @@
 //! Process lifecycle: startup, cluster initialization, rejoining and shutdown.
 
+#[cfg(test)]
+pub(crate) mod idle_node;
 pub(crate) mod init;
 mod member;
 mod quarantine;

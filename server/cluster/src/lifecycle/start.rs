@@ -64,7 +64,7 @@ impl Cluster {
         // The identity must be known before the listener starts: peers treat a process that reports
         // no identity as one that has lost its state.
         let (cluster, lifecycle) = Self::with(config, mode, disk)?;
-        let service = Arc::new(PeerService(Arc::clone(&cluster.0)));
+        let service = Arc::new(PeerService::new(Arc::clone(&cluster.0)));
         let peer = cluster.0.config.peer.clone();
         tokio::spawn(ticketing_peer::serve(listener, service, peer, std::future::pending()));
         tokio::spawn(lifecycle);

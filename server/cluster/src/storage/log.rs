@@ -22,6 +22,9 @@ use crate::types::raft::{Entry, LogId, Types, Vote};
 /// Time between two checks whether a stalled write has completed.
 const STALL_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The name of a snapshot among the [pending operations](PendingIo).
+pub(crate) const SNAPSHOT_WRITE: &str = "snapshot";
+
 /// The Raft log. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Log {
@@ -118,6 +121,11 @@ impl Log {
     /// The disk operations of this node that are in flight.
     pub(crate) const fn io(&self) -> &PendingIo {
         &self.io
+    }
+
+    /// Whether a write of the log or of a snapshot is overdue.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.io.is_overdue(LOG_WRITE) || self.io.is_overdue(SNAPSHOT_WRITE)
     }
 
     /// Returns at once, unless a write has been in flight for [`STALL_TIMEOUT`].

@@ -13,7 +13,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use tracing::warn;
 
 use crate::node::{Inner, Running};
-use crate::storage::log::STALL_TIMEOUT;
+use crate::storage::log::{SNAPSHOT_WRITE, STALL_TIMEOUT};
 use crate::tasks::compaction::policy::{LogState, Policy};
 use crate::types::config::LOG_MEMORY;
 
@@ -47,7 +47,8 @@ async fn compact(log_memory: usize, running: &Running) {
         let actions = policy.decide(Instant::now(), &log, |keep| running.log.purge_point(keep));
         if actions.snapshot {
             if running.log.is_durable() && pending.is_none() {
-                pending = Some((log.snapshot, running.log.io().track("snapshot", snapshot_timeout(running))));
+                pending =
+                    Some((log.snapshot, running.log.io().track(SNAPSHOT_WRITE, snapshot_timeout(running))));
             }
             // This fails only if Raft has stopped.
             let _ = running.raft.trigger().snapshot().await;

@@ -1,5 +1,8 @@
 //! Handles RPCs from peers.
 
+#[cfg(test)]
+mod tests;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use ticketing_engine::Nanos;
 use ticketing_peer::{Call, Handler, Link, PeerIdentity, Refusal, Service};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 use tracing::debug;
@@ -36,14 +40,27 @@ const MAX_SNAPSHOT_BYTES: u64 = 1 << 31;
 /// A heartbeat waits this long for a stalled disk. Without a limit, they would accumulate while the disk hangs.
 const MAX_STALL_WAIT: Duration = Duration::from_secs(10);
 
+/// The limit of calls that wait for Raft. Its core blocks while it saves a vote, and a call outlives its connection.
+const MAX_RAFT_CALLS: usize = 1024;
+
 const DISK_STALLED: &str = "the disk of this node is stalled";
 
 /// The service on the peer port.
-pub(crate) struct PeerService(pub(crate) Arc<Inner>);
+pub(crate) struct PeerService {
+    inner: Arc<Inner>,
+    /// One permit per call that waits for Raft.
+    raft_calls: Arc<Semaphore>,
+}
+
+impl PeerService {
+    pub(crate) fn new(inner: Arc<Inner>) -> Self {
+        Self { inner, raft_calls: Arc::new(Semaphore::new(MAX_RAFT_CALLS)) }
+    }
+}
 
 impl Service for PeerService {
     fn identity(&self) -> PeerIdentity {
-        let state = self.0.state.borrow();
+        let state = self.inner.state.borrow();
         PeerIdentity {
             cluster: state.identity.unwrap_or(PeerIdentity::ANONYMOUS.cluster),
             node: state.node.unwrap_or(0),
@@ -51,9 +68,9 @@ impl Service for PeerService {
     }
 
     fn admit(&self, from: PeerIdentity, meant: PeerIdentity) -> Result<(), Refusal> {
-        let Some(running) = self.0.running() else {
+        let Some(running) = self.inner.running() else {
             if meant.node != 0 {
-                self.0.expected_by.send_replace(Some(meant.cluster));
+                self.inner.expected_by.send_replace(Some(meant.cluster));
             }
             return Ok(());
         };
@@ -64,7 +81,8 @@ impl Service for PeerService {
     }
 
     fn connected(&self, link: Link) -> Box<dyn Handler> {
-        Box::new(PeerConnection { inner: Arc::clone(&self.0), link, incoming: None })
+        let (inner, raft_calls) = (Arc::clone(&self.inner), Arc::clone(&self.raft_calls));
+        Box::new(PeerConnection { inner, raft_calls, link, incoming: None })
     }
 }
 
@@ -93,6 +111,7 @@ impl Running {
 /// The handler of one inbound peer connection.
 struct PeerConnection {
     inner: Arc<Inner>,
+    raft_calls: Arc<Semaphore>,
     link: Link,
     /// The snapshot that is being received.
     incoming: Option<IncomingSnapshot>,
@@ -217,10 +236,13 @@ impl PeerConnection {
     }
 
     fn raft(&mut self, running: Arc<Running>, call: Call) {
+        let Ok(permit) = Arc::clone(&self.raft_calls).try_acquire_owned() else {
+            return call.reply.fail("too many calls are waiting for this node's disk");
+        };
         let now = (self.inner.config.clock)();
         let lease = self.inner.config.timing.leader_lease();
         match call.kind {
-            kind::APPEND => forward_to_raft::<Append, _, _>(call, |append| async move {
+            kind::APPEND => forward_to_raft::<Append, _, _>(call, permit, |append| async move {
                 let request = append.arrived(now)?;
                 lock(&running.cancelled_lease).renew(request.vote, now);
                 let (vote, is_heartbeat) = (request.vote, request.entries.is_empty());
@@ -241,7 +263,7 @@ impl PeerConnection {
                 }
                 Ok(AppendResponse::from(result))
             }),
-            kind::VOTE => forward_to_raft::<Candidacy, _, _>(call, |candidacy| async move {
+            kind::VOTE => forward_to_raft::<Candidacy, _, _>(call, permit, |candidacy| async move {
                 let request = running.check_candidate(candidacy)?;
                 let response = running.raft.vote(request).await.map_err(|error| error.to_string())?;
                 if response.vote_granted {
@@ -249,7 +271,7 @@ impl PeerConnection {
                 }
                 Ok(response)
             }),
-            kind::PRE_VOTE => forward_to_raft::<Candidacy, _, _>(call, |candidacy| async move {
+            kind::PRE_VOTE => forward_to_raft::<Candidacy, _, _>(call, permit, |candidacy| async move {
                 let request = running.check_candidate(candidacy)?;
                 // Every election but that of a leadership transfer starts with a pre-vote.
                 if lock(&running.cancelled_lease).is_valid(now, lease) {
@@ -263,9 +285,11 @@ impl PeerConnection {
                 }
                 Ok(response)
             }),
-            kind::TRANSFER => forward_to_raft::<TransferLeaderRequest<_>, _, _>(call, |request| async move {
-                running.raft.handle_transfer_leader(request).await.map_err(|error| error.to_string())
-            }),
+            kind::TRANSFER => {
+                forward_to_raft::<TransferLeaderRequest<_>, _, _>(call, permit, |request| async move {
+                    running.raft.handle_transfer_leader(request).await.map_err(|error| error.to_string())
+                })
+            }
             _ => self.chunk(now, running, call),
         }
     }
@@ -276,7 +300,7 @@ impl PeerConnection {
             Err(problem) => return call.reply.fail(&problem),
         };
         // Each snapshot would wait in memory for the disk.
-        if chunk.offset == 0 && running.log.io().overdue().is_some() {
+        if chunk.offset == 0 && running.log.is_stalled() {
             return call.reply.fail(DISK_STALLED);
         }
         // The transfer may delay the heartbeats of a slow link.
@@ -336,7 +360,7 @@ async fn install(running: &Running, incoming: IncomingSnapshot) -> Result<Vote, 
 
 /// Forwards a call to openraft. The request is enqueued there before this returns, which preserves
 /// the message order.
-fn forward_to_raft<Q, A, F>(call: Call, submit: impl FnOnce(Q) -> F)
+fn forward_to_raft<Q, A, F>(call: Call, permit: OwnedSemaphorePermit, submit: impl FnOnce(Q) -> F)
 where
     Q: DeserializeOwned,
     A: Serialize,
@@ -352,6 +376,7 @@ where
             Ok(response) => call.reply.send(encode(&response)),
             Err(problem) => call.reply.fail(&problem),
         }
+        drop(permit);
     });
     if (&mut responded).now_or_never().is_none() {
         tokio::spawn(responded);
