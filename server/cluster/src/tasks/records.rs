@@ -21,7 +21,7 @@ use tracing::{info, warn};
 use crate::node::{Cluster, Inner, Running};
 use crate::state::registry::Registry;
 use crate::storage::store::Write;
-use crate::types::calls::{decode, encode, kind};
+use crate::types::calls::{Hello, decode, encode, kind};
 use crate::types::cluster_state::{SecretDifferences, Stage};
 use crate::types::degradation::Degradation;
 use crate::types::feature_levels::FeatureLevels;
@@ -283,10 +283,18 @@ impl Running {
         join_all(checks).await.into_iter().collect()
     }
 
-    /// The highest level that a peer supports; `None`: it does not respond. Also exchanges the gossiped flag.
+    /// The highest level that a peer supports; `None`: it does not respond, or another cluster has reused its
+    /// address. Also exchanges the gossiped flag.
     async fn level_of(&self, peer: &Peer) -> Option<u8> {
         let request = if self.is_upgraded() { encode(&self.identity.0) } else { Vec::new() };
-        let (level, is_upgraded) = match peer.call(kind::RECORDS, request, Instant::now() + TIMEOUT).await {
+        let (response, hello) = tokio::join!(
+            peer.call(kind::RECORDS, request, Instant::now() + TIMEOUT),
+            detail::<Hello>(peer, kind::HELLO)
+        );
+        if ![0, u128::from_be_bytes(self.identity.0)].contains(&hello?.cluster) {
+            return None;
+        }
+        let (level, is_upgraded) = match response {
             Ok(response) => decode(&response).ok()?,
             // The first release does not know this call.
             Err(CallError::Failed(_)) => (FeatureLevels::FIRST, false),
@@ -330,4 +338,21 @@ async fn policy_of(peer: &Peer) -> Option<Option<String>> {
 /// Queries a peer. Returns `None` if it is unreachable or does not support the call.
 async fn detail<T: DeserializeOwned>(peer: &Peer, kind: u8) -> Option<T> {
     decode(&peer.call(kind, Vec::new(), Instant::now() + TIMEOUT).await.ok()?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lifecycle::idle_node::IdleNode;
+
+    #[tokio::test]
+    async fn another_cluster_at_the_address_of_a_member_cannot_finish_the_upgrade() {
+        let node = IdleNode::start(1).await.running;
+        for (cluster, is_member) in [(2, false), (1, true)] {
+            let other = IdleNode::start(cluster).await;
+            other.running.set_upgraded().await;
+            let level = node.level_of(&other.connect_anonymously()).await;
+            assert_eq!((level, node.is_upgraded()), (is_member.then_some(FeatureLevels::MAX), is_member));
+        }
+    }
 }
