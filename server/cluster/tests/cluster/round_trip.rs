@@ -5,7 +5,7 @@ use std::time::Duration;
 use ticketing_cluster::{Config, Timing};
 use tokio::time::{sleep, timeout};
 
-use crate::link::{Linked, TIMEOUT};
+use crate::link::{Linked, TIMEOUT, eventually};
 
 /// How long a leader must last: more than ten election timeouts.
 const STABLE: Duration = Duration::from_secs(12);
@@ -40,6 +40,20 @@ async fn the_leader_is_stable_at_a_round_trip_time_of_150_ms() {
 #[ignore = "slow: observes a leader for 12 s"]
 async fn the_leader_is_stable_at_a_configured_round_trip_time_of_300_ms() {
     wait_for_stable_leader(150, Timing::of_round_trip(300).unwrap()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: opens connections with a high latency"]
+async fn distant_followers_of_a_silent_leader_do_not_split_the_vote() {
+    let cluster = start_with_latency(65, Timing::default()).await;
+    cluster.leader().await;
+    // Long enough to open a connection.
+    sleep(Duration::from_secs(2)).await;
+    let (epoch, leader) = cluster.leader().await;
+    // Its proxy still accepts connections.
+    cluster.nodes[leader].shutdown().await;
+    let next = || cluster.nodes.iter().find_map(|node| node.state().borrow().epoch.filter(|it| *it > epoch));
+    assert_eq!(eventually("another leader", next).await.term, epoch.term + 1);
 }
 
 /// The first transfer is the hard one: its target has never been a candidate.
