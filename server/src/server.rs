@@ -156,7 +156,11 @@ impl Server {
             std::future::pending::<()>().await;
         };
         tokio::select! {
-            _ = timeout_at(start + SHUTDOWN_TIMEOUT, stopped) => {}
+            stopped = timeout_at(start + SHUTDOWN_TIMEOUT, stopped) => {
+                if stopped.is_err() {
+                    warn!("graceful shutdown timed out");
+                }
+            }
             () = relay_hurry => {}
         }
         runtime.close(start + EXIT_TIMEOUT).await;
@@ -384,9 +388,10 @@ impl Instance {
         while shared.counters.connections.get() > 0 && ending.elapsed() < DISCONNECT_TIMEOUT {
             sleep(Duration::from_millis(5)).await;
         }
-        if let Some(cluster) = &self.cluster {
-            // Everything that was acknowledged is already on disk.
-            let _ = timeout(LOG_CLOSE_TIMEOUT, cluster.shutdown()).await;
+        if let Some(cluster) = &self.cluster
+            && timeout(LOG_CLOSE_TIMEOUT, cluster.shutdown()).await.is_err()
+        {
+            warn!("closing the log timed out: no data is lost, and the next start replays the WAL");
         }
         let event_log = async {
             if let Some(event_log) = &self.event_log {

@@ -317,4 +317,5 @@ fn a_standalone_server_reports_a_hung_disk_and_shuts_down() {
     assert_eq!(server.metric("ticketing_leading"), Some(0.0));
     server.signal(Signal::TERM);
     server.wait_exit();
+    server.wait_log("closing the log timed out");
 }
