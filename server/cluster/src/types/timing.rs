@@ -177,4 +177,11 @@ mod tests {
             assert!(timing.rpc_timeout() > timing.round_trip());
         }
     }
+
+    /// The log grows at the rate of the load while a purge waits for the backoff.
+    #[test]
+    fn the_replication_backoff_does_not_grow() {
+        let delays = Timing::default().config().unwrap().build_backoff().take(100).collect::<Vec<_>>();
+        assert_eq!(delays, [HEARTBEAT; 100]);
+    }
 }
