@@ -437,3 +437,14 @@ fn a_hold_that_outlasts_the_drain_timeout_is_lost() {
         assert_eq!(error.loss_reason(), Some(LossReason::Closed));
     }
 }
+
+#[test]
+fn a_replaced_auto_renewal_reports_a_release_even_inside_a_block() {
+    let (_server, client) = start();
+    let held = handle(acquire(&client, "k").run());
+    held.enter().unwrap();
+    let previous = held.keep(60.0).unwrap();
+    let current = held.replace_keep(120.0).unwrap();
+    assert!(previous.should_stop() && previous.loss().is_none());
+    assert!(!current.should_stop());
+}

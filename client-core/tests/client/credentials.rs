@@ -3,13 +3,13 @@
 use std::fs;
 use std::path::Path;
 
-use ticketing::{ErrorKind, TicketBroker, TlsOptions};
+use ticketing::{ErrorKind, LossReason, TicketBroker, TlsOptions};
 use ticketing_protocol::handshake::Response;
 use ticketing_test_support::Authority;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
 use crate::common::scripted::{Intro, NONCE, Peer, Scripted};
-use crate::common::simulated::{UNREACHABLE, builder};
+use crate::common::simulated::{UNREACHABLE, builder, timed};
 use crate::common::{secs, soon};
 use crate::tls::acceptor;
 
@@ -94,4 +94,21 @@ async fn a_ca_file_is_reread_and_a_damaged_one_falls_back() {
         let _peer = soon("a TLS handshake", handshake).await;
         broker.wait_ready(secs(20)).await.unwrap();
     }
+}
+
+/// The unreachable node might still accept the secret, so the renewal waits instead of failing.
+#[tokio::test(start_paused = true)]
+async fn a_rejected_secret_is_the_reason_of_a_loss_although_another_node_is_down() {
+    let server = Scripted::listen();
+    let broker = builder().addresses([&server.address, UNREACHABLE]).secret("old secret").build().unwrap();
+    let mut peer = server.accept(&Intro::with_renewals(&server.address)).await;
+    let acquire = tokio::spawn(broker.acquire("k", secs(5), secs(3)));
+    let owner = peer.next_acquire().await;
+    peer.grant(owner, 7, 3000, "k").await;
+    let ticket = acquire.await.unwrap().unwrap();
+    let kept = ticket.keep(secs(3600)).unwrap();
+    drop(peer);
+    tokio::spawn(async move { while !authenticates(&server, "new secret").await {} });
+    assert!(timed(kept.lost()).await.0);
+    assert_eq!(kept.loss_reason(), Some(LossReason::CredentialRejected));
 }

@@ -316,3 +316,17 @@ async fn an_elector_starts_once_and_can_be_stopped_from_anywhere() {
     accept_resignation(&mut peer, 7).await;
     soon("a second stop", elector.stop()).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_next_campaign_waits_for_the_end_of_the_previous_term() {
+    let (_server, broker, mut peer) = connected().await;
+    let elector = Arc::new(broker.elector(NAME, "host a", CampaignOptions::default()).unwrap());
+    let first = tokio::join!(elector.next(), elect(&mut peer, 7)).0.unwrap().unwrap();
+    let own = Arc::clone(&elector);
+    let second = tokio::spawn(async move { own.next().await });
+    peer.quiet_for(secs(1)).await;
+    drop(first);
+    accept_resignation(&mut peer, 7).await;
+    elect(&mut peer, 8).await;
+    assert_eq!(second.await.unwrap().unwrap().unwrap().token(), 8);
+}

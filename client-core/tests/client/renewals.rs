@@ -1,10 +1,11 @@
 //! Manual and automatic lease renewal, in cases that a conformance scenario cannot produce.
 
 use ticketing::{ErrorKind, LossReason, RenewalPlan, Ticket, TicketBroker};
+use ticketing_protocol::handshake::announce_max_hold;
 
 use crate::common::lock_server::{Behaviour, LockServer};
-use crate::common::scripted::{Intro, Request, Scripted};
-use crate::common::simulated::{UNREACHABLE, connect, timed};
+use crate::common::scripted::{Intro, Peer, Request, Scripted};
+use crate::common::simulated::{UNREACHABLE, assert_took, connect, timed};
 use crate::common::{millis, poll_once, secs, soon};
 
 const KEY: &str = "report";
@@ -14,6 +15,16 @@ async fn held(server: &LockServer) -> (TicketBroker, Ticket) {
     let broker = connect([&server.address]);
     let ticket = broker.acquire(KEY, secs(5), secs(3)).await.unwrap();
     (broker, ticket)
+}
+
+/// Returns the only connection of a client, and a lock with the token 7.
+async fn granted(server: &Scripted, intro: &Intro, lease_secs: u32) -> (Peer, Ticket) {
+    let broker = connect([&server.address, UNREACHABLE]);
+    let mut peer = server.accept(intro).await;
+    let acquire = tokio::spawn(broker.acquire(KEY, secs(5), secs(lease_secs.into())));
+    let owner = peer.next_acquire().await;
+    peer.grant(owner, 7, lease_secs * 1000, KEY).await;
+    (peer, acquire.await.unwrap().unwrap())
 }
 
 #[tokio::test(start_paused = true)]
@@ -232,4 +243,51 @@ async fn a_late_keep_renews_before_it_reports_a_loss() {
     assert!(!kept.is_lost());
     tokio::time::sleep(secs(10)).await;
     assert!(!kept.is_lost() && ticket.remaining() > secs(1), "{ticket:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn keep_warns_only_of_a_time_limit_above_the_maximum_hold_time() {
+    for (up_to, warns) in [(99, false), (100, false), (101, true)] {
+        let server = Scripted::listen();
+        let intro = Intro::with_renewals(&server.address);
+        let mut greeting = intro.greeting.into_bytes();
+        announce_max_hold(&mut greeting, 100);
+        let intro = Intro { greeting: String::from_utf8(greeting).unwrap(), ..intro };
+        let (_peer, ticket) = granted(&server, &intro, 10).await;
+        let kept = ticket.keep(secs(up_to)).unwrap();
+        assert_eq!(
+            kept.warning().map(|text| text.contains("--max-hold")),
+            warns.then_some(true),
+            "{up_to} s"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_declined_renewal_is_retried_after_a_tenth_of_the_lease_or_a_second() {
+    for (lease, delay) in [(5, millis(500)), (60, secs(1))] {
+        let server = Scripted::listen();
+        let (mut peer, ticket) = granted(&server, &Intro::with_renewals(&server.address), lease).await;
+        ticket.keep(secs(3600)).unwrap();
+        peer.next_alive().await;
+        for _ in 0..2 {
+            peer.renewed(7, 0, KEY).await;
+            assert_took(timed(peer.next()).await.1, delay);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_renewal_that_falls_short_by_more_than_the_drift_margin_is_repeated_once() {
+    for (ends_ms, requests) in [(30_000, 1), (29_000, 1), (28_000, 2)] {
+        let server = Scripted::listen();
+        let (mut peer, ticket) = granted(&server, &Intro::with_renewals(&server.address), 10).await;
+        let renewal = tokio::spawn(ticket.renew(secs(30)));
+        for _ in 0..requests {
+            assert_eq!(peer.next().await, Request::Renew { lease: 30, token: 7, key: KEY.into() });
+            peer.renewed(7, ends_ms, KEY).await;
+        }
+        peer.quiet_for(secs(1)).await;
+        renewal.await.unwrap().unwrap();
+    }
 }
