@@ -45,30 +45,46 @@ pub(super) fn all_tried(connections: &[Connection]) -> bool {
     })
 }
 
+/// Whether a connection last reached another service than the cluster `of`. A standalone server at a member's
+/// address is none: it is a node that was restarted without its cluster settings.
+fn leads_elsewhere(connections: &[Connection], connection: &Connection, of: Identity) -> bool {
+    let own = connections.iter().filter(|one| identity(one) == Some(of));
+    let mut members = own.filter_map(|one| one.members.as_ref()).flat_map(|list| &list.addresses);
+    identity(connection).is_some_and(|(domain, run)| {
+        domain != of.0 && !(run.is_some() && members.any(|member| has_address(connection, &member.text)))
+    })
+}
+
 /// Whether the configured addresses have been pointed away from the cluster `of`: at least half of them lead to
 /// another service, and fewer still lead to the cluster.
 fn is_repointed(connections: &[Connection], of: Identity) -> bool {
-    let own = connections.iter().filter(|one| identity(one) == Some(of));
-    let members = own.filter_map(|one| one.members.as_ref()).flat_map(|list| &list.addresses);
-    // A node that was restarted without its cluster settings.
-    let is_stray = |one: &Connection| {
-        identity(one).is_some_and(|(_, run)| run.is_some())
-            && members.clone().any(|member| has_address(one, &member.text))
-    };
     let configured = || connections.iter().filter(|one| !one.is_hinted());
     let open = || configured().filter(|one| one.handle.is_some() && !one.is_suspect);
-    let is_other =
-        |one: &Connection| identity(one).is_some_and(|(domain, _)| domain != of.0) && !is_stray(one);
-    // An older session with the same address proves nothing: balancers leave established connections open.
-    let leads_elsewhere =
-        |one: &&Connection| open().any(|other| other.address == one.address && is_other(other));
-    let repointed = configured().filter(leads_elsewhere).count();
-    let unchanged = open().filter(|one| identity(one) == Some(of) && !leads_elsewhere(one)).count();
+    let repointed = open().filter(|one| leads_elsewhere(connections, one, of)).count();
+    let unchanged = open().filter(|one| identity(one) == Some(of)).count();
     repointed * 2 >= configured().count() && repointed > unchanged
 }
 
-/// Counts the votes and marks foreign servers.
-pub(super) fn match_cluster(connections: &mut [Connection]) -> ClusterMatcher {
+/// Keeps a client with a single address in its cluster, until both connections have reached another service.
+///
+/// One foreign greeting can come from a stray backend of a balancer, or from a balancer that was repointed and left
+/// the other connection open. Requests then pause, which makes the [search](super::balancer) dial again.
+fn match_balanced(connections: &mut [Connection], cluster: Identity) -> Option<ClusterMatcher> {
+    let balanced = || connections.iter().filter(|one| one.is_only_address(connections));
+    balanced().find(|one| identity(one) == Some(cluster))?;
+    let latest = balanced().max_by_key(|one| one.greeted_at)?;
+    let is_in_doubt = leads_elsewhere(connections, latest, cluster);
+    for connection in connections {
+        connection.is_foreign = identity(connection).is_some_and(|one| one != cluster);
+    }
+    Some(if is_in_doubt { ClusterMatcher::Unsettled } else { ClusterMatcher::Settled })
+}
+
+/// Counts the votes and marks foreign servers. `in_use` is the fencing domain that the client has settled on.
+pub(super) fn match_cluster(connections: &mut [Connection], in_use: Option<Domain>) -> ClusterMatcher {
+    if let Some(matcher) = in_use.and_then(|domain| match_balanced(connections, (domain, None))) {
+        return matcher;
+    }
     // Open sessions count first. Greetings from closed sessions break ties.
     let votes = |of: Identity| {
         let same = || connections.iter().filter(|connection| identity(connection) == Some(of));

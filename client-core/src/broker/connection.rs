@@ -40,6 +40,8 @@ pub(super) struct Connection {
     pub(super) members: Option<MemberList>,
     /// The server's last greeting, retained after the session closes.
     pub(super) server_info: Option<ServerInfo>,
+    /// The sequence number of that greeting among those of all connections.
+    pub(super) greeted_at: u64,
     /// The server belongs to another cluster. It gets no requests and no vote.
     pub(super) is_foreign: bool,
     /// The open session may be dead, and its greeting and notice may be stale.
@@ -63,6 +65,7 @@ impl Connection {
             hinted_in,
             members: None,
             server_info: None,
+            greeted_at: 0,
             is_foreign: false,
             is_suspect: false,
             handle: None,

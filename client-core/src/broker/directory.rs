@@ -142,7 +142,9 @@ impl Directory {
         if state.phase >= Phase::Stopping {
             return None;
         }
+        let latest = state.connections.iter().map(|one| one.greeted_at).max().unwrap_or(0);
         let connection = state.connection(handle.connection)?;
+        connection.greeted_at = latest + 1;
         let before = connection.server_info.replace(handle.server_info.clone());
         let is_known = before.as_ref() == Some(&handle.server_info);
         connection.is_suspect = false;
@@ -332,7 +334,7 @@ impl Directory {
     /// Publishes the new route to callers, then notifies the sessions. The status of `except` is
     /// returned instead of sent.
     fn publish(&self, state: &mut State, except: Option<usize>) -> Option<Leadership> {
-        state.matcher = match_cluster(&mut state.connections);
+        state.matcher = match_cluster(&mut state.connections, state.members.domain);
         if matches!(state.matcher, ClusterMatcher::Settled) {
             state.members.update(&state.connections);
         }
@@ -342,7 +344,7 @@ impl Directory {
         let route = state.route();
         // Before the route is visible, so that this cannot affect a grant of the new server.
         if let Some(handle) = route.handles.first() {
-            self.held.set_server(handle.server_info.volatile_run());
+            self.held.set_service(handle.server_info.service());
         }
         self.route.send_replace(route);
         let all = &state.connections;

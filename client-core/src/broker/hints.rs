@@ -208,6 +208,37 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn one_foreign_backend_of_a_balancer_does_not_take_over_a_client() {
+        for run in [None, Some(7)] {
+            let directory = Directory::new(["proxy:1".into(), "proxy:1".into()], false);
+            let reach = |connection, is_own: bool| {
+                let (domain, run, name) =
+                    if is_own { (DOMAIN, None, "x:1") } else { (Domain([2; 16]), run, "foreign:1") };
+                let (domain, own_address) = (Some(domain), Some(name.into()));
+                let server_info = ServerInfo { domain, run, own_address, ..ServerInfo::default() };
+                let session = SessionHandle::new(connection, "proxy:1".into(), server_info);
+                directory.opened(&session.0, Some(LeaderNotice::Leader(name.into()))).unwrap();
+            };
+            let routed = || {
+                let route = directory.route();
+                assert!(route.refusal.is_none(), "{run:?}");
+                route.pick(0).map(|handle| handle.server_info.domain == Some(DOMAIN))
+            };
+            (0..2).for_each(|connection| reach(connection, true));
+            reach(0, false);
+            assert_eq!(routed(), None, "the balancer may have been repointed");
+            lose(&directory, 1);
+            assert_eq!(routed(), None, "the other connection has yet to confirm that");
+            reach(1, true);
+            assert_eq!(routed(), Some(true));
+            lose(&directory, 1);
+            assert_eq!(routed(), None, "the foreign session is older, so a failover does not promote it");
+            reach(1, false);
+            assert_eq!(routed(), Some(false));
+        }
+    }
+
+    #[tokio::test]
     async fn only_a_newer_list_removes_a_member() {
         let directory = Directory::new(["a:1".into()], false);
         let a = open(&directory, 0, "a:1", "a:1");

@@ -13,6 +13,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use crate::state::held_locks::ServiceId;
 use crate::types::connection_error::{ConnectionError, Stage};
 
 /// The contents of a server's greeting.
@@ -34,9 +35,13 @@ pub(crate) struct ServerInfo {
 }
 
 impl ServerInfo {
-    /// The run ID of an in-memory standalone server, whose locks end with its process.
-    pub(crate) fn volatile_run(&self) -> Option<u32> {
-        self.run.filter(|_| self.domain == Some(Domain::default()))
+    /// The service whose end or replacement ends this server's locks.
+    pub(crate) fn service(&self) -> ServiceId {
+        match self.domain {
+            Some(domain) if domain != Domain::default() => ServiceId::of_domain(domain),
+            Some(_) => self.run.map_or(ServiceId::UNKNOWN, ServiceId::of_run),
+            None => ServiceId::UNKNOWN,
+        }
     }
 }
 

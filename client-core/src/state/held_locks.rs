@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use slab::Slab;
+use ticketing_protocol::handshake::Domain;
 
 use crate::state::lease_state::LeaseState;
 use crate::types::loss_reason::LossReason;
@@ -27,6 +28,25 @@ thread_local! {
     static SHARD: usize = THREADS.fetch_add(1, Ordering::Relaxed) % SHARDS;
 }
 
+/// Identifies a lock service: a fencing domain, or one run of an in-memory standalone server. It fits an atomic,
+/// because every grant reads it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ServiceId(u64);
+
+impl ServiceId {
+    pub(crate) const UNKNOWN: Self = Self(0);
+    const DOMAIN_BIT: u64 = 1 << 63;
+
+    pub(crate) fn of_run(run: u32) -> Self {
+        Self(u64::from(run) + 1)
+    }
+
+    pub(crate) fn of_domain(domain: Domain) -> Self {
+        let digest = u128::from_be_bytes(domain.0) % u128::from(Self::DOMAIN_BIT - 1);
+        Self(Self::DOMAIN_BIT | u64::try_from(digest).unwrap_or_default())
+    }
+}
+
 /// The locks held by one client.
 #[derive(Debug, Default)]
 pub(crate) struct HeldLocks {
@@ -35,8 +55,8 @@ pub(crate) struct HeldLocks {
     revoked: Mutex<VecDeque<u64>>,
     /// The greatest revoked token. Tokens increase, so a new grant almost never needs to search `revoked`.
     max_revoked: AtomicU64,
-    /// The run ID of the in-memory server in use plus 1, or 0 for any other server.
-    volatile_run: AtomicU64,
+    /// The [`ServiceId`] in use.
+    service: AtomicU64,
     shards: [Shard; SHARDS],
 }
 
@@ -121,18 +141,22 @@ impl HeldLocks {
         self.end(LossReason::Revoked, |hold| tokens.binary_search(&hold.lock.token).is_ok());
     }
 
-    /// Records the server that receives requests. If it succeeds an in-memory server, all locks are lost.
-    pub(crate) fn set_server(&self, volatile_run: Option<u32>) {
-        let run = volatile_run.map_or(0, |run| u64::from(run) + 1);
-        let previous = self.volatile_run.swap(run, Ordering::AcqRel);
-        if previous != 0 && previous != run {
+    /// Records the service that receives requests. If it succeeds another, all locks are lost: it can grant them again.
+    pub(crate) fn set_service(&self, service: ServiceId) {
+        let previous = ServiceId(self.service.load(Ordering::Acquire));
+        // A server that reports no domain can still belong to the same cluster.
+        if previous == service || service == ServiceId::UNKNOWN && previous.0 >= ServiceId::DOMAIN_BIT {
+            return;
+        }
+        self.service.store(service.0, Ordering::Release);
+        if previous != ServiceId::UNKNOWN {
             self.end(LossReason::NotHeld, |_| true);
         }
     }
 
-    /// Whether another server has succeeded the in-memory server with this run ID.
-    pub(crate) fn has_restarted(&self, run: u32) -> bool {
-        self.volatile_run.load(Ordering::Acquire) != u64::from(run) + 1
+    /// Whether another service has succeeded this one.
+    pub(crate) fn is_superseded(&self, service: ServiceId) -> bool {
+        service != ServiceId::UNKNOWN && self.service.load(Ordering::Acquire) != service.0
     }
 
     /// Whether any lease lasts beyond `now`.

@@ -247,9 +247,15 @@ async fn grant(peer: &mut Peer, token: u64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_the_restart_of_an_in_memory_server_ends_its_grants() {
+async fn only_an_in_memory_restart_or_a_new_domain_ends_the_grants() {
     let (in_memory, durable) = (Domain::default(), Domain([1; 16]));
-    for (domain, run, is_lost) in [(in_memory, 2, true), (in_memory, 1, false), (durable, 2, false)] {
+    for (domain, next_domain, run, is_lost) in [
+        (in_memory, in_memory, 2, true),
+        (in_memory, in_memory, 1, false),
+        (durable, durable, 2, false),
+        (durable, Domain([2; 16]), 2, true),
+        (durable, in_memory, 2, true),
+    ] {
         let server = Scripted::listen();
         let (address, broker) = (server.address.clone(), connect([&server.address, UNREACHABLE]));
         let acquire = || broker.acquire("k", secs(5), secs(60));
@@ -261,7 +267,7 @@ async fn only_the_restart_of_an_in_memory_server_ends_its_grants() {
         grant(&mut peer, 8).await;
 
         drop(peer);
-        let mut peer = server.accept(&Intro::standalone(&address, domain, run)).await;
+        let mut peer = server.accept(&Intro::standalone(&address, next_domain, run)).await;
         let fresh = tokio::join!(acquire(), grant(&mut peer, 9)).0.unwrap();
         assert!(!fresh.remaining().is_zero());
         assert_eq!(kept.loss_reason(), is_lost.then_some(LossReason::NotHeld));

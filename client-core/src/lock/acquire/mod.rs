@@ -311,11 +311,11 @@ impl Acquire {
         Ok(())
     }
 
-    /// Whether the grant came from an in-memory server that has since restarted. Once the ticket exists, a
-    /// restart ends its lease instead.
-    fn has_server_restarted(&self) -> bool {
-        let run = self.handle.as_ref().and_then(|handle| handle.server_info.volatile_run());
-        run.is_some_and(|run| self.broker_ref.0.held.has_restarted(run))
+    /// Whether the grant came from an in-memory server that has since restarted, or from a fencing domain that the
+    /// client has since left. Once the ticket exists, either event ends its lease instead.
+    fn is_service_superseded(&self) -> bool {
+        let service = self.handle.as_ref().map(|handle| handle.server_info.service());
+        service.is_some_and(|service| self.broker_ref.0.held.is_superseded(service))
     }
 
     fn handle_response(&mut self, response: Response) -> Option<Result<Ticket, Cause>> {
@@ -327,7 +327,7 @@ impl Acquire {
                 let domain = self.handle.as_ref().and_then(|handle| handle.server_info.domain);
                 let broker_ref = Arc::clone(&self.broker_ref);
                 let ticket = Ticket::accept(hold, broker_ref, self.owner, domain, ends_at, self.params);
-                if self.has_server_restarted() {
+                if self.is_service_superseded() {
                     let wanted = Duration::from_nanos(self.params.min_remaining);
                     return Some(Err(Cause::InsufficientLease { left: Duration::ZERO, wanted }));
                 }
