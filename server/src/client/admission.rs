@@ -36,7 +36,7 @@ pub(crate) struct AdmissionQueue {
 
 /// A connection's handshake permit, returned on drop.
 pub(crate) struct Admission {
-    /// Set on a server with tenants.
+    /// Set by the accept loop.
     pub(crate) eviction: Option<Box<Eviction>>,
     _counted: Counted,
     // Dropped after the gauge guard, so that the gauge never exceeds the quota.
@@ -105,8 +105,8 @@ impl Drop for Eviction {
     }
 }
 
-/// Makes room for new connections on a server with tenants. The tenant of a handshake is unknown, so rejecting
-/// the newest connection would let one tenant's burst, stalled handshakes or wrong secret lock out the others.
+/// Makes room for new connections. Always rejecting the newest would let one host's stalled handshakes or wrong secret
+/// lock out the others. Tenants can share a host, so with them a connection can also displace one from its own host.
 pub(crate) struct ReserveQueue {
     /// As in [`AdmissionQueue`], but for each successful handshake. Failures free their capacity slowly enough
     /// to build a backlog, and must not postpone evictions.
@@ -155,6 +155,16 @@ impl ReserveQueue {
         }
     }
 
+    /// Evicts the oldest handshake of a host that has more than its share, compared with `host`. Returns whether
+    /// there was one.
+    pub(crate) async fn evict_other_host(&mut self, host: IpAddr) -> bool {
+        let victim = self.handshakes.lock().victim(host);
+        let victim = victim.filter(|(other, rank)| *other != host && rank.0.elapsed() >= MIN_HANDSHAKE);
+        let Some((other, rank)) = victim else { return false };
+        self.evict(other, rank).await;
+        true
+    }
+
     async fn evict(&mut self, host: IpAddr, rank: (Instant, u64)) {
         let Some(signal) = self.handshakes.lock().remove(host, rank) else { return };
         self.last_eviction = Some(Instant::now());
@@ -174,10 +184,11 @@ impl ReserveQueue {
         let serving =
             Box::pin(serve(Box::new(Eviction { handshakes: Arc::clone(&self.handshakes), host, rank })));
         tokio::spawn(async move {
+            // A session frees the channel. An evicted connection keeps it until it has returned its permit.
             tokio::select! {
                 biased;
                 () = serving => {}
-                Ok(()) = evicted.changed() => {}
+                Some(_evicted) = async move { evicted.changed().await.ok().map(|()| evicted) } => {}
             }
         });
     }

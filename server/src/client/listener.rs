@@ -61,7 +61,8 @@ pub(crate) async fn run(listener: TcpListener, shared: Arc<Shared>) {
     cap_receive_buffers(&listener, shared.limits.unread_output);
     let mut queue = AdmissionQueue::new(shared.limits.unauthenticated);
     let reserved = shared.limits.connections - shared.limits.tenant_connections();
-    let mut reserve = shared.credentials.current().policy.map(|_| ReserveQueue::new(reserved));
+    let (mut reserve, has_tenants) =
+        (ReserveQueue::new(reserved), shared.credentials.current().policy.is_some());
     let mut failing = false;
     loop {
         match listener.accept().await {
@@ -70,7 +71,7 @@ pub(crate) async fn run(listener: TcpListener, shared: Arc<Shared>) {
                     info!("accepting connections again");
                     failing = false;
                 }
-                if let Some(reserve) = &mut reserve {
+                if has_tenants {
                     let may_start = || {
                         has_room(&shared)
                             && shared.counters.unauthenticated.get() < shared.limits.unauthenticated.into()
@@ -78,14 +79,12 @@ pub(crate) async fn run(listener: TcpListener, shared: Arc<Shared>) {
                     // Overflow sessions never fill the server, unless some of them are closing.
                     reserve.wait(peer.ip(), may_start, || shared.overflow.open() > 0).await;
                 }
-                let Some((tcp, mut accepted)) = admit(tcp, peer, &mut queue, &shared).await else { continue };
-                match &mut reserve {
-                    Some(reserve) => reserve.spawn(peer.ip(), |eviction| {
-                        accepted.admission.eviction = Some(eviction);
-                        serve(tcp, accepted, Arc::clone(&shared))
-                    }),
-                    None => drop(tokio::spawn(serve(tcp, accepted, Arc::clone(&shared)))),
-                }
+                let admitted = admit(tcp, peer, &mut queue, &mut reserve, &shared).await;
+                let Some((tcp, mut accepted)) = admitted else { continue };
+                reserve.spawn(peer.ip(), |eviction| {
+                    accepted.admission.eviction = Some(eviction);
+                    serve(tcp, accepted, Arc::clone(&shared))
+                });
             }
             // The client disconnected before it was accepted.
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
@@ -111,6 +110,7 @@ async fn admit(
     tcp: TcpStream,
     peer: SocketAddr,
     queue: &mut AdmissionQueue,
+    reserve: &mut ReserveQueue,
     shared: &Shared,
 ) -> Option<(TcpStream, Accepted)> {
     let counters = &shared.counters;
@@ -118,7 +118,11 @@ async fn admit(
     let has_room = has_room(shared);
     let counted = has_room.then(|| counters.count(|counters| &counters.connections));
     shared.evict_excess_sessions();
-    let admission = if has_room { queue.admit(counters).await } else { None };
+    let mut admission = if has_room { queue.admit(counters).await } else { None };
+    // A victim that was already closing returns no permit.
+    while has_room && admission.is_none() && reserve.evict_other_host(peer.ip()).await {
+        admission = queue.admit(counters).await;
+    }
     let Some((counted, admission)) = counted.zip(admission) else {
         counters.errors(Reason::TooManyConnections).add(1);
         if shared.may_log(RejectionKind::TooMany) {

@@ -167,6 +167,34 @@ fn max_unauthenticated() {
     let _ = sessions[5].take("k", 1, 60);
 }
 
+#[test]
+#[cfg(target_os = "linux")]
+fn stalled_handshakes_of_one_host_do_not_lock_out_another() {
+    use std::io::Read as _;
+    use std::net::{SocketAddr, TcpStream};
+
+    use rustix::net::{AddressFamily, SocketType, bind, connect, socket};
+    use ticketing_protocol::handshake::digest;
+
+    let server = Server::start(&["--max-unauthenticated", "3"]);
+    let stall = |_| {
+        let socket = socket(AddressFamily::INET, SocketType::STREAM, None).unwrap();
+        bind(&socket, &SocketAddr::from(([127, 0, 0, 2], 0))).unwrap();
+        connect(&socket, &server.addr()).unwrap();
+        let mut stream = TcpStream::from(socket);
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        stream.read_exact(&mut [0]).unwrap();
+        stream
+    };
+    let _stalled: Vec<TcpStream> = (0..3).map(stall).collect();
+    let mut client = Raw::connect(server.addr());
+    let nonce = client.read_greeting();
+    // The stalling host cannot take the capacity back.
+    let _rejected: Vec<TcpStream> = (0..3).map(stall).collect();
+    client.send(format!("{}\n", digest(b"", &nonce)));
+    assert!(client.read_line().starts_with('L'));
+}
+
 /// After a restart, all clients reconnect at once.
 #[test]
 fn a_connection_burst_is_admitted_gradually() {
