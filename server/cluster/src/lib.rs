@@ -109,6 +109,6 @@ pub use {
     tasks::membership::progress::PlanStatus,
     tasks::secrets::CLIENT_SECRET,
     tasks::status::{AppliedLocks, MemberProgress, MemberStatus, ROLES, Status},
-    types::fitness::ClientPort,
+    types::fitness::{ClientPort, PortCertificate},
     types::plan::PlanError,
 };

@@ -85,7 +85,11 @@ impl Admin {
 
     /// The members whose settings do not suit the cluster, each with its problem.
     pub(crate) fn member_warnings(&self) -> Vec<String> {
-        self.cluster.as_ref().map(Cluster::misconfigured_members).unwrap_or_default()
+        let Some(cluster) = &self.cluster else { return Vec::new() };
+        let isolated = cluster.first_call_error().map(|error| {
+            format!("This node has not connected to any other member since it started: {error}")
+        });
+        isolated.into_iter().chain(cluster.misconfigured_members()).collect()
     }
 
     /// How many log regressions this process has detected.
@@ -173,6 +177,9 @@ fn obstacle_in_cluster(cluster: &Cluster, is_granting: bool) -> Option<Cow<'stat
         // Rolling restarts depend on this: the next node may stop only once this one votes.
         Stage::Member if !state.votes => "catching up: not a voter yet",
         Stage::Member if cluster.has_uncommitted_addresses() => "the new addresses are not committed yet",
+        Stage::Member if !cluster.has_called_member() => {
+            "no connection to another member since this node started"
+        }
         Stage::Member if is_leader && !is_granting => "elected leader, but not granting locks yet",
         Stage::Member => return None,
     };

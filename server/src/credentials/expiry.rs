@@ -32,11 +32,6 @@ impl Expiry {
         Some(Self { setting, not_after, lifetime_secs: not_after.saturating_sub(not_before) })
     }
 
-    /// Whether `now` is within the validity period.
-    pub(crate) fn is_valid_at(self, now: i64) -> bool {
-        (0..=self.lifetime_secs).contains(&self.not_after.saturating_sub(now))
-    }
-
     /// Whole days left, negative after expiry; `None` before the warning period.
     pub(crate) fn days_left(self, now: i64) -> Option<i64> {
         let left = self.not_after.saturating_sub(now);
@@ -100,8 +95,6 @@ mod tests {
         ] {
             assert_eq!(expiry.days_left(now), left, "{now}");
         }
-        let edges = [-265 * day - 1, -265 * day, 100 * day, 100 * day + 1];
-        assert_eq!(edges.map(|now| expiry.is_valid_at(now)), [false, true, true, false]);
     }
 
     #[test]

@@ -8,7 +8,6 @@ use ticketing_cluster::{ClientPort, Cluster};
 use ticketing_peer::{Endpoint, Resolver};
 use tokio::time::{sleep, timeout};
 
-use crate::credentials::expiry;
 use crate::shared::Shared;
 
 /// Interval between announcements.
@@ -41,15 +40,10 @@ pub(super) async fn announce(shared: Arc<Shared>, cluster: Cluster, bound: Socke
             // Behind NAT, clients can reach an address that the node itself cannot.
             let has_remote_clients = sessions > 0 && !bound.ip().is_loopback();
             let is_reachable = result().filter(|is_reachable| *is_reachable || !has_remote_clients);
-            let has_invalid_certificate = (shared.credentials.expiries().iter())
-                .any(|it| it.setting == "tls-cert" && !it.is_valid_at(expiry::now()));
+            let certificate =
+                shared.advertise.as_ref().and_then(|it| shared.credentials.active().port_certificate(it));
             let flags = flags.collect();
-            cluster.announce_client_port(ClientPort {
-                flags,
-                is_reachable,
-                has_invalid_certificate,
-                sessions,
-            });
+            cluster.announce_client_port(ClientPort { flags, is_reachable, certificate, sessions });
             sleep(INTERVAL).await;
         }
     };

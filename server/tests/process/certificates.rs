@@ -73,21 +73,25 @@ fn invalid_certificate_settings_prevent_startup() {
 }
 
 #[test]
-fn a_member_with_an_expired_certificate_is_no_transfer_target() {
+fn a_member_with_an_unusable_certificate_is_no_transfer_target() {
     let ca = Authority::new();
-    let (valid, expired) = (ca.issue("valid", &["localhost"]), ca.issue_expired("expired", &["localhost"]));
+    let valid = ca.issue("valid", &["127.0.0.1"]);
     let mut cluster = Cluster::start_with(&Server::builder().tls(&valid), 3, true);
-    fs::copy(&expired.certificate, &valid.certificate).unwrap();
-    fs::copy(&expired.key, &valid.key).unwrap();
-    cluster.kill(0);
-    cluster.restart(0);
-    wait_until("a transfer to it is rejected", TIMEOUT, || {
-        let mut transfer = Command::new(binary("ticketing-server", "ticketing-server"));
-        let admin = cluster.node(cluster.leader()).admin_addr().to_string();
-        let output = transfer.args(["transfer", "a", "--admin", &admin]).output().unwrap();
-        !output.status.success()
-            && String::from_utf8_lossy(&output.stderr).contains("--tls-cert that has expired")
-    });
+    for (unusable, problem) in [
+        (ca.issue_expired("expired", &["127.0.0.1"]), "--tls-cert that has expired"),
+        (ca.issue("foreign", &["other.example"]), "--tls-cert that does not name"),
+    ] {
+        fs::copy(&unusable.certificate, &valid.certificate).unwrap();
+        fs::copy(&unusable.key, &valid.key).unwrap();
+        cluster.kill(0);
+        cluster.restart(0);
+        wait_until(problem, TIMEOUT, || {
+            let mut transfer = Command::new(binary("ticketing-server", "ticketing-server"));
+            let admin = cluster.node(cluster.leader()).admin_addr().to_string();
+            let output = transfer.args(["transfer", "a", "--admin", &admin]).output().unwrap();
+            !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(problem)
+        });
+    }
 }
 
 #[test]

@@ -17,11 +17,26 @@ pub struct ClientPort {
     pub flags: BTreeSet<String>,
     /// Whether the advertised address leads from the node to itself. `None` if that is unknown or irrelevant.
     pub is_reachable: Option<bool>,
-    /// Whether its certificate has expired or is not valid yet, by the node's own clock.
-    pub has_invalid_certificate: bool,
+    /// `None` without TLS.
+    pub certificate: Option<PortCertificate>,
     /// The number of authenticated sessions.
     pub sessions: u64,
 }
+
+/// The certificate that a node presents to clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PortCertificate {
+    /// Whether it is within its validity period, by the node's own clock.
+    pub is_valid: bool,
+    /// The end of that period, in Unix seconds.
+    pub not_after: i64,
+    /// Whether it names the host of the advertised address.
+    pub covers_address: bool,
+}
+
+/// Certificates that expire within this many seconds of each other count as expiring together, because the report
+/// about another node is a few seconds old.
+const SIMULTANEOUS_SECS: u64 = 30;
 
 /// The response to [`PROFILE`](super::calls::kind::PROFILE).
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -52,9 +67,13 @@ impl Profile {
         self.defects.into_iter().chain(outdated)
     }
 
+    fn certificate(&self) -> Option<PortCertificate> {
+        self.port.as_ref()?.certificate
+    }
+
     /// A problem that rejects new sessions, but leaves the existing ones open.
     fn outdated_credential(&self) -> Option<String> {
-        if self.port.as_ref().is_some_and(|port| port.has_invalid_certificate) {
+        if self.certificate().is_some_and(|certificate| !certificate.is_valid) {
             return Some("has a --tls-cert that has expired or is not valid yet: replace it".to_owned());
         }
         self.outdated_secret.as_ref().map(|label| format!("lacks the current {label}: deploy and reload it"))
@@ -65,9 +84,14 @@ impl Profile {
         let sessions = |profile: &Self| profile.port.as_ref().map_or(0, |port| port.sessions);
         let is_unusable = !self.defects.is_empty()
             && (sessions(other) > sessions(self) || sessions(self) == 0 && other.defects.is_empty());
+        // The minority is right if only it has clients.
+        let is_unused = !other.defects.is_empty() && sessions(self) == 0 && sessions(other) > 0;
+        let expires_too = self.certificate().zip(other.certificate()).is_some_and(|(own, other)| {
+            !own.is_valid && own.not_after.abs_diff(other.not_after) < SIMULTANEOUS_SECS
+        });
         // Sessions do not count here, because they may predate the problem. The target has no reason to yield again.
         let is_sound = other.defects.is_empty() && other.outdated_credential().is_none() && !other.is_partial;
-        is_unusable || self.outdated_credential().is_some() && is_sound
+        is_unusable || is_unused || self.outdated_credential().is_some() && is_sound && !expires_too
     }
 }
 
@@ -88,6 +112,8 @@ pub(crate) struct MemberReport {
 pub(crate) struct Fitness {
     pub(crate) port: Option<ClientPort>,
     pub(crate) members: BTreeMap<NodeId, MemberReport>,
+    /// The first success of this process's calls to other members, or else the latest failure.
+    pub(crate) outbound: Option<Result<(), String>>,
 }
 
 impl Fitness {
@@ -108,8 +134,7 @@ impl Fitness {
         let ports = || voters().filter_map(|member| member.profile.port.as_ref());
         let mut defects = Vec::new();
         if is_outvoted(voters().filter_map(|member| member.shares_secret)) {
-            defects
-                .push("has no client secret in common with most other members: check its secret".to_owned());
+            defects.push("has no client secret in common with most other members: check both".to_owned());
         }
         let flags = ports().chain([own]).flat_map(|port| &port.flags).collect::<BTreeSet<_>>();
         for flag in flags {
@@ -127,6 +152,14 @@ impl Fitness {
             defects
                 .push("does not accept clients at its address in --cluster: check its --listen".to_owned());
         }
+        // Clients with `--tls-name` need no certificate to name its node.
+        let covers = |port: &ClientPort| port.certificate.map(|certificate| certificate.covers_address);
+        let covered = ports().filter(|port| covers(port) == Some(true)).count();
+        if covers(own) == Some(false) && covered * 2 > voters().count() + 1 {
+            defects.push(
+                "has a --tls-cert that does not name its client host in --cluster: replace it".to_owned(),
+            );
+        }
         defects
     }
 }
@@ -141,11 +174,12 @@ mod tests {
     use super::*;
 
     /// The number of defects of the first node. A letter describes each node: `g` is good, `s` has another
-    /// secret, `t` has TLS, `u` is unreachable, and `e` runs an earlier release.
+    /// secret, `t` has TLS, `u` is unreachable, `n` has a certificate for another name, and `e` runs an earlier release.
     fn defects(nodes: &str) -> usize {
         let port = |node| ClientPort {
             flags: (node == b't').then(|| "--tls-cert".to_owned()).into_iter().collect(),
             is_reachable: Some(node != b'u'),
+            certificate: Some(PortCertificate { is_valid: true, not_after: 0, covers_address: node != b'n' }),
             ..ClientPort::default()
         };
         let (&own, others) = nodes.as_bytes().split_first().unwrap();
@@ -155,17 +189,20 @@ mod tests {
             shares_secret: (other != b'e').then_some((other == b's') == (own == b's')),
             ..MemberReport::default()
         });
-        Fitness { port: Some(port(own)), members: (1..).zip(members).collect() }.defects().len()
+        Fitness { port: Some(port(own)), members: (1..).zip(members).collect(), outbound: None }
+            .defects()
+            .len()
     }
 
     #[test]
     fn only_a_minority_is_unfit() {
-        for fit in
-            ["g", "ggg", "gsg", "gtg", "gug", "gssgg", "sss", "ssg", "ttg", "uuu", "uug", "ug", "see", "uee"]
-        {
+        for fit in [
+            "g", "ggg", "gsg", "gtg", "gug", "gssgg", "sss", "ssg", "ttg", "uuu", "uug", "ug", "see", "uee",
+            "gng", "nnn", "nng",
+        ] {
             assert_eq!(defects(fit), 0, "{fit}");
         }
-        for unfit in ["sgg", "ssggg", "sge", "gss", "tgg", "gtt", "ugg", "uuggg"] {
+        for unfit in ["sgg", "ssggg", "sge", "gss", "tgg", "gtt", "ugg", "uuggg", "ngg"] {
             assert_eq!(defects(unfit), 1, "{unfit}");
         }
     }
@@ -179,7 +216,7 @@ mod tests {
                 newer_secrets: (label != '-').then(|| label.to_string()).into_iter().collect(),
                 ..MemberReport::default()
             });
-            let fitness = Fitness { port: None, members: (1..).zip(members).collect() };
+            let fitness = Fitness { port: None, members: (1..).zip(members).collect(), outbound: None };
             Profile { outdated_secret: fitness.outdated_secret(), ..Profile::default() }
         };
         for (leader, other, expected) in [
@@ -197,13 +234,27 @@ mod tests {
 
     #[test]
     fn a_leader_with_an_invalid_certificate_yields_only_to_a_valid_one() {
-        let profile = |has_invalid_certificate, sessions| Profile {
-            port: Some(ClientPort { has_invalid_certificate, sessions, ..ClientPort::default() }),
-            ..Profile::default()
+        let profile = |(is_valid, not_after), sessions| {
+            let certificate = Some(PortCertificate { is_valid, not_after, covers_address: true });
+            Profile {
+                port: Some(ClientPort { certificate, sessions, ..ClientPort::default() }),
+                ..Profile::default()
+            }
         };
-        for (leader, other) in [(true, false), (true, true), (false, true), (false, false)] {
-            assert_eq!(profile(leader, 9).should_yield_to(&profile(other, 0)), leader && !other);
-            assert_eq!(profile(leader, 0).problems().count(), usize::from(leader));
+        for (leader, other, expected) in [
+            ((false, 0), (true, 900), true),
+            ((false, 0), (false, -900), false),
+            ((true, 900), (false, 0), false),
+            ((true, 900), (true, 9000), false),
+            // The report about the other node predates the expiry of both.
+            ((false, 0), (true, 1), false),
+        ] {
+            assert_eq!(
+                profile(leader, 9).should_yield_to(&profile(other, 0)),
+                expected,
+                "{leader:?} {other:?}"
+            );
+            assert_eq!(profile(leader, 0).problems().count(), usize::from(!leader.0));
         }
     }
 
@@ -221,6 +272,8 @@ mod tests {
             ((false, 9), (true, 9), false),
             ((false, 0), (false, 0), false),
             ((false, 0), (false, 1), true),
+            ((true, 0), (false, 1), true),
+            ((true, 1), (false, 9), false),
         ] {
             assert_eq!(profile(leader).should_yield_to(&profile(other)), expected, "{leader:?} {other:?}");
         }

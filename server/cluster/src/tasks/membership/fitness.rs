@@ -26,8 +26,9 @@ use crate::types::raft::NodeId;
 /// Interval between polls of the members, and the timeout of each.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// The pause after a transfer. Nodes with different information must not keep passing leadership back and forth.
-const TRANSFER_PAUSE: Duration = Duration::from_secs(10);
+/// The pause after a transfer doubles up to this. Nodes with different information must not keep passing leadership
+/// back and forth, but clients have no service while a failed transfer waits for its retry.
+const MAX_TRANSFER_PAUSE: Duration = Duration::from_secs(10);
 
 impl Cluster {
     /// Publishes the state of this node's client port to its peers.
@@ -96,6 +97,7 @@ async fn poll(inner: &Inner, running: &Running) {
 
 async fn yield_leadership(inner: &Inner, running: &Running) {
     let mut raft_changes = running.raft_changes.clone();
+    let (mut pause, mut last_attempt) = (Duration::ZERO, None::<Instant>);
     loop {
         let is_better = |node: &NodeId| inner.should_yield(running.node, *node);
         let candidates = || running.transfer_targets().into_iter().filter(is_better).collect::<Vec<_>>();
@@ -103,7 +105,10 @@ async fn yield_leadership(inner: &Inner, running: &Running) {
         if running.is_leader() && !candidates().is_empty() {
             warn!("transferring leadership, because clients cannot use this node: see its status");
             running.hand_over(TRANSFER_TIMEOUT, candidates).await;
-            sleep(TRANSFER_PAUSE).await;
+            let is_repeated =
+                last_attempt.replace(Instant::now()).is_some_and(|at| at.elapsed() < 3 * MAX_TRANSFER_PAUSE);
+            pause = if is_repeated { MAX_TRANSFER_PAUSE.min(2 * pause) } else { INTERVAL / 2 };
+            sleep(pause).await;
         } else if let Ok(Err(_stopped)) = timeout(INTERVAL / 2, raft_changes.changed()).await {
             return;
         }
@@ -136,7 +141,11 @@ impl Inner {
     /// The current profile of another node, if it responds.
     pub(crate) async fn query_member(&self, running: &Running, node: NodeId) -> Option<Profile> {
         let peer = self.anonymous_peers.at_address(&running.member(node)?.peer);
-        let profile = query_profile(&peer).await.ok()??;
+        let response = query_profile(&peer).await;
+        let outcome = response.as_ref().map(drop).map_err(ToString::to_string);
+        let outbound = &mut lock(&self.fitness).outbound;
+        *outbound = outbound.take().filter(Result::is_ok).or(Some(outcome));
+        let profile = response.ok()??;
         ((profile.cluster.to_be_bytes(), profile.node) == (running.identity.0, node)).then_some(profile)
     }
 

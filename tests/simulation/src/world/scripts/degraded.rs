@@ -55,7 +55,7 @@ impl World {
         self.expect_service(3 * SECOND)?;
         self.expect("the node rejoins", 50 * SECOND, Self::is_complete)?;
         self.repair_until(Time::MAX);
-        Ok(())
+        self.restart_without_dns(leader)
     }
 
     pub(super) fn dead_name(&mut self, leader: u8) -> Step {

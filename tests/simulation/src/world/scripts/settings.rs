@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ticketing_admin_client::AdminClient;
-use ticketing_kernel::Pid;
+use ticketing_kernel::{Lookup, Pid};
 use tokio::time::sleep;
 
 use super::membership::admissions;
@@ -55,6 +55,19 @@ impl World {
         self.expect_members(&[&self.members.clone()])
     }
 
+    /// A rolling restart must not leave a quorum of nodes that cannot call each other.
+    pub(super) fn restart_without_dns(&mut self, slot: u8) -> Step {
+        let (node, lookup) = (Endpoint::Node(slot), Lookup { time: 0, fails: true });
+        self.disturb_lookups(vec![node], self.members.clone(), lookup, MINUTE);
+        self.restart_with(slot, None)?;
+        self.pass(SECOND)?;
+        let prober = node.machine().spawn(format!("prober {slot}"), reject_readiness(slot));
+        self.pass(3 * SECOND)?;
+        prober.kill();
+        self.repair_until(Time::MAX);
+        self.expect("the node rejoins", 20 * SECOND, Self::is_complete)
+    }
+
     pub(super) fn unfit_replacement(&mut self) -> Step {
         use Misconfiguration::{ClientSecret, NoDataDir, PeerSecret};
         let (old, new, before) = (self.any_node(), self.plan.nodes, admissions());
@@ -96,5 +109,5 @@ async fn reject_readiness(slot: u8) {
     while admin.request("GET", "/readyz").await.is_err() {
         sleep(Duration::from_millis(200)).await;
     }
-    fail("Readiness", format!("node {slot} is ready, although it cannot be a voter"));
+    fail("Readiness", format!("node {slot} is ready, although it cannot reach its peers"));
 }
