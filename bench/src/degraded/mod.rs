@@ -181,8 +181,8 @@ fn run(condition: Condition, secs: u32) -> Result<Run> {
             run.leader_peak_mib = run.leader_peak_mib.max(peak_mib(&cluster, leader)?);
         }
         for (renewal, ticket) in holders {
-            // The renewal confirms that the cluster agrees with the client.
-            run.lost_locks += u64::from(renewal.is_lost() || ticket.renew(LEASE).is_err());
+            // The release confirms that the cluster agrees with the client.
+            run.lost_locks += u64::from(renewal.is_lost() || ticket.release().is_err());
         }
         broker.close();
         drop(name_servers);
