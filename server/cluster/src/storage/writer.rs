@@ -66,6 +66,7 @@ pub(crate) struct Writer {
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
+#[derive(Default)]
 struct Queue {
     waiting: Mutex<Waiting>,
     /// Wakes the writer thread.
@@ -102,16 +103,7 @@ impl fmt::Debug for Writer {
 impl Writer {
     /// Starts the writer thread.
     pub(super) fn start(store: Store) -> Result<Self, io::Error> {
-        let queue = Queue {
-            waiting: Mutex::default(),
-            wake: Condvar::new(),
-            drained: Notify::new(),
-            stopped: Notify::new(),
-            syncs: Histogram::default(),
-            needs_purge: AtomicBool::new(false),
-            io: PendingIo::default(),
-        };
-        let queue = Arc::new(queue);
+        let queue = Arc::new(Queue::default());
         let name = thread::Builder::new().name("log-writer".to_owned());
         let thread = name.spawn({
             let queue = Arc::clone(&queue);
@@ -302,4 +294,22 @@ impl Queue {
 
 fn bytes(write: &Write) -> usize {
     if let Write::Append(entries) = write { entries.iter().map(weight).sum() } else { size_of::<Write>() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn callers_are_blocked_only_above_the_limit_and_until_the_writer_fails() {
+        let queue = Queue::default();
+        for (bytes, failed, is_full) in [
+            (MAX_PENDING_BYTES, None, false),
+            (MAX_PENDING_BYTES + 1, None, true),
+            (MAX_PENDING_BYTES + 1, Some("the disk is broken".to_owned()), false),
+        ] {
+            *queue.lock() = Waiting { bytes, failed, ..Waiting::default() };
+            assert_eq!(queue.is_full(), is_full);
+        }
+    }
 }

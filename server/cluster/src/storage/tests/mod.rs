@@ -8,6 +8,7 @@ mod format;
 mod group_commit;
 mod kill;
 mod lost_data;
+mod retention;
 mod space;
 mod suite;
 mod torn;
