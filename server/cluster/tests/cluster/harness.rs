@@ -18,6 +18,8 @@ use ticketing_peer::Secret;
 use ticketing_test_support::free_addr;
 use tokio::runtime::Runtime;
 
+use crate::messages::Messages;
+
 /// The timeout for any condition. It allows for a heavily loaded machine.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -485,7 +487,8 @@ pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
 }
 
 fn runtime() -> Runtime {
-    tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap()
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.worker_threads(1).on_thread_start(Messages::inherit()).enable_all().build().unwrap()
 }
 
 pub(crate) fn eventually<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {

@@ -14,6 +14,7 @@ mod leases;
 mod link;
 mod marker;
 mod membership;
+mod messages;
 mod regression;
 mod round_trip;
 mod slow;

@@ -1,14 +1,17 @@
-//! Requests that must be rejected before anything changes. The simulation covers the plans that proceed.
+//! Membership requests and their rejections. The simulation covers plans under faults.
 
 use std::net::TcpListener;
 use std::path::Path;
 
-use ticketing_cluster::{Config, InitError, PlanError, Slot, Slots, Stage, StartMode, Timing};
+use ticketing_cluster::{
+    CLIENT_SECRET, ClientPort, Config, InitError, PlanError, Slot, Slots, Stage, StartMode, Timing,
+};
 use ticketing_peer::ClusterId;
 
 use crate::harness::{
     ExpectedLocks, Harness, Memory, Node, block_on, config, eventually, free_slots, init, wait,
 };
+use crate::messages::Messages;
 
 fn members(slots: &Slots) -> Vec<Slot> {
     slots.iter().map(|(_, slot)| slot.clone()).collect()
@@ -73,6 +76,59 @@ fn an_unsuitable_target_or_a_second_plan_is_rejected() {
 }
 
 #[test]
+fn a_process_outside_a_cluster_rejects_a_resize() {
+    let (slots, listeners) = free_slots(3);
+    let node = start(&slots, 0, &listeners, None, StartMode::Normal);
+    let error = node.runtime.as_ref().unwrap().block_on(node.cluster.resize(&slots)).unwrap_err();
+    assert_eq!(error, PlanError::Rejected("this process is not in a cluster".to_owned()));
+}
+
+#[test]
+fn a_resize_admits_suitable_members_one_at_a_time_and_reports_its_progress() {
+    let announce = |node: &Node, secrets: &[&str]| {
+        let secrets = secrets.iter().map(|&secret| secret.into()).collect();
+        node.cluster.announce_secrets([(CLIENT_SECRET.to_owned(), secrets)].into());
+        node.cluster.announce_client_port(ClientPort::default());
+    };
+    let (messages, harness) = (Messages::capture(), Harness::uninitialized(3));
+    harness.up().for_each(|node| announce(node, &["old"]));
+    harness.init(false).unwrap();
+    let (five, listeners) = free_slots(5);
+    let target = grown(&harness, &five);
+    let join = |slot, data_dir, secret| {
+        let node = start(&target, slot, &listeners, data_dir, StartMode::Normal);
+        announce(&node, &[secret]);
+        node
+    };
+    // Its disk fails, so it is admitted but never catches up.
+    let directory = tempfile::NamedTempFile::new().unwrap().into_temp_path();
+    std::fs::remove_file(&directory).unwrap();
+    let (stalled, fifth) = (join(3, Some(&*directory), "old"), join(4, None, "new"));
+    std::fs::remove_dir_all(&directory).unwrap();
+    std::fs::write(&directory, "").unwrap();
+    assert_rejected(&harness, &target, "no client secret in common");
+    announce(&fifth, &["old", "new"]);
+
+    let node = harness.node(0);
+    let resize = || node.runtime.as_ref().unwrap().block_on(node.cluster.resize(&target)).ok();
+    assert_eq!(eventually("the resize is planned", resize), 1);
+    wait_for_reason(&fifth, "waiting for n3 to join and catch up");
+    let plan = eventually("n3 is admitted", || node.status().plan.filter(|plan| plan.phase == "catching_up"));
+    assert_eq!((plan.id, &*plan.kind, plan.adding.join(",")), (1, "resize", "n3,n4".to_owned()));
+    assert!(plan.waiting_for.ends_with(&plan.adding), "{plan:?}");
+
+    let term = node.status().term;
+    drop(stalled);
+    let fourth = join(3, None, "old");
+    wait("the resize is complete", || {
+        let mut statuses = harness.up().chain([&fourth, &fifth]).map(Node::status);
+        statuses.all(|status| (status.voters.len(), status.last_plan, status.plan) == (5, 1, None))
+    });
+    assert_eq!(eventually("a repeated request succeeds", resize), 1);
+    assert!(messages.count("started by an earlier leader") == 0 || node.status().term > term);
+}
+
+#[test]
 fn readdressed_nodes_do_not_vote_while_an_old_address_serves() {
     let (mut harness, mut held) = (Harness::with(3, Memory::Log), ExpectedLocks::default());
     harness.init(false).unwrap();
@@ -104,6 +160,7 @@ fn readdressed_nodes_do_not_vote_while_an_old_address_serves() {
 
 /// Each member restarts at the addresses that the member `previous_owners[index]` had.
 fn readdress_to(previous_owners: &[usize]) {
+    let messages = Messages::capture();
     let (mut harness, mut held) =
         (Harness::with(previous_owners.len(), Memory::Log), ExpectedLocks::default());
     harness.init(false).unwrap();
@@ -111,6 +168,8 @@ fn readdress_to(previous_owners: &[usize]) {
     harness.wait_for_agreement();
     harness.mode = StartMode::Readdress(harness.node(0).cluster.state().borrow().identity.unwrap());
     harness.kill_all();
+    let stored = || messages.count("the new addresses are committed");
+    assert_eq!(stored(), 0);
     let old = members(&harness.slots);
     let new = old.iter().zip(previous_owners);
     let new = new.map(|(slot, owner)| Slot { name: slot.name.clone(), ..old[*owner].clone() });
@@ -124,6 +183,8 @@ fn readdress_to(previous_owners: &[usize]) {
         let voters = |node: &Node| node.cluster.voters().borrow().clone();
         harness.up().all(|node| voters(node).is_some_and(|voters| voters.addresses == expected))
     });
+    // Earlier releases read a node's addresses from its stored identity.
+    wait("every node has stored its addresses", || stored() >= previous_owners.len());
     harness.wait_for_agreement();
     harness.up().for_each(|node| held.assert_is_held_by(node));
 }

@@ -14,6 +14,7 @@ use crate::state::registry::{Registry, WITHDRAWAL};
 use crate::types::plan::{Goal, Plan, PlanError, Resize};
 use crate::types::raft::{Command, LogId, Member, NodeId, Types};
 use crate::types::roster::Roster;
+use crate::types::slots::{Slot, Slots};
 
 /// A node that has acknowledged something within this time is alive.
 const LIVENESS_WINDOW: Duration = Duration::from_secs(1);
@@ -69,6 +70,19 @@ impl View {
 
     pub(super) fn is_ready(&self, slot: u8) -> bool {
         self.node_of(slot).is_some_and(|node| self.ready.contains(&node))
+    }
+
+    /// The voters as a value for `--cluster`. `None` during a resize, or if `node` is not one of them.
+    pub(super) fn member_list(&self, node: NodeId) -> Option<Slots> {
+        if self.resize().is_some() || !self.configs.last()?.contains(&node) {
+            return None;
+        }
+        let slots = self.addresses().into_iter().map(|(slot, member)| Slot {
+            name: self.roster.name(slot).to_owned(),
+            peer: member.peer.clone(),
+            client: member.client.clone(),
+        });
+        Slots::new(slots.collect()).ok()
     }
 
     /// The admitted nodes that have yet to take over from a voter at another address.
@@ -187,5 +201,54 @@ impl Permit<'_> {
             Err(_) => warn!("membership change timed out"),
         }
         Err(no_quorum())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn member(slot: u8, host: &str) -> Member {
+        Member { slot, peer: format!("{host}:1"), client: format!("{host}:2") }
+    }
+
+    fn three_voters() -> View {
+        View {
+            leader_term: Some(1),
+            membership_log_id: None,
+            configs: vec![[1, 2, 3].into()],
+            nodes: [(1, member(0, "h1")), (2, member(1, "h2")), (3, member(2, "h3"))].into(),
+            has_moved: false,
+            registry: Registry::default(),
+            roster: Vec::from(["a", "b", "c"].map(String::from)).into(),
+            alive: [1, 2, 3].into(),
+            ready: [1, 2, 3].into(),
+        }
+    }
+
+    #[test]
+    fn a_move_is_a_replacement_at_another_address_until_it_votes() {
+        let mut view = three_voters();
+        view.registry.admit(7, member(1, "h2"));
+        assert_eq!(view.moves().count(), 0);
+
+        let new = view.registry.admit(8, member(1, "h4"));
+        let moves = view.moves().map(|it| (it.old, it.is_old_alive, it.is_new_alive));
+        assert_eq!(moves.collect::<Vec<_>>(), [(member(1, "h2"), true, false)]);
+
+        view.nodes.insert(new, member(1, "h4"));
+        view.configs.push([1, new, 3].into());
+        assert_eq!(view.moves().count(), 0);
+    }
+
+    #[test]
+    fn only_a_voter_outside_a_resize_has_a_member_list() {
+        let mut view = three_voters();
+        assert_eq!(view.member_list(1), Some("a=h1:1@h1:2,b=h2:1@h2:2,c=h3:1@h3:2".parse().unwrap()));
+        assert_eq!(view.member_list(4), None);
+
+        let goal = Goal::Resize(Resize { target: view.roster.clone(), joining: Vec::new() });
+        assert!(view.registry.start_plan(Plan { id: 1, roster: view.roster.clone(), goal }));
+        assert_eq!(view.member_list(1), None);
     }
 }

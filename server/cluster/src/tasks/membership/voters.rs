@@ -11,7 +11,6 @@ use tracing::{info, warn};
 use crate::node::{Cluster, Inner, Running};
 use crate::storage::store::Write;
 use crate::types::cluster_state::Voters;
-use crate::types::slots::{Slot, Slots};
 
 /// The configuration is compared once Raft has been stable for this long. A node that replays the log passes
 /// through earlier memberships.
@@ -41,7 +40,7 @@ pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
             Ok(Ok(())) => {}
             Ok(Err(_stopped)) => return,
             Err(_settled) => {
-                let Some(members) = running.member_list() else { continue };
+                let Some(members) = running.view().member_list(running.node) else { continue };
                 if members != reported && !members.has_same_members(&inner.config.slots) {
                     warn!(%members, "the members differ from --cluster: update it before this server's next restart");
                 }
@@ -73,19 +72,5 @@ impl Running {
             index: committed.log_id().as_ref()?.index,
             addresses: addresses.collect::<Option<_>>()?,
         })
-    }
-
-    /// The voters as a value for `--cluster`. `None` during a resize, or if this node is not one of them.
-    fn member_list(&self) -> Option<Slots> {
-        let view = self.view();
-        if view.resize().is_some() || !view.configs.last()?.contains(&self.node) {
-            return None;
-        }
-        let slots = view.addresses().into_iter().map(|(slot, member)| Slot {
-            name: view.roster.name(slot).to_owned(),
-            peer: member.peer.clone(),
-            client: member.client.clone(),
-        });
-        Slots::new(slots.collect()).ok()
     }
 }
