@@ -31,8 +31,10 @@ class Diagnostics {
   #calls = new Map();
   /** @type {Map<string, CallerScope | undefined>} The async context that acquired each held lock. */
   #holds = new Map();
-  /** @type {[Channel, object, CallerScope | undefined][]} Emptied in every iteration of the event loop. */
+  /** @type {[Channel, object, CallerScope | undefined][]} Published in the next iteration of the event loop. */
   #batch = [];
+  /** @type {Set<CallerScope | undefined>} The calls whose grant was recorded a moment before they complete. */
+  #completing = new Set();
 
   /** @param {Core} core */
   constructor(core) {
@@ -53,9 +55,15 @@ class Diagnostics {
       if (!logPublisher?.deref()) logPublisher = new WeakRef(this);
       if (logPublisher.deref() === this) for (const message of messages) this.#enqueue(log, message);
     }
-    if (!this.#hasEvents) return;
-    for (const event of this.#core.events()) this.#convert(event);
-    for (const number of completed) this.#calls.delete(number);
+    if (this.#hasEvents) {
+      for (const event of this.#core.events()) this.#convert(event);
+      for (const number of completed) {
+        this.#completing.delete(this.#calls.get(number));
+        this.#calls.delete(number);
+      }
+    }
+    // Deferred, so that a holder has started auto-renewal before a subscriber can block.
+    if (this.#batch.length > 0) setImmediate(() => this.#flush());
   }
 
   /** Publishes the final events of a closed client. */
@@ -64,6 +72,7 @@ class Diagnostics {
     if (connectedClients.unregister(this)) this.#enqueue(connection, { client: this.#client, connected: false });
     if (logPublisher?.deref() === this) logPublisher = undefined;
     this.#hasLogs = false;
+    this.#completing.clear();
     this.#flush();
   }
 
@@ -77,6 +86,7 @@ class Diagnostics {
     if (hasEvents === this.#hasEvents) return;
     this.#core.subscribe((this.#hasEvents = hasEvents));
     this.#calls.clear();
+    this.#completing.clear();
     this.#holds.clear();
   }
 
@@ -96,6 +106,7 @@ class Diagnostics {
       const hold = `${token} ${keys[0]}`;
       const scope = kind === 'acquire' ? this.#calls.get(call) : this.#holds.get(hold);
       if (outcome === 'acquired') this.#holds.set(hold, scope);
+      if (outcome === 'acquired' && scope) this.#completing.add(scope);
       if (kind === 'release') this.#holds.delete(hold);
       this.#enqueue(channels[kind], { client, keys, mode, outcome, token: token ? String(token) : undefined, startTime, duration }, scope);
     }
@@ -103,12 +114,12 @@ class Diagnostics {
 
   /** @type {(channel: Channel, message: object, scope?: CallerScope) => void} */
   #enqueue(channel, message, scope) {
-    // Deferred, so that a holder has started auto-renewal before a subscriber can block.
-    if (this.#batch.push([channel, message, scope]) === 1) setImmediate(() => this.#flush());
+    this.#batch.push([channel, message, scope]);
   }
 
   #flush() {
-    for (const [channel, message, scope] of this.#batch.splice(0)) {
+    const early = this.#batch.findIndex(([, , scope]) => this.#completing.has(scope));
+    for (const [channel, message, scope] of this.#batch.splice(0, early < 0 ? Infinity : early)) {
       if (scope) scope.runInAsyncScope(publish, undefined, channel, message);
       else publish(channel, message);
     }

@@ -6,6 +6,7 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
 import { test } from 'node:test';
 
+import { Diagnostics } from '../lib/diagnostics.js';
 import { busy, connect, failure, start, until, warnings } from './support.mjs';
 
 const caller = new AsyncLocalStorage();
@@ -70,6 +71,18 @@ test('connection changes and the log are published, also after the first client 
   await first.server.stop();
   await until('no connected client', () => connected() === 0);
   await until('a warning', () => logs.some(({ level, message }) => level === 'warn' && message.includes(first.server.addr)));
+});
+
+test('a grant is published only after its call has completed', async (t) => {
+  const acquires = record(t, 'acquire');
+  const events = [{ kind: 'acquire', keys: ['k'], token: 1n, outcome: 'acquired', call: 7 }];
+  const diagnostics = new Diagnostics({ subscribe() {}, events: () => events.splice(0) });
+  diagnostics.capture(7);
+  for (const [completed, published] of [[[], 0], [[7], 1]]) {
+    diagnostics.collect(completed);
+    await new Promise(setImmediate);
+    assert.equal(acquires.length, published);
+  }
 });
 
 test('a subscriber that throws, rejects or blocks affects neither the lock nor other subscribers', async (t) => {
