@@ -193,14 +193,17 @@ def test_exit_hook_lets_greenlets_finish(server: Server, patched: str) -> None:
     import warnings
     warnings.simplefilter("ignore", ResourceWarning)
 
+    started = []
+
     def lead(leadership):
+        started.append(True)
         leadership.wait_for_stop_sync()
         time.sleep(0.05)
         print("lost" if leadership.loss_only.is_lost() else "finished")
 
     elector = ticketing.connect(sys.argv[1], drain_timeout=20).elector("k", "a", lead, lease=250)
     elector.start()
-    while not elector.is_leader:
+    while not started:
         time.sleep(0.01)
     """
     assert stdout_of(python(body, server.address, prelude=patched)) == "finished\n"
