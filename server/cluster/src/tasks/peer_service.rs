@@ -288,7 +288,7 @@ impl PeerConnection {
             kind::TRANSFER => {
                 forward_to_raft::<TransferLeaderRequest<_>, _, _>(call, permit, |request| async move {
                     running.raft.handle_transfer_leader(request).await.map_err(|error| error.to_string())
-                })
+                });
             }
             _ => self.chunk(now, running, call),
         }

@@ -7,6 +7,9 @@ mod client;
 #[expect(dead_code, reason = "other tests use more of it")]
 #[path = "../cluster/harness.rs"]
 mod harness;
+#[expect(dead_code, reason = "other tests use more of it")]
+#[path = "../cluster/messages.rs"]
+mod messages;
 mod scenarios;
 
 use std::time::Instant;

@@ -196,6 +196,7 @@ fn run(resources: &[Resource], quotas: &str) {
     let holders = [("quiet", QUIET_SECRET), ("noisy", NOISY_SECRET)]
         .map(|(tenant, secret)| Holder::acquire(cluster.node(first), tenant, secret));
 
+    #[expect(clippy::print_stderr, reason = "the output of a failure shows which resource was exhausted")]
     let disturb = |cluster: &Cluster, round: u64| {
         let (leader, earlier) = (cluster.node(cluster.leader()), format!("quiet/before:{round}"));
         let has_history =
