@@ -1,4 +1,4 @@
-//! The alerts of tenants and of the event log fire on the real failure that they name.
+//! The alerts of tenants, secrets and the event log fire on the real failure that they name.
 
 use std::fs;
 use std::path::Path;
@@ -56,6 +56,23 @@ fn only_one_node_reloads_the_policy() {
     leader.signal(Signal::HUP);
     scrape_at(&mut scrapes, leader, "ticketing_policy_differing_members", 2.0);
     scrapes.assert_fires("TicketingPolicyMismatch");
+}
+
+#[test]
+#[ignore = "requires promtool"]
+fn only_one_node_reloads_the_client_secret() {
+    let (mut scrapes, directory) = (Scrapes::new(), tempfile::tempdir().unwrap());
+    let file = directory.path().join("client.secret");
+    fs::write(&file, SECRET).unwrap();
+    let cluster = Cluster::start_with(&Server::builder().arg("--client-secret-file").arg(&file), 3, false);
+    let node = cluster.node(0);
+    scrape_at(&mut scrapes, node, "ticketing_secret_differing_members", 0.0);
+    fs::write(&file, "another secret, of one node").unwrap();
+    node.signal(Signal::HUP);
+    scrape_at(&mut scrapes, node, r#"ticketing_degraded{reason="member_misconfigured"}"#, 1.0);
+    scrapes.assert_fires("TicketingMemberMisconfigured");
+    scrape_at(&mut scrapes, node, "ticketing_secret_differing_members", 2.0);
+    scrapes.assert_fires("TicketingSecretMismatch");
 }
 
 #[test]
