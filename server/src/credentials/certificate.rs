@@ -3,11 +3,9 @@
 use std::sync::Arc;
 
 use rustls::ServerConfig;
-use rustls::client::verify_server_name;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
-use ticketing_cluster::PortCertificate;
+use rustls::pki_types::CertificateDer;
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use ticketing_peer::{CertifiedPair, PairError, ReadFile};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
@@ -43,18 +41,6 @@ pub(super) fn listener_config(
         config.send_tls13_tickets = 0;
     }
     Ok(Arc::new(config))
-}
-
-/// What a client finds when it verifies `chain` for `address` (`host:port`) at `now`, in Unix seconds.
-pub(super) fn describe(chain: &[CertificateDer<'_>], address: &str, now: i64) -> Option<PortCertificate> {
-    let host = address.rsplit_once(':')?.0.trim_matches(['[', ']']);
-    let leaf = ParsedCertificate::try_from(chain.first()?).ok();
-    let both = leaf.zip(ServerName::try_from(host).ok());
-    Some(PortCertificate {
-        is_valid: check_chain(chain, now).is_ok(),
-        not_after: parse(chain).take(2).map(|it| it.validity().not_after.timestamp()).min()?,
-        covers_address: both.is_some_and(|(leaf, name)| verify_server_name(&leaf, &name).is_ok()),
-    })
 }
 
 /// Rejects a chain that is not valid at `now`, in Unix seconds. Only the certificate and its issuer count, because

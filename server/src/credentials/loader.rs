@@ -16,7 +16,7 @@ use crate::config::{
     BadSecret, ClientSecrets, PeerConfigError, PeerFiles, SecretSource, TlsFiles, ValidSettings,
 };
 use crate::credentials::Current;
-use crate::credentials::certificate::{check_cas, check_chain, describe, listener_config, read_pair};
+use crate::credentials::certificate::{check_cas, check_chain, listener_config, read_pair};
 use crate::credentials::distinct::{
     ADMIN_SECRET, CLIENT_SECRET, Claim, PEER_SECRET, SecretSet, read_secrets, resolve,
 };
@@ -66,10 +66,11 @@ pub(crate) struct Loaded {
     certificates: Certificates,
 }
 
+#[cfg(feature = "full")]
 impl Loaded {
     /// The certificate of the client port, which clients reach at `address`. `None` without TLS.
     pub(crate) fn port_certificate(&self, address: &str) -> Option<ticketing_cluster::PortCertificate> {
-        describe(self.certificates.pair.as_ref()?.chain(), address, expiry::now())
+        super::port_certificate::describe(self.certificates.pair.as_ref()?.chain(), address, expiry::now())
     }
 }
 

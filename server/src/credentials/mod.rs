@@ -10,6 +10,8 @@ pub(crate) mod expiry;
 pub(crate) mod failure;
 pub(crate) mod issuer;
 mod loader;
+#[cfg(feature = "full")]
+mod port_certificate;
 mod reader;
 pub(crate) mod store;
 pub(crate) mod usage;
