@@ -1,6 +1,7 @@
 """Detects a Django transaction that commits after a release, so that the next holder can read old data.
 
 Delaying the release until the commit would deadlock a transaction that locks one key twice, or two keys in turn.
+Django also has no hook for a rollback, and none that could prevent a commit after a loss.
 """
 
 from __future__ import annotations
@@ -9,8 +10,10 @@ import functools
 import warnings
 from typing import Any
 
-from ._errors import TicketWarning
+from ._errors import TicketInvalidInput, TicketWarning
 from ._ticketing import Handle
+
+_REMEDY = "acquire it outside atomic(). With ATOMIC_REQUESTS, mark the view @transaction.non_atomic_requests"
 
 
 @functools.cache
@@ -40,12 +43,15 @@ def open_transaction() -> str | None:
     return None
 
 
+def reject_open_transaction() -> None:
+    """Called before a `hold`. The other calls only warn, because programs already use them inside transactions."""
+    if alias := open_transaction():
+        raise TicketInvalidInput(f"a hold would release its lock before the transaction on {alias!r} commits: {_REMEDY}")
+
+
 def warn_if_uncommitted(handle: Handle, stacklevel: int) -> None:
     """Called after a release, or the exit of a block, in a program that has imported `django.db`."""
     if not handle.is_owned() and (alias := open_transaction()):
         # Without the key, so that each call site warns once.
-        message = (
-            f"a lock was released before the transaction on {alias!r} committed, so the next holder can read old data: "
-            "acquire it outside atomic(). With ATOMIC_REQUESTS, mark the view @transaction.non_atomic_requests"
-        )
-        warnings.warn(message, TicketWarning, stacklevel=stacklevel)
+        cause = f"a lock was released before the transaction on {alias!r} committed"
+        warnings.warn(f"{cause}, so the next holder can read old data: {_REMEDY}", TicketWarning, stacklevel=stacklevel)

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Concatenate, Generic, ParamSpec
 from ._calls import run, run_sync
 from ._canceller import Canceller
 from ._compat import call_site, guess_ticket_index, is_discarded
+from ._django_transaction import reject_open_transaction
 from ._holding import TicketBase
 from ._inherited import enter_block
 from ._keys import to_key
@@ -147,6 +148,8 @@ class LockBase(Generic[H, A]):
         raise ticket._loss_error(reason, f"was lost, and its block was cancelled: {description}") from error
 
     def _acquire_sync(self) -> H:
+        if self._is_hold and "django.db" in sys.modules:
+            reject_open_transaction()
         return self._start_ticket(run_sync(self._request) if self._stop is None else self._stop._run_sync(self._request))
 
     def __enter__(self) -> H:

@@ -365,6 +365,60 @@ def test_every_release_inside_a_transaction_warns(server: Server, tmp_path: Path
         """)
 
 
+def test_atomic_requests_lose_no_deposit_with_a_hold_or_a_fatal_warning(server: Server, tmp_path: Path) -> None:
+    with Project(tmp_path, server.address) as project:
+        project.use_postgresql()
+        project.write("mysite/urls.py", """
+            from django.db import transaction
+            from django.http import HttpResponse
+            from locks import broker
+            from shop.models import Account
+
+            def add(ticket):
+                account = Account.objects.get()
+                account.balance += 1
+                account.save()
+
+            calls = {
+                "hold": broker.hold("a"), "holds": broker.hold(["a", "b"]), "try": broker.try_hold("a", wait=60),
+                "lock": broker.lock("a"),
+            }
+
+            def view(request, call):
+                calls[call](add)()
+                return HttpResponse()
+
+            exempt = transaction.non_atomic_requests(lambda request, call: view(request, call))
+            urlpatterns += [path("atomic/<call>", view), path("exempt/<call>", exempt)]
+        """)
+        project.run("""
+            import django, logging, pytest, ticketing, warnings
+            from django.db import transaction
+            from django.test import Client, TestCase
+            from locks import broker
+
+            django.setup()
+            logging.getLogger("django.request").disabled = True
+            client = Client(SERVER_NAME="localhost")
+            warnings.simplefilter("error", ticketing.TicketWarning)
+            for call in "hold", "holds", "try", "lock":
+                error = ticketing.TicketWarning if call == "lock" else ticketing.TicketInvalidInput
+                with pytest.raises(error, match="non_atomic_requests"):
+                    client.get(f"/atomic/{call}")
+                assert client.get(f"/exempt/{call}").status_code == 200
+            hold = broker.hold("a")
+            with pytest.raises(ticketing.TicketInvalidInput, match="outside atomic"), transaction.atomic(), hold:
+                pytest.fail("the block ran")
+            with hold, transaction.atomic():
+                pass
+            TestCase.setUpClass()
+            with hold:
+                pass
+            broker.close_sync()
+        """)
+        assert project.balance() == 4
+
+
 def test_plain_lock_works_in_an_old_django(server: Server, tmp_path: Path) -> None:
     with Project(tmp_path, server.address) as project:
         project.run("""
