@@ -46,6 +46,7 @@
 //! | The election timeout runs while a vote is being saved | Pre-votes are delayed or rejected | `transport/network.rs`, `tasks/peer_service.rs` |
 //! | A follower waits for an election timeout after the leader lease | The election is triggered | `tasks/silent_leader.rs` |
 //! | A follower's server metrics change with every append | Tasks watch a filtered channel | `lifecycle/raft_changes.rs` |
+//! | It uses watch channels so often that tokio's limits throughput | A cheaper channel | `types/watch.rs` |
 //! | It logs every undelivered message | The server filters its log | `program/log.rs` of the server |
 
 #![cfg_attr(not(feature = "raft"), allow(dead_code, unused_macros, reason = "used by the upper layers"))]

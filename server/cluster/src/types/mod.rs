@@ -31,6 +31,10 @@ pub(crate) mod relocations;
 pub(crate) mod report;
 #[cfg(feature = "raft")]
 pub(crate) mod roster;
+#[cfg(feature = "raft")]
+mod runtime;
 pub(crate) mod slots;
 pub(crate) mod timing;
 pub(crate) mod tokens;
+#[cfg(feature = "raft")]
+mod watch;

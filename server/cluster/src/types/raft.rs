@@ -7,7 +7,6 @@ use openraft::impls::{BoxedErrorSource, InlineBatch, leader_id_std};
 use openraft::type_config::alias;
 use openraft::vote::RaftLeaderId;
 use openraft::{ChangeMembers, EntryPayload, RaftTypeConfig};
-use openraft_rt_tokio::TokioRuntime;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use crate::types::cluster_state::NodeId;
@@ -15,6 +14,7 @@ use crate::types::lease_age::ProposedAt;
 pub(crate) use crate::types::member::Member;
 use crate::types::plan::Plan;
 use crate::types::report::Report;
+use crate::types::runtime::Runtime;
 
 /// The first node ID issued to a replacement. Founders have the IDs 1 to 5.
 pub(crate) const FIRST_REPLACEMENT_ID: NodeId = 1 << 32;
@@ -109,7 +109,7 @@ impl RaftTypeConfig for Types {
     type MembershipEdit = ChangeMembers<NodeId, Member>;
     type Payload = EntryPayload<Command, Membership>;
     type Entry = openraft::Entry<<Self::LeaderId as RaftLeaderId>::Committed, Self::Payload>;
-    type AsyncRuntime = TokioRuntime;
+    type AsyncRuntime = Runtime;
     type Responder<T>
         = Report<T>
     where
