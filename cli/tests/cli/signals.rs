@@ -48,6 +48,31 @@ fn reload_signals_reach_only_the_service() {
     }
 }
 
+/// `ticketing` is stopped meanwhile, so the signal and the wrapper's `SIGCHLD` are pending together.
+#[test]
+fn reload_signals_skip_a_wrapper_that_is_not_reaped_yet() {
+    let server = Server::start(&[]);
+    for (signal, name) in [(Signal::HUP, "HUP"), (Signal::USR1, "USR1"), (Signal::USR2, "USR2")] {
+        let script = format!(
+            "trap 'echo > draining' TERM
+            (trap '' TERM; trap 'echo > reloaded; exit' {name}; echo $$ > wrapper
+                while [ -e wrapper ]; do sleep 0.01; done) &
+            until [ -e stop ]; do sleep 0.01; done; exit 7"
+        );
+        let service = Service::start(&server, "lock k", &script);
+        let wrapper = service.line("wrapper");
+        service.running.signal(Signal::TERM);
+        service.line("draining");
+        service.pause(Signal::STOP);
+        fs::write(service.dir.path().join("stop"), "").unwrap();
+        wait_gone(&wrapper);
+        service.running.signal(signal);
+        service.running.signal(Signal::CONT);
+        service.line("reloaded");
+        service.running.finish().expect(7);
+    }
+}
+
 /// Each process records the signal and exits with 9.
 #[track_caller]
 fn expect_forwarded(server: &Server, signal: Signal, name: &str, script: &str, processes: &[&str]) {

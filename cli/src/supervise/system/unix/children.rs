@@ -63,13 +63,15 @@ impl MainProcess {
         self.has_killed_survivor
     }
 
-    /// Sends a signal to this process only. Returns `false` if it has been reaped.
-    pub(crate) fn signal(&self, signal: Signal) -> bool {
-        if self.exit_code.is_none() {
+    /// Sends a signal to this process only. Returns `false` if it has exited.
+    pub(crate) fn signal(&mut self, signal: Signal) -> bool {
+        // Its `SIGCHLD` may still be pending, and `kill` succeeds for a zombie.
+        let is_running = self.reap().is_none();
+        if is_running {
             // Fails if the process has changed its user.
             let _ = kill_process(self.pid, signal);
         }
-        self.exit_code.is_none()
+        is_running
     }
 
     /// The signal that stopped the process since the last call, if any.
