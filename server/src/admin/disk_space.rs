@@ -7,9 +7,49 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
-use tracing::warn;
+use tracing::{error, warn};
 
 const INTERVAL: Duration = Duration::from_secs(5);
+
+/// The WAL grows in steps of this size.
+const MIN_AVAILABLE_BYTES: u64 = 256 << 10;
+
+/// A lack of disk space, in order of severity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Shortage {
+    /// Under 10% is available. A gibibyte is enough on any disk: it is twice the peak at the default limits.
+    NearlyFull,
+    /// The server runs only on the space that its WAL has preallocated.
+    Full,
+}
+
+impl Shortage {
+    /// The warning in the status.
+    pub(crate) const fn description(self) -> &'static str {
+        match self {
+            Self::NearlyFull => "The data directory's file system is nearly full",
+            Self::Full => {
+                "The data directory's file system is full, and the server will exit: free space or enlarge the volume"
+            }
+        }
+    }
+
+    fn log(self, directory: &Path, available_bytes: u64) {
+        let path = directory.display();
+        match self {
+            Self::NearlyFull => warn!(
+                %path,
+                available_bytes,
+                "disk nearly full: the server exits when it cannot write; free space or enlarge the volume"
+            ),
+            Self::Full => error!(
+                %path,
+                available_bytes,
+                "disk full: the server exits when its WAL must grow; free space or enlarge the volume"
+            ),
+        }
+    }
+}
 
 /// The space on a file system.
 #[derive(Clone, Copy, Debug)]
@@ -20,13 +60,14 @@ pub(crate) struct DiskSpace {
 }
 
 impl DiskSpace {
-    /// Under 10% is available. A gibibyte is enough on any disk: it is twice the peak at the default limits.
-    pub(crate) fn is_nearly_full(self) -> bool {
-        self.available_bytes < (self.size_bytes / 10).min(1 << 30)
+    pub(crate) fn shortage(self) -> Option<Shortage> {
+        let shortage =
+            if self.available_bytes < MIN_AVAILABLE_BYTES { Shortage::Full } else { Shortage::NearlyFull };
+        (self.available_bytes < (self.size_bytes / 10).min(1 << 30)).then_some(shortage)
     }
 }
 
-/// Starts sampling, and logs when the file system becomes nearly full. The value is `None` without a
+/// Starts sampling, and logs when a shortage starts or worsens. The value is `None` without a
 /// directory, or if the space is unknown.
 pub(crate) fn watch(directory: Option<PathBuf>) -> watch::Receiver<Option<DiskSpace>> {
     let (sender, receiver) = watch::channel(None);
@@ -35,13 +76,11 @@ pub(crate) fn watch(directory: Option<PathBuf>) -> watch::Receiver<Option<DiskSp
             loop {
                 let path = directory.clone();
                 let space = spawn_blocking(move || sample(&path)).await.unwrap_or_default();
-                let was_nearly_full = sender.send_replace(space).is_some_and(DiskSpace::is_nearly_full);
-                if let Some(space) = space.filter(|space| space.is_nearly_full() && !was_nearly_full) {
-                    warn!(
-                        path = %directory.display(),
-                        available_bytes = space.available_bytes,
-                        "disk nearly full: the server exits when it cannot write; free space or enlarge the volume"
-                    );
+                let previous = sender.send_replace(space).and_then(DiskSpace::shortage);
+                if let Some(space) = space
+                    && let Some(shortage) = space.shortage().filter(|it| Some(*it) > previous)
+                {
+                    shortage.log(&directory, space.available_bytes);
                 }
                 sleep(INTERVAL).await;
             }
@@ -60,4 +99,29 @@ fn sample(directory: &Path) -> Option<DiskSpace> {
 #[cfg(not(unix))]
 const fn sample(_: &Path) -> Option<DiskSpace> {
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_is_full_when_the_wal_cannot_grow() {
+        for (available_bytes, size_bytes, expected) in [
+            (7 << 20, 64 << 20, None),
+            (1 << 30, 1 << 40, None),
+            (6 << 20, 64 << 20, Some(Shortage::NearlyFull)),
+            (256 << 10, 64 << 20, Some(Shortage::NearlyFull)),
+            (255 << 10, 1 << 40, Some(Shortage::Full)),
+            (0, 64 << 20, Some(Shortage::Full)),
+            // Some FUSE file systems report no sizes.
+            (0, 0, None),
+        ] {
+            assert_eq!(
+                DiskSpace { available_bytes, size_bytes }.shortage(),
+                expected,
+                "{available_bytes} of {size_bytes}"
+            );
+        }
+    }
 }

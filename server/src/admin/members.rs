@@ -60,15 +60,20 @@ pub(crate) enum Health {
 }
 
 impl Members {
-    /// `is_ready`: whether this node passes its readiness check.
+    /// `is_ready`: whether this node passes its readiness check. `has_reached_leader`: whether it has had contact with
+    /// a leader since it started.
     pub(crate) fn of(
         status: Status,
         is_ready: bool,
+        has_reached_leader: bool,
         member_health: &HealthTracker,
         admin_of: &impl Fn(NodeId) -> Option<SocketAddr>,
     ) -> Self {
         let Status { applied, leader, serving, node: own, .. } = status;
         let leading = leader.as_ref().map(|leader| leader.node);
+        // A follower remembers its leader, also across a restart, until it learns of another.
+        let is_leader_current =
+            own == leading || has_reached_leader && status.out_of_touch_ms < UNREACHABLE_MS;
         let member = |votes: bool| {
             move |member: MemberStatus| {
                 let MemberStatus { node, slot, client, heard_ms_ago, matched, release, .. } = member;
@@ -80,7 +85,7 @@ impl Members {
                 let worst = heard_ms_ago.and_then(|_| member_health.worst(node));
                 let recent = worst.unwrap_or_default();
                 let health = match (heard_ms_ago, behind) {
-                    _ if is_leader => Health::Leader,
+                    _ if is_leader && is_leader_current => Health::Leader,
                     _ if own == Some(node) && is_ready => Health::Healthy,
                     // The leader has had no contact with this member yet.
                     (None, _) if serving => Health::Unreachable,
@@ -147,7 +152,7 @@ mod tests {
             applied: 9000,
             ..Status::default()
         };
-        let members = Members::of(status, true, &HealthTracker::default(), &|_| None);
+        let members = Members::of(status, true, true, &HealthTracker::default(), &|_| None);
         assert_eq!(
             health(&members),
             [Health::Healthy, Health::Leader, Health::Slow, Health::Behind, Health::Unreachable]
@@ -171,9 +176,26 @@ mod tests {
             applied: 9000,
             ..Status::default()
         };
-        let seen =
-            |is_ready| health(&Members::of(status.clone(), is_ready, &HealthTracker::default(), &|_| None));
+        let seen = |is_ready| {
+            health(&Members::of(status.clone(), is_ready, true, &HealthTracker::default(), &|_| None))
+        };
         assert_eq!(seen(true), [Health::Healthy, Health::Leader, Health::Unknown]);
         assert_eq!(seen(false), [Health::Unknown, Health::Leader, Health::Unknown]);
+    }
+
+    #[test]
+    fn a_follower_without_contact_does_not_know_the_health_of_its_leader() {
+        for (has_reached_leader, out_of_touch_ms) in [(false, 0), (true, UNREACHABLE_MS)] {
+            let status = Status {
+                node: Some(1),
+                leader: Some(member(2, None, None)),
+                voters: vec![member(1, None, None), member(2, None, None)],
+                out_of_touch_ms,
+                ..Status::default()
+            };
+            let members =
+                Members::of(status, false, has_reached_leader, &HealthTracker::default(), &|_| None);
+            assert_eq!(health(&members), [Health::Unknown; 2], "{out_of_touch_ms}");
+        }
     }
 }

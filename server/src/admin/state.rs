@@ -76,8 +76,8 @@ impl Admin {
 
     /// The problems of the data directory's file system and of the event log.
     pub(crate) fn storage_warnings(&self) -> Vec<String> {
-        let is_nearly_full = self.disk_space.borrow().is_some_and(DiskSpace::is_nearly_full);
-        let disk = is_nearly_full.then(|| "The data directory's file system is nearly full".to_owned());
+        let disk =
+            self.disk_space.borrow().and_then(DiskSpace::shortage).map(|it| it.description().to_owned());
         disk.into_iter()
             .chain(self.shared.history.event_log.iter().flat_map(|queue| queue.warnings()))
             .collect()
@@ -116,7 +116,14 @@ impl Admin {
     pub(crate) fn members(&self, status: Option<Status>) -> Option<Members> {
         let admin_of = |node| self.cluster.as_ref()?.admin_of(node);
         let status = status.filter(|_| self.has_peers)?;
-        Some(Members::of(status, self.obstacle().is_none(), &self.member_health, &admin_of))
+        let has_reached_leader = self.cluster.as_ref().is_some_and(Cluster::has_reached_leader);
+        Some(Members::of(
+            status,
+            self.obstacle().is_none(),
+            has_reached_leader,
+            &self.member_health,
+            &admin_of,
+        ))
     }
 
     /// The address and name of the client behind an acquire, if known.
