@@ -1,6 +1,6 @@
 //! Certificate expiry. Warnings start 30 days before it, or in the last third of a shorter lifetime.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustls::pki_types::CertificateDer;
 use tracing::{error, warn};
@@ -37,6 +37,11 @@ impl Expiry {
         let left = self.not_after.saturating_sub(now);
         // Issuers of short-lived certificates renew them before the last third.
         (left < (self.lifetime_secs / 3).clamp(0, WARNING_DAYS * DAY_SECS)).then(|| left.div_euclid(DAY_SECS))
+    }
+
+    /// The time until it counts as expired; `None` if it already does.
+    pub(crate) fn time_left(self, now: i64) -> Option<Duration> {
+        u64::try_from(self.not_after.saturating_sub(now)).ok().map(|secs| Duration::from_secs(secs + 1))
     }
 
     /// Logs the certificate if it has expired or expires soon.
@@ -94,6 +99,7 @@ mod tests {
             (200 * day, Some(-100)),
         ] {
             assert_eq!(expiry.days_left(now), left, "{now}");
+            assert_eq!(expiry.time_left(now).is_none(), left.is_some_and(i64::is_negative), "{now}");
         }
     }
 

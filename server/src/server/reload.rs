@@ -17,7 +17,7 @@ use crate::shared::Shared;
 /// The interval between reads of the files, with `--auto-reload`.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The interval between checks that depend on the time of day.
+/// The interval between retries of unusable files, and the longest between checks of the certificates.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Runs until it is dropped.
@@ -27,9 +27,12 @@ pub(super) async fn run(shared: Arc<Shared>, cluster: Option<Cluster>, requested
     let interval = if credentials.is_polled { POLL_INTERVAL } else { CHECK_INTERVAL };
     let (mut checked, mut logged) = (Instant::now(), certificate_state(&shared));
     loop {
+        let now = expiry::now();
+        let pause =
+            credentials.expiries().iter().filter_map(|it| it.time_left(now)).fold(interval, Duration::min);
         let is_requested = tokio::select! {
             () = requested.notified() => true,
-            () = sleep(interval) => false,
+            () = sleep(pause) => false,
         };
         let is_check_due = checked.elapsed() >= CHECK_INTERVAL;
         let trigger = match (is_requested, is_check_due && !credentials.active().failures.is_empty()) {
@@ -42,10 +45,9 @@ pub(super) async fn run(shared: Arc<Shared>, cluster: Option<Cluster>, requested
         }
         if is_check_due {
             checked = Instant::now();
-            let state = certificate_state(&shared);
-            if std::mem::replace(&mut logged, state) != logged {
-                credentials.log_certificate_problems();
-            }
+        }
+        if std::mem::replace(&mut logged, certificate_state(&shared)) != logged {
+            credentials.log_certificate_problems();
         }
     }
 }
