@@ -14,7 +14,7 @@ use crate::config::Config;
 use crate::handshake::dial::{ConnectError, dial};
 use crate::handshake::messages::Binding;
 use crate::identity::PeerIdentity;
-use crate::log_limiter::LogLimiter;
+use crate::log_limiter::{LogLimiter, nonzero};
 use crate::outbound::{CloseReason, Disconnected, send_calls};
 use crate::refusal::Refusal;
 use crate::resolver::Endpoint;
@@ -122,9 +122,9 @@ impl Dialler {
     async fn exchange(&mut self, (stream, remote): Connected) -> Option<()> {
         let Target { endpoint, meant, config, .. } = &self.target;
         let (address, remote) = (endpoint.as_str(), [remote]);
-        debug!(peer = %address, node = meant.node, "peer connected");
+        debug!(peer = %address, node = nonzero(meant.node), "peer connected");
         if self.logged.take().is_some() {
-            info!(peer = %address, node = meant.node, "peer reconnected");
+            info!(peer = %address, node = nonzero(meant.node), "peer reconnected");
         }
         let Disconnected { lost, has_responded } = tokio::select! {
             biased;
@@ -138,9 +138,9 @@ impl Dialler {
         if matches!(lost, CloseReason::Dropped) {
             return None;
         }
-        if let Some(left_out) = self.log.allow(lost.kind(), Instant::now()) {
+        if let Some(suppressed) = self.log.allow(lost.kind(), Instant::now()) {
             self.logged = Some(lost.kind());
-            warn!(peer = %address, node = meant.node, reason = %lost, left_out, "peer connection lost");
+            warn!(peer = %address, node = nonzero(meant.node), reason = %lost, suppressed = nonzero(suppressed), "peer connection lost");
         }
         if !has_responded {
             let why = format!("the last connection closed without a response: {lost}");
@@ -153,10 +153,10 @@ impl Dialler {
         let (address, meant) = (self.target.endpoint.as_str(), self.target.meant);
         // Log once per outage, unless the reason changes.
         if self.logged != Some(error.kind())
-            && let Some(left_out) = self.log.allow(error.kind(), Instant::now())
+            && let Some(suppressed) = self.log.allow(error.kind(), Instant::now())
         {
             self.logged = Some(error.kind());
-            warn!(peer = %address, node = meant.node, reason = %error, left_out, "cannot connect to peer");
+            warn!(peer = %address, node = nonzero(meant.node), reason = %error, suppressed = nonzero(suppressed), "cannot connect to peer");
         }
         let why = if let ConnectError::Refused(refusal) = error {
             CallError::Refused(*refusal)

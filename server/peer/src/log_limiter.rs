@@ -1,6 +1,7 @@
 //! Rate limiting for log lines that a remote party can trigger.
 
 use std::collections::HashMap;
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -15,7 +16,7 @@ pub(crate) struct LogLimiter(HashMap<&'static str, LastLogged>);
 #[derive(Debug)]
 struct LastLogged {
     at: Instant,
-    left_out: u64,
+    suppressed: u64,
 }
 
 impl LogLimiter {
@@ -23,16 +24,21 @@ impl LogLimiter {
     pub(crate) fn allow(&mut self, kind: &'static str, now: Instant) -> Option<u64> {
         match self.0.get_mut(kind) {
             Some(last) if now.saturating_duration_since(last.at) < INTERVAL => {
-                last.left_out += 1;
+                last.suppressed += 1;
                 None
             }
             last => {
-                let left_out = last.map_or(0, |last| last.left_out);
-                self.0.insert(kind, LastLogged { at: now, left_out: 0 });
-                Some(left_out)
+                let suppressed = last.map_or(0, |last| last.suppressed);
+                self.0.insert(kind, LastLogged { at: now, suppressed: 0 });
+                Some(suppressed)
             }
         }
     }
+}
+
+/// A count or a node ID as a log field, which is omitted if it is zero.
+pub(crate) const fn nonzero(value: u64) -> Option<NonZeroU64> {
+    NonZeroU64::new(value)
 }
 
 #[cfg(test)]

@@ -13,15 +13,16 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_rustls::TlsAcceptor;
+use tracing::field::display;
 use tracing::{debug, error, info, warn};
 
 use crate::config::Config;
 use crate::handshake::accept::{AcceptError, AuthenticatedPeer, accept, close_gracefully};
 use crate::handshake::incoming::Incoming;
 use crate::handshake::messages::{Binding, HELLO};
-use crate::identity::Link;
+use crate::identity::{Link, PeerIdentity};
 use crate::inbound::serve_calls;
-use crate::log_limiter::LogLimiter;
+use crate::log_limiter::{LogLimiter, nonzero};
 use crate::refusal::Refusal;
 use crate::service::Service;
 use crate::socket::{self, Accepted, Stream};
@@ -125,8 +126,11 @@ impl HalfOpen {
         self.evictions.retain(|waiting| !waiting.is_closed());
         while self.evictions.len() >= state.config.limits.half_open.max(1) {
             self.evictions.pop_front();
-            if let Some(left_out) = state.allow("half-open") {
-                warn!(left_out, "too many unauthenticated peer connections; closing the oldest");
+            if let Some(suppressed) = state.allow("half-open") {
+                warn!(
+                    suppressed = nonzero(suppressed),
+                    "too many unauthenticated peer connections; closing the oldest"
+                );
             }
         }
         // The semaphore is never closed.
@@ -158,8 +162,8 @@ impl PendingConnection {
         let ended = serve_calls(stream, handler, &state.config.limits).await;
         drop(permit);
         match ended.warning().map(|kind| state.allow(kind)) {
-            Some(Some(left_out)) => {
-                warn!(%peer, from = %link.from, reason = %ended, left_out, "closed an inbound peer connection");
+            Some(Some(suppressed)) => {
+                warn!(%peer, from = %link.from, reason = %ended, suppressed = nonzero(suppressed), "closed an inbound peer connection");
             }
             Some(None) | None => debug!(%peer, from = %link.from, reason = %ended, "peer disconnected"),
         }
@@ -193,8 +197,8 @@ impl PendingConnection {
             Ok(Err(error)) => ticketing_inputs::describe_handshake_error(&error),
             Err(_) => "timed out".to_owned(),
         };
-        if let Some(left_out) = self.state.allow("TLS failed") {
-            warn!(peer = %self.peer, problem, left_out, "peer TLS handshake failed (check the peer's TLS settings, certificate and CA)");
+        if let Some(suppressed) = self.state.allow("TLS failed") {
+            warn!(peer = %self.peer, problem, suppressed = nonzero(suppressed), "peer TLS handshake failed (check the peer's TLS settings, certificate and CA)");
         }
         None
     }
@@ -220,16 +224,16 @@ impl PendingConnection {
                 }
             }
             Err(_) if hello.is_empty() => {
-                if let Some(left_out) = self.state.allow("silent") {
-                    warn!(peer = %self.peer, left_out, "connection to the peer port sent no data (clients must use the client port)");
+                if let Some(suppressed) = self.state.allow("silent") {
+                    warn!(peer = %self.peer, suppressed = nonzero(suppressed), "connection to the peer port sent no data (clients must use the client port)");
                 }
                 // This does not block: the socket's send buffer is still empty.
                 let _ = timeout_at(deadline + RETRY, stream.write_all(PEER_PORT_ERROR)).await;
                 let _ = timeout_at(deadline + RETRY, stream.shutdown()).await;
             }
             Err(_) => {
-                if let Some(left_out) = self.state.allow("late") {
-                    warn!(peer = %self.peer, left_out, "peer handshake timed out");
+                if let Some(suppressed) = self.state.allow("late") {
+                    warn!(peer = %self.peer, suppressed = nonzero(suppressed), "peer handshake timed out");
                 }
             }
         }
@@ -246,13 +250,14 @@ impl PendingConnection {
         let peer = self.peer;
         match failure {
             AcceptError::Refused { refusal, from, meant } => {
-                if let Some(left_out) = self.state.allow(refusal.kind()) {
-                    warn!(%peer, says_it_is = %from, means = %meant, reason = %refusal, left_out, "rejected a peer");
+                if let Some(suppressed) = self.state.allow(refusal.kind()) {
+                    let to = (*meant != PeerIdentity::ANONYMOUS).then(|| display(meant));
+                    warn!(%peer, %from, to, reason = %refusal, suppressed = nonzero(suppressed), "rejected a peer");
                 }
             }
             AcceptError::ForeignProtocol(protocol) => {
-                if let Some(left_out) = self.state.allow(protocol.kind()) {
-                    warn!(%peer, reason = %protocol, left_out, "rejected a non-peer connection on the peer port");
+                if let Some(suppressed) = self.state.allow(protocol.kind()) {
+                    warn!(%peer, reason = %protocol, suppressed = nonzero(suppressed), "rejected a non-peer connection on the peer port");
                 }
             }
             AcceptError::Gone(error) => debug!(%peer, %error, "connection closed during the handshake"),

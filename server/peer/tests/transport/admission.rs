@@ -42,12 +42,14 @@ async fn a_wrong_secret_or_identity_is_rejected_with_its_reason() {
         assert_eq!(echo(&peer, "a call").await, Err(refused(refusal)));
         let listener = logs.with("rejected a peer");
         assert!(listener.len() == 1 && listener[0].contains(reason), "{listener:?}");
-        assert!(listener[0].contains(&format!("says_it_is={from}")), "{listener:?}");
+        assert!(listener[0].contains(&format!("from={from}")), "{listener:?}");
+        assert_eq!(listener[0].contains(" to="), meant != PeerIdentity::ANONYMOUS, "{listener:?}");
         let dialler = logs.with("cannot connect to peer");
         assert!(dialler.len() == 1 && dialler[0].contains(reason), "{dialler:?}");
         assert_eq!((node.state.links(), node.state.calls()), (0, 0));
         let text = logs.text();
         assert!(!text.contains("the secret of"), "{text}");
+        assert!(!text.contains("node=0") && !text.contains("suppressed="), "{text}");
     }
 }
 
