@@ -610,7 +610,18 @@ paths:
         - $ref: "#/components/parameters/Operator"
       responses:
         "200":
-          description: No plan is in progress now. The body is empty.
+          description: No plan is in progress now.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [aborted]
+                properties:
+                  aborted:
+                    type: [array, "null"]
+                    items: { type: string }
+                    description: A description of each change that this request aborted. Null if the leader runs an earlier release
+              example: { aborted: [the replacement of b] }
         "403": { $ref: "#/components/responses/Forbidden" }
         "409": { $ref: "#/components/responses/Conflict" }
         "503": { $ref: "#/components/responses/PlanUnavailable" }

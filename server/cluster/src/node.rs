@@ -98,6 +98,8 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 pub(crate) struct Running {
     pub(crate) identity: ClusterId,
     pub(crate) node: NodeId,
+    /// The peer address of this process.
+    pub(crate) address: Option<String>,
     pub(crate) raft: Raft,
     /// Changes with the vote, the role, the leader and the membership. Closes when Raft stops.
     pub(crate) raft_changes: watch::Receiver<()>,
@@ -274,6 +276,11 @@ impl Running {
         metrics.borrow_watched().membership_config.membership().get_joint_config().clone()
     }
 
+    /// Whether this node is in one of the voter sets.
+    pub(crate) fn is_voter(&self) -> bool {
+        self.voters().iter().any(|voters| voters.contains(&self.node))
+    }
+
     /// Whether this node knows a leader other than itself.
     pub(crate) fn follows_another_node(&self) -> bool {
         self.raft.server_metrics().borrow_watched().current_leader.is_some_and(|leader| leader != self.node)
@@ -297,9 +304,11 @@ impl Running {
             .collect()
     }
 
-    /// The voters and learners except this node.
+    /// The voters and learners except this node and its predecessors, whose address leads to this process.
     pub(crate) fn others(&self) -> impl Iterator<Item = (NodeId, Member)> {
-        self.members().into_iter().filter(|(node, _)| *node != self.node)
+        self.members()
+            .into_iter()
+            .filter(|(node, member)| *node != self.node && Some(&member.peer) != self.address.as_ref())
     }
 
     /// The member names, including those of members that are joining or leaving.

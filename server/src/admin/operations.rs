@@ -91,9 +91,11 @@ async fn abort_plan(
     State(admin): State<Admin>,
     ConnectInfo(caller): ConnectInfo<Caller>,
     headers: HeaderMap,
-) -> Result<(), (StatusCode, String)> {
+) -> Result<Json<Value>, (StatusCode, String)> {
     caller.check(&headers)?;
-    cluster_to_change(&admin, &headers)?.abort_plan().await.map_err(|error| plan_error(&error))
+    let aborted =
+        cluster_to_change(&admin, &headers)?.abort_plan().await.map_err(|error| plan_error(&error))?;
+    Ok(Json(json!({ "aborted": aborted })))
 }
 
 fn plan_error(error: &PlanError) -> (StatusCode, String) {

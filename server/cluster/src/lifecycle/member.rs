@@ -86,11 +86,7 @@ pub(crate) async fn run_node(
                 Err(problem) => problem,
             }
         }
-        Exit::Stopped => return Next::Exit,
-        Exit::Superseded => {
-            warn!("this node has been replaced by another process, or removed from the cluster");
-            return Next::Exit;
-        }
+        Exit::Stopped | Exit::Superseded => return Next::Exit,
         Exit::NotFormed => {
             discard_node_files(inner).await;
             if running.form.is_some() {
@@ -141,8 +137,10 @@ async fn wait_for_exit(
     // A snapshot can take arbitrarily long, and only then does a joining node know the members.
     let forming_until = || *lock(&running.last_leader_contact) + FORMING_TIMEOUT;
     let mut regressed = pin!(regression::detected(running));
+    let mut is_joining = running.form.is_none() && running.may_abort();
     loop {
         let stage = inner.stage();
+        is_joining &= !running.is_voter();
         tokio::select! {
             Some((form, done)) = founding_requests.recv() => {
                 let succeeds = form.predecessor == u128::from_be_bytes(running.identity.0);
@@ -163,6 +161,8 @@ async fn wait_for_exit(
             // The conditions of the other branches depend on the stage.
             Ok(()) = state.changed() => {}
             () = running.superseded.notified() => {
+                // First, because the process can exit as soon as the stage changes.
+                log_removal(running, is_joining);
                 inner.update_state(|state| state.stage = Stage::Superseded);
                 if let Err(error) = running.log.write(Write::Superseded).await {
                     warn!(%error, "cannot persist that this node has been replaced");
@@ -187,6 +187,22 @@ async fn wait_for_exit(
                 }
             }
         }
+    }
+}
+
+/// `is_joining`: this process has created the node, and has never seen it vote.
+fn log_removal(running: &Running, is_joining: bool) {
+    if !running.is_voter() && (is_joining || running.member(running.node).is_some()) {
+        warn!(
+            node = running.node,
+            "exiting: this node was removed before it became a voter. Its resize or replacement was aborted or has \
+             expired, or a newer process has joined as this member. Another attempt needs an empty data directory"
+        );
+    } else {
+        warn!(
+            node = running.node,
+            "exiting: this node has been replaced by another process, or removed from the cluster"
+        );
     }
 }
 

@@ -88,11 +88,12 @@ async fn wait_for_cluster(
     } else {
         info!(slot, "waiting for `ticketing-server init`, or to join an existing cluster");
     }
+    let mut is_duplicate = false;
     loop {
         tokio::select! {
             biased;
             Some((form, done)) = founding_requests.recv() => return become_founder(inner, form, done).await,
-            found = discover_cluster(inner) => {
+            found = discover_cluster(inner, &mut is_duplicate) => {
                 match found {
                     Ok(identity) => return become_node(inner, identity).await.map(Some),
                     Err(why) if inner.state.borrow().why_blank == why => {}

@@ -88,6 +88,7 @@ pub(crate) async fn start_node(
     let running = Arc::new(Running {
         identity,
         node,
+        address: inner.slot().map(|slot| slot.peer.clone()),
         raft_changes: watch_changes(raft.server_metrics()),
         raft,
         state_machine,

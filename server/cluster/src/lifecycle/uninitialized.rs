@@ -18,10 +18,15 @@ use crate::types::slots::Slot;
 
 /// Queries all peers and, if they have a cluster, requests admission from its leader. Returns the
 /// identity of the new node, or the reason why this process stays uninitialized.
-pub(crate) async fn discover_cluster(inner: &Arc<Inner>) -> Result<Identity, String> {
+///
+/// The caller keeps [`is_duplicate`](kind::JOIN_UNLESS_DUPLICATE) between attempts.
+pub(crate) async fn discover_cluster(
+    inner: &Arc<Inner>,
+    is_duplicate: &mut bool,
+) -> Result<Identity, String> {
     let invitation = lock(&inner.invitation).take();
     if let Some(leader) = invitation
-        && let Ok(identity) = join(inner, leader).await
+        && let Ok(identity) = join(inner, leader, is_duplicate).await
     {
         return Ok(identity);
     }
@@ -34,7 +39,7 @@ pub(crate) async fn discover_cluster(inner: &Arc<Inner>) -> Result<Identity, Str
     // A partitioned node can wrongly conclude that its cluster is lost, so try the leader first.
     let leader = begun.iter().filter(|hello| !hello.quorum_lost).find_map(|hello| hello.leader.clone());
     let joined = match leader {
-        Some(leader) => join(inner, leader).await,
+        Some(leader) => join(inner, leader, is_duplicate).await,
         None => Err("the cluster has no leader".to_owned()),
     };
     let is_lost = begun.iter().any(|hello| hello.quorum_lost);
@@ -85,9 +90,9 @@ fn cluster_lost_message(cluster: u128) -> String {
 }
 
 /// Requests admission from `leader`, following redirects.
-async fn join(inner: &Inner, mut leader: Member) -> Result<Identity, String> {
+async fn join(inner: &Inner, mut leader: Member, is_duplicate: &mut bool) -> Result<Identity, String> {
     for _ in 0..3 {
-        let (response, roster) = request_admission(inner, &leader.peer).await?;
+        let (response, roster) = request_admission(inner, &leader.peer, is_duplicate).await?;
         match response {
             JoinResponse::Admitted { cluster, node } => return inner.identity(cluster, node, roster, None),
             JoinResponse::NotLeader(Some(other)) => leader = other,
@@ -98,7 +103,11 @@ async fn join(inner: &Inner, mut leader: Member) -> Result<Identity, String> {
     Err("a leader election is in progress".to_owned())
 }
 
-async fn request_admission(inner: &Inner, leader: &str) -> Result<(JoinResponse, Roster), String> {
+async fn request_admission(
+    inner: &Inner,
+    leader: &str,
+    is_duplicate: &mut bool,
+) -> Result<(JoinResponse, Roster), String> {
     let call = async |kind, request: Vec<u8>| {
         let deadline = Instant::now() + Duration::from_secs(5);
         let response = inner.anonymous_peers.at_address(leader).call(kind, request, deadline).await;
@@ -106,8 +115,22 @@ async fn request_admission(inner: &Inner, leader: &str) -> Result<(JoinResponse,
     };
     let Slot { name, peer, client } = inner.slot().ok_or(NO_SLOT)?.clone();
     let (incarnation, is_durable) = (*lock(&inner.incarnation), inner.data_dir.is_some());
-    match call(kind::JOIN_BY_NAME, encode(&JoinByName { incarnation, name, peer, client, is_durable })).await
-    {
+    let request = JoinByName { incarnation, name, peer, client, is_durable };
+    match call(kind::JOIN_UNLESS_DUPLICATE, encode(&(&request, *is_duplicate))).await {
+        Err(error) if error.ends_with(UNKNOWN_KIND_SUFFIX) => {}
+        response => {
+            let admission;
+            (admission, *is_duplicate) = decode(&response?)?;
+            return Ok(admission);
+        }
+    }
+    // A leader of an earlier release would admit a duplicate as soon as the member's node is down.
+    if *is_duplicate {
+        let why = "this member was running after this process started, and the leader runs an earlier release: \
+                   stop this process, or restart it to move the member";
+        return Err(why.to_owned());
+    }
+    match call(kind::JOIN_BY_NAME, encode(&request)).await {
         Err(error) if error.ends_with(UNKNOWN_KIND_SUFFIX) => {}
         response => return decode(&response?),
     }

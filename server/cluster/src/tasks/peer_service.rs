@@ -173,7 +173,9 @@ impl Handler for PeerConnection {
             | kind::BEGIN
             | kind::JOIN
             | kind::JOIN_BY_NAME
+            | kind::JOIN_UNLESS_DUPLICATE
             | kind::PLAN
+            | kind::ABORT
             | kind::REPLACE
             | kind::RECORDS
             | kind::RAISE_LEVEL
@@ -410,6 +412,12 @@ async fn response(inner: &Inner, call: &Call) -> Result<Vec<u8>, String> {
         kind::BEGIN => inner.start_and_wait_for_leader().await?,
         kind::REPLACE => inner.allow_replacement(decode(&call.body)?).await?,
         kind::PLAN => return Ok(encode(&inner.handle(decode(&call.body)?).await)),
+        kind::ABORT => return Ok(encode(&inner.abort().await)),
+        kind::JOIN_UNLESS_DUPLICATE => {
+            let (join, mut is_duplicate) = decode(&call.body)?;
+            let response = inner.admit(join, &mut is_duplicate).await;
+            return Ok(encode(&(response, is_duplicate)));
+        }
         kind::JOIN => return Ok(encode(&inner.admit_by_index(decode(&call.body)?).await)),
         kind::HAND_OVER => inner.hand_over_to(decode(&call.body)?).await?,
         kind::RAISE_LEVEL => inner.raise_level().await?,
@@ -419,7 +427,7 @@ async fn response(inner: &Inner, call: &Call) -> Result<Vec<u8>, String> {
                 None => (FeatureLevels::MAX, false),
             }));
         }
-        _ => return Ok(encode(&inner.admit(decode(&call.body)?).await)),
+        _ => return Ok(encode(&inner.admit(decode(&call.body)?, &mut false).await)),
     }
     Ok(Vec::new())
 }

@@ -16,6 +16,10 @@ pub(super) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout of a request that is forwarded to the leader.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The error of [`Inner::ask_leader`] for a call that the leader does not know.
+pub(super) const OUTDATED_LEADER: &str =
+    "the leader runs an earlier release, which does not support this operation";
+
 impl Cluster {
     /// Transfers leadership to the member `to`, or to the best candidate. Locks and queue positions
     /// are preserved. Any node forwards this to the leader. Returns the name of the new leader.
@@ -58,9 +62,7 @@ impl Inner {
         let response =
             running.peers.to(&member, leader.node).call(kind, body, Instant::now() + TIMEOUT).await;
         let response = response.map_err(|error| match error.to_string() {
-            message if message.ends_with(UNKNOWN_KIND_SUFFIX) => {
-                "the leader runs an earlier release, which does not support this operation".to_owned()
-            }
+            message if message.ends_with(UNKNOWN_KIND_SUFFIX) => OUTDATED_LEADER.to_owned(),
             message => format!("the leader: {message}"),
         });
         decode(&response?)

@@ -50,6 +50,11 @@ pub(crate) mod kind {
     pub(crate) const EXPECTED_BY: u8 = 38;
     /// Queries the [profile](crate::types::fitness::Profile). To any process.
     pub(crate) const PROFILE: u8 = 39;
+    /// As [`JOIN_BY_NAME`]. Request and response also say whether the caller is a *duplicate*: a leader has found its
+    /// member running at another address since the caller started.
+    pub(crate) const JOIN_UNLESS_DUPLICATE: u8 = 47;
+    /// As [`PLAN`] with an abort, but returns what was aborted. To the leader.
+    pub(crate) const ABORT: u8 = 48;
     /// Raft `AppendEntries`.
     pub(crate) const APPEND: u8 = 16;
     /// Raft `RequestVote`.

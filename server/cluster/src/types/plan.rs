@@ -47,6 +47,16 @@ pub enum PlanError {
     Unavailable(String),
 }
 
+impl Goal {
+    /// A noun phrase for the operator.
+    pub(crate) fn describe(&self, roster: &Roster) -> String {
+        match self {
+            Self::Resize(resize) => format!("a resize to {}", resize.target.names().join(", ")),
+            Self::Replace { slot } => format!("the replacement of {}", roster.name(*slot)),
+        }
+    }
+}
+
 impl Plan {
     pub(crate) const fn resize(&self) -> Option<&Resize> {
         match &self.goal {
@@ -62,10 +72,7 @@ impl Plan {
 
     /// The error for a request that conflicts with this plan.
     pub(crate) fn conflict(&self) -> PlanError {
-        let what = match &self.goal {
-            Goal::Resize(resize) => format!("a resize to {}", resize.target.names().join(", ")),
-            Goal::Replace { slot } => format!("the replacement of {}", self.roster.name(*slot)),
-        };
+        let what = self.goal.describe(&self.roster);
         PlanError::Rejected(format!(
             "{what} is in progress: let it complete, or run `ticketing-server resize --abort`"
         ))

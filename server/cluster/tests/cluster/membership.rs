@@ -2,6 +2,7 @@
 
 use std::net::TcpListener;
 use std::path::Path;
+use std::time::Duration;
 
 use ticketing_cluster::{
     CLIENT_SECRET, ClientPort, Config, InitError, PlanError, Slot, Slots, Stage, StartMode, Timing,
@@ -42,6 +43,28 @@ fn assert_rejected(harness: &Harness, target: &Slots, reason: &str) {
     });
 }
 
+/// Sends the request through a follower, and returns what was aborted.
+fn abort(harness: &Harness) -> Vec<String> {
+    eventually("the abort succeeds", || {
+        let node = harness.node((harness.leader().0 + 1) % 3);
+        node.runtime.as_ref().unwrap().block_on(node.cluster.abort_plan()).ok().map(Option::unwrap)
+    })
+}
+
+fn allow_replacement(node: &Node, name: &str) {
+    eventually("the replacement is planned", || {
+        node.runtime.as_ref().unwrap().block_on(node.cluster.allow_replacement(name)).ok()
+    });
+}
+
+/// The members of `harness` with new addresses for one, and the listeners for [`start`].
+fn moved(harness: &Harness, slot: usize) -> (Slots, Vec<TcpListener>) {
+    let (spare, listeners) = free_slots(3);
+    let mut slots = members(&harness.slots);
+    slots[slot] = members(&spare).swap_remove(slot);
+    (Slots::new(slots).unwrap(), listeners)
+}
+
 fn wait_for_reason(node: &Node, reason: &str) {
     wait(reason, || node.cluster.state().borrow().why_blank.contains(reason));
 }
@@ -71,7 +94,8 @@ fn an_unsuitable_target_or_a_second_plan_is_rejected() {
     let conflict = "the replacement of n1 is in progress";
     assert_rejected(&harness, &target, conflict);
     wait(conflict, || replace("n2").unwrap_err().contains(conflict));
-    eventually("the plan is aborted", || runtime.block_on(node.cluster.abort_plan()).ok());
+    assert_eq!(abort(&harness), ["the replacement of n1"]);
+    assert_eq!(abort(&harness), [""; 0]);
     assert_eq!(harness.wait_for_agreement().plan, None);
 }
 
@@ -203,23 +227,101 @@ fn a_minority_can_swap_addresses() {
 fn an_abort_withdraws_an_admitted_replacement() {
     let harness = Harness::initialized(3);
     let node = harness.node(0);
-    let runtime = node.runtime.as_ref().unwrap();
-    let (spare, listeners) = free_slots(3);
-    let mut slots = members(&harness.slots);
-    slots[1] = members(&spare).swap_remove(1);
-    let slots = Slots::new(slots).unwrap();
+    let (slots, listeners) = moved(&harness, 1);
     // Its disk fails, so it is admitted but never catches up.
     let directory = tempfile::NamedTempFile::new().unwrap().into_temp_path();
     std::fs::remove_file(&directory).unwrap();
     let new = start(&slots, 1, &listeners, Some(&directory), StartMode::Normal);
     std::fs::remove_dir_all(&directory).unwrap();
     std::fs::write(&directory, "").unwrap();
-    eventually("the replacement is planned", || runtime.block_on(node.cluster.allow_replacement("n1")).ok());
+    allow_replacement(node, "n1");
     wait("it is a learner", || !node.status().learners.is_empty());
-    eventually("the abort succeeds", || runtime.block_on(node.cluster.abort_plan()).ok());
+    let learner = node.status().learners[0].node;
+    assert_eq!(abort(&harness), [format!("the replacement of n1 by node {learner}")]);
     wait("it is removed", || node.status().learners.is_empty());
     drop(new);
     wait_for_reason(&start(&slots, 1, &listeners, None, StartMode::Normal), "already running as node 2");
+}
+
+#[test]
+fn a_process_that_is_left_running_after_an_abort_needs_another_replace() {
+    let mut harness = Harness::with(3, Memory::Log);
+    harness.init(false).unwrap();
+    // The leader, so that its successor has to reject the process.
+    let slot = harness.leader().0;
+    let (name, old) = (format!("n{slot}"), harness.node(slot).status().node);
+    allow_replacement(harness.node(slot), &name);
+    abort(&harness);
+    let (messages, (slots, listeners)) = (Messages::capture(), moved(&harness, slot));
+    let directory = tempfile::tempdir().unwrap();
+    let new = start(&slots, slot.try_into().unwrap(), &listeners, Some(directory.path()), StartMode::Normal);
+    wait_for_reason(&new, "already running");
+
+    harness.kill(slot);
+    wait("the process reports why it does not take over", || {
+        let state = new.cluster.state().borrow().clone();
+        assert_eq!(state.node, None);
+        state.why_blank.contains("was running after this process started")
+    });
+    harness.restart(slot);
+    harness.wait_for_vote(slot);
+    assert_eq!(harness.node(slot).status().node, old);
+
+    allow_replacement(harness.node(slot), &name);
+    wait("the old node exits", || harness.node(slot).stage() == Stage::Superseded);
+    assert_eq!(messages.count("has been replaced by another process"), 1);
+}
+
+#[test]
+fn a_process_that_starts_after_a_crash_needs_no_replace() {
+    let mut harness = Harness::initialized(3);
+    harness.wait_for_agreement();
+    let slot = (harness.leader().0 + 1) % 3;
+    let (slots, listeners) = moved(&harness, slot);
+    // The leader still counts the node as alive when the first request arrives.
+    harness.kill(slot);
+    let new = start(&slots, slot.try_into().unwrap(), &listeners, None, StartMode::Normal);
+    wait("the new node votes", || new.cluster.state().borrow().votes);
+}
+
+#[test]
+fn an_aborted_learner_logs_why_it_exits() {
+    let harness = Harness::initialized(3);
+    let (five, listeners) = free_slots(5);
+    let (messages, target) = (Messages::capture(), grown(&harness, &five));
+    let learner = start(&target, 3, &listeners, None, StartMode::Normal);
+    // Its disk fails, so the resize stalls.
+    let directory = tempfile::NamedTempFile::new().unwrap().into_temp_path();
+    std::fs::remove_file(&directory).unwrap();
+    let _stalled = start(&target, 4, &listeners, Some(&directory), StartMode::Normal);
+    std::fs::remove_dir_all(&directory).unwrap();
+    std::fs::write(&directory, "").unwrap();
+    let node = harness.node(0);
+    let resize = || node.runtime.as_ref().unwrap().block_on(node.cluster.resize(&target)).ok();
+    eventually("the resize is planned", resize);
+    wait("the learner has joined", || learner.stage() == Stage::Member);
+
+    assert_eq!(abort(&harness), ["a resize to n0, n1, n2, n3, n4"]);
+    // A server exits as soon as this completes.
+    wait("the learner exits", || learner.stage() == Stage::Superseded);
+    assert_eq!(messages.count("removed before it became a voter"), 1);
+}
+
+#[test]
+fn a_rejoining_node_does_not_call_its_predecessor() {
+    let (messages, mut harness) = (Messages::capture(), Harness::initialized(3));
+    harness.wait_for_agreement();
+    let slot = (harness.leader().0 + 1) % 3;
+    harness.kill(slot);
+    harness.restart(slot);
+    let node = harness.node(slot);
+    wait("the node votes", || {
+        // This calls every other node by its address.
+        let query = node.cluster.query_history(Vec::new().into(), Duration::from_secs(1));
+        node.runtime.as_ref().unwrap().block_on(query);
+        node.cluster.state().borrow().votes
+    });
+    assert_eq!(messages.count("both sides have node ID"), 0);
 }
 
 #[test]

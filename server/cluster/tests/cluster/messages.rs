@@ -39,12 +39,13 @@ struct Collector;
 
 impl Subscriber for Collector {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        metadata.target().starts_with("ticketing_cluster") && *metadata.level() <= Level::INFO
+        ["ticketing_cluster", "ticketing_peer"].iter().any(|name| metadata.target().starts_with(name))
+            && *metadata.level() <= Level::INFO
     }
 
     fn event(&self, event: &Event<'_>) {
         event.record(&mut |field: &Field, value: &dyn Debug| {
-            if field.name() == "message" {
+            if matches!(field.name(), "message" | "reason") {
                 // A thread can log while it exits.
                 let _ = MESSAGES.try_with(|to| to.borrow().0.lock().unwrap().push(format!("{value:?}")));
             }

@@ -51,8 +51,20 @@ pub(crate) async fn run(admin: &AdminArgs, target: &Slots) -> Result<String, Str
 }
 
 pub(crate) async fn abort(admin: &AdminArgs) -> Result<String, String> {
-    submit(&mut clients(admin)?, "/abort-plan").await?;
-    Ok("no membership change is in progress now\n".to_owned())
+    Ok(describe_abort(&submit(&mut clients(admin)?, "/abort-plan").await?))
+}
+
+fn describe_abort(response: &str) -> String {
+    let response = serde_json::from_str::<Value>(response).unwrap_or_default();
+    match response["aborted"].as_array().map(Vec::as_slice) {
+        // The server or its leader runs an earlier release.
+        None => "no membership change is in progress now\n".to_owned(),
+        Some([]) => "nothing to abort: no resize or replacement is in progress\n".to_owned(),
+        Some(changes) => {
+            let changes = changes.iter().filter_map(Value::as_str).collect::<Vec<_>>();
+            format!("aborted {}\nStop any new server that is still running.\n", changes.join(" and "))
+        }
+    }
 }
 
 /// Repeats an idempotent request until it has a definite outcome. Moves the server that responded to the front.
@@ -167,6 +179,18 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn an_abort_reports_what_the_leader_has_undone() {
+        for (response, expected) in [
+            (r#"{"aborted":["one","another"]}"#, "aborted one and another\n"),
+            (r#"{"aborted":[]}"#, "nothing to abort"),
+            (r#"{"aborted":null}"#, "no membership change is in progress now"),
+            ("", "no membership change is in progress now"),
+        ] {
+            assert!(describe_abort(response).starts_with(expected), "{response}");
+        }
+    }
 
     #[test]
     fn only_a_definite_status_ends_the_command() {

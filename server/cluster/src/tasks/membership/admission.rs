@@ -1,4 +1,8 @@
 //! Decides whether an empty process may join, and allocates its node ID through the log.
+//!
+//! A process is a *duplicate* once a leader has found its member running at another address. It is a mistake or a
+//! leftover, as of an aborted move, and must not pass for a repair when that node restarts. The process itself
+//! remembers this, because the node that restarts may be the leader.
 
 use std::collections::BTreeMap;
 
@@ -14,15 +18,15 @@ use crate::types::raft::{Command, Member, NodeId};
 use crate::types::roster::Roster;
 
 impl Inner {
-    /// Handles a join request. The roster gives an admitted process its member index.
-    pub(crate) async fn admit(&self, join: JoinByName) -> (JoinResponse, Roster) {
+    /// Handles a join request. The roster gives an admitted process its member index. Never clears `is_duplicate`.
+    pub(crate) async fn admit(&self, join: JoinByName, is_duplicate: &mut bool) -> (JoinResponse, Roster) {
         let Some(running) = self.running() else { return (JoinResponse::NotLeader(None), Roster::default()) };
         let view = running.view();
         let response = if view.leader_term.is_none() {
             let leader = self.state.borrow().leader.as_ref().map(|leader| leader.node);
             JoinResponse::NotLeader(leader.and_then(|leader| running.member(leader)))
         } else {
-            match running.admit(self, &view, join).await {
+            match running.admit(self, &view, join, is_duplicate).await {
                 Ok(node) => JoinResponse::Admitted { cluster: u128::from_be_bytes(running.identity.0), node },
                 Err(why) => JoinResponse::NotNow(why),
             }
@@ -41,12 +45,18 @@ impl Inner {
         }
         let JoinRequest { incarnation, member: Member { slot, peer, client } } = join;
         let name = running.roster().name(slot).to_owned();
-        self.admit(JoinByName { incarnation, name, peer, client, is_durable: false }).await.0
+        self.admit(JoinByName { incarnation, name, peer, client, is_durable: false }, &mut false).await.0
     }
 }
 
 impl Running {
-    async fn admit(&self, inner: &Inner, view: &View, join: JoinByName) -> Result<NodeId, String> {
+    async fn admit(
+        &self,
+        inner: &Inner,
+        view: &View,
+        join: JoinByName,
+        is_duplicate: &mut bool,
+    ) -> Result<NodeId, String> {
         if inner.stage() != Stage::Member {
             return Err("the cluster is not initialized yet".to_owned());
         }
@@ -61,7 +71,7 @@ impl Running {
         };
         if admitted(&view.registry).is_none() {
             self.check_new_member(view, &member, is_durable)?;
-            self.check_vacancy(inner, view, &member).await?;
+            self.check_vacancy(inner, view, &member, is_duplicate).await?;
         }
         if let Some(why) = self.rejection_reason(inner, &member).await {
             return Err(why);
@@ -103,7 +113,13 @@ impl Running {
     }
 
     /// Checks that admitting `member` evicts no live node, unless an operator has allowed that.
-    async fn check_vacancy(&self, inner: &Inner, view: &View, member: &Member) -> Result<(), String> {
+    async fn check_vacancy(
+        &self,
+        inner: &Inner,
+        view: &View,
+        member: &Member,
+        is_duplicate: &mut bool,
+    ) -> Result<(), String> {
         let takeover = lock(&self.coordination.takeover).filter(|(_, expiry)| Instant::now() < *expiry);
         if view.registry.replaceable().or(takeover.map(|(slot, _)| slot)) == Some(member.slot) {
             return Ok(());
@@ -120,16 +136,23 @@ impl Running {
                 admitted.is_some_and(|admitted| admitted.incarnation == hello.incarnation)
                     || (hello.cluster.to_be_bytes(), hello.node) == (self.identity.0, node)
             };
-            if view.alive.contains(&node)
-                || occupant.peer != member.peer
-                    && hello(&inner.anonymous_peers.at_address(&occupant.peer)).await.is_ok_and(is_occupant)
-            {
+            let responds = occupant.peer != member.peer
+                && hello(&inner.anonymous_peers.at_address(&occupant.peer)).await.is_ok_and(is_occupant);
+            // `alive` is no evidence: it includes a node that died just before its repair started.
+            *is_duplicate |= responds;
+            if responds || view.alive.contains(&node) {
                 return Err(format!(
                     "this member is already running as node {node}, which responded within the last second: check \
                      --slot, or allow the move with `ticketing-server replace`"
                 ));
             }
         }
-        Ok(())
+        match voter {
+            Some((node, voter)) if *is_duplicate && voter.peer != member.peer => Err(format!(
+                "node {node} of this member is down, but the member was running after this process started: stop \
+                 this process, or allow the move with `ticketing-server replace`"
+            )),
+            Some(_) | None => Ok(()),
+        }
     }
 }

@@ -97,7 +97,7 @@ async fn poll(inner: &Inner, running: &Running) {
 
 async fn yield_leadership(inner: &Inner, running: &Running) {
     let mut raft_changes = running.raft_changes.clone();
-    let (mut pause, mut last_attempt) = (Duration::ZERO, None::<Instant>);
+    let mut backoff = TransferBackoff::default();
     loop {
         let is_better = |node: &NodeId| inner.should_yield(running.node, *node);
         let candidates = || running.transfer_targets().into_iter().filter(is_better).collect::<Vec<_>>();
@@ -105,13 +105,24 @@ async fn yield_leadership(inner: &Inner, running: &Running) {
         if running.is_leader() && !candidates().is_empty() {
             warn!("transferring leadership, because clients cannot use this node: see its status");
             running.hand_over(TRANSFER_TIMEOUT, candidates).await;
-            let is_repeated =
-                last_attempt.replace(Instant::now()).is_some_and(|at| at.elapsed() < 3 * MAX_TRANSFER_PAUSE);
-            pause = if is_repeated { MAX_TRANSFER_PAUSE.min(2 * pause) } else { INTERVAL / 2 };
-            sleep(pause).await;
+            sleep(backoff.pause(Instant::now())).await;
         } else if let Ok(Err(_stopped)) = timeout(INTERVAL / 2, raft_changes.changed()).await {
             return;
         }
+    }
+}
+
+/// The time of the last transfer, and the pause after it.
+#[derive(Default)]
+struct TransferBackoff(Option<(Instant, Duration)>);
+
+impl TransferBackoff {
+    /// The pause after a transfer that has just succeeded or failed.
+    fn pause(&mut self, now: Instant) -> Duration {
+        let recent = self.0.filter(|(at, _)| now.duration_since(*at) < 3 * MAX_TRANSFER_PAUSE);
+        let pause = recent.map_or(INTERVAL / 2, |(_, pause)| MAX_TRANSFER_PAUSE.min(2 * pause));
+        self.0 = Some((now, pause));
+        pause
     }
 }
 
@@ -256,5 +267,21 @@ async fn query_profile(peer: &Peer) -> Result<Option<Profile>, CallError> {
             ..Profile::default()
         })),
         Err(error) => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_transfer_is_retried_soon_unless_it_keeps_failing() {
+        let (mut backoff, mut now) = (TransferBackoff::default(), Instant::now());
+        for expected_secs in [1, 2, 4, 8, 10, 10] {
+            let pause = backoff.pause(now);
+            assert_eq!(pause, Duration::from_secs(expected_secs));
+            now += pause + TRANSFER_TIMEOUT;
+        }
+        assert_eq!(backoff.pause(now + Duration::from_secs(30)), Duration::from_secs(1));
     }
 }

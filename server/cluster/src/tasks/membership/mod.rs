@@ -8,6 +8,7 @@
 
 mod admission;
 mod catch_up;
+mod expiry;
 pub(crate) mod fitness;
 pub(crate) mod invitation;
 pub(crate) mod progress;

@@ -11,7 +11,7 @@ use tracing::info;
 
 use crate::node::{Inner, Running, lock};
 use crate::tasks::membership::catch_up::CatchUp;
-use crate::tasks::membership::requests::REPLACEMENT_WINDOW;
+use crate::tasks::membership::expiry::Expiry;
 use crate::tasks::membership::step::Step;
 use crate::tasks::membership::view::View;
 use crate::tasks::transfer::TRANSFER_TIMEOUT;
@@ -24,26 +24,13 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// Runs until it is dropped.
 pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
     let mut catch_up = CatchUp::default();
-    // Every node times the latest plan, so that a failover does not prolong it.
-    let (mut plan, mut plan_seen) = (0, Instant::now());
-    let mut stalled_since = None;
+    let mut expiry = Expiry::default();
     loop {
         running.measure(&mut catch_up);
         let view = running.view();
         running.peers.retain(|node| view.nodes.contains_key(&node) || view.registry.is_replacement(node));
-        if plan != view.registry.last_plan() {
-            (plan, plan_seen) = (view.registry.last_plan(), Instant::now());
-        }
-        let has_expired = view.registry.replaceable().is_some() && plan_seen.elapsed() >= REPLACEMENT_WINDOW;
-        let expiry = has_expired.then_some(Step::EndPlan { is_complete: false });
-        // Otherwise a process at the address of a failed replacement could evict the voter at any later time.
-        let stalled =
-            view.moves().find(|it| view.leader_term.is_some() && it.is_old_alive && !it.is_new_alive);
-        stalled_since = stalled.as_ref().map(|_| stalled_since.unwrap_or_else(Instant::now));
-        let stalled =
-            stalled.filter(|_| stalled_since.is_some_and(|since| since.elapsed() >= REPLACEMENT_WINDOW));
-        let expiry = expiry.or(stalled.map(|stalled| Step::WithdrawReplacement(stalled.old)));
-        match view.leader_term.and_then(|_| view.next_step(&inner.config.slots).or(expiry)) {
+        let expired = expiry.update(Instant::now(), &view);
+        match view.leader_term.and_then(|_| view.next_step(&inner.config.slots).or(expired)) {
             Some(Step::SetVoters(voters)) if !voters.contains(&running.node) => {
                 running.step_down(&inner, &voters).await;
                 sleep(INTERVAL).await;

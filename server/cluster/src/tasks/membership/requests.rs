@@ -1,5 +1,6 @@
 //! The operator's commands. The leader validates each one before it changes anything.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -9,6 +10,7 @@ use tracing::info;
 
 use crate::node::{Cluster, Inner, Running, lock};
 use crate::tasks::membership::view::View;
+use crate::tasks::transfer::OUTDATED_LEADER;
 use crate::transport::hello::describe;
 use crate::types::calls::{PlanRequest, encode, kind};
 use crate::types::cluster_state::Stage;
@@ -35,10 +37,17 @@ impl Cluster {
 
     /// Aborts the plan in progress, and any replacement that is not a voter yet. Any node forwards this to the leader.
     ///
+    /// Returns a description of each aborted change, or `None` if the leader runs an earlier release.
+    ///
     /// # Errors
     /// [`PlanError`] if the voters have already changed, or there is no leader.
-    pub async fn abort_plan(&self) -> Result<(), PlanError> {
-        self.request(PlanRequest::Abort).await.map(drop)
+    pub async fn abort_plan(&self) -> Result<Option<Vec<String>>, PlanError> {
+        let running = self.running_or_error()?;
+        match self.0.ask_leader(kind::ABORT, Vec::new(), async || Ok(self.0.abort().await)).await {
+            Ok(aborted) => aborted.map(Some),
+            Err(why) if why == OUTDATED_LEADER => self.request(PlanRequest::Abort).await.map(|_| None),
+            Err(why) => require_plans(&running.view()).and(Err(Unavailable(why))),
+        }
     }
 
     /// Allows one new process to replace the member `slot` within the next ten minutes, even though
@@ -52,9 +61,13 @@ impl Cluster {
         self.0.ask_leader(kind::REPLACE, encode(&index), async || self.0.allow_replacement(index).await).await
     }
 
-    async fn request(&self, request: PlanRequest) -> Result<u64, PlanError> {
+    fn running_or_error(&self) -> Result<Arc<Running>, PlanError> {
         let is_starting = self.0.stage() == Stage::Forming;
-        let running = self.0.require_running().map_err(if is_starting { Unavailable } else { Rejected })?;
+        self.0.require_running().map_err(if is_starting { Unavailable } else { Rejected })
+    }
+
+    async fn request(&self, request: PlanRequest) -> Result<u64, PlanError> {
+        let running = self.running_or_error()?;
         let body = encode(&request);
         let response = self.0.ask_leader(kind::PLAN, body, async || Ok(self.0.handle(request).await)).await;
         // A leader of an earlier release does not know the call.
@@ -63,18 +76,29 @@ impl Cluster {
 }
 
 impl Inner {
-    /// The leader's part of [`Cluster::resize`] and [`Cluster::abort_plan`].
-    pub(crate) async fn handle(&self, request: PlanRequest) -> Result<u64, PlanError> {
+    /// A rejection, or a response that needs no write, must not be based on a stale view either.
+    async fn current_view(&self) -> Result<(Arc<Running>, View), PlanError> {
         let running = self.require_running().map_err(Unavailable)?;
         let view = running.view();
-        // A rejection, or a response that needs no write, must not be based on a stale view either.
         drop(running.confirm(&view).await?);
+        Ok((running, view))
+    }
+
+    /// The leader's part of [`Cluster::abort_plan`].
+    pub(crate) async fn abort(&self) -> Result<Vec<String>, PlanError> {
+        let (running, view) = self.current_view().await?;
+        running.abort(&view).await
+    }
+
+    /// The leader's part of [`Cluster::resize`], and of an abort through a node of an earlier release.
+    pub(crate) async fn handle(&self, request: PlanRequest) -> Result<u64, PlanError> {
+        let (running, view) = self.current_view().await?;
         match request {
             PlanRequest::Resize(target) => {
                 let target = target.parse::<Slots>().map_err(|bad| Rejected(bad.to_string()))?;
                 running.resize(self, &view, &target).await
             }
-            PlanRequest::Abort => running.abort(&view).await.map(|()| view.registry.last_plan()),
+            PlanRequest::Abort => running.abort(&view).await.map(|_| view.registry.last_plan()),
         }
     }
 
@@ -159,21 +183,28 @@ impl Running {
         if voter.is_none() { inner.check_joiner(&peers.at_address(&slot.peer)).await } else { Ok(()) }
     }
 
-    async fn abort(&self, view: &View) -> Result<(), PlanError> {
-        *lock(&self.coordination.takeover) = None;
+    async fn abort(&self, view: &View) -> Result<Vec<String>, PlanError> {
+        let takeover =
+            lock(&self.coordination.takeover).take().filter(|(_, expiry)| Instant::now() < *expiry);
         self.end_plan(view).await?;
+        let planned = view.registry.plan().map(|plan| plan.goal.clone());
+        let goals = planned.into_iter().chain(takeover.map(|(slot, _)| Goal::Replace { slot }));
+        let mut aborted = goals.map(|goal| goal.describe(&view.roster)).collect::<Vec<_>>();
         // The plan of a replacement ends with its admission. The abort of a resize leaves repairs alone.
         let is_resize = view.resize().is_some();
         loop {
             let view = self.view();
-            let Some(pending) = view.moves().find(|it| it.is_old_alive || !is_resize) else { return Ok(()) };
+            let Some(pending) = view.moves().find(|it| it.is_old_alive || !is_resize) else {
+                return Ok(aborted);
+            };
+            let name = view.roster.name(pending.old.slot);
             if pending.is_new_alive && !pending.is_old_alive {
-                let name = view.roster.name(pending.old.slot);
                 return Err(Rejected(format!(
                     "the old node of {name} is down: let its replacement complete"
                 )));
             }
             self.confirm(&view).await?.withdraw_replacement(pending.old).await?;
+            aborted.push(format!("the replacement of {name} by node {}", pending.new));
         }
     }
 

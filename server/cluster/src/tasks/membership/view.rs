@@ -47,6 +47,7 @@ pub(super) struct View {
 #[derive(Debug)]
 pub(super) struct Move {
     pub(super) old: Member,
+    pub(super) new: NodeId,
     pub(super) is_old_alive: bool,
     pub(super) is_new_alive: bool,
 }
@@ -93,6 +94,7 @@ impl View {
                 is_old_alive: self.alive.contains(&old),
                 is_new_alive: self.alive.contains(&admitted.node),
                 old: member.clone(),
+                new: admitted.node,
             })
         })
     }
@@ -205,14 +207,14 @@ impl Permit<'_> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
-    fn member(slot: u8, host: &str) -> Member {
+    pub(crate) fn member(slot: u8, host: &str) -> Member {
         Member { slot, peer: format!("{host}:1"), client: format!("{host}:2") }
     }
 
-    fn three_voters() -> View {
+    pub(in crate::tasks::membership) fn three_voters() -> View {
         View {
             leader_term: Some(1),
             membership_log_id: None,
