@@ -10,7 +10,7 @@
 #define TICKETING_ACQUIRE_OPTIONS_INIT \
     { sizeof(ticketing_acquire_options), 30.0, 60.0, 0.0, 0.0, 0, 0, 0, 0.0, 0, 0, 0 }
 
-/* Options for a hold, which auto-renews its lock and reports any loss. A wait of 0 tries once. */
+/* Options for a hold, which auto-renews its lock and reports a loss. A wait of 0 tries once. */
 #define TICKETING_HOLD_OPTIONS_INIT \
     { sizeof(ticketing_acquire_options), @HOLD_WAIT@, @HOLD_LEASE@, 0.0, 0.0, 0, 0, 0, 0.0, 0, 0, 1 }
 

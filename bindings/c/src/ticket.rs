@@ -32,7 +32,7 @@ pub unsafe extern "C" fn ticketing_ticket_enter(ticket: TicketHandle) -> c_int {
 /// still be stopping. The status is then TICKETING_NOT_HELD if the lease has already expired.
 /// Blocks can nest: only the last exit releases the lock and frees the handle.
 ///
-/// For a hold, the status is TICKETING_NOT_HELD after any loss; see ticketing_acquire_options.
+/// For a hold, the status is TICKETING_NOT_HELD after a detected loss; see ticketing_acquire_options.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_ticket_exit(ticket: TicketHandle) -> c_int {
     Request { ticket, ..Request::new(TICKETING_OP_EXIT) }.run_for_status()

@@ -181,8 +181,9 @@ pub(crate) enum Command {
     /// Waits for the lock, runs the command, releases the lock, and returns the
     /// command's exit code. The lease is renewed until the command exits, so a command
     /// that hangs keeps the lock until --keep or the server's --max-hold. If the lock
-    /// is lost, the command is terminated. The exit code is 106 after any loss, even
-    /// if the command has already exited with 0.
+    /// is lost, the command is terminated. The exit code is 106 after a loss, even
+    /// if the command has already exited with 0. If no server confirms the release, a
+    /// forced release cannot be ruled out, and there is only a warning.
     #[command(mut_args = hold::with_preset)]
     #[command(after_help = command_help(hold::EXAMPLES), after_long_help = long_command_help(hold::EXAMPLES))]
     Hold(Lock),

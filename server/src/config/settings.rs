@@ -223,8 +223,8 @@ pub struct Settings {
     /// Maximum held locks; each holder of a shared lock counts. Further acquires are rejected as busy
     #[arg(long, env = "TICKETING_MAX_HELD", help_heading = LIMITS, value_name = "N")]
     pub max_held: Option<u32>,
-    /// Maximum tombstones (verified rejections, kept for 10 minutes). One connection may use a
-    /// quarter of the free ones; a verify beyond that closes it with `overloaded`
+    /// Maximum tombstones (verified rejections, kept for 10 minutes). Without tenants, one connection
+    /// may use a quarter of the free ones. Further verifies are rejected
     #[arg(long, env = "TICKETING_MAX_TOMBSTONES", help_heading = LIMITS, value_name = "N")]
     pub max_tombstones: Option<u32>,
     /// Maximum bytes of unread responses per connection. Above it, the server pauses reading, and

@@ -230,7 +230,7 @@ class LockBase(Generic[H, A]):
 class Lock(LockBase[Ticket, Options]):
     """Holds a lock around a block or a function. Returned by `TicketBroker.hold` and `TicketBroker.lock`.
 
-    A `hold` behaves as if `keep` were always set, and raises after any loss.
+    A `hold` behaves as if `keep` were always set, and raises after a detected loss.
 
     >>> async def sell(broker: "TicketBroker") -> None:
     ...     async with broker.lock("seat:12", lease=10) as ticket:
