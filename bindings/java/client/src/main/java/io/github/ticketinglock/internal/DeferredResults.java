@@ -84,12 +84,17 @@ public final class DeferredResults {
         }
     }
 
+    /** Ends a block whose work may still be running: the {@code LockHandle} signals a loss, and stops renewing. */
+    public static void letExpire(Object locks) {
+        expirer.accept(locks);
+    }
+
     /**
      * Ends a {@code hold} whose block has returned {@code pending}, and returns its failure. That work may be running,
      * so the {@code LockHandle} signals a loss, and its leases are left to expire.
      */
     public static IllegalStateException reject(Object locks, Object pending) {
-        expirer.accept(locks);
+        letExpire(locks);
         return new IllegalStateException("the block of hold returned a "
                 + pending.getClass().getName()
                 + ", whose work the lock would not cover: wait for it, or consume it, in the block."

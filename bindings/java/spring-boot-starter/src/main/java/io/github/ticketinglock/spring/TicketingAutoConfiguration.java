@@ -23,6 +23,7 @@ import org.springframework.boot.autoconfigure.context.LifecycleProperties;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
 import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.boot.ssl.SslBundles;
+import org.springframework.context.ApplicationEventPublisher;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Import;
@@ -50,12 +51,16 @@ public final class TicketingAutoConfiguration {
             ObjectProvider<SslBundles> bundles,
             ObjectProvider<TicketBrokerCustomizer> customizers) {
         TicketBroker.Builder builder = properties.builder(bundles::getObject);
-        Duration shutdownTimeout = Binder.get(environment)
-                .bindOrCreate("spring.lifecycle", LifecycleProperties.class)
-                .getTimeoutPerShutdownPhase();
-        builder.drainTimeout(shutdownTimeout.isNegative() ? Duration.ZERO : shutdownTimeout);
+        builder.drainTimeout(shutdownTimeout(environment));
         customizers.orderedStream().forEach(it -> it.customize(builder));
         return builder.build();
+    }
+
+    private static Duration shutdownTimeout(Environment environment) {
+        Duration timeout = Binder.get(environment)
+                .bindOrCreate("spring.lifecycle", LifecycleProperties.class)
+                .getTimeoutPerShutdownPhase();
+        return timeout.isNegative() ? Duration.ZERO : timeout;
     }
 
     /** The client cannot apply the prefix: its keys would differ from those of running instances and other programs. */
@@ -112,6 +117,11 @@ public final class TicketingAutoConfiguration {
     @Configuration(proxyBeanMethods = false)
     @ConditionalOnClass(LockRegistry.class)
     static class SpringIntegrationConfiguration {
+        @Bean
+        static LeaderTerms ticketingLeaderTerms(ApplicationEventPublisher events, Environment environment) {
+            return new LeaderTerms(events, shutdownTimeout(environment));
+        }
+
         @Bean
         @ConditionalOnMissingBean(LockRegistry.class)
         TicketingLockRegistry ticketingLockRegistry(TicketBroker broker, TicketingProperties properties) {
