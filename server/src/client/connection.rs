@@ -9,7 +9,7 @@ use ticketing_protocol::Reason;
 use ticketing_protocol::limits::{HANDSHAKE_TIMEOUT, REFUSAL_DELAY};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout_at};
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::LazyConfigAcceptor;
 use tracing::{debug, warn};
 
 use crate::client::access::Access;
@@ -52,7 +52,12 @@ pub(crate) async fn serve(tcp: TcpStream, accepted: Accepted, shared: Arc<Shared
         // Boxed, so that a plain connection does not use the memory of a TLS connection.
         return Box::pin(serve_stream(tcp, accepted, shared, current, own_address)).await;
     };
-    let handshake = Box::pin(TlsAcceptor::from(tls).accept(tcp));
+    let handshake = Box::pin(async {
+        // In two steps, because a TCP health check also ends the handshake, but without a hello.
+        let hello = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), tcp).await?;
+        let abandoned = &shared.counters.tls_abandoned;
+        hello.into_stream(tls).await.inspect_err(|error| abandoned.add(is_abandoned(error).into()))
+    });
     let problem = match timeout_at(accepted.at + HANDSHAKE_TIMEOUT, handshake).await {
         Ok(Ok(stream)) => {
             return Box::pin(serve_stream(stream, accepted, shared, current, own_address)).await;
@@ -70,6 +75,12 @@ pub(crate) async fn serve(tcp: TcpStream, accepted: Accepted, shared: Arc<Shared
         };
         warn!(peer = %accepted.peer, problem = ticketing_inputs::describe_handshake_error(&problem), "TLS handshake failed: {advice}");
     }
+}
+
+/// Whether the client ended the handshake. Not all clients send an alert when they reject a certificate.
+fn is_abandoned(error: &std::io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+    matches!(cause, None | Some(rustls::Error::AlertReceived(_)))
 }
 
 /// The limit of unsent bytes in the kernel. Bytes in the kernel cannot be withdrawn, and a small

@@ -4,10 +4,11 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use ticketing_cluster::{ClientPort, Cluster};
+use ticketing_cluster::{ClientPort, Cluster, PortCertificate};
 use ticketing_peer::{Endpoint, Resolver};
 use tokio::time::{sleep, timeout};
 
+use crate::counters::Counters;
 use crate::shared::Shared;
 
 /// Interval between announcements.
@@ -15,6 +16,32 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Timeout of a probe, and the pause before the next one.
 const PROBE_TIME: Duration = Duration::from_secs(3);
+
+/// A client that exits also abandons its handshakes, but one that rejects the certificate retries.
+const MIN_ABANDONED: u64 = 3;
+
+/// Tracks whether clients reject the certificate. The server does not know their CAs, so only their handshakes show that.
+#[derive(Default)]
+struct Distrust {
+    issuers: u32,
+    authenticated: u64,
+    /// The number of abandoned handshakes when either of them last changed.
+    baseline: u64,
+    /// Whether a client has authenticated since the issuers last changed.
+    was_accepted: bool,
+}
+
+impl Distrust {
+    fn update(&mut self, issuers: u32, sessions: u64, counters: &Counters) -> bool {
+        let (authenticated, abandoned) = (counters.authenticated.get(), counters.tls_abandoned.get());
+        if (issuers, authenticated) != (self.issuers, self.authenticated) {
+            *self =
+                Self { issuers, authenticated, baseline: abandoned, was_accepted: issuers == self.issuers };
+        }
+        // Clients also abandon the handshakes of an overloaded node, whose sessions then vouch for the certificate.
+        abandoned >= self.baseline + MIN_ABANDONED && !(self.was_accepted && sessions > 0)
+    }
+}
 
 /// Runs until it is dropped. `bound` is the address of the client listener.
 pub(super) async fn announce(shared: Arc<Shared>, cluster: Cluster, bound: SocketAddr) {
@@ -32,6 +59,7 @@ pub(super) async fn announce(shared: Arc<Shared>, cluster: Cluster, bound: Socke
         *result() = Some(true);
     };
     let announce = async {
+        let mut distrust = Distrust::default();
         loop {
             let current = shared.credentials.current();
             let flags = [("--tls-cert", current.tls.is_some()), ("--tenants-file", current.policy.is_some())];
@@ -42,6 +70,10 @@ pub(super) async fn announce(shared: Arc<Shared>, cluster: Cluster, bound: Socke
             let is_reachable = result().filter(|is_reachable| *is_reachable || !has_remote_clients);
             let certificate =
                 shared.advertise.as_ref().and_then(|it| shared.credentials.active().port_certificate(it));
+            let certificate = certificate.map(|it| PortCertificate {
+                is_distrusted: distrust.update(it.issuers, sessions, &shared.counters),
+                ..it
+            });
             let flags = flags.collect();
             cluster.announce_client_port(ClientPort { flags, is_reachable, certificate, sessions });
             sleep(INTERVAL).await;
@@ -75,6 +107,29 @@ async fn dial_self(shared: &Shared, advertised: &Endpoint) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn distrust_lasts_until_the_certificate_changes_or_a_client_accepts_it() {
+        let (mut distrust, counters) = (Distrust::default(), Counters::default());
+        let steps = [
+            (1, 0, 0, 0, false),
+            (1, 2, 0, 0, false),
+            (1, 1, 0, 0, true),
+            (1, 0, 0, 0, true),
+            (1, 9, 1, 1, false),
+            (1, 3, 0, 1, false),
+            // The clients have removed the CA.
+            (1, 0, 0, 0, true),
+            // Sessions outlast a reload.
+            (2, 3, 1, 1, false),
+            (2, 3, 0, 1, true),
+        ];
+        for (step, (issuers, abandoned, authenticated, sessions, expected)) in steps.into_iter().enumerate() {
+            counters.tls_abandoned.add(abandoned);
+            counters.authenticated.add(authenticated);
+            assert_eq!(distrust.update(issuers, sessions, &counters), expected, "{step}");
+        }
+    }
 
     #[test]
     fn only_a_differing_address_is_probed() {

@@ -5,6 +5,7 @@ use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 use rustls::{ClientConfig, ClientConnection, HandshakeKind, StreamOwned};
 use ticketing_test_support::{
@@ -92,6 +93,45 @@ fn a_member_with_an_unusable_certificate_is_no_transfer_target() {
             !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(problem)
         });
     }
+}
+
+#[test]
+fn a_member_is_misconfigured_once_a_client_distrusts_its_other_ca() {
+    const PROBLEM: &str = "Member a has a --tls-cert that clients do not trust";
+    let (ca, other) = (Authority::named("usual"), Authority::named("other"));
+    let [usual, foreign] = [&ca, &other].map(|ca| ca.issue("server", &["127.0.0.1", "localhost"]));
+    let mut cluster = Cluster::start_with(&Server::builder().tls(&usual), 3, true);
+    fs::copy(&foreign.certificate, &usual.certificate).unwrap();
+    fs::copy(&foreign.key, &usual.key).unwrap();
+    cluster.kill(0);
+    cluster.restart(0);
+    let is_reported = || cluster.node(1).admin_get("/status").1.contains(PROBLEM);
+    wait_until(PROBLEM, TIMEOUT, || {
+        // Like this project's clients, it sends no alert.
+        let StreamOwned { mut conn, mut sock } = connect(cluster.node(0).addr(), &ca.client_config());
+        conn.write_tls(&mut sock).unwrap();
+        conn.read_tls(&mut sock).unwrap();
+        drop(sock);
+        is_reported()
+    });
+
+    let renewed = ca.issue("renewed", &["127.0.0.1"]);
+    fs::copy(&renewed.certificate, &usual.certificate).unwrap();
+    fs::copy(&renewed.key, &usual.key).unwrap();
+    cluster.node(0).signal(Signal::HUP);
+    wait_until("the warning ends", TIMEOUT, || !is_reported());
+}
+
+#[test]
+fn the_expiry_of_a_certificate_is_logged_when_it_occurs() {
+    let directory = tempfile::tempdir().unwrap();
+    let (cert, key) = (directory.path().join("cert.pem"), directory.path().join("key.pem"));
+    let (mut params, pair) = (rcgen::CertificateParams::default(), rcgen::KeyPair::generate().unwrap());
+    params.not_after = (SystemTime::now() + Duration::from_secs(3)).into();
+    fs::write(&cert, params.self_signed(&pair).unwrap().pem()).unwrap();
+    fs::write(&key, pair.serialize_pem()).unwrap();
+    let server = Server::builder().arg("--tls-cert").arg(cert).arg("--tls-key").arg(key).start();
+    server.wait_log("TLS certificate has expired");
 }
 
 #[test]

@@ -32,6 +32,10 @@ pub struct PortCertificate {
     pub not_after: i64,
     /// Whether it names the host of the advertised address.
     pub covers_address: bool,
+    /// A checksum of the issuers in its chain. A client's CAs verify either all chains with one checksum or none.
+    pub issuers: u32,
+    /// Whether clients abandon their handshakes after receiving it.
+    pub is_distrusted: bool,
 }
 
 /// Certificates that expire within this many seconds of each other count as expiring together, because the report
@@ -147,17 +151,30 @@ impl Fitness {
             }
         }
         // Behind NAT or a load balancer, it is normal that no node reaches its advertised address.
-        let reachable = ports().filter(|port| port.is_reachable == Some(true)).count();
-        if own.is_reachable == Some(false) && reachable * 2 > voters().count() + 1 {
+        let reachable = || ports().filter(|port| port.is_reachable == Some(true));
+        let is_bypassed = own.sessions == 0 && reachable().any(|port| port.sessions > 0);
+        if own.is_reachable == Some(false) && (reachable().count() * 2 > voters().count() + 1 || is_bypassed)
+        {
             defects
                 .push("does not accept clients at its address in --cluster: check its --listen".to_owned());
         }
+        let Some(own) = own.certificate else { return defects };
+        let others = || ports().filter_map(|port| port.certificate);
+        // Distrust alone is no defect, because a client with a wrong CA rejects every node.
+        let preferred = || others().filter(|other| own.is_distrusted && !other.is_distrusted);
         // Clients with `--tls-name` need no certificate to name its node.
-        let covers = |port: &ClientPort| port.certificate.map(|certificate| certificate.covers_address);
-        let covered = ports().filter(|port| covers(port) == Some(true)).count();
-        if covers(own) == Some(false) && covered * 2 > voters().count() + 1 {
+        let is_name_needed = others().filter(|other| other.covers_address).count() * 2 > voters().count() + 1
+            || preferred().any(|other| other.covers_address);
+        if !own.covers_address && is_name_needed {
             defects.push(
                 "has a --tls-cert that does not name its client host in --cluster: replace it".to_owned(),
+            );
+        }
+        // Issuers alone are no defect either, because they differ during a CA rotation.
+        if preferred().any(|other| other.issuers != own.issuers) {
+            defects.push(
+                "has a --tls-cert that clients do not trust: replace it, or give the clients its CA"
+                    .to_owned(),
             );
         }
         defects
@@ -173,14 +190,28 @@ fn is_outvoted(agreements: impl Iterator<Item = bool>) -> bool {
 mod tests {
     use super::*;
 
+    const VALID: PortCertificate = PortCertificate {
+        is_valid: true,
+        not_after: 0,
+        covers_address: true,
+        issuers: 0,
+        is_distrusted: false,
+    };
+
     /// The number of defects of the first node. A letter describes each node: `g` is good, `s` has another
     /// secret, `t` has TLS, `u` is unreachable, `n` has a certificate for another name, and `e` runs an earlier release.
+    /// `c` has another CA. Clients distrust `G`, `C` and `N`, which are otherwise like `g`, `c` and `n`. Only `b` has sessions.
     fn defects(nodes: &str) -> usize {
-        let port = |node| ClientPort {
+        let port = |node: u8| ClientPort {
             flags: (node == b't').then(|| "--tls-cert".to_owned()).into_iter().collect(),
             is_reachable: Some(node != b'u'),
-            certificate: Some(PortCertificate { is_valid: true, not_after: 0, covers_address: node != b'n' }),
-            ..ClientPort::default()
+            certificate: Some(PortCertificate {
+                covers_address: !node.eq_ignore_ascii_case(&b'n'),
+                issuers: node.eq_ignore_ascii_case(&b'c').into(),
+                is_distrusted: node.is_ascii_uppercase(),
+                ..VALID
+            }),
+            sessions: (node == b'b').into(),
         };
         let (&own, others) = nodes.as_bytes().split_first().unwrap();
         let members = others.iter().map(|&other| MemberReport {
@@ -204,6 +235,26 @@ mod tests {
         }
         for unfit in ["sgg", "ssggg", "sge", "gss", "tgg", "gtt", "ugg", "uuggg", "ngg"] {
             assert_eq!(defects(unfit), 1, "{unfit}");
+        }
+    }
+
+    #[test]
+    fn a_distrusted_certificate_is_a_defect_only_if_another_ca_is_not_distrusted() {
+        // The steps of a CA rotation, and then clients with a wrong CA.
+        for fit in ["cgg", "gcg", "ccg", "gcc", "ccc", "gCC", "Ggg", "GGG", "CGG", "GCG", "CCC", "Cee"] {
+            assert_eq!(defects(fit), 0, "{fit}");
+        }
+        for unfit in ["Cgg", "CCg", "Gcc", "CCCCg"] {
+            assert_eq!(defects(unfit), 1, "{unfit}");
+        }
+    }
+
+    #[test]
+    fn a_majority_is_unfit_if_clients_use_only_the_minority() {
+        for (nodes, expected) in
+            [("uub", 1), ("NNg", 1), ("buu", 0), ("gNN", 0), ("NNN", 0), ("NNG", 0), ("nnb", 0)]
+        {
+            assert_eq!(defects(nodes), expected, "{nodes}");
         }
     }
 
@@ -235,7 +286,7 @@ mod tests {
     #[test]
     fn a_leader_with_an_invalid_certificate_yields_only_to_a_valid_one() {
         let profile = |(is_valid, not_after), sessions| {
-            let certificate = Some(PortCertificate { is_valid, not_after, covers_address: true });
+            let certificate = Some(PortCertificate { is_valid, not_after, ..VALID });
             Profile {
                 port: Some(ClientPort { certificate, sessions, ..ClientPort::default() }),
                 ..Profile::default()
