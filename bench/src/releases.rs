@@ -34,7 +34,7 @@ pub(crate) struct Release {
 
 /// The number of progress steps.
 pub(crate) const fn steps(rounds: u32) -> u32 {
-    4 * rounds + 1
+    5 * rounds + 1
 }
 
 /// Measures this version's throughput, CPU time and memory as percentages of the other's.
@@ -52,7 +52,7 @@ pub(crate) fn measure(stage: &Stage, other: &Release) -> Result<Vec<Finding>> {
         servers.iter().try_for_each(|server| stage.share_cores(server.pid()))?;
         Ok(servers)
     };
-    let [mut single, mut durable, mut contended, mut queues] = [(); 4].map(|()| Samples::default());
+    let [mut single, mut durable, mut contended, mut queues, mut on_disk] = <[Samples; 5]>::default();
     for first in (0..stage.plan.rounds).step_by(ROUNDS_PER_START as usize) {
         let rounds = first..stage.plan.rounds.min(first + ROUNDS_PER_START);
         let compare = |samples: &mut Samples, sides: &[Vec<&Server>; 2], workload: &[&str]| {
@@ -66,11 +66,17 @@ pub(crate) fn measure(stage: &Stage, other: &Release) -> Result<Vec<Finding>> {
             &["contended"],
         )?;
 
-        let clusters = programs.map(|program| Cluster::start_of(program, 3, false));
-        let nodes = clusters.each_ref().map(|cluster| cluster.nodes.iter().flatten().collect::<Vec<_>>());
-        nodes.iter().flatten().try_for_each(|node| stage.share_cores(node.pid()))?;
-        compare(&mut contended, &nodes, &["contended"])?;
-        compare(&mut queues, &nodes, &QUEUES)?;
+        for is_durable in [false, true] {
+            let clusters = programs.map(|program| Cluster::start_of(program, 3, is_durable));
+            let nodes = clusters.each_ref().map(|cluster| cluster.nodes.iter().flatten().collect::<Vec<_>>());
+            nodes.iter().flatten().try_for_each(|node| stage.share_cores(node.pid()))?;
+            if is_durable {
+                compare(&mut on_disk, &nodes, &["contended"])?;
+            } else {
+                compare(&mut contended, &nodes, &["contended"])?;
+                compare(&mut queues, &nodes, &QUEUES)?;
+            }
+        }
     }
 
     stage.step("versions: memory");
@@ -83,6 +89,7 @@ pub(crate) fn measure(stage: &Stage, other: &Release) -> Result<Vec<Finding>> {
         durable.findings("standalone on-disk", ""),
         contended.findings("3-node", ""),
         queues.findings("3-node", ", 1,000 tasks/10 keys"),
+        on_disk.findings("3-node on-disk", ""),
     ];
     let memory = [
         Finding::new("memory per held lock vs. other version", memory(per_lock)?, "%", MEMORY),
