@@ -1,6 +1,7 @@
 //! Compatibility with earlier releases: mixed clusters, rolling upgrades and rollbacks.
 
 mod data_directories;
+mod operator_files;
 
 use std::path::PathBuf;
 use std::time::Duration;
