@@ -29,17 +29,26 @@ struct Distrust {
     baseline: u64,
     /// Whether a client has authenticated since the issuers last changed.
     was_accepted: bool,
+    /// The result of the last update.
+    is_distrusted: bool,
+    /// Whether clients have authenticated both before and after a period of distrust. A health check or a misconfigured
+    /// client then causes the abandoned handshakes, and would move the leadership whenever the node is idle.
+    is_refuted: bool,
 }
 
 impl Distrust {
     fn update(&mut self, issuers: u32, sessions: u64, counters: &Counters) -> bool {
         let (authenticated, abandoned) = (counters.authenticated.get(), counters.tls_abandoned.get());
-        if (issuers, authenticated) != (self.issuers, self.authenticated) {
-            *self =
-                Self { issuers, authenticated, baseline: abandoned, was_accepted: issuers == self.issuers };
+        if issuers != self.issuers {
+            *self = Self { issuers, authenticated, baseline: abandoned, ..Self::default() };
+        } else if authenticated != self.authenticated {
+            self.is_refuted |= self.was_accepted && self.is_distrusted;
+            (self.authenticated, self.baseline, self.was_accepted) = (authenticated, abandoned, true);
         }
         // Clients also abandon the handshakes of an overloaded node, whose sessions then vouch for the certificate.
-        abandoned >= self.baseline + MIN_ABANDONED && !(self.was_accepted && sessions > 0)
+        let is_trusted = self.is_refuted || self.was_accepted && sessions > 0;
+        self.is_distrusted = abandoned >= self.baseline + MIN_ABANDONED && !is_trusted;
+        self.is_distrusted
     }
 }
 
@@ -128,6 +137,22 @@ mod tests {
             counters.tls_abandoned.add(abandoned);
             counters.authenticated.add(authenticated);
             assert_eq!(distrust.update(issuers, sessions, &counters), expected, "{step}");
+        }
+    }
+
+    /// Each period of distrust can cause a leadership transfer.
+    #[test]
+    fn a_client_with_a_wrong_ca_cannot_keep_discrediting_a_certificate_that_others_accept() {
+        let (mut distrust, counters) = (Distrust::default(), Counters::default());
+        for issuers in [1, 2] {
+            distrust.update(issuers, 0, &counters);
+            let periods = (0..10).filter(|_| {
+                counters.authenticated.add(1);
+                assert!(!distrust.update(issuers, 0, &counters));
+                counters.tls_abandoned.add(MIN_ABANDONED);
+                distrust.update(issuers, 0, &counters)
+            });
+            assert_eq!(periods.count(), 1, "{issuers}");
         }
     }
 
