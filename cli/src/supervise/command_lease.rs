@@ -22,6 +22,9 @@ const MAX_RENEWAL_SHORTFALL: Duration = Duration::from_millis(1500);
 /// The shortest renewal confirms a grant without prolonging its lease.
 const CONFIRMATION_LEASE: Duration = Duration::from_secs(1);
 
+/// Confirms a grant before its release. After the shortest renewal, the history would report an expiry as a release.
+const RELEASE_CONFIRMATION_LEASE: Duration = Duration::from_secs(2);
+
 /// How long a finished command waits to report its end during a minimum hold.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -223,9 +226,11 @@ impl CommandLease {
             return Err(reason);
         }
         // The retry of a release cannot distinguish its own success from an earlier loss.
-        let confirmed = self.held.renew(CONFIRMATION_LEASE).await;
+        let is_deferred = self.started.elapsed() < self.plan.min_hold;
+        let lease = if is_deferred { CONFIRMATION_LEASE } else { RELEASE_CONFIRMATION_LEASE };
+        let confirmed = self.held.renew(lease.min(self.plan.lease)).await;
         let is_lost = confirmed.as_ref().is_err_and(TicketError::is_not_held);
-        let response = if is_lost || self.started.elapsed() < self.plan.min_hold {
+        let response = if is_lost || is_deferred {
             self.let_expire();
             confirmed
         } else {

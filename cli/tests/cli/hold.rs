@@ -1,9 +1,11 @@
 //! What `ticketing hold` adds to `ticketing lock`.
 
-use std::fs;
+use std::io::{self, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::{fs, thread};
 
 use serde_json::Value;
-use ticketing_test_support::{Authority, Server};
+use ticketing_test_support::{Authority, Server, TIMEOUT, wait_until};
 
 use crate::common::{
     CommandRunExt as _, Fault, TICKETING, at, bare, faulty_server, first_line, ticketing, unused_addr,
@@ -34,6 +36,34 @@ fn loss_that_only_the_server_knows_of_fails_a_successful_command() {
         assert_eq!((&error["error"], &error["reason"]), (&"lost".into(), &"not_held".into()), "{args}");
     }
     ticketing(&server).run_with(["lock", "k", "--", "sh", "-c", release, TICKETING]).expect(0);
+}
+
+#[test]
+fn lost_release_is_an_expiry_in_the_history() {
+    let server = Server::builder().admin().start();
+    let (proxy, upstream) = (TcpListener::bind("127.0.0.1:0").unwrap(), server.addr());
+    let _running = at(proxy.local_addr().unwrap()).args("hold job --lease 5 -- true".split(' ')).start();
+    thread::spawn(move || {
+        for mut client in proxy.incoming().map_while(Result::ok) {
+            let Ok(mut server) = TcpStream::connect(upstream) else { return };
+            let mut responses = (server.try_clone().unwrap(), client.try_clone().unwrap());
+            thread::spawn(move || io::copy(&mut responses.0, &mut responses.1));
+            thread::spawn(move || {
+                let mut buffer = [0; 1024];
+                while let Ok(length @ 1..) = client.read(&mut buffer) {
+                    let is_release = |frame: &[u8]| frame[0] == b'R' && frame.ends_with(b"job\n");
+                    if !buffer[..length].windows(13).any(is_release) {
+                        let _ = server.write_all(&buffer[..length]);
+                    }
+                }
+            });
+        }
+    });
+    let hold = || {
+        serde_json::from_str::<Value>(&server.admin_get("/history?key=job").1).unwrap()["holds"][0].clone()
+    };
+    wait_until("the hold has ended", TIMEOUT, || hold()["end"].as_str().is_some_and(|end| end != "held"));
+    assert_eq!(hold()["end"], "expired");
 }
 
 #[test]

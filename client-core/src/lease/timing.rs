@@ -95,7 +95,8 @@ impl Lease {
         self.request(permit, 1).await.map_err(|cause| cause.for_token(&self.key, self.token))
     }
 
-    /// Like [`confirm`](Self::confirm) while other work continues under a lease of `lease_secs`.
+    /// Like [`confirm`](Self::confirm) if a lease of `lease_secs` is not meant to expire, because other work or a
+    /// release follows.
     pub(crate) async fn confirm_in_use(&self, permit: Permit, lease_secs: u8) -> Result<(), TicketError> {
         self.request(permit, lease_secs.clamp(1, 2))
             .await

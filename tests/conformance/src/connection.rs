@@ -236,7 +236,7 @@ impl<'a> Connection<'a> {
             self.skip_keep_alives();
             let length = frames::length(&self.pending);
             match length.map_err(|why| format!("{why}: {:?}", escaped(&self.pending)))? {
-                Some(length) if self.confirms && self.pending.starts_with(b"K\x01") => {
+                Some(length) if self.confirms && matches!(self.pending[..], [b'K', 1 | 2, ..]) => {
                     let frame: Vec<u8> = self.pending.drain(..length).skip(2).collect();
                     let (token, key) = frame.split_at(size_of::<u64>());
                     // An expiry of 0: the lock is held, and its lease is not extended.

@@ -33,9 +33,14 @@ impl Ticket {
         self.update(|hold| not_before = hold.not_before).map_err(|_| self.lost(LossReason::Closed))?;
         let now = self.broker_ref.0.now();
         // A deferred release responds too late to reveal a loss.
-        if (not_before > now || now.saturating_sub(self.granted_at) >= CONFIRM_AFTER)
-            && let Err(error) = Box::pin(self.lease().confirm(self.hold_permit())).await
-        {
+        let confirmed = if not_before > now {
+            Box::pin(self.lease().confirm(self.hold_permit())).await
+        } else if now.saturating_sub(self.granted_at) >= CONFIRM_AFTER {
+            Box::pin(self.lease().confirm_in_use(self.hold_permit(), self.params.lease_secs)).await
+        } else {
+            Ok(())
+        };
+        if let Err(error) = confirmed {
             // Without a loss, dropping the ticket releases the lock in the background.
             return outcome(&self.lease(), &error).inspect_err(|_| drop(self.take()));
         }

@@ -57,7 +57,7 @@ pub(crate) struct Open {
     pub(crate) domain: Option<String>,
     pub(crate) nonce: Option<String>,
     pub(crate) secret: String,
-    /// Whether the server responds to a renewal of 1 s automatically. A `hold` sends one unless its block was short.
+    /// Whether the server responds to a renewal of 1 or 2 s automatically. A `hold` sends one unless its block was short.
     pub(crate) confirms: bool,
     /// The address in the `L` frame. Defaults to the node's own address.
     pub(crate) leader: Option<String>,
