@@ -43,7 +43,7 @@ pub(super) fn listener_config(
     Ok(Arc::new(config))
 }
 
-/// Rejects a chain that is not valid at `now`, in Unix seconds. Only the certificate and its issuer count, because
+/// Rejects a chain that is not valid for a server at `now`, in Unix seconds. Only the certificate and its issuer count, because
 /// verifiers ignore an expired cross-signature further up.
 pub(super) fn check_chain(chain: &[CertificateDer<'_>], now: i64) -> Result<(), String> {
     for (certificate, what) in parse(chain).zip(["the certificate", "its intermediate certificate"]) {
@@ -53,6 +53,9 @@ pub(super) fn check_chain(chain: &[CertificateDer<'_>], now: i64) -> Result<(), 
         }
         if validity.not_before.timestamp() > now.saturating_add(MAX_CLOCK_SKEW_SECS) {
             return Err(format!("{what} is not valid yet (until {})", validity.not_before));
+        }
+        if certificate.extended_key_usage().ok().flatten().is_some_and(|usage| !usage.value.server_auth) {
+            return Err(format!("{what} is not for a server: its extended key usage lacks serverAuth"));
         }
     }
     Ok(())
@@ -91,6 +94,7 @@ mod tests {
     use std::fs;
     use std::path::Path;
 
+    use rcgen::ExtendedKeyUsagePurpose::{self, ClientAuth, ServerAuth};
     use ticketing_peer::read_file;
 
     use super::*;
@@ -110,6 +114,13 @@ mod tests {
         assert_eq!(check_chain(&[certificate(2030, 2040)], now - MAX_CLOCK_SKEW_SECS), Ok(()));
         assert_eq!(check_cas(&[expired(), valid()], now), Ok(()));
 
+        let with_usage = |usages: &[ExtendedKeyUsagePurpose]| {
+            let mut params = rcgen::CertificateParams::default();
+            params.extended_key_usages = usages.to_vec();
+            params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().der().clone()
+        };
+        assert_eq!(check_chain(&[with_usage(&[ClientAuth, ServerAuth])], now), Ok(()));
+
         // The last byte of the OID of P-256, changed to that of another curve.
         let mut other_curve = valid().to_vec();
         let at = other_curve.windows(5).position(|part| part == [0xce, 0x3d, 3, 1, 7]).unwrap();
@@ -118,6 +129,8 @@ mod tests {
             (check_chain(&[expired(), valid()], now), "the certificate has expired"),
             (check_chain(&[valid(), expired()], now), "intermediate certificate has expired"),
             (check_chain(&[certificate(2031, 2040)], now), "not valid yet"),
+            (check_chain(&[with_usage(&[ClientAuth])], now), "lacks serverAuth"),
+            (check_chain(&[valid(), with_usage(&[ClientAuth])], now), "lacks serverAuth"),
             (check_cas(&[expired()], now), "has expired"),
             (check_cas(&[expired(), other_curve.into()], now), "unsupported key type"),
         ] {

@@ -26,7 +26,7 @@ pub struct ClientPort {
 /// The certificate that a node presents to clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PortCertificate {
-    /// Whether it is within its validity period, by the node's own clock.
+    /// Whether it is issued for a server, and within its validity period by the node's own clock.
     pub is_valid: bool,
     /// The end of that period, in Unix seconds.
     pub not_after: i64,
@@ -78,7 +78,10 @@ impl Profile {
     /// A problem that rejects new sessions, but leaves the existing ones open.
     fn outdated_credential(&self) -> Option<String> {
         if self.certificate().is_some_and(|certificate| !certificate.is_valid) {
-            return Some("has a --tls-cert that has expired or is not valid yet: replace it".to_owned());
+            return Some(
+                "has a --tls-cert that has expired, is not valid yet or lacks serverAuth: replace it"
+                    .to_owned(),
+            );
         }
         self.outdated_secret.as_ref().map(|label| format!("lacks the current {label}: deploy and reload it"))
     }
@@ -118,9 +121,26 @@ pub(crate) struct Fitness {
     pub(crate) members: BTreeMap<NodeId, MemberReport>,
     /// The first success of this process's calls to other members, or else the latest failure.
     pub(crate) outbound: Option<Result<(), String>>,
+    /// The issuers of this node's certificate, while clients are known to reject them.
+    rejected_issuers: Option<u32>,
 }
 
 impl Fitness {
+    pub(crate) fn set_port(&mut self, port: ClientPort) {
+        let own = self.port.insert(port).certificate;
+        self.rejected_issuers = own.filter(|own| self.is_ca_rejected(own)).map(|own| own.issuers);
+    }
+
+    /// Neither distrust nor differing issuers suffice: a client with a wrong CA rejects every node, and issuers differ
+    /// during a CA rotation. The result stays true when the last trusted member gets the same CA.
+    fn is_ca_rejected(&self, own: &PortCertificate) -> bool {
+        let voters = self.members.values().filter(|member| member.is_voter);
+        let mut others = voters.filter_map(|member| member.profile.certificate());
+        own.is_distrusted
+            && (self.rejected_issuers == Some(own.issuers)
+                || others.any(|other| !other.is_distrusted && other.issuers != own.issuers))
+    }
+
     /// The value of [`Profile::outdated_secret`] for this node. It takes a quorum, so that a wrong file on one node does
     /// not attract the leadership.
     pub(crate) fn outdated_secret(&self) -> Option<String> {
@@ -160,18 +180,15 @@ impl Fitness {
         }
         let Some(own) = own.certificate else { return defects };
         let others = || ports().filter_map(|port| port.certificate);
-        // Distrust alone is no defect, because a client with a wrong CA rejects every node.
-        let preferred = || others().filter(|other| own.is_distrusted && !other.is_distrusted);
         // Clients with `--tls-name` need no certificate to name its node.
         let is_name_needed = others().filter(|other| other.covers_address).count() * 2 > voters().count() + 1
-            || preferred().any(|other| other.covers_address);
+            || own.is_distrusted && others().any(|other| !other.is_distrusted && other.covers_address);
         if !own.covers_address && is_name_needed {
             defects.push(
                 "has a --tls-cert that does not name its client host in --cluster: replace it".to_owned(),
             );
         }
-        // Issuers alone are no defect either, because they differ during a CA rotation.
-        if preferred().any(|other| other.issuers != own.issuers) {
+        if self.is_ca_rejected(&own) {
             defects.push(
                 "has a --tls-cert that clients do not trust: replace it, or give the clients its CA"
                     .to_owned(),
@@ -201,7 +218,14 @@ mod tests {
     /// The number of defects of the first node. A letter describes each node: `g` is good, `s` has another
     /// secret, `t` has TLS, `u` is unreachable, `n` has a certificate for another name, and `e` runs an earlier release.
     /// `c` has another CA. Clients distrust `G`, `C` and `N`, which are otherwise like `g`, `c` and `n`. Only `b` has sessions.
-    fn defects(nodes: &str) -> usize {
+    /// Spaces separate successive states.
+    fn defects(states: &str) -> usize {
+        let mut fitness = Fitness::default();
+        states.split(' ').for_each(|nodes| update(&mut fitness, nodes));
+        fitness.defects().len()
+    }
+
+    fn update(fitness: &mut Fitness, nodes: &str) {
         let port = |node: u8| ClientPort {
             flags: (node == b't').then(|| "--tls-cert".to_owned()).into_iter().collect(),
             is_reachable: Some(node != b'u'),
@@ -220,9 +244,8 @@ mod tests {
             shares_secret: (other != b'e').then_some((other == b's') == (own == b's')),
             ..MemberReport::default()
         });
-        Fitness { port: Some(port(own)), members: (1..).zip(members).collect(), outbound: None }
-            .defects()
-            .len()
+        fitness.members = (1..).zip(members).collect();
+        fitness.set_port(port(own));
     }
 
     #[test]
@@ -250,6 +273,13 @@ mod tests {
     }
 
     #[test]
+    fn a_rejected_ca_stays_a_defect_when_every_member_has_it() {
+        for (states, expected) in [("Cgg CCC", 1), ("CCg CCc", 1), ("Cgg ccc CCC", 0), ("Cgg GGG", 0)] {
+            assert_eq!(defects(states), expected, "{states}");
+        }
+    }
+
+    #[test]
     fn a_majority_is_unfit_if_clients_use_only_the_minority() {
         for (nodes, expected) in
             [("uub", 1), ("NNg", 1), ("buu", 0), ("gNN", 0), ("NNN", 0), ("NNG", 0), ("nnb", 0)]
@@ -267,7 +297,7 @@ mod tests {
                 newer_secrets: (label != '-').then(|| label.to_string()).into_iter().collect(),
                 ..MemberReport::default()
             });
-            let fitness = Fitness { port: None, members: (1..).zip(members).collect(), outbound: None };
+            let fitness = Fitness { members: (1..).zip(members).collect(), ..Fitness::default() };
             Profile { outdated_secret: fitness.outdated_secret(), ..Profile::default() }
         };
         for (leader, other, expected) in [

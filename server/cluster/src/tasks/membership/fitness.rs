@@ -33,7 +33,7 @@ const MAX_TRANSFER_PAUSE: Duration = Duration::from_secs(10);
 impl Cluster {
     /// Publishes the state of this node's client port to its peers.
     pub fn announce_client_port(&self, port: ClientPort) {
-        lock(&self.0.fitness).port = Some(port);
+        lock(&self.0.fitness).set_port(port);
     }
 
     /// One sentence for each problem of a member's settings, including this one's. It can be ten seconds out of date.
