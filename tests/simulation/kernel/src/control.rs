@@ -160,7 +160,12 @@ impl Host {
 
     /// The files and directories whose content or name a power loss could change, relative to [`Host::disk`].
     pub fn unsynced_paths(self) -> Vec<PathBuf> {
-        with(|kernel| kernel.disks.unsynced_paths(self))
+        with(|kernel| kernel.disks.unsynced_paths(self, true))
+    }
+
+    /// Like [`Host::unsynced_paths`], without the files that were only truncated since their last sync.
+    pub fn unwritten_paths(self) -> Vec<PathBuf> {
+        with(|kernel| kernel.disks.unsynced_paths(self, false))
     }
 
     /// Sets the range of the duration of a sync, by default 0.2 to 2 ms. Syncs in flight complete within `max`.

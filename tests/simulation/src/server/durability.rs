@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ticketing_cluster::NodeId;
@@ -35,7 +35,10 @@ pub(crate) fn observe(id: NodeId, milestone: Milestone, position: Position) {
     with(slot, |ctx, node| match milestone {
         Milestone::Stored => {
             let host = node.machine.host;
-            if !host.unsynced_paths().iter().any(|path| is_part_of_log(path)) {
+            // redb truncates its free pages after a commit, without a sync.
+            let counts =
+                |path: &PathBuf| !path.ends_with("log.redb") || host.unwritten_paths().contains(path);
+            if !host.unsynced_paths().iter().any(|path| is_part_of_log(path) && counts(path)) {
                 lock().durable.insert(id, (host, position));
             }
         }
@@ -43,9 +46,12 @@ pub(crate) fn observe(id: NodeId, milestone: Milestone, position: Position) {
             let durable = lock().durable.get(&id).copied();
             if !durable.is_some_and(|(host, durable)| covers(host, durable, position)) {
                 let durable = durable.map(|(_, durable)| durable);
+                let unsynced = node.machine.host.unsynced_paths();
                 ctx.ledger.fail(
                     "Durability",
-                    format!("node {slot} acknowledges {position:?}, but its disk has {durable:?}"),
+                    format!(
+                        "node {slot} acknowledges {position:?}, but has {durable:?}; unsynced: {unsynced:?}"
+                    ),
                 );
             }
         }

@@ -158,9 +158,10 @@ impl Disks {
     }
 
     /// The files and directories of a host whose content or name a power loss could change.
-    pub(crate) fn unsynced_paths(&self, host: Host) -> Vec<PathBuf> {
+    pub(crate) fn unsynced_paths(&self, host: Host, with_truncated: bool) -> Vec<PathBuf> {
+        let is_synced = if with_truncated { Content::is_durable } else { Content::is_written };
         let files = self.files.range((host, 0)..(host, u64::MAX));
-        let changed = files.filter(|(_, content)| !content.is_durable()).map(|(&node, _)| node);
+        let changed = files.filter(|(_, content)| !is_synced(content)).map(|(&node, _)| node);
         let moved = self.unsynced.iter().map(|operation| operation.node).filter(|node| node.0 == host);
         changed
             .chain(moved)

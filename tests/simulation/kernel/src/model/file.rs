@@ -50,12 +50,18 @@ impl Content {
 
     /// Whether a power loss would leave the content as it is.
     pub(super) fn is_durable(&self) -> bool {
+        self.is_written() && self.durable.len() == self.cached.len()
+    }
+
+    /// Whether a power loss could at most undo a truncation.
+    pub(super) fn is_written(&self) -> bool {
         let is_intact = |sector: &usize| {
             (sector * SECTOR_BYTES..(sector + 1) * SECTOR_BYTES)
                 .all(|at| self.cached.get(at) == self.durable.get(at))
         };
         self.dirty_sectors.is_empty()
-            && [self.min_length, self.durable.len()] == [self.cached.len(); 2]
+            && self.min_length == self.cached.len()
+            && self.durable.len() >= self.cached.len()
             && self.lost_sectors.iter().all(is_intact)
     }
 

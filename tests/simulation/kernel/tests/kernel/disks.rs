@@ -101,6 +101,11 @@ fn a_file_is_unsynced_until_its_content_and_name_are_durable() {
             fs::write(&path, "b").unwrap();
             sync(&path);
             assert!(!is_unsynced());
+            let file = File::options().write(true).open(&path).unwrap();
+            file.set_len(0).unwrap();
+            assert!(is_unsynced() && host.unwritten_paths().is_empty());
+            file.set_len(1).unwrap();
+            assert_eq!(host.unwritten_paths(), [Path::new("file")]);
         });
     });
 }
