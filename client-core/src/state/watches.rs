@@ -1,6 +1,6 @@
 //! Watches that a server has admitted, between two of their long polls.
 //!
-//! A server cannot tell the next poll of a watch from a new watch, so the client keeps a quota from ending one.
+//! A server cannot distinguish the next poll of a watch from a new one, so the client keeps a quota from ending it.
 //! This state is per key and not per watch, because some bindings pass only the last token to each step.
 
 use std::collections::BTreeMap;

@@ -35,10 +35,10 @@ impl<G: Copy + Ord, R: Copy + Ord, T> EvictionOrder<G, R, T> {
         connection
     }
 
-    /// Returns the connection that gives way to a new one, which counts toward the group `newcomer`.
-    pub(crate) fn victim(&self, newcomer: G) -> Option<(G, R)> {
+    /// Returns the connection that gives way to a new one, which counts toward the group `incoming`.
+    pub(crate) fn victim(&self, incoming: G) -> Option<(G, R)> {
         let candidates = self.groups.iter().filter_map(|(&group, members)| {
-            let (is_own, (&rank, _)) = (group == newcomer, members.first_key_value()?);
+            let (is_own, (&rank, _)) = (group == incoming, members.first_key_value()?);
             Some((members.len() + usize::from(is_own), is_own, Reverse(rank), group))
         });
         candidates.max().map(|(.., Reverse(rank), group)| (group, rank))

@@ -68,10 +68,10 @@ impl Overflow {
     }
 }
 
-fn shrink(sessions: &mut Sessions, capacity: u32, newcomer: TenantId) {
+fn shrink(sessions: &mut Sessions, capacity: u32, incoming: TenantId) {
     for _ in capacity as usize..sessions.len() {
         if let Some(mailbox) =
-            sessions.victim(newcomer).and_then(|(tenant, rank)| sessions.remove(tenant, rank))
+            sessions.victim(incoming).and_then(|(tenant, rank)| sessions.remove(tenant, rank))
         {
             mailbox.end(Ending::Because(Reason::TooManyConnections.into()));
         }

@@ -2,7 +2,7 @@
 //!
 //! openraft would wait for another election timeout. That wait cannot save a leader that was only briefly silent,
 //! because a leader whose lease has lapsed suspends its heartbeats for longer. The election starts with a
-//! pre-vote, so it fails as long as the other followers hear from the leader.
+//! pre-vote, so it fails as long as the other followers receive its heartbeats.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::types::timing::Timing;
 /// Followers start their elections this far apart, plus a round trip for the pre-vote, to avoid a split vote.
 const STEP: Duration = Duration::from_millis(25);
 
-/// Attempts per follower. The first fails if the other followers heard from the leader a little later.
+/// Attempts per follower. The first fails if the other followers received the last heartbeat a little later.
 const ATTEMPTS: usize = 2;
 
 /// Generous, because a call that times out closes a connection that the next leader needs.

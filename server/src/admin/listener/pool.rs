@@ -94,10 +94,10 @@ impl Pool {
         (connection, permit)
     }
 
-    fn evict(&self, newcomer: Group, now: Instant) {
+    fn evict(&self, incoming: Group, now: Instant) {
         let mut evictable = lock(&self.evictable);
         let Some((group, rank)) =
-            evictable.victim(newcomer).filter(|(_, (since, _))| now >= *since + MIN_AGE)
+            evictable.victim(incoming).filter(|(_, (since, _))| now >= *since + MIN_AGE)
         else {
             return;
         };
