@@ -97,6 +97,10 @@ pub(super) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
             return Err(ConnectionError::AuthFailed(invisible(secret)));
         }
         Ok(outcome) => outcome?,
+        // A cluster node without a fencing domain never serves, so it has failed while it delayed its rejection.
+        Err(_elapsed) if server_info.own_address.is_some() && server_info.domain.is_none() => {
+            return Err(ConnectionError::NotYet(Stage::FirstFrame));
+        }
         Err(_elapsed) => {}
     }
     Ok((server_info, bytes))
@@ -170,6 +174,21 @@ fn parse_error_frame(line: &[u8]) -> Option<ConnectionError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Such a session would receive acquires, and make an adoption fail with the wrong domain.
+    #[tokio::test(start_paused = true)]
+    async fn a_silent_server_gets_no_session_if_it_is_a_node_without_a_domain() {
+        let domain = format!(";domain={}", Domain([7; 16]));
+        for (fields, opens) in
+            [(String::new(), true), (domain + ";self=a:1", true), (";self=a:1".into(), false)]
+        {
+            let (mut client, mut server) = tokio::io::duplex(1024);
+            server.write_all(format!("TICKETING/1{fields} nonce\n").as_bytes()).await.unwrap();
+            let stage = watch::Sender::new(Stage::Connection);
+            let result = handshake(&mut client, (b"", Introduction::default()), None, &stage).await;
+            assert_eq!(result.is_ok(), opens, "{fields}");
+        }
+    }
 
     #[tokio::test]
     async fn a_first_leader_notice_is_read_in_full_wherever_it_is_split() {
