@@ -30,7 +30,8 @@ impl World {
     }
 
     pub(super) fn restarted_leader(&mut self, leader: u8) -> Step {
-        self.acquire(0, ScriptedAcquire { hold: SECOND, ..WRITER })?;
+        // If other batches fill the pipeline, the release is never logged, and the lease has to expire in time.
+        self.acquire(0, ScriptedAcquire { lease_secs: 10, hold: SECOND, ..WRITER })?;
         let granted_by = Some(kernel::now() + 15 * SECOND);
         self.acquire(1, ScriptedAcquire { lease_secs: 3, granted_by, ..WRITER })?;
         // Only a bare quorum restarts at first, so that the longest log wins.
