@@ -61,7 +61,8 @@ async fn a_stalled_handshake_times_out_after_5_s_and_does_not_extend_a_wait() {
 /// A server that identifies itself may still reject the secret after its 500 ms rejection delay.
 #[tokio::test(start_paused = true)]
 async fn requests_wait_for_the_first_frame_or_its_timeout() {
-    for (intro, expected) in [(Intro::base(), 300), (Intro { leader: None, ..Intro::leader("me:1") }, 800)] {
+    let member = Intro::member("me:1", "", ticketing_protocol::handshake::Domain([7; 16]));
+    for (intro, expected) in [(Intro::base(), 300), (Intro { leader: None, ..member }, 800)] {
         let server = Scripted::listen();
         let broker = connect([&server.address, UNREACHABLE]);
         let _acquire = tokio::spawn(broker.acquire("k", secs(60), secs(5)));
