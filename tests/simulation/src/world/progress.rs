@@ -54,8 +54,9 @@ impl World {
     /// Whether this leader can commit promptly.
     fn serves(&self, slot: u8) -> bool {
         let leader = Endpoint::Node(slot);
-        let is_reachable = |node| self.is_healthy(node) && self.is_connected(leader, node);
-        self.is_healthy(leader)
+        // Established connections need no DNS.
+        let is_reachable = |node| self.works(node) && self.is_connected(leader, node);
+        self.works(leader)
             && self.is_quorum(|slot| is_reachable(Endpoint::Node(slot)))
             && server::with(slot, |ctx, node| {
                 node.server.committing_since.is_none_or(|since| ctx.now - since < MAX_QUORUM_WAIT)
@@ -79,10 +80,14 @@ impl World {
     }
 
     fn is_healthy(&self, endpoint: Endpoint) -> bool {
+        self.works(endpoint) && !self.lacks_addresses(endpoint)
+    }
+
+    /// Whether it is healthy, apart from its DNS.
+    fn works(&self, endpoint: Endpoint) -> bool {
         endpoint.machine().runs()
             && !self.slow_machines.contains(&endpoint)
             && !self.degraded.contains(&endpoint)
-            && !self.lacks_addresses(endpoint)
             && match endpoint {
                 Endpoint::Node(slot) => self.may_vote(slot) && !self.slow_disks.contains(&slot),
                 Endpoint::Client(_) => true,
