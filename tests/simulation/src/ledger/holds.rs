@@ -16,7 +16,7 @@ const SHORT_BLOCK: Time = 101 * MILLISECOND;
 /// Hold times count whole seconds of different clocks.
 const ROUNDING: Time = 2_100 * MILLISECOND;
 
-/// How early a client reports the loss at the maximum hold: the advance notice, and rounding on several leaders.
+/// How early a client reports the loss at the maximum hold: the advance notice, and rounding.
 const MAX_HOLD_NOTICE: Time = 6 * SECOND;
 
 impl Ledger {
@@ -64,7 +64,9 @@ impl Ledger {
     /// Whether a server may decline to renew this grant.
     pub(crate) fn is_at_max_hold(&self, now: Time, token: u64) -> bool {
         self.grants.get(&token).zip(self.max_hold_secs).is_some_and(|(grant, max_secs)| {
-            now - grant.held_since + MAX_HOLD_NOTICE >= u64::from(max_secs) * SECOND
+            // Every later leader rounds the hold time again.
+            let terms = self.epoch.map_or(0, |epoch| epoch.term.saturating_sub(grant.epoch.term));
+            now - grant.held_since + MAX_HOLD_NOTICE + terms * SECOND >= u64::from(max_secs) * SECOND
         })
     }
 
