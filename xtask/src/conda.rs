@@ -1,12 +1,26 @@
 //! Programs that Debian lacks. Unless they are in `PATH`, micromamba installs them into the target directory.
 
 use std::ffi::OsStr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Result, ensure};
 
 use crate::{cargo, paths};
+
+/// Fails unless micromamba is installed.
+pub(crate) fn require() -> Result<()> {
+    ensure!(cargo::succeeds(Command::new("micromamba").arg("--version")), "requires micromamba");
+    Ok(())
+}
+
+/// Installs a package, such as `python=3.10`, into a new environment. Returns the directory of its programs.
+pub(crate) fn install(package: &str, prefix: &Path) -> Result<PathBuf> {
+    let mut create = Command::new("micromamba");
+    create.args(["create", "--quiet", "--yes", "--channel", "conda-forge", package, "--prefix"]);
+    cargo::run(create.arg(prefix).stdin(Stdio::null()))?;
+    Ok(prefix.join("bin"))
+}
 
 /// A program, and the conda-forge package that provides it.
 pub(crate) struct Program {
@@ -19,8 +33,7 @@ pub(crate) struct Program {
 impl Program {
     /// Fails unless the program is installed or can be installed.
     pub(crate) fn require(&self) -> Result<()> {
-        let is_available =
-            self.works(self.name) || cargo::succeeds(Command::new("micromamba").arg("--version"));
+        let is_available = self.works(self.name) || require().is_ok();
         ensure!(is_available, "requires {} in PATH, or micromamba to install it", self.package);
         Ok(())
     }
@@ -33,15 +46,13 @@ impl Program {
         let prefix = paths::target("tools")?.join(self.name);
         let program = prefix.join("bin").join(self.name);
         if !self.works(&program) {
-            let mut create = Command::new("micromamba");
-            create.args(["create", "--quiet", "--yes", "--channel", "conda-forge", self.package, "--prefix"]);
-            cargo::run(create.arg(prefix).stdin(Stdio::null()))?;
+            install(self.package, &prefix)?;
         }
         Ok(program)
     }
 
     /// Whether `program` is a suitable version.
-    pub(crate) fn works(&self, program: impl AsRef<OsStr>) -> bool {
+    fn works(&self, program: impl AsRef<OsStr>) -> bool {
         cargo::succeeds(Command::new(program).args(self.probe))
     }
 }

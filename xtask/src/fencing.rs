@@ -1,7 +1,7 @@
 //! Tests the fencing helpers against temporary PostgreSQL, MariaDB and Redis servers.
 
 use std::io::{BufRead as _, BufReader};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
@@ -11,7 +11,16 @@ use crate::{cargo, go, java, node, paths, python, tools};
 /// The manifest of the Rust tests.
 pub(crate) const RUST: &str = "tests/fencing/rust/Cargo.toml";
 
-const NODE: &str = "tests/fencing/node";
+pub(crate) const NODE: &str = "tests/fencing/node";
+
+/// The Python SDK's tests that use the databases.
+pub(crate) const PYTHON: [&str; 5] = [
+    "tests/test_fencing.py",
+    "tests/test_fencing_django.py",
+    "tests/test_fencing_docs.py",
+    "tests/test_fencing_isolation.py",
+    "tests/test_fencing_shares.py",
+];
 
 const GO: &str = "bindings/go/fencing/drivertest";
 
@@ -36,15 +45,8 @@ pub(crate) fn prepare() -> Result<()> {
 
 pub(crate) fn test() -> Result<()> {
     let mut python = python::pytest()?;
-    python.args([
-        "tests/test_fencing.py",
-        "tests/test_fencing_django.py",
-        "tests/test_fencing_docs.py",
-        "tests/test_fencing_isolation.py",
-        "tests/test_fencing_shares.py",
-    ]);
-    let mut node = Command::new("node");
-    node.args(["--test", "fencing.test.mjs"]).current_dir(paths::root().join(NODE)).stdin(Stdio::null());
+    python.args(PYTHON);
+    let node = node_tests(&paths::root().join(NODE));
     let mut go = Command::new(go_tests()?);
     go.current_dir(paths::root().join(GO)).env("TICKETING_SERVER_BIN", paths::program("ticketing-server")?);
     let mut java = java::maven()?;
@@ -55,6 +57,13 @@ pub(crate) fn test() -> Result<()> {
         cargo::run(databases.expose(&mut tests))?;
     }
     Ok(())
+}
+
+/// The command that runs the tests in [`NODE`] or in a copy of it.
+pub(crate) fn node_tests(directory: &Path) -> Command {
+    let mut tests = Command::new("node");
+    tests.args(["--test", "fencing.test.mjs"]).current_dir(directory).stdin(Stdio::null());
+    tests
 }
 
 fn go_tests() -> Result<PathBuf> {

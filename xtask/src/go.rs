@@ -1,6 +1,6 @@
 //! The Go SDK, and the modules that depend on it.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
@@ -10,7 +10,7 @@ use crate::{cargo, paths, tools};
 const SDK: &str = "bindings/go";
 
 /// The modules that are released with the SDK. Only `test --all` runs their tests.
-const ADAPTERS: [&str; 3] = ["bindings/go/gocron", "bindings/go/goose", "bindings/go/otel"];
+pub(crate) const ADAPTERS: [&str; 3] = ["bindings/go/gocron", "bindings/go/goose", "bindings/go/otel"];
 
 const LINEARIZABILITY: &str = "bindings/go/linearizability";
 
@@ -55,10 +55,17 @@ fn major_and_minor(version: &str) -> Option<(u32, u32)> {
 /// Installs the library and compiles the real-time tests, so that nothing compiles while they run.
 pub(crate) fn prepare() -> Result<()> {
     install_library(&paths::debug()?)?;
-    for (package, binary) in REAL_TIME_TESTS {
-        cargo::run(command(package, &["test", "-race", "-vet=off", "-c", "-o"])?.arg(test_binary(binary)?))?;
-    }
-    Ok(())
+    test_builds(&paths::target("go")?)?.iter_mut().try_for_each(cargo::run)
+}
+
+/// The commands that compile the real-time tests into `directory`.
+pub(crate) fn test_builds(directory: &Path) -> Result<Vec<Command>> {
+    let build = |(package, binary)| {
+        let mut build = command(package, &["test", "-race", "-vet=off", "-c", "-o"])?;
+        build.arg(directory.join(binary));
+        Ok(build)
+    };
+    REAL_TIME_TESTS.into_iter().map(build).collect()
 }
 
 /// Copies the C library from a Cargo output directory into the SDK, where programs in this clone link it.
@@ -68,12 +75,17 @@ pub(crate) fn install_library(directory: &Path) -> Result<()> {
 
 /// Runs the SDK's tests, examples and conformance scenarios with the race detector.
 pub(crate) fn test() -> Result<()> {
-    for (package, binary) in REAL_TIME_TESTS {
-        cargo::run(
-            program(test_binary(binary)?, package)?.env("GOMAXPROCS", PROCESSORS).arg("-test.timeout=10m"),
-        )?;
-    }
-    Ok(())
+    sdk_tests(&paths::target("go")?)?.iter_mut().try_for_each(cargo::run)
+}
+
+/// The commands of [`test`], for the binaries of [`test_builds`].
+pub(crate) fn sdk_tests(directory: &Path) -> Result<Vec<Command>> {
+    let tests = |(package, binary)| {
+        let mut tests = program(directory.join(binary), package)?;
+        tests.env("GOMAXPROCS", PROCESSORS).arg("-test.timeout=10m");
+        Ok(tests)
+    };
+    REAL_TIME_TESTS.into_iter().map(tests).collect()
 }
 
 /// Runs the linters, and the tests that build programs outside the clone.
@@ -85,9 +97,17 @@ pub(crate) fn check() -> Result<()> {
 /// Lints the remaining modules, and tests the integrations.
 pub(crate) fn test_integrations() -> Result<()> {
     OTHER_MODULES.into_iter().chain([LINEARIZABILITY]).try_for_each(lint)?;
-    ADAPTERS.into_iter().chain([LINEARIZABILITY]).try_for_each(|module| {
-        cargo::run(command(module, &["test", "-count=1", "./..."])?.env("GOMAXPROCS", PROCESSORS))
-    })
+    ADAPTERS
+        .into_iter()
+        .chain([LINEARIZABILITY])
+        .try_for_each(|module| cargo::run(&mut module_tests(module)?))
+}
+
+/// The command that tests a module.
+pub(crate) fn module_tests(module: &str) -> Result<Command> {
+    let mut tests = command(module, &["test", "-count=1", "./..."])?;
+    tests.env("GOMAXPROCS", PROCESSORS);
+    Ok(tests)
 }
 
 fn lint(module: &str) -> Result<()> {
@@ -115,8 +135,4 @@ fn program(path: impl AsRef<Path>, directory: &str) -> Result<Command> {
 
 fn setting(name: &str) -> Result<String> {
     Ok(String::from_utf8(cargo::output(&mut command(SDK, &["env", name])?)?)?.trim().to_owned())
-}
-
-fn test_binary(name: &str) -> Result<PathBuf> {
-    Ok(paths::target("go")?.join(name))
 }

@@ -1,23 +1,21 @@
 //! Maven, and the SDKs for the JVM.
 
-use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::{env, fs};
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::{cargo, conda, paths};
+use crate::{cargo, paths};
 
-const PROJECT: &str = "bindings/java";
+pub(crate) const PROJECT: &str = "bindings/java";
 const MIN_VERSION: u32 = 17;
 
 /// Selects the Spring Boot starter and the modules that it needs.
 const SPRING: [&str; 5] =
     ["--activate-profiles", "spring", "--projects", "spring-boot-starter", "--also-make"];
 
-/// A JDK with virtual threads.
-const NEW_JDK: conda::Program =
-    conda::Program { name: "javac", package: "openjdk>=21", probe: &["--release", "21", "--version"] };
+/// Tests the compiled classes of every module except the parent. A lifecycle phase would recompile Kotlin while
+/// real-time tests run, so this names the goals.
+pub(crate) const TEST_GOALS: [&str; 4] = ["--projects", "!.", "jar:jar", "surefire:test"];
 
 /// Fails unless a supported JDK and Maven are installed.
 pub(crate) fn require() -> Result<()> {
@@ -46,37 +44,9 @@ pub(crate) fn check() -> Result<()> {
     cargo::run(maven()?.args(["--quiet", "spotless:check", profiles]))
 }
 
-/// Runs the tests against the jar, with the native library in it. A lifecycle phase would recompile Kotlin while
-/// real-time tests run, so this names the goals, for every module except the parent.
+/// Runs the tests against the jar, with the native library in it.
 pub(crate) fn test() -> Result<()> {
-    cargo::run(maven()?.args(["--projects", "!.", "jar:jar", "surefire:test"]))
-}
-
-/// Fails unless [`test_on_new_jdk`] can run.
-pub(crate) fn require_new_jdk() -> Result<()> {
-    require()?;
-    installed_new_javac().map_or_else(|| NEW_JDK.require(), |_| Ok(()))
-}
-
-/// Runs the tests that an older JDK skips, and those that detect a change in the JDK.
-pub(crate) fn test_on_new_jdk() -> Result<()> {
-    let javac = installed_new_javac().map_or_else(|| NEW_JDK.install(), Ok)?;
-    cargo::build_all(&[])?;
-    let mut tests = maven()?;
-    tests.args(["package", "--projects", "tests", "--also-make"]);
-    tests.args([
-        "-Dtest=ProcessTest#*VirtualThreads,GrantFutureTest",
-        "-Dsurefire.failIfNoSpecifiedTests=false",
-    ]);
-    cargo::run(tests.arg(format!("-Djvm={}", javac.with_file_name("java").display())))
-}
-
-fn installed_new_javac() -> Option<PathBuf> {
-    let path = env::var_os("PATH").unwrap_or_default();
-    let system =
-        fs::read_dir("/usr/lib/jvm").into_iter().flatten().flatten().map(|jdk| jdk.path().join("bin"));
-    let mut compilers = env::split_paths(&path).chain(system).map(|directory| directory.join("javac"));
-    compilers.find(|javac| NEW_JDK.works(javac))
+    cargo::run(maven()?.args(TEST_GOALS))
 }
 
 /// [`prepare`] for the Spring Boot starter.

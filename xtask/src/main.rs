@@ -23,6 +23,7 @@ mod languages;
 mod lifecycle;
 mod lint;
 mod manual;
+mod matrix;
 mod nextest;
 mod node;
 mod paths;

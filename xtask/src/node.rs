@@ -10,7 +10,7 @@ use crate::{cargo, paths, tools};
 
 const PACKAGE: &str = "bindings/node";
 
-const FRAMEWORKS: &str = "tests/frameworks/node";
+pub(crate) const FRAMEWORKS: &str = "tests/frameworks/node";
 
 /// The oldest Node.js with `--test-concurrency`.
 const MIN_VERSION: (u32, u32) = (20, 10);
@@ -46,24 +46,31 @@ pub(crate) fn prepare() -> Result<()> {
 
 /// Runs tsc and the packaging tests.
 pub(crate) fn check() -> Result<()> {
-    run_tests(|file| STATIC_TESTS.contains(&file))
+    cargo::run(&mut tests(MIN_VERSION, |file| STATIC_TESTS.contains(&file))?)
 }
 
 /// Runs the SDK's other tests.
 pub(crate) fn test() -> Result<()> {
-    run_tests(|file| file.ends_with(".test.mjs") && !STATIC_TESTS.contains(&file))
+    cargo::run(&mut sdk_tests(MIN_VERSION)?)
 }
 
-fn run_tests(is_selected: impl Fn(&str) -> bool) -> Result<()> {
+/// The command of [`test`], for this version of Node.js or a newer one.
+pub(crate) fn sdk_tests(version: (u32, u32)) -> Result<Command> {
+    tests(version, |file| file.ends_with(".test.mjs") && !STATIC_TESTS.contains(&file))
+}
+
+fn tests(version: (u32, u32), is_selected: impl Fn(&str) -> bool) -> Result<Command> {
     let (package, built) = (paths::root().join(PACKAGE), paths::debug()?);
     let mut tests = Command::new("node");
     // By default, two cores run one file at a time, although most tests only wait.
-    tests.args(["--test", "--test-concurrency=3"]).current_dir(&package).stdin(Stdio::null());
+    tests.arg("--test").args((version >= MIN_VERSION).then_some("--test-concurrency=3"));
+    tests.current_dir(&package).stdin(Stdio::null());
     for entry in fs::read_dir(package.join("test"))? {
         let entry = entry?;
         tests.args(entry.file_name().to_str().is_some_and(&is_selected).then(|| entry.path()));
     }
-    cargo::run(tests.env("TICKETING_BUILT", &built).env("TICKETING_FAULTY_ADDON", built.join(FAULTY_ADDON)))
+    tests.env("TICKETING_BUILT", &built).env("TICKETING_FAULTY_ADDON", built.join(FAULTY_ADDON));
+    Ok(tests)
 }
 
 /// Fails unless the framework tests can load NestJS and start Redis.
@@ -82,8 +89,14 @@ pub(crate) fn prepare_frameworks() -> Result<()> {
 
 /// Tests the adapters and recipes with the real frameworks.
 pub(crate) fn test_frameworks() -> Result<()> {
-    let directory = paths::root().join(FRAMEWORKS);
-    cargo::run(npm(&["test"]).current_dir(directory).env("TICKETING_BUILT", paths::debug()?))
+    cargo::run(&mut framework_tests(&paths::root().join(FRAMEWORKS))?)
+}
+
+/// The command of [`test_frameworks`], for [`FRAMEWORKS`] or a copy of it.
+pub(crate) fn framework_tests(directory: &Path) -> Result<Command> {
+    let mut tests = npm(&["test"]);
+    tests.current_dir(directory).env("TICKETING_BUILT", paths::debug()?);
+    Ok(tests)
 }
 
 /// Regenerates the type definitions if Node.js is installed. The SDK's tests check that they are current.
@@ -115,20 +128,30 @@ pub(crate) fn install_addon(addon: &Path) -> Result<()> {
 /// Runs `npm install OPTIONS` in a directory of the workspace.
 pub(crate) fn install(directory: &str, options: &[&str]) -> Result<()> {
     // `npm ci` would recompile the SQLite driver every time.
-    let mut install = npm(&["install", "--no-save", "--no-audit", "--no-fund"]);
-    // That driver is I/O-bound, and optimizing it takes minutes.
-    install.args(options).envs([("CFLAGS", "-O0"), ("CXXFLAGS", "-O0")]);
+    let mut install = install_command(Path::new("node"))?;
+    cargo::run(install.arg("--no-save").args(options).current_dir(paths::root().join(directory)))
+}
+
+/// `npm install`, set up to compile addons for the program `node`.
+pub(crate) fn install_command(node: &Path) -> Result<Command> {
+    let mut install = npm(&["install", "--no-audit", "--no-fund"]);
+    // The SQLite driver is I/O-bound, and optimizing it takes minutes.
+    install.envs([("CFLAGS", "-O0"), ("CXXFLAGS", "-O0")]);
     // Use the local headers, if there are any, instead of downloading them.
-    let prefix = PathBuf::from(evaluate("path.resolve(process.execPath, '../..')")?);
+    let prefix = PathBuf::from(evaluate_with(node, "path.resolve(process.execPath, '../..')")?);
     if prefix.join("include/node/node.h").exists() {
         install.env("npm_config_nodedir", prefix);
     }
-    cargo::run(install.current_dir(paths::root().join(directory)))
+    Ok(install)
 }
 
 /// Evaluates a JavaScript expression in the package's directory.
 fn evaluate(expression: &str) -> Result<String> {
-    let mut node = Command::new("node");
+    evaluate_with(Path::new("node"), expression)
+}
+
+fn evaluate_with(node: &Path, expression: &str) -> Result<String> {
+    let mut node = Command::new(node);
     node.args(["--print", expression]).current_dir(paths::root().join(PACKAGE)).stdin(Stdio::null());
     Ok(String::from_utf8(cargo::output(&mut node)?)?.trim().to_owned())
 }

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, bail};
 
-use crate::{cargo, conda, paths, tools};
+use crate::{cargo, paths, tools};
 
 const PACKAGE: &str = "bindings/python";
 
@@ -23,13 +23,8 @@ const STATIC_TESTS: [&str; 2] = ["tests/test_types.py", "tests/test_package.py"]
 /// The tests that run real frameworks, which take minutes.
 const FRAMEWORK_TESTS: &str = "tests/frameworks";
 
-/// A Python whose `sqlite3` has the `autocommit` attribute.
-pub(crate) const NEW: conda::Program = conda::Program {
-    name: "python3",
-    // The pinned drivers may have no wheels for a later version.
-    package: "python>=3.12,<3.16",
-    probe: &["-c", "import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 12))"],
-};
+/// What they need in addition to [`TEST_REQUIREMENTS`].
+pub(crate) const FRAMEWORK_REQUIREMENTS: &str = "bindings/python/tests/frameworks/requirements.txt";
 
 /// Fails unless a suitable Python is installed.
 pub(crate) fn require() -> Result<()> {
@@ -56,10 +51,7 @@ pub(crate) fn check() -> Result<()> {
 
 /// Runs the SDK's other tests.
 pub(crate) fn test() -> Result<()> {
-    let mut tests = pytest()?;
-    tests.args(STATIC_TESTS.iter().flat_map(|file| ["--ignore", file])).args(["--ignore", FRAMEWORK_TESTS]);
-    // Most of them wait for leases and timeouts, not for the CPU.
-    cargo::run(tests.args(["--numprocesses", "4"]))
+    cargo::run(&mut Venv::new(TEST_VENV)?.sdk_tests()?)
 }
 
 /// Fails unless Python and Redis are installed.
@@ -72,46 +64,17 @@ pub(crate) fn test_frameworks() -> Result<()> {
     cargo::build_all(&[])?;
     prepare()?;
     install_frameworks()?;
-    // The five deployment tests mostly wait. `loadgroup` deals out tests singly, so that they run concurrently.
-    cargo::run(pytest()?.args([FRAMEWORK_TESTS, "--numprocesses", "5", "--dist", "loadgroup"]))
+    cargo::run(&mut Venv::new(TEST_VENV)?.framework_tests()?)
 }
 
 /// Adds the frameworks to the environment of [`prepare`].
 pub(crate) fn install_frameworks() -> Result<()> {
-    Venv::new(TEST_VENV)?.install(&format!("{PACKAGE}/{FRAMEWORK_TESTS}/requirements.txt"))
-}
-
-/// Runs the fencing tests that an older Python skips, with the same wheel.
-pub(crate) fn test_on_new_python() -> Result<()> {
-    cargo::build_all(&[])?;
-    prepare()?;
-    let venv = Venv::new("new-python")?;
-    venv.create(NEW.install()?)?;
-    let imports =
-        ["pytest", "uvloop", "sqlalchemy", "psycopg[binary]", "psycopg2-binary", "pymysql", "trustme"];
-    let pins = fs::read_to_string(paths::root().join(TEST_REQUIREMENTS))?;
-    let is_imported = |pin: &&str| pin.split_once("==").is_some_and(|(name, _)| imports.contains(&name));
-    cargo::run(venv.pip_install().args(pins.lines().filter(is_imported)))?;
-    venv.install_wheel(&Venv::new(TEST_VENV)?.wheel()?)?;
-    let mut tests = venv.command("python");
-    tests.args([
-        "-m",
-        "pytest",
-        "--quiet",
-        "tests/test_fencing.py",
-        "-k",
-        "sqlite or an_autocommit_connection",
-    ]);
-    cargo::run(tests.current_dir(paths::root().join(PACKAGE)).env("TICKETING_BIN_DIR", paths::debug()?))
+    Venv::new(TEST_VENV)?.install(FRAMEWORK_REQUIREMENTS)
 }
 
 /// pytest in the environment of [`prepare`], started in the SDK's directory.
 pub(crate) fn pytest() -> Result<Command> {
-    let venv = Venv::new(TEST_VENV)?;
-    let mut pytest = venv.command("python");
-    pytest.args(["-m", "pytest", "--quiet"]).current_dir(paths::root().join(PACKAGE));
-    pytest.env("TICKETING_BIN_DIR", paths::debug()?).env("TICKETING_WHEEL", venv.wheel()?);
-    Ok(pytest)
+    Venv::new(TEST_VENV)?.pytest()
 }
 
 /// Generates the type stub of the extension module.
@@ -134,7 +97,11 @@ pub(crate) struct Venv {
 
 impl Venv {
     pub(crate) fn new(name: &str) -> Result<Self> {
-        Ok(Self { root: paths::target(name)? })
+        Ok(Self::at(paths::target(name)?))
+    }
+
+    pub(crate) const fn at(root: PathBuf) -> Self {
+        Self { root }
     }
 
     /// The path of one of its programs.
@@ -149,13 +116,42 @@ impl Venv {
         command
     }
 
+    /// pytest, started in the SDK's directory.
+    pub(crate) fn pytest(&self) -> Result<Command> {
+        let mut pytest = self.command("python");
+        pytest.args(["-m", "pytest", "--quiet"]).current_dir(paths::root().join(PACKAGE));
+        pytest
+            .env("TICKETING_BIN_DIR", paths::debug()?)
+            .env("TICKETING_WHEEL", Self::new(TEST_VENV)?.wheel()?);
+        Ok(pytest)
+    }
+
+    /// The command of [`test`].
+    pub(crate) fn sdk_tests(&self) -> Result<Command> {
+        let mut tests = self.pytest()?;
+        tests
+            .args(STATIC_TESTS.iter().flat_map(|file| ["--ignore", file]))
+            .args(["--ignore", FRAMEWORK_TESTS]);
+        // Most of them wait for leases and timeouts, not for the CPU.
+        tests.args(["--numprocesses", "4"]);
+        Ok(tests)
+    }
+
+    /// The command of [`test_frameworks`].
+    pub(crate) fn framework_tests(&self) -> Result<Command> {
+        let mut tests = self.pytest()?;
+        // The five deployment tests mostly wait. `loadgroup` deals out tests singly, so that they run concurrently.
+        tests.args([FRAMEWORK_TESTS, "--numprocesses", "5", "--dist", "loadgroup"]);
+        Ok(tests)
+    }
+
     /// Creates the environment if needed, and installs a requirements file of the workspace.
     pub(crate) fn install(&self, requirements: &str) -> Result<()> {
         self.create(interpreter()?)?;
         cargo::run(self.pip_install().args(["--requirement", requirements]))
     }
 
-    fn create(&self, python: impl AsRef<Path>) -> Result<()> {
+    pub(crate) fn create(&self, python: impl AsRef<Path>) -> Result<()> {
         if !self.program("python").exists() {
             let mut create = Command::new(python.as_ref());
             cargo::run(create.args(["-m", "venv"]).arg(self.root.join("venv")).stdin(Stdio::null()))?;
@@ -175,18 +171,18 @@ impl Venv {
         self.install_wheel(&self.wheel()?)
     }
 
-    fn install_wheel(&self, wheel: &Path) -> Result<()> {
+    pub(crate) fn install_wheel(&self, wheel: &Path) -> Result<()> {
         cargo::run(self.pip_install().args(["--no-index", "--no-deps", "--force-reinstall"]).arg(wheel))
     }
 
-    fn pip_install(&self) -> Command {
+    pub(crate) fn pip_install(&self) -> Command {
         let mut pip = self.command("python");
         // Compiling every module to bytecode would take most of the installation time.
         pip.args(["-m", "pip", "--disable-pip-version-check", "install", "--quiet", "--no-compile"]);
         pip
     }
 
-    fn wheel(&self) -> Result<PathBuf> {
+    pub(crate) fn wheel(&self) -> Result<PathBuf> {
         let wheels = self.root.join("wheels");
         let files = fs::read_dir(&wheels)?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
         match files.as_slice() {

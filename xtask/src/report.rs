@@ -1,5 +1,6 @@
 //! Runs named steps and reports their results.
 
+use std::fmt;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -9,6 +10,16 @@ enum Outcome {
     Passed,
     Failed(String),
     Skipped(String),
+}
+
+/// As the context of a step's error, marks a prerequisite that the step could not install. The step is skipped.
+#[derive(Debug)]
+pub(crate) struct Unavailable(pub(crate) &'static str);
+
+impl fmt::Display for Unavailable {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(self.0)
+    }
 }
 
 /// The results so far.
@@ -31,7 +42,11 @@ impl Report {
             return true;
         }
         let start = Instant::now();
-        let outcome = work().map_or_else(|error| Outcome::Failed(format!("{error:#}")), |()| Outcome::Passed);
+        let outcome = match work() {
+            Ok(()) => Outcome::Passed,
+            Err(error) if error.is::<Unavailable>() => Outcome::Skipped(format!("{error:#}")),
+            Err(error) => Outcome::Failed(format!("{error:#}")),
+        };
         let passed = matches!(outcome, Outcome::Passed);
         self.record(name, outcome, start.elapsed());
         passed
@@ -58,8 +73,13 @@ impl Report {
         false
     }
 
+    /// Whether this run includes the step.
+    pub(crate) fn is_selected(&self, name: &str) -> bool {
+        self.only.is_empty() || self.only.iter().any(|selected| selected == name)
+    }
+
     fn begin(&self, name: &str) -> bool {
-        let is_selected = self.only.is_empty() || self.only.iter().any(|selected| selected == name);
+        let is_selected = self.is_selected(name);
         if is_selected {
             println!("\n==> {name}");
         }

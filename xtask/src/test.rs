@@ -9,8 +9,8 @@ use anyhow::{Result, ensure};
 use crate::report::Report;
 use crate::suite::{self, Suite};
 use crate::{
-    application, cargo, compatibility, conformance, deploy, dist, docs, instructions, java, lifecycle, lint,
-    manual, nextest, paths, python, simulation, tools,
+    application, cargo, compatibility, conformance, deploy, dist, docs, instructions, lifecycle, lint,
+    manual, matrix, nextest, paths, python, simulation, tools,
 };
 
 /// How much is tested. Each tier includes the previous one.
@@ -85,9 +85,8 @@ fn remaining(report: &mut Report) {
     let suites = available(report, &Suite::OTHERS);
     report.step("build-integrations", || prepare(&suites));
     report.step_if("integrations", require_any(suites.len()), || run_suites(&suites, None));
-    report.step_if("new-jdk", java::require_new_jdk(), java::test_on_new_jdk);
-    report.step_if("new-python", python::require().and(python::NEW.require()), python::test_on_new_python);
     report.step_if("python-frameworks", python::require_frameworks(), python::test_frameworks);
+    matrix::steps(report);
     report.step_if("lifecycle-all", lifecycle::require(), || lifecycle::test(true));
     report.step_if("upgrade", compatibility::require(), compatibility::upgrade);
     report.step_if("semver", compatibility::require(), compatibility::semver);

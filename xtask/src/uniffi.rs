@@ -62,7 +62,12 @@ pub(crate) fn install_gem() -> Result<()> {
 
 /// Tests the installed gem.
 pub(crate) fn test_gem() -> Result<()> {
-    run_ruby("test/all.rb")
+    cargo::run(&mut gem_tests()?)
+}
+
+/// The command of [`test_gem`].
+pub(crate) fn gem_tests() -> Result<Command> {
+    ruby("test/all.rb")
 }
 
 pub(crate) fn require_active_record() -> Result<()> {
@@ -72,14 +77,15 @@ pub(crate) fn require_active_record() -> Result<()> {
 
 /// Tests the installed gem with `ActiveRecord` and PostgreSQL.
 pub(crate) fn test_active_record() -> Result<()> {
-    run_ruby("test/active_record.rb")
+    cargo::run(&mut ruby("test/active_record.rb")?)
 }
 
-fn run_ruby(script: &str) -> Result<()> {
+fn ruby(script: &str) -> Result<Command> {
     let home = gem_home()?;
     let mut tests = Command::new("ruby");
     tests.arg(paths::root().join(GEM).join(script)).current_dir(&home).stdin(Stdio::null());
-    cargo::run(tests.env("GEM_HOME", &home).env("TICKETING_BIN_DIR", paths::debug()?))
+    tests.env("GEM_HOME", &home).env("TICKETING_BIN_DIR", paths::debug()?);
+    Ok(tests)
 }
 
 /// The directory in which the gem is installed.

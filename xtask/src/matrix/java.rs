@@ -1,0 +1,59 @@
+//! The cells of the Java and Kotlin SDKs, and of their adapters.
+//!
+//! As in a release, the modules are compiled against the versions in their POMs. Only the tests run on the cell's
+//! JDK and libraries, so a binary incompatibility fails as it would in an application.
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::Result;
+
+use super::cell::{Cell, Runtime};
+use crate::fencing::Databases;
+use crate::{cargo, java, paths};
+
+pub(super) const RUNTIME: Runtime = Runtime {
+    package: "openjdk",
+    version: ("javac", "--version"),
+    oldest: ("bindings/java/pom.xml", "<maven.compiler.release>"),
+    require: || java::require().and(super::require_databases()),
+};
+
+const UPDATE: &str = "org.codehaus.mojo:versions-maven-plugin:2.23.0:update-properties";
+
+/// Matches milestones and other previews, which Maven Central lists among the releases.
+const PREVIEWS: &str = "(?i).*[.-](alpha|beta|m|cr|rc|dev)[.-]?[0-9]*(-.*)?";
+
+/// The POMs name the oldest supported libraries, so only the JDK can differ from the default run.
+pub(super) fn test_oldest(cell: &Cell) -> Result<()> {
+    if cell.is_default {
+        return Ok(());
+    }
+    let project = cell.copy(java::PROJECT)?;
+    cargo::run(maven(&project)?.args(["--quiet", "test-compile"]))?;
+    test(cell, maven(&project)?.arg("-Pspring-boot-3"))
+}
+
+pub(super) fn test_newest(cell: &Cell) -> Result<()> {
+    let project = cell.copy(java::PROJECT)?;
+    cargo::run(maven(&project)?.args(["--quiet", "test-compile"]))?;
+    cargo::run(maven(&project)?.arg(UPDATE).arg(format!("-Dmaven.version.ignore={PREVIEWS}")))?;
+    // Inline functions are compiled into the application, so the newest compiler builds the Kotlin tests.
+    let kotlin = ["--quiet", "--projects", "client,junit,kotlin", "jar:jar", "kotlin:test-compile"];
+    cargo::run(maven(&project)?.args(kotlin))?;
+    test(cell, &mut maven(&project)?)
+}
+
+fn test(cell: &Cell, maven: &mut Command) -> Result<()> {
+    let java = cell.program("java");
+    maven.args(java.is_absolute().then(|| format!("-Djvm={}", java.display())));
+    let databases = Databases::start()?;
+    cargo::run(databases.expose(maven.arg("--fail-at-end").args(java::TEST_GOALS)))
+}
+
+fn maven(project: &Path) -> Result<Command> {
+    let mut maven = java::maven()?;
+    maven.arg("-Pspring,fencing").arg(format!("-Dticketing.root={}", paths::root().display()));
+    maven.current_dir(project);
+    Ok(maven)
+}

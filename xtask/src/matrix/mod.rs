@@ -1,0 +1,50 @@
+//! Runs each SDK on its oldest and its newest runtime, and its adapters with the matching framework releases.
+//!
+//! The oldest versions come from the packages' manifests. The newest are resolved on every run, so a release that
+//! breaks an adapter fails here without a change in the repository. Cells use the libraries of `build-sdks`.
+
+mod cell;
+mod go;
+mod java;
+mod node;
+mod python;
+mod ruby;
+
+use anyhow::Result;
+
+use crate::report::Report;
+use crate::{conda, tools};
+use cell::{Age, Cell, Runtime};
+
+/// A step's name, the runtime and which of its releases, and the tests.
+struct Row(&'static str, &'static Runtime, Age, fn(&Cell) -> Result<()>);
+
+const CELLS: [Row; 10] = [
+    Row("python-oldest", &python::RUNTIME, Age::Oldest, python::test),
+    Row("python-newest", &python::RUNTIME, Age::Newest, python::test),
+    Row("node-oldest", &node::RUNTIME, Age::Oldest, node::test_oldest),
+    Row("node-newest", &node::RUNTIME, Age::Newest, node::test_newest),
+    Row("java-oldest", &java::RUNTIME, Age::Oldest, java::test_oldest),
+    Row("java-newest", &java::RUNTIME, Age::Newest, java::test_newest),
+    Row("go-oldest", &go::RUNTIME, Age::Oldest, go::test),
+    Row("go-newest", &go::RUNTIME, Age::Newest, go::test),
+    Row("ruby-oldest", &ruby::RUNTIME, Age::Oldest, ruby::test),
+    Row("ruby-newest", &ruby::RUNTIME, Age::Newest, ruby::test),
+];
+
+/// One step for each cell.
+pub(crate) fn steps(report: &mut Report) {
+    let follows_default_run = report.is_selected("sdks") && report.is_selected("integrations");
+    for Row(name, runtime, age, test) in CELLS {
+        if report.is_selected(name) {
+            let prerequisites = conda::require().and((runtime.require)());
+            report.step_if(name, prerequisites, || {
+                test(&Cell::create(name, runtime, age, follows_default_run)?)
+            });
+        }
+    }
+}
+
+fn require_databases() -> Result<()> {
+    tools::require(&tools::DATABASES)
+}
