@@ -1,5 +1,7 @@
 //! The committed log, and the state that nodes derive from it.
 
+use std::ops::Range;
+
 use ticketing_cluster::observer::{Command, Entry};
 use ticketing_engine::{Effect, Epoch, Progress, Replica, Share, record};
 
@@ -228,7 +230,7 @@ impl Ledger {
         }
         let lease = u64::from(lease_secs) * SECOND;
         let replaced = instead_of.and_then(|token| self.grants.get(&token));
-        let proposed = self.proposals.get(&(epoch, token)).copied().unwrap_or(now);
+        let decided = self.proposals.get(&(epoch, token)).map_or(now, |delay| delay.start);
         let grant = Grant {
             key: key.into(),
             owner,
@@ -238,7 +240,7 @@ impl Ledger {
             epoch,
             ended: None,
             ended_at: 0,
-            held_since: replaced.map_or(proposed, |grant| grant.held_since),
+            held_since: replaced.map_or(decided, |grant| grant.held_since),
             held_secs: replaced.filter(|grant| grant.received).map_or(0, |grant| grant.held_secs),
             not_before: 0,
             forced_releases: 0,
@@ -320,9 +322,9 @@ impl Ledger {
         }
     }
 
-    /// The leader proposed a grant.
-    pub(crate) fn proposed(&mut self, now: Time, epoch: Epoch, token: u64) {
-        self.proposals.insert((epoch, token), now);
+    /// The leader proposed a grant that it decided during `delay`, while the log was at its in-flight limit.
+    pub(crate) fn proposed(&mut self, delay: Range<Time>, epoch: Epoch, token: u64) {
+        self.proposals.insert((epoch, token), delay);
     }
 
     /// The leader decided to renew a lease.
@@ -391,7 +393,7 @@ impl Ledger {
             }
             return;
         }
-        let proposed = self.proposals.get(&(grant.epoch, token)).copied().unwrap_or(since);
+        let proposed = self.proposals.get(&(grant.epoch, token)).map_or(since, |delay| delay.end);
         if now < proposed + min {
             self.fail("Lease", format!("{token} expires after {} ms", (now - proposed) / 1_000_000));
             return;

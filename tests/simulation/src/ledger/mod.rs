@@ -21,6 +21,7 @@ mod snapshots;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use ticketing_cluster::observer::Entry;
@@ -93,7 +94,7 @@ struct Grant {
     ended: Option<End>,
     /// When a node first applied its end.
     ended_at: Time,
-    /// When the first grant of its acquire was proposed. The hold starts no earlier.
+    /// The earliest time at which the first grant of its acquire was decided. The hold counts from the decision.
     held_since: Time,
     /// The hold time in its last renewal record.
     held_secs: u32,
@@ -157,8 +158,8 @@ pub(crate) struct Ledger {
     entries: Vec<(Entry, u64, ticketing_engine::Progress)>,
     /// The latest epoch.
     pub(crate) epoch: Option<Epoch>,
-    /// When each grant was proposed. No lease starts earlier.
-    proposals: BTreeMap<(Epoch, u64), Time>,
+    /// From the earliest time of each grant's decision to its proposal. No lease starts before the proposal.
+    proposals: BTreeMap<(Epoch, u64), Range<Time>>,
     last_token: u64,
     grants: BTreeMap<u64, Grant>,
     asks: BTreeMap<u64, Acquire>,

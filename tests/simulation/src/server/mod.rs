@@ -69,6 +69,8 @@ pub(crate) struct Server {
     ready_since: Time,
     /// The log is applying backpressure.
     waits: bool,
+    /// When the open batch started to wait. Its decisions are no older.
+    waiting_since: Option<Time>,
     /// The last commit or proposal, while a batch is in flight.
     pub(crate) committing_since: Option<Time>,
     /// The ledger's model of the queues and the holders, and its epoch.

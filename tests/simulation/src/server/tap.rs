@@ -57,6 +57,7 @@ impl Interceptor for Tap {
                     None
                 };
             }
+            node.server.waiting_since = None;
         });
     }
 
@@ -80,6 +81,7 @@ impl Interceptor for Tap {
             let server = &mut node.server;
             // Without an epoch nothing more is proposed.
             server.waits = waits && decider.epoch().is_some();
+            server.waiting_since = server.waiting_since.or(Some(ctx.now)).filter(|_| server.waits);
             if !server.waits {
                 server.queues.settle(&mut ctx.ledger, (now(), ready));
             }
@@ -265,7 +267,7 @@ impl Node {
         | Effect::Share { key, owner, token, .. }
         | Effect::HandOff { key, owner, token, .. } = effect
         {
-            ctx.ledger.proposed(ctx.now, epoch, token);
+            ctx.ledger.proposed(self.server.waiting_since.unwrap_or(ctx.now)..ctx.now, epoch, token);
             self.server.queues.granted(&mut ctx.ledger, key, (owner, token), from);
         }
     }
