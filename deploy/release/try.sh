@@ -15,13 +15,13 @@ else
     suffix=
     shell=(sh -c)
 fi
-start=(${emulator:+"$emulator"})
-client=("${start[@]}" "$bin_dir/ticketing$suffix")
+# No array may be empty: with `set -u`, the Bash 3.2 of macOS fails to expand it.
+client=(${emulator:+"$emulator"} "$bin_dir/ticketing$suffix")
 
 work=$(mktemp -d)
 cd "$work"
 touch log
-"${start[@]}" "$bin_dir/ticketing-server$suffix" --listen 127.0.0.1:0 --data-dir data 2>log &
+${emulator:+"$emulator"} "$bin_dir/ticketing-server$suffix" --listen 127.0.0.1:0 --data-dir data 2>log &
 server=$!
 finish() {
     kill "$server" || true
