@@ -71,7 +71,7 @@ async function startServer(...flags) {
   env.TICKETING_LOG_LEVEL = 'info';
   const isLogLevel = (/** @type {number} */ index) => flags[index - 1] === '--log-level' || `${flags[index]}`.startsWith('--log-level=');
   const args = flags.map((flag, index) => (isLogLevel(index) ? flag.replace(/\b(warn|error)$/, 'info') : flag));
-  const child = spawn(program, ['--listen', '127.0.0.1:0', '--end-with-stdin', ...args], { env, stdio: ['pipe', 'ignore', 'pipe'] });
+  const child = spawn(program, ['--listen', '127.0.0.1:0', '--end-with-stdin', ...args], { env, stdio: ['pipe', 'ignore', 'pipe'], windowsHide: true });
   try {
     await once(child, 'spawn');
   } catch (error) {

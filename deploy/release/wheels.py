@@ -26,13 +26,15 @@ def pack(root: Path, metadata: dict[str, str], tag: str, contents: dict[str, Any
 
 
 def main(name: str, version: str, platform: str, sources: str, module: str, output: str) -> None:
+    extension, suffix = ("pyd", ".exe") if platform.startswith("win") else ("abi3.so", "")
     client = {
         "packages": ["python/ticketing", "python/pytest_ticketing"],
-        "force-include": {module: "ticketing/_ticketing.abi3.so"},
+        "force-include": {module: f"ticketing/_ticketing.{extension}"},
     }
     pack(Path(sources, "bindings/python"), {"name": name, "version": version}, f"cp310-abi3-{platform}", client, output)
 
-    programs = {str(Path(module).with_name(program)): program for program in ("ticketing-server", "ticketing")}
+    files = [program + suffix for program in ("ticketing-server", "ticketing")]
+    programs = {str(Path(module).with_name(file)): file for file in files}
     server = {"bypass-selection": True, "shared-scripts": programs}
     pack(Path(sources, "packages/python"), {"version": version}, f"py3-none-{platform}", server, output)
 

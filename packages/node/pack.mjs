@@ -23,7 +23,10 @@ packAll({
   destination,
   prebuilt,
   local: () => process.env.TICKETING_PROGRAMS || build(),
-  contents: (_, built) => Object.fromEntries(Object.keys(manifest.bin).map((program) => [`bin/${program}`, path.join(built, program)])),
+  contents(platform, built) {
+    const files = Object.keys(manifest.bin).map((program) => (platform.startsWith('win32') ? `${program}.exe` : program));
+    return Object.fromEntries(files.map((file) => [`bin/${file}`, path.join(built, file)]));
+  },
 });
 
 /** Builds the binaries and returns their directory. */

@@ -3,7 +3,7 @@
 const { readFileSync } = require('./host.js').fs;
 
 // The platforms of a release. Other platforms must build from source.
-const PREBUILT = ['linux-x64-gnu', 'linux-arm64-gnu', 'linux-x64-musl', 'linux-arm64-musl', 'darwin-x64', 'darwin-arm64'];
+const PREBUILT = ['linux-x64-gnu', 'linux-arm64-gnu', 'linux-x64-musl', 'linux-arm64-musl', 'darwin-x64', 'darwin-arm64', 'win32-x64'];
 
 /** Returns the platform suffix of the addon package for this machine. */
 function platform() {

@@ -7,8 +7,8 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 
 use super::consumer::Consumer;
-use super::files;
 use super::target::{Native, System, Target, VERSION};
+use super::{files, windows};
 use crate::{cargo, paths};
 
 /// `TICKETING_ABI_VERSION`. With another value, the programs of [`check`] do not find the library.
@@ -19,6 +19,7 @@ pub(super) fn soname(target: Target) -> String {
     match target.system {
         System::Glibc | System::Musl => format!("libticketing.so.{ABI}"),
         System::MacOs => format!("libticketing.{ABI}.dylib"),
+        System::Windows => format!("ticketing-{ABI}.dll"),
     }
 }
 
@@ -33,8 +34,16 @@ pub(super) fn package(native: &Native, dist: &Path) -> Result<()> {
     files::copy(&root.join("LICENSE"), &prefix.join("share/doc/libticketing/LICENSE"))?;
     files::copy(&root.join("bindings/c/include/ticketing.h"), &prefix.join("include/ticketing.h"))?;
     files::copy(&native.directory.join("libticketing_c.a"), &lib.join("libticketing.a"))?;
-    files::copy(&native.library("ticketing_c"), &lib.join(soname(target)))?;
-    symlink(soname(target), lib.join(target.library("ticketing")))?;
+    if target.system == System::Windows {
+        files::copy(&native.library("ticketing_c"), &prefix.join("bin").join(soname(target)))?;
+        // For `-lticketing`, MinGW would prefer the static library to the first name.
+        for name in [windows::IMPORT_LIBRARY, "libticketing.dll.a"] {
+            files::copy(&native.directory.join(windows::IMPORT_LIBRARY), &lib.join(name))?;
+        }
+    } else {
+        files::copy(&native.library("ticketing_c"), &lib.join(soname(target)))?;
+        symlink(soname(target), lib.join(target.library("ticketing")))?;
+    }
 
     for template in files::names(&root.join("bindings/c/package"))? {
         let Some(file) = template.strip_suffix(".in") else { continue };
@@ -53,8 +62,21 @@ pub(super) fn package(native: &Native, dist: &Path) -> Result<()> {
                 .replace("-lutil -lrt", "-framework Security -framework CoreFoundation")
                 .replace("util;rt", "-framework Security;-framework CoreFoundation")
                 .replace("SONAME \"", "SONAME \"@rpath/");
+        } else if target.system == System::Windows {
+            let (dll, dependencies) = (soname(target), windows::STATIC_DEPENDENCIES);
+            text = text
+                .replace("util -lrt -lpthread -lm -ldl", &dependencies.join(" -l"))
+                .replace("util;rt;pthread;m;dl", &dependencies.join(";"))
+                .replace(&format!("/{dll}"), &format!("/../bin/{dll}"))
+                .replace(
+                    &format!("SONAME \"{dll}"),
+                    &format!("IMPLIB \"{libdir}/{}", windows::IMPORT_LIBRARY),
+                );
         }
         files::write(&lib.join(directory).join(file), &text)?;
+    }
+    if target.system == System::Windows {
+        return windows::zip(&prefix, dist);
     }
     files::archive(&prefix, dist, &name(target))
 }

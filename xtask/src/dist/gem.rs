@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::consumer::Consumer;
 use super::files;
-use super::target::{Native, Target, VERSION};
+use super::target::{Native, System, Target, VERSION};
 use crate::cargo;
 
 const SOURCES: &str = "bindings/uniffi/ruby";
@@ -17,6 +17,10 @@ fn name(target: Target) -> String {
 }
 
 pub(super) fn package(native: &Native, dist: &Path) -> Result<()> {
+    // The Ruby SDK does not support Windows.
+    if native.target.system == System::Windows {
+        return Ok(());
+    }
     let root = files::sources(&[SOURCES, "Cargo.toml", "LICENSE"])?;
     let gem = root.join(SOURCES);
     let lib = gem.join("lib/ticketing");

@@ -16,6 +16,7 @@ mod npm;
 mod swift;
 mod target;
 mod wheel;
+mod windows;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -50,7 +51,7 @@ enum Stage {
 
 #[derive(Args)]
 struct Build {
-    /// A target whose binaries run on this machine [default: the host].
+    /// A target whose binaries run on this machine, or x86_64-pc-windows-gnu [default: the host].
     #[arg(long, value_parser = Target::parse)]
     target: Option<Target>,
     /// The Cargo profile.

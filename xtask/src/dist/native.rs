@@ -7,7 +7,7 @@ use std::{env, fs};
 use anyhow::{Context as _, Result, ensure};
 
 use super::target::{Arch, GLIBC_MINOR, MACOS_MAJOR, Native, System, Target, VERSION};
-use super::{c, elf, files};
+use super::{c, elf, files, windows};
 use crate::python::Venv;
 use crate::{cargo, deploy, paths, uniffi};
 
@@ -29,6 +29,9 @@ pub(super) fn require() -> Result<()> {
 
 /// Writes `native/TRIPLE`, the server's packages and the debug archives.
 pub(super) fn build(target: Target, profile: &str, dist: &Path) -> Result<()> {
+    if target.system == System::Windows {
+        return build_windows(target, profile, dist);
+    }
     require()?;
     let triple = target.triple;
     let revision = revision()?;
@@ -56,6 +59,24 @@ pub(super) fn build(target: Target, profile: &str, dist: &Path) -> Result<()> {
     cargo::run(
         deploy::script("deploy/release/build.sh")?.arg(triple).arg(built).env("TICKETING_DIST", dist),
     )?;
+    Ok(fs::write(native.directory.join(REVISION), revision)?)
+}
+
+/// Like [`build`], but without the UniFFI library and the man pages.
+fn build_windows(target: Target, profile: &str, dist: &Path) -> Result<()> {
+    windows::require()?;
+    let revision = revision()?;
+    let native = Native { target, directory: prepare(dist, target, &revision)? };
+    if profile == "release" {
+        compile(target, profile, PROGRAM_CRATES)?;
+        compile(target, profile, windows::LIBRARY_CRATES)?;
+    } else {
+        compile(target, profile, &[PROGRAM_CRATES, windows::LIBRARY_CRATES].concat())?;
+    }
+    let built = paths::target(target.triple)?.join(profile);
+    windows::strip(&built, &native, dist)?;
+    let mut archives = deploy::script("deploy/release/build.sh")?;
+    cargo::run(archives.arg(target.triple).arg(built).env("TICKETING_DIST", dist))?;
     Ok(fs::write(native.directory.join(REVISION), revision)?)
 }
 
@@ -102,10 +123,11 @@ fn compile(target: Target, profile: &str, crates: &[&str]) -> Result<()> {
             build.env(setting("SPLIT_DEBUGINFO"), "packed");
             build
         }
+        System::Windows => windows::cargo_build(target)?,
     };
     // Panic messages contain the source paths of dependencies.
     let mut flags = vec![format!("--remap-path-prefix={}=deps", cargo_home()?.display())];
-    if target.system != System::MacOs {
+    if matches!(target.system, System::Glibc | System::Musl) {
         // Debuggers find the separate symbols by the build ID, which Zig adds only on request.
         flags.extend(["-C", "link-arg=-Wl,--build-id=sha1"].map(str::to_owned));
     }

@@ -19,7 +19,10 @@ pub(super) fn require() -> Result<()> {
 }
 
 pub(super) fn package(natives: &[Native], dist: &Path) -> Result<()> {
-    let natives: Vec<_> = natives.iter().filter(|native| native.target.system != System::Musl).collect();
+    let natives: Vec<_> = natives
+        .iter()
+        .filter(|native| matches!(native.target.system, System::Glibc | System::MacOs))
+        .collect();
     let Some(first) = natives.first() else { return Ok(()) };
     let (generated, package) = (first.directory.join("swift"), files::stage(NAME)?);
     for (from, to) in [

@@ -25,6 +25,7 @@ pub(super) enum System {
     Glibc,
     Musl,
     MacOs,
+    Windows,
 }
 
 /// A platform, and its name in each ecosystem.
@@ -36,13 +37,14 @@ pub(super) struct Target {
 }
 
 impl Target {
-    pub(super) const ALL: [Self; 6] = [
+    pub(super) const ALL: [Self; 7] = [
         Self { triple: "x86_64-unknown-linux-gnu", arch: Arch::X86_64, system: System::Glibc },
         Self { triple: "aarch64-unknown-linux-gnu", arch: Arch::Aarch64, system: System::Glibc },
         Self { triple: "x86_64-unknown-linux-musl", arch: Arch::X86_64, system: System::Musl },
         Self { triple: "aarch64-unknown-linux-musl", arch: Arch::Aarch64, system: System::Musl },
         Self { triple: "x86_64-apple-darwin", arch: Arch::X86_64, system: System::MacOs },
         Self { triple: "aarch64-apple-darwin", arch: Arch::Aarch64, system: System::MacOs },
+        Self { triple: "x86_64-pc-windows-gnu", arch: Arch::X86_64, system: System::Windows },
     ];
 
     pub(super) fn parse(triple: &str) -> Result<Self> {
@@ -63,7 +65,11 @@ impl Target {
 
     /// The file name of a shared library.
     pub(super) fn library(self, name: &str) -> String {
-        format!("lib{name}.{}", if self.system == System::MacOs { "dylib" } else { "so" })
+        match self.system {
+            System::Glibc | System::Musl => format!("lib{name}.so"),
+            System::MacOs => format!("lib{name}.dylib"),
+            System::Windows => format!("{name}.dll"),
+        }
     }
 
     pub(super) fn wheel(self) -> String {
@@ -71,6 +77,7 @@ impl Target {
             System::Glibc => format!("manylinux_2_{GLIBC_MINOR}_{}", self.cpu("x86_64", "aarch64")),
             System::Musl => format!("musllinux_1_2_{}", self.cpu("x86_64", "aarch64")),
             System::MacOs => format!("macosx_{MACOS_MAJOR}_0_{}", self.cpu("x86_64", "arm64")),
+            System::Windows => format!("win_{}", self.cpu("amd64", "arm64")),
         }
     }
 
@@ -81,6 +88,7 @@ impl Target {
             System::Glibc => format!("linux-{cpu}-gnu"),
             System::Musl => format!("linux-{cpu}-musl"),
             System::MacOs => format!("darwin-{cpu}"),
+            System::Windows => format!("win32-{cpu}"),
         }
     }
 
@@ -90,6 +98,7 @@ impl Target {
             System::Glibc => format!("Linux-{}", self.cpu("amd64", "aarch64")),
             System::Musl => format!("Linux-{}-musl", self.cpu("amd64", "aarch64")),
             System::MacOs => format!("Mac OS X-{}", self.cpu("x86_64", "aarch64")),
+            System::Windows => format!("Windows-{}", self.cpu("amd64", "aarch64")),
         }
     }
 
@@ -99,6 +108,7 @@ impl Target {
             System::Glibc => format!("{}-linux", self.cpu("x86_64", "aarch64")),
             System::Musl => format!("{}-linux-musl", self.cpu("x86_64", "aarch64")),
             System::MacOs => format!("{}-darwin", self.cpu("x86_64", "arm64")),
+            System::Windows => format!("{}-mingw-ucrt", self.cpu("x64", "aarch64")),
         }
     }
 
