@@ -1,0 +1,46 @@
+{{- $labels := merge (include "ticketing.labels" . | fromYaml) (.Values.monitoring.labels | default dict) }}
+{{- if .Values.monitoring.serviceMonitor }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  name: ticketing
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{ toJson $labels }}
+spec:
+  selector:
+    matchLabels: {{ include "ticketing.labels" . }}
+  endpoints:
+    - port: admin
+      interval: 10s
+      {{- with .Values.adminSecret }}
+      basicAuth:
+        username: { name: {{ quote . }}, key: username }
+        password: { name: {{ quote . }}, key: password }
+      {{- end }}
+      # The alerts need one job per cluster, and an instance that survives a change of the pod's IP.
+      relabelings:
+        - { action: replace, targetLabel: job, replacement: ticketing-{{ .Release.Namespace }} }
+        - { action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name] }
+{{- end }}
+{{- if .Values.monitoring.alerts }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: ticketing
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{ toJson $labels }}
+spec: {{- .Files.Get "files/alerts.yml" | nindent 2 }}
+{{- end }}
+{{- if .Values.monitoring.dashboard }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: ticketing-dashboard
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{ merge (dict) $labels (dict "grafana_dashboard" "1") | toJson }}
+data:
+  ticketing.json: {{ .Files.Get "files/grafana-dashboard.json" | mustFromJson | toJson | quote }}
+{{- end }}
