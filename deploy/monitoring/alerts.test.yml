@@ -23,7 +23,14 @@ tests:
       - { series: 'ticketing_degraded{job="ticketing",instance="a",reason="features_disabled"}', values: 0x60 }
       - { series: 'ticketing_degraded{job="ticketing",instance="a",reason="member_misconfigured"}', values: 0x20 1x5 0x35 }
       - { series: 'ticketing_log_regressions_total{job="ticketing",instance="a"}', values: 1x60 }
+      # A replacement that is allowed for ten minutes, and an isolated node that has missed its end.
+      - { series: 'ticketing_membership_change_pending{job="ticketing",instance="a"}', values: 0x49 1x10 }
+      - { series: 'ticketing_membership_change_pending{job="ticketing",instance="b"}', values: 1x60 }
+      - { series: 'ticketing_learners{job="ticketing",instance="a"}', values: 0x55 1x4 }
       # A rolling upgrade of three nodes.
+      - { series: 'ticketing_upgrade_unfinished{job="ticketing",instance="a"}', values: 1x60 }
+      - { series: 'ticketing_build_info{job="ticketing",instance="a",version="1"}', values: 1x60 }
+      - { series: 'ticketing_build_info{job="ticketing",instance="b",version="2"}', values: 1x60 }
       - { series: 'ticketing_leader_changes_total{job="ticketing",instance="a"}', values: 0x20 1x5 2x5 3x30 }
       - { series: 'process_start_time_seconds{job="ticketing",instance="a"}', values: 1x40 2x10 3x10 }
       - { series: 'ticketing_commit_duration_seconds_bucket{job="ticketing",instance="a",le="0.5"}', values: 0+100x60 }
@@ -93,6 +100,36 @@ tests:
           - { labels: '{alertname="TicketingSecretMismatch"}', value: 1 }
           - { labels: '{alertname="TicketingCertificateEnds"}', value: 1 }
           - { labels: '{alertname="TicketingTenantAtQuota"}', value: 1 }
+
+  - name: a plan without a learner and a learner without a plan, across a failover
+    interval: 1m
+    input_series:
+      - { series: 'ticketing_leading{job="ticketing-plan",instance="a"}', values: 1x9 0x10 }
+      - { series: 'ticketing_leading{job="ticketing-plan",instance="b"}', values: 0x9 1x10 }
+      - { series: 'ticketing_membership_change_pending{job="ticketing-plan",instance="a"}', values: 1x20 }
+      - { series: 'ticketing_membership_change_pending{job="ticketing-plan",instance="b"}', values: 1x20 }
+      - { series: 'ticketing_leading{job="ticketing-learner",instance="a"}', values: 1x20 }
+      - { series: 'ticketing_learners{job="ticketing-learner",instance="a"}', values: 1x20 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="TicketingMembershipChangeStuck",alertstate="firing"})
+        eval_time: 16m
+        exp_samples: [{ labels: '{}', value: 2 }]
+
+  - name: of three upgrades, one lacks finish-upgrade and one has stopped halfway
+    interval: 4m
+    input_series:
+      - { series: 'ticketing_upgrade_unfinished{job="ticketing-level",instance="a"}', values: 1x365 }
+      - { series: 'ticketing_build_info{job="ticketing-mixed",instance="a",version="1"}', values: 1x365 }
+      - { series: 'ticketing_build_info{job="ticketing-mixed",instance="b",version="2"}', values: 1x365 }
+      - { series: 'ticketing_upgrade_unfinished{job="ticketing-done",instance="a"}', values: 1x300 0x64 }
+      - { series: 'ticketing_build_info{job="ticketing-done",instance="a",version="2"}', values: 1x365 }
+      - { series: 'ticketing_build_info{job="ticketing-done",instance="b",version="2"}', values: 1x365 }
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="TicketingUpgradeUnfinished",alertstate="firing"})
+        eval_time: 24h5m
+        exp_samples:
+          - { labels: '{job="ticketing-level"}', value: 1 }
+          - { labels: '{job="ticketing-mixed"}', value: 1 }
 
   - name: one event log stalls and another drops events
     interval: 1m

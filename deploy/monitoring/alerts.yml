@@ -64,6 +64,32 @@ groups:
           description: Node {{ $labels.member }} lags by {{ $value }} log entries.
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingmemberlags
 
+      - alert: TicketingMembershipChangeStuck
+        # Only the leader's view is current. A node that rejoins empty is a learner without a plan.
+        expr: |
+          max by (job) (
+            (ticketing_membership_change_pending == 1 or ticketing_learners > 0) and ticketing_leading == 1
+          )
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: A membership change is stuck
+          description: A resize or replacement in {{ $labels.job }} has not completed for 15 minutes.
+          runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingmembershipchangestuck
+
+      - alert: TicketingUpgradeUnfinished
+        expr: |
+          max by (job) (ticketing_upgrade_unfinished) == 1
+          or count by (job) (count by (job, version) (ticketing_build_info)) > 1
+        for: 1d
+        labels:
+          severity: warning
+        annotations:
+          summary: An upgrade is unfinished
+          description: For a day, {{ $labels.job }} has run different versions or has needed finish-upgrade.
+          runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingupgradeunfinished
+
       - alert: TicketingLeaderChanges
         expr: max by (job) (increase(ticketing_leader_changes_total[1h])) > 5
         labels:

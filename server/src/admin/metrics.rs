@@ -272,6 +272,11 @@ fn replication(page: &mut Page, shared: &Shared, report: &Report, status: &Statu
         status.learners.len() as u64,
     );
     page.gauge(
+        "ticketing_membership_change_pending",
+        "1 while a resize or replacement is in progress, else 0.",
+        status.plan.is_some().into(),
+    );
+    page.gauge(
         "ticketing_applied_index",
         "Index of the last log entry applied on this node.",
         status.applied,

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 use rustix::process::Signal;
-use ticketing_test_support::{Authority, Cluster, Server, TIMEOUT, wait_until};
+use ticketing_test_support::{Authority, Cluster, Server, TIMEOUT, binary, wait_until};
 
 use crate::tenants::{self, fixture};
 
@@ -78,6 +79,25 @@ fn a_durable_server_exports_its_feature_level_and_disk_space() {
     let available = || server.metric("ticketing_disk_available_bytes");
     wait_until("the disk is sampled", TIMEOUT, || available() > Some(0.0));
     assert!(available() <= server.metric("ticketing_disk_size_bytes"));
+}
+
+#[test]
+fn a_membership_change_is_exported_until_it_ends() {
+    let cluster = Cluster::steady(3, false);
+    let leader = cluster.node(cluster.leader());
+    let admin = leader.admin_addr().to_string();
+    let pending = || leader.metric("ticketing_membership_change_pending");
+    assert_eq!(pending(), Some(0.0));
+    for (args, expected) in [(["replace", "b"], 1.0), (["resize", "--abort"], 0.0)] {
+        wait_until("the command succeeds", TIMEOUT, || {
+            let output = Command::new(binary("ticketing-server", "ticketing-server"))
+                .args(args)
+                .args(["--admin", &admin])
+                .output();
+            output.unwrap().status.success()
+        });
+        wait_until("the change is reported", TIMEOUT, || pending() == Some(expected));
+    }
 }
 
 #[test]

@@ -15,7 +15,7 @@ pub const ALERT_RULES: &str = include_str!("../../../deploy/monitoring/alerts.ym
 /// Simulated seconds between two scrapes.
 const STEP_SECS: usize = 15;
 
-/// For how many steps the last scrape is sustained: longer than every `for:`.
+/// For how many steps the last scrape is sustained: longer than the `for:` of every injected fault.
 const SUSTAINED_STEPS: usize = 48;
 
 /// Successive scrapes of one job. The first one must show it healthy.
