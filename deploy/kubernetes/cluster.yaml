@@ -1,21 +1,53 @@
-# A three-node cluster, with one machine and one persistent volume per node. See docs/install.md for
-# setup. Clients in any namespace connect to locks.ticketing.svc:5225.
-
+# Generated from deploy/helm/ticketing by deploy/helm/render.sh. See docs/kubernetes.md for setup.
 apiVersion: v1
 kind: Namespace
 metadata:
   name: ticketing
   labels: { pod-security.kubernetes.io/enforce: restricted }
 ---
-# The member list, used by the nodes and by `init`. DNS names are stable, whereas pod IPs change.
+# Allows clients from anywhere, peers from this namespace, and admin requests from the monitoring namespace.
+# The runbooks use `kubectl exec`, which reaches the admin port on loopback.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: ticketing
+  namespace: "ticketing"
+  labels: { app.kubernetes.io/name: ticketing }
+spec:
+  podSelector:
+    matchLabels: { app.kubernetes.io/name: ticketing }
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{ port: clients }]
+    - ports: [{ port: peers }]
+      from: [{ podSelector: {} }]
+    - ports: [{ port: admin }]
+      from:
+        - namespaceSelector:
+            matchLabels: { kubernetes.io/metadata.name: "monitoring" }
+---
+# Preserves a quorum during drains.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: ticketing
+  namespace: "ticketing"
+  labels: { app.kubernetes.io/name: ticketing }
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: { app.kubernetes.io/name: ticketing }
+---
+# The member list is outside the pod template, so a resize restarts no node. All other settings that can vary
+# are inside it, so a bad value stops the rollout at one pod.
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: ticketing
-  namespace: ticketing
+  namespace: "ticketing"
+  labels: { app.kubernetes.io/name: ticketing }
 data:
-  TICKETING_CLUSTER: >-
-    ticketing-0=ticketing-0.ticketing.ticketing.svc:5235@ticketing-0.ticketing.ticketing.svc:5225,ticketing-1=ticketing-1.ticketing.ticketing.svc:5235@ticketing-1.ticketing.ticketing.svc:5225,ticketing-2=ticketing-2.ticketing.ticketing.svc:5235@ticketing-2.ticketing.ticketing.svc:5225
+  TICKETING_CLUSTER: ticketing-0=ticketing-0.ticketing.ticketing.svc:5235@ticketing-0.ticketing.ticketing.svc:5225,ticketing-1=ticketing-1.ticketing.ticketing.svc:5235@ticketing-1.ticketing.ticketing.svc:5225,ticketing-2=ticketing-2.ticketing.ticketing.svc:5235@ticketing-2.ticketing.ticketing.svc:5225
   TICKETING_CLIENT_SECRET_FILE: /etc/ticketing/secrets/client-secret
   TICKETING_PEER_SECRET_FILE: /etc/ticketing/secrets/peer-secret
   # An updated Secret takes effect without a restart, unless it is mounted with subPath.
@@ -26,11 +58,12 @@ apiVersion: v1
 kind: Service
 metadata:
   name: locks
-  namespace: ticketing
+  namespace: "ticketing"
   labels: { app.kubernetes.io/name: ticketing }
 spec:
   # Only ready pods, so that a dead machine gets no connections. Clients reach a leader that is not ready yet
   # by its own DNS name.
+  publishNotReadyAddresses: false
   selector: { app.kubernetes.io/name: ticketing }
   ports:
     - { name: clients, port: 5225 }
@@ -40,7 +73,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: ticketing
-  namespace: ticketing
+  namespace: "ticketing"
   labels: { app.kubernetes.io/name: ticketing }
 spec:
   clusterIP: None
@@ -56,7 +89,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: ticketing
-  namespace: ticketing
+  namespace: "ticketing"
   labels: { app.kubernetes.io/name: ticketing }
 spec:
   replicas: 3
@@ -71,14 +104,15 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 10
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: { type: RuntimeDefault }
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile:
+          type: RuntimeDefault
+      terminationGracePeriodSeconds: 10
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -94,6 +128,10 @@ spec:
       containers:
         - name: server
           image: ticketing
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
           envFrom:
             - configMapRef: { name: ticketing }
           env:
@@ -101,7 +139,7 @@ spec:
               valueFrom:
                 fieldRef: { fieldPath: metadata.name }
             - { name: TICKETING_PEER_LISTEN, value: "0.0.0.0:5235" }
-            # For the probes and Prometheus. The admin API is unauthenticated here: see the NetworkPolicy.
+            # For the probes and Prometheus. The NetworkPolicy restricts access.
             - { name: TICKETING_ADMIN, value: "0.0.0.0:9225" }
             - { name: TICKETING_ADMIN_ALLOW_REMOTE, value: "true" }
             - { name: TICKETING_LOG_FORMAT, value: json }
@@ -121,20 +159,20 @@ spec:
             initialDelaySeconds: 35
             periodSeconds: 2
             timeoutSeconds: 2
+          # `kubectl describe pod` then shows why the server exited.
+          terminationMessagePolicy: FallbackToLogsOnError
           resources:
-            requests: { cpu: 250m, memory: 128Mi }
-            # The default --max-* limits are derived from this limit: see docs/sizing.md.
-            limits: { memory: 1Gi }
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
+            limits:
+              memory: 1Gi
+            requests:
+              cpu: 250m
+              memory: 128Mi
           volumeMounts:
             - { name: data, mountPath: /var/lib/ticketing }
             - { name: secrets, mountPath: /etc/ticketing/secrets, readOnly: true }
       volumes:
         - name: secrets
-          secret: { secretName: ticketing, defaultMode: 0440 }
+          secret: { secretName: "ticketing", defaultMode: 0440 }
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -142,33 +180,3 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: { storage: 1Gi }
----
-# Preserves a quorum (two of three nodes) during drains.
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: ticketing
-  namespace: ticketing
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: { app.kubernetes.io/name: ticketing }
----
-# Allows clients from anywhere, peers from this namespace, and admin requests from `monitoring`.
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata:
-  name: ticketing
-  namespace: ticketing
-spec:
-  podSelector:
-    matchLabels: { app.kubernetes.io/name: ticketing }
-  policyTypes: [Ingress]
-  ingress:
-    - ports: [{ port: clients }]
-    - ports: [{ port: peers }]
-      from: [{ podSelector: {} }]
-    - ports: [{ port: admin }]
-      from:
-        - namespaceSelector:
-            matchLabels: { kubernetes.io/metadata.name: monitoring }

@@ -4,7 +4,10 @@ use std::process::{Command, Stdio};
 
 use anyhow::Result;
 
-use crate::{cargo, paths, tools};
+use crate::{cargo, conda, paths, tools};
+
+pub(crate) const HELM: conda::Program =
+    conda::Program { name: "helm", package: "kubernetes-helm", probe: &["version"] };
 
 /// Fails with the names of missing tools. cargo-deb is installed on demand.
 pub(crate) fn require() -> Result<()> {

@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 
 use crate::report::Report;
-use crate::{cargo, conda, node, paths, python, simulation, tools, version};
+use crate::{cargo, conda, deploy, node, paths, python, simulation, tools, version};
 
 const OXLINT: &str = "oxlint@1.99.0";
 
@@ -40,13 +40,18 @@ pub(crate) fn quick(report: &mut Report) {
     });
 }
 
-/// Validates the GitHub workflows and the Compose file.
+/// Validates the GitHub workflows and the Compose file, and checks that the Kubernetes manifests match the chart.
 pub(crate) fn configuration(report: &mut Report) {
     let compose = ["--file", "deploy/docker/compose.yaml", "--profile", "init", "config", "--quiet"];
     for (name, args) in [("actionlint", &[][..]), ("docker-compose", &compose)] {
         let program = conda::Program { name, package: name, probe: &["--version"] };
         report.step_if(name, program.require(), || run(program.install()?, args));
     }
+    report.step_if("helm", deploy::HELM.require(), || {
+        cargo::run(
+            deploy::script("deploy/helm/render.sh")?.arg("--check").env("HELM", deploy::HELM.install()?),
+        )
+    });
 }
 
 fn run(program: impl AsRef<OsStr>, args: &[&str]) -> Result<()> {

@@ -21,6 +21,7 @@ const LOCATIONS: &[(&str, &str)] = &[
     ("bindings/node/*package.json", "\"version\": \""),
     ("packages/node/*package.json", "\"version\": \""),
     ("*package-lock.json", "\"name\": \"ticketing\",…\"version\": \""),
+    ("*/Chart.yaml", "\nversion: "),
     ("*pom.xml", "<artifactId>ticketing-parent<…<version>"),
     ("*/NativeLibrary.java", " VERSION = \""),
     ("bindings/python/python/ticketing/_load.py", "VERSION = \""),

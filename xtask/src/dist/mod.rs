@@ -3,6 +3,7 @@
 //! The release workflow runs the stages on separate machines, and passes `dist/` from one to the next.
 
 mod c;
+mod chart;
 mod consumer;
 mod crates;
 mod debian;
@@ -26,7 +27,7 @@ use anyhow::{Result, ensure};
 use clap::{Args, Subcommand, ValueEnum};
 
 use crate::report::Report;
-use crate::{cargo, paths, tools};
+use crate::{cargo, deploy, paths, tools};
 use consumer::Consumer;
 use target::{Native, Target, VERSION};
 
@@ -81,6 +82,7 @@ impl Selection {
 enum Package {
     Server,
     Debian,
+    Chart,
     C,
     Wheel,
     Npm,
@@ -96,6 +98,7 @@ impl Package {
         match self {
             Self::Server => "dist/server",
             Self::Debian => "dist/debian",
+            Self::Chart => "dist/chart",
             Self::C => "dist/c",
             Self::Wheel => "dist/wheel",
             Self::Npm => "dist/npm",
@@ -117,6 +120,7 @@ impl Package {
         match self {
             // The build stage writes these, because the binaries generate their own man pages.
             Self::Server | Self::Debian => Ok(()),
+            Self::Chart => chart::package(dist),
             Self::C => natives.iter().try_for_each(|native| c::package(native, dist)),
             Self::Wheel => wheel::package(natives, dist, &client_name()),
             Self::Npm => npm::package(natives, dist, &client_name()),
@@ -131,12 +135,11 @@ impl Package {
 
     /// Fails unless this machine can run [`Self::check`].
     fn require(self) -> Result<()> {
-        if self == Self::Debian {
-            debian::require()
-        } else if self == Self::Swift {
-            swift::require()
-        } else {
-            Ok(())
+        match self {
+            Self::Debian => debian::require(),
+            Self::Chart => deploy::HELM.require(),
+            Self::Swift => swift::require(),
+            _ => Ok(()),
         }
     }
 
@@ -148,6 +151,7 @@ impl Package {
                 cargo::run(consumer.command("bash").arg(script).arg(consumer.prefix.path().join("bin")))
             }
             Self::Debian => debian::check(consumer, dist),
+            Self::Chart => chart::check(dist),
             Self::C => c::check(consumer, dist),
             Self::Wheel => wheel::check(consumer, dist, &client_name()),
             Self::Npm => npm::check(consumer, dist, &client_name()),
