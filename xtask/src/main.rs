@@ -79,6 +79,11 @@ enum Task {
     Application(application::Options),
     /// Run every SDK through the tables of endings and host events (see tests/lifecycle).
     Lifecycle(lifecycle::Options),
+    /// Test the SDKs on their oldest and newest runtimes and frameworks, after `test --only build-sdks`.
+    Matrix {
+        /// The cells to run, such as python-oldest or ruby-newest [default: all].
+        cells: Vec<String>,
+    },
     /// Upgrade clusters and data directories of each earlier release, which is built from the git history.
     Upgrade,
     /// Sell the seats of an event under injected faults, then audit the sale (see examples/seat-sale).
@@ -154,6 +159,7 @@ fn main() -> Result<ExitCode> {
         Task::Test { all, strict, only } => {
             return Ok(test::run(if all { Tier::All } else { Tier::Ci }, strict, only));
         }
+        Task::Matrix { cells } => return Ok(matrix::run(cells)),
         Task::Manual { parts } => return Ok(manual::run(&parts)),
         Task::Dist(options) => return dist::run(&options),
         Task::Suite(suite) => suite.prepare_and_run()?,

@@ -19,7 +19,12 @@ pub(super) const RUNTIME: Runtime = Runtime {
     require: || java::require().and(super::require_databases()),
 };
 
-const UPDATE: &str = "org.codehaus.mojo:versions-maven-plugin:2.23.0:update-properties";
+/// Raises every version in the POMs, except that of the MySQL driver, which the tests use with MariaDB.
+const UPDATE: [&str; 3] = [
+    "org.codehaus.mojo:versions-maven-plugin:2.23.0:update-properties",
+    "org.codehaus.mojo:versions-maven-plugin:2.23.0:use-latest-releases",
+    "-Dexcludes=com.mysql:*",
+];
 
 /// Matches milestones and other previews, which Maven Central lists among the releases.
 const PREVIEWS: &str = "(?i).*[.-](alpha|beta|m|cr|rc|dev)[.-]?[0-9]*(-.*)?";
@@ -37,7 +42,7 @@ pub(super) fn test_oldest(cell: &Cell) -> Result<()> {
 pub(super) fn test_newest(cell: &Cell) -> Result<()> {
     let project = cell.copy(java::PROJECT)?;
     cargo::run(maven(&project)?.args(["--quiet", "test-compile"]))?;
-    cargo::run(maven(&project)?.arg(UPDATE).arg(format!("-Dmaven.version.ignore={PREVIEWS}")))?;
+    cargo::run(maven(&project)?.args(UPDATE).arg(format!("-Dmaven.version.ignore={PREVIEWS}")))?;
     // Inline functions are compiled into the application, so the newest compiler builds the Kotlin tests.
     let kotlin = ["--quiet", "--projects", "client,junit,kotlin", "jar:jar", "kotlin:test-compile"];
     cargo::run(maven(&project)?.args(kotlin))?;

@@ -10,6 +10,8 @@ mod node;
 mod python;
 mod ruby;
 
+use std::process::ExitCode;
+
 use anyhow::Result;
 
 use crate::report::Report;
@@ -32,9 +34,19 @@ const CELLS: [Row; 10] = [
     Row("ruby-newest", &ruby::RUNTIME, Age::Newest, ruby::test),
 ];
 
-/// One step for each cell.
+/// Runs the named cells, or all of them.
+pub(crate) fn run(names: Vec<String>) -> ExitCode {
+    let mut report = Report::only(names);
+    cells(&mut report, false);
+    report.finish(false)
+}
+
+/// The steps of `test --all`, which do not repeat what its earlier steps have tested.
 pub(crate) fn steps(report: &mut Report) {
-    let follows_default_run = report.is_selected("sdks") && report.is_selected("integrations");
+    cells(report, report.is_selected("sdks") && report.is_selected("integrations"));
+}
+
+fn cells(report: &mut Report, follows_default_run: bool) {
     for Row(name, runtime, age, test) in CELLS {
         if report.is_selected(name) {
             let prerequisites = conda::require().and((runtime.require)());

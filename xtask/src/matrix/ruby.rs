@@ -4,7 +4,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result};
 
-use super::cell::{Age, Cell, Runtime, declared};
+use super::cell::{Cell, Runtime, declared};
 use crate::report::Unavailable;
 use crate::uniffi;
 
@@ -21,8 +21,7 @@ pub(super) fn test(cell: &Cell) -> Result<()> {
     if cell.is_default {
         return Ok(());
     }
-    let oldest = declared(GEMSPEC, "'ffi', '~> ")?;
-    let version = if cell.age == Age::Oldest { format!("~> {oldest}.0") } else { format!("~> {oldest}") };
+    let version = format!("~> {}", declared(GEMSPEC, "'ffi', '~> ")?);
     let mut install = Command::new("gem");
     install.args(["install", "--conservative", "--no-document", "ffi", "--version", &version]);
     cell.run(&mut install).context(Unavailable("requires the gem ffi for this Ruby"))?;
