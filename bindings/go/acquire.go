@@ -16,6 +16,10 @@ import (
 // ctx governs only the wait. If it is done first, the client leaves the queue, releases a grant that still arrives,
 // and returns ctx.Err(). If the [Wait] elapses first, the error is [ErrTimeout]. After any error except
 // [ErrIndeterminate], the lock is not held.
+//
+// A waiting goroutine occupies no thread. Unlike in [Broker.Hold], the lease is not renewed by default, and
+// [Broker.Close] releases the ticket even if a goroutine is still using it. If another goroutine may close the client,
+// as after an http.Server.Shutdown that timed out, use Hold or [Ticket.Enter].
 func (b *Broker) Acquire(ctx context.Context, key string, options ...AcquireOption) (*Ticket, error) {
 	return asTicket(b.acquire(ctx, context.Background(), &native.Request{Op: native.OpAcquire, Key: key}, options))
 }
@@ -41,6 +45,8 @@ func (b *Broker) AcquireAll(ctx context.Context, keys []string, options ...Acqui
 //
 // Do returns the error of the acquire or of work. If work fails after a loss, the error also matches [ErrLost].
 // A failed release is only logged, unless [ReportReleaseErrors] is set.
+//
+// If work outlasts the lease and returns nil, Do returns nil.
 func (b *Broker) Do(ctx context.Context, key string, work func(context.Context, *Ticket) error, options ...AcquireOption) error {
 	return do(ctx, b, &native.Request{Op: native.OpAcquire, Key: key}, work, options)
 }

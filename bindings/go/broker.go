@@ -4,6 +4,10 @@
 // Create one [Broker] per process with [FromEnv], and run critical sections with [Broker.Hold]. All methods are safe
 // for concurrent use. Every error is an [*Error], the error of a context, or one that the caller's function returned.
 //
+// With [testing/synctest], create the client outside the bubble. The fake clock then stands still only during a call,
+// and leases always use real time. Inside the bubble, a signal arrives when you check the ticket's context or the clock
+// advances. A client that is created inside stops the clock until it is closed, like any open network connection.
+//
 // The package links the Rust client statically through cgo. For installation, see
 // https://github.com/ticketing-lock/ticketing/blob/main/docs/go.md.
 package ticketing
@@ -34,6 +38,9 @@ type Broker struct {
 //
 // It fails with [ErrInvalidInput], with [ErrTLS] for unusable certificates, or with [ErrClientCapacity].
 // [ErrUnsupported] means that the program was linked with a native library of another version.
+//
+// TLS and name resolution run in the Rust client, not in crypto/tls or net. The C library's resolver reads the
+// environment without a lock, so call [os.Setenv] only before you create a client.
 func Connect(addresses string, options ...Option) (*Broker, error) {
 	return open(&config{Addresses: addresses}, options)
 }
@@ -85,6 +92,9 @@ func errNotOpened() error { return invalid("the Broker is nil or zero: create it
 // loss, and its lease is left to expire. The same applies to the function of an [Elector].
 //
 // Close is idempotent, and fails only for a nil or zero Broker.
+//
+// Close leaves no goroutine, socket or thread of the client behind. A process can also exit at any time without it.
+// Its locks are then held until their leases expire.
 func (b *Broker) Close() error {
 	if !b.isOpened() {
 		return errNotOpened()

@@ -104,6 +104,8 @@ func (e *Elector) Run(ctx context.Context) error {
 // a goroutine that lead waits for would wait for itself. To end only the current term, use [Ticket.StepDown].
 //
 // A second Stop, or one before the start, logs a warning.
+//
+// For a function that may hang, rely on the time limit of [Broker.Close] instead.
 func (e *Elector) Stop(ctx context.Context) error {
 	if err := e.check(ctx); err != nil {
 		return err

@@ -154,6 +154,30 @@ func ExampleBroker_Campaign() {
 	// Output: leading scheduler
 }
 
+func ExampleBroker_Elector() {
+	_, broker := connect()
+	defer broker.Close()
+	elected := make(chan string, 1)
+	schedule := func(ctx context.Context, ticket *ticketing.Ticket) error {
+		elected <- ticket.Key()
+		<-ctx.Done()
+		return nil
+	}
+
+	elector, err := broker.Elector("scheduler", "10.0.0.5:8080", func(ctx context.Context, ticket *ticketing.Ticket) error {
+		// Work until ctx is done, and fence the writes with the ticket.
+		return schedule(ctx, ticket)
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	if err := elector.Start(); err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println("leading", <-elected)
+	// Output: leading scheduler
+}
+
 func ExampleBroker_Watch() {
 	ctx, broker := connect()
 	defer broker.Close()

@@ -16,6 +16,8 @@ var logs logForwarder
 //
 // A slow handler delays no call and no renewal. Up to 1,024 records wait for it, and further ones are dropped.
 // Closing the last client waits up to 1 s for them.
+//
+// Records have the attribute logger=ticketing.
 func SetLogger(logger *slog.Logger) { logging.Custom.Store(logger) }
 
 func logger() *slog.Logger { return logging.Logger() }

@@ -129,6 +129,8 @@ func Wait(d time.Duration) AcquireOption {
 
 // Deadline cancels the acquire exactly d after the call, with [ErrTimeout], or [ErrNotConnected] if it was never sent.
 // Unlike the deadline of the context, it does not limit the work of [Broker.Do]. [Wait] still applies.
+//
+// The deadline also limits [Resolve]. A late grant is released, or expires if no server is reachable.
 func Deadline(d time.Duration) AcquireOption {
 	return set("deadline", d.Seconds())
 }

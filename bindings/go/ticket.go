@@ -14,6 +14,8 @@ import (
 // client logs a warning and lets the lease expire.
 //
 // A nil Ticket holds no lock: its methods return zero values, cancelled contexts or [ErrInvalidInput].
+//
+// An auto-renewed ticket is not collected, so it holds its lock until the time of [Keep] has elapsed.
 type Ticket struct{ holding *holding }
 
 // Key returns the key of the lock.
@@ -69,10 +71,16 @@ func (t *Ticket) Remaining() time.Duration { return t.held().Remaining() }
 //
 // Its Err and Done methods read the clock, so they never report an expired lock as held. A context derived from it is
 // cancelled by such a check, or else by a timer, which can run later than the work after a process pause.
+//
+// The contexts of errgroup and [context.WithTimeout] are such derived contexts. Busy cores do not delay the timer, but
+// a pause does, so check ticket.Context().Err() before a step that is not fenced.
 func (t *Ticket) Context() context.Context { return t.held().Context() }
 
 // LossContext returns a context that is cancelled by a loss or a release, but not by a stop request. Use it for the
 // work that finishes after [Ticket.Context] is done. It also reads the clock, and its cause has the same form.
+//
+// The stop requests are the end of the caller's context, [Ticket.RequestStop] and [Ticket.StepDown], and, with the
+// reason [LossClosed], [Elector.Stop] and [Broker.Close]. After Close, this context is cancelled at the drain timeout.
 func (t *Ticket) LossContext() context.Context { return t.held().LossContext() }
 
 // RequestStop cancels [Ticket.Context], so that the work finishes. The lock stays held and auto-renewed.

@@ -7,6 +7,9 @@ import (
 
 // Tickets is a set of locks that were acquired together. It behaves like a [Ticket], and its methods apply to all
 // its locks.
+//
+// Each lock has its own token. The error of a release or renewal describes one lock, and lists the rest in its Others
+// field.
 type Tickets struct{ holding *holding }
 
 // Token returns the fencing token of a key, or 0 if the key is not in the set.
@@ -30,7 +33,7 @@ func (t *Tickets) Detach() ([]Grant, error) { return t.held().detach() }
 // Domain is like [Ticket.Domain].
 func (t *Tickets) Domain() string { return t.held().first().Domain }
 
-// Remaining is like [Ticket.Remaining].
+// Remaining is like [Ticket.Remaining], for the shortest lease.
 func (t *Tickets) Remaining() time.Duration { return t.held().Remaining() }
 
 // Context is like [Ticket.Context].

@@ -42,6 +42,8 @@
 //! A process can be paused while it holds a lock and resume after the lease has expired. Checking
 //! [`Ticket::remaining`] is not enough, because the pause can follow the check. Protect data with the fencing
 //! token: write it in the same transaction as the data, and only if the stored token is not greater.
+//!
+#![cfg_attr(doc, doc = include_str!("../reference.md"))]
 
 // In layers: no module imports from a later group. README.md describes each.
 mod system;

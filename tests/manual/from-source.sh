@@ -32,7 +32,7 @@ start() {
 
 step "wheels, for machines without Rust"
 cd "$pages"
-PATH=$work/wheels/bin:$PATH start docs/python.md "pip wheel"
+PATH=$work/wheels/bin:$PATH start docs/building.md "pip wheel"
 acquires_lock "$work/wheels/bin/python" -c "$(block docs/python.md python "acquired, token")"
 stop
 rm "$work/log"
@@ -63,11 +63,11 @@ follow docs/swift.md "xtask bindings"
 ls bindings/uniffi/generated/{kotlin/ticketing/ticketing_uniffi.kt,swift/Ticketing.swift}
 
 step C
-follow docs/c.md "make -C" "s|/usr/local|$HOME/.local|; /^ldconfig/d"
-follow docs/c.md PKG_CONFIG_PATH
+follow docs/building.md "make -C" "s|/usr/local|$HOME/.local|; /^ldconfig/d"
+follow docs/building.md PKG_CONFIG_PATH
 cd "$work"
 block docs/c.md c "acquired, token" >program.c
-follow docs/c.md "cc -static"
+follow docs/building.md "cc -static"
 acquires_lock ./program
 printf '%s\n' "cmake_minimum_required(VERSION 3.16)" "project(program C)" "add_executable(program program.c)" >CMakeLists.txt
 block docs/c.md cmake find_package >>CMakeLists.txt
@@ -77,7 +77,7 @@ acquires_lock build/program
 
 step Node.js
 echo '{}' >package.json
-follow docs/node.md "npm run pack" "s|PATH/|'$pages'/|"
+follow docs/building.md "npm run pack" "s|PATH/|'$pages'/|"
 block docs/node.md js "acquired, token" >first.mjs
 acquires_lock node first.mjs
 follow docs/testing.md "npm run pack" "s|PATH/|'$pages'/|g"
@@ -86,7 +86,7 @@ node_modules/.bin/ticketing-server --version
 step "a bundle"
 npm install "esbuild@$(node -p "require('$pages/bindings/node/package.json').devDependencies.esbuild")"
 sed "1s/.*/const { fromEnv } = require('ticketing'); (async () => {/; \$a })();" first.mjs >app.js
-PATH=$work/node_modules/.bin:$PATH follow docs/node.md "esbuild app.js"
+PATH=$work/node_modules/.bin:$PATH follow docs/building.md "esbuild app.js"
 rm -r node_modules
 acquires_lock node dist/app.js
 

@@ -51,20 +51,27 @@ block docs/rust.md rust,no_run "tokio::main" | run | grep 'acquired, token [0-9]
 block docs/rust.md rust,no_run "blocking" | run | grep 'acquired, token [0-9]'
 
 step functions
-block docs/rust.md rust,no_run "fn enter" | called_by '
+block docs/rust.md rust,no_run "fn start_scheduler" | sed 's|/\* … \*/|std::future::pending::<()>().await|' | called_by '
+    let elector = start_scheduler(&broker)?;
+    while !elector.is_leader() {
+        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+    }
+    elector.stop().await;
+    assert!(broker.leader("scheduler").await?.is_none());' | run timeout 600
+block client-core/reference.md rust,no_run "fn enter" | called_by '
     let _held = take("held").await?;
     assert!(enter(&broker, "held").await?.is_none());
     assert!(enter(&broker, "free").await?.is_some());' | run
-block docs/rust.md rust,no_run "fn nightly" | called_by '
+block client-core/reference.md rust,no_run "fn nightly" | called_by '
     nightly(take("report").await?).await?;
     take("report").await?.release().await?;' | run | grep -x "done"
-block docs/rust.md rust,no_run "fn move_money" | sed 's|/\* … \*/|println!("{from_token} {to_token}")|' | called_by '
+block client-core/reference.md rust,no_run "fn move_money" | sed 's|/\* … \*/|println!("{from_token} {to_token}")|' | called_by '
     move_money(&broker, "b", "a").await?;
     let _both_are_free = (take("a").await?, take("b").await?);' | run | grep -xE '[0-9]+ [0-9]+'
-block docs/rust.md rust,no_run "fn limited_build" | sed 's|/\* … \*/|println!("slot {slot}")|' | called_by '
+block client-core/reference.md rust,no_run "fn limited_build" | sed 's|/\* … \*/|println!("slot {slot}")|' | called_by '
     let _other = take("builds").limit(4).await?;
     limited_build(&broker).await?;' | run | grep -x "slot 1"
-block docs/rust.md rust,no_run "fn candidate" | called_by '
+block client-core/reference.md rust,no_run "fn candidate" | called_by '
     candidate(&broker).await?;
     let _ = tokio::time::timeout(std::time::Duration::from_secs(2), observer(&broker)).await;' |
     run | tr '\n' ' ' | grep -x "done leader: None "

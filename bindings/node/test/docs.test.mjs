@@ -12,13 +12,12 @@ import { Process, project, repository, startServer } from './support.mjs';
 
 const require = createRequire(import.meta.url);
 
-const PAGES = ['docs/node.md', 'bindings/node/README.md'];
+const PAGES = ['docs/node.md', 'bindings/node/README.md', 'bindings/node/reference.md'];
 
 function examples(page, language) {
   const text = readFileSync(path.join(repository, page), 'utf8');
   const found = text.matchAll(new RegExp(`^\`\`\`${language}\n([\\s\\S]*?)^\`\`\``, 'gm'));
-  // The application test runs the service.
-  return [...found].map(([, source]) => source).filter((source) => !source.includes('./work.mjs'));
+  return [...found].map(([, source]) => source);
 }
 
 for (const page of PAGES) {
@@ -44,7 +43,8 @@ for (const page of PAGES) {
 test('the TypeScript examples compile and run', async (t) => {
   const { addr } = await startServer(t);
   const directory = await project(t);
-  const sources = examples('docs/node.md', 'ts');
+  // tests/fencing/node runs the guide's example, which needs a database.
+  const sources = examples('bindings/node/reference.md', 'ts');
   assert.ok(sources.length > 0);
   const files = await Promise.all(
     sources.map(async (source, index) => {

@@ -20,13 +20,14 @@ PAGES = [
     "docs/tutorial.md",
     "README.md",
     "bindings/python/README.md",
+    "bindings/python/reference.md",
 ]
 SNIPPETS = [
     pytest.param(snippet, id=f"{page}-{number}")
     for page in PAGES
     for number, snippet in enumerate(blocks(page, "python"))
-    # The application test runs the services.
-    if "from work import" not in snippet
+    # test_testing.py runs the guide's test.
+    if not snippet.startswith("def test_")
 ]
 
 

@@ -504,7 +504,7 @@ for (const [version, kind] of ['knex', 'knex-3.1', 'minified knex'].flatMap((ver
 
 /** The TypeScript example in the docs. */
 async function example() {
-  const page = await readFile(new URL('../../../docs/fencing.md', import.meta.url), 'utf8');
+  const page = await readFile(new URL('../../../docs/node.md', import.meta.url), 'utf8');
   return page.match(/^```ts\n([\s\S]*?)^```/m)[1];
 }
 
@@ -520,7 +520,7 @@ test('the documented example sells unless a newer holder has written', async (t)
   const pool = new pg.Pool({ host: raw.host, port: raw.port, user: raw.user, database: raw.database });
   t.after(() => pool.end());
   // A stub client, because a real server never grants a lower token.
-  const granting = (token) => ({ withLock: (key, _options, section) => section(claim(token, key)) });
+  const granting = (token) => ({ hold: (key, section) => section(claim(token, key)) });
 
   assert.equal(await manual.sell(granting(9n), pool, 'Ada'), true);
   assert.equal(await manual.sell(granting(8n), pool, 'too late'), false);

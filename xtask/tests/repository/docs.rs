@@ -4,31 +4,67 @@ use std::fs;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
-/// The guides, each with the file in tests/application that it shows. The application test runs those files.
-const SERVICES: [(&str, &str); 10] = [
-    ("docs/c.md", "c/service.c"),
-    ("docs/cli.md", "cli/service.sh"),
-    ("docs/go.md", "go/service.go"),
-    ("docs/java.md", "java/Service.java"),
-    ("docs/kotlin.md", "kotlin/Service.kt"),
-    ("docs/ruby.md", "ruby/service.rb"),
-    ("docs/node.md", "node/service.mjs"),
-    ("docs/python.md", "python-asyncio/service.py"),
-    ("docs/python.md", "python-threads/service.py"),
-    ("docs/rust.md", "rust/service.rs"),
+/// The language guides, each with the services in tests/application that it links. The application test runs those.
+const GUIDES: [(&str, &[&str]); 9] = [
+    ("c", &["c/service.c"]),
+    ("go", &["go/service.go"]),
+    ("java", &["java/Service.java"]),
+    ("kotlin", &["kotlin/Service.kt"]),
+    ("node", &["node/service.mjs"]),
+    ("python", &["python-asyncio/service.py", "python-threads/service.py"]),
+    ("ruby", &["ruby/service.rb"]),
+    ("rust", &["rust/service.rs"]),
+    ("swift", &[]),
 ];
+
+const SECTIONS: [&str; 8] = [
+    "Install",
+    "Holding a lock",
+    "Fencing",
+    "Leader election",
+    "Shutdown",
+    "Testing",
+    "Errors",
+    "Further reading",
+];
+
+/// Counted as by `wc -w`, so code counts too.
+const MAX_GUIDE_WORDS: usize = 1200;
 
 fn read(file: &str) -> String {
     fs::read_to_string(format!("{ROOT}/{file}")).unwrap_or_else(|error| panic!("{file}: {error}"))
 }
 
 #[test]
-fn every_guide_shows_its_service_verbatim() {
-    for (page, file) in SERVICES {
-        let (text, source) = (read(page), read(&format!("tests/application/{file}")));
-        let mut blocks = text.split("```").filter_map(|block| block.split_once('\n'));
-        assert!(blocks.any(|(_, code)| code == source), "copy tests/application/{file} into {page}");
+fn guides_are_short_and_have_the_same_sections() {
+    for (guide, _) in GUIDES {
+        let text = read(&format!("docs/{guide}.md"));
+        let words = text.split_whitespace().count();
+        assert!(
+            words <= MAX_GUIDE_WORDS,
+            "docs/{guide}.md has {words} words, and the limit is {MAX_GUIDE_WORDS}: move detail to the API reference"
+        );
+        let sections: Vec<_> = text.lines().filter_map(|line| line.strip_prefix("## ")).collect();
+        assert_eq!(sections, SECTIONS, "the sections of docs/{guide}.md");
     }
+}
+
+#[test]
+fn every_guide_links_its_services() {
+    for (guide, services) in GUIDES {
+        let text = read(&format!("docs/{guide}.md"));
+        for service in services {
+            let link = format!("](../tests/application/{service})");
+            assert!(text.contains(&link), "docs/{guide}.md does not link tests/application/{service}");
+        }
+    }
+}
+
+#[test]
+fn cli_page_shows_its_service_verbatim() {
+    let (text, source) = (read("docs/cli.md"), read("tests/application/cli/service.sh"));
+    let mut blocks = text.split("```").filter_map(|block| block.split_once('\n'));
+    assert!(blocks.any(|(_, code)| code == source), "copy tests/application/cli/service.sh into docs/cli.md");
 }
 
 #[test]

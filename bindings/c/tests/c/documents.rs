@@ -9,6 +9,7 @@ use crate::tool::{Program, crate_dir, output};
 /// Returns the C code blocks of a page.
 fn programs(page: &str) -> Vec<String> {
     let text = fs::read_to_string(crate_dir().join("../..").join(page)).unwrap();
+    assert!(text.contains("```c\n"), "{page} has no C examples");
     let blocks = text.split("```c\n").skip(1);
     blocks.map(|block| block.split("```").next().unwrap().to_owned()).collect()
 }
@@ -17,11 +18,7 @@ fn programs(page: &str) -> Vec<String> {
 fn documentation_examples_run() {
     let server = Server::start(&[]);
     let directory = tempfile::tempdir().unwrap();
-    let mut programs = programs("docs/c.md");
-    // The application test runs the service.
-    let service = fs::read_to_string(crate_dir().join("../../tests/application/c/service.c")).unwrap();
-    programs.retain(|program| *program != service);
-    assert!(!programs.is_empty(), "the page has no C examples");
+    let programs = ["docs/c.md", "bindings/c/reference.md"].map(programs).concat();
     for (number, program) in programs.iter().enumerate() {
         // Wrap a fragment in a complete program.
         let program = if program.contains("int main") {

@@ -17,7 +17,7 @@ import (
 var fence = fencing.Fence{Dialect: fencing.PostgreSQL}
 
 func sell(ctx context.Context, broker *ticketing.Broker, db *sql.DB, buyer string) error {
-	return broker.Do(ctx, "seat:12", func(ctx context.Context, ticket *ticketing.Ticket) error {
+	return broker.Hold(ctx, "seat:12", func(ctx context.Context, ticket *ticketing.Ticket) error {
 		tx, err := db.BeginTx(ctx, nil)
 		if err != nil {
 			return err
@@ -55,7 +55,7 @@ func TestDocumentationQuotesTheExamples(t *testing.T) {
 		return string(text)
 	}
 	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(read("../../../../docs/go-integrations.md"), -1)
-	modules := []string{".", "../../gocron", "../../gocron", "../../goose", "../../otel"}
+	modules := []string{"../../gocron", "../../gocron", "../../goose", "../../otel"}
 	if len(blocks) != len(modules) {
 		t.Fatalf("got %d code blocks, want %d", len(blocks), len(modules))
 	}

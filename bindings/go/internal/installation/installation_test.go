@@ -1,4 +1,4 @@
-// Package installation follows docs/go.md in new modules outside the repository.
+// Package installation follows docs/go.md and docs/building.md in new modules outside the repository.
 package installation
 
 import (
@@ -27,9 +27,11 @@ func goEnv(name string) string {
 	return strings.TrimSpace(string(must(exec.Command("go", "env", name).Output())))
 }
 
-// blocks returns the code blocks of the page that are in this language.
+// blocks returns the code blocks in this language, from the guide and the Go section of docs/building.md.
 func blocks(language string) []string {
-	page := string(must(os.ReadFile(repository + "/docs/go.md")))
+	_, building, _ := strings.Cut(string(must(os.ReadFile(repository+"/docs/building.md"))), "\n## Go\n")
+	building, _, _ = strings.Cut(building, "\n## ")
+	page := string(must(os.ReadFile(repository+"/docs/go.md"))) + building
 	var found []string
 	for _, match := range regexp.MustCompile("(?ms)^```"+language+"\n(.*?)^```").FindAllStringSubmatch(page, -1) {
 		found = append(found, match[1])
@@ -37,11 +39,11 @@ func blocks(language string) []string {
 	return found
 }
 
-// The examples are run by the tests of the main package, and the service by the application test.
+// The examples are run by the tests of the main package, and the fenced one by the driver tests.
 func TestSnippetsComeFromTheExamples(t *testing.T) {
 	words := func(text string) string { return strings.Join(strings.Fields(text), " ") }
 	examples := words(string(must(os.ReadFile("../../example_test.go"))))
-	examples += words(string(must(os.ReadFile(repository + "/tests/application/go/service.go"))))
+	examples += words(string(must(os.ReadFile("../../fencing/drivertest/example_test.go"))))
 	for _, snippet := range blocks("go")[1:] {
 		if !strings.Contains(examples, words(snippet)) {
 			t.Errorf("example_test.go does not contain:\n%s", snippet)
@@ -129,13 +131,13 @@ func (p *project) expectError(script, message string) {
 	}
 }
 
-// scripts are the shell blocks of the page.
+// scripts are the shell blocks of the pages.
 type scripts struct{ release, clone, tarball, git, static string }
 
 func commands(t *testing.T) scripts {
 	found := blocks("sh")
 	if len(found) != 5 {
-		t.Fatalf("the page has %d shell blocks, and these tests run 5", len(found))
+		t.Fatalf("the pages have %d shell blocks, and these tests run 5", len(found))
 	}
 	return scripts{found[0], found[1], found[2], found[3], found[4]}
 }

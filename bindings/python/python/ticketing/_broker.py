@@ -47,7 +47,7 @@ class TicketBroker:
     - `secret`: the secret shared with the servers. `token` is its older name.
     - `secret_file`: a file with the secret, instead of `secret`. It is read again on each
       reconnect, so the secret can be rotated without a restart.
-    - `tls`: `True` for the system trust store, or a `TlsOptions`.
+    - `tls`: `True` for the system trust store, or a `TlsOptions`, whose files are also read again.
     - `expect_domain`: use only servers in this fencing domain.
     - `max_pending`: the limit on pending acquires, and separately on pending releases.
       Requests above the limit are rejected.
@@ -384,7 +384,8 @@ class TicketBroker:
         """Returns a context manager and decorator for one or more locks. See `Lock` and `Locks`.
 
         Unlike `hold`, it does not renew, resolve or raise after a loss by default.
-        A string or string-like object is one key. A collection or an iterator is a list of keys.
+        A string or string-like object, such as a Django lazy string, is one key. Any other collection or
+        iterator is a list of keys.
         With `keep`, the lease is auto-renewed while the block runs, for at most that duration.
         Setting the `StopEvent` `stop` cancels the wait, or signals the running block.
         The other arguments are those of `acquire`; `shared` and `limit` need a single key.

@@ -35,9 +35,13 @@ class Elector:
     runs on a daemon thread, and must return when `Leadership.should_stop` is true. When the
     function returns or raises, the elector signals any remaining work, resigns and campaigns again.
     Exceptions are logged. Two calls never overlap, nor do their `asyncio.to_thread` workers.
-    To end a term from within, call `Leadership.step_down`.
+    A `gevent.Timeout` is logged too. `sys.exit()` on the function's thread ends only the term, except under gevent.
 
-    `async with` and `with` call `start` and `stop`. A started elector is not garbage-collected.
+    To end a term from within, call `Leadership.step_down`. `stop` would deadlock on a thread that the function
+    waits for.
+
+    `async with` and `with` call `start` and `stop`, without a timeout. For a bounded shutdown, call `start` and
+    close the client. A started elector is not garbage-collected.
 
     >>> def schedule(leadership: "Leadership") -> None:
     ...     while not leadership.wait_for_stop_sync(timeout=1):

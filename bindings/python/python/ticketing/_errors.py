@@ -77,7 +77,10 @@ class TicketWarning(RuntimeWarning):
 
 
 class TicketTimeout(TicketError, TimeoutError):
-    """The wait timed out in the queue. The lock was not acquired."""
+    """The wait timed out in the queue. The lock was not acquired.
+
+    It is also a `TimeoutError`, which `asyncio.TimeoutError` names only from Python 3.11.
+    """
 
     kind = "timeout"
 

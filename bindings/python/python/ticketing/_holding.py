@@ -191,8 +191,9 @@ class TicketBase(WorkerOwner, StopSource):
         """Calls `callback` once when `is_lost` becomes true, unless the ticket is released or dropped by then.
 
         It runs on the current event loop if that loop is still running, and otherwise on its
-        own thread. Exceptions from it are logged. A failed block and the end of an elector's term
-        call it before the release, and wait for it for up to 1 s.
+        own thread, so callbacks can run concurrently. Exceptions from it are logged. A failed block and
+        the end of an elector's term call it before the release, and wait for it for up to 1 s. For an action that
+        only a loss justifies, such as exiting the process, let a thread wait in `loss_only.lost_sync()`.
 
         Raises `TicketClientCapacity` if the process has no free thread or descriptor.
         """

@@ -247,7 +247,18 @@ class Lock(LockBase[Ticket, Options]):
     ...
     ...     report("Sales")
 
-    In a method, use `with`: the decorator recognizes `self`, `cls` and a bound `task` only by their names.
+    This also works with `async def`. The wrapper's signature omits the ticket, so place decorators that inspect
+    signatures (FastAPI, click) above it. Name the first parameter `ticket`. In a method, or a function whose first
+    argument a framework supplies, use `with` instead. Celery tasks have their own decorator, in `ticketing.celery`.
+
+    For compatibility, the decorator guesses from parameter names that the ticket comes second: after `self`, `cls` or
+    a name that ends in `task`, and after `request`, `ctx`, `context` or `this` if the second parameter is `ticket`,
+    `tickets` or `leadership`.
+
+    The lock is released when the function returns. A generator function, or a `def` that returns a coroutine, would run
+    later, so it raises `TypeError`. Any other returned generator, coroutine or unfinished future emits a `TicketWarning`.
+
+    Each `with` block needs its own `Lock`. Sharing one between tasks or threads raises `RuntimeError`.
 
     Acquiring raises the same errors as `TicketBroker.acquire`. The lock is released on
     block exit, and the block's result or exception is preserved. An exception first causes a stop request,
@@ -259,7 +270,15 @@ class Lock(LockBase[Ticket, Options]):
 
     With `keep`, the lease is auto-renewed while the block runs, as by `Ticket.keep`. Either signal
     then also cancels the task of an `async with` block or a decorated `async def`, as
-    `asyncio.timeout` does, and the block raises `TicketNotHeld`.
+    `asyncio.timeout` does, and the block raises `TicketNotHeld`. A stop request cancels the task once. A loss
+    cancels it every 0.1 to 1.6 s until the block ends, also in cleanup code. A `lock` block that ends normally
+    after a loss reports it as a warning or a failed release.
+
+    Python 3.10 does not count cancellations, so there `TicketNotHeld` also replaces a concurrent cancellation of
+    your own: await cancelled tasks before you close the client.
+
+    `TicketNotHeld` does not mean that nothing was written. A thread of the cancelled block can still commit until a
+    later holder passes the fence, so make retries idempotent.
 
     If an async block is cancelled while its `asyncio.to_thread` or `run_in_executor` jobs are
     running, they get a stop request, and the lock is released when the last one returns.

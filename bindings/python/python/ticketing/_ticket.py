@@ -88,7 +88,8 @@ class Tickets(TicketBase):
     """Multiple held locks, returned by `TicketBroker.acquire_all` or by `lock` with multiple keys.
 
     Use it like a `Ticket`: in `async with` or `with`, or with `release`, which releases
-    all locks and reports those that were no longer held. `remaining` is the shortest
+    all locks and reports those that were no longer held: its error describes one lock, and lists
+    the rest in `others`. `keep`, `renew` and `detach` also apply to all locks. `remaining` is the shortest
     remaining lease, and a loss is reported as soon as any lock is lost.
 
     Each lock has its own fencing token. For data protected by two locks, store both

@@ -34,6 +34,16 @@ require_relative 'ticketing/broker'
 #
 # A Broker is thread-safe. Blocking calls behave like any other IO: other threads run, and timeouts, signals
 # and fiber schedulers work.
+#
+# Timeout.timeout, Thread#raise and Thread#kill interrupt a waiting call. Each such call uses two file descriptors,
+# which later calls reuse. If none are free, it polls every 10 ms.
+#
+# A client keeps working in a forked child (Puma, Unicorn, Resque, Sidekiq, Process.fork), without hooks. Tickets and
+# pending acquires stay with the parent, and raise Forked in the child. To hand a lock over, use Ticket#detach and
+# Broker#adopt.
+#
+# An argument of the wrong type raises TypeError. Tokens are Integers of up to 64 bits. The client writes a warning to
+# standard error if an election has no server, a credential file is unusable, or a lock is left to expire.
 module Ticketing
   # Creates a Broker from +TICKETING_SERVERS+ and the other <tt>TICKETING_*</tt> connection variables in ENV. The
   # arguments are the settings of Broker.new that have no variable.

@@ -1,6 +1,6 @@
 # frozen_string_literal: true
 
-# The guide's ActiveRecord recipe on PostgreSQL, and ActiveSupport's JSON. `cargo xtask active-record` runs it.
+# The manual's ActiveRecord recipe on PostgreSQL, and ActiveSupport's JSON. `cargo xtask active-record` runs it.
 
 require 'active_record'
 require 'active_support/json'
@@ -11,7 +11,7 @@ def code_block(page, language, pattern)
   File.read(File.join(REPOSITORY, page)).scan(/^```#{language}\n(.*?)^```/m).flatten.grep(pattern).first
 end
 
-eval code_block('docs/ruby.md', 'ruby', /module Locked/) # rubocop:disable Security/Eval
+eval code_block('docs/fencing.md', 'ruby', /module Locked/) # rubocop:disable Security/Eval
 
 databases = IO.popen(['python3', File.join(REPOSITORY, 'tests/fencing/databases.py'), 'postgresql'], 'r+')
 Minitest.after_run { databases.close }

@@ -9,12 +9,11 @@ require_relative 'support'
 class DocsTest < Minitest::Test
   include Support
 
-  PAGES = %w[docs/ruby.md bindings/uniffi/ruby/README.md].freeze
+  PAGES = %w[docs/ruby.md bindings/uniffi/ruby/README.md bindings/uniffi/ruby/reference.md].freeze
 
   PAGES.each do |page|
     define_method("test_the_examples_of_#{page.tr('^a-z', '_')}_run") do
-      # The application test runs the service, and active_record.rb the database recipe.
-      sources = text(page).scan(/^```ruby\n(.*?)^```/m).flatten.grep_v(/require_relative 'work'|ActiveRecord/)
+      sources = text(page).scan(/^```ruby\n(.*?)^```/m).flatten
       refute_empty sources
       address = start_server
       sources.each do |source|

@@ -125,6 +125,10 @@ module Ticketing
     # if the request was sent but no response arrived: do not enter the critical section, and resolve the
     # outcome with Indeterminate#verify. Raises InsufficientLease if the ticket arrives expired or with less
     # than +min_remaining+ left.
+    #
+    # Without a block, keep a reference to the ticket. In <tt>broker.acquire('nightly'); job</tt>, the garbage
+    # collector can release the lock while the job runs. Prefer a block if you expect interruptions: an exception can
+    # arrive before the ticket is assigned, and the lock then stays held until garbage collection or lease expiry.
     def acquire(key, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false, limit: nil,
                 deadline: nil, resolve: false, keep: nil, cancellation: nil, raise_on_release_error: false, &block)
       Scope.hold(block, keep:, cancellation:, raise_on_release_error:, abandon: hold_at_least) do
@@ -200,6 +204,8 @@ module Ticketing
     # a block, returns an Enumerator.
     #
     # Raises the errors of #status, except that it waits through outages after its first result.
+    #
+    # Closing the client ends it with Closed.
     def watch(name)
       name = Native.text('name', name)
       return enum_for(:watch, name) unless block_given?

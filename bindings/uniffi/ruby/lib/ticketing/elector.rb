@@ -3,6 +3,9 @@
 module Ticketing
   # Campaigns on its own thread, and runs a block there during each term as the leader. Returned by Broker#elector.
   # A running elector needs no reference. In a forked child, it is stopped.
+  #
+  # +exit+ in the block ends the term and the process. If the process exits during a term and the block's +ensure+
+  # clause takes over a second, the elector closes its client, so that renewal ends after the +drain_timeout+.
   class Elector
     include ProcessLocal
 
@@ -11,7 +14,7 @@ module Ticketing
     EXIT_GRACE = 1
 
     # The threads of one term. A thread inherits the group of the thread that starts it.
-    class Term < ThreadGroup
+    class Term < ThreadGroup # :nodoc: all
       # +outer+ is the group in which the elector was started, which may be a term of another elector.
       def initialize(outer)
         super()

@@ -73,6 +73,13 @@ module Ticketing
     end
 
     # Like #lost?, but also true after the release, so it suits a thread that can outlive the block.
+    #
+    # A stop request comes from Broker#close, Elector#stop, a Cancellation, #request_stop or #step_down. An exception
+    # from the block, Thread#kill and the end of an elector's term also request a stop, before the release. A return,
+    # +break+ or +throw+ does not, so #lost? stays false, and in Ruby 3.1, Timeout.timeout ends a block with +throw+.
+    #
+    # To hold the lock until such a thread has stopped, call #request_stop and join the thread in an +ensure+ clause
+    # within the block.
     def should_stop?
       monitor.should_stop?
     rescue NotHeld, Forked

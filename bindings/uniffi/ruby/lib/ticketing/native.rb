@@ -2,7 +2,7 @@
 
 module Ticketing
   # Calls into the native library and translates its errors.
-  module Native
+  module Native # :nodoc: all
     ERRORS = TicketingUniffi::TicketError.constants.map { |name| TicketingUniffi::TicketError.const_get(name) }.freeze
     OPTION_TYPES = TicketingUniffi.option_types.to_h { |name, type| [name.to_sym, type.to_sym] }.freeze
 
@@ -125,7 +125,7 @@ module Ticketing
   end
 
   # Prevents the serialization of objects that refer to this process's connections.
-  module ProcessLocal
+  module ProcessLocal # :nodoc: all
     def marshal_dump # :nodoc:
       raise TypeError, "a #{self.class} cannot be marshalled; #detach a ticket to get plain data"
     end

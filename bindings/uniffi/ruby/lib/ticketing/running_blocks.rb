@@ -4,7 +4,7 @@ module Ticketing
   # Keeps the tickets of running blocks from being garbage-collected.
   #
   # A suspended fiber can become unreachable while the threads and timers that its block started still run.
-  module RunningBlocks
+  module RunningBlocks # :nodoc: all
     MIN_SWEEP_SIZE = 1024
 
     # Each operation on it is atomic under the GVL. A mutex could not be used in a signal handler.

@@ -2,7 +2,7 @@
 
 module Ticketing
   # Runs a block under a lock, and cleans up however the wait or the block is interrupted.
-  module Scope
+  module Scope # :nodoc: all
     class << self
       # Starts an acquire by yielding, then runs +block+ with the ticket. Without +block+, returns the ticket.
       #

@@ -4,7 +4,7 @@ module Ticketing
   # A file descriptor on which one thread or fiber waits for a native request. Waiters are reused.
   #
   # The pool has no mutex, so that a signal handler can call the client. Array#pop and #push are atomic.
-  class Waiter
+  class Waiter # :nodoc: all
     # Further waiters are closed after use.
     MAX_IDLE = 16
 

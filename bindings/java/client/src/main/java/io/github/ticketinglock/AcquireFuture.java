@@ -6,7 +6,7 @@ import org.jspecify.annotations.Nullable;
 
 /**
  * A pending acquire. Completing it in any way, such as {@link #cancel} or {@link #orTimeout}, leaves the queue.
- * Cancelling a dependent stage does not.
+ * A timeout of {@code get}, or cancelling a dependent stage, does not.
  */
 public final class AcquireFuture extends GrantFuture<Ticket> {
     /** Queries the position. With a limit, it first changes that of the acquire. */

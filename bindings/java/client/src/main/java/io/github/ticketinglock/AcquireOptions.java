@@ -51,6 +51,9 @@ public final class AcquireOptions {
     /**
      * Keeps the lock held for this long after the grant, at most 250 s. An earlier release returns immediately and
      * takes effect later. A shorter lease is raised to this time.
+     *
+     * <p>For a longer minimum, use {@link TicketBroker#tryAcquire} with {@link #withKeep}, and end the job with {@link
+     * LockHandle#closeAfter}.
      */
     public AcquireOptions withHoldAtLeast(Duration time) {
         return with("hold_at_least", requireNonNull(time, "time"));

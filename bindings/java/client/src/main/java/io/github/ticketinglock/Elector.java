@@ -16,6 +16,9 @@ import org.jspecify.annotations.Nullable;
  * overlap. To end only the current term, call {@link Ticket#stepDown}.
  *
  * <p>The task runs on the elector's thread, which keeps the JVM alive until the elector stops or its client closes.
+ *
+ * <p>The task is signalled through its ticket, without an interrupt. It runs in a {@linkplain LockHandle#enterScope
+ * scope}, so closing the ticket has no effect.
  */
 public final class Elector implements AutoCloseable {
     /** The work of a leader. */
@@ -113,6 +116,9 @@ public final class Elector implements AutoCloseable {
      *
      * <p>While the JVM shuts down, the wait is limited to the client's {@linkplain TicketBroker.Builder#drainTimeout
      * drain timeout}, or to 25 s if none is set. The task then gets a loss, and the lease expires.
+     *
+     * <p>A thread that a shared pool created for the task counts as started by it. To wait there, use {@link
+     * #onStopped}.
      */
     public void stop() throws InterruptedException {
         stop(Duration.ofNanos(Latch.FOREVER));

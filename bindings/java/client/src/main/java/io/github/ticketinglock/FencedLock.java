@@ -21,6 +21,10 @@ import org.jspecify.annotations.Nullable;
  * <p>A view with {@linkplain AcquireOptions#withShared shared} options is a read lock. There are no upgrades: a thread
  * that holds a share gets an {@link IllegalMonitorStateException} from a view that allows fewer holders. Read,
  * permit and exclusive holds are counted separately, and each needs an unlock through a view of its own kind.
+ *
+ * <p>Every acquire {@linkplain AcquireOptions#withResolve resolves} an indeterminate outcome, and a {@code BUSY}
+ * response is thrown. Re-entry also throws after a stop request. The lock is auto-renewed for up to one day, unless its
+ * options or a call of {@code ticket().keep} set another time.
  */
 public final class FencedLock implements Lock {
     static final Duration DEFAULT_KEEP = Duration.ofDays(1);

@@ -21,6 +21,16 @@ import org.jspecify.annotations.Nullable;
  * future starts it in {@link #enter}. {@link #close} ends the block.
  *
  * <p>A handle that is garbage-collected while held logs a warning, and its leases are left to expire.
+ *
+ * <p>An auto-renewed handle that code has {@linkplain GrantFuture received} is not collected, so it holds its locks
+ * until the time limit of the renewal.
+ *
+ * <p>With or without renewal, a loss is reported before the lease expires, and the work must then end immediately.
+ * After a <em>stop request</em>, from {@link #requestStop}, an elector or the client's close, the locks are still held
+ * and the work may finish. {@link #shouldStop} and {@link #onLoss} report both, and {@link #lossReason} and {@link
+ * #lossOnly} only a loss. Polling reads the clock, so it is correct after a pause and while every thread is busy.
+ *
+ * <p>Try-with-resources cannot see a failure: call {@link #requestStop} yourself, or use {@link TicketBroker#hold}.
  */
 public abstract sealed class LockHandle implements AutoCloseable permits Ticket, Tickets {
     static {

@@ -108,6 +108,8 @@ public final class Locks {
      * <p>Cancelling the result, also with {@code orTimeout}, leaves the queue. Once the block has started, it only
      * {@linkplain Ticket#requestStop requests a stop}. If the block's own stage fails, times out or is cancelled, the
      * lock is released right after a stop request.
+     *
+     * <p>So put {@code orTimeout} on the result, and not on that stage.
      */
     public static <T extends @Nullable Object> CompletableFuture<T> withLockAsync(
             TicketBroker broker, String key, AcquireOptions options, Block<? extends CompletionStage<T>, ?> block) {

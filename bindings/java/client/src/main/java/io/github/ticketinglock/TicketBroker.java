@@ -27,6 +27,13 @@ import org.jspecify.annotations.Nullable;
  *
  * <p>A key is 1 to 128 bytes of UTF-8 without a space, CR or LF; see {@link #keyFor}. An interrupted or cancelled
  * acquire leaves the queue, and a grant that still arrives is released.
+ *
+ * <p>The client does not keep the JVM alive, and no shutdown hook closes it. If the JVM exits without a {@link #close},
+ * locks stay held until their leases expire.
+ *
+ * <p>An open client keeps working while the process cannot start threads, although futures then complete up to 200 ms
+ * later. {@link Builder#build}, {@link #subscribe(Consumer)} and {@link Elector#start} need a thread: they throw {@code
+ * CLIENT_CAPACITY}, and can be repeated.
  */
 public final class TicketBroker implements AutoCloseable {
     private final NativeRef client;
@@ -508,7 +515,7 @@ public final class TicketBroker implements AutoCloseable {
             return this;
         }
 
-        /** Enables TLS, and trusts only the CA certificates in this PEM file. */
+        /** Enables TLS, and trusts only the CA certificates in this PEM file, which is read again on each reconnect. */
         public Builder caFile(Path file) {
             caFile = requireNonNull(file, "file").toString();
             return tls();
@@ -575,6 +582,9 @@ public final class TicketBroker implements AutoCloseable {
         /**
          * Sets the executor that completes futures. Default: a small pool of daemon threads that clients share. The SDK
          * uses its own thread for a task that the executor rejects, and for a signal that it delays by over 100 ms.
+         *
+         * <p>The default pool runs a stage with the caller's context class loader, and has separate threads for loss
+         * notifications. Run slow work on another executor, because it would delay other grants.
          */
         public Builder executor(Executor executor) {
             this.executor = requireNonNull(executor, "executor");

@@ -29,7 +29,7 @@ import org.junit.platform.launcher.core.LauncherDiscoveryRequestBuilder;
 import org.junit.platform.launcher.core.LauncherFactory;
 import org.junit.platform.launcher.listeners.SummaryGeneratingListener;
 
-/** Compiles and runs the code blocks of docs/java.md. */
+/** Compiles and runs the code blocks of docs/java.md and of the Javadoc overview. */
 @ExtendWith(TicketingExtension.class)
 class DocsTest {
     private static final String IMPORTS = """
@@ -56,7 +56,11 @@ class DocsTest {
     void javaBlocksRun(TestServer server, @TempDir Path directory) throws Exception {
         List<String> names = new ArrayList<>();
         List<String> arguments = new ArrayList<>(List.of("-cp", System.getProperty("java.class.path")));
-        for (String block : blocks("java")) {
+        List<String> examples = new ArrayList<>(blocks("java"));
+        examples.addAll(find("bindings/java/client/src/main/javadoc/overview.html", "<pre>\\{@code", "}</pre>"));
+        // FencingTest runs the example that needs a database.
+        examples.removeIf(block -> block.contains("Fencing.guard"));
+        for (String block : examples) {
             Optional<MatchResult> declared =
                     Pattern.compile("class (\\w+)").matcher(block).results().findFirst();
             String name = declared.map(it -> it.group(1)).orElse("Block" + names.size());
@@ -109,12 +113,14 @@ class DocsTest {
     }
 
     private static List<String> blocks(String language) throws IOException {
-        List<String> blocks = Pattern.compile("(?ms)^```" + language + "\n(.*?)^```")
-                .matcher(Files.readString(inRepository("docs/java.md")))
+        return find("docs/java.md", "```" + language, "```");
+    }
+
+    private static List<String> find(String page, String start, String end) throws IOException {
+        List<String> blocks = Pattern.compile("(?ms)^" + start + "\n(.*?)^" + end)
+                .matcher(Files.readString(inRepository(page)))
                 .results()
                 .map(it -> it.group(1))
-                // The application test runs the service.
-                .filter(block -> !block.contains("class Service"))
                 .toList();
         assertFalse(blocks.isEmpty());
         return blocks;

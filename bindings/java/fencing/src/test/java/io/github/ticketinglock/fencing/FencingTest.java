@@ -233,30 +233,31 @@ class FencingTest {
 
     @Test
     void thisFileContainsTheDocumentedExample() throws IOException {
-        String page = Files.readString(Path.of(System.getProperty("ticketing.root"), "docs/java-integrations.md"));
-        String example = page.split("```java\n")[1].split("```")[0];
+        String page = Files.readString(Path.of(System.getProperty("ticketing.root"), "docs/java.md"));
+        String example = page.split("## Fencing")[1].split("```java\n")[1].split("```")[0];
         String source = Files.readString(Path.of("src/test/java/io/github/ticketinglock/fencing/FencingTest.java"));
         assertTrue(source.replaceAll("\\s", "").contains(example.replaceAll("\\s", "")), example);
     }
 
     static boolean sell(TicketBroker broker, Connection connection, String buyer) throws Exception {
         connection.setAutoCommit(false);
-        try (Ticket ticket = broker.acquire("seat:12");
-                PreparedStatement update = connection.prepareStatement("UPDATE seats SET buyer = ? WHERE id = 12")) {
-            Fencing.guard(connection, ticket);
-            update.setString(1, buyer);
-            update.executeUpdate();
-            connection.commit();
-            return true;
-        } catch (FencingException error) {
-            if (error.kind() != FencingException.Kind.STALE_TOKEN) {
+        return broker.hold("seat:12", ticket -> {
+            try (PreparedStatement update = connection.prepareStatement("UPDATE seats SET buyer = ? WHERE id = 12")) {
+                Fencing.guard(connection, ticket);
+                update.setString(1, buyer);
+                update.executeUpdate();
+                connection.commit();
+                return true;
+            } catch (FencingException error) {
+                if (error.kind() != FencingException.Kind.STALE_TOKEN) {
+                    throw error;
+                }
+                return false; // a later holder has written
+            } catch (SQLException error) {
+                connection.rollback();
                 throw error;
             }
-            return false; // a later holder has written
-        } catch (SQLException error) {
-            connection.rollback();
-            throw error;
-        }
+        });
     }
 
     private static Grant grant(String key, long token) {

@@ -9,6 +9,7 @@ import kotlin.time.Duration.Companion.hours
 import kotlin.time.Duration.Companion.seconds
 import kotlin.time.toJavaDuration
 import kotlinx.coroutines.CompletableDeferred
+import kotlinx.coroutines.cancelAndJoin
 import kotlinx.coroutines.launch
 import kotlinx.coroutines.runBlocking
 import org.junit.jupiter.api.Assertions.assertEquals
@@ -38,6 +39,11 @@ private suspend fun build(broker: TicketBroker): Int =
 private suspend fun lead(broker: TicketBroker, schedule: suspend (token: Long) -> Unit) =
     broker.campaign("scheduler", "10.0.0.5:8080") { leadership -> schedule(leadership.token()) }
 
+private suspend fun candidate(broker: TicketBroker, schedule: suspend (token: Long) -> Unit) {
+    val elector = broker.coroutineElector("scheduler", "10.0.0.5:8080") { leadership -> schedule(leadership.token()) }
+    elector.runUntilStopped()
+}
+
 private suspend fun follow(broker: TicketBroker, route: (address: String?) -> Unit) =
     broker.watchFlow("scheduler").collect { leader -> route(leader?.value()) }
 
@@ -46,7 +52,7 @@ object QuickStart {
     @JvmStatic fun main(args: Array<String>): Unit = runBlocking { sell() }
 }
 
-/** Runs the examples of docs/kotlin.md. */
+/** Runs the examples of docs/kotlin.md and reference.md. */
 @ExtendWith(TicketingExtension::class)
 @Timeout(120)
 class ManualTest {
@@ -68,6 +74,10 @@ class ManualTest {
             assertEquals("10.0.0.5:8080", address.await())
             follower.cancel()
         }
+        val elected = CompletableDeferred<Long>()
+        val elector = launch { candidate(broker) { elected.complete(it) } }
+        assertTrue(elected.await() > grant.token())
+        elector.cancelAndJoin()
         assertTrue(report(broker) {})
         assertFalse(report(broker) {})
     }
@@ -75,10 +85,10 @@ class ManualTest {
     @Test
     fun `this file contains every example`() {
         val source = File("src/test/kotlin/io/github/ticketinglock/coroutines/ManualTest.kt").readText()
-        val page = File(System.getProperty("ticketing.root"), "docs/kotlin.md").readText()
-        val examples = page.split("```kotlin\n").drop(1).map { it.substringBefore("```") }
-        assertFalse(examples.isEmpty())
-        // The application test runs the service.
-        examples.filter { "fun main" !in it }.forEach { assertTrue(it in source, it) }
+        for (page in listOf(File(System.getProperty("ticketing.root"), "docs/kotlin.md"), File("reference.md"))) {
+            val examples = page.readText().split("```kotlin\n").drop(1).map { it.substringBefore("```") }
+            assertFalse(examples.isEmpty())
+            examples.forEach { assertTrue(it in source, it) }
+        }
     }
 }
