@@ -16,15 +16,21 @@ concurrency:
 jobs:
   build:
     runs-on: ubuntu-latest
-    timeout-minutes: 15
+    timeout-minutes: 30
     steps:
       - uses: actions/checkout@v4
-      - uses: taiki-e/install-action@v2
+      - uses: Swatinem/rust-cache@v2
+      # The runner has Python, Node.js, Java with Maven, and Ruby.
+      - uses: actions/setup-go@v5
         with:
-          tool: mdbook@0.5.2,mdbook-permalinks@2.0.1,lychee@0.23.0
-      - run: mdbook build docs
-      # 404.html uses absolute links, which cannot be checked offline.
-      - run: lychee --offline --include-fragments --no-progress --exclude-path 404.html target/site
+          go-version: "1.26"
+          cache: false
+      # For mdBook and Doxygen.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - run: cargo xtask site
       - uses: actions/upload-pages-artifact@v3
         with:
           path: target/site

@@ -30,6 +30,7 @@ mod paths;
 mod python;
 mod report;
 mod simulation;
+mod site;
 mod status_page;
 mod suite;
 mod test;
@@ -128,6 +129,8 @@ enum Task {
     },
     /// Regenerate docs/settings.md, ticketing.h and the type definitions for Node and Python.
     Docs,
+    /// Build the manual and the API references into target/site, and check their links.
+    Site,
     /// Generate the Kotlin, Swift and Ruby sources into bindings/uniffi/generated.
     Bindings,
     /// Run the manual's installation and deployment instructions (as root on Debian; see CONTRIBUTING.md).
@@ -180,6 +183,7 @@ fn main() -> Result<ExitCode> {
             docs::write()?;
             node::write_types()?;
         }
+        Task::Site => site::build()?,
         Task::Bindings => uniffi::generate()?,
         Task::Version { version } => version::set(&version)?,
         Task::Fuzz { secs } => fuzz::run(secs)?,
