@@ -173,6 +173,9 @@ class TicketBroker {
    * Like `hold`, but skips `fn` if the lock is held. Every other error rejects, including an outage and a
    * `TicketTimeout` that `fn` throws.
    *
+   * With both `wait` and `deadline`, a server that froze less than 2.5 s before the deadline is indistinguishable from
+   * a held lock. The same applies to `tryWithLock`.
+   *
    * @template T
    * @overload
    * @param {string} key
@@ -232,6 +235,14 @@ class TicketBroker {
    * - the signal's reason, if the signal was aborted
    * - `TypeError`: an argument has the wrong type
    *
+   * **Keep a reference to the ticket.** In `await broker.acquire('nightly'); await job();`, the garbage collector can
+   * release the lock while the job runs. A `TicketWarning` then names the key.
+   *
+   * **Await the acquire directly.** The lease keeps running while a ticket sits in a stored promise or in
+   * `Promise.all`. In that case check `remaining()` before you start, as `withLock` does.
+   *
+   * **Await a release** before you acquire the same key again. Requests use several connections and can be reordered.
+   *
    * @overload
    * @param {string} key
    * @param {AcquireOptions} [options]
@@ -268,6 +279,8 @@ class TicketBroker {
    * ```js
    * const both = await broker.acquireAll(['account:7', 'account:12'], { wait: 30, lease: 10 });
    * ```
+   *
+   * The call can be cancelled, but has no queue position.
    *
    * @overload
    * @param {Keys} keys
@@ -333,6 +346,9 @@ class TicketBroker {
    *
    * The release can fail, usually because the lease expired while `fn` was running, in which case another client may
    * have held the lock. That emits a process warning. With `throwOnReleaseError` it throws instead, unless `fn` threw.
+   *
+   * Unlike `hold`, it has the defaults of `acquire`: it does not renew the lease, does not resolve an acquire that gets
+   * no response, and only warns of a loss. If `fn` returns a generator or an Observable, `signal` also aborts.
    *
    * @template T
    * @overload
@@ -440,6 +456,8 @@ class TicketBroker {
    * a loss, an `elector` rejoins automatically. Fence the leader's writes with the ticket.
    *
    * Rejects like `acquire`, and with `TicketUnsupported` if the servers do not support elections.
+   *
+   * A waiting candidate keeps the process alive; the leadership itself does not.
    *
    * @template T
    * @overload
@@ -624,6 +642,9 @@ class TicketBroker {
    * A running `hold`, `withLock`, `await using` or `using` block, or an elector's function, is notified through its signal
    * and has `drainTimeout` to finish; after that, its lease is left to expire. Every other ticket is released, which takes at
    * most 5 s, or 2 s if no server responds. First detach any lock that must outlive the client.
+   *
+   * The call leaves no socket, thread or handle open. After `process.exit` without it, locks can stay held until their
+   * leases expire.
    */
   close() {
     this.#closed ??= this.#bridge.close();

@@ -73,8 +73,8 @@ class Elector {
 
   /**
    * Aborts the function's signal, waits for the function while the lease is renewed, and resigns. A standby stops
-   * immediately. Within the function, `stop` does not wait; to end only the current term, use `Ticket.stepDown`. A second
-   * call, or one before `start`, emits a warning.
+   * immediately. Within the function or a callback that it created, `stop` does not wait; to end only the current term,
+   * use `Ticket.stepDown`. A second call, or one before `start`, emits a warning.
    *
    * Rejects with `TicketTimeout` after `timeout` seconds (default: no limit). The lease then stays renewed until the
    * function exits.

@@ -140,6 +140,9 @@ class Holding {
    *
    * `aborted`, `reason` and `throwIfAborted` read the clock, so they are current even while the event loop is blocked.
    *
+   * A signal from `AbortSignal.any` is updated only by the event loop, so check this one. Until that update, passing
+   * such a signal to `AbortSignal.any` again can throw.
+   *
    * @type {AbortSignal}
    */
   get signal() {
@@ -211,6 +214,8 @@ class Holding {
    * await ticket.release();
    * ```
    *
+   * Auto-renewal does not keep the process alive. CPU-bound code must call `signal.throwIfAborted()` between steps.
+   *
    * @param {number} upTo
    */
   keep(upTo) {
@@ -237,6 +242,8 @@ class Holding {
   /**
    * Ends an `await using` block, like the end of a `withLock` callback. Has no effect if the ticket was released or
    * detached. A failed release does not undo the work, so it only emits a warning, unless `throwOnReleaseError` was set.
+   *
+   * If both the block and the release throw, the language combines the errors in a `SuppressedError`.
    */
   async [Symbol.asyncDispose]() {
     await this.#exitBlock(this.#throwOnReleaseError);

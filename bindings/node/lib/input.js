@@ -4,7 +4,8 @@
 // value is a TicketInvalidInput. The core enforces the service's own limits.
 
 /**
- * TLS options. By default, certificates are verified against the system trust store and the host of each address.
+ * TLS options. By default, certificates are verified against the system trust store and the host of each address. The
+ * client does not use Node's built-in roots or `NODE_EXTRA_CA_CERTS`.
  *
  * @typedef {object} TlsOptions
  * @property {string | undefined} [caFile] A PEM file of certificates to trust instead of the system trust store.
@@ -24,7 +25,8 @@
  * @typedef {object} BrokerOptions
  * @property {string | readonly string[]} addrs The server addresses, as `host:port`. List all nodes of a cluster. A
  *   string can contain several comma-separated addresses. Enclose IPv6 addresses in brackets. The default port is 5225.
- * @property {string | Uint8Array | undefined} [secret] The secret shared with the servers. Default: none.
+ * @property {string | Uint8Array | undefined} [secret] The secret shared with the servers. It is never sent, and is hidden
+ *   when you inspect the client. Default: none.
  * @property {string | undefined} [secretFile] A file with the secret, instead of `secret`. Like `caFile`, it is read again
  *   on each reconnect, so a rotation needs no restart.
  * @property {boolean | TlsOptions | undefined} [tls] `true` enables TLS with the system trust store. Default: plain

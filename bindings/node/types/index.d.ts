@@ -57,6 +57,9 @@ export class TicketBroker {
     /**
      * Like `hold`, but skips `fn` if the lock is held. Every other error rejects, including an outage and a
      * `TicketTimeout` that `fn` throws.
+     *
+     * With both `wait` and `deadline`, a server that froze less than 2.5 s before the deadline is indistinguishable from
+     * a held lock. The same applies to `tryWithLock`.
      */
     tryHold<T>(key: string, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<Attempt<T>>;
     /**
@@ -85,6 +88,14 @@ export class TicketBroker {
      * - `TicketUnsupported`: the servers do not support `shared`, `limit` or a `wait` above 255 s
      * - the signal's reason, if the signal was aborted
      * - `TypeError`: an argument has the wrong type
+     *
+     * **Keep a reference to the ticket.** In `await broker.acquire('nightly'); await job();`, the garbage collector can
+     * release the lock while the job runs. A `TicketWarning` then names the key.
+     *
+     * **Await the acquire directly.** The lease keeps running while a ticket sits in a stored promise or in
+     * `Promise.all`. In that case check `remaining()` before you start, as `withLock` does.
+     *
+     * **Await a release** before you acquire the same key again. Requests use several connections and can be reordered.
      */
     acquire(key: string, options?: AcquireOptions | undefined): Acquire;
     /**
@@ -104,6 +115,8 @@ export class TicketBroker {
      * ```js
      * const both = await broker.acquireAll(['account:7', 'account:12'], { wait: 30, lease: 10 });
      * ```
+     *
+     * The call can be cancelled, but has no queue position.
      */
     acquireAll(keys: Keys, options?: AcquireOptions | undefined): AcquireAll;
     /**
@@ -128,6 +141,9 @@ export class TicketBroker {
      *
      * The release can fail, usually because the lease expired while `fn` was running, in which case another client may
      * have held the lock. That emits a process warning. With `throwOnReleaseError` it throws instead, unless `fn` threw.
+     *
+     * Unlike `hold`, it has the defaults of `acquire`: it does not renew the lease, does not resolve an acquire that gets
+     * no response, and only warns of a loss. If `fn` returns a generator or an Observable, `signal` also aborts.
      */
     withLock<T>(key: string, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
     /**
@@ -168,6 +184,8 @@ export class TicketBroker {
      * a loss, an `elector` rejoins automatically. Fence the leader's writes with the ticket.
      *
      * Rejects like `acquire`, and with `TicketUnsupported` if the servers do not support elections.
+     *
+     * A waiting candidate keeps the process alive; the leadership itself does not.
      */
     campaign<T>(name: string, value: string, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
     /**
@@ -243,6 +261,9 @@ export class TicketBroker {
      * A running `hold`, `withLock`, `await using` or `using` block, or an elector's function, is notified through its signal
      * and has `drainTimeout` to finish; after that, its lease is left to expire. Every other ticket is released, which takes at
      * most 5 s, or 2 s if no server responds. First detach any lock that must outlive the client.
+     *
+     * The call leaves no socket, thread or handle open. After `process.exit` without it, locks can stay held until their
+     * leases expire.
      */
     close(): Promise<void>;
     /** Calls `close`, for `await using`. */
@@ -264,7 +285,8 @@ export type BrokerOptions = {
      */
     addrs: string | readonly string[];
     /**
-     * The secret shared with the servers. Default: none.
+     * The secret shared with the servers. It is never sent, and is hidden
+     * when you inspect the client. Default: none.
      */
     secret?: string | Uint8Array | undefined;
     /**
@@ -309,7 +331,8 @@ export type BrokerOptions = {
 };
 
 /**
- * TLS options. By default, certificates are verified against the system trust store and the host of each address.
+ * TLS options. By default, certificates are verified against the system trust store and the host of each address. The
+ * client does not use Node's built-in roots or `NODE_EXTRA_CA_CERTS`.
  */
 export type TlsOptions = {
     /**
@@ -379,6 +402,9 @@ export class Ticket {
      * It never aborts after the lock is released. This is the signal that `hold` and `withLock` pass to their callback.
      *
      * `aborted`, `reason` and `throwIfAborted` read the clock, so they are current even while the event loop is blocked.
+     *
+     * A signal from `AbortSignal.any` is updated only by the event loop, so check this one. Until that update, passing
+     * such a signal to `AbortSignal.any` again can throw.
      */
     get signal(): AbortSignal;
     /**
@@ -425,6 +451,8 @@ export class Ticket {
      * await writeReport({ signal });
      * await ticket.release();
      * ```
+     *
+     * Auto-renewal does not keep the process alive. CPU-bound code must call `signal.throwIfAborted()` between steps.
      */
     keep(upTo: number): Kept;
     /**
@@ -438,6 +466,8 @@ export class Ticket {
     /**
      * Ends an `await using` block, like the end of a `withLock` callback. Has no effect if the ticket was released or
      * detached. A failed release does not undo the work, so it only emits a warning, unless `throwOnReleaseError` was set.
+     *
+     * If both the block and the release throw, the language combines the errors in a `SuppressedError`.
      */
     [Symbol.asyncDispose](): Promise<void>;
     /** Ends a `using` block. Releases the lock in the background, and warns only of a loss that a signal reported. */
@@ -630,6 +660,9 @@ export class Tickets {
      * It never aborts after the lock is released. This is the signal that `hold` and `withLock` pass to their callback.
      *
      * `aborted`, `reason` and `throwIfAborted` read the clock, so they are current even while the event loop is blocked.
+     *
+     * A signal from `AbortSignal.any` is updated only by the event loop, so check this one. Until that update, passing
+     * such a signal to `AbortSignal.any` again can throw.
      */
     get signal(): AbortSignal;
     /**
@@ -676,6 +709,8 @@ export class Tickets {
      * await writeReport({ signal });
      * await ticket.release();
      * ```
+     *
+     * Auto-renewal does not keep the process alive. CPU-bound code must call `signal.throwIfAborted()` between steps.
      */
     keep(upTo: number): Kept;
     /**
@@ -689,6 +724,8 @@ export class Tickets {
     /**
      * Ends an `await using` block, like the end of a `withLock` callback. Has no effect if the ticket was released or
      * detached. A failed release does not undo the work, so it only emits a warning, unless `throwOnReleaseError` was set.
+     *
+     * If both the block and the release throw, the language combines the errors in a `SuppressedError`.
      */
     [Symbol.asyncDispose](): Promise<void>;
     /** Ends a `using` block. Releases the lock in the background, and warns only of a loss that a signal reported. */
@@ -821,8 +858,8 @@ export interface Elector {
     start(): this;
     /**
      * Aborts the function's signal, waits for the function while the lease is renewed, and resigns. A standby stops
-     * immediately. Within the function, `stop` does not wait; to end only the current term, use `Ticket.stepDown`. A second
-     * call, or one before `start`, emits a warning.
+     * immediately. Within the function or a callback that it created, `stop` does not wait; to end only the current term,
+     * use `Ticket.stepDown`. A second call, or one before `start`, emits a warning.
      *
      * Rejects with `TicketTimeout` after `timeout` seconds (default: no limit). The lease then stays renewed until the
      * function exits.
