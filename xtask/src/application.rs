@@ -17,6 +17,13 @@ const FRAMEWORKS: [Service; 2] = [Service::Spring, Service::Gocron];
 /// Enough to apply every kind of event to both frameworks.
 const FRAMEWORK_EVENTS: usize = 40;
 
+/// Selects another build of the server.
+const SERVER_VARIABLE: &str = "TICKETING_SERVER_BIN";
+
+/// A large young generation takes hours to fill at the load of the soak test, which would look like a leak.
+const SMALL_HEAPS: [(&str, &str); 2] =
+    [("JAVA_TOOL_OPTIONS", "-Xms8m -Xmn2m"), ("NODE_OPTIONS", "--max-semi-space-size=1")];
+
 const SPRING_CLASSPATH: &str = "spring/target:../../bindings/java/spring-boot-starter/target/classes:\
                                 $(cat ../../bindings/java/spring-boot-starter/target/classpath)";
 
@@ -43,9 +50,21 @@ pub(crate) struct Options {
     /// Run the long form of `--hold`.
     #[arg(long, requires = "hold")]
     long: bool,
+    /// Run services and holders for this many minutes, and check that their resource usage levels off.
+    #[arg(long, value_name = "MINUTES", conflicts_with_all = ["events", "only", "membership", "hold"])]
+    soak: Option<u32>,
 }
 
 impl Options {
+    /// The holders that run alongside the services in the soak test.
+    fn holders(&self) -> Vec<Service> {
+        let mut services = self.services();
+        services.extend(services.contains(&Service::Rust).then_some(Service::RustBlocking));
+        // The CLI's holder starts a process for each call, so it cannot leak.
+        services.retain(|&it| self.soak.is_some() && it.exists(true) && it != Service::Cli);
+        services
+    }
+
     fn services(&self) -> Vec<Service> {
         let languages = Service::value_variants().iter().copied().filter(|it| !FRAMEWORKS.contains(it));
         let languages = languages.filter(|it| it.exists(self.hold));
@@ -220,13 +239,17 @@ fn run(options: &Options) -> Result<()> {
         "rust-blocking runs only with --hold, and spring and gocron only without it"
     );
     options.services().iter().try_for_each(|service| service.build(options.hold))?;
+    options.holders().iter().try_for_each(|holder| holder.build(true))?;
     let mut test = Command::new(paths::program("ticketing-application")?);
     test.current_dir(paths::root().join("tests/application"))
         .stdin(Stdio::null())
         .env("TARGET", paths::target("")?)
         .env("GEMS", uniffi::gem_home()?)
         .env("PYTHON", python::Venv::new(python::TEST_VENV)?.program("python"))
-        .env("TICKETING_SERVER_BIN", paths::program("ticketing-server")?)
+        .env(
+            SERVER_VARIABLE,
+            env::var_os(SERVER_VARIABLE).unwrap_or(paths::program("ticketing-server")?.into()),
+        )
         .env("TICKETING_BIN", paths::program("ticketing")?)
         .args(options.seed.map(|seed| format!("--seed={seed}")))
         .args(options.events.map(|events| format!("--events={events}")))
@@ -235,5 +258,11 @@ fn run(options: &Options) -> Result<()> {
         .args(options.long.then_some("--long"))
         .args(options.only.iter().map(|events| format!("--only={events}")))
         .args(options.services().iter().map(|service| service.argument(options.hold)));
+    if let Some(minutes) = options.soak {
+        test.envs(SMALL_HEAPS)
+            .args([&format!("--soak={minutes}"), "--samples"])
+            .arg(paths::target("application")?.join("soak.csv"))
+            .args(options.holders().iter().map(|holder| format!("--holder={}", holder.argument(true))));
+    }
     cargo::run(&mut test)
 }

@@ -11,7 +11,7 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 
 use crate::check;
 use crate::record::{End, Exit, Impact, KEYS, Work, limit};
-use crate::servers::Servers;
+use crate::servers::{Servers, Topology};
 use crate::service::{Scope, Service};
 use crate::store::Store;
 
@@ -20,23 +20,41 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Deployment {
     pub(crate) services: Vec<Service>,
+    /// The holders that run alongside the services in the soak test. No event targets them.
+    pub(crate) holders: Vec<Service>,
     pub(crate) servers: Servers,
     pub(crate) store: Arc<Store>,
     /// The services have their own process groups, so Ctrl-C must unwind to stop them.
     is_interrupted: Arc<AtomicBool>,
+    next_check: Instant,
 }
 
 impl Deployment {
-    pub(crate) fn start(commands: &[(String, String)], directory: &Path, is_standalone: bool) -> Self {
+    pub(crate) fn start(
+        services: &[(String, String)],
+        holders: &[(String, String)],
+        directory: &Path,
+        topology: Topology,
+    ) -> Self {
         let is_interrupted = Arc::default();
         for signal in [SIGINT, SIGTERM] {
             signal_hook::flag::register(signal, Arc::clone(&is_interrupted)).unwrap();
         }
         let store = thread::spawn(Store::start);
-        let (servers, store) = (Servers::start(directory, is_standalone), store.join().unwrap());
-        let services =
-            commands.iter().map(|(name, run)| Service::start(name, run, &servers, store.address, directory));
-        Self { services: services.collect(), servers, store, is_interrupted }
+        let (servers, store) = (Servers::start(directory, topology), store.join().unwrap());
+        let start = |name: &str, command| Service::start(name, command, &servers, store.address, directory);
+        let services = services.iter().map(|(name, command)| start(name, command)).collect();
+        let holders = holders.iter().map(|(name, command)| start(&format!("{name}.hold"), command)).collect();
+        Self { services, holders, servers, store, is_interrupted, next_check: Instant::now() }
+    }
+
+    /// Checks the record. That of a soak test is long, so its checks may take only 2% of the time.
+    fn check(&mut self) {
+        let (state, start) = (self.store.state(), Instant::now());
+        if !state.is_paced || start >= self.next_check {
+            assert_none(&check::violations(&state.record));
+            self.next_check = start + start.elapsed() * 50;
+        }
     }
 
     /// Polls for a condition, and fails at the first violation.
@@ -46,8 +64,10 @@ impl Deployment {
         loop {
             let is_met = condition(self);
             assert!(!self.is_interrupted.load(Ordering::Relaxed), "interrupted while waiting for {what}");
-            assert_none(&check::violations(&self.store.state().record));
-            for service in self.services.iter_mut().filter(|service| !service.may_exit) {
+            self.check();
+            for service in
+                self.services.iter_mut().chain(&mut self.holders).filter(|service| !service.may_exit)
+            {
                 if let Some(status) = service.exit_status() {
                     panic!("{} exited unexpectedly: {status}", service.name);
                 }

@@ -179,7 +179,7 @@ pub(crate) fn stall(link: &Proxy, is_stalled: bool) {
 }
 
 pub(crate) fn links(deployment: &Deployment) -> impl Iterator<Item = &Proxy> {
-    deployment.services.iter().flat_map(|service| &service.links)
+    deployment.services.iter().chain(&deployment.holders).flat_map(|service| &service.links)
 }
 
 fn rotation(deployment: &mut Deployment) {

@@ -28,10 +28,13 @@ const CALLERS: usize = 3;
 struct Test<'a> {
     deployment: &'a mut Deployment,
     start: Instant,
+    holders: Vec<String>,
+    /// Part of every key, so that no round reuses one.
+    round: usize,
 }
 
 pub(crate) fn run(deployment: &mut Deployment, is_long: bool) {
-    let mut test = Test { deployment, start: Instant::now() };
+    let mut test = Test { holders: deployment.names(), deployment, start: Instant::now(), round: 0 };
     // Every client connects here, so that no `try_hold` depends on the duration of its startup.
     test.circulate(|deployment| deployment.wait_progress(&[EXCLUSIVE]));
     test.run_job_once();
@@ -48,7 +51,20 @@ pub(crate) fn run(deployment: &mut Deployment, is_long: bool) {
     deployment.audit();
 }
 
+/// Applies the phases that need no fault to the holders of the soak test.
+pub(crate) fn run_round(deployment: &mut Deployment, round: usize, start: Instant) {
+    let holders = deployment.holders.iter().map(|holder| holder.name.clone()).collect();
+    let mut test = Test { deployment, start, holders, round };
+    test.lose("released", Servers::release);
+    test.lose("revoked", Servers::force_release);
+    test.run_job_once();
+}
+
 impl Test<'_> {
+    fn key(&self, phase: &str, holder: &str) -> String {
+        format!("{phase}:{holder}:{}", self.round)
+    }
+
     fn announce(&self, phase: &str) {
         println!("{:6.1} s  {phase}", self.start.elapsed().as_secs_f64());
     }
@@ -56,8 +72,7 @@ impl Test<'_> {
     /// Requests a call from each holder, on its own key. Returns their IDs.
     fn request(&self, phase: &str, mode: Mode) -> Vec<usize> {
         let calls = &mut self.deployment.store.state().calls;
-        let names = self.deployment.services.iter().map(|service| &service.name);
-        names.map(|name| calls.request(name, &format!("{phase}:{name}"), mode)).collect()
+        self.holders.iter().map(|name| calls.request(name, &self.key(phase, name), mode)).collect()
     }
 
     /// Starts a pinned block in each holder, and returns that work.
@@ -101,8 +116,9 @@ impl Test<'_> {
             self.wait_each(&ids, "return", |call| call.has_returned);
         }
         let record = &self.deployment.store.state().record;
-        for name in self.deployment.names() {
-            let runs = record.work.iter().filter(|work| work.grant.key == format!("job:{name}")).count();
+        for name in &self.holders {
+            let key = self.key("job", name);
+            let runs = record.work.iter().filter(|work| work.grant.key == key).count();
             assert_eq!(runs, 1, "{name} ran its job {runs} times");
         }
     }
@@ -116,7 +132,7 @@ impl Test<'_> {
 
     /// Releases the locks of running blocks, and lets another holder write under each before they return.
     fn lose(&mut self, phase: &str, release: fn(&Servers, &Grant)) {
-        let (work, names) = (self.pin_for_loss(phase), self.deployment.names());
+        let (work, names) = (self.pin_for_loss(phase), self.holders.clone());
         let mut successors = Vec::new();
         for (&index, successor) in work.iter().zip(names.iter().cycle().skip(1)) {
             let grant = self.deployment.work(index).grant;

@@ -14,17 +14,20 @@ mod record;
 mod schedule;
 mod servers;
 mod service;
+mod soak;
 mod store;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use clap::Parser;
 
 use deployment::Deployment;
 use record::KEYS;
 use schedule::Event;
+use servers::Topology;
 
 /// Runs services against a three-node cluster and PostgreSQL, with injected faults.
 #[derive(Parser)]
@@ -47,6 +50,15 @@ struct Options {
     /// Run the long form of `--hold`.
     #[arg(long, requires = "hold")]
     long: bool,
+    /// Run the soak test for this many minutes.
+    #[arg(long, value_name = "MINUTES", conflicts_with_all = ["events", "only", "membership", "hold"])]
+    soak: Option<u32>,
+    /// The file to which the soak test writes its samples.
+    #[arg(long, value_name = "FILE", default_value = "soak.csv", requires = "soak")]
+    samples: PathBuf,
+    /// A holder that runs alongside the services in the soak test.
+    #[arg(long = "holder", value_name = "NAME=COMMAND", value_parser = parse_service, requires = "soak")]
+    holders: Vec<(String, String)>,
     /// The services. Each command is a simple shell command.
     #[arg(required = true, value_name = "NAME=COMMAND", value_parser = parse_service)]
     services: Vec<(String, String)>,
@@ -60,7 +72,12 @@ fn parse_service(text: &str) -> Result<(String, String), &'static str> {
 fn main() -> ExitCode {
     let options = Options::parse();
     let directory = tempfile::TempDir::with_prefix("ticketing-application-").expect("a temporary directory");
-    let mut deployment = Deployment::start(&options.services, directory.path(), options.membership);
+    let topology = match options {
+        Options { membership: true, .. } => Topology::Standalone,
+        Options { soak: Some(_), .. } => Topology::Soak,
+        _ => Topology::Cluster,
+    };
+    let mut deployment = Deployment::start(&options.services, &options.holders, directory.path(), topology);
     if catch_unwind(AssertUnwindSafe(|| run(&options, &mut deployment))).is_ok() {
         return ExitCode::SUCCESS;
     }
@@ -72,6 +89,8 @@ fn run(options: &Options, deployment: &mut Deployment) {
     let start = Instant::now();
     if options.hold {
         hold::run(deployment, options.long);
+    } else if let Some(minutes) = options.soak {
+        soak::run(deployment, options.seed, Duration::from_mins(minutes.into()), &options.samples);
     } else if options.membership {
         membership::run(deployment);
         deployment.finish();
@@ -98,6 +117,7 @@ fn replay_command(options: &Options) -> String {
     let names: Vec<_> = options.services.iter().map(|(name, _)| name.as_str()).collect();
     let form = if options.hold { "--hold".to_owned() } else { format!("--seed {}", options.seed) };
     let mut command = format!("cargo xtask application {form} --services {}", names.join(","));
+    command.extend(options.soak.map(|minutes| format!(" --soak {minutes}")));
     command.extend(options.long.then_some(" --long"));
     command.extend(options.events.map(|events| format!(" --events {events}")));
     command.extend(options.only.iter().map(|event| format!(" --only {event}")));

@@ -109,7 +109,7 @@ impl fmt::Display for Record {
         let mut add =
             |service, name, count| *totals.entry(service).or_default().entry(name).or_default() += count;
         for work in &self.work {
-            // The key of a holder ends with its name.
+            // The key of a holder starts with its phase.
             let (kind, _) = work.grant.key.split_once(':').unwrap_or((&work.grant.key, ""));
             add(&work.service, format!("blocks.{kind}"), 1);
             add(&work.service, "losses".to_owned(), usize::from(work.allowed == Impact::Loss));
@@ -121,7 +121,7 @@ impl fmt::Display for Record {
         }
         for (service, counts) in totals {
             let counts: Vec<_> = counts.iter().map(|(name, count)| format!("{name}={count}")).collect();
-            writeln!(f, "{service:15} {}", counts.join(" "))?;
+            writeln!(f, "{service:20} {}", counts.join(" "))?;
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use rustix::process::Pid;
 use serde_json::Value;
 use ticketing::blocking::TicketBroker;
 use ticketing_chaos::{Cluster, ClusterBuilder, Host, Network};
@@ -20,7 +21,19 @@ const CLIENT_SECRET: &str = "client.secret";
 /// Five members, and new hosts for three of them.
 const HOSTS: usize = 8;
 
+/// The only node that the soak test restarts, and its member name.
+const RESTARTED: (Host, &str) = (Host(2), "c");
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Topology {
+    Standalone,
+    Cluster,
+    /// A cluster in which two nodes never restart.
+    Soak,
+}
+
 pub(crate) struct Servers {
+    topology: Topology,
     cluster: Cluster,
     builder: ClusterBuilder,
     directory: PathBuf,
@@ -28,16 +41,22 @@ pub(crate) struct Servers {
 }
 
 impl Servers {
-    pub(crate) fn start(directory: &Path, is_standalone: bool) -> Self {
+    pub(crate) fn start(directory: &Path, topology: Topology) -> Self {
         for file in [SERVER_SECRETS, CLIENT_SECRET] {
             fs::write(directory.join(file), secret(0)).unwrap();
         }
         let builder =
             Cluster::builder().durable().stable_leader().client_secret_file(directory.join(SERVER_SECRETS));
         let network = Network::loopback(HOSTS);
-        let cluster =
-            if is_standalone { builder.start_standalone_on(network) } else { builder.start_on(network) };
-        Self { cluster, builder, directory: directory.to_owned(), rotations: 0 }
+        let cluster = match topology {
+            Topology::Standalone => builder.start_standalone_on(network),
+            Topology::Cluster => builder.start_on(network),
+            // With their default sizes, the log and the history would still be filling at the end.
+            Topology::Soak => {
+                builder.clone().arg("--log-memory=262144").arg("--history=200").start_on(network)
+            }
+        };
+        Self { topology, cluster, builder, directory: directory.to_owned(), rotations: 0 }
     }
 
     pub(crate) fn change(&mut self, change: fn(&mut Cluster, &ClusterBuilder)) {
@@ -125,8 +144,37 @@ impl Servers {
         assert!(is_done || !self.leases_of(key).contains_key(token), "the forced release failed: {output}");
     }
 
+    /// The names and processes of the nodes that never restart.
+    pub(crate) fn survivors(&self) -> impl Iterator<Item = (String, Pid)> {
+        let hosts = self.cluster.hosts().filter(|&host| !self.may_restart(host));
+        hosts.map(|host| (name(host), self.cluster.server(host).pid()))
+    }
+
+    pub(crate) fn data_directories(&self) -> impl Iterator<Item = (String, PathBuf)> {
+        self.cluster.hosts().map(|host| (name(host), self.cluster.data_dir(host.0)))
+    }
+
+    fn may_restart(&self, host: Host) -> bool {
+        self.topology != Topology::Soak || host == RESTARTED.0
+    }
+
+    /// Transfers leadership if the leader must not restart. Returns the leader.
+    fn restartable_leader(&self) -> Host {
+        let mut leader = self.cluster.wait_leader();
+        wait_until("the transfer of leadership", TIMEOUT, || {
+            if !self.may_restart(leader) {
+                let _ = self
+                    .cluster
+                    .run(leader, &["transfer", RESTARTED.1, "--admin", &self.cluster.admin(leader)]);
+                leader = self.cluster.wait_leader();
+            }
+            self.may_restart(leader)
+        });
+        leader
+    }
+
     pub(crate) fn crash_leader(&mut self) {
-        let leader = self.cluster.wait_leader();
+        let leader = self.restartable_leader();
         self.save_log(leader);
         self.cluster.node(leader).kill();
         self.cluster.wait_leader();
@@ -135,7 +183,11 @@ impl Servers {
     }
 
     pub(crate) fn rolling_restart(&mut self) {
+        self.restartable_leader();
         for host in self.cluster.hosts() {
+            if !self.may_restart(host) {
+                continue;
+            }
             self.save_log(host);
             self.cluster.node(host).restart_with(None);
             self.cluster.wait_all_voters();
@@ -184,6 +236,10 @@ impl Drop for Servers {
             }
         }
     }
+}
+
+fn name(host: Host) -> String {
+    format!("server-{}", host.0)
 }
 
 fn secret(number: usize) -> String {

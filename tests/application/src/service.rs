@@ -73,6 +73,10 @@ impl Service {
         self.process.try_wait().unwrap()
     }
 
+    pub(crate) fn processes(&self) -> Vec<Pid> {
+        tree(Pid::from_child(&self.process))
+    }
+
     pub(crate) fn signal(&mut self, signal: Signal, scope: Scope) {
         self.may_exit |= [Signal::TERM, Signal::KILL].contains(&signal);
         let pid = Pid::from_child(&self.process);

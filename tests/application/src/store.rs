@@ -18,6 +18,9 @@ use crate::record::{End, Error, Grant, Impact, KEYS, Record, Work};
 /// The duration of a step, except for the last one.
 const STEP: Duration = Duration::from_millis(50);
 
+/// The duration of every step while the load is paced.
+const PACED_STEP: Duration = Duration::from_millis(400);
+
 pub(crate) struct Store {
     pub(crate) address: SocketAddr,
     pub(crate) database: Database,
@@ -35,6 +38,8 @@ pub(crate) struct State {
     pub(crate) stopping: Vec<String>,
     /// The current event is a crash of the cluster's leader.
     pub(crate) leader_crashes: bool,
+    /// The load of the soak test: work is slower, and idle callers get calls on new keys at a steady rate.
+    pub(crate) is_paced: bool,
     pub(crate) calls: Calls,
 }
 
@@ -115,7 +120,9 @@ impl Store {
     fn step(&self, index: usize, is_stopping: bool) -> &'static str {
         self.state().record.work[index].saw_stop |= is_stopping;
         self.write(index);
-        if self.state().running[&index].is_pinned {
+        if self.state().is_paced {
+            thread::sleep(PACED_STEP);
+        } else if self.state().running[&index].is_pinned {
             thread::sleep(STEP);
         }
         let mut state = self.state();

@@ -8,6 +8,9 @@ use crate::record::{EXCLUSIVE, End, Grant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
+/// The idle time of a caller while the load is paced.
+const PACED_INTERVAL: Duration = Duration::from_secs(2);
+
 /// Longer than a service's step, because every holder has pinned work at the same time.
 const WRITE_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -15,6 +18,8 @@ const WRITE_INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) enum Mode {
     /// A `hold` whose block ends after one write.
     Short,
+    /// A `hold` whose block ends immediately.
+    Empty,
     /// A `hold` whose work is pinned.
     Pinned,
     /// A `try_hold` whose block ends after one write.
@@ -71,14 +76,22 @@ impl Store {
             if let Some(call) = self.state().calls.take(service) {
                 return call;
             }
-            thread::sleep(POLL_INTERVAL);
+            let is_paced = self.state().is_paced;
+            thread::sleep(if is_paced { PACED_INTERVAL } else { POLL_INTERVAL });
+            let mut state = self.state();
+            if state.is_paced {
+                let key = format!("unique:{}", state.calls.all.len());
+                state.calls.request(service, &key, Mode::Empty);
+            }
         }
     }
 
     /// Writes on behalf of a block for as long as its work is pinned, even if its holder is paused.
     pub(super) fn run_block(&self, id: usize, token: u64) {
         let index = self.state().start_block(id, token);
-        self.write(index);
+        if self.state().calls.all[id].mode != Mode::Empty {
+            self.write(index);
+        }
         while self.state().running[&index].is_pinned {
             thread::sleep(WRITE_INTERVAL);
             self.write(index);
