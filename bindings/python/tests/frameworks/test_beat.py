@@ -39,8 +39,9 @@ def test_successor_sends_only_recent_unclaimed_firings(
     class Scheduler(StandbyScheduler, base):  # type: ignore[misc]
         lock_broker, lock_key = broker, "beat"
 
-        def send_task(self, *_: object, **__: object) -> None:
+        def send_task(self, *_: object, **__: object) -> Mock:
             sent.append((now - noon).seconds)
+            return Mock()
 
     # The clock at each tick of each term, in seconds since noon. The third leader's clock is late.
     terms = [[-1, 1], [2], [-5, 3], [3630, 3631], [7300, 10_799, 10_801, 10_802], [10_803]]
@@ -78,8 +79,9 @@ def test_delayed_tick_sends_the_latest_firing_and_only_as_leader(
     class Scheduler(StandbyScheduler):
         lock_broker, lock_key = broker, "beat"
 
-        def send_task(self, *_: object, **__: object) -> None:
+        def send_task(self, *_: object, **__: object) -> Mock:
             sent.append(clock[0].minute)
+            return Mock()
 
     class Delayed(Scheduler):
         @property
@@ -120,6 +122,35 @@ def test_catch_up_is_unaffected_by_daylight_saving_time(
     assert Scheduler.send_task.called == is_sent
 
 
+@pytest.mark.parametrize(("zone", "hour", "minute"), [("Europe/Berlin", 13, 0), ("Asia/Kolkata", 17, 30), ("America/Denver", 5, 0)])
+def test_crontab_fires_in_the_time_zone_of_the_application(
+    broker: TicketBroker, zone: str, hour: int, minute: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each of these local times is noon in UTC."""
+    noon = now = datetime(2030, 1, 1, 12, tzinfo=timezone.utc)
+    monkeypatch.setattr(Celery, "now", lambda app: now.astimezone(app.timezone))
+    app = Celery(broker="memory://")
+    daily = schedules.crontab(hour=hour, minute=minute)
+    app.conf.update(timezone=zone, beat_schedule={"daily": {"task": "job", "schedule": daily}})
+    sent: list[float] = []
+
+    class Scheduler(StandbyScheduler):
+        lock_broker, lock_key = broker, "beat"
+
+        def send_task(self, *_: object, **__: object) -> Mock:
+            sent.append((now - noon).total_seconds())
+            return Mock()
+
+    day = 24 * 3600
+    for ticks in [-5, 1], [2, day // 2, day - 5], [day + 5], [day + 10]:
+        with closing(Scheduler(app)) as scheduler:
+            eventually(partial(getattr, scheduler._elector, "is_leader"))
+            for secs in ticks:
+                now = noon + timedelta(seconds=secs)
+                scheduler.tick()
+    assert sent == [1, day + 5]
+
+
 @pytest.mark.parametrize("base", [beat.Scheduler, beat.PersistentScheduler])
 @pytest.mark.parametrize("is_cron", [False, True])
 def test_restart_sends_a_recent_firing_once(
@@ -134,8 +165,9 @@ def test_restart_sends_a_recent_firing_once(
     class Scheduler(StandbyScheduler, base):  # type: ignore[misc]
         lock_broker, lock_key = broker, "beat"
 
-        def send_task(self, *_: object, **__: object) -> None:
+        def send_task(self, *_: object, **__: object) -> Mock:
             sent.append((now - noon).seconds)
+            return Mock()
 
     for secs in -5, 5, 10, 3700:
         now = noon + timedelta(seconds=secs)

@@ -3,21 +3,25 @@
 from __future__ import annotations
 
 import gc
+import sys
 import warnings
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 import pytest
-import tooz
 import trustme
 from project import Project
 from support import TIMEOUT, Server, eventually, is_free
 from ticketing import TicketBroker
 
+if sys.version_info < (3, 11):
+    pytest.skip("tooz requires Python 3.11", allow_module_level=True)
+
 with warnings.catch_warnings():
     # tooz imports eventlet, which emits deprecation warnings.
     warnings.simplefilter("ignore")
+    import tooz
     from tooz import coordination
 
 

@@ -120,6 +120,8 @@ class StandbyScheduler(Scheduler):
             entry.last_run_at = oldest if is_unknown else max(maybe_make_aware(entry.last_run_at), oldest)
             if interval := _interval(entry):
                 entry.last_run_at = _floor(entry.last_run_at, interval)
+            elif isinstance(entry.schedule, schedules.crontab):
+                entry.last_run_at = _in_zone(entry.last_run_at, entry.schedule)
         super().populate_heap(*args, **kwargs)
 
     def is_due(self, entry: Any) -> tuple[bool, float]:
@@ -239,9 +241,9 @@ class StandbyScheduler(Scheduler):
             return _floor(self.app.now(), interval)
         if isinstance(entry.schedule, schedules.crontab):
             # Of several due firings, a successor would claim the recent one, and a predecessor may have sent the first.
-            start, delta, now = entry.schedule.remaining_delta(self._utc_now() - CATCH_UP)
+            start, delta, now = entry.schedule.remaining_delta(_in_zone(self._utc_now() - CATCH_UP, entry.schedule))
             if start + delta > now:
-                start, delta, _ = entry.schedule.remaining_delta(entry.last_run_at)
+                start, delta, _ = entry.schedule.remaining_delta(_in_zone(entry.last_run_at, entry.schedule))
             return _floor(start + delta, timedelta(minutes=1))
         # Unlike the clocked time, this differs if an operator enables the task again.
         return entry.model.date_changed if _is_one_off(entry) else None
@@ -255,6 +257,12 @@ def _is_one_off(entry: Any) -> bool:
 def _interval(entry: Any) -> timedelta | None:
     # A subclass may define other firing times.
     return entry.schedule.run_every if type(entry.schedule) is schedules.schedule else None
+
+
+def _in_zone(moment: datetime, crontab: Any) -> datetime:
+    """Older Celery releases match a crontab against the last run in whichever time zone that has."""
+    aware: datetime = crontab.maybe_make_aware(moment)
+    return aware.astimezone(crontab.tz)
 
 
 def _floor(moment: datetime, interval: timedelta) -> datetime:
