@@ -85,6 +85,18 @@ func (p page) Example(example *doc.Example) (string, error) {
 	return strings.TrimSpace(strings.ReplaceAll(strings.Trim(code, "{}"), "\n\t", "\n")), err
 }
 
+// fields returns the names of a struct's fields, which doc comments can link to.
+func fields(t *doc.Type) (names []string) {
+	if declared, ok := t.Decl.Specs[0].(*ast.TypeSpec).Type.(*ast.StructType); ok {
+		for _, field := range declared.Fields.List {
+			for _, name := range field.Names {
+				names = append(names, name.Name)
+			}
+		}
+	}
+	return names
+}
+
 func main() {
 	root, output := os.Args[1], os.Args[2]
 	if err := os.MkdirAll(output, 0o777); err != nil {
@@ -93,7 +105,7 @@ func main() {
 	for _, directory := range packages {
 		p := load(root, directory)
 		functions := template.FuncMap{
-			"comment": p.Comment, "code": p.Code, "example": p.Example,
+			"comment": p.Comment, "code": p.Code, "example": p.Example, "fields": fields,
 			"packages": func() []string { return packages }, "pageName": pageName,
 			"receiver": func(f *doc.Func) string { return strings.TrimPrefix(f.Recv, "*") },
 		}

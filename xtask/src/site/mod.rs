@@ -65,6 +65,8 @@ fn make_links_relative(directory: &Path, root: &str) -> Result<()> {
 fn check_links(site: &Path) -> Result<()> {
     let mut lychee = python::tool("lychee")?;
     lychee.current_dir(site).args(["--offline", "--include-fragments", "--no-progress"]);
+    // A script resolves rustdoc's links to source lines.
+    lychee.args(["--exclude", r"\.rs\.html"]);
     // 404.html uses absolute links, which cannot be checked offline.
     lychee.args(["--exclude-path", "404.html", "*.html", "api/*/index.html"]);
     cargo::run(lychee.args(["api/python/ticketing.html", "api/rust/ticketing/index.html"]))
