@@ -21,4 +21,8 @@
  *
  * fork: in the child, an inherited client reconnects on first use. Every other inherited handle
  * belongs to the parent and yields TICKETING_FORKED.
+ *
+ * Windows: all strings are UTF-8, including paths. Do not open or use a client in DllMain. At exit,
+ * the destructors of a DLL run after the client's thread was killed. There, a request yields
+ * TICKETING_FORKED, and freeing a handle releases nothing.
  */

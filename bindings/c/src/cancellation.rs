@@ -8,6 +8,9 @@ use std::ffi::c_int;
 const PTHREAD_CANCEL_DISABLE: c_int = if cfg!(target_vendor = "apple") { 0 } else { 1 };
 
 // The libc crate does not declare it for Linux.
+/// cbindgen:ignore
+#[cfg(unix)]
+#[allow(unused_doc_comments, reason = "it keeps the declaration out of the header")]
 unsafe extern "C" {
     fn pthread_setcancelstate(state: c_int, previous: *mut c_int) -> c_int;
 }
@@ -27,6 +30,13 @@ pub(crate) fn ignore_cancellation() {
     set_state(PTHREAD_CANCEL_DISABLE);
 }
 
+/// Windows has no cancellation points.
+#[cfg(windows)]
+const fn set_state(state: c_int) -> c_int {
+    state
+}
+
+#[cfg(unix)]
 fn set_state(state: c_int) -> c_int {
     let mut previous = state;
     // SAFETY: the pointer is valid. With deferred cancellation, this call is not a cancellation point.

@@ -8,6 +8,7 @@ use ticketing::bridge::{ErrorInfo, catch_panic};
 
 use crate::cancellation::without_cancellation;
 use crate::status::{self, TICKETING_NULL_ARGUMENT, TICKETING_OK};
+#[cfg(unix)]
 use crate::thread_slot::ThreadSlot;
 
 /// An error with its status. Cheap to clone; clones share the strings that C points to.
@@ -27,7 +28,14 @@ pub(crate) struct Strings {
     pub(crate) loss_reason: Option<CString>,
 }
 
+#[cfg(unix)]
 static LAST: ThreadSlot<Failure> = ThreadSlot::new();
+
+// Windows runs a program's `atexit` handlers before it destroys this.
+#[cfg(windows)]
+thread_local! {
+    static LAST: std::cell::RefCell<Option<Failure>> = const { std::cell::RefCell::new(None) };
+}
 
 impl Failure {
     pub(crate) fn new(status: c_int, message: impl Into<String>) -> Self {
@@ -44,13 +52,19 @@ impl Failure {
 
     /// Returns the last failure of this thread.
     pub(crate) fn last() -> Option<Self> {
-        LAST.get()
+        #[cfg(unix)]
+        return LAST.get();
+        #[cfg(windows)]
+        LAST.try_with(|last| last.borrow().clone()).ok()?
     }
 
     /// Makes this the last failure of this thread, and returns its status.
     pub(crate) fn record(self) -> c_int {
         let status = self.status;
+        #[cfg(unix)]
         LAST.set(self);
+        #[cfg(windows)]
+        let _ = LAST.try_with(|last| last.replace(Some(self)));
         status
     }
 }

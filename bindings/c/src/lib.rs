@@ -43,5 +43,6 @@ mod handles;
 mod options;
 mod raw;
 mod sized;
+#[cfg(unix)]
 mod thread_slot;
 mod warnings;

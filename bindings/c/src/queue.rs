@@ -63,7 +63,7 @@ pub unsafe extern "C" fn ticketing_queue_open(queue: *mut QueueHandle) -> c_int 
 
 /// Sets *fd to a descriptor that is readable while the queue has events, and occasionally when it is
 /// empty. Poll it, but do not read or close it. It is valid until ticketing_queue_free. With
-/// edge-triggered polling, take events until there are none.
+/// edge-triggered polling, take events until there are none. On Windows, *fd is a SOCKET.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_queue_fd(queue: QueueHandle, fd: *mut c_int) -> c_int {
     guarded(|| {

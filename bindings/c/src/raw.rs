@@ -2,8 +2,7 @@
 
 #![deny(unsafe_op_in_unsafe_fn)]
 
-use std::ffi::{CStr, OsStr, OsString, c_char};
-use std::os::unix::ffi::OsStrExt as _;
+use std::ffi::{CStr, OsString, c_char};
 use std::{env, slice};
 
 use ticketing::bridge::MAX_KEY_LIST;
@@ -102,10 +101,23 @@ pub(crate) unsafe fn environment(from: *const *const c_char) -> Vec<(OsString, O
     let split = |entry| {
         // SAFETY: the caller guarantees NUL-terminated strings.
         let mut parts = unsafe { CStr::from_ptr(entry) }.to_bytes().splitn(2, |&byte| byte == b'=');
-        let mut next = || OsStr::from_bytes(parts.next().unwrap_or_default()).to_owned();
+        let mut next = || os_string(parts.next().unwrap_or_default());
         (next(), next())
     };
     entries.take_while(|entry| !entry.is_null()).map(split).collect()
+}
+
+#[cfg(unix)]
+fn os_string(bytes: &[u8]) -> OsString {
+    std::os::unix::ffi::OsStringExt::from_vec(bytes.to_vec())
+}
+
+/// Reads UTF-8. Other text stays invalid, so that the core rejects the variable as it does on Unix.
+#[cfg(windows)]
+fn os_string(bytes: &[u8]) -> OsString {
+    const LONE_SURROGATE: u16 = 0xd800;
+    let invalid = |_| std::os::windows::ffi::OsStringExt::from_wide(&[LONE_SURROGATE]);
+    str::from_utf8(bytes).map_or_else(invalid, OsString::from)
 }
 
 /// Copies text that is shorter than `N` into a NUL-terminated array.

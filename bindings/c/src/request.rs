@@ -147,6 +147,10 @@ impl Request {
 
     /// Converts an operation that may have to wait.
     pub(crate) unsafe fn prepare(&self) -> Result<bridge::Request, Failure> {
+        // Windows has no fork. There, this means that the process is exiting, and can no longer start a thread.
+        if cfg!(windows) && bridge::fork_generation() > 0 {
+            return Err(Failure::new(crate::status::TICKETING_FORKED, "the process is exiting"));
+        }
         let &Self { ticket, seconds, .. } = self;
         let client = || BROKERS.get(self.broker.id);
         let key = || self.key();

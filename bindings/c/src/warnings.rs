@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::thread;
 
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use ticketing::bridge::{Event, Level, Queue, fork_generation, without_signals};
 
 // Fork generations, because a child inherits no usable queue.
@@ -60,14 +59,7 @@ impl Log {
 
     /// Drops the warnings that stderr cannot accept immediately.
     fn print_without_blocking(&self) {
-        let stderr = io::stderr();
-        for line in self.drain() {
-            let mut polled = [PollFd::new(&stderr, PollFlags::OUT)];
-            if poll(&mut polled, Some(&Timespec::default())).is_ok() && polled[0].revents() == PollFlags::OUT
-            {
-                write(&line);
-            }
-        }
+        self.drain().filter(|_| is_writable()).for_each(|line| write(&line));
     }
 
     fn drain(&self) -> impl Iterator<Item = String> {
@@ -78,6 +70,24 @@ impl Log {
     }
 }
 
+#[cfg(unix)]
+fn is_writable() -> bool {
+    use rustix::event::{PollFd, PollFlags, Timespec, poll};
+
+    let stderr = io::stderr();
+    let mut polled = [PollFd::new(&stderr, PollFlags::OUT)];
+    poll(&mut polled, Some(&Timespec::default())).is_ok() && polled[0].revents() == PollFlags::OUT
+}
+
+/// Windows cannot poll a pipe or a console.
+#[cfg(windows)]
+const fn is_writable() -> bool {
+    false
+}
+
 fn write(line: &str) {
+    #[cfg(unix)]
     let _ = rustix::io::write(io::stderr(), line.as_bytes());
+    #[cfg(windows)]
+    let _ = io::Write::write_all(&mut io::stderr(), line.as_bytes());
 }

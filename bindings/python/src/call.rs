@@ -1,7 +1,6 @@
 //! Requests, and the ways to wait for them.
 
 use std::io;
-use std::os::fd::RawFd;
 use std::time::{Duration, Instant};
 
 use pyo3::IntoPyObjectExt as _;
@@ -122,7 +121,7 @@ impl Queue {
         bridge::Queue::with_descriptor().map(Self)
     }
 
-    fn fileno(&self) -> RawFd {
+    fn fileno(&self) -> i32 {
         self.0.descriptor().unwrap_or(-1)
     }
 

@@ -4,17 +4,13 @@
 //! locked in the worker, where that thread does not exist, and the worker never starts.
 
 use std::io;
-use std::sync::OnceLock;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use pyo3::prelude::*;
 use ticketing::bridge::{self, ForkGuard};
-
-/// How long a fork waits for a thread, which may be running a slow handler.
-const MAX_FORK_DELAY: Duration = Duration::from_millis(100);
 
 const POLL_INTERVAL: Duration = Duration::from_micros(100);
 
@@ -35,15 +31,9 @@ pub(crate) fn fork_generation() -> u64 {
 
 #[pyfunction]
 pub(crate) fn install_fork_gate() -> io::Result<()> {
-    static STATUS: OnceLock<i32> = OnceLock::new();
-    // The last handler installed runs first. Ours must, because the core's would block a log handler that
-    // uses a client.
-    fork_generation();
-    // SAFETY: the handlers only access atomics and sleep, and the module is never unloaded.
-    match *STATUS.get_or_init(|| unsafe { libc::pthread_atfork(Some(prepare), Some(parent), Some(child)) }) {
-        0 => Ok(()),
-        code => Err(io::Error::from_raw_os_error(code)),
-    }
+    #[cfg(unix)]
+    handlers::install()?;
+    Ok(())
 }
 
 #[pyfunction]
@@ -95,21 +85,47 @@ impl Drop for Gate {
     }
 }
 
-extern "C" fn prepare() {
-    if !PYTHON_FORKING.load(SeqCst) {
-        C_FORKING.store(true, SeqCst);
-        let start = Instant::now();
-        while IN_PYTHON.load(SeqCst) > 0 && start.elapsed() < MAX_FORK_DELAY {
-            thread::sleep(POLL_INTERVAL);
+#[cfg(unix)]
+mod handlers {
+    use std::sync::OnceLock;
+    use std::time::{Duration, Instant};
+    use std::{io, thread};
+
+    use super::{C_FORKING, IN_PYTHON, POLL_INTERVAL, PYTHON_FORKING, SeqCst, fork_generation};
+
+    /// How long a fork waits for a thread, which may be running a slow handler.
+    const MAX_FORK_DELAY: Duration = Duration::from_millis(100);
+
+    pub(super) fn install() -> io::Result<()> {
+        static STATUS: OnceLock<i32> = OnceLock::new();
+        // The last handler installed runs first. Ours must, because the core's would block a log handler that
+        // uses a client.
+        fork_generation();
+        // SAFETY: the handlers only access atomics and sleep, and the module is never unloaded.
+        match *STATUS
+            .get_or_init(|| unsafe { libc::pthread_atfork(Some(prepare), Some(parent), Some(child)) })
+        {
+            0 => Ok(()),
+            code => Err(io::Error::from_raw_os_error(code)),
         }
     }
-}
 
-extern "C" fn parent() {
-    C_FORKING.store(false, SeqCst);
-}
+    extern "C" fn prepare() {
+        if !PYTHON_FORKING.load(SeqCst) {
+            C_FORKING.store(true, SeqCst);
+            let start = Instant::now();
+            while IN_PYTHON.load(SeqCst) > 0 && start.elapsed() < MAX_FORK_DELAY {
+                thread::sleep(POLL_INTERVAL);
+            }
+        }
+    }
 
-extern "C" fn child() {
-    IN_PYTHON.store(0, SeqCst);
-    [&C_FORKING, &PYTHON_FORKING].into_iter().for_each(|flag| flag.store(false, SeqCst));
+    extern "C" fn parent() {
+        C_FORKING.store(false, SeqCst);
+    }
+
+    extern "C" fn child() {
+        IN_PYTHON.store(0, SeqCst);
+        [&C_FORKING, &PYTHON_FORKING].into_iter().for_each(|flag| flag.store(false, SeqCst));
+    }
 }

@@ -4,7 +4,6 @@
 //! This crate runs no Python code, except for signal handlers on the main thread. The interpreter terminates
 //! daemon threads at exit, and PyO3 can only intercept that where a call reacquires the GIL.
 
-#![cfg(unix)]
 #![allow(unsafe_code, reason = "PyO3's macros expand to it; only `fork_gate` has its own")]
 
 mod args;

@@ -1,7 +1,6 @@
 //! The core's log events, for Python's `logging`.
 
 use std::io;
-use std::os::fd::RawFd;
 
 use pyo3::prelude::*;
 use ticketing::bridge::{ErrorInfo, Event, Level, Queue, Request};
@@ -27,7 +26,7 @@ impl LogQueue {
         Ok(Self(queue, gate))
     }
 
-    fn fileno(&self) -> RawFd {
+    fn fileno(&self) -> i32 {
         self.0.descriptor().unwrap_or(-1)
     }
 

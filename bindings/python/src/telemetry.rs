@@ -1,7 +1,6 @@
 //! A client's telemetry events.
 
 use std::io;
-use std::os::fd::RawFd;
 
 use pyo3::prelude::*;
 use ticketing::bridge::{self, Queue, Record};
@@ -33,7 +32,7 @@ impl Subscription {
 impl Subscription {
     /// A descriptor that is readable when there are events or the subscription ends, for a reader without a
     /// thread of its own. Call this once.
-    fn fileno(&self) -> RawFd {
+    fn fileno(&self) -> i32 {
         self.gate.leave();
         self.events.set_waker(self.signal.waker());
         self.signal.descriptor().unwrap_or(-1)

@@ -4,14 +4,10 @@
 //! The client thread never waits for the reader, and never runs the host language's code.
 
 use std::collections::VecDeque;
-#[cfg(unix)]
-use std::io::{self, PipeReader, PipeWriter};
-#[cfg(unix)]
-use std::os::fd::{AsRawFd as _, RawFd};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::task::{Wake, Waker};
 use std::time::Duration;
-use std::{fmt, mem};
+use std::{fmt, io, mem};
 
 use tracing::Level;
 
@@ -19,6 +15,7 @@ use super::call::{Call, Sink};
 use super::error::Core;
 use crate::runtime::{Embedded, after_batch};
 use crate::system::fork::ForkGuard;
+use crate::system::wakeup::Wakeup;
 
 /// Log events beyond this number are dropped. Completions are bounded by the reader's own submissions.
 const MAX_LOG_EVENTS: usize = 1024;
@@ -68,9 +65,7 @@ struct State {
 
 enum Signal {
     None,
-    /// Accessed through rustix, because the C library's `read` and `write` are cancellation points.
-    #[cfg(unix)]
-    Pipe(PipeReader, PipeWriter),
+    Descriptor(Wakeup),
     Callback(ForkGuard<Box<dyn Fn() + Send + Sync>>),
 }
 
@@ -97,12 +92,8 @@ impl Queue {
     ///
     /// # Errors
     /// The process has no free descriptors.
-    #[cfg(unix)]
     pub fn with_descriptor() -> io::Result<Self> {
-        let (reader, writer) = crate::system::descriptors::above_standard(io::pipe)?;
-        rustix::io::ioctl_fionbio(&reader, true)?;
-        rustix::io::ioctl_fionbio(&writer, true)?;
-        Ok(Self::with(Signal::Pipe(reader, writer)))
+        Ok(Self::with(Signal::Descriptor(Wakeup::new()?)))
     }
 
     fn with(signal: Signal) -> Self {
@@ -111,11 +102,10 @@ impl Queue {
 
     /// The descriptor that is readable while the queue has events or is closed, and occasionally when it is
     /// empty. Only poll it. It stays open until the last clone is dropped and every submitted call has
-    /// completed.
-    #[cfg(unix)]
+    /// completed. On Windows, it is a socket.
     #[must_use]
-    pub fn descriptor(&self) -> Option<RawFd> {
-        if let Signal::Pipe(reader, _) = &self.0.signal { Some(reader.as_raw_fd()) } else { None }
+    pub fn descriptor(&self) -> Option<i32> {
+        if let Signal::Descriptor(wakeup) = &self.0.signal { Some(wakeup.descriptor()) } else { None }
     }
 
     /// Returns a waker that makes the descriptor readable, without an event, until the next
@@ -135,10 +125,8 @@ impl Queue {
             state.log_events -= events.iter().filter(|event| matches!(event, Event::Log { .. })).count();
         }
         // Under the mutex, so that the wake-up for the next event comes later.
-        #[cfg(unix)]
-        if let (Signal::Pipe(reader, _), true) = (&self.0.signal, state.events.is_empty()) {
-            let mut bytes = [0; 64];
-            while rustix::io::read(reader, &mut bytes).is_ok_and(|count| count == bytes.len()) {}
+        if let (Signal::Descriptor(wakeup), true) = (&self.0.signal, state.events.is_empty()) {
+            wakeup.clear();
         }
         events
     }
@@ -233,9 +221,7 @@ impl Inner {
         }
         match &self.signal {
             Signal::None => {}
-            // The write fails only if the pipe is full, and then it is already readable.
-            #[cfg(unix)]
-            Signal::Pipe(_, writer) => _ = rustix::io::write(writer, &[1]),
+            Signal::Descriptor(wakeup) => wakeup.set(),
             Signal::Callback(wake) => wake.get().into_iter().for_each(|wake| wake()),
         }
     }

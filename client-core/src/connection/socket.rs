@@ -69,6 +69,10 @@ impl TcpSocket {
     fn start_connect(address: SocketAddr) -> io::Result<Self> {
         let socket = above_standard(|| Socket::new(Domain::for_address(address), Type::STREAM, None))?;
         socket.set_nonblocking(true)?;
+        #[cfg(windows)]
+        if address.ip().is_loopback() {
+            crate::system::windows::disable_syn_retransmission(&socket);
+        }
         match socket.connect(&address.into()) {
             #[cfg(unix)]
             Err(error) if error.raw_os_error() == Some(libc::EINPROGRESS) => {}

@@ -14,6 +14,10 @@ use super::threads::without_signals;
 
 /// Starts a thread.
 pub(crate) fn spawn(main: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
+    #[cfg(windows)]
+    if super::windows::is_exiting() {
+        return Err(io::Error::other("the process is exiting"));
+    }
     // A fork must not copy a mutex that the new thread holds.
     watch_forks();
     without_signals(|| thread::Builder::new().name("ticketing".to_owned()).spawn(main))

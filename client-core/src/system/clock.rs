@@ -25,7 +25,8 @@ pub(crate) fn now() -> u64 {
     time.as_secs() * SECOND + u64::from(time.subsec_nanos())
 }
 
-/// Returns nanoseconds since an arbitrary, process-specific point.
+/// Returns nanoseconds since an arbitrary, process-specific point. On Windows, `Instant` reads the performance
+/// counter, which includes sleep and hibernation.
 #[cfg(not(any(target_os = "linux", target_os = "android", target_vendor = "apple")))]
 pub(crate) fn now() -> u64 {
     use std::sync::OnceLock;

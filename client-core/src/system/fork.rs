@@ -4,6 +4,9 @@
 //! not exist there, and any mutex that it held stays locked. Inherited values are therefore neither used nor
 //! dropped. Inherited sockets are closed: otherwise the server would not notice the death of the parent, and
 //! would still grant locks to its waiters.
+//!
+//! Windows has no fork, but a process is in the same state while it exits: the destructors of DLLs run after all
+//! other threads have been killed. That phase counts as a child, or closing a client there would block forever.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{PoisonError, RwLock};
@@ -30,6 +33,15 @@ static LOOKUP_STARTED_AT: AtomicU64 = AtomicU64::new(0);
 #[must_use]
 pub fn fork_generation() -> u64 {
     close_sockets_in_children();
+    generation()
+}
+
+#[inline]
+fn generation() -> u64 {
+    #[cfg(windows)]
+    if super::windows::is_exiting() {
+        return 1;
+    }
     GENERATION.load(Ordering::Acquire)
 }
 
@@ -79,7 +91,7 @@ impl<T> ForkGuard<T> {
     }
 
     fn is_local(&self) -> bool {
-        self.generation == GENERATION.load(Ordering::Acquire)
+        self.generation == generation()
     }
 }
 

@@ -7,3 +7,6 @@ pub(crate) mod environment;
 pub(crate) mod fork;
 pub(crate) mod padded;
 pub(crate) mod threads;
+pub(crate) mod wakeup;
+#[cfg(windows)]
+pub(crate) mod windows;

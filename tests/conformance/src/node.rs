@@ -37,6 +37,8 @@ impl Port {
             match socket.bind(&address.into()) {
                 Ok(()) => return Ok(Self { socket, address }),
                 Err(error) if error.kind() == ErrorKind::AddrInUse => {}
+                // Windows reserves port ranges for Hyper-V.
+                Err(error) if cfg!(windows) && error.kind() == ErrorKind::PermissionDenied => {}
                 Err(error) => return Err(error),
             }
         }

@@ -11,7 +11,7 @@
 //! * [`wait_until`]: polls for a condition, in place of a fixed sleep.
 //! * [`binary`]: the path of a workspace binary, rebuilt if it is missing or stale.
 //!
-//! This crate is for tests only: its functions panic on failure.
+//! This crate is for tests only: its functions panic on failure. On Windows, it cannot start processes.
 //!
 //! ```
 //! use ticketing_test_support::{Raw, Reply, Server};
@@ -34,15 +34,21 @@
 
 mod binary;
 mod certificate;
+#[cfg(unix)]
 mod cluster;
 mod matrix;
+#[cfg(unix)]
 pub mod noise;
 mod operator;
+#[cfg(unix)]
 mod ports;
+#[cfg(unix)]
 mod process;
 mod queue;
 mod raw;
+#[cfg(unix)]
 mod server;
+#[cfg(unix)]
 pub mod startup;
 mod stream;
 pub mod wire;
@@ -51,15 +57,21 @@ use std::time::{Duration, Instant};
 
 pub use binary::binary;
 pub use certificate::{Authority, Identity};
+#[cfg(unix)]
 pub use cluster::Cluster;
 pub use matrix::{MATRIX_ARGS, play_matrix};
 pub use operator::{ADMIN_SECRET, operator_request};
+#[cfg(unix)]
 pub use ports::free_addr;
+#[cfg(unix)]
 pub use process::Usage;
 pub use queue::{place, wait_for_queue};
 pub use raw::{Closed, Raw};
+#[cfg(unix)]
 pub use rustix::process::Signal;
+#[cfg(unix)]
 pub use server::{Server, ServerBuilder, metric};
+#[cfg(unix)]
 pub use startup::PEER_SECRET;
 pub use wire::Reply;
 

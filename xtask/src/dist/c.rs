@@ -65,7 +65,7 @@ pub(super) fn package(native: &Native, dist: &Path) -> Result<()> {
         } else if target.system == System::Windows {
             let (dll, dependencies) = (soname(target), windows::STATIC_DEPENDENCIES);
             text = text
-                .replace("util -lrt -lpthread -lm -ldl", &dependencies.join(" -l"))
+                .replace("-lutil -lrt -lpthread -lm -ldl", &dependencies.join(" "))
                 .replace("util;rt;pthread;m;dl", &dependencies.join(";"))
                 .replace(&format!("/{dll}"), &format!("/../bin/{dll}"))
                 .replace(

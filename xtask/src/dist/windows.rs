@@ -19,12 +19,12 @@ const PROGRAMS: [&str; 2] = ["ticketing-server.exe", "ticketing.exe"];
 /// The C library's import library, for MinGW and MSVC.
 pub(super) const IMPORT_LIBRARY: &str = "ticketing.lib";
 
-/// The system libraries that the static C library needs.
-pub(super) const STATIC_DEPENDENCIES: [&str; 6] =
-    ["ws2_32", "ntdll", "userenv", "bcrypt", "advapi32", "dbghelp"];
+/// The linker flags that the static C library needs. Without the first, a DLL would need MinGW's unwinder at run time.
+pub(super) const STATIC_DEPENDENCIES: [&str; 7] =
+    ["-static-libgcc", "-lws2_32", "-lntdll", "-luserenv", "-lbcrypt", "-ladvapi32", "-ldbghelp"];
 
 /// Prefixes of the DLLs that every Windows 10 has, and of the one that Python provides for its stable ABI.
-const AVAILABLE: [&str; 13] = [
+const AVAILABLE: [&str; 14] = [
     "advapi32.",
     "api-ms-win-core-",
     "bcrypt.",
@@ -36,6 +36,7 @@ const AVAILABLE: [&str; 13] = [
     "ntdll.",
     "oleaut32.",
     "python3.",
+    "rpcrt4.",
     "userenv.",
     "ws2_32.",
 ];

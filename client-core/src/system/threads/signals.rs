@@ -37,9 +37,10 @@ pub fn without_signals<T>(start: impl FnOnce() -> T) -> T {
     started
 }
 
-/// Calls `start`. This platform has no signal masks.
-#[cfg(not(unix))]
+/// Calls `start`, which spawns threads. Windows has no signal masks, but the library must outlive the threads.
+#[cfg(windows)]
 pub fn without_signals<T>(start: impl FnOnce() -> T) -> T {
+    crate::system::windows::pin_library();
     start()
 }
 
