@@ -40,6 +40,7 @@ cp "$header" "$@" "$native"
         libticketing-aarch64-unknown-linux-musl.a) constraint=linux,arm64,musl ;;
         libticketing-x86_64-apple-darwin.a) constraint=darwin,amd64 ;;
         libticketing-aarch64-apple-darwin.a) constraint=darwin,arm64 ;;
+        libticketing-x86_64-pc-windows-gnu.a) constraint=windows,amd64 ;;
         *) echo "$library: unknown target; add its build constraint to $0" >&2; exit 2 ;;
         esac
         echo "// #cgo $constraint CFLAGS: -DTICKETING_GO_PREBUILT"

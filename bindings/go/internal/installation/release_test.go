@@ -30,7 +30,7 @@ func TestRelease(t *testing.T) {
 
 	p.expectLock(commands(t).release + "go build")
 	p.expectError("go build -tags musl", "remove the tag or set CC=musl-gcc")
-	p.expectError("GOOS=windows go build", "does not support this operating system: build for Linux or macOS")
+	p.expectError("GOOS=plan9 GOARCH=amd64 go build", "does not support this operating system: build for Linux, macOS or Windows")
 
 	// An adapter must bring in the SDK through its own requirement.
 	output := p.run(`rm go.mod go.sum main.go; go mod init example.com/program

@@ -6,7 +6,8 @@ package native
 /*
 // The dependencies of the library in link.go. Minimal images have no libgcc_s.so for Rust's unwinder.
 #cgo linux LDFLAGS: -static-libgcc
-#cgo !darwin LDFLAGS: -lutil -lrt -lpthread -lm -ldl
+#cgo !darwin,!windows LDFLAGS: -lutil -lrt -lpthread -lm -ldl
+#cgo windows LDFLAGS: -static-libgcc -lws2_32 -lntdll -luserenv -lbcrypt -ladvapi32 -ldbghelp
 #cgo darwin LDFLAGS: -framework Security -framework CoreFoundation -liconv
 #cgo CFLAGS: -include require_library.h
 

@@ -5,13 +5,11 @@ import "C"
 
 import (
 	"log/slog"
-	"os"
 	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
-	"time"
 )
 
 // batchSize is the maximum number of events per call into the library.
@@ -24,11 +22,11 @@ var logLevels = map[C.int]slog.Level{
 	C.TICKETING_LOG_DEBUG: slog.LevelDebug,
 }
 
-// Queue is a completion queue and its reader goroutine. The reader waits in Go's network poller, so a pending
-// call occupies no thread, and the library never calls into Go.
+// Queue is a completion queue and its reader goroutine. A pending call occupies no thread, and the library never
+// calls into Go.
 type Queue struct {
 	handle     C.ticketing_queue
-	file       *os.File
+	poller     poller
 	log        func(slog.Level, string)
 	reader     sync.WaitGroup
 	completed  chan struct{} // closed after the last call of a closed queue
@@ -47,20 +45,10 @@ func OpenQueue(log func(slog.Level, string)) (*Queue, error) {
 	if C.ticketing_queue_open(&handle) != C.TICKETING_OK {
 		return nil, syscall.EMFILE
 	}
-	var descriptor C.int
-	C.ticketing_queue_fd(handle, &descriptor)
-	// An os.File closes its descriptor, so it needs its own. A daemon may still redirect the standard descriptors.
-	const minDescriptor = 3
-	duplicate, _, errno := syscall.Syscall(syscall.SYS_FCNTL, uintptr(descriptor), syscall.F_DUPFD_CLOEXEC, minDescriptor)
-	if errno != 0 {
-		C.ticketing_queue_free(handle)
-		return nil, errno
-	}
-	q := &Queue{handle: handle, file: os.NewFile(duplicate, "ticketing queue"), log: log}
+	q := &Queue{handle: handle, log: log}
 	q.callbacks, q.completed = make(map[C.uint64_t]func(Result)), make(chan struct{})
-	// A deadline can be set only if the poller has accepted the descriptor.
-	if err := q.file.SetReadDeadline(time.Time{}); err != nil {
-		q.Close()
+	if err := q.openPoller(); err != nil {
+		C.ticketing_queue_free(handle)
 		return nil, err
 	}
 	if log != nil {
@@ -165,9 +153,7 @@ func (q *Queue) Close() {
 	if hasPending {
 		<-q.completed
 	}
-	q.file.Close()
-	q.reader.Wait()
-	C.ticketing_queue_free(q.handle)
+	q.free()
 }
 
 func (q *Queue) register(done func(Result)) (tag C.uint64_t, ok bool) {
@@ -192,25 +178,29 @@ func (q *Queue) unregister(tag C.uint64_t) func(Result) {
 	return done
 }
 
-// read delivers events until the file is closed.
-func (q *Queue) read() {
-	events := [batchSize]C.ticketing_event{{size: C.sizeof_ticketing_event}}
-	var count C.size_t
-	// The poller is edge-triggered, so this must empty the queue.
-	drain := func(uintptr) (stop bool) {
-		for C.ticketing_queue_take(q.handle, 0, &events[0], batchSize, &count) == C.TICKETING_OK && count > 0 {
-			for i := range count {
-				if event := &events[i]; event.log_level != 0 {
-					q.log(logLevels[event.log_level], strings.Join(takeFailure(event.details).Message, ""))
-				} else {
-					q.unregister(event.tag)(decode(event))
-				}
+// batch has the outputs of ticketing_queue_take. They escape to the heap, so a reader reuses them.
+type batch struct {
+	events [batchSize]C.ticketing_event
+	count  C.size_t
+}
+
+func newBatch() *batch {
+	return &batch{events: [batchSize]C.ticketing_event{{size: C.sizeof_ticketing_event}}}
+}
+
+// deliver delivers events until none has arrived for waitSecs. It returns false if the queue was freed.
+func (q *Queue) deliver(b *batch, waitSecs C.double) bool {
+	for C.ticketing_queue_take(q.handle, waitSecs, &b.events[0], batchSize, &b.count) == C.TICKETING_OK {
+		if b.count == 0 {
+			return true
+		}
+		for i := range b.count {
+			if event := &b.events[i]; event.log_level != 0 {
+				q.log(logLevels[event.log_level], strings.Join(takeFailure(event.details).Message, ""))
+			} else {
+				q.unregister(event.tag)(decode(event))
 			}
 		}
-		return false
 	}
-	if conn, err := q.file.SyscallConn(); err == nil {
-		_ = conn.Read(drain) // Its only outcome is that the file was closed.
-	}
-	drain(0) // The log records of the shutdown.
+	return false
 }

@@ -4,8 +4,8 @@
 
 #define TICKETING_GO_VERSION "0.2.0"
 
-#if !defined(__unix__) && !defined(__APPLE__)
-#error "the Ticketing client does not support this operating system: build for Linux or macOS"
+#if !defined(__unix__) && !defined(__APPLE__) && !defined(_WIN32)
+#error "the Ticketing client does not support this operating system: build for Linux, macOS or Windows"
 #elif defined(TICKETING_GO_RELEASE) && defined(__linux__) && !defined(__GLIBC__) && !defined(TICKETING_GO_MUSL)
 #error "the C compiler does not use glibc: add `-tags musl` to select the Ticketing library for musl"
 #elif defined(TICKETING_GO_MUSL) && defined(__GLIBC__)
