@@ -19,6 +19,8 @@ def kill_descendants() -> None:
 
     The process must exit soon, because any other thread that starts a process now blocks forever.
     """
+    if sys.platform == "win32":
+        return
     _block_other_threads_from_spawning()
     stopped: set[int] = set()
     # A stopped process cannot fork, and its children keep their parent.

@@ -67,6 +67,8 @@ def _start_without_signals(thread: threading.Thread) -> None:
 
     Signals sent to the process must interrupt an application thread, such as a uWSGI worker awaiting requests.
     """
+    if sys.platform == "win32":
+        return thread.start()
     previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
     try:
         thread.start()

@@ -62,4 +62,5 @@ def _kill_inherited() -> None:
         previous = greenlet.settrace(on_switch)
 
 
-os.register_at_fork(after_in_child=_kill_inherited)
+if sys.platform != "win32":
+    os.register_at_fork(after_in_child=_kill_inherited)

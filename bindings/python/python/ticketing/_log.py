@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import logging
 import os
+import sys
 import threading
 from functools import partial
 
@@ -19,8 +20,9 @@ logger = logging.getLogger("ticketing")
 #: Without a handler, `logging` prints warnings to stderr. Disconnects would be noise there, but these need action.
 ALWAYS_LOGGED = ("election", "end of a hold", "lock was lost", "cannot reload credential file", "credential file")
 
-install_fork_gate()
-os.register_at_fork(before=partial(set_python_forking, True), after_in_parent=partial(set_python_forking, False))
+if sys.platform != "win32":
+    install_fork_gate()
+    os.register_at_fork(before=partial(set_python_forking, True), after_in_parent=partial(set_python_forking, False))
 
 
 class LogForwarder:

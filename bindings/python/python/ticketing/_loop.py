@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 import sys
 import weakref
 from collections.abc import Callable
 
 from ._mailbox import Mailbox
 from ._process import current_process
+from ._shortage import reporting_shortage
 from ._workers import track_workers
+
+#: The polling interval on Windows if a firewall or a VPN has reset the queue's loopback connection.
+_POLL_SECS = 0.01
 
 
 def running_loop() -> asyncio.AbstractEventLoop | None:
@@ -51,7 +56,11 @@ def loop_mailbox(loop: asyncio.AbstractEventLoop) -> Mailbox:
     mailboxes = current_process().mailboxes
     if (mailbox := mailboxes.get(loop)) is None:
         mailbox = Mailbox()
-        loop.add_reader(mailbox.queue.fileno(), _Reader(mailbox, loop, mailboxes))
+        reader = _Reader(mailbox, loop, mailboxes)
+        try:
+            loop.add_reader(mailbox.queue.fileno(), reader)
+        except NotImplementedError:
+            _Receiver(loop, mailbox.queue.fileno(), reader).receive()
         track_workers(loop)
         mailboxes[loop] = mailbox
     return mailbox
@@ -71,3 +80,43 @@ class _Reader:
         # Closes the queue's descriptors now. The loop is in a reference cycle, and may be collected much later.
         if (loop := self._loop()) is not None:
             self._mailboxes.pop(loop, None)
+
+
+class _Receiver:
+    """Replaces `add_reader` on the proactor loop, the default on Windows. Only the loop refers to it.
+
+    It is not a task, because `asyncio.run` cancels every task before the others have released their locks.
+    """
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, descriptor: int, reader: _Reader) -> None:
+        self._loop, self._reader = loop, reader
+        with reporting_shortage("open a socket"):
+            self._socket = socket.fromfd(descriptor, socket.AF_INET, socket.SOCK_STREAM)
+        self._socket.setblocking(False)
+        weakref.finalize(self, self._socket.close).atexit = False
+
+    def receive(self) -> None:
+        self._receiving = self._loop.sock_recv(self._socket, 64)
+        try:
+            future: asyncio.Future[bytes] = self._receiving.send(None)
+        except StopIteration:
+            self._loop.call_soon(self._deliver)
+        except OSError:
+            self._loop.call_later(_POLL_SECS, self._deliver)
+        else:
+            future.add_done_callback(self._on_received)
+
+    def _on_received(self, future: asyncio.Future[bytes]) -> None:
+        if future.cancelled():
+            return
+        if future.exception() is None and future.result():
+            self._deliver()
+        else:
+            self._loop.call_later(_POLL_SECS, self._deliver)
+
+    def _deliver(self) -> None:
+        try:
+            self._reader()
+        finally:
+            # Also after Ctrl-C, because the loop then runs again to release the locks.
+            self.receive()

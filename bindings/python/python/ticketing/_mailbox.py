@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import itertools
 import select
+import sys
+from functools import partial
 from typing import Protocol
 
 from ._greenlets import start_thread, wait_readable
@@ -58,7 +60,12 @@ class Mailbox:
             start_thread("ticketing", serve)
 
     def serve_forever(self) -> None:
-        poller = select.poll()
-        poller.register(self.queue.fileno(), select.POLLIN)
-        while poller.poll():
+        if sys.platform == "win32":
+            wait = partial(select.select, [self.queue.fileno()], [], [])
+        else:
+            # `select` rejects descriptors above 1023.
+            poller = select.poll()
+            poller.register(self.queue.fileno(), select.POLLIN)
+            wait = poller.poll
+        while wait():
             self.deliver()

@@ -7,15 +7,18 @@ not return for a signal. The interpreter writes to the wakeup descriptor at once
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import os
 import signal
+import sys
 import threading
 from collections.abc import Callable
 from typing import Any
 
 from ._errors import TicketClientCapacity
 from ._greenlets import running_hub, start_thread
+
+if sys.platform != "win32":
+    import fcntl
 
 _DEFAULTS: dict[int, Any] = {signal.SIGTERM: signal.SIG_DFL, signal.SIGINT: signal.default_int_handler}
 
@@ -41,8 +44,8 @@ class SignalWatcher:
             if signal.getsignal(number) is default:
                 signal.signal(number, self._handle)
                 self._cleanup.callback(self._restore_handler, number)
-        # A greenlet cannot run while another is blocked. In a shortage, the handlers still work.
-        if running_hub() is None:
+        # A greenlet cannot run while another is blocked. In a shortage and on Windows, the handlers still work.
+        if running_hub() is None and sys.platform != "win32":
             with contextlib.suppress(OSError, TicketClientCapacity):
                 self._start()
 
@@ -132,4 +135,5 @@ def _after_fork_in_child() -> None:
         _after_fork()
 
 
-os.register_at_fork(before=_before_fork, after_in_parent=_after_fork, after_in_child=_after_fork_in_child)
+if sys.platform != "win32":
+    os.register_at_fork(before=_before_fork, after_in_parent=_after_fork, after_in_child=_after_fork_in_child)

@@ -29,6 +29,8 @@ from django.core.management.base import BaseCommand, CommandError  # noqa: E402
 
 __all__ = ["LockedCommand"]
 
+#: `os.EX_TEMPFAIL`, which Windows lacks.
+_SKIPPED = 75
 _TERMINATED = 128 + signal.SIGTERM
 #: How long the main thread may unwind after the drain timeout.
 _UNWIND_SECS = 1
@@ -79,7 +81,7 @@ class LockedCommand(BaseCommand):
                 )
                 self.ticket = stack.enter_context(lock)
             except TicketTimeout as error:
-                raise CommandError(f"skipped: lock {error.key!r} is held", returncode=os.EX_TEMPFAIL) from error
+                raise CommandError(f"skipped: lock {error.key!r} is held", returncode=_SKIPPED) from error
             except TicketError as error:
                 raise CommandError(f"{name} cannot acquire its lock: {error}") from error
             if shutdown:
