@@ -16,6 +16,7 @@
     <properties>
         <!-- The directory of the native library. Set it on the command line to skip Cargo. -->
         <ticketing.prebuilt>${ticketing.root}/target/release</ticketing.prebuilt>
+        <ticketing.system>${os.name}</ticketing.system>
     </properties>
 
     <dependencies>
@@ -35,7 +36,7 @@
                     <include>*ticketing_jni.dylib</include>
                     <include>*ticketing_jni.dll</include>
                 </includes>
-                <targetPath>io/github/ticketinglock/${os.name}-${os.arch}</targetPath>
+                <targetPath>io/github/ticketinglock/${ticketing.system}-${os.arch}</targetPath>
             </resource>
         </resources>
         <plugins>
@@ -53,6 +54,17 @@
     </build>
 
     <profiles>
+        <profile>
+            <id>windows</id>
+            <activation>
+                <os>
+                    <family>windows</family>
+                </os>
+            </activation>
+            <properties>
+                <ticketing.system>Windows</ticketing.system>
+            </properties>
+        </profile>
         <profile>
             <id>cargo</id>
             <activation>

@@ -1,5 +1,6 @@
 package io.github.ticketinglock;
 
+import java.io.File;
 import java.io.FileInputStream;
 import java.io.IOException;
 import java.io.InputStream;
@@ -14,6 +15,8 @@ final class NativeLibrary {
     private static final String VERSION = "0.2.0";
     private static final String LIBRARY_PROPERTY = "ticketing.native.library";
     private static final String DIRECTORY_PROPERTY = "ticketing.native.directory";
+
+    private static final long STALE_COPY_MILLIS = 600_000;
 
     private static volatile boolean isLoaded;
 
@@ -44,7 +47,9 @@ final class NativeLibrary {
             String message = "cannot load the Ticketing native library (" + cause + "). Set -D" + LIBRARY_PROPERTY
                     + " to a library that was built for this version, platform and C library";
             if (library == null) {
-                message += ", or set -D" + DIRECTORY_PROPERTY + " to a writable directory that is not mounted noexec";
+                // On Windows, the JVM converts the path of a library to the system's code page.
+                String condition = File.separatorChar == '/' ? "is not mounted noexec" : "has an ASCII name";
+                message += ", or set -D" + DIRECTORY_PROPERTY + " to a writable directory that " + condition;
             }
             throw (UnsatisfiedLinkError) new UnsatisfiedLinkError(message).initCause(cause);
         }
@@ -63,7 +68,9 @@ final class NativeLibrary {
 
     private static void loadFromJar() throws IOException {
         String file = System.mapLibraryName("ticketing_jni");
-        String platform = System.getProperty("os.name") + "-" + System.getProperty("os.arch");
+        // The name of Windows includes its version.
+        String system = System.getProperty("os.name").replaceFirst("^Windows .*", "Windows");
+        String platform = system + "-" + System.getProperty("os.arch");
         // A jar that was built from source has one library, without a suffix.
         String musl = platform + "-musl/" + file;
         String resource = NativeLibrary.class.getResource(musl) != null && usesMusl() ? musl : platform + "/" + file;
@@ -80,7 +87,21 @@ final class NativeLibrary {
                 }
                 System.load(copy.toAbsolutePath().toString());
             } finally {
-                copy.toFile().delete();
+                if (!copy.toFile().delete()) {
+                    deleteStaleCopies(directory, "-" + file);
+                }
+            }
+        }
+    }
+
+    /** Windows cannot delete a loaded library, so each process deletes the copies of those that have exited. */
+    private static void deleteStaleCopies(Path directory, String suffix) {
+        // A recent copy may be about to be loaded.
+        long limit = System.currentTimeMillis() - STALE_COPY_MILLIS;
+        File[] copies = directory.toFile().listFiles((parent, name) -> name.matches("\\d+\\Q" + suffix + "\\E"));
+        for (File copy : copies == null ? new File[0] : copies) {
+            if (copy.lastModified() < limit) {
+                copy.delete();
             }
         }
     }
