@@ -20,6 +20,7 @@ pub(crate) enum Part {
     Kubernetes,
     FromSource,
     Packages,
+    Windows,
 }
 
 impl Part {
@@ -34,13 +35,14 @@ impl Part {
             Self::Kubernetes => "manual/kubernetes",
             Self::FromSource => "manual/from-source",
             Self::Packages => "manual/packages",
+            Self::Windows => "manual/windows",
         }
     }
 
     fn run(self) -> Result<()> {
         let mut script = deploy::script(&format!("tests/{}.sh", self.name()))?;
         // These build the binaries themselves.
-        if !matches!(self, Self::FromSource | Self::Packages) {
+        if !matches!(self, Self::FromSource | Self::Packages | Self::Windows) {
             cargo::build_all(&[])?;
             script.arg(paths::debug()?);
         }

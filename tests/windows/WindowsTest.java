@@ -1,0 +1,52 @@
+package io.github.ticketinglock;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.nio.file.attribute.FileTime;
+import java.util.List;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
+
+/** The behaviour of the Java SDK that is specific to Windows. */
+class WindowsTest {
+    /** The JVM loads a library only from a path in the system's code page. This assumes a Western one. */
+    private static final String DIRECTORY = "Zoë 1";
+
+    public static void main(String[] args) {
+        System.setProperty("ticketing.native.directory", Path.of(args[0], DIRECTORY).toString());
+        NativeLibrary.ensureLoaded();
+    }
+
+    @Test
+    void copiesOfTheLibraryDoNotAccumulate(@TempDir Path parent) throws Exception {
+        Path directory = Files.createDirectory(parent.resolve(DIRECTORY));
+        Path unrelated = Files.createFile(directory.resolve("my-ticketing_jni.dll"));
+        load(parent);
+        List<Path> earlier = list(directory);
+        for (Path file : earlier) {
+            Files.setLastModifiedTime(file, FileTime.fromMillis(1_000));
+        }
+        load(parent);
+        assertEquals(2, list(directory).size());
+        assertEquals(List.of(unrelated), earlier.stream().filter(Files::exists).toList());
+    }
+
+    private static void load(Path parent) throws Exception {
+        String java = Support.JAVA_HOME.resolve("bin/java").toString();
+        String classes = System.getProperty("java.class.path");
+        Process process = new ProcessBuilder(java, "-cp", classes, WindowsTest.class.getName(), parent.toString())
+                .redirectErrorStream(true)
+                .start();
+        String output = new String(process.getInputStream().readAllBytes());
+        assertEquals(0, process.waitFor(), output);
+    }
+
+    private static List<Path> list(Path directory) throws Exception {
+        try (Stream<Path> files = Files.list(directory)) {
+            return files.toList();
+        }
+    }
+}
