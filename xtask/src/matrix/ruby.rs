@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 
 use super::cell::{Cell, Runtime, declared};
 use crate::report::Unavailable;
-use crate::uniffi;
+use crate::{cargo, uniffi};
 
 const GEMSPEC: &str = "bindings/uniffi/ruby/ticketing.gemspec";
 
@@ -22,8 +22,10 @@ pub(super) fn test(cell: &Cell) -> Result<()> {
         return Ok(());
     }
     let version = format!("~> {}", declared(GEMSPEC, "'ffi', '~> ")?);
-    let mut install = Command::new("gem");
-    install.args(["install", "--conservative", "--no-document", "ffi", "--version", &version]);
-    cell.run(&mut install).context(Unavailable("requires the gem ffi for this Ruby"))?;
+    if !cargo::succeeds(cell.activate(Command::new("ruby").args(["-e", "gem 'ffi', ARGV[0]", &version]))?) {
+        let mut install = Command::new("gem");
+        install.args(["install", "--no-document", "ffi", "--version", &version]);
+        cell.run(&mut install).context(Unavailable("requires the gem ffi for this Ruby"))?;
+    }
     cell.run(&mut uniffi::gem_tests()?)
 }

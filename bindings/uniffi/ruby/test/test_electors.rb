@@ -113,10 +113,21 @@ class ElectorsTest < Minitest::Test
     program.line(/lost: true/)
   end
 
+  # Minitest 6 has no `stub`.
+  def without_free_threads
+    original = Thread.method(:new).unbind
+    Thread.singleton_class.remove_method(:new)
+    Thread.define_singleton_method(:new) { raise ThreadError, "can't create Thread" }
+    yield
+  ensure
+    Thread.singleton_class.remove_method(:new)
+    Thread.define_singleton_method(:new, original)
+  end
+
   def test_start_can_be_retried_after_a_shortage_of_threads
     terms = Queue.new
     elector = connect.elector('k', 'a') { |ticket| terms.push(ticket) && ticket.wait_for_stop }
-    Thread.stub(:new, -> { raise ThreadError, "can't create Thread" }) do
+    without_free_threads do
       assert_match(/cannot start a thread/, assert_raises(Ticketing::ClientCapacity) { elector.start }.message)
     end
     elector.running { Support.until('a term') { !terms.empty? } }
