@@ -8,6 +8,8 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use ticketing_chaos::Proxy;
+
 use self::samples::Samples;
 use crate::deployment::Deployment;
 use crate::record::KEYS;
@@ -51,6 +53,10 @@ pub(crate) fn run(deployment: &mut Deployment, seed: u64, duration: Duration, ou
         };
         announce(&event.to_string(), &deployment.services[target].name);
         events::inject(deployment, event, target);
+        if event == Event::Silence {
+            // The proxy acknowledges TCP keepalives, so the servers cannot detect its abandoned connections.
+            events::links(deployment).for_each(Proxy::cut);
+        }
         samples.take(deployment);
         if number % EVENTS_PER_HOLDER_ROUND == 0 {
             announce("holder-round", "");
