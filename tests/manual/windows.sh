@@ -25,6 +25,8 @@ fi
 
 export LC_ALL=C.UTF-8 WINEPREFIX=$work/wine WINEDEBUG=-all
 export WINEPATH="Z:$work/runtimes;Z:$work/runtimes/Library/bin;Z:$work/runtimes/Library/lib/jvm/bin"
+# Wine starts a process slowly, and that blocks the event loop of the Node.js runner.
+export CONFORMANCE_CONCURRENCY=6
 # This ends only the processes of this prefix.
 trap 'wineserver --kill || true' EXIT
 wine wineboot --init

@@ -15,7 +15,7 @@ const SERVER = binary('ticketing-scripted-server');
 const SCENARIOS = path.join(repository, 'tests', 'conformance', 'scenarios');
 
 /** The number of concurrent cases. Cases spend most of their time waiting. */
-const CONCURRENCY = 32;
+const CONCURRENCY = Number(process.env.CONFORMANCE_CONCURRENCY ?? 32);
 
 /** Rejects the entry of a block that `tryHold` skipped. */
 const SKIPPED = Symbol('skipped');
