@@ -125,7 +125,9 @@ class Check:
         self.junit(r"io\.github\.ticketinglock\.coroutines\.\w+Test")
 
     def junit(self, classes: str) -> None:
-        java = [find("java"), "-cp", "jvm/*", f"-Dticketing.root={ROOT}", "org.junit.platform.console.ConsoleLauncher"]
+        # By default, the JVM does not escape the quotes in the name of a case.
+        properties = [f"-Dticketing.root={ROOT}", "-Djdk.lang.Process.allowAmbiguousCommands=false"]
+        java = [find("java"), "-cp", "jvm/*", *properties, "org.junit.platform.console.ConsoleLauncher"]
         selection = ["--scan-classpath", "jvm/tests.jar", "--include-classname", classes, "--fail-if-no-tests"]
         output = ["--disable-banner", "--disable-ansi-colors", "--details=summary"]
         run(*java, "execute", *selection, *output, cwd=self.bin, TICKETING_SERVER_BIN=self.server)
