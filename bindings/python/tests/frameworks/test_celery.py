@@ -124,9 +124,13 @@ def test_retries_and_redeliveries_make_each_deposit_once(server: Server, tmp_pat
         """)
         worker = project.start("-m", "celery", "-A", "tasks", "worker", "--concurrency=3", "--loglevel=INFO")
         project.run("""
+            import gc
             from tasks import *
             results = [retried.delay(), redelivered.delay(), *(deposit.delay(1) for _ in range(20))]
             assert [result.get(100) for result in results] == ["ran", "ran", *[None] * 20]
+            # In Celery 5.3, the finalizer of a result connects to Redis, which fails during interpreter shutdown.
+            results.clear()
+            gc.collect()
         """)
         eventually(lambda: len(re.findall(r"tasks.deposit\S+ succeeded", worker.output())) == 22)
         assert project.balance() == 1120
