@@ -1,5 +1,6 @@
 # A three-node cluster for other containers on the same host. Run once, in this directory:
 #
+#   ./stage.sh
 #   mkdir --mode 700 secrets
 #   openssl rand -hex 32 > secrets/client-secret
 #   openssl rand -hex 32 > secrets/peer-secret

@@ -17,17 +17,8 @@ cd "$(dirname "$0")/../.."
 # shellcheck source=deploy/release/common.sh
 . deploy/release/common.sh
 
-case $target in
-# The page size is up to 64 KiB, depending on the kernel, and jemalloc must be built for the largest.
-aarch64-*-linux-*) export JEMALLOC_SYS_WITH_LG_PAGE=16 ;;
-# Link the C runtime statically, so that users do not need the Visual C++ redistributable.
-*-windows-msvc) export RUSTFLAGS="-C target-feature=+crt-static" ;;
-esac
 bin_dir=${2:-target/$target/release}
-if [ $# = 1 ]; then
-    enable_debug_info "$target"
-    cargo build --release --locked --target "$target" --package ticketing-server --package ticketing-cli
-fi
+if [ $# = 1 ]; then build_programs "$target"; fi
 
 name=ticketing-$(workspace_version)-$target
 debug=$dist/$name-debug

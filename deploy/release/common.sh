@@ -6,8 +6,8 @@ dist=${TICKETING_DIST:-dist}
 
 workspace_version() { cargo pkgid --package ticketing-server | sed 's/.*[#@]//'; }
 
-# enable_debug_info TARGET: makes subsequent release builds emit symbols and line tables.
-enable_debug_info() {
+# build_programs TARGET: compiles the server and the CLI, with symbols and line tables.
+build_programs() (
     export CARGO_PROFILE_RELEASE_DEBUG=line-tables-only
     case $1 in
     # rustc writes a .dSYM bundle and then strips the binary.
@@ -15,7 +15,14 @@ enable_debug_info() {
     # Each package strips its own copy of the binary.
     *) export CARGO_PROFILE_RELEASE_STRIP=false ;;
     esac
-}
+    case $1 in
+    # The page size is up to 64 KiB, depending on the kernel, and jemalloc must be built for the largest.
+    aarch64-*-linux-*) export JEMALLOC_SYS_WITH_LG_PAGE=16 ;;
+    # Link the C runtime statically, so that users do not need the Visual C++ redistributable.
+    *-windows-msvc) export RUSTFLAGS="-C target-feature=+crt-static" ;;
+    esac
+    cargo build --release --locked --target "$1" --package ticketing-server --package ticketing-cli
+)
 
 # debug_path ELF_FILE: prints where debuggers look for the file's symbols, relative to /usr/lib/debug.
 debug_path() {

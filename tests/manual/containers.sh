@@ -3,8 +3,7 @@
 #
 #   tests/manual/containers.sh BIN_DIR [ROOT.tar]
 #
-# Docker and Compose run in an isolated system: see machine.sh for the requirements. The base images are the
-# stubs from docker.sh, so nothing is compiled.
+# Docker and Compose run in an isolated system: see machine.sh for the requirements.
 set -euo pipefail
 [ "${1:-}" = --inside ] || exec "$(dirname "$0")/machine.sh" "$0" "$@"
 pages=/clone
@@ -20,17 +19,32 @@ outside() { ticketing --secret-file client-secret "$@"; }
 in_node() { docker compose exec "ticketing-$1" ticketing "${@:2}"; }
 
 step "a standalone server is healthy and requires the client secret"
-follow docs/install.md "docker build"
+# machine.sh has staged the binaries.
+follow docs/install.md "docker build" '/^docker build/!d'
+follow docs/install.md "docker run --detach"
 await has .State.Health.Status healthy
 has .Config.User 65532
 token=$(outside acquire payroll --lease 4m --token-only)
 TICKETING_CLIENT_SECRET=$(openssl rand -hex 32) exits 110 ticketing ping
 
+step "the image has its user's files, the public CAs and the time zones"
+docker export ticketing | tar --numeric-owner -tvf - >/log/files
+grep '^drwx------ 65532/65532 .* home/nonroot/$' /log/files
+grep '^drwxrwxrwt 0/0 .* tmp/$' /log/files
+has .Config.WorkingDir /home/nonroot
+# Docker finds the user in /etc/passwd, and the CLI finds its command in PATH.
+docker exec --user nonroot ticketing ticketing --secret-file /run/secrets/client-secret lock path -- ticketing --version
+in_image() { docker exec --env "$1" ticketing ticketing "${@:2}" 2>&1 || true; }
+[[ $(in_image SSL_CERT_FILE=/missing --tls --server localhost:1 ping) == *"No CA certificates"* ]]
+[[ $(in_image UNUSED= --tls --server localhost:1 ping) == *"Connection refused"* ]]
+[[ $(in_image TZ=Asia/Nowhere history payroll --since 1h) == *"no known time zone"* ]]
+[[ $(in_image TZ=Asia/Seoul history payroll --since 1h) != *"no known time zone"* ]]
+
 step "the server stops gracefully, and a new container recovers its lock"
 docker stop ticketing
 has .State.ExitCode 0
 docker rm ticketing
-follow docs/install.md "docker build" /openssl/d
+follow docs/install.md "docker run --detach" /openssl/d
 exits 102 outside acquire payroll --wait 1
 outside release payroll --token "$token"
 docker rm --force ticketing
@@ -55,13 +69,8 @@ exits 102 in_node b acquire payroll --wait 1
 in_node b release payroll --token "$token"
 [ "$(in_node c acquire payroll --token-only)" -gt "$token" ]
 
-step "secrets do not leak into a later build"
-docker build --quiet --file Dockerfile --target build --output /built ../..
-[ -e /built/src/Cargo.toml ]
-exits 1 grep -rlF -f ../../client-secret -f secrets/client-secret -f secrets/peer-secret /built/src
-
-step "the debug files can be exported"
-docker build --quiet --file Dockerfile --target debug --output /debug ../..
-readelf --section-headers /debug/ticketing-server.debug | grep -F .symtab
+step "secrets do not enter the context of a later build"
+printf 'FROM scratch\nCOPY . /\n' | docker build --quiet --file - --output /context ../..
+[ "$(find /context -type f)" = /context/deploy/docker/root.tar ]
 
 step passed

@@ -10,27 +10,9 @@ image() {
     tar -C "$directory" -c .
 }
 
-# Starts Docker and imports stubs of the Dockerfile's two base images.
 start_docker() {
     dockerd &>/log/docker &
     await docker info
-
-    # This stub of cargo copies the prebuilt binary of each requested package.
-    install -D /dev/stdin /images/rust/usr/bin/cargo <<'END'
-#!/bin/sh -e
-[ -e Cargo.lock ]
-for word; do
-    case $word in
-    ticketing-server) install -Dt target/release /usr/local/bin/ticketing-server ;;
-    ticketing-cli) install -Dt target/release /usr/local/bin/ticketing ;;
-    esac
-done
-END
-    image rust /bin/sh /usr/bin/{install,strip} /usr/local/bin/ticketing{,-server} |
-        docker import - rust:1.95-bookworm
-
-    image distroless /lib/*-linux-gnu/{libm.so.6,libgcc_s.so.1} |
-        docker import --change "USER 65532" --change "ENV PATH=/usr/bin" - gcr.io/distroless/cc-debian12:nonroot
 }
 
 # exits CODE COMMAND...: asserts the command's exit code.

@@ -4,10 +4,12 @@
 #   tests/manual/machine.sh SCRIPT BIN_DIR [ROOT.tar]
 #
 # The script gets the argument --inside, a copy of the clone in /clone, and the binaries in /usr/local/bin.
+# They must be statically linked, because they are also staged for the container image.
 # All of its processes are killed when it exits. If it fails, the files in /log are printed.
 #
-# Requires root and mmdebstrap. ROOT.tar caches the root file system and is created if it is missing. The
-# conda-forge packages in CONDA_PACKAGES are also installed, which requires micromamba.
+# Requires root, mmdebstrap and the tools of deploy/docker/stage.sh. ROOT.tar caches the root file system and is
+# created if it is missing. The conda-forge packages in CONDA_PACKAGES are also installed, which requires
+# micromamba.
 set -euo pipefail
 umask 022
 clone=$(realpath "$(dirname "$0")/../..")
@@ -51,6 +53,7 @@ fi
 cp "$bin_dir"/ticketing{,-server} "$root/usr/local/bin"
 git -C "$clone" ls-files -z --cached --others --exclude-standard |
     tar -C "$clone" --null --files-from - --ignore-failed-read -c | tar -C "$root/clone" -x
+"$root/clone/deploy/docker/stage.sh" "$bin_dir"
 echo 127.0.0.1 localhost machine >"$root/etc/hosts"
 echo nameserver 127.0.0.1 >"$root/etc/resolv.conf"
 

@@ -47,14 +47,16 @@ use_windows() {
 
 build_musl() {
     prepare_rustup x86_64-unknown-linux-musl
-    follow docs/install.md "musl-tools" "/^ticketing-server/d; $skip_rustup"
+    follow docs/install.md "stage.sh" "/^docker/d; ${skip_rustup:+/^rustup/d}"
+    tar -tf deploy/docker/root.tar usr/bin/ticketing-server
+    follow docs/install.md "build.sh x86_64-unknown-linux-musl" "/^ticketing-server/d; $skip_rustup"
 }
 
 use_musl() {
     # Statically linked binaries run in a root that has no libraries.
     chroot /usr/local /bin/ticketing --version
     chroot /usr/local /bin/ticketing-server --version
-    serve docs/install.md "musl-tools" '/^ticketing-server/!d'
+    serve docs/install.md "build.sh x86_64-unknown-linux-musl" '/^ticketing-server/!d'
     acquires_lock
 }
 

@@ -6,7 +6,7 @@ use anyhow::Result;
 use clap::ValueEnum;
 
 use crate::report::Report;
-use crate::{cargo, deploy, paths, tools, uniffi};
+use crate::{cargo, deploy, dist, paths, tools, uniffi};
 
 /// One of the scripts.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -41,8 +41,10 @@ impl Part {
 
     fn run(self) -> Result<()> {
         let mut script = deploy::script(&format!("tests/{}.sh", self.name()))?;
-        // These build the binaries themselves.
-        if !matches!(self, Self::FromSource | Self::Packages | Self::Windows) {
+        if matches!(self, Self::Containers | Self::Kubernetes) {
+            script.arg(dist::static_programs()?);
+        } else if !matches!(self, Self::FromSource | Self::Packages | Self::Windows) {
+            // The excluded scripts build the binaries themselves.
             cargo::build_all(&[])?;
             script.arg(paths::debug()?);
         }

@@ -19,7 +19,7 @@ mod target;
 mod wheel;
 mod windows;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::{env, fs};
 
@@ -207,6 +207,13 @@ pub(crate) fn steps(report: &mut Report) {
     for package in Package::value_variants().iter().filter(|&&it| is_built && it != Package::Swift) {
         report.step_if(package.step(), package.require(), || package.check(&dist()?));
     }
+}
+
+/// Compiles the static server and CLI for tests of the container image, and returns their directory.
+pub(crate) fn static_programs() -> Result<PathBuf> {
+    let target = Target::parse(&format!("{}-unknown-linux-musl", env::consts::ARCH))?;
+    native::compile(target, "unoptimized", native::PROGRAM_CRATES)?;
+    Ok(paths::target(target.triple)?.join("unoptimized"))
 }
 
 /// Fails with the name of a missing tool, before the long build starts.

@@ -11,7 +11,7 @@ use super::{c, elf, files, windows};
 use crate::python::Venv;
 use crate::{cargo, deploy, paths, uniffi};
 
-const PROGRAM_CRATES: &[&str] = &["ticketing-server", "ticketing-cli"];
+pub(super) const PROGRAM_CRATES: &[&str] = &["ticketing-server", "ticketing-cli"];
 const PROGRAMS: [&str; 2] = ["ticketing-server", "ticketing"];
 const LIBRARY_CRATES: &[&str] =
     &["ticketing-c", "ticketing-jni", "ticketing-node", "ticketing-python", "ticketing-uniffi"];
@@ -112,7 +112,7 @@ fn revision() -> Result<Vec<u8>> {
     cargo::output(files::command("git", &paths::root()).args(["rev-parse", "HEAD"]))
 }
 
-fn compile(target: Target, profile: &str, crates: &[&str]) -> Result<()> {
+pub(super) fn compile(target: Target, profile: &str, crates: &[&str]) -> Result<()> {
     let setting = |name| format!("CARGO_PROFILE_{}_{name}", profile.to_uppercase());
     let mut build = match target.system {
         System::Glibc => zigbuild(&format!("{}.2.{GLIBC_MINOR}", target.triple))?,
