@@ -159,7 +159,7 @@ func TestInstallation(t *testing.T) {
 			t.Errorf("the static program loads %v", libraries)
 		}
 		t.Run("empty root", p.expectLockInEmptyRoot)
-		p.expectError("CGO_ENABLED=0 go build", "requires cgo: install a C compiler and set CGO_ENABLED=1")
+		p.expectError("CGO_ENABLED=0 go build", "requires cgo: install a C compiler and set CGO_ENABLED=1; see docs/go.md#cross-compiling")
 	})
 	t.Run("tarball", func(t *testing.T) {
 		newProject(t).expectLock(page.tarball + "rm -r CLONE/bindings; test -f ticketing-go/LICENSE; go build")
