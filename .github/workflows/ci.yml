@@ -28,12 +28,20 @@ jobs:
 
   # `.ci/run` for every change. Nightly, on request and for a release, every suite.
   ci:
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - arguments: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag') && '--all' || '' }}
+          # The tests that Debian's JDK and Python skip.
+          - arguments: --all --only system-packages,build-sdks,java-newest,python-newest
     runs-on: ubuntu-latest
     container:
       image: rust:1.95-bookworm
       # Fault injection creates network namespaces and mounts, and uses ptrace. `--init` reaps orphans.
       options: --privileged --init
-    timeout-minutes: 180
+    # The longest that a hosted runner allows. Every suite, with a cold cache, takes several hours.
+    timeout-minutes: 360
     steps:
       - uses: actions/checkout@v4
         with:
@@ -41,6 +49,11 @@ jobs:
           fetch-depth: 0
       # The checkout belongs to the runner's user, and the container runs as root.
       - run: git config --global --add safe.directory '*'
+      - uses: Swatinem/rust-cache@v2
+        with:
+          # Only main's cache is visible to other branches, and the repository's caches share one quota.
+          save-if: ${{ github.ref == 'refs/heads/main' }}
+          key: ${{ strategy.job-index }}
       - uses: actions/setup-node@v4
         with:
           node-version: 20
@@ -58,23 +71,7 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - run: .ci/run ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag') && '--all' || '' }}
-
-  # The tests that Debian's JDK and Python skip.
-  new-runtimes:
-    runs-on: ubuntu-latest
-    timeout-minutes: 45
-    steps:
-      - uses: actions/checkout@v4
-      - uses: Swatinem/rust-cache@v2
-      - uses: actions/setup-java@v4
-        with:
-          distribution: temurin
-          java-version: 21
-      - uses: actions/setup-python@v5
-        with:
-          python-version: "3.14"
-      - run: cargo xtask test --all --strict --only new-jdk,new-python
+      - run: .ci/run ${{ matrix.arguments }}
 
   # The client's unit tests, the binaries, and linking the library into Go. The other suites need Linux.
   macos:
@@ -107,6 +104,56 @@ jobs:
       - uses: Swatinem/rust-cache@v2
       - run: cargo build --locked --package ticketing-server --package ticketing-cli
       - run: deploy/release/try.sh target/debug
+
+  # Unoptimized packages for the next job. The release workflow runs that job on the real ones.
+  dist:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    env:
+      TICKETING_PACKAGE_NAME: ${{ vars.TICKETING_PACKAGE_NAME }}
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version: "1.26"
+          cache: false
+      - name: Install tools
+        run: |
+          rustup target add x86_64-unknown-linux-musl x86_64-pc-windows-gnu
+          sudo apt-get update
+          sudo apt-get install --yes --no-install-recommends gcc-mingw-w64-x86-64-win32 help2man maven ruby
+      - uses: Swatinem/rust-cache@v2
+      - run: cargo xtask dist build --profile unoptimized --target x86_64-unknown-linux-musl
+      - run: cargo xtask dist build --profile unoptimized --target x86_64-pc-windows-gnu
+      - run: cargo xtask dist package c wheel npm go maven gem
+      - uses: actions/upload-artifact@v7
+        with:
+          name: dist-unoptimized
+          path: |
+            dist
+            !dist/native
+          retention-days: 1
+
+  packages:
+    needs: dist
+    uses: ./.github/workflows/packages.yml
+    with:
+      artifact: dist-unoptimized
+
+  # The documented build of the image on a host that has only Docker. It is optimized, and too slow for every change.
+  image:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    env:
+      pages: .
+    steps:
+      - uses: actions/checkout@v4
+      - run: |
+          . tests/manual/blocks.sh
+          follow docs/install.md rust:1.95-alpine
+          follow docs/install.md "docker build" '/^docker build/!d'
+          follow docs/install.md "docker run --detach"
 
   # Licenses, advisories, sources and duplicate dependencies.
   dependencies:

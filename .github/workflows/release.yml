@@ -1,9 +1,11 @@
 name: Release
 
 # Pushing a tag creates a draft release with all artifacts. A maintainer reviews and publishes it.
+# A manual run is a dry run: it does everything but the draft, and leaves the files in the artifact `dist`.
 on:
   push:
     tags: ["v*"]
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -13,13 +15,14 @@ env:
   TICKETING_PACKAGE_NAME: ${{ vars.TICKETING_PACKAGE_NAME }}
 
 jobs:
-  # For a tag, this runs every suite.
+  # For both triggers, this runs every suite.
   tests:
     uses: ./.github/workflows/ci.yml
 
+  # Without a cache, so that a release contains no output of another run.
   build:
-    needs: tests
     strategy:
+      fail-fast: false
       matrix:
         include:
           - { target: x86_64-unknown-linux-gnu, runner: ubuntu-24.04 }
@@ -28,6 +31,7 @@ jobs:
           - { target: aarch64-unknown-linux-musl, runner: ubuntu-24.04-arm }
           - { target: aarch64-apple-darwin, runner: macos-15 }
           - { target: x86_64-apple-darwin, runner: macos-15-intel }
+          - { target: x86_64-pc-windows-gnu, runner: ubuntu-24.04 }
           - { target: x86_64-pc-windows-msvc, runner: windows-2025 }
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
@@ -44,6 +48,7 @@ jobs:
         with:
           python-version: "3.12"
       - name: Check that the tag matches the version
+        if: github.ref_type == 'tag'
         run: test "$GITHUB_REF_NAME" = "v$(cargo pkgid --package ticketing-server | sed 's/.*[#@]//')"
       - name: Install tools
         run: |
@@ -53,25 +58,40 @@ jobs:
               brew install help2man gnu-tar
           elif [ "$RUNNER_OS" = Linux ]; then
               sudo apt-get update
-              sudo apt-get install --yes --no-install-recommends help2man
+              sudo apt-get install --yes --no-install-recommends debian-archive-keyring help2man mmdebstrap
               cargo install --locked cargo-deb@3.8.0
           fi
+      - if: matrix.target == 'x86_64-pc-windows-gnu'
+        run: sudo apt-get install --yes --no-install-recommends gcc-mingw-w64-x86-64-win32
       - if: runner.os != 'Windows'
         run: cargo xtask dist build --target "$TARGET"
-      # Windows has only the server and the CLI.
+      # The MSVC target has only the server and the CLI.
       - if: runner.os == 'Windows'
         run: deploy/release/build.sh "$TARGET"
-      - run: deploy/release/try.sh "target/$TARGET/release"
+      - if: matrix.target != 'x86_64-pc-windows-gnu'
+        run: deploy/release/try.sh "target/$TARGET/release"
       - name: Test the documented installation
         if: endsWith(matrix.target, '-linux-gnu')
         run: |
-          sudo apt-get install --yes --no-install-recommends debian-archive-keyring mmdebstrap systemd-container
+          sudo apt-get install --yes --no-install-recommends systemd-container
           sudo deploy/debian/test.sh dist
+      # stage.sh is reproducible, so the test and the release get the same file system.
+      - name: Test and save the container image
+        if: endsWith(matrix.target, '-linux-musl')
+        run: |
+          sudo apt-get install --yes --no-install-recommends tzdata tzdata-legacy
+          sudo tests/manual/containers.sh "dist/native/$TARGET"
+          deploy/docker/stage.sh "dist/native/$TARGET"
+          version=$(. deploy/release/common.sh && workspace_version)
+          docker build --file deploy/docker/Dockerfile --tag ticketing --tag "ticketing:$version" .
+          docker run --rm ticketing --version
+          docker save ticketing:latest "ticketing:$version" |
+              gzip -9n >"dist/ticketing-image-$version-$(dpkg --print-architecture).tar.gz"
       # An artifact would not preserve file modes.
       - run: COPYFILE_DISABLE=1 tar -cf "$TARGET.tar" dist
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
-          name: ${{ matrix.target }}
+          name: target-${{ matrix.target }}
           path: ${{ matrix.target }}.tar
 
   package:
@@ -82,13 +102,14 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
           go-version: "1.26"
           cache: false
       - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
+          pattern: target-*
           path: ${{ runner.temp }}/targets
           merge-multiple: true
       - run: for archive in "$RUNNER_TEMP"/targets/*.tar; do tar -xf "$archive"; done
@@ -122,7 +143,7 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
           go-version: "1.26"
           cache: false
@@ -136,14 +157,13 @@ jobs:
       - if: runner.os == 'macOS'
         run: gem install --user-install ffi
       - run: cargo xtask dist check
-      - name: Install the musl packages on Alpine
-        if: runner.os == 'Linux'
-        run: |
-          docker run --rm --volume "$PWD:/clone" --workdir /clone --env CARGO_TARGET_DIR=/target \
-              --env TICKETING_PACKAGE_NAME rust:1.95-alpine sh -ec '
-              apk add bash build-base cmake git go maven npm openjdk21-jdk pkgconf python3 ruby ruby-ffi tar
-              git config --global --add safe.directory /clone
-              cargo xtask dist check server c wheel npm go maven gem'
+
+  install-elsewhere:
+    needs: package
+    uses: ./.github/workflows/packages.yml
+    with:
+      artifact: dist
+      linux-runners: '["ubuntu-24.04", "ubuntu-24.04-arm"]'
 
   # Documentation tests that are too slow to run on every change.
   manual:
@@ -159,9 +179,13 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+      - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
+        with:
+          go-version: "1.26"
+          cache: false
       - name: Install tools
         run: |
-          rustup toolchain install 1.95 --profile minimal
+          rustup toolchain install 1.95 --profile minimal --target x86_64-unknown-linux-musl
           rustup default 1.95
           sudo apt-get update
           sudo apt-get install --yes --no-install-recommends debian-archive-keyring
@@ -173,7 +197,8 @@ jobs:
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo xtask manual "$PART"
 
   draft:
-    needs: [install, manual]
+    if: github.event_name == 'push'
+    needs: [tests, install, install-elsewhere, manual]
     runs-on: ubuntu-latest
     permissions:
       contents: write
