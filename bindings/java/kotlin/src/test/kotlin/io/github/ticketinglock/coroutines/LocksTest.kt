@@ -286,6 +286,7 @@ class LocksTest {
     }
 
     @Test
+    @Suppress("RETURN_VALUE_NOT_USED")
     fun `work that outlives its block or term is signalled before the release`(broker: TicketBroker) = runBlocking {
         val signals = mutableListOf<CompletableFuture<TicketException>>()
         for (ending in
