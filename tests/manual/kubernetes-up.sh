@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# Starts a three-node Kubernetes cluster under machine.sh. Each node has its own kubelet, containerd and
-# volume. The nodes share one network, which enforces no policies, and all components share one certificate.
+# Starts a five-node Kubernetes cluster under machine.sh. Each node has its own kubelet, containerd and
+# volumes. The nodes share one network, and all components share one certificate.
 
 registry=localhost:5000
 export KUBECONFIG=/k8s/config
@@ -12,8 +12,16 @@ start_kubernetes() {
     start_network
     start_control_plane
     start_dns
-    for number in 1 2 3; do start_node "$number"; done
-    await kubectl wait --for condition=Ready node/node-{1,2,3}
+    kubectl create --filename - <<END
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata: { name: local, annotations: { storageclass.kubernetes.io/is-default-class: "true" } }
+provisioner: kubernetes.io/no-provisioner
+volumeBindingMode: WaitForFirstConsumer
+END
+    for number in 1 2 3 4 5; do start_node "$number"; done
+    await kubectl wait --for condition=Ready node/node-{1..5}
+    start_routing
 }
 
 # The kubelet reads the kernel log and writes sysctls. Substitute regular files for both.
@@ -39,8 +47,18 @@ start_network() {
     iptables --policy FORWARD ACCEPT
     install -D /dev/stdin /etc/cni/net.d/pods.conf <<END
 { "cniVersion": "1.0.0", "name": "pods", "type": "bridge", "bridge": "pods",
-  "ipam": { "type": "host-local", "subnet": "10.1.0.0/24" } }
+  "ipam": { "type": "host-local", "subnet": "10.1.0.0/24", "routes": [{ "dst": "0.0.0.0/0" }] } }
 END
+}
+
+# All nodes have the same address, so one kube-proxy covers every pod.
+start_routing() {
+    echo 1 | tee /proc/sys/net/{ipv4/ip_forward,bridge/bridge-nf-call-iptables} >/dev/null
+    ip route add 10.2.0.0/24 dev pods
+    kube-proxy --kubeconfig $KUBECONFIG --hostname-override node-1 --conntrack-max-per-core 0 \
+        --oom-score-adj 0 &>/log/proxy &
+    # Nothing enforces network policies here. Instead, pods can reach only the ports that the chart's policy opens to them.
+    iptables --append FORWARD --protocol tcp --syn --match multiport ! --dports 5225,5235 --jump DROP
 }
 
 start_control_plane() {
@@ -73,12 +91,12 @@ start_dns() {
     cache 30
 }
 END
-    coredns -conf /k8s/Corefile &>/log/coredns &
+    coredns -conf /k8s/Corefile -pidfile /k8s/coredns.pid &>/log/coredns &
 }
 
 start_node() {
     local name=node-$1 directory=/k8s/node-$1
-    mkdir -p "$directory/disk"
+    mkdir -p "$directory"/disk-{1..12}
     findmnt --list --noheadings --types cgroup,cgroup2 --output TARGET | xargs -I{} mkdir "{}/$name"
     cat >"$directory/containerd.toml" <<END
 version = 2
@@ -102,6 +120,8 @@ healthzPort: 0
 authentication: { x509: { clientCAFile: /k8s/cert } }
 clusterDNS: [10.1.0.1]
 clusterDomain: cluster.local
+# How soon a pod sees an updated Secret.
+syncFrequency: 20s
 # Accept the host's swap configuration and disk usage.
 oomScoreAdj: 0
 failSwapOn: false
@@ -110,20 +130,33 @@ imageGCHighThresholdPercent: 100
 END
     containerd --config "$directory/containerd.toml" &>"/log/containerd-$1" &
     await test -S "/run/$name/socket"
-    kubelet --config "$directory/kubelet.yaml" --kubeconfig $KUBECONFIG --hostname-override "$name" \
-        --node-ip 10.1.0.1 --root-dir "$directory/kubelet" --cert-dir "$directory" &>"/log/kubelet-$1" &
+    start_kubelet "$name"
     await kubectl get node "$name"
-    kubectl create --filename - <<END
+    # A released volume is not reused, so every claim starts empty.
+    for disk in {1..12}; do
+        cat <<END
+---
 apiVersion: v1
 kind: PersistentVolume
-metadata: { name: $name }
+metadata: { name: $name-$disk }
 spec:
+  storageClassName: local
   capacity: { storage: 1Gi }
   accessModes: [ReadWriteOnce]
-  local: { path: $directory/disk }
+  local: { path: $directory/disk-$disk }
   nodeAffinity:
     required:
       nodeSelectorTerms:
         - matchExpressions: [{ key: kubernetes.io/hostname, operator: In, values: [$name] }]
 END
+    done | kubectl create --filename - >/dev/null
+}
+
+# Nodes 1 and 2 share a zone, and so do 4 and 5.
+start_kubelet() {
+    local directory=/k8s/$1 zones=(a a b c c)
+    kubelet --config "$directory/kubelet.yaml" --kubeconfig $KUBECONFIG --hostname-override "$1" \
+        --node-labels "topology.kubernetes.io/zone=${zones[${1#node-} - 1]}" \
+        --node-ip 10.1.0.1 --root-dir "$directory/kubelet" --cert-dir "$directory" &>"/log/kubelet-$1" &
+    echo $! >"$directory/kubelet.pid"
 }

@@ -1,13 +1,26 @@
 #!/usr/bin/env bash
-# Deploys a cluster on Kubernetes using the documented commands, then tests a rolling update and a drain:
+# Runs the commands of docs/kubernetes.md on a real Kubernetes, under the load of client pods:
 #
-#   tests/manual/kubernetes.sh BIN_DIR [ROOT.tar]
+#   [SCENARIOS="install drain"] [PREVIOUS_SERVER=FILE] tests/manual/kubernetes.sh BIN_DIR [ROOT.tar]
 #
-# Kubernetes (kubernetes-up.sh) runs in an isolated system: see machine.sh for the requirements. The base
-# images are the stubs from docker.sh, so nothing is compiled.
+# The scenarios are in kubernetes-scenarios.sh. `shell` only pushes the images and waits, for use with nsenter.
+# PREVIOUS_SERVER is the latest release's ticketing-server; without it, the upgrade changes only the image's name.
+# HELM_VERSION selects Helm 3 or 4. Kubernetes (kubernetes-up.sh) runs in an isolated system: see machine.sh for
+# the requirements.
 set -euo pipefail
-export CONDA_PACKAGES="kubernetes-server=1.34 kubernetes-client=1.34 coredns"
-[ "${1:-}" = --inside ] || exec "$(dirname "$0")/machine.sh" "$0" "$@"
+if [ "${1:-}" != --inside ]; then
+    here=$(dirname "$0")
+    FILES=$(mktemp -d)
+    trap 'rm -r "$FILES"' EXIT
+    cp "${PREVIOUS_SERVER:-${1:?specify BIN_DIR}/ticketing-server}" "$FILES/previous-server"
+    git -C "$here/../.." archive ed81651:deploy kubernetes docker/server.toml | tar -C "$FILES" -x
+    export FILES ARGUMENTS=${SCENARIOS:-} TIME_LIMIT=${TIME_LIMIT:-4800}
+    export CONDA_PACKAGES="kubernetes-server=1.34 kubernetes-client=1.34 coredns kubernetes-helm=${HELM_VERSION:-4}"
+    "$here/machine.sh" "$0" "$@"
+    exit
+fi
+shift
+shopt -s inherit_errexit
 pages=/clone
 # shellcheck source=tests/manual/blocks.sh
 . tests/manual/blocks.sh
@@ -15,60 +28,49 @@ pages=/clone
 . tests/manual/docker.sh
 # shellcheck source=tests/manual/kubernetes-up.sh
 . tests/manual/kubernetes-up.sh
+# shellcheck source=tests/manual/kubernetes-scenarios.sh
+. tests/manual/kubernetes-scenarios.sh
 
-k() { kubectl --namespace ticketing "$@"; }
-trap '[ $? = 0 ] || { k get events,pods; k logs --selector app.kubernetes.io/name --prefix; }' EXIT
-start_docker
-start_kubernetes
+# push_variant NAME: adds /variants/NAME.tar to the project's image.
+push_variant() {
+    printf 'FROM %s\nADD %s /\n' "$IMAGE" "$1.tar" | docker build --quiet --tag "$registry/ticketing:$1" --file - /variants
+    docker push --quiet "$registry/ticketing:$1"
+}
 
-servers=$(echo ticketing-{0,1,2}.ticketing.ticketing.svc:5225 | tr ' ' ,)
-client() { kubectl exec client -- ticketing --server "$servers" "$@"; }
-all_ready() { k rollout status statefulset/ticketing --timeout 4m; }
+push_images() {
+    docker build --quiet --file deploy/docker/Dockerfile --tag "$IMAGE" .
+    docker push --quiet "$IMAGE"
+    mkdir /variants
+    install -D /files/previous-server /images/released/usr/bin/ticketing-server
+    install -D /files/docker/server.toml /images/released/etc/ticketing/server.toml
+    # The release's server can be linked dynamically.
+    image released /bin/true /lib/*-linux-gnu/{libm.so.6,libgcc_s.so.1} >/variants/released.tar
+    install -D tests/manual/kubernetes-client.sh /images/client/client
+    image client /bin/bash /usr/bin/{cat,sleep} >/variants/client.tar
+    push_variant released
+    push_variant client
+}
 
-step "push the image and set its name in both manifests"
-docker build --quiet --file deploy/docker/Dockerfile --tag $registry/ticketing:1 --tag $registry/ticketing:2 .
-docker push --quiet --all-tags $registry/ticketing
-sed -i "s|image: ticketing|image: $registry/ticketing:1|" deploy/kubernetes/{cluster,init}.yaml
+if [ ! -e /k8s ]; then
+    # The pods have their own cgroups, so this gives them priority over Kubernetes and Helm.
+    renice 5 $$
+    start_docker
+    start_kubernetes
+    push_images
+    # The clients' machine takes part in no failure.
+    kubectl cordon node-5
+fi
 
-step "initialize the cluster"
-follow docs/install.md "kubectl apply" 's/rollout status/& --timeout 4m/'
-k wait --for condition=Complete job/ticketing-init
+# Several namespaces can run at once, because each has its own context.
+mkdir -p "/k8s/$namespace"
+kubectl config view --flatten >"/k8s/$namespace/config"
+KUBECONFIG=/k8s/$namespace/config
+kubectl config set-context --current --namespace "$namespace"
 
-step "a client in another namespace acquires a lock"
-secret=$(k get secret ticketing --template '{{index .data "client-secret" | base64decode}}')
-# The server is the image's only long-running program, so an unused one keeps the client pod alive.
-kubectl run client --image $registry/ticketing:1 --env "TICKETING_CLIENT_SECRET=$secret"
-kubectl wait --for condition=Ready pod/client --timeout 2m
-token=$(client acquire payroll --lease 4m --token-only)
-
-step "the leader shows the lock, and the followers name the leader"
-leader=$(client ping | grep -o '{[^{]*"leads":true' | grep -o 'ticketing-[0-2]')
-for pod in ticketing-{0,1,2}; do
-    response=$(follow docs/install.md "kubectl exec" "s/ticketing-0/$pod/" 2>&1) || [ "$pod" != "$leader" ]
-    if [ "$pod" = "$leader" ]; then grep "$token"; else grep "$leader"; fi <<<"$response"
+trap '[ $? = 0 ] || diagnose' EXIT
+[ $# != 0 ] || set -- "${scenarios[@]}"
+for scenario; do
+    step "scenario $scenario"
+    "scenario_$scenario"
 done
-
-step "a rolling update preserves the lock and keeps granting others"
-k set image statefulset/ticketing server=$registry/ticketing:2
-all_ready &
-rollout=$!
-while [ -e /proc/$rollout ]; do client acquire report --lease 1 --wait 8 >/dev/null; done
-wait $rollout
-exits 102 client acquire payroll --wait 1
-client release payroll --token "$token"
-
-step "only one node can be drained at a time, and the other two keep granting"
-drain() { kubectl drain "$@" --pod-selector app.kubernetes.io/name=ticketing; }
-drain node-1 --timeout 1m
-exits 1 drain node-2 --timeout 5s 2>&1 | grep "disruption budget"
-token=$(client acquire payroll --lease 4m --wait 8 --token-only)
-kubectl uncordon node-1 node-2
-all_ready
-
-step "the lock survives deleting all pods at once"
-k delete pod ticketing-{0,1,2}
-client acquire report --wait 2m
-exits 102 client acquire payroll --wait 1
-client release payroll --token "$token"
-
 step passed

@@ -9,7 +9,8 @@
 #
 # Requires root, mmdebstrap and the tools of deploy/docker/stage.sh. ROOT.tar caches the root file system and is
 # created if it is missing. The conda-forge packages in CONDA_PACKAGES are also installed, which requires
-# micromamba.
+# micromamba. The directory FILES is copied to /files, the words of ARGUMENTS follow --inside, and TIME_LIMIT is in
+# seconds (default: 1200).
 set -euo pipefail
 umask 022
 clone=$(realpath "$(dirname "$0")/../..")
@@ -54,6 +55,7 @@ cp "$bin_dir"/ticketing{,-server} "$root/usr/local/bin"
 git -C "$clone" ls-files -z --cached --others --exclude-standard |
     tar -C "$clone" --null --files-from - --ignore-failed-read -c | tar -C "$root/clone" -x
 "$root/clone/deploy/docker/stage.sh" "$bin_dir"
+[ -z "${FILES:-}" ] || cp -r "$FILES" "$root/files"
 echo 127.0.0.1 localhost machine >"$root/etc/hosts"
 echo nameserver 127.0.0.1 >"$root/etc/resolv.conf"
 
@@ -96,7 +98,8 @@ boot() {
     hostname machine
     ip link set lo up
     cd /clone
-    exec tini -- timeout 1200 "$2" --inside
+    read -ra words <<<"$ARGUMENTS"
+    exec tini -- timeout "$TIME_LIMIT" "$2" --inside "${words[@]}"
 }
 
 # join ROOT SCRIPT CGROUP...
@@ -111,6 +114,7 @@ join() {
 }
 
 env -i HOME=/root PATH=/usr/local/bin:/usr/sbin:/usr/bin:/opt/conda/bin \
+    ARGUMENTS="${ARGUMENTS:-}" TIME_LIMIT="${TIME_LIMIT:-1200}" \
     unshare --mount --net --uts --ipc --pid --kill-child \
     bash -euc "$(declare -f boot join); join \"\$@\"" - "$root" "$script" "${cgroups[@]}" &
 machine=$!
