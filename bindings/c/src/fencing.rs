@@ -61,7 +61,7 @@ enum StatementResult {
 
 /// Returns the next step of a fence check: a SQL statement to execute, or the verdict. The function
 /// has no state, so each request repeats the responses to all earlier statements. The request and
-/// the result are JSON, as defined in docs/c.md; an invalid request yields the step "invalid". The
+/// the result are JSON, as the C reference defines; an invalid request yields the step "invalid". The
 /// output is as for ticketing_connections.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_fence_step(
