@@ -39,7 +39,7 @@ spec:
     matchLabels: { app.kubernetes.io/name: ticketing }
 ---
 # The member list is outside the pod template, so a resize restarts no node. All other settings that can vary
-# are inside it, so a bad value stops the rollout at one pod.
+# are inside it, so a value that keeps a node from starting stops the rollout at one pod.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -127,7 +127,7 @@ spec:
             matchLabels: { app.kubernetes.io/name: ticketing }
       containers:
         - name: server
-          image: ticketing
+          image: "ticketing"
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -34,13 +34,13 @@ spec:
       restartPolicy: Never
       containers:
         - name: init
-          image: ticketing
+          image: "ticketing"
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
-          # No grace period is needed, because no client can hold a lock from an earlier cluster.
-          args: [$(COMMAND), --wait, "120", --restart-grace, "0"]
+          # This Job can be a repetition, so the cluster waits for old leases to expire.
+          args: [$(COMMAND), --wait, "120"]
           envFrom:
             - configMapRef: { name: ticketing }
             - configMapRef: { name: ticketing-init }

@@ -185,8 +185,8 @@ scenario_bad_values() {
     rejects "set image" upgrade --set image=
 
     step "a GitOps sync cannot regenerate the Secret"
-    helm template ticketing $CHART --namespace "$namespace" --set "image=$IMAGE" --show-only templates/secret.yaml |
-        rejects immutable kubectl apply --filename -
+    rejects "set existingSecret" helm template ticketing $CHART --namespace "$namespace" --set "image=$IMAGE"
+    rejects immutable kubectl patch secret ticketing --patch '{"stringData":{"client-secret":"other"}}'
 
     step "a rollout stops at a broken node"
     rejects . upgrade --set settings.max-helt=5 --wait --timeout 30s
@@ -229,7 +229,7 @@ scenario_rotation() {
     runbook "SECRET=ticketing-rotated"
     umask 022
     eventually has_reloaded "$started"
-    runbook "grep reloaded"
+    runbook "grep reload"
     eventually prints "first of two client secrets" status "$(leader_pod)"
     old=$(head -n 1 client-secret) new=$(tail -n 1 client-secret)
     publish_secret <<<"$new"
@@ -324,7 +324,7 @@ scenario_dead_machine() {
 
 # localize IMAGE FILE...: edits plain manifests as a reader would.
 localize() {
-    sed -i -E "s|image: ticketing$|image: $1|; s/\.ticketing\.svc/.$namespace.svc/g
+    sed -i -E "s|image: \"?ticketing\"?$|image: $1|; s/\.ticketing\.svc/.$namespace.svc/g
         s/namespace: \"?ticketing\"?/namespace: $namespace/; /^kind: Namespace/,/name:/s/ticketing/$namespace/" "${@:2}"
 }
 runs() { [ "$(kubectl get pods "${servers[@]}" --output 'jsonpath={.items[*].spec.containers[0].image}')" = "$1 $1 $1" ]; }
@@ -376,10 +376,11 @@ scenario_bootstrap() {
     eventually is_blank
     secret=$(client_secret ticketing)
 
-    step "an upgrade repairs a Job that has the wrong image"
+    step "an upgrade repairs a Job that has the wrong image, and then waits for old leases"
     upgrade --set "bootstrap=true,image=$registry/absent"
     upgrade --set "image=$IMAGE"
-    kubectl wait --for condition=Complete job/ticketing-init-3 --timeout 4m
+    eventually prints "old leases" status ticketing-0
+    kubectl wait --for condition=Complete job/ticketing-init-3 --timeout 8m
     all_ready
     first=$(domain)
 
@@ -460,6 +461,7 @@ END
     exits 110 client hold shop/a -- sleep 0
     runbook "ticketing show" "s/payroll/singleton/; s/ticketing-0/$(leader_pod)/"
     runbook "finish-upgrade"
+    rejects "would remove the tls Secret" upgrade --set tls.serverSecret=,tls.clientCASecret=
     rejects "requires authentication" ticketing-server status --admin "$(field pod/ticketing-0 .status.podIP):9225"
     check_clients
 }

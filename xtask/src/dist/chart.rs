@@ -20,7 +20,7 @@ pub(super) fn package(dist: &Path) -> Result<()> {
 pub(super) fn check(dist: &Path) -> Result<()> {
     let mut helm = Command::new(HELM.install()?);
     helm.arg("template").arg(dist.join(format!("ticketing-chart-{VERSION}.tar.gz")));
-    helm.arg("--set=image=ticketing,monitoring.alerts=true,monitoring.dashboard=true");
+    helm.arg("--set=image=ticketing,existingSecret=own,monitoring.alerts=true,monitoring.dashboard=true");
     let manifests = String::from_utf8(cargo::output(&mut helm)?)?;
     for text in ["kind: StatefulSet", "alert: TicketingNoLeader", "$__rate_interval"] {
         ensure!(manifests.contains(text), "the chart's output lacks `{text}`");

@@ -24,6 +24,18 @@ outcome. Always empty under `helm template`.
 {{- if or $isRecorded $isServing $mayHaveRun }}true{{ end }}
 {{- end }}
 
+{{/* "true" unless Helm renders offline. The second lookup runs only if the namespace does not exist yet. */}}
+{{- define "ticketing.online" -}}
+{{- if or (lookup "v1" "ConfigMap" .Release.Namespace "kube-root-ca.crt") (lookup "v1" "Namespace" "" "kube-system") }}true{{ end }}
+{{- end }}
+
+{{/* "true" if Helm installs into a namespace that it can read, and finds no trace of an earlier installation. */}}
+{{- define "ticketing.isFirstInstall" -}}
+{{- $hasVolume := lookup "v1" "PersistentVolumeClaim" .Release.Namespace "data-ticketing-0" }}
+{{- $hasSecret := and (not .Values.existingSecret) (lookup "v1" "Secret" .Release.Namespace "ticketing") }}
+{{- if and .Release.IsInstall (include "ticketing.online" .) (not $hasVolume) (not $hasSecret) }}true{{ end }}
+{{- end }}
+
 {{/* The pod settings that the nodes and the init Job share. */}}
 {{- define "ticketing.pod" -}}
 automountServiceAccountToken: false
@@ -37,7 +49,7 @@ securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
 {{- end }}
 
 {{- define "ticketing.container" -}}
-image: {{ required "set image to the name of the image in your registry" .Values.image }}
+image: {{ required "set image to the name of the image in your registry" .Values.image | quote }}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true

@@ -8,8 +8,7 @@
   {{- fail "tls.clientCASecret requires tls.serverSecret" }}
 {{- end }}
 
-{{- /* Every namespace has this ConfigMap, so it distinguishes a missing Secret from an offline rendering. */}}
-{{- if lookup "v1" "ConfigMap" $namespace "kube-root-ca.crt" }}
+{{- if include "ticketing.online" . }}
   {{- range $directory, $wanted := include "ticketing.secrets" . | fromJson }}
     {{- $secret := lookup "v1" "Secret" $namespace $wanted.name }}
     {{- if not $secret }}
@@ -25,6 +24,8 @@
       {{- end }}
     {{- end }}
   {{- end }}
+{{- else if not .Values.existingSecret }}
+  {{- fail "set existingSecret: without access to the cluster, every rendering would generate new secrets" }}
 {{- end }}
 
 {{- $running := lookup "apps/v1" "StatefulSet" $namespace "ticketing" }}
@@ -37,6 +38,12 @@
 {{- end }}
 
 {{- with $running }}
+  {{- $wanted := include "ticketing.secrets" $ | fromJson }}
+  {{- range dig "spec" "template" "spec" "volumes" list . }}
+    {{- if and (has .name (list "tls" "client-ca" "peer-tls" "tenants" "admin")) (not (hasKey $wanted .name)) }}
+      {{- fail (printf "this upgrade would remove the %s Secret from a running cluster: pass --reset-then-reuse-values, or first run `kubectl delete statefulset ticketing --cascade=orphan` if you mean to remove it" .name) }}
+    {{- end }}
+  {{- end }}
   {{- $replicas := int .spec.replicas }}
   {{- $ready := list }}
   {{- range $ordinal := until $replicas }}

@@ -4,7 +4,7 @@
   {{- $members = append $members (printf "ticketing-%d=%s:5235@%s:5225" . $host $host) }}
 {{- end }}
 # The member list is outside the pod template, so a resize restarts no node. All other settings that can vary
-# are inside it, so a bad value stops the rollout at one pod.
+# are inside it, so a value that keeps a node from starting stops the rollout at one pod.
 apiVersion: v1
 kind: ConfigMap
 metadata:

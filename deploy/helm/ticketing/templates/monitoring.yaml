@@ -31,7 +31,7 @@ metadata:
   name: ticketing
   namespace: {{ .Release.Namespace | quote }}
   labels: {{ toJson $labels }}
-spec: {{- .Files.Get "files/alerts.yml" | nindent 2 }}
+spec: {{- .Files.Get "files/alerts.yml" | required "files/alerts.yml is missing: use the packaged chart" | nindent 2 }}
 {{- end }}
 {{- if .Values.monitoring.dashboard }}
 ---
@@ -42,5 +42,5 @@ metadata:
   namespace: {{ .Release.Namespace | quote }}
   labels: {{ merge (dict) $labels (dict "grafana_dashboard" "1") | toJson }}
 data:
-  ticketing.json: {{ .Files.Get "files/grafana-dashboard.json" | mustFromJson | toJson | quote }}
+  ticketing.json: {{ .Files.Get "files/grafana-dashboard.json" | required "files/grafana-dashboard.json is missing: use the packaged chart" | mustFromJson | toJson | quote }}
 {{- end }}

@@ -7,7 +7,7 @@ metadata:
   {{- include "ticketing.metadata" . | nindent 2 }}
   # Clients still have the secret after an uninstall.
   annotations: { helm.sh/resource-policy: keep }
-# `helm template` cannot read the existing values and generates new ones, which the API server then rejects.
+# The API server rejects a change, which would lock out the clients.
 immutable: true
 data:
   {{- if $existing }}
