@@ -102,9 +102,8 @@ mod handlers {
         // uses a client.
         fork_generation();
         // SAFETY: the handlers only access atomics and sleep, and the module is never unloaded.
-        match *STATUS
-            .get_or_init(|| unsafe { libc::pthread_atfork(Some(prepare), Some(parent), Some(child)) })
-        {
+        let register = || unsafe { libc::pthread_atfork(Some(prepare), Some(parent), Some(child)) };
+        match *STATUS.get_or_init(register) {
             0 => Ok(()),
             code => Err(io::Error::from_raw_os_error(code)),
         }

@@ -139,7 +139,14 @@ impl Package {
             Self::Debian => debian::require(),
             Self::Chart => deploy::HELM.require(),
             Self::Swift => swift::require(),
-            _ => Ok(()),
+            Self::Server
+            | Self::C
+            | Self::Wheel
+            | Self::Npm
+            | Self::Go
+            | Self::Maven
+            | Self::Gem
+            | Self::Crates => Ok(()),
         }
     }
 
