@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::process::Command;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
 use ticketing_test_support::Server;
@@ -15,12 +15,15 @@ pub const ALERT_RULES: &str = include_str!("../../../deploy/monitoring/alerts.ym
 /// Simulated seconds between two scrapes.
 const STEP_SECS: usize = 15;
 
-/// For how many steps the last scrape is sustained: longer than the `for:` of every injected fault.
+/// For how many steps the last scrape is sustained by default: longer than the `for:` of most alerts.
 const SUSTAINED_STEPS: usize = 48;
 
 /// Successive scrapes of one job. The first one must show it healthy.
 #[derive(Debug, Default)]
-pub struct Scrapes(Vec<BTreeMap<String, f64>>);
+pub struct Scrapes {
+    scrapes: Vec<BTreeMap<String, f64>>,
+    extra_steps: usize,
+}
 
 impl Scrapes {
     /// Creates an empty series. Panics if `promtool` is not installed.
@@ -29,6 +32,12 @@ impl Scrapes {
         let version = Command::new("promtool").arg("--version").output();
         version.expect("promtool is required (Debian: apt install prometheus)");
         Self::default()
+    }
+
+    /// Sustains the last scrape for this much longer, for an alert with a long `for:`.
+    #[must_use]
+    pub fn sustained_longer(self, extra: Duration) -> Self {
+        Self { extra_steps: usize::try_from(extra.as_secs()).expect("a short duration") / STEP_SECS, ..self }
     }
 
     /// Scrapes every node of a cluster.
@@ -44,7 +53,7 @@ impl Scrapes {
     /// Asserts that `alert` is inactive at the first scrape, and fires if the last one is sustained.
     #[track_caller]
     pub fn assert_fires(&self, alert: &str) {
-        self.assert_fires_after(alert, SUSTAINED_STEPS);
+        self.assert_fires_after(alert, self.sustained_steps());
     }
 
     /// Asserts that `alert` is inactive at the first scrape, and already fires at the last one.
@@ -56,7 +65,11 @@ impl Scrapes {
     /// Asserts that no alert fires if the last scrape is sustained.
     #[track_caller]
     pub fn assert_quiet(&self) {
-        self.evaluate(&[self.check(r#"ALERTS{alertstate="firing"}"#, SUSTAINED_STEPS, &json!([]))]);
+        self.evaluate(&[self.check(r#"ALERTS{alertstate="firing"}"#, self.sustained_steps(), &json!([]))]);
+    }
+
+    const fn sustained_steps(&self) -> usize {
+        SUSTAINED_STEPS + self.extra_steps
     }
 
     #[track_caller]
@@ -71,7 +84,7 @@ impl Scrapes {
 
     /// Expects these samples from `query`, `steps` after the last scrape.
     fn check(&self, query: &str, steps: usize, samples: &Value) -> Value {
-        let time = (self.0.len() - 1 + steps) * STEP_SECS;
+        let time = (self.scrapes.len() - 1 + steps) * STEP_SECS;
         json!({ "expr": query, "eval_time": format!("{time}s"), "exp_samples": samples })
     }
 
@@ -93,13 +106,13 @@ impl Scrapes {
                 }
             }
         }
-        self.0.push(scrape);
+        self.scrapes.push(scrape);
     }
 
     /// One series in the notation of promtool. After the last scrape, a gauge keeps its value and a counter
     /// keeps its last rate.
     fn values(&self, series: &str) -> String {
-        let values: Vec<_> = self.0.iter().map(|scrape| scrape.get(series)).collect();
+        let values: Vec<_> = self.scrapes.iter().map(|scrape| scrape.get(series)).collect();
         let mut words: Vec<_> =
             values.iter().map(|value| value.map_or("stale".into(), f64::to_string)).collect();
         let is_counter = series.contains("_total{") || series.contains("_bucket{");
@@ -108,14 +121,14 @@ impl Scrapes {
             _ => 0.0,
         };
         if let Some(Some(last)) = values.last() {
-            words.push(format!("{}+{increase}x{SUSTAINED_STEPS}", *last + increase));
+            words.push(format!("{}+{increase}x{}", *last + increase, self.sustained_steps()));
         }
         words.join(" ")
     }
 
     #[track_caller]
     fn evaluate(&self, checks: &[Value]) {
-        let names = self.0.iter().flat_map(BTreeMap::keys);
+        let names = self.scrapes.iter().flat_map(BTreeMap::keys);
         let series: BTreeMap<_, _> = names.map(|series| (series, self.values(series))).collect();
         let input = series.iter().map(|(series, values)| json!({ "series": series, "values": values }));
         let step = format!("{STEP_SECS}s");

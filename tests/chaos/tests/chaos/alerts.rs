@@ -112,6 +112,22 @@ fn a_follower_is_down_under_load() {
 
 #[test]
 #[ignore = "requires promtool"]
+fn a_replacement_never_starts() {
+    let mut scrapes = Scrapes::new().sustained_longer(Duration::from_mins(15));
+    let mut cluster = Cluster::builder().stable_leader().start();
+    let (leader, followers) = scrape_healthy(&mut scrapes, &cluster);
+    cluster.node(followers[0]).kill();
+    let replace = ["replace", ["a", "b", "c"][followers[0].0], "--admin", &cluster.admin(leader)];
+    wait_until("the replacement is requested", TIMEOUT, || cluster.run(leader, &replace).0);
+    wait_until("the change is pending", TIMEOUT, || {
+        node_metric(&cluster, leader, "ticketing_membership_change_pending") == Some(1.0)
+    });
+    scrapes.scrape_cluster(&cluster);
+    scrapes.assert_fires("TicketingMembershipChangeStuck");
+}
+
+#[test]
+#[ignore = "requires promtool"]
 fn leaders_stall_repeatedly() {
     let mut scrapes = Scrapes::new();
     let cluster = Cluster::builder().start();

@@ -9,7 +9,7 @@ use std::time::Duration;
 use ticketing::blocking::{Leadership, Ticket, TicketBroker};
 use ticketing::{AcquireOptions, ErrorKind, TicketError};
 use ticketing_chaos::{Cluster, ClusterBuilder, Host, Network, Running, Scrapes};
-use ticketing_test_support::{Raw, Reply, Server, wait_until, wire};
+use ticketing_test_support::{Raw, Reply, Server, metric, wait_until, wire};
 
 use super::client::Client;
 use super::levels::{assert_features_work, wait_for_features};
@@ -142,6 +142,24 @@ fn a_released_cluster_with_data_directories_is_upgraded_under_load() {
     hosts.iter().for_each(|&host| cluster.node(host).start());
     // The nodes recover from disk that the upgrade is finished.
     wait_renewed(&cluster, held);
+}
+
+#[test]
+#[ignore = "requires the servers of earlier releases, and promtool"]
+fn an_upgrade_that_is_never_finished_raises_an_alert() {
+    let mut cluster = Cluster::builder().stable_leader().program(released(2)).start();
+    let mut scrapes = Scrapes::new().sustained_longer(Duration::from_hours(24));
+    scrapes.scrape_cluster(&cluster);
+    for host in cluster.hosts() {
+        cluster.node(host).restart_with(None);
+        cluster.wait_all_voters();
+    }
+    wait_until("finish-upgrade is due", TIMEOUT, || {
+        let page = cluster.admin_get(cluster.wait_leader(), "/metrics");
+        page.is_some_and(|(_, page)| metric(&page, "ticketing_upgrade_unfinished") == Some(1.0))
+    });
+    scrapes.scrape_cluster(&cluster);
+    scrapes.assert_fires("TicketingUpgradeUnfinished");
 }
 
 /// A cluster that already has renewals is upgraded under load, rolled back, and upgraded again. Its features
