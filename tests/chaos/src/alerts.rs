@@ -132,10 +132,12 @@ impl Scrapes {
         let series: BTreeMap<_, _> = names.map(|series| (series, self.values(series))).collect();
         let input = series.iter().map(|(series, values)| json!({ "series": series, "values": values }));
         let step = format!("{STEP_SECS}s");
+        // Evaluating a whole day at every step takes minutes.
+        let evaluation_interval = format!("{}s", STEP_SECS * (1 + self.extra_steps / 480));
         // JSON is valid YAML.
         let test = json!({
             "rule_files": ["alerts.yml"],
-            "evaluation_interval": step,
+            "evaluation_interval": evaluation_interval,
             "tests": [{ "interval": step, "input_series": input.collect::<Vec<_>>(), "promql_expr_test": checks }],
         });
         let directory = tempfile::tempdir().expect("a temporary directory");
