@@ -458,7 +458,7 @@ paths:
                       properties:
                         member: { type: string }
                         cause:
-                          description: "`unsupported`: it runs an earlier release. `disabled`: it records no history"
+                          description: "`unsupported`: it is older than 0.4.0. `disabled`: it records no history"
                           enum: [unreachable, unsupported, disabled]
               example:
                 key: payroll
@@ -620,7 +620,7 @@ paths:
                   aborted:
                     type: [array, "null"]
                     items: { type: string }
-                    description: A description of each change that this request aborted. Null if the leader runs an earlier release
+                    description: A description of each change that this request aborted. Null if the leader is older than 0.4.0
               example: { aborted: [the replacement of b] }
         "403": { $ref: "#/components/responses/Forbidden" }
         "409": { $ref: "#/components/responses/Conflict" }
@@ -952,7 +952,7 @@ components:
         uptime_seconds: { type: integer, minimum: 0 }
         domain:
           description: |
-            The fencing domain, within which tokens are comparable. `null` until the cluster is initialized
+            The fencing domain, within which tokens are comparable. `null` while this node is not an active member
           type: [string, "null"]
           pattern: "^[0-9a-f]{32}$"
         cluster:
@@ -1078,7 +1078,7 @@ components:
           enum: [leader, follower, candidate, learner, blank, forming, over, superseded, broken]
         serving: { type: boolean, description: Whether this node grants locks }
         identity:
-          description: The cluster ID, which is also the fencing domain
+          description: The fencing domain. Unlike `domain`, it can be set while this node is not an active member
           type: [string, "null"]
           pattern: "^[0-9a-f]{32}$"
         node: { type: [integer, "null"], minimum: 0, description: This node's ID }
