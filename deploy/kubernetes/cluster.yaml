@@ -91,6 +91,7 @@ metadata:
   name: ticketing
   namespace: "ticketing"
   labels: { app.kubernetes.io/name: ticketing }
+  annotations: { checksum/template: "857e40786f1946c9f43f67c00f91b8fc391d1ee4e8953a9e53f0cafdf8d9382d" }
 spec:
   replicas: 3
   serviceName: ticketing

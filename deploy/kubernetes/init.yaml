@@ -39,7 +39,8 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
-          # This Job can be a repetition, so the cluster waits for old leases to expire.
+          # The cluster waits for old leases to expire. The chart cannot skip that for a first installation, because
+          # a GitOps tool that recreates a lost namespace looks the same.
           args: [$(COMMAND), --wait, "120"]
           envFrom:
             - configMapRef: { name: ticketing }

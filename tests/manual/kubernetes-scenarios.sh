@@ -147,14 +147,17 @@ scenario_shell() { sleep infinity; }
 
 scenario_install() {
     reset
+    local started=$SECONDS
     runbook "helm install ticketing"
+    # A recreated namespace looks like this installation, so it must outlast the longest lease.
+    [ $((SECONDS - started)) -ge 250 ]
     kubectl label namespace "$namespace" pod-security.kubernetes.io/enforce=restricted 2>&1 | (! grep Warning)
     [ "$(kubectl get nodes --output 'jsonpath={.items[*].metadata.name}' \
         --selector "kubernetes.io/hostname in ($(kubectl get pods "${servers[@]}" \
         --output 'jsonpath={range .items[*]}{.spec.nodeName},{end}')),topology.kubernetes.io/zone in (b,c)")" = "node-3 node-4" ]
     local notes before
     notes=$(helm get notes ticketing)
-    prints "Turn bootstrap off" echo "$notes"
+    prints "turn bootstrap off" echo "$notes"
     eval "$(grep "get secret" <<<"$notes")" | start_clients "$notes"
 
     step "turning bootstrap off removes the Job and restarts nothing"
@@ -183,6 +186,9 @@ scenario_bad_values() {
     rejects "requires adminSecret" upgrade --set tenantsSecret=no-key
     rejects "init.* not allowed" upgrade --set settings.init=true
     rejects "set image" upgrade --set image=
+    kubectl create secret generic other --from-literal client-secret=other \
+        --from-file peer-secret=<(field secret/ticketing .data.peer-secret | base64 --decode)
+    rejects "Secret other lacks the client-secret" upgrade --set existingSecret=other
 
     step "a GitOps sync cannot regenerate the Secret"
     rejects "set existingSecret" helm template ticketing $CHART --namespace "$namespace" --set "image=$IMAGE"
@@ -192,9 +198,17 @@ scenario_bad_values() {
     rejects . upgrade --set settings.max-helt=5 --wait --timeout 30s
     eventually prints "unexpected argument '--max-helt" kubectl describe pod ticketing-2
     check_clients
-    runbook "helm rollback"
-    all_ready
+    POD=ticketing-2 runbook "partition 5"
     [ "$(pod_ids ticketing-{0,1})" = "$before" ]
+
+    step "a rollout that stops at another pod than the last is undone without an outage"
+    before=$(pod_ids ticketing-0)
+    upgrade --set "nodeSelector.kubernetes\.io/hostname=$(field pod/ticketing-2 .spec.nodeName)"
+    eventually kubectl wait --for condition=PodScheduled=false pod/ticketing-1 --timeout 5s
+    rejects "would lose the quorum" upgrade --set nodeSelector=null
+    POD=ticketing-1 runbook "partition 5"
+    [ "$(pod_ids ticketing-0)" = "$before" ]
+    [ -z "$(field pod/ticketing-2 .spec.nodeSelector)" ]
     check_clients
 }
 
@@ -208,7 +222,11 @@ scenario_resize() {
     all_ready
     has_voters 5
     check_clients
-    rejects "still a member" upgrade --set replicas=3
+    rejects "still be a member" upgrade --set replicas=3
+    # A restarted member is unready for 35 seconds.
+    kubectl delete pod ticketing-{3,4}
+    rejects "still be a member" upgrade --set replicas=3
+    all_ready
     runbook "replicas=3"
     kubectl cordon node-5
     has_voters 3
@@ -259,6 +277,8 @@ scenario_drain() {
     kubectl drain "${nodes[0]}" --timeout 1m
     rejects "disruption budget" kubectl drain "${nodes[1]}" --timeout 5s
     rejects "would lose the quorum" upgrade --set settings.max-hold=7200
+    # This one restarts nothing.
+    upgrade --set monitoring.namespace=other
     check_clients
     kubectl uncordon "${nodes[@]}"
     all_ready
@@ -347,7 +367,7 @@ scenario_upgrade() {
     runbook "--reset-then-reuse-values" 's/--wait/--set settings.max-held=12345 &/'
     runs "$IMAGE"
     check_clients
-    runbook "helm rollback"
+    runbook "helm rollback ticketing --wait"
     runs "$previous"
     check_clients
     runbook "--reset-then-reuse-values" 's/--wait/--set settings.max-held=12345 &/'
@@ -430,6 +450,7 @@ scenario_options() {
     create_namespace
     cd "/k8s/$namespace" || return
     issue server ca "DNS:locks.$namespace.svc,DNS:*.ticketing.$namespace.svc"
+    issue misnamed ca "DNS:locks.$namespace.svc"
     issue peer peer-ca "DNS:*.ticketing.$namespace.svc"
     issue app app-ca URI:spiffe://test/app
     for secret in app.secret client-secret peer-secret password; do openssl rand -hex 32 >$secret; done
@@ -445,11 +466,13 @@ END
     local create=(kubectl create secret generic)
     "${create[@]}" own --from-file client-secret,peer-secret
     "${create[@]}" server --from-file tls.crt=server.crt,tls.key=server.key
+    "${create[@]}" misnamed --from-file tls.crt=misnamed.crt,tls.key=misnamed.key
     "${create[@]}" peer --from-file tls.crt=peer.crt,tls.key=peer.key,ca.crt=peer-ca.crt
     "${create[@]}" app-ca --from-file ca.crt=app-ca.crt
     "${create[@]}" tenants --from-file tenants.toml,app.secret
     "${create[@]}" admin --from-file password --from-literal username=prometheus
-    install_chart --wait --set bootstrap=true,existingSecret=own,tenantsSecret=tenants,adminSecret=admin \
+    install_chart --wait --timeout 10m --set bootstrap=true,existingSecret=own,tenantsSecret=tenants,adminSecret=admin \
+        --set "settings.event-log=/dev/stdout,settings.event-log-prefix=\$(TICKETING_SLOT)" \
         --set tls.serverSecret=server,tls.peerSecret=peer,tls.clientCASecret=app-ca,monitoring.dashboard=true
     start_clients "$(helm get notes ticketing)" --from-file ca.crt,app.crt,app.key,app.secret <client-secret
     cd /clone || return
@@ -462,6 +485,8 @@ END
     runbook "ticketing show" "s/payroll/singleton/; s/ticketing-0/$(leader_pod)/"
     runbook "finish-upgrade"
     rejects "would remove the tls Secret" upgrade --set tls.serverSecret=,tls.clientCASecret=
+    rejects "misnamed is not for ..ticketing" upgrade --set tls.serverSecret=misnamed
+    prints 'prefix=\$\(TICKETING_SLOT' tr '\0' ' ' <"/proc/$(server_pid ticketing-0)/cmdline"
     rejects "requires authentication" ticketing-server status --admin "$(field pod/ticketing-0 .status.podIP):9225"
     check_clients
 }
@@ -489,4 +514,8 @@ scenario_manifests() {
     kubectl apply --filename "$directory/init.yaml"
     kubectl wait --for condition=Complete job/ticketing-init --timeout 2m
     is_blank
+
+    step "a test cluster can skip the wait for old leases"
+    runbook "init --restart-grace 0"
+    kubectl wait --for condition=Ready pod/ticketing-{0,1,2} --timeout 2m
 }

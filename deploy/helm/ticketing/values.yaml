@@ -4,7 +4,7 @@
 image: ""
 imagePullSecrets: []
 
-# Initializes a new cluster, which grants locks immediately. This asserts that no client holds a lock from an
+# Initializes a new cluster, which is ready after 250 seconds. This asserts that no client holds a lock from an
 # earlier cluster. Turn it off once the cluster is ready.
 bootstrap: false
 
@@ -60,8 +60,9 @@ priorityClassName: ""
 monitoring:
   # The network policy admits only this namespace to the admin port.
   namespace: monitoring
-  # These two require the Prometheus Operator. The rules cover every cluster, so enable them in one release.
+  # Requires the Prometheus Operator. It includes an alert that fires if no pod is running.
   serviceMonitor: false
+  # Requires the Prometheus Operator. The rules cover every cluster, so enable them in one release.
   alerts: false
   # A ConfigMap for Grafana's dashboard sidecar.
   dashboard: false

@@ -29,11 +29,10 @@ outcome. Always empty under `helm template`.
 {{- if or (lookup "v1" "ConfigMap" .Release.Namespace "kube-root-ca.crt") (lookup "v1" "Namespace" "" "kube-system") }}true{{ end }}
 {{- end }}
 
-{{/* "true" if Helm installs into a namespace that it can read, and finds no trace of an earlier installation. */}}
-{{- define "ticketing.isFirstInstall" -}}
-{{- $hasVolume := lookup "v1" "PersistentVolumeClaim" .Release.Namespace "data-ticketing-0" }}
-{{- $hasSecret := and (not .Values.existingSecret) (lookup "v1" "Secret" .Release.Namespace "ticketing") }}
-{{- if and .Release.IsInstall (include "ticketing.online" .) (not $hasVolume) (not $hasSecret) }}true{{ end }}
+{{/* The name of the Secret that provides the secrets if existingSecret is empty. */}}
+{{- define "ticketing.generatedSecret" -}}
+{{- $isRotated := lookup "v1" "Secret" .Release.Namespace "ticketing-rotated" | dig "data" "client-secret" "" }}
+{{- if $isRotated }}ticketing-rotated{{ else }}ticketing{{ end }}
 {{- end }}
 
 {{/* The pod settings that the nodes and the init Job share. */}}

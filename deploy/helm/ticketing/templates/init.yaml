@@ -36,13 +36,9 @@ spec:
       containers:
         - name: init
           {{- include "ticketing.container" . | nindent 10 }}
-          {{- if include "ticketing.isFirstInstall" . }}
-          # No grace period is needed, because no client can hold a lock from an earlier cluster.
-          args: [$(COMMAND), --wait, "120", --restart-grace, "0"]
-          {{- else }}
-          # This Job can be a repetition, so the cluster waits for old leases to expire.
+          # The cluster waits for old leases to expire. The chart cannot skip that for a first installation, because
+          # a GitOps tool that recreates a lost namespace looks the same.
           args: [$(COMMAND), --wait, "120"]
-          {{- end }}
           envFrom:
             - configMapRef: { name: ticketing }
             - configMapRef: { name: ticketing-init }

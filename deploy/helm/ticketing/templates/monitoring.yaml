@@ -22,6 +22,26 @@ spec:
       relabelings:
         - { action: replace, targetLabel: job, replacement: ticketing-{{ .Release.Namespace }} }
         - { action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name] }
+---
+# Prometheus has no target for a pod that is pending or gone. If that applies to all, the shared rules have no data.
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: ticketing-targets
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{ toJson $labels }}
+spec:
+  groups:
+    - name: ticketing-targets
+      rules:
+        - alert: TicketingNoLeader
+          expr: absent(up{job="ticketing-{{ .Release.Namespace }}"})
+          for: 2m
+          labels: { severity: critical }
+          annotations:
+            summary: No server is granting locks
+            description: Prometheus finds no running pod in namespace {{ .Release.Namespace }}.
+            runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingnoleader
 {{- end }}
 {{- if .Values.monitoring.alerts }}
 ---

@@ -1,9 +1,9 @@
-{{- $mounted := dict "root" . "secrets" (omit (include "ticketing.secrets" . | fromJson) "secrets") }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: ticketing
   {{- include "ticketing.metadata" . | nindent 2 }}
+  annotations: { checksum/template: {{ include "ticketing.checksum" . | quote }} }
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: ticketing
@@ -12,75 +12,7 @@ spec:
   selector:
     matchLabels: {{ include "ticketing.labels" . }}
   template:
-    metadata:
-      labels: {{ include "ticketing.labels" . }}
-      {{- with .Values.podAnnotations }}
-      annotations: {{- toYaml . | nindent 8 }}
-      {{- end }}
-    spec:
-      {{- include "ticketing.pod" . | nindent 6 }}
-      terminationGracePeriodSeconds: 10
-      affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels: {{ include "ticketing.labels" . }}
-      topologySpreadConstraints:
-        - topologyKey: topology.kubernetes.io/zone
-          maxSkew: 1
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels: {{ include "ticketing.labels" . }}
-      containers:
-        - name: server
-          {{- include "ticketing.container" . | nindent 10 }}
-          {{- with .Values.settings }}
-          {{- /* Flags, because the server rejects an unknown flag but ignores an unknown variable. */}}
-          args:
-            {{- range $name, $value := . }}
-            {{- if kindIs "float64" $value }}{{ $value = int64 $value }}{{ end }}
-            {{- if not (kindIs "invalid" $value) }}
-            - {{ printf "--%s=%v" $name $value | quote }}
-            {{- end }}
-            {{- end }}
-          {{- end }}
-          envFrom:
-            - configMapRef: { name: ticketing }
-          env:
-            - name: TICKETING_SLOT
-              valueFrom:
-                fieldRef: { fieldPath: metadata.name }
-            - { name: TICKETING_PEER_LISTEN, value: "0.0.0.0:5235" }
-            # For the probes and Prometheus. The NetworkPolicy restricts access.
-            - { name: TICKETING_ADMIN, value: "0.0.0.0:9225" }
-            - { name: TICKETING_ADMIN_ALLOW_REMOTE, value: "true" }
-            - { name: TICKETING_LOG_FORMAT, value: json }
-            {{- include "ticketing.env" $mounted | trim | nindent 12 }}
-          ports:
-            - { name: clients, containerPort: 5225 }
-            - { name: peers, containerPort: 5235 }
-            - { name: admin, containerPort: 9225 }
-          livenessProbe:
-            httpGet: { path: /healthz, port: admin }
-            periodSeconds: 10
-            timeoutSeconds: 5
-            failureThreshold: 6
-          readinessProbe:
-            httpGet: { path: /readyz, port: admin }
-            # A new pod has a new IP, and DNS commonly caches the old one for 30 seconds. If an update or a
-            # drain stopped the next pod within that time, the cluster would lose its quorum.
-            initialDelaySeconds: 35
-            periodSeconds: 2
-            timeoutSeconds: 2
-          # `kubectl describe pod` then shows why the server exited.
-          terminationMessagePolicy: FallbackToLogsOnError
-          resources: {{- toYaml .Values.resources | nindent 12 }}
-          volumeMounts:
-            - { name: data, mountPath: /var/lib/ticketing }
-            {{- include "ticketing.mounts" $mounted | trim | nindent 12 }}
-      volumes:
-        {{- include "ticketing.volumes" $mounted | trim | nindent 8 }}
+    {{- include "ticketing.node" . | trim | nindent 4 }}
   volumeClaimTemplates:
     - metadata:
         name: data
