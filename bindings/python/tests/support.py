@@ -37,6 +37,9 @@ TIMEOUT = 60.0
 #: Command prefix that kills the child when this process exits, even on SIGKILL.
 KILL_WITH_PARENT = ["setpriv", "--pdeathsig", "KILL"] if shutil.which("setpriv") else []
 
+#: The start of the DeprecationWarning that Python 3.12 and newer emit when a process with any other thread forks.
+FORK_WARNING = "This process"
+
 
 def eventually(condition: Callable[[], bool], what: str = "the condition") -> None:
     """Polls until `condition` is true."""
@@ -231,8 +234,9 @@ def python(
     script: str, *args: str, prelude: str = "", timeout: float = TIMEOUT, **env: str
 ) -> subprocess.CompletedProcess[str]:
     """Runs a script in a separate interpreter, where it can safely fork, hang or exit."""
+    options = ["-X", "faulthandler", "-W", f"ignore:{FORK_WARNING}:DeprecationWarning"]
     return subprocess.run(
-        [sys.executable, "-X", "faulthandler", "-c", prelude + textwrap.dedent(script), *args],
+        [sys.executable, *options, "-c", prelude + textwrap.dedent(script), *args],
         capture_output=True,
         text=True,
         timeout=timeout,

@@ -6,6 +6,7 @@ import asyncio
 import concurrent.futures
 import contextlib
 import gc
+import importlib.metadata
 import multiprocessing
 import socket
 import sys
@@ -23,6 +24,9 @@ from test_asyncio import eventually_async
 #: Longer than `TIMEOUT`, so that only a release frees a lock.
 LEASE = 250
 FORMS = ["lock", "keep", "multiple", "campaign", "ticket"]
+
+#: Whether a task's cancellation waits for its AnyIO job, unless the call has `abandon_on_cancel`.
+ANYIO_DEFERS_CANCELLATION = tuple(map(int, importlib.metadata.version("anyio").split(".")[:2])) >= (4, 17)
 
 
 def block_of(broker: ticketing.TicketBroker, form: str) -> Any:
@@ -66,6 +70,13 @@ async def cancel_block(block: Any, body: Callable[[], Awaitable[object]], when: 
     with pytest.raises(asyncio.CancelledError):
         await task
     return tickets.pop()
+
+
+def abandonable_job(worker: Worker) -> Awaitable[None]:
+    """Returns an AnyIO job that a cancelled task leaves running."""
+    if ANYIO_DEFERS_CANCELLATION:
+        return anyio.to_thread.run_sync(worker, abandon_on_cancel=True)
+    return run_in_threadpool(worker)
 
 
 def assert_held_until_finished(broker: ticketing.TicketBroker, worker: Worker) -> None:
@@ -288,7 +299,10 @@ async def test_inner_block_that_outlives_the_outer_one_waits_for_its_worker(
 @pytest.mark.parametrize("how", ["anyio", "fastapi", "wait_for", "scope"])
 async def test_lock_outlasts_an_anyio_worker(broker: ticketing.TicketBroker, worker: Worker, how: str) -> None:
     async def body() -> None:
-        call = anyio.to_thread.run_sync(worker) if how == "anyio" else run_in_threadpool(worker)
+        if how == "anyio":
+            call: Awaitable[None] = anyio.to_thread.run_sync(worker, abandon_on_cancel=ANYIO_DEFERS_CANCELLATION)
+        else:
+            call = abandonable_job(worker)
         await (asyncio.wait_for(call, TIMEOUT) if how == "wait_for" else call)
 
     if how == "scope":
@@ -309,9 +323,34 @@ async def test_sync_dependency_outlasts_its_handler(broker: ticketing.TicketBrok
             yield ticket
 
     block = contextmanager_in_threadpool(dependency())
-    ticket = await cancel_block(block, lambda: run_in_threadpool(worker), worker.started.is_set)
+    ticket = await cancel_block(block, lambda: abandonable_job(worker), worker.started.is_set)
     assert ticket.should_stop() and not ticket.loss_only.is_lost()
     assert_held_until_finished(broker, worker)
+
+
+@pytest.mark.parametrize("is_dependency", [False, True], ids=["block", "dependency"])
+async def test_lock_outlasts_a_job_whether_or_not_anyio_defers_the_cancellation(
+    broker: ticketing.TicketBroker, worker: Worker, is_dependency: bool
+) -> None:
+    @contextlib.contextmanager
+    def dependency() -> Iterator[None]:
+        with block_of(broker, "keep"):
+            yield
+
+    async def hold() -> None:
+        async with contextmanager_in_threadpool(dependency()) if is_dependency else block_of(broker, "keep"):
+            await run_in_threadpool(worker)
+
+    task = asyncio.create_task(hold())
+    await eventually_async(worker.started.is_set)
+    task.cancel()
+    await asyncio.wait([task], timeout=0.2 if ANYIO_DEFERS_CANCELLATION else TIMEOUT)
+    assert task.done() != ANYIO_DEFERS_CANCELLATION and not is_free(broker, "k")
+    worker.finish.set()
+    await eventually_async(task.cancelled)
+    # The task's traceback would keep an unfinished dependency alive.
+    del task
+    await eventually_async(lambda: is_free(broker, "k"))
 
 
 async def test_closed_generator_ignores_an_earlier_job(broker: ticketing.TicketBroker, worker: Worker) -> None:

@@ -10,13 +10,14 @@ import textwrap
 
 import pytest
 import ticketing
-from support import Process, Server, eventually, is_free, python, stdout_of
+from support import FORK_WARNING, Process, Server, eventually, is_free, python, stdout_of
 
 #: Script prelude: fork helpers, and checks of an inherited client and ticket.
-FORK_PRELUDE = """
+FORK_PRELUDE = f"""
 import asyncio, gc, os, sys, threading, time, warnings, ticketing
 warnings.simplefilter("error")
-
+warnings.filterwarnings("ignore", "{FORK_WARNING}", DeprecationWarning)
+""" + """
 def assert_forked(use):
     try:
         use()
@@ -283,10 +284,8 @@ def test_multiprocessing(server: Server) -> None:
         broker.acquire_sync("mp").release_sync()
         context = multiprocessing.get_context("fork")
         counter = context.Value("i", 0, lock=False)
-        with warnings.catch_warnings():
-            warnings.simplefilter("ignore")
-            with context.Pool(4) as pool:
-                assert pool.map(work, range(8)) == list(range(8))
+        with context.Pool(4) as pool:
+            assert pool.map(work, range(8)) == list(range(8))
         assert counter.value == 80, counter.value
         broker.acquire_sync("mp").release_sync()
         broker.close_sync()

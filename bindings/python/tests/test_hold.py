@@ -159,7 +159,7 @@ def test_block_does_not_succeed_in_a_forked_child(server: Server) -> None:
                 os._exit(0)
             print("succeeded")
     """
-    done = python(script, TICKETING_SERVERS=server.address, PYTHONWARNINGS="ignore::DeprecationWarning")
+    done = python(script, TICKETING_SERVERS=server.address)
     assert stdout_of(done) == "child failed\nsucceeded\n"
 
 

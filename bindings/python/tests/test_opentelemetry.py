@@ -158,11 +158,10 @@ def test_subscriber_that_blocks_or_raises_affects_no_lock(
 @pytest.mark.parametrize("prelude", ["", "from gevent import monkey; monkey.patch_all()\n"], ids=["threads", "gevent"])
 def test_manual_example_records_in_a_forked_child_and_flushes_at_exit(server: Server, prelude: str) -> None:
     script = """
-        import os, sys, warnings, ticketing
+        import os, sys, ticketing
         from opentelemetry import trace
         from opentelemetry.sdk.trace import TracerProvider, export
 
-        warnings.simplefilter("ignore", DeprecationWarning)
         ticketing._telemetry.FLUSH_SECS = 60  # The test must survive a stall.
         provider = TracerProvider()
         exporter = export.ConsoleSpanExporter(formatter=lambda span: span.attributes["ticketing.key"] + " ")

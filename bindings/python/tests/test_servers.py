@@ -57,7 +57,8 @@ UWSGI = [
     "--master --lazy-apps",
     "--master --lazy-apps --enable-threads",
     "--master --threads 4",
-    "--master --py-call-osafterfork",
+    # On newer versions, the first option crashes the workers of any application.
+    "--master " + ("--py-call-osafterfork" if sys.version_info < (3, 13) else "--py-call-uwsgi-fork-hooks"),
 ]
 
 

@@ -174,8 +174,7 @@ def test_idle_loop_is_collected_without_a_close(broker, is_cancelled):
 @pytest.mark.parametrize("state", ["holding", "waiting"])
 def test_child_does_not_collect_the_tasks_of_its_parent(server, key, state):
     script = """
-        import asyncio, gc, os, sys, warnings, weakref, ticketing
-        warnings.simplefilter("ignore", DeprecationWarning)
+        import asyncio, gc, os, sys, weakref, ticketing
         address, key, state = sys.argv[1:]
         broker, is_ready = ticketing.connect(address), asyncio.Event()
 
@@ -201,8 +200,7 @@ def test_child_does_not_collect_the_tasks_of_its_parent(server, key, state):
 @pytest.mark.parametrize("place", ["in_thread", "nested", "in_child"])
 def test_another_loop_receives_its_own_completions(server, key, place):
     script = """
-        import asyncio, os, sys, threading, warnings, ticketing
-        warnings.simplefilter("ignore", DeprecationWarning)
+        import asyncio, os, sys, threading, ticketing
         address, key, place = sys.argv[1:]
         broker = ticketing.connect(address)
 

@@ -3,7 +3,7 @@
 Cancelling `asyncio.to_thread` or `run_in_executor` abandons a running job, and asyncio offers no way to find
 it afterwards. The `run_in_executor` of each loop that uses the client is therefore wrapped. Replacing the
 default executor instead would override the program's choice, and miss its other executors.
-AnyIO has its own thread pool, which a native cancellation abandons too, so its asyncio backend is also wrapped.
+AnyIO has its own thread pool, whose jobs a cancellation can abandon too, so its asyncio backend is also wrapped.
 
 A sync block in a generator, such as a FastAPI dependency, spans several AnyIO jobs. Each runs in its own copy of
 the task's context, so the block cannot register there. Instead, the task passes its abandoned jobs to the exit.

@@ -69,6 +69,7 @@ def guard(connection: Connection, ticket: Claims, *, table: str = TABLE) -> None
     Traceback (most recent call last):
     ...
     ticketing.fencing.StaleToken: lock "seat:12": stale fencing token 7: the fence has seen 8. ...
+    >>> connection.close()
     """
     driver = _driver_of(connection)
     check = Check(*_DRIVERS[driver], ticket, table, _in_transaction(connection, driver))
