@@ -205,7 +205,7 @@ scenario_bad_values() {
     before=$(pod_ids ticketing-0)
     upgrade --set "nodeSelector.kubernetes\.io/hostname=$(field pod/ticketing-2 .spec.nodeName)"
     eventually kubectl wait --for condition=PodScheduled=false pod/ticketing-1 --timeout 5s
-    rejects "would lose the quorum" upgrade --set nodeSelector=null
+    rejects "would lose the quorum" upgrade --set settings.max-hold=7200
     POD=ticketing-1 runbook "partition 5"
     [ "$(pod_ids ticketing-0)" = "$before" ]
     [ -z "$(field pod/ticketing-2 .spec.nodeSelector)" ]
@@ -289,7 +289,7 @@ scenario_deleted_volume() {
     local POD volume
     POD=$(leader_pod)
     volume=$(field "pvc/data-$POD" .spec.volumeName)
-    runbook 'kubectl delete pod'
+    runbook 'kubectl delete pvc "data-'
     eventually kubectl wait --for condition=Ready "pod/$POD" --timeout 5s
     [ "$(field "pvc/data-$POD" .spec.volumeName)" != "$volume" ]
     has_voters 3
@@ -329,7 +329,7 @@ scenario_dead_machine() {
     eventually kubectl wait --for condition=Ready=false "pod/$POD" --timeout 5s
     check_clients
     runbook "kubectl delete node"
-    runbook 'kubectl delete pod'
+    runbook 'kubectl delete pvc "data-'
     eventually kubectl wait --for condition=Ready "pod/$POD" --timeout 5s
     [ "$(field "pod/$POD" .spec.nodeName)" != "$NODE" ]
     has_voters 3
@@ -485,7 +485,7 @@ END
     runbook "ticketing show" "s/payroll/singleton/; s/ticketing-0/$(leader_pod)/"
     runbook "finish-upgrade"
     rejects "would remove the tls Secret" upgrade --set tls.serverSecret=,tls.clientCASecret=
-    rejects "misnamed is not for ..ticketing" upgrade --set tls.serverSecret=misnamed
+    rejects "misnamed is not for ticketing-0" upgrade --set tls.serverSecret=misnamed
     prints 'prefix=\$\(TICKETING_SLOT' tr '\0' ' ' <"/proc/$(server_pid ticketing-0)/cmdline"
     rejects "requires authentication" ticketing-server status --admin "$(field pod/ticketing-0 .status.podIP):9225"
     check_clients

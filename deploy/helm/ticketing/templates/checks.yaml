@@ -25,7 +25,7 @@
     {{- end }}
   {{- end }}
 {{- else if not .Values.existingSecret }}
-  {{- fail "set existingSecret: without access to the cluster, every rendering would generate new secrets" }}
+  {{- fail "set existingSecret, or use --dry-run=server: without access to the cluster, every rendering would generate new secrets" }}
 {{- end }}
 
 {{- $running := lookup "apps/v1" "StatefulSet" $namespace "ticketing" }}
@@ -35,4 +35,10 @@
 {{- end }}
 {{- if and .Release.IsInstall .Values.bootstrap (not $hasVolume) (include "ticketing.initialized" .) }}
   {{- fail (printf "this namespace had a cluster, and its volumes are gone. If no client holds one of its locks, run `kubectl delete configmap ticketing-initialized --namespace %s` and install again" $namespace) }}
+{{- end }}
+{{- range untilStep (int .Values.replicas) 5 1 }}
+  {{- $claim := lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-ticketing-%d" .) }}
+  {{- if and (not $running) $claim (not $claim.metadata.deletionTimestamp) }}
+    {{- fail (printf "ticketing-%d has a volume, so the cluster may have five members: set replicas=5" .) }}
+  {{- end }}
 {{- end }}

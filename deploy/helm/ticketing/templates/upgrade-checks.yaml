@@ -5,7 +5,9 @@
 {{- /* A node that its clients cannot use is still ready, so the rollout would not stop at these mistakes. */}}
 {{- $wanted := include "ticketing.secrets" $ | fromJson }}
 {{- $generated := include "ticketing.generatedSecret" $ }}
-{{- range dig "spec" "template" "spec" "volumes" list $running }}
+{{- /* The first pod is updated last, so a failed upgrade has not changed it. */}}
+{{- $volumes := lookup "v1" "Pod" $namespace "ticketing-0" | dig "spec" "volumes" (dig "spec" "template" "spec" "volumes" list $running) }}
+{{- range $volumes }}
   {{- if has .name (list "secrets" "tls" "client-ca" "peer-tls" "tenants" "admin") }}
     {{- if and (ne .name "secrets") (not (hasKey $wanted .name)) }}
       {{- fail (printf "this upgrade would remove the %s Secret from a running cluster: pass --reset-then-reuse-values, or first run `kubectl delete statefulset ticketing --cascade=orphan` if you mean to remove it" .name) }}
@@ -18,12 +20,10 @@
     {{- range $key := eq .name "secrets" | ternary (list "client-secret" "peer-secret") list }}
       {{- if and (get $old $key) (get $new $key) }}
         {{- $lines := include "ticketing.lines" (get $new $key) | fromJsonArray }}
-        {{- $isShared := false }}
         {{- range include "ticketing.lines" (get $old $key) | fromJsonArray }}
-          {{- $isShared = or $isShared (has . $lines) }}
-        {{- end }}
-        {{- if not $isShared }}
-          {{- fail (printf "Secret %s lacks the %s that the running cluster has in Secret %s: copy it, and then rotate it (%s#secret-rotation)" $newName $key $oldName $.Chart.Home) }}
+          {{- if not (or (hasPrefix "#" .) (has . $lines)) }}
+            {{- fail (printf "Secret %s lacks the %s that the running cluster has in Secret %s: copy it, and then rotate it (%s#secret-rotation)" $newName $key $oldName $.Chart.Home) }}
+          {{- end }}
         {{- end }}
       {{- end }}
     {{- end }}
@@ -31,9 +31,11 @@
     {{- if and (eq .name "tls") (get $old "tls.crt") (get $new "tls.crt") }}
       {{- $before := include "ticketing.certificate" (get $old "tls.crt") }}
       {{- $after := include "ticketing.certificate" (get $new "tls.crt") }}
-      {{- range $host, $pattern := dict "locks" `(locks|\*)` "*.ticketing" `\.ticketing` }}
-        {{- $pattern = printf `%s\.%s\.svc` $pattern $namespace }}
-        {{- if and (regexMatch $pattern $before) (not (regexMatch $pattern $after)) }}
+      {{- $hosts := list "locks" }}
+      {{- range until (int $.Values.replicas) }}{{ $hosts = append $hosts (printf "ticketing-%d.ticketing" .) }}{{ end }}
+      {{- range $host := $hosts }}
+        {{- $name := printf "%s.%s.svc" $host $namespace }}
+        {{- if and (include "ticketing.covers" (list $before $name)) (not (include "ticketing.covers" (list $after $name))) }}
           {{- fail (printf "the certificate in Secret %s is not for %s.%s.svc, unlike the one in use: issue it for that name too" $newName $host $namespace) }}
         {{- end }}
       {{- end }}
@@ -47,12 +49,16 @@
   {{- $claim := lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-ticketing-%d" .) }}
   {{- $isReady := include "ticketing.isReady" (lookup "v1" "Pod" $namespace (printf "ticketing-%d" .)) }}
   {{- if or $isReady (and $claim (not $claim.metadata.deletionTimestamp)) }}
-    {{- fail (printf "ticketing-%d may still be a member: remove it with `ticketing-server resize` and delete its claim before you lower replicas (%s#resizing)" . $.Chart.Home) }}
+    {{- fail (printf "ticketing-%d may still be a member: keep replicas=5, or remove it with `ticketing-server resize` and delete its claim before you lower replicas (%s#resizing)" . $.Chart.Home) }}
   {{- end }}
 {{- end }}
 
 {{- /* A StatefulSet restarts its last pod first, even if another one is down. */}}
-{{- if ne (dig "metadata" "annotations" "checksum/template" "" $running) (include "ticketing.checksum" $) }}
+{{- $isRolling := ne (dig "spec" "updateStrategy" "type" "" $running) "OnDelete" }}
+{{- if and $isRolling (ne (dig "metadata" "annotations" "checksum/template" "" $running) (include "ticketing.checksum" $)) }}
+  {{- if dig "spec" "updateStrategy" "rollingUpdate" "partition" 0 $running }}
+    {{- fail (printf "the rollout is paused, so this upgrade would not reach the pods: roll back and set the partition to 0 (%s#failed-upgrades)" $.Chart.Home) }}
+  {{- end }}
   {{- $ready := list }}
   {{- range until $replicas }}
     {{- if include "ticketing.isReady" (lookup "v1" "Pod" $namespace (printf "ticketing-%d" .)) }}
@@ -77,5 +83,10 @@
 
 {{- /* Takes a value of a Secret, and returns its first certificate as DER, in which the names are plain text. */}}
 {{- define "ticketing.certificate" }}
-{{- regexFind `BEGIN CERTIFICATE-----[^-]*` (b64dec .) | trimPrefix "BEGIN CERTIFICATE-----" | nospace | b64dec }}
+{{- regexFind `CERTIFICATE-----[^-]*` (b64dec .) | trimPrefix "CERTIFICATE-----" | nospace | b64dec }}
+{{- end }}
+
+{{- /* Takes a certificate and a host. In DER, a DNS name is the byte 0x82, its length and its text. */}}
+{{- define "ticketing.covers" }}
+{{- range list (last .) (regexReplaceAll `^[^.]+` (last .) "*") }}{{ if contains (printf "\x82%c%s" (len .) .) (first $) }}true{{ end }}{{ end }}
 {{- end }}
