@@ -189,6 +189,12 @@ scenario_bad_values() {
     kubectl create secret generic other --from-literal client-secret=other \
         --from-file peer-secret=<(field secret/ticketing .data.peer-secret | base64 --decode)
     rejects "Secret other lacks the client-secret" upgrade --set existingSecret=other
+    kubectl create secret generic utf-16 --from-file client-secret=<(client_secret ticketing | iconv -t UTF-16) \
+        --from-file peer-secret=<(field secret/ticketing .data.peer-secret | base64 --decode)
+    upgrade --set existingSecret=utf-16 --dry-run=server >/dev/null
+    kubectl create secret generic tls --from-literal tls.crt=x --from-literal tls.key=x --from-literal ca.crt=x
+    rejects "would add the tls Secret" upgrade --set tls.serverSecret=tls
+    rejects "would add the peer-tls Secret" upgrade --set tls.peerSecret=tls
 
     step "a GitOps sync cannot regenerate the Secret"
     rejects "set existingSecret" helm template ticketing $CHART --namespace "$namespace" --set "image=$IMAGE"
@@ -217,6 +223,13 @@ has_voters() { [ "$(status ticketing-0 | grep -cE ' (voter|leader) +ticketing-')
 scenario_resize() {
     local before
     before=$(pod_ids ticketing-{0,1,2})
+    step "a grow that lacks a machine is cancelled"
+    upgrade --set replicas=5
+    eventually prints Unschedulable kubectl get pods "${servers[@]}" --output yaml
+    runbook "replicas=3"
+    kubectl wait --for delete pvc/data-ticketing-{3,4} --timeout 2m
+
+    step "grow and shrink"
     kubectl uncordon node-5
     runbook "replicas=5"
     all_ready
@@ -349,6 +362,12 @@ localize() {
 }
 runs() { [ "$(kubectl get pods "${servers[@]}" --output 'jsonpath={.items[*].spec.containers[0].image}')" = "$1 $1 $1" ]; }
 
+adopt() {
+    local edit=
+    if is_helm_3; then edit='s/ --server-side=false//'; fi
+    runbook "--take-ownership" "$edit"
+}
+
 scenario_upgrade() {
     local previous=$registry/ticketing:released directory=/k8s/$namespace
     reset
@@ -357,9 +376,7 @@ scenario_upgrade() {
     localize "$previous" "$directory"/{cluster,init}.yaml
     runbook "kubectl apply --filename deploy" "s|deploy/kubernetes|$directory|"
     client_secret ticketing | start_clients "$(default_variables)"
-    local edit=
-    if is_helm_3; then edit='s/ --server-side=false//'; fi
-    IMAGE=$previous runbook "--take-ownership" "$edit"
+    IMAGE=$previous adopt
     all_ready
     check_clients
 
@@ -373,7 +390,7 @@ scenario_upgrade() {
     runbook "--reset-then-reuse-values" 's/--wait/--set settings.max-held=12345 &/'
     runs "$IMAGE"
     prints 12345 kubectl logs ticketing-0
-    runbook "finish-upgrade"
+    runbook "finish-upgrade" | prints "the upgrade is finished" cat
     check_clients
     rejects "Secret ticketing is missing|cannot be imported" helm upgrade ticketing $CHART --set "image=$IMAGE"
 }
@@ -445,13 +462,19 @@ issue() {
         -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=serverAuth,clientAuth -addext "subjectAltName=$3"
 }
 
+create_tls_secrets() {
+    issue server ca "DNS:locks.$namespace.svc,DNS:*.ticketing.$namespace.svc"
+    issue peer peer-ca "DNS:*.ticketing.$namespace.svc"
+    kubectl create secret generic server --from-file tls.crt=server.crt,tls.key=server.key
+    kubectl create secret generic peer --from-file tls.crt=peer.crt,tls.key=peer.key,ca.crt=peer-ca.crt
+}
+
 scenario_options() {
     reset
     create_namespace
     cd "/k8s/$namespace" || return
-    issue server ca "DNS:locks.$namespace.svc,DNS:*.ticketing.$namespace.svc"
+    create_tls_secrets
     issue misnamed ca "DNS:locks.$namespace.svc"
-    issue peer peer-ca "DNS:*.ticketing.$namespace.svc"
     issue app app-ca URI:spiffe://test/app
     for secret in app.secret client-secret peer-secret password; do openssl rand -hex 32 >$secret; done
     cat >tenants.toml <<END
@@ -465,9 +488,7 @@ acquire = ["shop/"]
 END
     local create=(kubectl create secret generic)
     "${create[@]}" own --from-file client-secret,peer-secret
-    "${create[@]}" server --from-file tls.crt=server.crt,tls.key=server.key
     "${create[@]}" misnamed --from-file tls.crt=misnamed.crt,tls.key=misnamed.key
-    "${create[@]}" peer --from-file tls.crt=peer.crt,tls.key=peer.key,ca.crt=peer-ca.crt
     "${create[@]}" app-ca --from-file ca.crt=app-ca.crt
     "${create[@]}" tenants --from-file tenants.toml,app.secret
     "${create[@]}" admin --from-file password --from-literal username=prometheus
@@ -518,4 +539,15 @@ scenario_manifests() {
     step "a test cluster can skip the wait for old leases"
     runbook "init --restart-grace 0"
     kubectl wait --for condition=Ready pod/ticketing-{0,1,2} --timeout 2m
+
+    step "TLS is enabled later, and the cluster remains"
+    local first
+    first=$(domain)
+    adopt
+    cd "$directory" || return
+    create_tls_secrets
+    cd /clone || return
+    runbook "tls.serverSecret=server"
+    [ "$(domain)" = "$first" ]
+    prints "Verification: OK" openssl s_client -CAfile "$directory/ca.crt" -connect "$(field pod/ticketing-0 .status.podIP):5225" </dev/null
 }

@@ -7,6 +7,13 @@
 {{- $generated := include "ticketing.generatedSecret" $ }}
 {{- /* The first pod is updated last, so a failed upgrade has not changed it. */}}
 {{- $volumes := lookup "v1" "Pod" $namespace "ticketing-0" | dig "spec" "volumes" (dig "spec" "template" "spec" "volumes" list $running) }}
+{{- $mounted := list }}
+{{- range $volumes }}{{ $mounted = append $mounted .name }}{{ end }}
+{{- range $name, $cause := dict "tls" "its clients could no longer connect" "peer-tls" "the updated pods could not reach the others" }}
+  {{- if and (hasKey $wanted $name) (not (has $name $mounted)) }}
+    {{- fail (printf "this upgrade would add the %s Secret to a running cluster, and %s: enabling TLS needs a planned outage (%s#values)" $name $cause $.Chart.Home) }}
+  {{- end }}
+{{- end }}
 {{- range $volumes }}
   {{- if has .name (list "secrets" "tls" "client-ca" "peer-tls" "tenants" "admin") }}
     {{- if and (ne .name "secrets") (not (hasKey $wanted .name)) }}
@@ -76,9 +83,9 @@
 {{- range dig "status" "conditions" list . }}{{ if and (eq .type "Ready") (eq .status "True") }}true{{ end }}{{ end }}
 {{- end }}
 
-{{- /* Takes a value of a Secret, and returns its lines as JSON. */}}
+{{- /* Takes a value of a Secret, in UTF-8 or UTF-16, and returns its lines as JSON. */}}
 {{- define "ticketing.lines" }}
-{{- regexSplit `\s*\n\s*` (b64dec . | trimPrefix "\ufeff" | trim) -1 | toJson }}
+{{- regexSplit `\s*\n\s*` (b64dec . | replace "\x00" "" | replace "\xfe" "" | replace "\xff" "" | trimPrefix "\ufeff" | trim) -1 | toJson }}
 {{- end }}
 
 {{- /* Takes a value of a Secret, and returns its first certificate as DER, in which the names are plain text. */}}
