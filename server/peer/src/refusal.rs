@@ -21,7 +21,7 @@ pub enum Refusal {
     #[error("the two sides have different peer secrets (or a proxy between them terminates TLS)")]
     Secret,
     /// The dialler belongs to, or expects, a different cluster.
-    #[error("cluster ID mismatch: the dialler expects {dialler}, the listener has {listener}")]
+    #[error("domain mismatch: the dialler expects {dialler}, the listener has {listener}")]
     Cluster {
         /// The cluster ID sent by the dialler.
         dialler: ClusterId,

@@ -19,7 +19,7 @@ use super::settings::Settings;
 pub(crate) enum Command {
     /// Initialize a cluster, once, after all members have started
     #[command(after_help = "\
-Generates the cluster ID, which clients see as the fencing domain. Starting a server never does this automatically. \
+Generates the fencing domain, which identifies the cluster. Starting a server never does this automatically. \
 Without --data-dir, a restarted node loses its state and rejoins automatically as long as a quorum survives. If a \
 quorum loses its state, the cluster is permanently lost, and --new-identity creates a new one in its place.
 

@@ -203,7 +203,7 @@ impl Plan {
     }
 
     fn banner(&self, identity: &str, children: &[Child]) -> String {
-        let mut page = format!("started a cluster of {} nodes, cluster ID {identity}\n\n", self.slots.len());
+        let mut page = format!("started a cluster of {} nodes, domain {identity}\n\n", self.slots.len());
         for ((index, slot), child) in self.slots.iter().zip(children) {
             let (name, client, admin) = (&slot.name, &slot.client, self.admin(index));
             let pid = child.id().unwrap_or(0);
