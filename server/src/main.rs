@@ -6,6 +6,14 @@
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
+/// The version, and the commit if the source is a Git checkout.
+const VERSION: &str = git_version::git_version!(
+    args = ["--always", "--abbrev=8", "--exclude=*"],
+    prefix = concat!(env!("CARGO_PKG_VERSION"), " ("),
+    suffix = ")",
+    fallback = env!("CARGO_PKG_VERSION")
+);
+
 fn main() -> std::process::ExitCode {
-    ticketing_server::program::main()
+    ticketing_server::program::main_with_version(VERSION)
 }

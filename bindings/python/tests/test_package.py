@@ -42,7 +42,7 @@ def test_wheel_works_without_a_compiler(tmp_path: Path) -> None:
     version, location = output(bin_dir / "python", "-c", "import ticketing as t; print(t.__version__, t.__file__)", env=env).split()
     assert version == ticketing.__version__ and location.startswith(str(tmp_path))
     for program in "ticketing-server", "ticketing":
-        assert output(bin_dir / program, "--version", env=env) == f"{program} {version}\n"
+        assert output(bin_dir / program, "--version", env=env).split()[:2] == [program, version]
     for extra in "celery", "django", "opentelemetry", "tooz":
         failed = subprocess.run([bin_dir / "python", "-c", f"import ticketing.{extra}"], capture_output=True, text=True, env=env)
         assert f"with the extra `ticketing[{extra}]`" in failed.stderr

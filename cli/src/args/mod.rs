@@ -31,12 +31,20 @@ pub(crate) use crate::args::operator::{
 };
 use crate::output::exit;
 
+/// The version, and the commit if the source is a Git checkout.
+const VERSION: &str = git_version::git_version!(
+    args = ["--always", "--abbrev=8", "--exclude=*"],
+    prefix = concat!(env!("CARGO_PKG_VERSION"), " ("),
+    suffix = ")",
+    fallback = env!("CARGO_PKG_VERSION")
+);
+
 /// Distributed FIFO locks with fencing tokens.
 ///
 /// Run a command under a lock or as an elected leader, hold a lock across processes, and inspect or
 /// benchmark the servers.
 #[derive(Debug, Parser)]
-#[command(name = "ticketing", version, propagate_version = true, max_term_width = 100)]
+#[command(name = "ticketing", version = VERSION, propagate_version = true, max_term_width = 100)]
 #[command(after_help = MAIN_EXAMPLES, after_long_help = format!("{MAIN_EXAMPLES}\n\n{}", exit::table()))]
 pub(crate) struct Cli {
     #[command(flatten)]
@@ -466,8 +474,8 @@ pub(crate) struct KeyFor {
 #[derive(Args, Debug)]
 #[command(after_help = "\
 With --force a connected holder is notified, but the next waiter does not wait
-for it to stop. Only the fencing token protects the resource from it. Of a shared
-lock, --force releases one holder: the oldest, or the one with --token.
+for it to stop. Only the fencing token protects the resource from it. If a lock
+has several holders, --token must select one.
 The server logs the holder, the reason and the requester to its stderr (under
 systemd: journalctl -u 'ticketing*'). `ticketing forced-releases` lists the most
 recent forced releases.

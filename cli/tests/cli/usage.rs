@@ -1,8 +1,9 @@
 //! Help, man pages, completions and flag placement.
 
 use std::fs;
+use std::process::Command;
 
-use ticketing_test_support::Server;
+use ticketing_test_support::{Server, binary};
 
 use crate::common::{CommandRunExt as _, bare, shell};
 
@@ -46,6 +47,18 @@ fn help_and_broken_pipes_exit_with_0() {
     let run =
         shell(&server, r#"set -e; "$TICKETING" completions bash | true; "$TICKETING" ping | true"#).run();
     assert_eq!(run.expect(0).stderr, "");
+}
+
+#[test]
+fn the_version_names_the_commit_of_a_checkout() {
+    let head = Command::new("git").args(["rev-parse", "--short=8", "HEAD"]).output();
+    let head = head.ok().filter(|git| git.status.success()).map(|git| String::from_utf8(git.stdout).unwrap());
+    let commit = head.map(|head| format!(" ({})", head.trim())).unwrap_or_default();
+    let server = Command::new(binary("ticketing-server", "ticketing-server"));
+    for (name, mut program) in [("ticketing", bare()), ("ticketing-server", server)] {
+        program.arg("--version");
+        assert_eq!(program.run().expect(0).stdout, format!("{name} {}{commit}\n", env!("CARGO_PKG_VERSION")));
+    }
 }
 
 #[test]

@@ -149,7 +149,7 @@ pub fn invocation() -> Result<Invocation, ConfigError> {
 /// # Errors
 /// As for [`invocation`].
 pub fn invocation_with_sources() -> Result<(Invocation, Sources), ConfigError> {
-    let line = CommandLine::read();
+    let line = CommandLine::read(env!("CARGO_PKG_VERSION"));
     let mut sources = Sources::default();
     let operation = match line.command {
         None => {

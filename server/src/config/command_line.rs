@@ -35,7 +35,7 @@ pub(crate) struct CommandLine {
 impl CommandLine {
     /// Parses the arguments and the environment. Exits the process on `--help`, `--version` or a usage error.
     /// Call it before any thread starts.
-    pub(crate) fn read() -> Self {
+    pub(crate) fn read(version: &'static str) -> Self {
         for (name, value) in unquoted_variables(&command()) {
             // SAFETY: no other thread can be reading the environment yet.
             #[allow(unsafe_code, reason = "clap reads variables only from the environment")]
@@ -43,13 +43,16 @@ impl CommandLine {
                 std::env::set_var(name, value);
             };
         }
-        matches().and_then(|matches| Self::from_arg_matches(&matches)).unwrap_or_else(|error| error.exit())
+        matches(version)
+            .and_then(|matches| Self::from_arg_matches(&matches))
+            .unwrap_or_else(|error| error.exit())
     }
 }
 
 /// Subcommands ignore the server's environment variables, so they do not fail on a variable that
 /// they do not use, or that they interpret differently.
-fn matches() -> Result<ArgMatches, Error> {
+fn matches(version: &'static str) -> Result<ArgMatches, Error> {
+    let command = || command().version(version);
     let without_variables =
         command().mut_args(|arg| if arg.get_id() == "config" { arg } else { arg.env(Resettable::Reset) });
     let found = arguments(without_variables, std::env::args_os());

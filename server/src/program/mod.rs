@@ -32,10 +32,16 @@ const INVALID_SETTING: u8 = 2;
 /// Runs the server or the subcommand that the command line selects.
 #[must_use]
 pub fn main() -> ExitCode {
+    main_with_version(env!("CARGO_PKG_VERSION"))
+}
+
+/// Like [`main`], with the text that `--version` prints after the program's name.
+#[must_use]
+pub fn main_with_version(version: &'static str) -> ExitCode {
     // First, because it may restart the program, and a config file can be a pipe.
     let allocator = process::tune_allocator();
     process::keep_files_private();
-    let CommandLine { config: file, settings, command } = CommandLine::read();
+    let CommandLine { config: file, settings, command } = CommandLine::read(version);
     let outcome = match command {
         Some(command) => run_command(command, file.as_deref()),
         None => run_server(settings, file.as_deref(), allocator),

@@ -64,6 +64,8 @@ fn is_fresh(binary: &Path) -> bool {
         .split_once(": ")
         .map_or("", |(_, files)| files)
         .split_whitespace()
+        // `--version` depends on the commit, but even `git status` rewrites the index.
+        .filter(|file| !file.ends_with("/index"))
         .map(|file| modified(Path::new(file)))
         // A missing source, or one with a space in its path, counts as stale.
         .try_fold(SystemTime::UNIX_EPOCH, |newest, time| time.map(|time| newest.max(time)));
