@@ -13,6 +13,9 @@ use crate::scenario::{
 };
 use crate::stream::Stream;
 
+/// The silence after which a client sends a probe before its next acquire.
+const PROBE_AFTER: Duration = Duration::from_secs(10);
+
 /// Why a script did not complete.
 pub(crate) enum Stop {
     /// The client deviated from the script.
@@ -42,10 +45,11 @@ pub(crate) struct Connection<'a> {
     expects_place: bool,
     /// See [`Open::confirms`].
     confirms: bool,
+    last_write_at: Instant,
 }
 
 impl<'a> Connection<'a> {
-    pub(crate) const fn new(
+    pub(crate) fn new(
         id: ConnectionId,
         case_state: &'a CaseState,
         own_address: &'a str,
@@ -61,6 +65,7 @@ impl<'a> Connection<'a> {
             offered: String::new(),
             expects_place: false,
             confirms: false,
+            last_write_at: Instant::now(),
         }
     }
 
@@ -220,14 +225,29 @@ impl<'a> Connection<'a> {
                 let at = missing.iter().position(fits)?;
                 Some(Pattern::new(missing.remove(at), owners).bind(&frame, owners))
             });
-            match known {
-                Some(bound) => bound?,
-                None => {
-                    return Err(format!("expected {}, got {:?}", any_of(&missing), escaped(&frame)).into());
-                }
+            if let Some(bound) = known {
+                bound?;
+            } else if let Some(response) = self.probe_response(&frame) {
+                self.write(&response).await?;
+            } else {
+                return Err(format!("expected {}, got {:?}", any_of(&missing), escaped(&frame)).into());
             }
         }
         Ok(())
+    }
+
+    /// The response to `frame`, if it is a probe that is due. A script sends no keep-alives, so a slow runner
+    /// causes one in any scenario.
+    fn probe_response(&self, frame: &[u8]) -> Option<Vec<u8>> {
+        const ZERO: &[u8] = &[0; 8];
+        let (operation, fields) =
+            frame.split_first().filter(|_| self.last_write_at.elapsed() >= PROBE_AFTER)?;
+        let key = fields.strip_prefix(ZERO)?;
+        match (operation, self.offered.is_empty()) {
+            (b'R', true) => Some([b"N", ZERO, key].concat()),
+            (b'P', false) => Some([b"P", ZERO, ZERO, key].concat()),
+            _ => None,
+        }
     }
 
     /// Reads the next frame, skipping keep-alives.
@@ -363,6 +383,7 @@ impl<'a> Connection<'a> {
 
     async fn write(&mut self, bytes: &[u8]) -> Result<(), Stop> {
         self.case_state.record(format_args!("{} -> {}", self.id, escaped(bytes)));
+        self.last_write_at = Instant::now();
         match &mut self.stream {
             Some(stream) => stream.write(bytes).await.map_err(|_| Stop::Ended),
             None => Err("the connection is already closed".to_owned().into()),

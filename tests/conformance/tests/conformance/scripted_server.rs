@@ -237,6 +237,43 @@ fn correct_client_passes() {
     play.passes();
 }
 
+/// Whether extension 1 is offered, the probe, and its response.
+const PROBES: [(bool, &[u8], &[u8]); 2] = [
+    (false, b"R\0\0\0\0\0\0\0\0k\n", b"N\0\0\0\0\0\0\0\0k\n"),
+    (true, b"P\0\0\0\0\0\0\0\0k\n", b"P\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0k\n"),
+];
+
+/// Opens a connection whose script expects only an acquire.
+fn expecting_an_acquire(ext: bool) -> (Play, RawClient) {
+    let script = json!([{ "open": { "ext": ext } }, { "expect": { "acquire": {} } }, { "signal": "read" }]);
+    let mut play = Play::start(&scenario(&script, &json!([{ "await": "read" }])));
+    let raw = play.open();
+    (play, raw)
+}
+
+#[test]
+fn early_probe_is_detected() {
+    for (ext, probe, _) in PROBES {
+        let (play, mut raw) = expecting_an_acquire(ext);
+        raw.send(probe);
+        play.fails("expected Acquire");
+    }
+}
+
+#[test]
+#[ignore = "slow: a probe is due after 10 s"]
+fn probe_of_a_slow_runner_gets_a_response() {
+    let plays = PROBES.map(|(ext, ..)| expecting_an_acquire(ext));
+    std::thread::sleep(Duration::from_secs(10));
+    for ((mut play, mut raw), (_, probe, response)) in plays.into_iter().zip(PROBES) {
+        raw.send(probe);
+        raw.expect(response);
+        raw.send(ACQUIRE);
+        play.close(raw);
+        play.passes();
+    }
+}
+
 #[test]
 fn wrong_outcomes_are_detected() {
     for (field, value, why) in [
