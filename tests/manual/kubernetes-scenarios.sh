@@ -227,7 +227,8 @@ scenario_resize() {
     upgrade --set replicas=5
     eventually prints Unschedulable kubectl get pods "${servers[@]}" --output yaml
     runbook "replicas=3"
-    kubectl wait --for delete pvc/data-ticketing-{3,4} --timeout 2m
+    [ "$(field statefulset/ticketing .spec.replicas)" = 3 ]
+    kubectl wait --for delete pod/ticketing-{3,4} --timeout 2m
 
     step "grow and shrink"
     kubectl uncordon node-5

@@ -29,6 +29,11 @@ outcome. Always empty under `helm template`.
 {{- if or (lookup "v1" "ConfigMap" .Release.Namespace "kube-root-ca.crt") (lookup "v1" "Namespace" "" "kube-system") }}true{{ end }}
 {{- end }}
 
+{{/* Takes a claim. A pending one does not count, because Kubernetes recreates it for a pod that cannot start. */}}
+{{- define "ticketing.hasVolume" -}}
+{{- if and (dig "spec" "volumeName" "" .) (not (dig "metadata" "deletionTimestamp" "" .)) }}true{{ end }}
+{{- end }}
+
 {{/* The name of the Secret that provides the secrets if existingSecret is empty. */}}
 {{- define "ticketing.generatedSecret" -}}
 {{- $isRotated := lookup "v1" "Secret" .Release.Namespace "ticketing-rotated" | dig "data" "client-secret" "" }}

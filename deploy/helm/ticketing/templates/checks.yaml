@@ -38,7 +38,7 @@
 {{- end }}
 {{- range untilStep (int .Values.replicas) 5 1 }}
   {{- $claim := lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-ticketing-%d" .) }}
-  {{- if and (not $running) $claim (not $claim.metadata.deletionTimestamp) }}
+  {{- if and (not $running) (include "ticketing.hasVolume" $claim) }}
     {{- fail (printf "ticketing-%d has a volume, so the cluster may have five members: set replicas=5" .) }}
   {{- end }}
 {{- end }}

@@ -10,7 +10,9 @@
 {{- $mounted := list }}
 {{- range $volumes }}{{ $mounted = append $mounted .name }}{{ end }}
 {{- range $name, $cause := dict "tls" "its clients could no longer connect" "peer-tls" "the updated pods could not reach the others" }}
-  {{- if and (hasKey $wanted $name) (not (has $name $mounted)) }}
+  {{- /* checks.yaml reports a Secret without a key. */}}
+  {{- if and (hasKey $wanted $name) (not (has $name $mounted))
+    (lookup "v1" "Secret" $namespace (dig $name "name" "" $wanted) | dig "data" "tls.key" "") }}
     {{- fail (printf "this upgrade would add the %s Secret to a running cluster, and %s: enabling TLS needs a planned outage (%s#values)" $name $cause $.Chart.Home) }}
   {{- end }}
 {{- end }}
@@ -53,9 +55,9 @@
 {{- /* The chart cannot query the members, and a member can be unready. The deleted claim is the operator's confirmation. */}}
 {{- $replicas := min $running.spec.replicas $.Values.replicas | int }}
 {{- range untilStep $replicas (int $running.spec.replicas) 1 }}
-  {{- $claim := lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-ticketing-%d" .) }}
+  {{- $hasVolume := include "ticketing.hasVolume" (lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-ticketing-%d" .)) }}
   {{- $isReady := include "ticketing.isReady" (lookup "v1" "Pod" $namespace (printf "ticketing-%d" .)) }}
-  {{- if or $isReady (and $claim (not $claim.metadata.deletionTimestamp)) }}
+  {{- if or $isReady $hasVolume }}
     {{- fail (printf "ticketing-%d may still be a member: keep replicas=5, or remove it with `ticketing-server resize` and delete its claim before you lower replicas (%s#resizing)" . $.Chart.Home) }}
   {{- end }}
 {{- end }}
