@@ -20,9 +20,14 @@ const FRAMEWORK_EVENTS: usize = 40;
 /// Selects another build of the server.
 const SERVER_VARIABLE: &str = "TICKETING_SERVER_BIN";
 
-/// A large young generation takes hours to fill at the load of the soak test, which would look like a leak.
-const SMALL_HEAPS: [(&str, &str); 2] =
-    [("JAVA_TOOL_OPTIONS", "-Xms8m -Xmn2m"), ("NODE_OPTIONS", "--max-semi-space-size=1")];
+/// At the load of the soak test, large heaps and per-thread arenas take hours to reach their final size.
+/// That would look like a leak, and their free space would hide one.
+const SMALL_HEAPS: [(&str, &str); 4] = [
+    ("JAVA_TOOL_OPTIONS", "-Xms8m -Xmn2m"),
+    ("NODE_OPTIONS", "--max-semi-space-size=1"),
+    ("GOGC", "20"),
+    ("MALLOC_ARENA_MAX", "1"),
+];
 
 const SPRING_CLASSPATH: &str = "spring/target:../../bindings/java/spring-boot-starter/target/classes:\
                                 $(cat ../../bindings/java/spring-boot-starter/target/classpath)";

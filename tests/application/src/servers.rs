@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -11,7 +12,7 @@ use rustix::process::Pid;
 use serde_json::Value;
 use ticketing::blocking::TicketBroker;
 use ticketing_chaos::{Cluster, ClusterBuilder, Host, Network};
-use ticketing_test_support::{Signal, TIMEOUT, wait_until};
+use ticketing_test_support::{Raw, Signal, TIMEOUT, wait_until};
 
 use crate::record::{Grant, KEYS};
 
@@ -148,6 +149,20 @@ impl Servers {
     pub(crate) fn survivors(&self) -> impl Iterator<Item = (String, Pid)> {
         let hosts = self.cluster.hosts().filter(|&host| !self.may_restart(host));
         hosts.map(|host| (name(host), self.cluster.server(host).pid()))
+    }
+
+    /// Opens and closes one session for each ID on the nodes that never restart, as short-lived clients do.
+    pub(crate) fn open_and_close_sessions(&self, ids: Range<usize>) {
+        let secret = secret(self.rotations);
+        for id in ids {
+            let fields = format!(";ext=1;own={id:08x};name=job-{id}");
+            for host in self.cluster.hosts().filter(|&host| !self.may_restart(host)) {
+                let session =
+                    Raw::try_open_with(self.cluster.address(host), secret.trim().as_bytes(), &fields);
+                // A reset does not occupy the port afterwards.
+                session.expect("a session").reset();
+            }
+        }
     }
 
     pub(crate) fn data_directories(&self) -> impl Iterator<Item = (String, PathBuf)> {

@@ -34,6 +34,9 @@ const EVENTS: [Event; 11] = [
 /// Longer than the 60 s for which a service waits for a lock.
 const STARVATION: Duration = Duration::from_secs(62);
 
+/// A server remembers up to 24,576 closed connections. This rate reaches that limit during the warm-up.
+const SESSIONS_PER_EVENT: usize = 400;
+
 const EVENTS_PER_STARVATION: usize = 50;
 const EVENTS_PER_HOLDER_ROUND: usize = 15;
 
@@ -57,6 +60,8 @@ pub(crate) fn run(deployment: &mut Deployment, seed: u64, duration: Duration, ou
             // The proxy acknowledges TCP keepalives, so the servers cannot detect its abandoned connections.
             events::links(deployment).for_each(Proxy::cut);
         }
+        let first = number * SESSIONS_PER_EVENT;
+        deployment.servers.open_and_close_sessions(first..first + SESSIONS_PER_EVENT);
         samples.take(deployment);
         if number % EVENTS_PER_HOLDER_ROUND == 0 {
             announce("holder-round", "");

@@ -11,7 +11,7 @@ use rustix::process::Pid;
 use super::trend::Trend;
 use crate::deployment::Deployment;
 
-/// The limit of the history's files. They take days to reach it at this load, so they cannot level off.
+/// The limit of the history's files. They take hours to reach it at this load, so they cannot level off.
 const MAX_HISTORY_KIB: u64 = 32 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
