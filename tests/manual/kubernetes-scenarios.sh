@@ -226,6 +226,9 @@ scenario_resize() {
     step "a grow that lacks a machine is cancelled"
     upgrade --set replicas=5
     eventually prints Unschedulable kubectl get pods "${servers[@]}" --output yaml
+    # Members that have lost their volumes look the same.
+    kubectl delete pvc data-ticketing-{3,4} --wait=false
+    rejects "still be a member" upgrade --set replicas=3
     runbook "replicas=3"
     [ "$(field statefulset/ticketing .spec.replicas)" = 3 ]
     kubectl wait --for delete pod/ticketing-{3,4} --timeout 2m
@@ -276,7 +279,7 @@ scenario_rotation() {
 
     step "a rollback does not restore the old secret"
     upgrade | prints "get secret ticketing-rotated" cat
-    helm rollback ticketing 1 --wait
+    helm rollback ticketing --wait
     [ "$(client_secret ticketing-rotated)" = "$new" ]
     exits 110 clients exec client-1 -- /bin/bash -c \
         "unset TICKETING_CLIENT_SECRET_FILE; TICKETING_CLIENT_SECRET=$old ticketing hold a -- sleep 0"
@@ -414,9 +417,11 @@ scenario_bootstrap() {
     eventually is_blank
     secret=$(client_secret ticketing)
 
-    step "an upgrade repairs a Job that has the wrong image, and then waits for old leases"
+    step "an upgrade repairs pods and a Job that have the wrong image, and then waits for old leases"
     upgrade --set "bootstrap=true,image=$registry/absent"
-    upgrade --set "image=$IMAGE"
+    kubectl delete pod ticketing-{0,1}
+    upgrade --set "image=$IMAGE" | prints "delete pods" cat
+    runbook "kubectl delete pods"
     eventually prints "old leases" status ticketing-0
     kubectl wait --for condition=Complete job/ticketing-init-3 --timeout 8m
     all_ready

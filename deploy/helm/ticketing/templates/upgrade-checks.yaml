@@ -52,13 +52,13 @@
   {{- end }}
 {{- end }}
 
-{{- /* The chart cannot query the members, and a member can be unready. The deleted claim is the operator's confirmation. */}}
+{{- /* The chart cannot query the members, and a member can be unready. The annotation is the operator's confirmation. */}}
 {{- $replicas := min $running.spec.replicas $.Values.replicas | int }}
 {{- range untilStep $replicas (int $running.spec.replicas) 1 }}
   {{- $hasVolume := include "ticketing.hasVolume" (lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-ticketing-%d" .)) }}
-  {{- $isReady := include "ticketing.isReady" (lookup "v1" "Pod" $namespace (printf "ticketing-%d" .)) }}
-  {{- if or $isReady $hasVolume }}
-    {{- fail (printf "ticketing-%d may still be a member: keep replicas=5, or remove it with `ticketing-server resize` and delete its claim before you lower replicas (%s#resizing)" . $.Chart.Home) }}
+  {{- $pod := lookup "v1" "Pod" $namespace (printf "ticketing-%d" .) }}
+  {{- if or $hasVolume (and $pod (not (dig "metadata" "annotations" "removed" "" $pod))) }}
+    {{- fail (printf "ticketing-%d may still be a member: keep replicas=5, or remove it with `ticketing-server resize`, annotate its pod and delete its claim before you lower replicas (%s#resizing)" . $.Chart.Home) }}
   {{- end }}
 {{- end }}
 
