@@ -14,11 +14,12 @@ import threading
 from collections.abc import Awaitable, Callable, Generator, Iterator
 from typing import Any
 
+import anyio.from_thread
 import anyio.to_thread
 import pytest
 import ticketing
 from fastapi.concurrency import contextmanager_in_threadpool, run_in_threadpool
-from support import TIMEOUT, Server, eventually, is_free, join, on_threads
+from support import TIMEOUT, Server, eventually, is_free, join, on_threads, python, stdout_of
 from test_asyncio import eventually_async
 
 #: Longer than `TIMEOUT`, so that only a release frees a lock.
@@ -351,6 +352,143 @@ async def test_lock_outlasts_a_job_whether_or_not_anyio_defers_the_cancellation(
     # The task's traceback would keep an unfinished dependency alive.
     del task
     await eventually_async(lambda: is_free(broker, "k"))
+
+
+@contextlib.contextmanager
+def no_automatic_collection() -> Iterator[None]:
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.enable()
+
+
+@pytest.mark.parametrize("form", FORMS)
+@pytest.mark.parametrize("closer", ["loop", "thread", "handler", "collector", "nothing"])
+async def test_dropped_dependency_outlasts_its_handler(
+    broker: ticketing.TicketBroker, worker: Worker, form: str, closer: str
+) -> None:
+    """FastAPI 0.141 never ends the dependency of a cancelled request, so its generator is closed anywhere."""
+    generators: list[Any] = []
+    may_close, has_closed = threading.Event(), threading.Event()
+
+    def dependency() -> Iterator[None]:
+        try:
+            with block_of(broker, form):
+                yield
+        finally:
+            has_closed.set()
+
+    def handler() -> None:
+        worker.started.set()
+        if closer == "handler" and may_close.wait(TIMEOUT):
+            generators.clear()
+        worker()
+
+    async def request() -> None:
+        generators.append(dependency())
+        await run_in_threadpool(lambda: next(generators[0]))
+        await anyio.to_thread.run_sync(handler, abandon_on_cancel=True)
+
+    with no_automatic_collection():
+        await cancel_block(contextlib.AsyncExitStack(), request, worker.started.is_set)
+        if closer == "handler":
+            may_close.set()
+        elif closer == "thread":
+            join(on_threads(1, lambda _: generators.clear()))
+        elif closer == "loop":
+            generators.clear()
+        else:
+            cycle = [generators.pop()]
+            cycle.append(cycle)
+            del cycle
+            if closer == "collector":
+                gc.collect()
+        await eventually_async(has_closed.is_set)
+    assert_held_until_finished(broker, worker)
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+async def test_block_survives_the_task_that_entered_it(
+    broker: ticketing.TicketBroker, monkeypatch: pytest.MonkeyPatch, is_cancelled: bool
+) -> None:
+    async def enter() -> None:
+        tickets.append(await run_in_threadpool(stack.enter_context, block_of(broker, "keep")))
+        if is_cancelled:
+            raise asyncio.CancelledError
+
+    monkeypatch.setattr("ticketing._workers.COLLECTION_DELAYS_SECS", (0,))
+    tickets: list[Any] = []
+    stack = contextlib.ExitStack()
+    await asyncio.wait([asyncio.create_task(enter())])
+    await asyncio.sleep(0.1)
+    assert not tickets[0].should_stop() and not is_free(broker, "k")
+    await run_in_threadpool(stack.close)
+    assert is_free(broker, "k")
+
+
+async def test_block_that_a_child_task_entered_outlasts_a_job(broker: ticketing.TicketBroker, worker: Worker) -> None:
+    stack = contextlib.ExitStack()
+    await asyncio.gather(run_in_threadpool(stack.enter_context, block_of(broker, "keep")))
+    with anyio.CancelScope() as scope:
+        await anyio.to_thread.run_sync(cancel_and_run, scope, worker, abandon_on_cancel=True)
+    await run_in_threadpool(stack.close)
+    assert_held_until_finished(broker, worker)
+
+
+def cancel_and_run(scope: anyio.CancelScope, function: Callable[[], None]) -> None:
+    anyio.from_thread.run_sync(scope.cancel)
+    function()
+
+
+async def test_dependency_ignores_the_job_of_another_request(broker: ticketing.TicketBroker, worker: Worker) -> None:
+    await run_in_threadpool(int)
+    entered, may_exit = asyncio.Event(), asyncio.Event()
+
+    async def request() -> None:
+        async with contextmanager_in_threadpool(block_of(broker, "keep")):
+            entered.set()
+            await may_exit.wait()
+
+    task = asyncio.create_task(request())
+    await entered.wait()
+    await cancel_block(contextlib.AsyncExitStack(), lambda: abandonable_job(worker), worker.started.is_set)
+    may_exit.set()
+    await task
+    assert is_free(broker, "k")
+
+
+def test_first_dependency_outlasts_its_handler_if_anyio_is_imported_late(server: Server) -> None:
+    script = f"""
+        import asyncio, sys, threading, pytest, ticketing
+        assert "anyio" not in sys.modules
+        broker = ticketing.connect("{server.address}")
+        import anyio.to_thread
+
+        def dependency():
+            with broker.lock("k", lease={LEASE}):
+                yield
+
+        async def request():
+            await anyio.to_thread.run_sync(lambda: next(generator))
+            await anyio.to_thread.run_sync(lambda: started.set() or finish.wait({TIMEOUT}), abandon_on_cancel=True)
+
+        async def main():
+            task = asyncio.create_task(request())
+            await asyncio.to_thread(started.wait)
+            task.cancel()
+            await asyncio.wait([task])
+            await asyncio.to_thread(generator.close)
+            with pytest.raises(ticketing.TicketTimeout):
+                await broker.acquire("k", wait=0)
+            finish.set()
+            await (await broker.acquire("k")).release()
+
+        generator, started, finish = dependency(), threading.Event(), threading.Event()
+        asyncio.run(main())
+        broker.close_sync()
+    """
+    stdout_of(python(script))
 
 
 async def test_closed_generator_ignores_an_earlier_job(broker: ticketing.TicketBroker, worker: Worker) -> None:

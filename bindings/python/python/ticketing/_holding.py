@@ -43,8 +43,8 @@ class TicketBase(WorkerOwner, StopSource):
     """Base class of `Ticket` and `Tickets`."""
 
     __slots__ = (
-        "_block_depth", "_block_thread", "_early_releases", "_exit_loss", "_expiry_error", "_has_outer_exited",
-        "_is_hold", "_is_in_task", "_kept", "_on_lost", "_origin",
+        "_block_depth", "_block_thread", "_early_releases", "_exit_loss", "_expiry_error",
+        "_is_hold", "_is_in_task", "_kept", "_on_lost", "_origin", "_other_threads",
         "_raise_on_release_error", "_renewal", "_section",
     )  # fmt: skip
 
@@ -71,10 +71,11 @@ class TicketBase(WorkerOwner, StopSource):
         self._on_lost: tuple[LossCallback, ...] = ()
         self._exit_loss: str | None = None
         self._workers = {}
-        self._abandoned_before = None
         #: The number of `with ticket` blocks on the thread of the first one. A `Lock` counts as one without a thread.
         self._block_depth = 1 if in_block else 0
         self._block_thread: int | None = None
+        #: The thread of each other `with ticket` block.
+        self._other_threads: list[int] = []
         self._has_outer_exited = False
         if TicketBase._recorded is not None:
             TicketBase._recorded.update(((key, handle.slot()), handle) for key, _ in handle.tokens())
@@ -274,6 +275,8 @@ class TicketBase(WorkerOwner, StopSource):
             self._watch_abandoned_workers()
         if self._block_thread == threading.get_ident():
             self._block_depth += 1
+        else:
+            self._other_threads.append(threading.get_ident())
         enter_block(self)
         return self
 
@@ -291,10 +294,14 @@ class TicketBase(WorkerOwner, StopSource):
 
     def _leave_block(self) -> bool:
         """Returns whether the block was the outermost one. Cancelling another must not stop the holder."""
-        if self._block_thread != threading.get_ident():
+        if (thread := threading.get_ident()) == self._block_thread:
+            self._block_depth -= 1
+            return not self._block_depth
+        if thread in self._other_threads:
+            self._other_threads.remove(thread)
             return False
-        self._block_depth -= 1
-        return not self._block_depth
+        # A generator exits on another thread. Its block may be the outermost one, which must outlast abandoned jobs.
+        return self._block_thread is not None and bool(self._running_workers(only_abandoned=True))
 
     def _end_block(self, error: BaseException | None, is_outermost: bool) -> bool:
         """Returns whether the caller has to submit the exit."""
@@ -306,8 +313,6 @@ class TicketBase(WorkerOwner, StopSource):
 
     def _exit_sync(self, error: BaseException | None, is_outermost: bool) -> None:
         leave_block(self)
-        # A generator can exit on another thread, where its `with ticket` does not look like the outermost block.
-        is_outermost = self._own_abandoned_workers() or is_outermost
         try:
             if error is not None and is_outermost:
                 self._signal_end()

@@ -6,7 +6,9 @@ default executor instead would override the program's choice, and miss its other
 AnyIO has its own thread pool, whose jobs a cancellation can abandon too, so its asyncio backend is also wrapped.
 
 A sync block in a generator, such as a FastAPI dependency, spans several AnyIO jobs. Each runs in its own copy of
-the task's context, so the block cannot register there. Instead, the task passes its abandoned jobs to the exit.
+the task's context, so a job passes the blocks that it leaves open to its task, which gives them the jobs that it
+abandons. The exit cannot look for those jobs: an older FastAPI leaves the generator of a cancelled request to the
+garbage collector, which closes it on any thread and in any context.
 """
 
 from __future__ import annotations
@@ -14,8 +16,10 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import functools
+import gc
 import socket
 import sys
+import threading
 import weakref
 from collections.abc import Callable
 from concurrent.futures import CancelledError, Executor, Future
@@ -26,13 +30,23 @@ from ._errors import TicketClientCapacity
 from ._holder_threads import limiter_for_job, record_block
 from ._ticketing import Handle
 
-#: The tickets of the enclosing async blocks. Weak, because copies of a context can outlive the blocks.
-_owners: contextvars.ContextVar[tuple[weakref.ref[WorkerOwner], ...]]
-_owners = contextvars.ContextVar("ticketing.blocks", default=())
+#: The pauses before each garbage collection for a block that a cancelled task has left open.
+COLLECTION_DELAYS_SECS = (1, 2, 4, 8, 16)
 
-#: The AnyIO jobs that the current task stopped awaiting while they ran. Replaced, never modified.
-_abandoned: contextvars.ContextVar[tuple[tuple[Future[Any], asyncio.Future[Any]], ...]]
-_abandoned = contextvars.ContextVar("ticketing.abandoned", default=())
+_Owners = tuple["weakref.ref[WorkerOwner]", ...]
+
+#: The tickets of the enclosing async blocks. Weak, because copies of a context can outlive the blocks.
+_owners: contextvars.ContextVar[_Owners] = contextvars.ContextVar("ticketing.blocks", default=())
+
+#: The same for sync blocks. Every tracked AnyIO job has a value.
+_sync_owners: contextvars.ContextVar[_Owners | None] = contextvars.ContextVar("ticketing.sync_blocks", default=None)
+
+#: The sync blocks that each task's own jobs have left open.
+_left_open: weakref.WeakKeyDictionary[asyncio.Task[Any], _Owners] = weakref.WeakKeyDictionary()
+
+#: The sync blocks whose job started before the pool was wrapped, or whose task has returned. Any task may be using
+#: them, so they outlast all abandoned jobs.
+_owners_without_task: set[weakref.ref[WorkerOwner]] = set()
 
 _tracked_loops: weakref.WeakSet[asyncio.AbstractEventLoop] = weakref.WeakSet()
 
@@ -40,44 +54,42 @@ _tracked_loops: weakref.WeakSet[asyncio.AbstractEventLoop] = weakref.WeakSet()
 class WorkerOwner:
     """The part of a ticket that records executor jobs."""
 
-    __slots__ = ("__weakref__", "_abandoned_before", "_handle", "_workers")
+    __slots__ = ("__weakref__", "_handle", "_has_outer_exited", "_workers")
 
-    #: The value of `_abandoned` when the outermost sync block started.
-    _abandoned_before: tuple[object, ...] | None
     _handle: Handle
+    _has_outer_exited: bool
     #: Each unfinished job, with the future that the program awaits.
     _workers: dict[Future[Any], asyncio.Future[Any]]
 
     def _own_workers(self) -> None:
         """Records the jobs of the current task, and of the tasks that it creates, until the lock is released."""
         track_anyio_workers()
+        _owners.set(self._added_to(_owners.get()))
+
+    def _added_to(self, references: _Owners) -> _Owners:
         # Ended blocks are removed here, because a block can exit in another context or out of order.
-        owners: tuple[weakref.ref[WorkerOwner], ...] = (weakref.ref(self),)
-        for reference in _owners.get():
+        owners: _Owners = (weakref.ref(self),)
+        for reference in references:
             if (owner := reference()) and owner is not self and owner._handle.is_owned():
                 owners += (reference,)
-        _owners.set(owners)
+        return owners
 
     def _watch_abandoned_workers(self) -> None:
         """Called when a sync block starts."""
         try_track_anyio_workers()
         record_block(self._handle)
-        self._abandoned_before = _abandoned.get()
+        if (owners := _sync_owners.get()) is None and _is_anyio_thread():
+            self._share_with_all_tasks()
+        else:
+            _sync_owners.set(self._added_to(owners or ()))
 
-    def _own_abandoned_workers(self) -> bool:
-        """Records the jobs that the calling task has abandoned since the sync block started. Returns whether any is new."""
-        if self._abandoned_before is None:
-            return False
-        has_new = False
-        for job, awaited in _abandoned.get():
-            if (job, awaited) not in self._abandoned_before and job not in self._workers and not job.done():
-                self._add_worker(job, awaited)
-                has_new = True
-        return has_new
+    def _share_with_all_tasks(self) -> None:
+        _owners_without_task.add(weakref.ref(self, _owners_without_task.discard))
 
     def _add_worker(self, job: Future[Any], awaited: asyncio.Future[Any]) -> None:
         self._workers[job] = awaited
-        job.add_done_callback(self._workers.pop)
+        # The job keeps the ticket alive. The collector could otherwise finalize it before its block's generator.
+        job.add_done_callback(lambda _: self._workers.pop(job))
 
     def _running_workers(self, *, only_abandoned: bool = False) -> list[Future[Any]]:
         # A copy, because jobs remove themselves on other threads.
@@ -107,7 +119,7 @@ def track_workers(loop: asyncio.AbstractEventLoop) -> None:
     original = loop.run_in_executor
 
     def run_in_executor(executor: Executor | None, func: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:
-        owners = _current_owners()
+        owners = _open(_owners.get())
         # The loop's own DNS lookups are not protected work, and can hang for a long time.
         if not owners or func in (socket.getaddrinfo, socket.getnameinfo):
             return original(executor, func, *args)
@@ -156,14 +168,21 @@ def _tracking(original: Callable[..., Any]) -> Callable[..., Any]:
     async def run_sync_in_worker_thread(func: Callable[..., Any], *args: Any, **options: Any) -> Any:
         job: Future[Any] = Future()
         awaited = asyncio.get_running_loop().create_future()
-        owners = _current_owners()
+        owners = _open(_owners.get())
         for owner in owners:
             owner._add_worker(job, awaited)
         if (limiter := limiter_for_job(len(owners))) is not None and options.get("limiter") is None:
             options["limiter"] = limiter
 
+        before = after = _sync_owners.get() or ()
+
         def run_job(*arguments: object) -> object:
-            return _run_job(job, func, arguments)
+            nonlocal after
+            _sync_owners.set(before)
+            try:
+                return _run_job(job, func, arguments)
+            finally:
+                after = _sync_owners.get() or ()
 
         try:
             return await original(run_job, *args, **options)
@@ -171,13 +190,64 @@ def _tracking(original: Callable[..., Any]) -> Callable[..., Any]:
             # A job that is still running now has been abandoned.
             awaited.cancel()
             if not job.cancel() and not job.done():
-                _abandoned.set((*(worker for worker in _abandoned.get() if not worker[0].done()), (job, awaited)))
+                for owner in {*_open((*before, *_owners_without_task.copy()))}.difference(owners):
+                    owner._add_worker(job, awaited)
+            elif after is not before:
+                _sync_owners.set(after)
+                _watch_task(set(_open(after)).difference(_open(before)))
 
     return run_sync_in_worker_thread
 
 
-def _current_owners() -> list[WorkerOwner]:
-    return [owner for reference in _owners.get() if (owner := reference()) and owner._handle.is_owned()]
+def _watch_task(opened: set[WorkerOwner]) -> None:
+    """Arranges for the blocks that a job has opened to be handled if the current task ends before them."""
+    if opened and (task := asyncio.current_task()):
+        if task not in _left_open:
+            task.add_done_callback(_on_task_done)
+        _left_open[task] = tuple(map(weakref.ref, opened.union(_open(_left_open.get(task, ())))))
+
+
+def _on_task_done(task: asyncio.Task[Any]) -> None:
+    references = _left_open.pop(task)
+    if task.cancelled():
+        _collect_later(references, COLLECTION_DELAYS_SECS)
+    else:
+        for owner in _open(references):
+            owner._share_with_all_tasks()
+
+
+def _collect_later(references: _Owners, delays: tuple[int, ...]) -> None:
+    """Closes the generators of these blocks, if only a reference cycle of the cancellation keeps them alive.
+
+    An idle process might never collect them, and would renew their locks. Releasing the locks here instead would be
+    wrong for a generator that another task continues.
+    """
+
+    def is_running() -> bool:
+        return any(not owner._has_outer_exited for owner in _open(references))
+
+    def collect() -> None:
+        if is_running():
+            gc.collect()
+            _collect_later(references, delays[1:])
+
+    if delays and is_running():
+        asyncio.get_running_loop().call_later(delays[0], collect)
+
+
+def _open(references: _Owners) -> list[WorkerOwner]:
+    return [owner for reference in references if (owner := reference()) and owner._handle.is_owned()]
+
+
+def _is_anyio_thread() -> bool:
+    if not (anyio := sys.modules.get("anyio")) or threading.current_thread() is threading.main_thread():
+        return False
+    try:
+        anyio.from_thread.check_cancelled()
+    except BaseException as error:
+        # A worker thread raises only its backend's cancellation, which is not an `Exception`.
+        return not isinstance(error, Exception)
+    return True
 
 
 def _run_job(job: Future[None], function: Callable[..., object], args: tuple[object, ...]) -> object:
