@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import platform
 import re
 import shutil
 import subprocess
@@ -73,3 +74,9 @@ def test_version_matches_the_workspace() -> None:
     found = re.search(r'^version = "(.*)"$', workspace, re.MULTILINE)
     assert found is not None and found[1] == ticketing.__version__
     assert sys.version_info >= (3, 10)
+
+
+def test_the_error_on_an_unsupported_platform_names_it(tmp_path: Path) -> None:
+    shutil.copytree(Path(ticketing.__file__).parent, tmp_path / "ticketing", ignore=shutil.ignore_patterns("_ticketing.*"))
+    failed = subprocess.run([sys.executable, "-c", "import ticketing"], capture_output=True, text=True, cwd=tmp_path)
+    assert f"cannot load the Ticketing native library on {platform.platform()} " in failed.stderr

@@ -5,8 +5,11 @@ VERSION = "0.2.0"
 try:
     from ._ticketing import VERSION as NATIVE_VERSION
 except ImportError as error:
+    import platform
+
     raise ImportError(
-        f"cannot load the Ticketing native library ({error}); reinstall the package on the platform that runs the program",
+        f"cannot load the Ticketing native library on {platform.platform()} ({error}); "
+        "reinstall the package on the platform that runs the program",
         name=error.name,
     ) from error
 
