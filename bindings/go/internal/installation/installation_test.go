@@ -136,10 +136,11 @@ type scripts struct{ release, clone, tarball, git, static string }
 
 func commands(t *testing.T) scripts {
 	found := blocks("sh")
-	if len(found) != 5 {
-		t.Fatalf("the pages have %d shell blocks, and these tests run 5", len(found))
+	if len(found) != 6 {
+		t.Fatalf("the pages have %d shell blocks, and the tests run 6", len(found))
 	}
-	return scripts{found[0], found[1], found[2], found[3], found[4]}
+	// The second block needs Zig and the library for musl, so tests/manual/musl.sh runs it.
+	return scripts{found[0], found[2], found[3], found[4], found[5]}
 }
 
 func TestInstallation(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -17,7 +18,8 @@ func TestRelease(t *testing.T) {
 	proxy := t.TempDir()
 	p.run(`library=$HOME/libticketing-$(uname -m)-unknown-linux-gnu.a
 		cp "$REPOSITORY/bindings/go/internal/native/libticketing.a" "$library"
-		CLONE/bindings/go/scripts/release.sh ` + proxy + ` "$library"`)
+		touch "${library%gnu.a}musl.a"
+		CLONE/bindings/go/scripts/release.sh ` + proxy + ` "$HOME"/libticketing-*.a`)
 	// The adapters' other dependencies come from this machine's module cache.
 	for _, adapter := range []string{"../../gocron", "../../goose", "../../otel"} {
 		if output, err := exec.Command("go", "-C", adapter, "mod", "download").CombinedOutput(); err != nil {
@@ -29,8 +31,9 @@ func TestRelease(t *testing.T) {
 		"GOPROXY=file://"+proxy+",file://"+goEnv("GOMODCACHE")+"/cache/download")
 
 	p.expectLock(commands(t).release + "go build")
-	p.expectError("go build -tags musl", "remove the tag or set CC=musl-gcc")
-	p.expectError("GOOS=plan9 GOARCH=amd64 go build", "does not support this operating system: build for Linux, macOS or Windows")
+	p.expectError("go build -tags musl", "the C compiler uses glibc: remove the tag, or see docs/go.md#cross-compiling")
+	p.expectError("GOOS=plan9 GOARCH=amd64 go build", "plan9/amd64 is not supported by the Ticketing client")
+	p.expectError("GOOS=linux GOARCH=riscv64 go build", "linux/riscv64 with this libc has no library")
 
 	// An adapter must bring in the SDK through its own requirement.
 	output := p.run(`rm go.mod go.sum main.go; go mod init example.com/program
@@ -52,7 +55,7 @@ func TestReleaseWithoutThisPlatform(t *testing.T) {
 	p := newProject(t)
 	p.run(`cd; touch libticketing-aarch64-apple-darwin.a; CLONE/bindings/go/scripts/release.sh proxy ./*.a`)
 	p.expectError("export GOPROXY=file://$HOME/proxy GOPRIVATE= GOSUMDB=off\n"+commands(t).release+"go build",
-		"has no library for this GOOS, GOARCH and libc: build one from a clone")
+		runtime.GOOS+"/"+runtime.GOARCH+" with this libc has no library")
 }
 
 // pathWithoutRust returns a directory with only Go, a C toolchain and what the scripts above use.

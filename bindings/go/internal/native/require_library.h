@@ -4,14 +4,10 @@
 
 #define TICKETING_GO_VERSION "0.2.0"
 
-#if !defined(__unix__) && !defined(__APPLE__) && !defined(_WIN32)
-#error "the Ticketing client does not support this operating system: build for Linux, macOS or Windows"
-#elif defined(TICKETING_GO_RELEASE) && defined(__linux__) && !defined(__GLIBC__) && !defined(TICKETING_GO_MUSL)
+#if defined(TICKETING_GO_GLIBC) && !defined(__GLIBC__)
 #error "the C compiler does not use glibc: add `-tags musl` to select the Ticketing library for musl"
 #elif defined(TICKETING_GO_MUSL) && defined(__GLIBC__)
-#error "`-tags musl` selects the Ticketing library for musl, but the C compiler uses glibc: remove the tag or set CC=musl-gcc"
-#elif defined(TICKETING_GO_RELEASE) && !defined(TICKETING_GO_PREBUILT)
-#error "this Ticketing release has no library for this GOOS, GOARCH and libc: build one from a clone; see docs/go.md"
+#error "`-tags musl` selects the Ticketing library for musl, but the C compiler uses glibc: remove the tag, or see docs/go.md#cross-compiling"
 #elif !__has_include(<ticketing.h>)
 #error "the Ticketing library is missing: run `go get` with a released version, or `make -C bindings/go` in a clone; see docs/go.md"
 #else

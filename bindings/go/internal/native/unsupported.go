@@ -1,6 +1,8 @@
-//go:build !cgo && !unix && !windows
+//go:build !unix && !windows
 
 package native
 
-// Enabling cgo would not help here. With cgo, require_library.h prints the same message.
-var _ int = "the Ticketing client does not support this operating system: build for Linux, macOS or Windows"
+import "runtime"
+
+// Enabling cgo would not help here. The compiler prints only the start of this value, so the platform comes first.
+var _ int = runtime.GOOS + "/" + runtime.GOARCH + " is not supported by the Ticketing client: build for Linux, macOS or Windows"
