@@ -35,7 +35,7 @@ pub(crate) fn quick(report: &mut Report) {
     });
     report.step_if("shellcheck", tools::require(&["shellcheck"]), || {
         let script = "shellcheck .ci/run tests/manual/*.sh tests/application/cli/*.sh tests/lifecycle/*/*.sh \
-                      tests/windows/*.sh bindings/go/scripts/*.sh \
+                      tests/musl/*.sh tests/windows/*.sh bindings/go/scripts/*.sh \
                       deploy/*/*.sh deploy/debian/post* deploy/debian/prerm";
         run("sh", &["-c", script])
     });

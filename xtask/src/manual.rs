@@ -20,6 +20,7 @@ pub(crate) enum Part {
     Kubernetes,
     FromSource,
     Packages,
+    Musl,
     Windows,
 }
 
@@ -35,6 +36,7 @@ impl Part {
             Self::Kubernetes => "manual/kubernetes",
             Self::FromSource => "manual/from-source",
             Self::Packages => "manual/packages",
+            Self::Musl => "manual/musl",
             Self::Windows => "manual/windows",
         }
     }
@@ -43,7 +45,7 @@ impl Part {
         let mut script = deploy::script(&format!("tests/{}.sh", self.name()))?;
         if matches!(self, Self::Containers | Self::Kubernetes) {
             script.arg(dist::static_programs()?);
-        } else if !matches!(self, Self::FromSource | Self::Packages | Self::Windows) {
+        } else if !matches!(self, Self::FromSource | Self::Packages | Self::Musl | Self::Windows) {
             // The excluded scripts build the binaries themselves.
             cargo::build_all(&[])?;
             script.arg(paths::debug()?);
