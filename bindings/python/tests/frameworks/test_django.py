@@ -329,26 +329,27 @@ def test_concurrent_requests_and_commands_lose_no_deposit(server: Server, tmp_pa
 def test_every_release_inside_a_transaction_warns(server: Server, tmp_path: Path) -> None:
     with Project(tmp_path, server.address) as project:
         project.run(f"""
-            import django, pytest, ticketing, warnings
+            import django, pytest, sys, ticketing, warnings
             from django.db import transaction
             from django.test import TestCase
             from locks import broker
             from tasks import export
-            with warnings.catch_warnings(record=True):
-                from tooz import coordination
 
             django.setup()
-            coordinator = coordination.get_coordinator("ticketing://{server.address}", b"member")
-            coordinator.start()
-            tooz_lock = coordinator.get_lock(b"key")
             sections = [
                 broker.lock("key")(lambda ticket: None),
                 broker.lock(["a", "b"])(lambda tickets: None),
                 broker.try_lock("key")(lambda ticket: None),
                 lambda: broker.acquire_sync("key").release_sync(),
-                lambda: tooz_lock.acquire() and tooz_lock.release(),
                 lambda: export("acme"),
             ]
+            if has_tooz := sys.version_info >= (3, 11):
+                with warnings.catch_warnings(record=True):
+                    from tooz import coordination
+                coordinator = coordination.get_coordinator("ticketing://{server.address}", b"member")
+                coordinator.start()
+                tooz_lock = coordinator.get_lock(b"key")
+                sections.append(lambda: tooz_lock.acquire() and tooz_lock.release())
             warnings.simplefilter("error", ticketing.TicketWarning)
             for section in sections:
                 with transaction.atomic(), pytest.warns(ticketing.TicketWarning, match="outside atomic"):
@@ -360,7 +361,8 @@ def test_every_release_inside_a_transaction_warns(server: Server, tmp_path: Path
             TestCase.setUpClass()
             for section in sections:
                 section()
-            coordinator.stop()
+            if has_tooz:
+                coordinator.stop()
             broker.close_sync()
         """)
 
