@@ -1,5 +1,5 @@
 apiVersion: v2
 name: ticketing
 description: A distributed lock service with FIFO queues, leases and fencing tokens
-version: 0.2.0
+version: 0.4.0
 home: https://github.com/ticketing-lock/ticketing/blob/main/docs/kubernetes.md
