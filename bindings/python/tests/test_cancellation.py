@@ -11,6 +11,7 @@ import multiprocessing
 import socket
 import sys
 import threading
+import weakref
 from collections.abc import Awaitable, Callable, Generator, Iterator
 from typing import Any
 
@@ -456,6 +457,80 @@ async def test_dependency_ignores_the_job_of_another_request(broker: ticketing.T
     may_exit.set()
     await task
     assert is_free(broker, "k")
+
+
+@pytest.mark.parametrize("is_same_task", [False, True])
+async def test_ended_dependency_ignores_a_later_job(
+    broker: ticketing.TicketBroker, worker: Worker, is_same_task: bool
+) -> None:
+    handler = Worker()
+
+    async def request() -> None:
+        async with contextmanager_in_threadpool(block_of(broker, "keep")):
+            await abandon(handler)
+        if is_same_task:
+            await abandon(worker)
+
+    await asyncio.create_task(request())
+    if not is_same_task:
+        await asyncio.create_task(abandon(worker))
+    assert not is_free(broker, "k")
+    handler.finish.set()
+    # Shorter than `TIMEOUT`, after which the later job returns.
+    await (await broker.acquire("k", wait=TIMEOUT / 2)).release()
+
+
+async def abandon(worker: Worker) -> None:
+    """Leaves an AnyIO job running, as a timeout does."""
+    with anyio.CancelScope() as scope:
+        await anyio.to_thread.run_sync(cancel_and_run, scope, worker, abandon_on_cancel=True)
+
+
+async def test_block_that_a_child_task_entered_ignores_the_job_of_another_task(
+    broker: ticketing.TicketBroker, worker: Worker
+) -> None:
+    stack = contextlib.ExitStack()
+    await asyncio.gather(run_in_threadpool(stack.enter_context, block_of(broker, "keep")))
+    await asyncio.create_task(abandon(worker))
+    await run_in_threadpool(stack.close)
+    assert is_free(broker, "k")
+
+
+@pytest.mark.parametrize("form", FORMS)
+async def test_block_that_an_asyncio_job_entered_outlasts_a_job(
+    broker: ticketing.TicketBroker, worker: Worker, form: str
+) -> None:
+    stack = contextlib.ExitStack()
+    await asyncio.to_thread(lambda: stack.enter_context(block_of(broker, form)))
+    await abandon(worker)
+    await run_in_threadpool(stack.close)
+    assert_held_until_finished(broker, worker)
+
+
+async def test_outer_block_outlasts_a_job_after_an_inner_one_changed_threads(
+    broker: ticketing.TicketBroker, worker: Worker
+) -> None:
+    inner = contextlib.ExitStack()
+    with await broker.acquire("k", lease=LEASE) as ticket:
+        inner.enter_context(ticket)
+        await run_in_threadpool(inner.close)
+        await abandon(worker)
+    assert_held_until_finished(broker, worker)
+
+
+async def test_finished_job_is_freed_without_the_collector(broker: ticketing.TicketBroker, worker: Worker) -> None:
+    def job() -> set[int]:
+        worker()
+        return set()
+
+    with no_automatic_collection():
+        with concurrent.futures.ThreadPoolExecutor() as executor:
+            async with block_of(broker, "lock"):
+                awaited = asyncio.get_running_loop().run_in_executor(executor, job)
+                worker.finish.set()
+                result = weakref.ref(await awaited)
+        del awaited
+        await eventually_async(lambda: result() is None)
 
 
 def test_first_dependency_outlasts_its_handler_if_anyio_is_imported_late(server: Server) -> None:

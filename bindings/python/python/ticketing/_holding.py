@@ -44,7 +44,7 @@ class TicketBase(WorkerOwner, StopSource):
 
     __slots__ = (
         "_block_depth", "_block_thread", "_early_releases", "_exit_loss", "_expiry_error",
-        "_is_hold", "_is_in_task", "_kept", "_on_lost", "_origin", "_other_threads",
+        "_is_hold", "_is_in_task", "_kept", "_on_lost", "_open_blocks", "_origin", "_other_threads",
         "_raise_on_release_error", "_renewal", "_section",
     )  # fmt: skip
 
@@ -71,11 +71,14 @@ class TicketBase(WorkerOwner, StopSource):
         self._on_lost: tuple[LossCallback, ...] = ()
         self._exit_loss: str | None = None
         self._workers = {}
+        self._abandoned_before = None
         #: The number of `with ticket` blocks on the thread of the first one. A `Lock` counts as one without a thread.
         self._block_depth = 1 if in_block else 0
         self._block_thread: int | None = None
         #: The thread of each other `with ticket` block.
         self._other_threads: list[int] = []
+        #: The number of `with ticket` blocks on all threads. It stays exact if a generator exits on another thread.
+        self._open_blocks = 0
         self._has_outer_exited = False
         if TicketBase._recorded is not None:
             TicketBase._recorded.update(((key, handle.slot()), handle) for key, _ in handle.tokens())
@@ -273,6 +276,7 @@ class TicketBase(WorkerOwner, StopSource):
         if not self._block_depth:
             self._block_thread = threading.get_ident()
             self._watch_abandoned_workers()
+        self._open_blocks += 1
         if self._block_thread == threading.get_ident():
             self._block_depth += 1
         else:
@@ -294,13 +298,17 @@ class TicketBase(WorkerOwner, StopSource):
 
     def _leave_block(self) -> bool:
         """Returns whether the block was the outermost one. Cancelling another must not stop the holder."""
+        self._open_blocks -= 1
         if (thread := threading.get_ident()) == self._block_thread:
             self._block_depth -= 1
-            return not self._block_depth
-        if thread in self._other_threads:
+            if not self._block_depth or self._open_blocks:
+                return not self._block_depth
+        elif thread in self._other_threads:
             self._other_threads.remove(thread)
-            return False
-        # A generator exits on another thread. Its block may be the outermost one, which must outlast abandoned jobs.
+            if self._open_blocks:
+                return False
+        # A generator has exited on another thread, so this may be the outermost block, which must outlast abandoned jobs.
+        self._own_abandoned_workers()
         return self._block_thread is not None and bool(self._running_workers(only_abandoned=True))
 
     def _end_block(self, error: BaseException | None, is_outermost: bool) -> bool:
@@ -313,6 +321,7 @@ class TicketBase(WorkerOwner, StopSource):
 
     def _exit_sync(self, error: BaseException | None, is_outermost: bool) -> None:
         leave_block(self)
+        self._own_abandoned_workers()
         try:
             if error is not None and is_outermost:
                 self._signal_end()

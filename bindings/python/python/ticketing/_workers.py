@@ -7,8 +7,9 @@ AnyIO has its own thread pool, whose jobs a cancellation can abandon too, so its
 
 A sync block in a generator, such as a FastAPI dependency, spans several AnyIO jobs. Each runs in its own copy of
 the task's context, so a job passes the blocks that it leaves open to its task, which gives them the jobs that it
-abandons. The exit cannot look for those jobs: an older FastAPI leaves the generator of a cancelled request to the
-garbage collector, which closes it on any thread and in any context.
+abandons. The exit cannot rely on its context: an older FastAPI leaves the generator of a cancelled request to the
+garbage collector, which closes it on any thread and in any context. The exit still looks there, for a block that
+reached the task in another way, such as from a child task or `asyncio.to_thread`.
 """
 
 from __future__ import annotations
@@ -41,11 +42,15 @@ _owners: contextvars.ContextVar[_Owners] = contextvars.ContextVar("ticketing.blo
 #: The same for sync blocks. Every tracked AnyIO job has a value.
 _sync_owners: contextvars.ContextVar[_Owners | None] = contextvars.ContextVar("ticketing.sync_blocks", default=None)
 
+#: The AnyIO jobs that the current task stopped awaiting while they ran. Replaced, never modified.
+_abandoned: contextvars.ContextVar[tuple[tuple[Future[Any], asyncio.Future[Any]], ...]]
+_abandoned = contextvars.ContextVar("ticketing.abandoned", default=())
+
 #: The sync blocks that each task's own jobs have left open.
 _left_open: weakref.WeakKeyDictionary[asyncio.Task[Any], _Owners] = weakref.WeakKeyDictionary()
 
-#: The sync blocks whose job started before the pool was wrapped, or whose task has returned. Any task may be using
-#: them, so they outlast all abandoned jobs.
+#: The sync blocks whose job started before the pool was wrapped. Any task may be using them, so they outlast
+#: all abandoned jobs that start before their exit.
 _owners_without_task: set[weakref.ref[WorkerOwner]] = set()
 
 _tracked_loops: weakref.WeakSet[asyncio.AbstractEventLoop] = weakref.WeakSet()
@@ -54,8 +59,10 @@ _tracked_loops: weakref.WeakSet[asyncio.AbstractEventLoop] = weakref.WeakSet()
 class WorkerOwner:
     """The part of a ticket that records executor jobs."""
 
-    __slots__ = ("__weakref__", "_handle", "_has_outer_exited", "_workers")
+    __slots__ = ("__weakref__", "_abandoned_before", "_handle", "_has_outer_exited", "_workers")
 
+    #: The value of `_abandoned` when the outermost sync block started.
+    _abandoned_before: tuple[object, ...] | None
     _handle: Handle
     _has_outer_exited: bool
     #: Each unfinished job, with the future that the program awaits.
@@ -78,18 +85,23 @@ class WorkerOwner:
         """Called when a sync block starts."""
         try_track_anyio_workers()
         record_block(self._handle)
+        self._abandoned_before = _abandoned.get()
         if (owners := _sync_owners.get()) is None and _is_anyio_thread():
-            self._share_with_all_tasks()
+            _owners_without_task.add(weakref.ref(self, _owners_without_task.discard))
         else:
             _sync_owners.set(self._added_to(owners or ()))
 
-    def _share_with_all_tasks(self) -> None:
-        _owners_without_task.add(weakref.ref(self, _owners_without_task.discard))
+    def _own_abandoned_workers(self) -> None:
+        """Records the jobs that the calling task has abandoned since the sync block started."""
+        if self._abandoned_before is not None:
+            for job, awaited in _abandoned.get():
+                if (job, awaited) not in self._abandoned_before and job not in self._workers and not job.done():
+                    self._add_worker(job, awaited)
 
     def _add_worker(self, job: Future[Any], awaited: asyncio.Future[Any]) -> None:
         self._workers[job] = awaited
         # The job keeps the ticket alive. The collector could otherwise finalize it before its block's generator.
-        job.add_done_callback(lambda _: self._workers.pop(job))
+        job.add_done_callback(lambda done: self._workers.pop(done, None))
 
     def _running_workers(self, *, only_abandoned: bool = False) -> list[Future[Any]]:
         # A copy, because jobs remove themselves on other threads.
@@ -175,6 +187,8 @@ def _tracking(original: Callable[..., Any]) -> Callable[..., Any]:
             options["limiter"] = limiter
 
         before = after = _sync_owners.get() or ()
+        # A block that has exited can still hold its lock, but only for earlier jobs.
+        sync_blocks = tuple(map(weakref.ref, _running((*before, *_owners_without_task.copy()))))
 
         def run_job(*arguments: object) -> object:
             nonlocal after
@@ -190,7 +204,8 @@ def _tracking(original: Callable[..., Any]) -> Callable[..., Any]:
             # A job that is still running now has been abandoned.
             awaited.cancel()
             if not job.cancel() and not job.done():
-                for owner in {*_open((*before, *_owners_without_task.copy()))}.difference(owners):
+                _abandoned.set((*(worker for worker in _abandoned.get() if not worker[0].done()), (job, awaited)))
+                for owner in set(_open(sync_blocks)).difference(owners):
                     owner._add_worker(job, awaited)
             elif after is not before:
                 _sync_owners.set(after)
@@ -211,9 +226,6 @@ def _on_task_done(task: asyncio.Task[Any]) -> None:
     references = _left_open.pop(task)
     if task.cancelled():
         _collect_later(references, COLLECTION_DELAYS_SECS)
-    else:
-        for owner in _open(references):
-            owner._share_with_all_tasks()
 
 
 def _collect_later(references: _Owners, delays: tuple[int, ...]) -> None:
@@ -223,20 +235,21 @@ def _collect_later(references: _Owners, delays: tuple[int, ...]) -> None:
     wrong for a generator that another task continues.
     """
 
-    def is_running() -> bool:
-        return any(not owner._has_outer_exited for owner in _open(references))
-
     def collect() -> None:
-        if is_running():
+        if _running(references):
             gc.collect()
             _collect_later(references, delays[1:])
 
-    if delays and is_running():
+    if delays and _running(references):
         asyncio.get_running_loop().call_later(delays[0], collect)
 
 
 def _open(references: _Owners) -> list[WorkerOwner]:
     return [owner for reference in references if (owner := reference()) and owner._handle.is_owned()]
+
+
+def _running(references: _Owners) -> list[WorkerOwner]:
+    return [owner for owner in _open(references) if not owner._has_outer_exited]
 
 
 def _is_anyio_thread() -> bool:
