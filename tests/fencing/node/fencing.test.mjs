@@ -333,7 +333,9 @@ for (const driver of ['better-sqlite3', 'minified better-sqlite3']) {
     const db = await database(t, 'sqlite');
     await db.run(schema('sqlite'));
     const connection = await db.connect();
-    const raw = new (load(driver))(connection.raw.name, { nativeBinding: require.resolve('better-sqlite3/build/Release/better_sqlite3.node') });
+    // A bundle cannot locate the addon, whose path differs between releases.
+    const nativeBinding = Object.keys(require.cache).find((file) => /better-sqlite3.*\.node$/.test(file));
+    const raw = new (load(driver))(connection.raw.name, { nativeBinding });
     t.after(() => raw.close());
     const guardAtDepth = (depth) => (depth === 0 ? guardSqlite(raw, claim(8n)) : guardAtDepth(depth - 1));
     const swallow = raw.transaction(() => {

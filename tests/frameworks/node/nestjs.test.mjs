@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { EventEmitter, once } from 'node:events';
 import { writeFile } from 'node:fs/promises';
+import { createRequire } from 'node:module';
 import { Readable } from 'node:stream';
 import { test } from 'node:test';
 
@@ -9,11 +10,13 @@ import { Locked, TicketingModule, currentTicket } from 'ticketing/nestjs';
 import { Scope, StreamableFile } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Cron, Interval, ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
-import { CronTime } from 'cron';
 import { defer } from 'rxjs';
 import { TicketBroker, TicketClosed, TicketTimeout, keyFor } from 'ticketing';
 
 import { connect, failures, startServer, temporary, until, warnings } from '../../../bindings/node/test/support.mjs';
+
+// `setTime` accepts only a `CronTime` of the scheduler's own copy of `cron`. The adapter may load another copy.
+const { CronTime } = createRequire(import.meta.resolve('@nestjs/schedule'))('cron');
 
 const YEARLY = '0 0 1 1 *';
 

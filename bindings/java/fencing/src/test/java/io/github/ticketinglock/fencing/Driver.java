@@ -27,7 +27,7 @@ enum Driver {
         String name = "test_" + UUID.randomUUID().toString().replace("-", "");
         return switch (this) {
             case POSTGRESQL -> create("jdbc:postgresql://127.0.0.1:%s/%s?user=test", "postgres", name);
-            case MARIADB -> create("jdbc:mariadb://127.0.0.1:%s/%s?user=root", "", name);
+            case MARIADB -> create("jdbc:mariadb://127.0.0.1:%s/%s?user=root&sslMode=disable", "", name);
             case MYSQL -> create("jdbc:mysql://127.0.0.1:%s/%s?user=root", "", name);
             case SQLITE -> "jdbc:sqlite:" + directory.resolve(name) + "?busy_timeout=60000&synchronous=off";
         };
