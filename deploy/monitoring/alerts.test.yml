@@ -247,3 +247,11 @@ tests:
           - { labels: '{alertname="TicketingLogRegression"}', value: 1 }
           - { labels: '{alertname="TicketingFeaturesDisabled"}', value: 1 }
           - { labels: '{alertname="TicketingMemberMisconfigured"}', value: 1 }
+
+  - name: a restarted pod is briefly isolated
+    interval: 15s
+    input_series:
+      - { series: 'ticketing_leading{job="ticketing",instance="a"}', values: 1x20 }
+      - { series: 'ticketing_degraded{job="ticketing",instance="b",reason="quorum_lost"}', values: 0x6 1x2 0x8 }
+    alert_rule_test:
+      - { eval_time: 2m, alertname: TicketingNodeIsolated, exp_alerts: [] }

@@ -79,7 +79,7 @@ fn a_follower_is_partitioned() {
     cluster.proxy_to(followers[0]).cut();
     cluster.wait_degraded(followers[0], "quorum_lost");
     scrapes.scrape_cluster(&cluster);
-    scrapes.assert_fires_at_once("TicketingNodeIsolated");
+    scrapes.assert_fires("TicketingNodeIsolated");
 }
 
 #[test]
