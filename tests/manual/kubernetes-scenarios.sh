@@ -185,6 +185,8 @@ scenario_bad_values() {
     rejects "Secret no-key has no key tls.key" upgrade --set tls.serverSecret=no-key
     rejects "requires adminSecret" upgrade --set tenantsSecret=no-key
     rejects "init.* not allowed" upgrade --set settings.init=true
+    rejects "below 100m" upgrade --set resources.limits.cpu=20m,resources.requests.cpu=20m
+    rejects "below 128Mi" upgrade --set resources.limits.memory=16Mi,resources.requests.memory=16Mi
     rejects "set image" upgrade --set image=
     kubectl create secret generic other --from-literal client-secret=other \
         --from-file peer-secret=<(field secret/ticketing .data.peer-secret | base64 --decode)
@@ -511,7 +513,7 @@ END
     exits 110 client hold shop/a -- sleep 0
     runbook "ticketing show" "s/payroll/singleton/; s/ticketing-0/$(leader_pod)/"
     runbook "finish-upgrade"
-    rejects "would remove the tls Secret" upgrade --set tls.serverSecret=,tls.clientCASecret=
+    rejects "would remove the (client-ca|tls) Secret" upgrade --set tls.serverSecret=,tls.clientCASecret=
     rejects "misnamed is not for ticketing-0" upgrade --set tls.serverSecret=misnamed
     prints 'prefix=\$\(TICKETING_SLOT' tr '\0' ' ' <"/proc/$(server_pid ticketing-0)/cmdline"
     rejects "requires authentication" ticketing-server status --admin "$(field pod/ticketing-0 .status.podIP):9225"

@@ -8,6 +8,15 @@
   {{- fail "tls.clientCASecret requires tls.serverSecret" }}
 {{- end }}
 
+{{- /* A starved node is ready at times, so the rollout would reach all nodes. */}}
+{{- $limits := .Values.resources | default dict | dig "limits" dict | default dict }}
+{{- if regexMatch `^(\d{1,2}m|0?\.0\d*)$` (get $limits "cpu" | toString) }}
+  {{- fail "resources.limits.cpu is below 100m, where throttled nodes lose the quorum: remove the limit" }}
+{{- end }}
+{{- if regexMatch `^(\d{1,2}|1[01]\d|12[0-7])Mi?$` (get $limits "memory" | toString) }}
+  {{- fail "resources.limits.memory is below 128Mi, where the nodes reject most connections: raise it" }}
+{{- end }}
+
 {{- if include "ticketing.online" . }}
   {{- range $directory, $wanted := include "ticketing.secrets" . | fromJson }}
     {{- $secret := lookup "v1" "Secret" $namespace $wanted.name }}
