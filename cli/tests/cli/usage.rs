@@ -56,8 +56,8 @@ fn the_version_names_the_commit_of_a_checkout() {
     let commit = head.map(|head| format!(" ({})", head.trim())).unwrap_or_default();
     let server = Command::new(binary("ticketing-server", "ticketing-server"));
     for (name, mut program) in [("ticketing", bare()), ("ticketing-server", server)] {
-        program.arg("--version");
-        assert_eq!(program.run().expect(0).stdout, format!("{name} {}{commit}\n", env!("CARGO_PKG_VERSION")));
+        let stdout = String::from_utf8(program.arg("--version").output().unwrap().stdout).unwrap();
+        assert_eq!(stdout, format!("{name} {}{commit}\n", env!("CARGO_PKG_VERSION")));
     }
 }
 
