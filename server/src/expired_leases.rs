@@ -35,7 +35,7 @@ pub(crate) async fn log(mut leases: mpsc::Receiver<ExpiredLease>, shared: Arc<Sh
         logged += 1;
         sleep(PAUSE).await;
         // Read before checking the channel: every lease in this count has been sent by now.
-        let all = published.read().engine.expired;
+        let all = published.read().loggable_expirations;
         if leases.is_empty() && all > logged {
             warn!(left_out = all - logged, "more leases expired than were logged");
             logged = all;

@@ -62,6 +62,8 @@ pub(crate) struct Report {
     /// Batches that have no outcome yet.
     pub(crate) batches_in_flight: u64,
     pub(crate) turns: u64,
+    /// The committed expirations that qualify for the log.
+    pub(crate) loggable_expirations: u64,
     pub(crate) next_token: u64,
     /// Leader statistics, in a cluster.
     pub(crate) leadership: Leadership,
@@ -138,6 +140,7 @@ struct Work {
     wakers: Vec<Waker>,
     grants: Grants,
     turns: u64,
+    loggable_expirations: u64,
 }
 
 impl Work {
@@ -297,9 +300,10 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
             proposals.log.drained();
         }
         for lease in self.decider.take_expired() {
-            // The metric counts every lease, including those dropped here.
+            // The count includes the leases that are dropped here.
             let _ = self.expired.try_send(lease);
         }
+        work.loggable_expirations += self.decider.take_expired_count();
         let waits = self.waits_for_log();
         self.interceptor.turn(&self.decider, waits);
         work.turns += 1;
@@ -471,6 +475,7 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
             report.is_leader = self.decider.epoch().is_some();
             report.batches_in_flight = self.decider.pending() as u64;
             report.turns = work.turns;
+            report.loggable_expirations = work.loggable_expirations;
             report.next_token = self.decider.next_token();
         });
     }

@@ -71,6 +71,11 @@ impl Decider {
         self.engine.take_expired()
     }
 
+    /// Returns the number of expired leases; see [`Engine::take_expired_count`].
+    pub fn take_expired_count(&mut self) -> u64 {
+        self.engine.take_expired_count()
+    }
+
     /// Selects the hold events of this and later epochs. They accumulate until they are
     /// [taken](Self::take_hold_events).
     pub const fn set_recording(&mut self, recording: Recording) {

@@ -61,23 +61,26 @@ pub struct Waiting {
     pub limit: u16,
 }
 
-/// The maximum number of expired leases buffered between calls. Thousands may expire at once.
-const MAX_EXPIRED_SAMPLE: usize = 16;
-
 impl Engine {
-    /// Returns a sample of the leases that have expired since the last call, earliest first.
+    /// Returns a sample of the leases whose expiry has committed since the last call, earliest first. A deposed
+    /// leader also expires leases that its successor has renewed, but cannot commit that.
     pub fn take_expired(&mut self) -> Vec<ExpiredLease> {
-        std::mem::take(&mut self.expired)
+        std::mem::take(&mut self.pipeline.expirations.sample)
+    }
+
+    /// Returns the number of leases that qualified for [that sample](Self::take_expired) since the last call.
+    pub fn take_expired_count(&mut self) -> u64 {
+        std::mem::take(&mut self.pipeline.expirations.count)
     }
 
     /// Adds an expiring lease to the sample, unless its holder had finished.
     pub(crate) fn sample_expired(&mut self, now: Nanos, id: GrantId) {
-        if self.expired.len() < MAX_EXPIRED_SAMPLE
-            && self.locks.grant(id).is_some_and(|grant| !grant.timing.is_finished())
+        if self.locks.grant(id).is_some_and(|grant| !grant.timing.is_finished())
             && let Some(lock) = self.locks.lock_of(id).and_then(|lock| self.locks.get(lock))
             && let Some(Holding { owner, token, connection, held_secs, .. }) = self.holding(now, id)
         {
-            self.expired.push(ExpiredLease { key: (&*lock.key).into(), owner, token, connection, held_secs });
+            let describe = || ExpiredLease { key: (&*lock.key).into(), owner, token, connection, held_secs };
+            self.pipeline.record_expired(describe);
         }
     }
 
@@ -185,6 +188,8 @@ fn known(connection: ConnId) -> Option<ConnId> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::state::expirations::MAX_SAMPLE;
+    use crate::types::Seq;
     use crate::types::{Input, Request, SECOND};
     use crate::{Config, Seq};
 
@@ -268,8 +273,8 @@ mod tests {
         assert_eq!(engine.held_key(SECOND, b"k").unwrap().connection, Some(ConnId(3)));
     }
 
-    #[test]
-    fn expired_leases_are_sampled() {
+    /// An engine with 100 expired leases, and the batch that removes them.
+    fn expire_leases() -> (Engine, Seq) {
         let mut engine = Engine::new(Config::default());
         for number in 0..100_u64 {
             acquire(&mut engine, SECOND, number, &number.to_be_bytes());
@@ -277,10 +282,30 @@ mod tests {
         let seq = engine.seal().unwrap().seq();
         engine.handle(SECOND, Input::Committed(seq));
         engine.handle(62 * SECOND, Input::Tick);
+        let seq = engine.seal().unwrap().seq();
+        (engine, seq)
+    }
+
+    #[test]
+    fn expired_leases_are_sampled() {
+        let (mut engine, seq) = expire_leases();
+        engine.handle(62 * SECOND, Input::Committed(seq));
         let expired = engine.take_expired();
-        assert_eq!((expired.len(), engine.stats().expired), (MAX_EXPIRED_SAMPLE, 100));
+        assert_eq!(
+            (expired.len(), engine.take_expired_count(), engine.stats().expired),
+            (MAX_SAMPLE, 100, 100)
+        );
         assert_eq!((expired[3].connection, expired[3].held_secs), (Some(ConnId(3)), 61));
-        assert!(engine.take_expired().is_empty());
+        assert_eq!((engine.take_expired(), engine.take_expired_count()), (vec![], 0));
+    }
+
+    #[test]
+    fn an_expiry_that_does_not_commit_is_not_reported() {
+        for outcome in [|_| Input::Tick, |_| Input::Retire, Input::Refused, Input::Unknown] {
+            let (mut engine, seq) = expire_leases();
+            engine.handle(62 * SECOND, outcome(seq));
+            assert_eq!((engine.take_expired(), engine.take_expired_count()), (vec![], 0));
+        }
     }
 
     #[test]

@@ -25,7 +25,7 @@ use crate::state::observers::Observers;
 use crate::state::tenants::Tenants;
 use crate::state::tombstones::Tombstones;
 use crate::state::waiters::Waiters;
-use crate::types::{Answer, ConnId, ExpiredLease, Input, Nanos};
+use crate::types::{Answer, ConnId, Input, Nanos};
 
 /// Prefetching pays off only above this many locks. Fewer fit in the CPU cache.
 const PREFETCH_THRESHOLD: usize = 16_384;
@@ -158,8 +158,6 @@ pub struct Engine {
     pub(crate) next_token: Option<u64>,
     pub(crate) stats: Stats,
     pub(crate) recording: Recording,
-    /// A sample of expired leases, for logging.
-    pub(crate) expired: Vec<ExpiredLease>,
 }
 
 impl Engine {
@@ -191,7 +189,6 @@ impl Engine {
             next_token: Some(config.next_token.max(1)),
             stats: Stats::default(),
             recording: Recording::Off,
-            expired: Vec::new(),
         }
     }
 

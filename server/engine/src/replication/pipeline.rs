@@ -24,9 +24,10 @@ use crate::collections::hash::Seed;
 use crate::collections::key_arena::{KeyArena, Keyed as _};
 use crate::invariant::ensure;
 use crate::state::connections::Connections;
+use crate::state::expirations::Expirations;
 use crate::state::grant::GrantId;
 use crate::state::hold_events::{HoldEvent, HoldEvents, HoldRecord};
-use crate::types::{Answer, ConnId, Effect, Nanos, Seq};
+use crate::types::{Answer, ConnId, Effect, ExpiredLease, Nanos, Seq};
 
 /// The effects that form one log entry and are applied atomically.
 ///
@@ -121,6 +122,7 @@ struct PendingBatch {
     state: State,
     answers: KeyArena<PendingAnswer>,
     hold_events: HoldEvents,
+    expirations: Expirations,
     /// The hashes of the (connection, key) pairs with a response that waits for the commit. They
     /// are cleared once all responses are sent. A collision only delays a response briefly.
     gates: HashTable<u64>,
@@ -143,6 +145,8 @@ pub(crate) struct Pipeline {
     ready: VecDeque<Batch>,
     /// The hold events of committed batches.
     hold_events: HoldEvents,
+    /// The expirations of committed batches.
+    pub(crate) expirations: Expirations,
     last_seq: Seq,
     /// The earliest batch that was rejected or has an unknown outcome.
     lost: Option<Seq>,
@@ -172,6 +176,7 @@ impl Pipeline {
             sealed: VecDeque::new(),
             ready: VecDeque::new(),
             hold_events: HoldEvents::default(),
+            expirations: Expirations::default(),
             last_seq: 0,
             lost: None,
             abandoned: false,
@@ -201,6 +206,10 @@ impl Pipeline {
     #[inline(always)]
     pub(crate) fn record(&mut self, event: HoldEvent<'_>) {
         self.open.hold_events.push(event);
+    }
+
+    pub(crate) fn record_expired(&mut self, describe: impl FnOnce() -> ExpiredLease) {
+        self.open.expirations.add(describe);
     }
 
     pub(crate) fn take_hold_events(&mut self, events: &mut HoldEvents) {
@@ -323,6 +332,7 @@ impl Pipeline {
         let batch = self.sealed.get_mut(index).filter(|batch| batch.state == State::Committed)?;
         batch.state = State::Settled;
         self.hold_events.append(&mut batch.hold_events);
+        self.expirations.append(&mut batch.expirations);
         Some(index)
     }
 
@@ -543,6 +553,7 @@ impl PendingBatch {
     /// Replaces the responses that waited for the commit, and makes all responses independent.
     fn replace_gated(&mut self, replacement: impl Fn(PendingAnswer) -> Answer<'static>) {
         self.hold_events.clear();
+        self.expirations = Expirations::default();
         for pending in self.answers.values_mut() {
             if pending.dependency.is_gated() {
                 pending.answer = replacement(*pending);
