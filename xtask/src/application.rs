@@ -21,10 +21,14 @@ const FRAMEWORK_EVENTS: usize = 40;
 const SERVER_VARIABLE: &str = "TICKETING_SERVER_BIN";
 
 /// At the load of the soak test, large heaps and per-thread arenas take hours to reach their final size.
-/// That would look like a leak, and their free space would hide one.
+/// That would look like a leak, and their free space would hide one. The same holds for compiled JavaScript, and for
+/// V8's old generation, which is collected only a few times per hour.
 const SMALL_HEAPS: [(&str, &str); 4] = [
     ("JAVA_TOOL_OPTIONS", "-Xms8m -Xmn2m"),
-    ("NODE_OPTIONS", "--max-semi-space-size=1"),
+    (
+        "NODE_OPTIONS",
+        "--max-semi-space-size=1 --jitless --import=data:text/javascript,setInterval(gc,2e4).unref()",
+    ),
     ("GOGC", "20"),
     ("MALLOC_ARENA_MAX", "1"),
 ];

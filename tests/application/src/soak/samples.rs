@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use rustix::process::Pid;
 
-use super::trend::Trend;
+use super::trend::{Level, Trend};
 use crate::deployment::Deployment;
 
 /// The limit of the history's files. They take hours to reach it at this load, so they cannot level off.
@@ -24,6 +24,10 @@ enum Resource {
 }
 
 impl Resource {
+    fn level(self) -> Level {
+        if matches!(self, Self::Descriptors | Self::Threads) { Level::Median } else { Level::Minimum }
+    }
+
     fn is_growing(self, trend: &Trend) -> bool {
         match self {
             Self::MemoryKib => trend.is_growing(256),
@@ -86,7 +90,7 @@ impl Samples {
     pub(super) fn report(&self) -> Vec<String> {
         let mut growing = Vec::new();
         for ((name, resource), series) in &self.series {
-            let trend = Trend::of(series).expect("the run is too short for a verdict");
+            let trend = Trend::of(series, resource.level()).expect("the run is too short for a verdict");
             println!("{name:20} {:12} {trend}", format!("{resource:?}"));
             growing.extend(resource.is_growing(&trend).then(|| format!("{resource:?} of {name}")));
         }
