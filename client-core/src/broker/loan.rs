@@ -10,6 +10,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
+use tokio::task::JoinSet;
 
 use super::directory::Phase;
 use super::driver::{Driver, Socket};
@@ -62,16 +63,18 @@ impl<S: Socket> Loan<S> {
                 () = responds(caller, delay) => {}
             }
             let reclaimed = shared.reclaim.notified();
-            let mut task = caller.spawn(drive(Arc::downgrade(&self.0), self.next_move()));
+            // The set aborts the task if this future is dropped. Nothing wakes the task after `finish`.
+            let mut task = JoinSet::new();
+            task.spawn_on(drive(Arc::downgrade(&self.0), self.next_move()), caller);
             let is_closing = tokio::select! {
                 biased;
                 // The session has closed, or the runtime has shut down.
-                _ = &mut task => false,
+                _ = task.join_next() => false,
                 () = reclaimed => false,
                 () = &mut closing => true,
             };
             (here, delay) = (self.next_move(), RECLAIM_TIME);
-            task.abort();
+            drop(task);
             if is_closing {
                 return self.drive(here).await;
             }
