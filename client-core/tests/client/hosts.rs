@@ -3,10 +3,11 @@
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures_util::future::select_all;
 use ticketing::sans_io::{Connecting, Environment};
 use ticketing::{CampaignOptions, TicketBroker, blocking};
 use ticketing_test_support::Server;
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::common::lock_server::LockServer;
 use crate::common::scripted::{Intro, Scripted};
@@ -134,4 +135,33 @@ async fn a_connection_task_restarts_after_a_panic() {
     let broker = builder.addresses([&server.address, UNREACHABLE]).build().unwrap();
     let _peer = soon("a connection", server.accept(&Intro::leader(&server.address))).await;
     broker.wait_ready(secs(20)).await.unwrap();
+}
+
+/// Nothing wakes the task on the caller's runtime if the client itself closes the session.
+#[tokio::test]
+async fn a_closed_session_leaves_no_task_on_the_callers_runtime() {
+    let tasks = || Handle::current().metrics().num_alive_tasks();
+    for ending in ["closed", "disconnected", "retired", "replaced"] {
+        let server = Scripted::bind().await;
+        let broker = TicketBroker::connect([&server.address]).unwrap();
+        // A single address without a leader may be a load balancer, so the client tries new sessions.
+        let intro =
+            if ending == "retired" { Intro::follower("a:1", "") } else { Intro::complete(&server.address) };
+        let mut peers = vec![server.accept(&intro).await, server.accept(&intro).await];
+        if ending == "disconnected" {
+            peers.clear();
+            peers.push(server.accept(&intro).await);
+        } else if ending != "closed" {
+            // The peers never respond to it.
+            let client = broker.clone();
+            let request = tokio::spawn(async move { client.status("k").await });
+            let closed =
+                peers.iter_mut().map(|peer| Box::pin(async { while peer.next_or_end().await.is_some() {} }));
+            let _replacement = tokio::join!(server.accept(&intro), soon(ending, select_all(closed))).0;
+            request.abort();
+        }
+        drop((peers, server));
+        broker.close().await;
+        wait_until(&format!("no task remains: {ending}"), || tasks() == 0).await;
+    }
 }
