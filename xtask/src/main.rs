@@ -4,6 +4,7 @@
 
 mod admin_api;
 mod application;
+mod background;
 mod cargo;
 mod compare;
 mod compatibility;

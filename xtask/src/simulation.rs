@@ -1,6 +1,6 @@
 //! The simulation, and the tests that verify that the checkers detect injected bugs.
 
-use anyhow::Result;
+use std::process::Command;
 
 use crate::cargo;
 
@@ -10,11 +10,10 @@ pub(crate) const SEEDED_FAULTS: &str = "ticketing-simulation/seeded-faults,ticke
 /// The test that is too long for CI.
 pub(crate) const LONG_TEST: &str = "many_seeds";
 
-/// Runs one test target of the simulation in an optimized build, including its slow tests. `filter` has the
-/// arguments that select tests.
-pub(crate) fn test(target: &str, filter: &[&str]) -> Result<()> {
+/// The command that runs one test target of the simulation in an optimized build, including its slow tests.
+/// `filter` has the arguments that select tests.
+pub(crate) fn tests(target: &str, filter: &[&str]) -> Command {
     let mut test = cargo::command(["test", "--package", "ticketing-simulation", "--profile", "simulation"]);
-    cargo::run(
-        test.args(["--features", "seeded-faults", "--test", target, "--", "--include-ignored"]).args(filter),
-    )
+    test.args(["--features", "seeded-faults", "--test", target, "--", "--include-ignored"]).args(filter);
+    test
 }

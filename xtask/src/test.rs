@@ -1,11 +1,13 @@
 //! The steps of `cargo xtask check` and `cargo xtask test`.
 //!
-//! Steps run one at a time, so nothing compiles while tests that depend on real time are running.
+//! Steps run one at a time, so that no compiler starves a test that depends on real time. The simulation uses virtual
+//! time, so it is built and run in the background, at the lowest priority.
 
 use std::process::ExitCode;
 
 use anyhow::{Result, ensure};
 
+use crate::background::Background;
 use crate::report::Report;
 use crate::suite::{self, Suite};
 use crate::{
@@ -33,21 +35,25 @@ pub(crate) fn run(tier: Tier, strict: bool, only: Vec<String>) -> ExitCode {
         Tier::All => tools::install(&mut report, &[tools::FOR_CI, tools::FOR_ALL]),
     }
     lint::quick(&mut report);
-    if tier != Tier::Check {
-        ci(&mut report);
-    }
+    let simulation = if tier == Tier::Check { None } else { ci(&mut report) };
     lint::clippy(&mut report);
+    if let Some(simulation) = simulation {
+        report.step("simulation", || simulation?.finish());
+    }
     if tier == Tier::All {
         remaining(&mut report);
     }
     report.finish(strict)
 }
 
-fn ci(report: &mut Report) {
+/// Returns the simulation, if it is selected.
+fn ci(report: &mut Report) -> Option<Result<Background>> {
     report.step("cargo-test", || cargo::run(&mut cargo::command(["test", "--no-fail-fast"])));
     report.step("test-tools", || {
         cargo::run(&mut cargo::command(["test", "--workspace", "--test", "checker", "--test", "kernel"]))
     });
+    let tests = simulation::tests("simulation", &["--skip", simulation::LONG_TEST]);
+    let simulation = report.is_selected("simulation").then(|| Background::start("simulation", &tests));
     report.step("generated-files", docs::compare);
 
     let has_c = report.require("c", tools::require(&["gcc", "g++", "nm", "pkg-config", "valgrind", "cmake"]));
@@ -70,7 +76,7 @@ fn ci(report: &mut Report) {
     application(report, "application-hold", || application::test_hold(false));
     report.step_if("lifecycle", lifecycle::require(), || lifecycle::test(false));
     chaos(report, "chaos-smoke", &["ip", "nft"], &smoke());
-    report.step("simulation", || simulation::test("simulation", &["--skip", simulation::LONG_TEST]));
+    simulation
 }
 
 fn remaining(report: &mut Report) {
@@ -96,8 +102,10 @@ fn remaining(report: &mut Report) {
     manual::steps(report);
     dist::steps(report);
     report.step_if("instructions", instructions::require(), instructions::compare);
-    report.step("simulation-long", || simulation::test("simulation", &[simulation::LONG_TEST]));
-    report.step("mutants", || simulation::test("seeded", &[]));
+    report.step("simulation-long", || {
+        cargo::run(&mut simulation::tests("simulation", &[simulation::LONG_TEST]))
+    });
+    report.step("mutants", || cargo::run(&mut simulation::tests("seeded", &[])));
     report.step("seeded-faults", || {
         nextest::run(
             &["--features", simulation::SEEDED_FAULTS, "--test", "seeded"],
