@@ -411,7 +411,7 @@ lose_all_volumes() {
 install_chart() { helm install ticketing $CHART --set "image=$IMAGE" "$@"; }
 
 scenario_bootstrap() {
-    local secret first
+    local secret first notes
     reset
     create_namespace
     step "nothing is initialized without bootstrap"
@@ -428,6 +428,11 @@ scenario_bootstrap() {
     kubectl wait --for condition=Complete job/ticketing-init-3 --timeout 8m
     all_ready
     first=$(domain)
+
+    step "an upgrade does not advise deleting orphaned pods, which still serve"
+    kubectl delete statefulset ticketing --cascade=orphan
+    notes=$(upgrade)
+    [[ $notes != *"delete pods"* ]]
 
     step "a reinstallation resumes the cluster"
     helm uninstall ticketing --wait
