@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import ticketing
 import uvloop
-from support import Proxy, Server
+from support import Proxy, Server, Worker
 
 pytest_plugins = ["fences"]
 
@@ -43,6 +43,13 @@ def proxy() -> Iterator[Proxy]:
     yield proxy
     proxy.close()
     server.stop()
+
+
+@pytest.fixture
+def worker() -> Iterator[Worker]:
+    worker = Worker()
+    yield worker
+    worker.finish.set()
 
 
 @pytest.fixture

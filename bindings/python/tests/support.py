@@ -86,6 +86,17 @@ def join(calls: list[concurrent.futures.Future[object]]) -> None:
         call.result(2 * TIMEOUT)
 
 
+class Worker:
+    """Blocks its thread until the test lets it finish."""
+
+    def __init__(self) -> None:
+        self.started, self.finish = threading.Event(), threading.Event()
+
+    def __call__(self) -> None:
+        self.started.set()
+        self.finish.wait(TIMEOUT)
+
+
 class Process:
     """A child process with captured output."""
 

@@ -14,9 +14,9 @@ from typing import Any
 
 import pytest
 import ticketing
+from holders import FORMS, block_of, cancel_block
 from support import TIMEOUT, Server, eventually, is_free, python, stdout_of
 from test_asyncio import eventually_async
-from test_cancellation import FORMS, block_of, cancel_block
 from test_elector import Form, each_form
 from ticketing import Leadership
 

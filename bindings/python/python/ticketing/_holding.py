@@ -71,7 +71,7 @@ class TicketBase(WorkerOwner, StopSource):
         self._on_lost: tuple[LossCallback, ...] = ()
         self._exit_loss: str | None = None
         self._workers = {}
-        self._abandoned_before = None
+        self._abandoned_before = self._entry_thread = None
         #: The number of `with ticket` blocks on the thread of the first one. A `Lock` counts as one without a thread.
         self._block_depth = 1 if in_block else 0
         self._block_thread: int | None = None
@@ -309,7 +309,8 @@ class TicketBase(WorkerOwner, StopSource):
                 return False
         # A generator has exited on another thread, so this may be the outermost block, which must outlast abandoned jobs.
         self._own_abandoned_workers()
-        return self._block_thread is not None and bool(self._running_workers(only_abandoned=True))
+        is_last = not (self._open_blocks or self._has_outer_exited)
+        return self._block_thread is not None and (is_last or bool(self._running_workers(only_abandoned=True)))
 
     def _end_block(self, error: BaseException | None, is_outermost: bool) -> bool:
         """Returns whether the caller has to submit the exit."""
@@ -328,7 +329,11 @@ class TicketBase(WorkerOwner, StopSource):
         finally:
             if self._end_block(error, is_outermost):
                 try:
-                    run_sync(self._handle.exit)
+                    if isinstance(error, GeneratorExit) and self._entry_thread != threading.get_ident() and running_loop():
+                        # The loop has dropped a thread's generator. Waiting for the server would stall all its tasks.
+                        self._exit_in_background()
+                    else:
+                        run_sync(self._handle.exit)
                 except TicketError as failure:
                     self._report_release_failure(failure, error)
                 if error is None and "django.db" in sys.modules:
@@ -401,7 +406,7 @@ class TicketBase(WorkerOwner, StopSource):
 
     def _exit_in_background(self) -> None:
         if reason := self.loss_only.loss_reason:
-            logger.warning("%s was lost before its executor jobs ended: %s", describe_keys(self._keys()), reason)
+            logger.warning("%s was lost before its block or executor jobs ended: %s", describe_keys(self._keys()), reason)
         self._handle.exit().submit()
 
     def _report_release_failure(self, failure: TicketError, error: BaseException | None) -> None:

@@ -15,6 +15,7 @@ reached the task in another way, such as from a child task or `asyncio.to_thread
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
 import functools
 import gc
@@ -31,7 +32,7 @@ from ._errors import TicketClientCapacity
 from ._holder_threads import limiter_for_job, record_block
 from ._ticketing import Handle
 
-#: The pauses before each garbage collection for a block that a cancelled task has left open.
+#: The pauses before each garbage collection for a block that a cancellation has left open.
 COLLECTION_DELAYS_SECS = (1, 2, 4, 8, 16)
 
 _Owners = tuple["weakref.ref[WorkerOwner]", ...]
@@ -55,14 +56,19 @@ _owners_without_task: set[weakref.ref[WorkerOwner]] = set()
 
 _tracked_loops: weakref.WeakSet[asyncio.AbstractEventLoop] = weakref.WeakSet()
 
+#: The number of garbage collections that this module has run.
+_collections = 0
+
 
 class WorkerOwner:
     """The part of a ticket that records executor jobs."""
 
-    __slots__ = ("__weakref__", "_abandoned_before", "_handle", "_has_outer_exited", "_workers")
+    __slots__ = ("__weakref__", "_abandoned_before", "_entry_thread", "_handle", "_has_outer_exited", "_workers")
 
     #: The value of `_abandoned` when the outermost sync block started.
     _abandoned_before: tuple[object, ...] | None
+    #: The thread on which the outermost sync block started.
+    _entry_thread: int | None
     _handle: Handle
     _has_outer_exited: bool
     #: Each unfinished job, with the future that the program awaits.
@@ -75,17 +81,20 @@ class WorkerOwner:
 
     def _added_to(self, references: _Owners) -> _Owners:
         # Ended blocks are removed here, because a block can exit in another context or out of order.
-        owners: _Owners = (weakref.ref(self),)
+        owners = [weakref.ref(self)]
         for reference in references:
             if (owner := reference()) and owner is not self and owner._handle.is_owned():
-                owners += (reference,)
-        return owners
+                owners.append(reference)
+        return tuple(owners)
 
     def _watch_abandoned_workers(self) -> None:
         """Called when a sync block starts."""
+        self._abandoned_before = _abandoned.get()
+        self._entry_thread = threading.get_ident()
+        if "anyio" not in sys.modules:
+            return
         try_track_anyio_workers()
         record_block(self._handle)
-        self._abandoned_before = _abandoned.get()
         if (owners := _sync_owners.get()) is None and _is_anyio_thread():
             _owners_without_task.add(weakref.ref(self, _owners_without_task.discard))
         else:
@@ -179,7 +188,8 @@ def _wrap_anyio_once() -> None:
 def _tracking(original: Callable[..., Any]) -> Callable[..., Any]:
     async def run_sync_in_worker_thread(func: Callable[..., Any], *args: Any, **options: Any) -> Any:
         job: Future[Any] = Future()
-        awaited = asyncio.get_running_loop().create_future()
+        loop = asyncio.get_running_loop()
+        awaited = loop.create_future()
         owners = _open(_owners.get())
         for owner in owners:
             owner._add_worker(job, awaited)
@@ -188,18 +198,23 @@ def _tracking(original: Callable[..., Any]) -> Callable[..., Any]:
 
         before = after = _sync_owners.get() or ()
         # A block that has exited can still hold its lock, but only for earlier jobs.
-        sync_blocks = tuple(map(weakref.ref, _running((*before, *_owners_without_task.copy()))))
+        candidates = (*before, *_owners_without_task.copy()) if _owners_without_task else before
+        sync_blocks = candidates and tuple(map(weakref.ref, _running(candidates)))
 
         def run_job(*arguments: object) -> object:
             nonlocal after
             _sync_owners.set(before)
             try:
-                return _run_job(job, func, arguments)
+                return func(*arguments)
             finally:
                 after = _sync_owners.get() or ()
 
         try:
-            return await original(run_job, *args, **options)
+            return await original(lambda *arguments: _run_job(job, run_job, arguments), *args, **options)
+        except asyncio.CancelledError:
+            # The task never receives a block that the job opens, such as a dependency that was waiting for its lock.
+            job.add_done_callback(lambda _: _collect_from_thread(loop, tuple(it for it in after if it not in before)))
+            raise
         finally:
             # A job that is still running now has been abandoned.
             awaited.cancel()
@@ -209,17 +224,17 @@ def _tracking(original: Callable[..., Any]) -> Callable[..., Any]:
                     owner._add_worker(job, awaited)
             elif after is not before:
                 _sync_owners.set(after)
-                _watch_task(set(_open(after)).difference(_open(before)))
+                _watch_task(before, after)
 
     return run_sync_in_worker_thread
 
 
-def _watch_task(opened: set[WorkerOwner]) -> None:
+def _watch_task(before: _Owners, after: _Owners) -> None:
     """Arranges for the blocks that a job has opened to be handled if the current task ends before them."""
-    if opened and (task := asyncio.current_task()):
-        if task not in _left_open:
+    if _open(after) and (task := asyncio.current_task()):
+        if (watched := _left_open.get(task)) is None:
             task.add_done_callback(_on_task_done)
-        _left_open[task] = tuple(map(weakref.ref, opened.union(_open(_left_open.get(task, ())))))
+        _left_open[task] = tuple([it for it in after if it not in before or it in (watched or ())])
 
 
 def _on_task_done(task: asyncio.Task[Any]) -> None:
@@ -228,16 +243,28 @@ def _on_task_done(task: asyncio.Task[Any]) -> None:
         _collect_later(references, COLLECTION_DELAYS_SECS)
 
 
+def _collect_from_thread(loop: asyncio.AbstractEventLoop, references: _Owners) -> None:
+    if references:
+        # The loop may have closed.
+        with contextlib.suppress(RuntimeError):
+            loop.call_soon_threadsafe(_collect_later, references, COLLECTION_DELAYS_SECS)
+
+
 def _collect_later(references: _Owners, delays: tuple[int, ...]) -> None:
     """Closes the generators of these blocks, if only a reference cycle of the cancellation keeps them alive.
 
     An idle process might never collect them, and would renew their locks. Releasing the locks here instead would be
     wrong for a generator that another task continues.
     """
+    collections_before = _collections
 
     def collect() -> None:
+        global _collections
         if _running(references):
-            gc.collect()
+            # A collection stalls the process, so one serves all the blocks that are waiting.
+            if _collections == collections_before:
+                _collections += 1
+                gc.collect()
             _collect_later(references, delays[1:])
 
     if delays and _running(references):

@@ -1,0 +1,83 @@
+"""Test helpers: the forms of a block, and the threads that outlive one."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import gc
+import importlib.metadata
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Any
+
+import anyio.from_thread
+import anyio.to_thread
+import pytest
+import ticketing
+from fastapi.concurrency import run_in_threadpool
+from support import Worker, eventually, is_free
+from test_asyncio import eventually_async
+
+#: Longer than `TIMEOUT`, so that only a release frees a lock.
+LEASE = 250
+FORMS = ["lock", "keep", "multiple", "campaign", "ticket"]
+
+#: Whether a task's cancellation waits for its AnyIO job, unless the call has `abandon_on_cancel`.
+ANYIO_DEFERS_CANCELLATION = tuple(map(int, importlib.metadata.version("anyio").split(".")[:2])) >= (4, 17)
+
+
+def block_of(broker: ticketing.TicketBroker, form: str) -> Any:
+    if form == "ticket":
+        return broker.acquire_sync("k", lease=LEASE)
+    if form == "campaign":
+        return broker.campaign("k", "a", lease=LEASE)
+    return broker.lock(["j", "k"] if form == "multiple" else "k", lease=LEASE, keep=3600 if form == "keep" else None)
+
+
+async def cancel_block(block: Any, body: Callable[[], Awaitable[object]], when: Callable[[], bool] = lambda: True) -> Any:
+    """Runs `body` in the block, cancels it, and returns the ticket once the task has ended."""
+    tickets: list[Any] = []
+
+    async def hold() -> None:
+        async with block as ticket:
+            tickets.append(ticket)
+            await body()
+
+    task = asyncio.create_task(hold())
+    await eventually_async(lambda: bool(tickets) and when())
+    task.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await task
+    return tickets.pop()
+
+
+def abandonable_job(worker: Worker) -> Awaitable[None]:
+    """Returns an AnyIO job that a cancelled task leaves running."""
+    if ANYIO_DEFERS_CANCELLATION:
+        return anyio.to_thread.run_sync(worker, abandon_on_cancel=True)
+    return run_in_threadpool(worker)
+
+
+def assert_held_until_finished(broker: ticketing.TicketBroker, worker: Worker) -> None:
+    assert not is_free(broker, "k")
+    worker.finish.set()
+    eventually(lambda: is_free(broker, "k"))
+
+
+@contextlib.contextmanager
+def no_automatic_collection() -> Iterator[None]:
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.enable()
+
+
+def cancel_and_run(scope: anyio.CancelScope, function: Callable[[], None]) -> None:
+    anyio.from_thread.run_sync(scope.cancel)
+    function()
+
+
+async def abandon(worker: Worker) -> None:
+    """Leaves an AnyIO job running, as a timeout does."""
+    with anyio.CancelScope() as scope:
+        await anyio.to_thread.run_sync(cancel_and_run, scope, worker, abandon_on_cancel=True)
