@@ -278,8 +278,8 @@ impl Builder {
     /// Starts the client. Returns immediately and connects in the background.
     ///
     /// The current tokio runtime reads and writes the connections. Renewal, timers and reconnects run on a
-    /// background thread. It takes over the connections if a renewal is overdue, so a
-    /// blocked runtime delays requests but keeps its locks.
+    /// background thread. It takes over the connections if a renewal is overdue, or if the runtime runs no task
+    /// for up to a second. A blocked or idle runtime therefore delays requests, but keeps and releases its locks.
     ///
     /// # Errors
     /// - `InvalidInput`: a setting is invalid, or there is no current runtime.

@@ -9,7 +9,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
 use super::directory::Phase;
@@ -60,7 +59,7 @@ impl<S: Socket> Loan<S> {
                 biased;
                 why = self.drive(here) => return why,
                 () = &mut closing => return self.drive(here).await,
-                () = responds(caller, delay) => {}
+                () = shared.heartbeat.responds(caller, delay) => {}
             }
             let reclaimed = shared.reclaim.notified();
             // The set aborts the task if this future is dropped. Nothing wakes the task after `finish`.
@@ -71,6 +70,7 @@ impl<S: Socket> Loan<S> {
                 // The session has closed, or the runtime has shut down.
                 _ = task.join_next() => false,
                 () = reclaimed => false,
+                () = shared.heartbeat.stalls(caller) => false,
                 () = &mut closing => true,
             };
             (here, delay) = (self.next_move(), RECLAIM_TIME);
@@ -140,16 +140,6 @@ fn drive<S: Socket>(state: Weak<Mutex<State<S>>>, number: u64) -> impl Future<Ou
     poll_fn(move |cx| {
         state.upgrade().map_or(Poll::Ready(()), |state| lock(&state).poll(number, cx).map(drop))
     })
-}
-
-/// Completes once the runtime runs a task after `delay`, and never if it has shut down.
-async fn responds(runtime: &Handle, delay: Duration) {
-    if !delay.is_zero() {
-        tokio::time::sleep(delay).await;
-    }
-    if runtime.spawn(async {}).await.is_err() {
-        std::future::pending::<()>().await;
-    }
 }
 
 fn lock<S>(state: &Mutex<State<S>>) -> MutexGuard<'_, State<S>> {

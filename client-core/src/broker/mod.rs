@@ -37,6 +37,7 @@ mod dial;
 mod directory;
 mod driver;
 mod exit;
+mod heartbeat;
 mod hints;
 mod leader;
 mod linger;

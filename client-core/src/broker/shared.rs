@@ -12,6 +12,7 @@ use tokio::task::AbortHandle;
 use super::affinity::{Affinity, Lane};
 use super::backlog::Backlog;
 use super::directory::{Directory, Phase, Route};
+use super::heartbeat::Heartbeat;
 use super::rotation::Rotation;
 use super::timers::Timers;
 use crate::connection::{Config, SessionHandle};
@@ -40,6 +41,7 @@ pub(crate) struct Shared {
     pub(super) caller: Option<(Handle, Arc<BackgroundThread>)>,
     /// Takes the sessions back from that runtime.
     pub(super) reclaim: Notify,
+    pub(super) heartbeat: Arc<Heartbeat>,
     pub(super) timers: Padded<Timers>,
     pub(crate) quotas: Arc<Quotas>,
     next_owner: Padded<AtomicU64>,
@@ -89,6 +91,7 @@ impl Shared {
             runtime,
             caller,
             reclaim: Notify::new(),
+            heartbeat: Arc::default(),
             quotas: Arc::new(quotas),
             rotation: Padded::default(),
         }

@@ -34,6 +34,40 @@ fn a_blocked_runtime_keeps_its_lock() {
     });
 }
 
+/// A sync wrapper polls its runtime only during a call.
+#[test]
+fn an_idle_runtime_does_not_prevent_a_release_or_a_cancellation() {
+    let (server, idle) = (LockServer::start(), runtime());
+    let broker = idle.block_on(async { TicketBroker::connect([&server.address]).unwrap() });
+    idle.block_on(async {
+        let _ticket = broker.acquire("k", secs(60), secs(200)).await.unwrap();
+        let is_queued_and_lent = || server.counts().waiting == 1 && idle.metrics().num_alive_tasks() == 2;
+        tokio::select! {
+            _ = broker.acquire("k", secs(200), secs(200)) => panic!("the lock is held"),
+            () = wait_until("the acquire is queued, and both sessions are lent", is_queued_and_lent) => {}
+        }
+    });
+    runtime().block_on(wait_until("nothing is held or queued", || server.is_clean()));
+}
+
+#[test]
+fn reconnects_leave_no_tasks_on_an_idle_runtime() {
+    let idle = runtime();
+    runtime().block_on(async {
+        let server = Scripted::bind().await;
+        let broker = {
+            let _context = idle.enter();
+            TicketBroker::connect([&server.address]).unwrap()
+        };
+        for _ in 0..6 {
+            let _peer = server.accept_leading().await;
+            broker.wait_ready(secs(20)).await.unwrap();
+        }
+    });
+    let tasks = idle.metrics().num_alive_tasks();
+    assert!(tasks <= 1, "{tasks} tasks, instead of one heartbeat");
+}
+
 #[test]
 #[ignore = "slow: blocks the runtime for longer than the 6 s read timeout"]
 fn a_response_that_arrived_while_the_runtime_was_blocked_prevents_a_timeout() {
