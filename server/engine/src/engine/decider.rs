@@ -99,6 +99,7 @@ impl Decider {
         self.end_epoch(now);
         let mut before = std::mem::replace(&mut self.engine, engine);
         self.engine.inherit_quotas(&mut before);
+        self.engine.pipeline.expirations.append(&mut before.pipeline.expirations);
         (self.engine.recording, self.engine.restart) = (before.recording, before.restart);
         self.past_stats = self.past_stats.and_then(before.stats());
         let epoch_before = self.engine_epoch.replace(epoch);
@@ -201,6 +202,9 @@ impl Decider {
             if let Some((_, engine)) = rest.first_mut() {
                 engine.drain_unless(|connection, key| any_pending(earlier, connection, key), &mut out);
             }
+        }
+        for (_, earlier) in past.iter_mut() {
+            engine.pipeline.expirations.append(&mut earlier.pipeline.expirations);
         }
         past.retain(|(_, engine)| !engine.is_idle());
         engine.drain_unless(|connection, key| any_pending(past, connection, key), out);

@@ -189,8 +189,8 @@ fn known(connection: ConnId) -> Option<ConnId> {
 mod tests {
     use super::*;
     use crate::state::expirations::MAX_SAMPLE;
-    use crate::types::Seq;
     use crate::types::{Input, Request, SECOND};
+    use crate::{BatchOutcome, Decider, Epoch, Seq};
     use crate::{Config, Seq};
 
     fn acquire(engine: &mut Engine, now: Nanos, connection: u64, key: &[u8]) {
@@ -297,6 +297,25 @@ mod tests {
         );
         assert_eq!((expired[3].connection, expired[3].held_secs), (Some(ConnId(3)), 61));
         assert_eq!((engine.take_expired(), engine.take_expired_count()), (vec![], 0));
+    }
+
+    #[test]
+    fn an_expiry_is_reported_if_a_new_epoch_starts_around_its_commit() {
+        for commits_first in [true, false] {
+            let (engine, seq) = expire_leases();
+            let (now, epoch) = (62 * SECOND, Epoch { term: 1, run: 1 });
+            let mut decider = Decider::new(Config::default());
+            decider.begin_epoch(now, epoch, engine);
+            if commits_first {
+                decider.settle(now, epoch, seq, BatchOutcome::Applied);
+            }
+            decider.begin_epoch(now, Epoch { term: 2, ..epoch }, Engine::new(Config::default()));
+            if !commits_first {
+                decider.settle(now, epoch, seq, BatchOutcome::Applied);
+            }
+            decider.drain(|_, _| {});
+            assert_eq!((decider.take_expired().len(), decider.take_expired_count()), (MAX_SAMPLE, 100));
+        }
     }
 
     #[test]
