@@ -265,10 +265,10 @@ def test_recipe_times_out_before_gunicorn_kills_the_worker(server: Server, tmp_p
             from gunicorn.config import Config
             from unittest.mock import Mock
 
-            transactions.broker = Mock(lock=Mock(side_effect=TimeoutError))
+            transactions.broker = Mock(hold=Mock(side_effect=TimeoutError))
             with pytest.raises(TimeoutError), transactions.locked_transaction("key"):
                 pass
-            assert transactions.broker.lock.call_args.kwargs["wait"] <= Config().timeout / 2
+            assert transactions.broker.hold.call_args.kwargs["wait"] <= Config().timeout / 2
         """)
 
 
@@ -448,7 +448,7 @@ def test_misuse_names_the_remedy(server: Server, tmp_path: Path) -> None:
             with transaction.atomic():
                 with pytest.raises(CommandError, match="outside atomic"):
                     call_command("digest")
-                with pytest.raises(RuntimeError, match="durable"), locked_transaction("key"):
+                with pytest.raises(ValueError, match="outside atomic"), locked_transaction("key"):
                     pass
             for name, value, message in [
                 ("lock_key", "{tenant}", "lock_key.*use one of.*verbosity"),

@@ -70,7 +70,7 @@ class ActiveRecordTest < Minitest::Test
     stale = @broker.acquire(key, &:itself)
     Executor.wrap do
       deposit(@broker, Account.find(@id), 1)
-      @broker.stub(:acquire, nil, stale) { assert_raises(Locked::Fenced) { deposit(@broker, Account.find(@id), 100) } }
+      @broker.stub(:hold, nil, stale) { assert_raises(Locked::Fenced) { deposit(@broker, Account.find(@id), 100) } }
       Account.connection.execute("UPDATE ticketing_fence SET domain = 'other' WHERE lock_key = '#{key}'")
       assert_raises(Locked::Fenced) { deposit(@broker, Account.find(@id), 100) }
       assert_equal 1, Account.find(@id).balance
