@@ -190,8 +190,7 @@ mod tests {
     use super::*;
     use crate::state::expirations::MAX_SAMPLE;
     use crate::types::{Input, Request, SECOND};
-    use crate::{BatchOutcome, Decider, Epoch, Seq};
-    use crate::{Config, Seq};
+    use crate::{BatchOutcome, Config, Decider, Epoch, Seq};
 
     fn acquire(engine: &mut Engine, now: Nanos, connection: u64, key: &[u8]) {
         let (wait_secs, lease_secs, owner) = (30, 60, 100 + connection);
