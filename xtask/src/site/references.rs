@@ -95,7 +95,9 @@ fn javadoc(output: &Path) -> Result<()> {
     ]);
     maven.args(["-Ddoctitle=Ticketing for Java", "-Dwindowtitle=Ticketing for Java"]);
     let overview = paths::root().join("bindings/java/client/src/main/javadoc/overview.html");
-    cargo::run(maven.arg(format!("-Doverview={}", overview.display())).arg("javadoc:aggregate-no-fork"))?;
+    maven.arg(format!("-Doverview={}", overview.display()));
+    // The modules depend on each other, and Maven resolves only those that it has compiled.
+    cargo::run(maven.args(["compile", "javadoc:aggregate-no-fork"]))?;
     Ok(fs::rename(paths::root().join("bindings/java/target/reports/apidocs"), output)?)
 }
 
