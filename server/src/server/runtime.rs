@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
 /// How long to wait for the tasks to stop and the data directory to close. Only a slow disk needs it.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs tasks until it is closed or dropped. Dropping it blocks for up to [`CLOSE_TIMEOUT`].
 #[derive(Debug)]
