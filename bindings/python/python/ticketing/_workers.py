@@ -81,7 +81,7 @@ class WorkerOwner:
 
     def _added_to(self, references: _Owners) -> _Owners:
         # Ended blocks are removed here, because a block can exit in another context or out of order.
-        owners = [weakref.ref(self)]
+        owners: list[weakref.ref[WorkerOwner]] = [weakref.ref(self)]
         for reference in references:
             if (owner := reference()) and owner is not self and owner._handle.is_owned():
                 owners.append(reference)
@@ -209,8 +209,11 @@ def _tracking(original: Callable[..., Any]) -> Callable[..., Any]:
             finally:
                 after = _sync_owners.get() or ()
 
+        def run_tracked(*arguments: object) -> object:
+            return _run_job(job, run_job, arguments)
+
         try:
-            return await original(lambda *arguments: _run_job(job, run_job, arguments), *args, **options)
+            return await original(run_tracked, *args, **options)
         except asyncio.CancelledError:
             # The task never receives a block that the job opens, such as a dependency that was waiting for its lock.
             job.add_done_callback(lambda _: _collect_from_thread(loop, tuple(it for it in after if it not in before)))
