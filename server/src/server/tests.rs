@@ -93,7 +93,7 @@ async fn a_stopped_or_dropped_server_releases_everything() {
             // A stop waits for a slow disk only this long. One that returns sooner has released everything.
             if stopping.elapsed() >= runtime::CLOSE_TIMEOUT {
                 while shared.strong_count() > 0 && stopping.elapsed() < TIMEOUT {
-                    tokio::time::sleep(Duration::from_millis(10)).await;
+                    sleep(Duration::from_millis(10)).await;
                 }
             }
             assert_eq!((alive_tasks(), shared.strong_count()), (0, 0), "{settings:?}");
