@@ -7,8 +7,6 @@ import io.github.ticketinglock.internal.DeferredResults;
 import java.lang.System.Logger;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
-import java.util.Set;
-import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import org.jspecify.annotations.Nullable;
@@ -35,7 +33,6 @@ final class LeaderTerms implements BeanPostProcessor, DisposableBean {
 
     private final ApplicationEventPublisher events;
     private final Duration timeout;
-    private final Set<TicketingLockRegistry> registries = ConcurrentHashMap.newKeySet();
     private final ThreadLocal<@Nullable Term> current = new ThreadLocal<>();
     private final ScheduledThreadPoolExecutor timer;
 
@@ -49,9 +46,7 @@ final class LeaderTerms implements BeanPostProcessor, DisposableBean {
 
     @Override
     public Object postProcessBeforeInitialization(Object bean, String name) {
-        if (bean instanceof TicketingLockRegistry registry) {
-            registries.add(registry);
-        } else if (bean instanceof LockRegistryLeaderInitiator initiator) {
+        if (bean instanceof LockRegistryLeaderInitiator initiator) {
             // A term must not depend on starting a thread.
             timer.prestartCoreThread();
             initiator.setApplicationEventPublisher(this::publish);
@@ -81,7 +76,7 @@ final class LeaderTerms implements BeanPostProcessor, DisposableBean {
 
     private void start(OnGrantedEvent granted) {
         // The initiator does not expose its registry, which may also belong to another lock store.
-        for (TicketingLockRegistry registry : registries) {
+        for (TicketingLockRegistry registry : TicketingLockRegistry.instances()) {
             FencedLock lock = registry.obtain(granted.getRole());
             if (lock.getHoldCount() > 0) {
                 try {

@@ -7,6 +7,10 @@ import io.github.ticketinglock.FencedLock;
 import io.github.ticketinglock.Ticket;
 import io.github.ticketinglock.TicketBroker;
 import java.time.Duration;
+import java.util.Collections;
+import java.util.List;
+import java.util.Set;
+import java.util.WeakHashMap;
 import java.util.concurrent.TimeoutException;
 import org.jspecify.annotations.Nullable;
 import org.springframework.integration.support.locks.ExpirableLockRegistry;
@@ -16,6 +20,9 @@ import org.springframework.util.Assert;
 
 /** A Spring Integration registry of {@linkplain FencedLock reentrant FIFO locks with fencing tokens}. */
 public final class TicketingLockRegistry implements ExpirableLockRegistry<FencedLock> {
+    /** For {@link LeaderTerms}, because the registry of an initiator need not be a bean. */
+    private static final Set<TicketingLockRegistry> INSTANCES = Collections.newSetFromMap(new WeakHashMap<>());
+
     private final TicketBroker broker;
     private final String keyPrefix;
     private final AcquireOptions options;
@@ -30,6 +37,15 @@ public final class TicketingLockRegistry implements ExpirableLockRegistry<Fenced
         this.broker = requireNonNull(broker, "broker");
         this.keyPrefix = requireNonNull(keyPrefix, "keyPrefix");
         this.options = requireNonNull(options, "options");
+        synchronized (INSTANCES) {
+            INSTANCES.add(this);
+        }
+    }
+
+    static List<TicketingLockRegistry> instances() {
+        synchronized (INSTANCES) {
+            return List.copyOf(INSTANCES);
+        }
     }
 
     /**

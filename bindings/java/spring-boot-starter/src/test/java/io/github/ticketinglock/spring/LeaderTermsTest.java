@@ -4,6 +4,7 @@ import static io.github.ticketinglock.spring.AutoConfigurationTest.runner;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.awaitility.Awaitility.await;
 
+import io.github.ticketinglock.AcquireOptions;
 import io.github.ticketinglock.Ticket;
 import io.github.ticketinglock.TicketBroker;
 import io.github.ticketinglock.junit.TestServer;
@@ -13,6 +14,7 @@ import java.util.concurrent.ArrayBlockingQueue;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.function.UnaryOperator;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.extension.ExtendWith;
@@ -50,6 +52,12 @@ class LeaderTermsTest {
             assertThat(wasHeld).startsWith(true, true);
             awaitRelease(other, ticket);
         });
+    }
+
+    @Test
+    void theRegistryNeedNotBeABean(TestServer server, TicketBroker other) {
+        leader.registry = bean -> new TicketingLockRegistry(other, "", AcquireOptions.defaults());
+        theLockIsHeldUntilTheTermIsRevoked("stop", server, other);
     }
 
     @Test
@@ -113,8 +121,8 @@ class LeaderTermsTest {
     static final class Election {
         @Bean
         LockRegistryLeaderInitiator initiator(TicketingLockRegistry locks, Leader leader) {
-            leader.locks = locks;
-            leader.initiator = new LockRegistryLeaderInitiator(locks, leader);
+            leader.locks = leader.registry.apply(locks);
+            leader.initiator = new LockRegistryLeaderInitiator(leader.locks, leader);
             return leader.initiator;
         }
     }
@@ -123,6 +131,7 @@ class LeaderTermsTest {
         final BlockingQueue<Ticket> granted = new ArrayBlockingQueue<>(16);
         volatile Runnable onRevoked = () -> {};
         volatile Runnable onRevokedEvent = () -> {};
+        UnaryOperator<TicketingLockRegistry> registry = UnaryOperator.identity();
         TicketingLockRegistry locks;
         LockRegistryLeaderInitiator initiator;
 
