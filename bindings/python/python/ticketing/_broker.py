@@ -141,7 +141,7 @@ class TicketBroker:
         Entering raises the errors of `acquire`, and `TicketUnsupported` if the server has no renewal. Exiting raises
         `TicketNotHeld`, with a `loss_reason`, if the lock was lost or a stop request ended an async block. The work may
         then have committed. An exception from the block takes precedence, and any other failed release is logged.
-        Inside a Django transaction, entering raises `TicketInvalidInput`, because the release would precede the commit.
+        Inside Django's `atomic()`, a blocking `hold` raises `TicketInvalidInput`: its release would precede the commit.
 
         >>> async def sell(broker: "TicketBroker") -> None:
         ...     async with broker.hold("seat:12") as ticket:
