@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 import pytest
 import ticketing
-from support import TIMEOUT, Server, eventually, is_free, join, on_threads, python, stdout_of
+from support import TIMEOUT, Server, eventually, is_free, join, on_threads, python
 
 Work = Callable[[ticketing.Ticket], object]
 Form = Callable[[ticketing.TicketBroker, str, int, Work], object]
@@ -136,7 +136,11 @@ def test_exit_does_not_release_the_lock_of_a_daemon_thread(server: Server, broke
         threading.Thread(target=work, daemon=True).start()
         entered.wait()
     """
-    stdout_of(python(script, server.address))
+    done = python(script, server.address)
+    assert done.returncode == 0, done.stderr
+    # Logging is not configured, and this line is all that explains why the next holder has to wait.
+    (warning,) = done.stderr.splitlines()
+    assert warning.startswith("client closed during a critical section") and 'key="daemon"' in warning
     assert not is_free(broker, "daemon")
 
 

@@ -18,7 +18,14 @@ from ._ticketing import LogQueue, install_fork_gate, set_python_forking
 logger = logging.getLogger("ticketing")
 
 #: Without a handler, `logging` prints warnings to stderr. Disconnects would be noise there, but these need action.
-ALWAYS_LOGGED = ("election", "end of a hold", "lock was lost", "cannot reload credential file", "credential file")
+ALWAYS_LOGGED = (
+    "election",
+    "end of a hold",
+    "lock was lost",
+    "client closed during a critical section",
+    "cannot reload credential file",
+    "credential file",
+)
 
 if sys.platform != "win32":
     install_fork_gate()
