@@ -1,12 +1,17 @@
-"""docs/fencing.md quotes the helpers' SQL verbatim, and its single-row and Redis fences work."""
+"""docs/fencing.md quotes the helpers' SQL verbatim, and the manual's fencing recipes work."""
 
 from __future__ import annotations
 
 import socket
+from collections.abc import Callable
+from typing import Any
 
+import fastapi
+import fastapi.testclient
+import pytest
 import ticketing
 from fences import DOMAIN, OTHER, Database, FakeTicket, port
-from support import block, blocks
+from support import block, blocks, is_free
 from ticketing import fencing
 from ticketing.fencing._check import Check
 
@@ -37,6 +42,31 @@ def test_single_row_fence(bare: Database) -> None:
     for token, buyer, expected in ((7, "a", "a"), (7, "again", "again"), (9, "b", "b"), (8, "too late", "b")):
         bare.run(statement.replace(":buyer", f"'{buyer}'").replace(":token", str(token)))
         assert bare.buyer() == expected
+
+
+def test_fastapi_dependency_commits_and_releases_before_the_response(
+    broker: ticketing.TicketBroker, new_database: Callable[[str], Database], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    database = new_database("postgresql")
+    database.run(fencing.schema("postgresql"), "CREATE TABLE accounts AS SELECT 0 AS balance")
+    monkeypatch.setenv("DATABASE_URL", database.url)
+    recipe: dict[str, Any] = {}
+    exec(block("docs/python-frameworks.md", "python", "# wallet.py"), recipe)
+    app, seen = fastapi.FastAPI(), []
+    app.state.broker = broker
+
+    def deposit(db: Any, tasks: fastapi.BackgroundTasks, lose: bool = False) -> None:
+        db.execute("UPDATE accounts SET balance = balance + 1")
+        tasks.add_task(lambda: seen.append((*database.query("SELECT balance FROM accounts"), is_free(broker, "account:7"))))
+        if lose:
+            broker.release_sync("account:7", int(db.execute("SELECT token FROM ticketing_fence").fetchone()[0]))
+
+    deposit.__annotations__["db"] = recipe["LockedAccount"]
+    app.post("/{account_id}")(deposit)
+    client = fastapi.testclient.TestClient(app, raise_server_exceptions=False)
+    assert client.post("/7").status_code == 200
+    assert seen == [(1, True)]
+    assert client.post("/7?lose=true").status_code == 500
 
 
 class Redis:
