@@ -278,7 +278,7 @@ impl Builder {
     /// Starts the client. Returns immediately and connects in the background.
     ///
     /// The current tokio runtime reads and writes the connections. Renewal, timers and reconnects run on a
-    /// background thread. It takes over the connections if a renewal is overdue, or if the runtime runs no task
+    /// background thread. It takes over a connection if a renewal is overdue, or if the runtime does not poll it
     /// for up to a second. A blocked or idle runtime therefore delays requests, but keeps and releases its locks.
     ///
     /// # Errors

@@ -1,7 +1,4 @@
-//! Checks whether the caller's runtime runs its tasks.
-//!
-//! A current-thread runtime stops between two calls of `block_on`. Its sessions cannot report that, and would neither
-//! send a release nor notice that their server has closed them.
+//! Checks that the caller's runtime runs its tasks, before a session is lent to it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,10 +6,7 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
-use tokio::time::{sleep, timeout};
-
-/// The interval between checks, and the timeout of each.
-const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+use tokio::time::sleep;
 
 /// Spawns one task at a time, because a runtime that is not polled frees none.
 #[derive(Debug, Default)]
@@ -36,10 +30,5 @@ impl Heartbeat {
             });
         }
         ran.await;
-    }
-
-    /// Completes once the runtime has stopped running tasks.
-    pub(super) async fn stalls(self: &Arc<Self>, runtime: &Handle) {
-        while timeout(2 * CHECK_INTERVAL, self.responds(runtime, CHECK_INTERVAL)).await.is_ok() {}
     }
 }

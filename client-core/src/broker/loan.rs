@@ -6,7 +6,7 @@
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use tokio::task::JoinSet;
@@ -18,6 +18,9 @@ use crate::types::connection_error::{At, ConnectionError};
 
 /// How long a reclaimed session stays on the client's thread, at least.
 const RECLAIM_TIME: Duration = Duration::from_secs(1);
+
+/// The interval between checks that the task of a lent session still runs.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Why a session has closed.
 type Why = Arc<At<ConnectionError>>;
@@ -31,12 +34,14 @@ pub(super) struct State<S> {
     moves: u64,
     /// The move for which the socket is registered.
     registered: u64,
+    /// The waker of the latest move's task, if it has run since the last [check](Loan::stalls).
+    waker: Option<Waker>,
     closed: Option<Why>,
 }
 
 impl<S: Socket> Loan<S> {
     pub(super) fn new(driver: Driver<S>) -> Self {
-        Self(Arc::new(Mutex::new(State { driver, moves: 0, registered: 0, closed: None })))
+        Self(Arc::new(Mutex::new(State { driver, moves: 0, registered: 0, waker: None, closed: None })))
     }
 
     /// Another reference to the same driver.
@@ -70,7 +75,7 @@ impl<S: Socket> Loan<S> {
                 // The session has closed, or the runtime has shut down.
                 _ = task.join_next() => false,
                 () = reclaimed => false,
-                () = shared.heartbeat.stalls(caller) => false,
+                () = self.stalls() => false,
                 () = &mut closing => true,
             };
             (here, delay) = (self.next_move(), RECLAIM_TIME);
@@ -78,6 +83,16 @@ impl<S: Socket> Loan<S> {
             if is_closing {
                 return self.drive(here).await;
             }
+        }
+    }
+
+    /// Completes once the session's task does not run after a wake-up. A current-thread runtime stops between two
+    /// calls of `block_on`, and a blocked worker keeps the task in its LIFO slot while other workers stay responsive.
+    async fn stalls(&self) {
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            let Some(waker) = self.lock().waker.take() else { return };
+            waker.wake();
         }
     }
 
@@ -110,6 +125,7 @@ impl<S: Socket> Loan<S> {
 
     pub(super) fn next_move(&self) -> u64 {
         let mut state = self.lock();
+        state.waker = None;
         state.moves += 1;
         state.moves
     }
@@ -118,6 +134,7 @@ impl<S: Socket> Loan<S> {
 impl<S: Socket> State<S> {
     fn poll(&mut self, number: u64, cx: &mut Context<'_>) -> Poll<Why> {
         if self.closed.is_none() && number == self.moves {
+            self.waker.get_or_insert_with(|| cx.waker().clone());
             self.closed = match self.register(number) {
                 Ok(()) => Some(std::task::ready!(Pin::new(&mut self.driver).poll(cx))),
                 Err(error) => Some(self.driver.finish(ConnectionError::Io(error))),

@@ -1,18 +1,18 @@
 //! The async client in a program whose runtime is blocked or gone. `tests/lifecycle` has the events of all SDKs.
 
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::mpsc;
 
 use futures_util::future::select_all;
 use ticketing::sans_io::{Connecting, Environment};
 use ticketing::{CampaignOptions, TicketBroker, blocking};
-use ticketing_test_support::Server;
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::common::lock_server::LockServer;
 use crate::common::scripted::{Intro, Scripted};
 use crate::common::simulated::{UNREACHABLE, dial, now};
-use crate::common::{secs, soon, wait_until};
+use crate::common::{millis, poll_once, secs, soon, wait_until};
 
 fn runtime() -> Runtime {
     Builder::new_current_thread().enable_all().build().unwrap()
@@ -50,6 +50,31 @@ fn an_idle_runtime_does_not_prevent_a_release_or_a_cancellation() {
     runtime().block_on(wait_until("nothing is held or queued", || server.is_clean()));
 }
 
+/// The cancellation wakes the session into the worker's LIFO slot, from which the other worker cannot steal it.
+#[test]
+fn a_blocked_worker_does_not_prevent_a_release_or_a_cancellation() {
+    let server = LockServer::start();
+    let workers = Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
+    let (_unblock, blocked) = mpsc::channel::<()>();
+    workers.block_on(async {
+        let broker = TicketBroker::connect([&server.address]).unwrap();
+        let ticket = broker.acquire("k", secs(60), secs(200)).await.unwrap();
+        let mut waiting = broker.acquire("k", secs(200), secs(200));
+        let is_queued_and_lent = || server.counts().waiting == 1 && workers.metrics().num_alive_tasks() == 2;
+        tokio::select! {
+            _ = &mut waiting => panic!("the lock is held"),
+            () = wait_until("the acquire is queued, and both sessions are lent", is_queued_and_lent) => {}
+        }
+        tokio::spawn(async move {
+            // Lets the sessions become idle.
+            tokio::time::sleep(millis(50)).await;
+            drop((waiting, ticket));
+            let _ = blocked.recv();
+        });
+        wait_until("nothing is held or queued", || server.is_clean()).await;
+    });
+}
+
 #[test]
 fn reconnects_leave_no_tasks_on_an_idle_runtime() {
     let idle = runtime();
@@ -68,21 +93,27 @@ fn reconnects_leave_no_tasks_on_an_idle_runtime() {
     assert!(tasks <= 1, "{tasks} tasks, instead of one heartbeat");
 }
 
-#[test]
-#[ignore = "slow: blocks the runtime for longer than the 6 s read timeout"]
-fn a_response_that_arrived_while_the_runtime_was_blocked_prevents_a_timeout() {
-    let server = Server::start(&[]);
-    runtime().block_on(async {
-        let broker = TicketBroker::connect([server.addr().to_string()]).unwrap();
-        broker.wait_ready(secs(60)).await.unwrap();
-        // Lets the runtime borrow the sessions.
-        tokio::time::sleep(secs(1)).await;
-        let block = async {
-            tokio::task::yield_now().await;
-            std::thread::sleep(secs(7));
-        };
-        tokio::join!(broker.try_acquire("k", secs(200)), block).0.unwrap().release().await.unwrap();
-    });
+/// After a pause of the process, a session can run before its runtime has polled the socket.
+#[tokio::test]
+async fn a_response_that_arrived_during_a_pause_prevents_a_timeout() {
+    static NOW: AtomicU64 = AtomicU64::new(1);
+    let now = || NOW.load(Ordering::SeqCst);
+    let server = Scripted::bind().await;
+    let environment = Environment { now, random: || 1 << 40, connect: None, task: |task| task };
+    let broker =
+        TicketBroker::builder().environment(environment).addresses([&server.address]).build().unwrap();
+    let mut peer = server.accept(&Intro::with_reattach(&server.address)).await;
+    broker.wait_ready(secs(20)).await.unwrap();
+    let mut acquire = broker.try_acquire("k", secs(200));
+    assert!(poll_once(&mut acquire).is_pending());
+    let owner = peer.next_acquire().await;
+    peer.grant(owner, 1, 200_000, "k").await;
+    // The grant arrives, and the clock passes the 6 s read timeout.
+    std::thread::sleep(millis(100));
+    NOW.fetch_add(7_000_000_000, Ordering::SeqCst);
+    // Another request wakes the session.
+    assert!(poll_once(&mut broker.try_acquire("other", secs(200))).is_pending());
+    assert_eq!(soon("the grant", acquire).await.unwrap().token(), 1);
 }
 
 #[test]
