@@ -3,9 +3,9 @@
 use std::ffi::OsStr;
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 
-use crate::report::Report;
+use crate::report::{Report, Unavailable};
 use crate::{cargo, conda, deploy, node, paths, python, simulation, tools, version};
 
 const OXLINT: &str = "oxlint@1.99.0";
@@ -59,21 +59,25 @@ fn run(program: impl AsRef<OsStr>, args: &[&str]) -> Result<()> {
     cargo::run(Command::new(program).args(args).current_dir(paths::root()))
 }
 
-/// Lints all Rust code, including tests and the code behind the `seeded-faults` and `fencing-*` features.
-pub(crate) fn clippy(report: &mut Report) {
-    report.step_if("clippy", cargo::require_component("clippy", "clippy"), || {
-        // `--all-targets` omits the targets with `test = false`.
-        for targets in [
-            &["--all-targets"][..],
-            &["--test", "chaos", "--test", "c", "--test", "checker", "--test", "kernel"],
-        ] {
-            let mut clippy =
-                cargo::command(["clippy", "--workspace", "--features", simulation::SEEDED_FAULTS]);
-            cargo::run(clippy.args(targets).args(["--", "-D", "warnings"]))?;
-        }
-        let mut clippy = cargo::command(["clippy", "--package", "ticketing", "--features", FENCING_FEATURES]);
-        cargo::run(clippy.args(["--", "-D", "warnings"]))
-    });
+/// The commands that lint all Rust code, including tests and the code behind the `seeded-faults` and `fencing-*`
+/// features. They have their own target directory, so that they can run alongside other builds.
+pub(crate) fn clippy() -> Result<Vec<Command>> {
+    cargo::require_component("clippy", "clippy").context(Unavailable("requires Clippy"))?;
+    let workspace = ["--workspace", "--features", simulation::SEEDED_FAULTS];
+    // `--all-targets` omits the targets with `test = false`.
+    let other_tests = ["--test", "chaos", "--test", "c", "--test", "checker", "--test", "kernel"];
+    let selections = [
+        [&workspace[..], &["--all-targets"]].concat(),
+        [&workspace[..], &other_tests].concat(),
+        vec!["--package", "ticketing", "--features", FENCING_FEATURES],
+    ];
+    let command = |selection| {
+        let mut clippy = cargo::command(["clippy", "--target-dir"]);
+        clippy.arg(paths::target("clippy")?).args(selection).args(["--", "-D", "warnings"]);
+        cargo::reuse_allocator(&mut clippy)?;
+        Ok(clippy)
+    };
+    selections.into_iter().map(command).collect()
 }
 
 /// Builds the API documentation, which checks its links.

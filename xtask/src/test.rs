@@ -1,9 +1,10 @@
 //! The steps of `cargo xtask check` and `cargo xtask test`.
 //!
-//! Steps run one at a time, so that no compiler starves a test that depends on real time. The simulation uses virtual
-//! time, so it is built and run in the background, at the lowest priority.
+//! Steps run one at a time, so that no compiler starves a test that depends on real time. Clippy and the simulation
+//! do not depend on it, so they run in the background, at the lowest priority.
 
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
+use std::{panic, thread};
 
 use anyhow::{Result, ensure};
 
@@ -35,10 +36,10 @@ pub(crate) fn run(tier: Tier, strict: bool, only: Vec<String>) -> ExitCode {
         Tier::All => tools::install(&mut report, &[tools::FOR_CI, tools::FOR_ALL]),
     }
     lint::quick(&mut report);
-    let simulation = if tier == Tier::Check { None } else { ci(&mut report) };
-    lint::clippy(&mut report);
-    if let Some(simulation) = simulation {
-        report.step("simulation", || simulation?.finish());
+    if tier == Tier::Check {
+        report.step("clippy", || lint::clippy()?.iter_mut().try_for_each(cargo::run));
+    } else {
+        ci(&mut report);
     }
     if tier == Tier::All {
         remaining(&mut report);
@@ -46,20 +47,23 @@ pub(crate) fn run(tier: Tier, strict: bool, only: Vec<String>) -> ExitCode {
     report.finish(strict)
 }
 
-/// Returns the simulation, if it is selected.
-fn ci(report: &mut Report) -> Option<Result<Background>> {
+fn ci(report: &mut Report) {
+    // This build leaves no CPU time idle, and compiles the allocator that Clippy reuses.
+    report.step("build-tests", || cargo::run(&mut cargo::command(["test", "--no-run"])));
+    let clippy = background(report, "clippy", lint::clippy);
+    let simulation = background(report, "simulation", || {
+        Ok(vec![simulation::tests("simulation", &["--skip", simulation::LONG_TEST])])
+    });
     report.step("cargo-test", || cargo::run(&mut cargo::command(["test", "--no-fail-fast"])));
     report.step("test-tools", || {
         cargo::run(&mut cargo::command(["test", "--workspace", "--test", "checker", "--test", "kernel"]))
     });
-    let tests = simulation::tests("simulation", &["--skip", simulation::LONG_TEST]);
-    let simulation = report.is_selected("simulation").then(|| Background::start("simulation", &tests));
     report.step("generated-files", docs::compare);
 
     let has_c = report.require("c", tools::require(&["gcc", "g++", "nm", "pkg-config", "valgrind", "cmake"]));
     let sdks = available(report, &Suite::SDKS);
     let checks = available(report, &Suite::STATIC);
-    report.step("build-sdks", || prepare(&sdks));
+    report.step("build-sdks", || prepare_sdks(&sdks));
     report.step_if("check-sdks", require_any(checks.len() + usize::from(has_c)), || {
         run_suites(&checks, has_c.then_some(C_COMPILER_TESTS))
     });
@@ -76,7 +80,19 @@ fn ci(report: &mut Report) -> Option<Result<Background>> {
     application(report, "application-hold", || application::test_hold(false));
     report.step_if("lifecycle", lifecycle::require(), || lifecycle::test(false));
     chaos(report, "chaos-smoke", &["ip", "nft"], &smoke());
-    simulation
+    for (step, started) in clippy.into_iter().chain(simulation) {
+        report.step(step, || started?.finish());
+    }
+}
+
+/// Starts the commands of a step, if it is selected.
+fn background(
+    report: &Report,
+    step: &'static str,
+    commands: fn() -> Result<Vec<Command>>,
+) -> Option<(&'static str, Result<Background>)> {
+    let start = || Background::start(paths::target(&format!("{step}.log"))?, commands()?);
+    report.is_selected(step).then(|| (step, start()))
 }
 
 fn remaining(report: &mut Report) {
@@ -174,6 +190,17 @@ fn require_any(suites: usize) -> Result<()> {
 fn prepare(suites: &[Suite]) -> Result<()> {
     cargo::build_all(&[])?;
     suites.iter().try_for_each(|suite| suite.prepare())
+}
+
+/// Builds the Go and Java SDKs alongside the others, whose Cargo builds mostly use one core.
+fn prepare_sdks(sdks: &[Suite]) -> Result<()> {
+    cargo::build_all(&[])?;
+    let (without_cargo, with_cargo) = sdks.iter().partition(|sdk| matches!(sdk, Suite::Go | Suite::Java));
+    let prepare = |sdks: Vec<Suite>| sdks.into_iter().try_for_each(Suite::prepare);
+    thread::scope(|scope| {
+        let other = scope.spawn(|| prepare(without_cargo));
+        prepare(with_cargo).and(other.join().unwrap_or_else(|payload| panic::resume_unwind(payload)))
+    })
 }
 
 /// Lets nextest run prepared suites, together with the tests of the `extra` filterset.
