@@ -10,7 +10,7 @@ import { parseArgs } from 'node:util';
 
 const require = createRequire(import.meta.url);
 
-/** The lease TTL and the wait timeout, both longer than any round. */
+/** The lease TTL of the other clients, which is longer than any round. */
 const LEASE_SECS = 60;
 
 const version = (name) => `${name} ${require(`${name}/package.json`).version}`;
@@ -20,8 +20,7 @@ async function ticketing(address) {
   const broker = new TicketBroker({ addrs: [address] });
   return {
     versions: version('ticketing'),
-    acquire: (key) => broker.acquire(key, { wait: LEASE_SECS, lease: LEASE_SECS }),
-    release: (ticket) => ticket.release(),
+    hold: (key, work) => broker.hold(key, work),
     close: () => broker.close(),
   };
 }
@@ -34,8 +33,11 @@ async function redlock(address, options = {}) {
   const [, server] = /redis_version:(\S+)/.exec(await redis.info('server'));
   return {
     versions: `${version('redlock')}, Redis ${server}`,
-    acquire: (key) => locks.acquire(key, LEASE_SECS * 1000),
-    release: (lock) => lock.unlock(),
+    async hold(key, work) {
+      const lock = await locks.acquire(key, LEASE_SECS * 1000);
+      await work();
+      await lock.unlock();
+    },
     close: () => redis.quit(),
   };
 }
@@ -61,15 +63,15 @@ class Key {
   async visit(client, task) {
     const arrival = this.#arrivals++;
     const start = performance.now();
-    const lock = await client.acquire(this.name);
-    this.served.push([arrival, Math.round((performance.now() - start) * 1000)]);
-    this.violations += this.#holder === null ? 0 : 1;
-    this.#holder = task;
-    // Yield, so that another task would enter if the lock allowed it.
-    await pause();
-    this.violations += this.#holder === task ? 0 : 1;
-    this.#holder = null;
-    await client.release(lock);
+    await client.hold(this.name, async () => {
+      this.served.push([arrival, Math.round((performance.now() - start) * 1000)]);
+      this.violations += this.#holder === null ? 0 : 1;
+      this.#holder = task;
+      // Yield, so that another task would enter if the lock allowed it.
+      await pause();
+      this.violations += this.#holder === task ? 0 : 1;
+      this.#holder = null;
+    });
   }
 }
 
@@ -101,7 +103,7 @@ const [tasks, keys, secs] = [values.tasks, values.keys, values.secs].map(Number)
 
 const client = await CLIENTS[name](address);
 // The first lock may have to connect.
-await client.release(await client.acquire('compare-warm-up'));
+await client.hold('compare-warm-up', pause);
 const alone = await measure(client, tasks, tasks, secs);
 const contended = await measure(client, tasks, keys, secs);
 await client.close();

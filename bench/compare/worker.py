@@ -22,7 +22,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
 from typing import Any
 
-#: The lease TTL, if the client has one, and the wait timeout. Both are longer than any round.
+#: The lease TTL of the other clients, which is longer than any round.
 LEASE_SECS = 60
 
 #: Returns the context manager that holds a key.
@@ -34,7 +34,7 @@ def ticketing(address: str) -> Iterator[tuple[Lock, str]]:
     import ticketing
 
     with ticketing.TicketBroker([address]) as broker:
-        yield lambda key: broker.lock(key, wait=LEASE_SECS, lease=LEASE_SECS), version("ticketing")
+        yield broker.hold, version("ticketing")
 
 
 @contextlib.contextmanager

@@ -1,5 +1,6 @@
 //! Compares each SDK with the Rust client on the same workloads and server.
 
+use std::env;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
@@ -64,6 +65,7 @@ pub(crate) fn measure(stage: &Stage, clients: &[Client]) -> Result<Vec<Finding>>
     let address = server.addr().to_string();
     let cycles = LONGER * stage.plan.cycles;
     let _unpinned = stage.unpinned()?;
+    let clients = &[&[Client::rust_blocks()?], clients].concat();
     let mut findings = Vec::new();
     for workload in WORKLOADS {
         let mut rust: Vec<f64> = Vec::new();
@@ -123,7 +125,7 @@ fn latencies(stage: &Stage, clients: &[Client], address: &str) -> Result<Vec<Fin
 
 impl Client {
     /// `arguments` are separated by spaces.
-    pub(crate) fn new(name: &str, program: &Path, arguments: &str) -> Self {
+    fn new(name: &str, program: &Path, arguments: &str) -> Self {
         let mut command = vec![program.display().to_string()];
         command.extend(arguments.split(' ').map(String::from));
         Self { name: name.to_owned(), command, baseline: None, warm_ups: 0 }
@@ -132,6 +134,12 @@ impl Client {
     /// `ticketing bench`, at this path.
     fn rust(cli: &Path) -> Self {
         Self::new("Rust", cli, "--server {server} --json bench {workload} --tasks {tasks} --cycles {cycles}")
+    }
+
+    /// The blocks of the Rust client, which this program runs.
+    pub(crate) fn rust_blocks() -> Result<Self> {
+        let arguments = "blocks {server} {workload} --tasks {tasks} --cycles {cycles}";
+        Ok(Self::new("Rust, block", &env::current_exe()?, arguments))
     }
 
     /// The same client, with another kind of block.

@@ -110,10 +110,12 @@ enum Role {
         #[arg(long)]
         cycles: u64,
     },
-    /// Run blocks with the Rust client, of the kind in `BENCH_CALL`, and print their rate.
+    /// Run blocks with the Rust client, of the kind in `BENCH_CALL`, and print the results.
     Blocks {
         /// The server's address.
         address: String,
+        /// Whether the tasks share keys.
+        workload: blocks::rust::Workload,
         /// Concurrent tasks.
         #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
         tasks: u64,
@@ -263,10 +265,10 @@ fn main() -> Result<ExitCode> {
             writeln!(stdout(), "{}", serde_json::to_string(&figures)?)?;
             Ok(ExitCode::SUCCESS)
         }
-        Some(Role::Blocks { address, tasks, cycles }) => {
+        Some(Role::Blocks { address, workload, tasks, cycles }) => {
             let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
-            let rate = runtime.block_on(blocks::rust::run(&address, tasks, cycles))?;
-            writeln!(stdout(), "{}", serde_json::json!({ "cycles_per_sec": rate }))?;
+            let figures = runtime.block_on(blocks::rust::run(&address, workload, tasks, cycles))?;
+            writeln!(stdout(), "{}", serde_json::to_string(&figures)?)?;
             Ok(ExitCode::SUCCESS)
         }
         Some(Role::Spin) => {

@@ -1,9 +1,9 @@
 //! Builds every SDK in release mode for the language benchmark.
 
 use std::env::consts::{DLL_PREFIX, DLL_SUFFIX};
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::{env, fs};
 
 use anyhow::{Context as _, Result};
 
@@ -11,7 +11,7 @@ use crate::python::{self, Venv};
 use crate::{cargo, go, java, node, paths};
 
 /// Benchmarks each SDK against the Rust client in one run. Requires Python, Node.js, Go, a JDK, Maven and a C
-/// compiler.
+/// compiler. The SDKs call `hold`, unless `BENCH_CALL` selects another block.
 pub(crate) fn bench(args: &[String]) -> Result<()> {
     node::require().and_then(|()| go::require()).and_then(|()| java::require())?;
     let packages = ["--package=ticketing-c", "--package=ticketing-jni", "--package=ticketing-node"];
@@ -25,7 +25,8 @@ pub(crate) fn bench(args: &[String]) -> Result<()> {
     let bench = ["run", "--release", "--package", "ticketing-bench", "--", "--clients"];
     let parts = ["--only=languages", "--only=blocks"];
     let parts = parts.into_iter().filter(|_| !args.iter().any(|arg| arg.starts_with("--only")));
-    cargo::run(cargo::command(bench).arg(&list).args(parts).args(args))
+    let call = env::var_os("BENCH_CALL").unwrap_or_else(|| "hold".into());
+    cargo::run(cargo::command(bench).arg(&list).args(parts).args(args).env("BENCH_CALL", call))
 }
 
 /// Builds the benchmark programs, and returns their commands as JSON.
@@ -89,7 +90,7 @@ fn java(release: &Path) -> Result<PathBuf> {
     let mut compiler = Command::new("javac");
     compiler.arg("-cp").arg(&sdk).arg("-d").arg(&classes).arg(project.join("bench/Cycles.java"));
     cargo::run(compiler.stdin(Stdio::null()))?;
-    Ok(std::env::join_paths([sdk, classes])?.into())
+    Ok(env::join_paths([sdk, classes])?.into())
 }
 
 /// Compiles the benchmark program and returns its path.

@@ -15,13 +15,13 @@ import (
 	ticketing "github.com/ticketing-lock/ticketing/bindings/go"
 )
 
-// lease is the lease TTL and the wait timeout, both longer than any round.
+// lease is the lease TTL of the other clients, which is longer than any round.
 const lease = time.Minute
 
 // A client exits the process on any error.
 type client struct {
 	versions string
-	acquire  func(key string) (release func())
+	hold     func(key string, work func())
 }
 
 var clients = map[string]func(address string, tasks int) client{
@@ -36,11 +36,11 @@ var clients = map[string]func(address string, tasks int) client{
 func connectTicketing(address string, _ int) client {
 	broker, err := ticketing.Connect(address)
 	check(err)
-	options := []ticketing.AcquireOption{ticketing.Wait(lease), ticketing.Lease(lease)}
-	return client{runtime.Version(), func(key string) func() {
-		ticket, err := broker.Acquire(context.Background(), key, options...)
-		check(err)
-		return func() { check(ticket.Release()) }
+	return client{runtime.Version(), func(key string, work func()) {
+		check(broker.Hold(context.Background(), key, func(context.Context, *ticketing.Ticket) error {
+			work()
+			return nil
+		}))
 	}}
 }
 
@@ -53,13 +53,12 @@ func connectRedsync(address string, tasks int, options ...redsync.Option) client
 	// By default, an acquire fails after 32 attempts.
 	options = append(options, redsync.WithExpiry(lease), redsync.WithTries(math.MaxInt))
 	versions := "redsync " + moduleVersion("github.com/go-redsync/redsync/v4") + ", Redis " + info["Server"]["redis_version"]
-	return client{versions, func(key string) func() {
+	return client{versions, func(key string, work func()) {
 		mutex := locks.NewMutex(key, options...)
 		check(mutex.Lock())
-		return func() {
-			_, err := mutex.Unlock()
-			check(err)
-		}
+		work()
+		_, err := mutex.Unlock()
+		check(err)
 	}}
 }
 

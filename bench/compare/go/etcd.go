@@ -30,13 +30,12 @@ func connectEtcd(addresses string, tasks int) client {
 		check(err)
 		sessions <- session
 	}
-	return client{"etcd " + version, func(key string) func() {
+	return client{"etcd " + version, func(key string, work func()) {
 		session := <-sessions
 		mutex := concurrency.NewMutex(session, key)
 		check(mutex.Lock(ctx))
-		return func() {
-			check(mutex.Unlock(ctx))
-			sessions <- session
-		}
+		work()
+		check(mutex.Unlock(ctx))
+		sessions <- session
 	}}
 }

@@ -28,18 +28,18 @@ type key struct {
 }
 
 // visit reports whether the task was the only holder.
-func (k *key) visit(c client) bool {
+func (k *key) visit(c client) (isExclusive bool) {
 	arrival, start := k.arrivals.Add(1)-1, time.Now()
-	release := c.acquire(k.name)
-	wait := time.Since(start)
-	isExclusive := k.holders.Add(1) == 1
-	k.mu.Lock()
-	k.served = append(k.served, [2]int64{arrival, wait.Microseconds()})
-	k.mu.Unlock()
-	// Yield, so that another task would enter if the lock allowed it.
-	runtime.Gosched()
-	k.holders.Add(-1)
-	release()
+	c.hold(k.name, func() {
+		wait := time.Since(start)
+		isExclusive = k.holders.Add(1) == 1
+		k.mu.Lock()
+		k.served = append(k.served, [2]int64{arrival, wait.Microseconds()})
+		k.mu.Unlock()
+		// Yield, so that another task would enter if the lock allowed it.
+		runtime.Gosched()
+		k.holders.Add(-1)
+	})
 	return isExclusive
 }
 
@@ -82,7 +82,7 @@ func main() {
 	}
 	c := clients[os.Args[1]](os.Args[2], *tasks)
 	// The first lock may have to connect.
-	c.acquire("compare-warm-up")()
+	c.hold("compare-warm-up", func() {})
 	alone := measure(c, *tasks, *tasks, *secs)
 	contended := measure(c, *tasks, *keys, *secs)
 	check(json.NewEncoder(os.Stdout).Encode(map[string]any{"versions": c.versions, "alone": alone, "contended": contended}))

@@ -2,7 +2,7 @@
 
 pub(crate) mod rust;
 
-use std::{env, fs};
+use std::fs;
 
 use anyhow::{Context as _, Result};
 
@@ -25,7 +25,7 @@ pub(crate) fn measure(stage: &Stage, clients: &[Client]) -> Result<Vec<Finding>>
     stage.share_cores(server.pid())?;
     let address = server.addr().to_string();
     let _unpinned = stage.unpinned()?;
-    let rust = Client::new("Rust", &env::current_exe()?, "blocks {server} --tasks {tasks} --cycles {cycles}");
+    let rust = Client::rust_blocks()?;
     let clients: Vec<&Client> = [&rust].into_iter().chain(clients).collect();
     let mut rounds: Vec<Vec<Vec<Cost>>> = clients.iter().map(|_| Vec::new()).collect();
     for _ in 0..stage.plan.language_rounds {

@@ -1,30 +1,53 @@
-//! The blocks of the async Rust client, each task on its own key.
+//! The blocks of the async Rust client.
 
 use std::time::{Duration, Instant};
 use std::{env, process};
 
 use anyhow::Result;
+use clap::ValueEnum;
 use ticketing::{AcquireOptions, TicketBroker, TicketError};
 use tokio::task::JoinSet;
 
-const KEEP: Duration = Duration::from_secs(3600);
+use crate::figures::{Figures, Latencies};
 
-/// Returns the blocks per second.
-pub(crate) async fn run(address: &str, tasks: u64, cycles: u64) -> Result<f64> {
+const KEEP: Duration = Duration::from_secs(3600);
+const CONTENDED_KEYS: u64 = 32;
+
+/// The workloads of `ticketing bench` that the SDKs run.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum Workload {
+    Contended,
+    OwnKey,
+}
+
+/// Runs `cycles` blocks of the kind that `BENCH_CALL` selects.
+pub(crate) async fn run(address: &str, workload: Workload, tasks: u64, cycles: u64) -> Result<Figures> {
     let (broker, call) = (TicketBroker::connect([address])?, env::var("BENCH_CALL").unwrap_or_default());
+    let keys = match workload {
+        Workload::Contended => CONTENDED_KEYS,
+        Workload::OwnKey => tasks,
+    };
     broker.wait_ready(Duration::from_secs(10)).await?;
-    let (start, each, mut running) = (Instant::now(), cycles.div_ceil(tasks), JoinSet::new());
+    let (start, mut running) = (Instant::now(), JoinSet::new());
     for task in 0..tasks {
-        let (broker, call, key) = (broker.clone(), call.clone(), format!("bench:{}:{task}", process::id()));
+        let (broker, call) = (broker.clone(), call.clone());
+        let key = format!("bench:{}:{}", process::id(), task % keys);
         running.spawn(async move {
-            for _ in 0..each {
+            let mut latencies = Latencies::new()?;
+            for _ in 0..cycles.div_ceil(tasks) {
+                let start = Instant::now();
                 block(&broker, &key, &call).await?;
+                latencies.record(start.elapsed())?;
             }
-            Ok::<(), TicketError>(())
+            anyhow::Ok(latencies)
         });
     }
-    running.join_all().await.into_iter().collect::<Result<(), _>>()?;
-    Ok((each * tasks) as f64 / start.elapsed().as_secs_f64())
+    let (results, elapsed) = (running.join_all().await, start.elapsed());
+    let mut latencies = Latencies::new()?;
+    for result in results {
+        latencies.add(&result?)?;
+    }
+    Ok(latencies.figures(elapsed))
 }
 
 async fn block(broker: &TicketBroker, key: &str, call: &str) -> Result<(), TicketError> {

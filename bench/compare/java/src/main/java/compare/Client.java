@@ -19,13 +19,13 @@ import org.redisson.api.redisnode.RedisNodes;
 import org.redisson.config.Config;
 
 /** A lock client, used as its documentation describes. */
-record Client(String versions, Primitive primitive, Acquire acquire, Runnable close) {
-    /** The lease TTL and the wait timeout, both longer than any round. */
+record Client(String versions, Primitive primitive, Hold hold, Runnable close) {
+    /** The lease TTL of the other clients, which is longer than any round. */
     private static final Duration LEASE = Duration.ofSeconds(60);
 
-    interface Acquire {
-        /** Acquires the key with a {@linkplain Primitive#limit limit}, and returns its release. */
-        Runnable apply(String key, int limit) throws InterruptedException;
+    interface Hold {
+        /** Runs the work while it holds the key with a {@linkplain Primitive#limit limit}. */
+        void run(String key, int limit, Runnable work) throws InterruptedException;
     }
 
     static Client open(String name, String address) throws IOException {
@@ -42,11 +42,16 @@ record Client(String versions, Primitive primitive, Acquire acquire, Runnable cl
 
     private static Client ticketing(String address, Primitive primitive) throws IOException {
         TicketBroker broker = TicketBroker.connect(address);
-        AcquireOptions options = AcquireOptions.defaults().withWait(LEASE).withLease(LEASE);
+        AcquireOptions options = AcquireOptions.defaults();
         AcquireOptions shared = options.withShared(true);
-        Acquire acquire = (key, limit) ->
-                broker.acquire(key, limit == Primitive.UNLIMITED ? shared : options.withLimit(limit))::release;
-        return new Client(version("io.github.ticketing-lock", "ticketing"), primitive, acquire, broker::close);
+        Hold hold = (key, limit, work) -> broker.hold(
+                key,
+                ticket -> {
+                    work.run();
+                    return null;
+                },
+                limit == Primitive.UNLIMITED ? shared : options.withLimit(limit));
+        return new Client(version("io.github.ticketing-lock", "ticketing"), primitive, hold, broker::close);
     }
 
     private static Client redisson(String address, Primitive primitive) throws IOException {
@@ -57,35 +62,37 @@ record Client(String versions, Primitive primitive, Acquire acquire, Runnable cl
                 .getInstance()
                 .info(InfoSection.SERVER)
                 .get("redis_version");
-        Acquire acquire = switch (primitive) {
-            case EXCLUSIVE -> (key, limit) -> lock(redisson.getFairLock(key));
+        Hold hold = switch (primitive) {
+            case EXCLUSIVE -> (key, limit, work) -> hold(redisson.getFairLock(key), work);
             case SEMAPHORE -> permits(redisson);
             case READ_WRITE ->
-                (key, limit) -> {
+                (key, limit, work) -> {
                     RReadWriteLock lock = redisson.getReadWriteLock(key);
-                    return lock(limit == 1 ? lock.writeLock() : lock.readLock());
+                    hold(limit == 1 ? lock.writeLock() : lock.readLock(), work);
                 };
         };
         String versions = version("org.redisson", "redisson") + ", Redis " + server;
-        return new Client(versions, primitive, acquire, redisson::shutdown);
+        return new Client(versions, primitive, hold, redisson::shutdown);
     }
 
-    private static Runnable lock(RLock lock) {
+    private static void hold(RLock lock, Runnable work) {
         lock.lock(LEASE.toSeconds(), TimeUnit.SECONDS);
-        return lock::unlock;
+        work.run();
+        lock.unlock();
     }
 
     /** Uses the semaphore whose permits have leases. The plain one leaks the permit of a crashed holder. */
-    private static Acquire permits(RedissonClient redisson) {
+    private static Hold permits(RedissonClient redisson) {
         Map<String, RPermitExpirableSemaphore> semaphores = new ConcurrentHashMap<>();
-        return (key, limit) -> {
+        return (key, limit, work) -> {
             RPermitExpirableSemaphore semaphore = semaphores.computeIfAbsent(key, name -> {
                 RPermitExpirableSemaphore created = redisson.getPermitExpirableSemaphore(name);
                 created.trySetPermits(limit);
                 return created;
             });
             String permit = semaphore.acquire(LEASE.toSeconds(), TimeUnit.SECONDS);
-            return () -> semaphore.release(permit);
+            work.run();
+            semaphore.release(permit);
         };
     }
 

@@ -46,16 +46,16 @@ final class Worker {
             long arrival = arrivals.getAndIncrement();
             int limit = client.primitive().limit(arrival);
             long start = System.nanoTime();
-            Runnable release = client.acquire().apply(name, limit);
-            served.add(List.of(arrival, (System.nanoTime() - start) / 1000));
-            int onEntry = holders.incrementAndGet();
-            // Yield, so that another task would enter if the lock allowed it.
-            Thread.yield();
-            // The count at the exit reveals a reader that has joined a writer.
-            if (Math.max(onEntry, holders.getAndDecrement()) > limit) {
-                violations.incrementAndGet();
-            }
-            release.run();
+            client.hold().run(name, limit, () -> {
+                served.add(List.of(arrival, (System.nanoTime() - start) / 1000));
+                int onEntry = holders.incrementAndGet();
+                // Yield, so that another task would enter if the lock allowed it.
+                Thread.yield();
+                // The count at the exit reveals a reader that has joined a writer.
+                if (Math.max(onEntry, holders.getAndDecrement()) > limit) {
+                    violations.incrementAndGet();
+                }
+            });
         }
     }
 
