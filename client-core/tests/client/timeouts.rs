@@ -2,12 +2,15 @@
 //!
 //! The conformance scenarios run in real time, so they only check that a timeout is never early.
 
+use std::time::Duration;
+
 use ticketing::{ErrorKind, TicketBroker};
+use ticketing_protocol::Key;
 use ticketing_protocol::frame::Response;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::{Instant, sleep};
 
-use crate::common::scripted::{Intro, Peer, Scripted};
+use crate::common::scripted::{Intro, Peer, Request, Scripted};
 use crate::common::simulated::{UNREACHABLE, assert_took, connect, new_address, timed};
 use crate::common::{millis, secs, wait_until};
 
@@ -93,6 +96,71 @@ async fn an_acquire_that_cannot_reattach_is_indeterminate_after_its_wait() {
         assert!(outcome.unwrap_err().is_indeterminate());
         assert_took(took, secs(expected));
     }
+}
+
+/// Closes the connection of an acquire after `delay`. The next leader accepts one after `outage`, and responds to
+/// both attaches that it does not know the acquire.
+async fn fail_over(server: &Scripted, mut peer: Peer, delay: Duration, outage: Duration) -> (Peer, u64) {
+    let owner = peer.next_acquire().await;
+    sleep(delay).await;
+    drop(peer);
+    sleep(outage).await;
+    let mut next = server.accept(&Intro::with_reattach(&server.address)).await;
+    for _ in 0..2 {
+        assert_eq!(next.next_attach().await, owner);
+        next.send(Response::Unknown { owner, key: Key::new("k").unwrap() }).await;
+    }
+    (next, owner)
+}
+
+/// No server has reported the key as held, so this is not a timeout.
+#[tokio::test(start_paused = true)]
+async fn a_try_lock_that_the_next_leader_does_not_know_is_indeterminate() {
+    let (server, broker, peer) = connected(Intro::with_reattach).await;
+    let (outcome, (mut next, owner)) =
+        tokio::join!(broker.acquire("k", secs(0), secs(30)), fail_over(&server, peer, secs(0), secs(0)));
+    let error = outcome.unwrap_err();
+    assert_eq!((error.kind(), error.owner()), (ErrorKind::Indeterminate, Some(owner)));
+    next.quiet_for(secs(1)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_that_expires_during_a_failover_is_verified() {
+    for is_granted in [false, true] {
+        let (server, broker, peer) = connected(Intro::with_reattach).await;
+        let verify = async {
+            let (mut next, owner) = fail_over(&server, peer, millis(850), millis(150)).await;
+            assert_eq!(next.next().await, Request::Verify { owner, key: "k".into() });
+            if is_granted {
+                next.grant(owner, 7, 30_000, "k").await
+            } else {
+                next.busy(owner, "k").await
+            }
+            next
+        };
+        let (outcome, _next) = tokio::join!(broker.acquire("k", secs(1), secs(30)), verify);
+        let outcome = outcome.map(|ticket| ticket.token()).map_err(|error| error.kind());
+        assert_eq!(outcome, if is_granted { Ok(7) } else { Err(ErrorKind::Timeout) });
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_that_was_rounded_up_is_cancelled_at_the_deadline() {
+    let server = Scripted::listen();
+    let broker = connect([&server.address, UNREACHABLE]);
+    let respond = async {
+        sleep(millis(1400)).await;
+        let mut peer = server.accept_leading().await;
+        let Request::Acquire { wait: 3, owner, key, .. } = peer.next().await else {
+            panic!("expected a wait of 3")
+        };
+        assert_eq!(peer.next().await, Request::Cancel { owner, key });
+        peer.busy(owner, "k").await;
+        peer
+    };
+    let ((outcome, took), _peer) = tokio::join!(timed(broker.acquire("k", secs(4), secs(30))), respond);
+    assert_eq!(outcome.unwrap_err().kind(), ErrorKind::Timeout);
+    assert_took(took, secs(4));
 }
 
 #[tokio::test(start_paused = true)]

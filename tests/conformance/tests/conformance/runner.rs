@@ -46,10 +46,11 @@ pub(crate) async fn run_all_cases<S: Session + Send + 'static>() {
         writeln!(results, "{}", json!({ "case": case, "end": verdict["end"], "why": verdict["why"] }))
             .unwrap();
     }
-    // Bypass the test harness's output capture, so that the report also appears on success.
+    // The report is long, and would hide a failure in a truncated log.
+    assert_none_failed(&verdicts);
+    // Bypass the test harness's output capture, so that the report appears on success.
     let report = std::process::Command::new(SERVER).arg("report").arg(&path).output().unwrap();
     std::io::stdout().write_all(&report.stdout).unwrap();
-    assert_none_failed(&verdicts);
 }
 
 /// Runs one case of each scenario that has no long waits.
