@@ -63,6 +63,7 @@
                 <configuration>
                     <sourceDirs>
                         <sourceDir>src/main/kotlin</sourceDir>
+                        <sourceDir>src/main/java</sourceDir>
                     </sourceDirs>
                 </configuration>
             </plugin>

@@ -61,6 +61,10 @@
                 <artifactId>spotless-maven-plugin</artifactId>
                 <configuration>
                     <kotlin>
+                        <!-- tests/windows/build.sh compiles src/conformance, which extends the Java runner. -->
+                        <includes>
+                            <include>src/**/*.kt</include>
+                        </includes>
                         <ktfmt>
                             <version>0.64</version>
                             <style>KOTLINLANG</style>

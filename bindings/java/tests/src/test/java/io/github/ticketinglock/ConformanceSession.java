@@ -25,8 +25,11 @@ import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 import java.util.function.Function;
 
-/** Executes the calls of one conformance case. tests/conformance/README.md specifies them. */
-final class ConformanceSession implements AutoCloseable {
+/**
+ * Executes the calls of one conformance case. tests/conformance/README.md specifies them. Kotlin's runner overrides
+ * the calls that take a block.
+ */
+class ConformanceSession implements AutoCloseable {
     private final Map<String, TicketBroker> brokers = new ConcurrentHashMap<>();
     private final Map<String, CompletableFuture<?>> pending = new ConcurrentHashMap<>();
     private final Map<String, LeaderWatch> watches = new ConcurrentHashMap<>();
@@ -38,6 +41,11 @@ final class ConformanceSession implements AutoCloseable {
     private final Map<String, Term> terms = new ConcurrentHashMap<>();
     private final Map<String, Hold> holds = new ConcurrentHashMap<>();
     private final CompletableFuture<Void> closed = new CompletableFuture<>();
+
+    /** The work under a lock, which runs until the future completes. */
+    interface Block {
+        CompletableFuture<Void> start(LockHandle handle);
+    }
 
     /** Terms do not overlap, so at most one is unreported. */
     private record Candidate(Elector elector, BlockingQueue<Term> unreported) {}
@@ -149,20 +157,19 @@ final class ConformanceSession implements AutoCloseable {
     private CompletableFuture<Map<String, Object>> hold(TicketBroker broker, JsonObject call) {
         CompletableFuture<Map<String, Object>> started = new CompletableFuture<>();
         CompletableFuture<Void> exit = closed.copy();
-        Function<LockHandle, Void> block = handle -> {
+        Block block = handle -> {
             started.complete(store(call, handle));
-            return exit.join();
+            return exit;
         };
         CompletableFuture<Map<String, Object>> outcome = new CompletableFuture<>();
         holds.put(text(call, "id"), new Hold(exit, outcome));
         AcquireOptions options = options(call);
         onThread(() -> {
                     if (call.has("keys")) {
-                        broker.holdAll(texts(call, "keys"), block::apply, options);
+                        holdAll(broker, texts(call, "keys"), options, block);
                     } else if (!text(call, "try").equals("true")) {
-                        broker.hold(text(call, "key"), block::apply, options);
-                    } else if (broker.tryHold(text(call, "key"), block::apply, options)
-                            .isSkipped()) {
+                        hold(broker, text(call, "key"), options, block);
+                    } else if (!tryHold(broker, text(call, "key"), options, block)) {
                         return outcome("skipped");
                     }
                     return outcome("released");
@@ -172,12 +179,29 @@ final class ConformanceSession implements AutoCloseable {
         return started.applyToEither(outcome, it -> it);
     }
 
+    void hold(TicketBroker broker, String key, AcquireOptions options, Block block) throws Exception {
+        broker.hold(key, it -> block.start(it).join(), options);
+    }
+
+    void holdAll(TicketBroker broker, List<String> keys, AcquireOptions options, Block block) throws Exception {
+        broker.holdAll(keys, it -> block.start(it).join(), options);
+    }
+
+    /** Returns false if the block was skipped. */
+    boolean tryHold(TicketBroker broker, String key, AcquireOptions options, Block block) throws Exception {
+        return !broker.tryHold(key, it -> block.start(it).join(), options).isSkipped();
+    }
+
+    Elector elector(TicketBroker broker, String key, String value, CampaignOptions options, Block block) {
+        return broker.elector(key, value, options, it -> block.start(it).join());
+    }
+
     private void startElector(TicketBroker broker, JsonObject call) {
         BlockingQueue<Term> unreported = new LinkedBlockingQueue<>(1);
-        Elector elector = broker.elector(text(call, "key"), text(call, "value"), campaignOptions(call), ticket -> {
-            Term term = new Term(ticket, closed.copy());
+        Elector elector = elector(broker, text(call, "key"), text(call, "value"), campaignOptions(call), ticket -> {
+            Term term = new Term((Ticket) ticket, closed.copy());
             unreported.offer(term);
-            term.exit.join();
+            return term.exit;
         });
         candidates.put(text(call, "id"), new Candidate(elector.start(), unreported));
     }

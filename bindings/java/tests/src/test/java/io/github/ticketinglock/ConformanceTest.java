@@ -65,11 +65,19 @@ class ConformanceTest {
         }
 
         Path directory = Files.createDirectories(built.resolveSibling("conformance"));
-        Path file = Files.write(directory.resolve("java.jsonl"), results);
+        Path file = Files.write(directory.resolve(language() + ".jsonl"), results);
         Process report = scriptedServer("report", file.toString());
         report.getInputStream().transferTo(System.out);
         assertEquals("", String.join("\n", failures));
         assertEquals(0, report.waitFor());
+    }
+
+    String language() {
+        return "java";
+    }
+
+    ConformanceSession session() {
+        return new ConformanceSession();
     }
 
     /** Runs one case and returns its verdict. */
@@ -77,7 +85,7 @@ class ConformanceTest {
         Process server = scriptedServer("play", scenarios, name);
         // A PrintWriter ignores the errors that follow the verdict, when the server stops reading.
         PrintWriter outcomes = new PrintWriter(server.outputWriter(UTF_8), true);
-        try (ConformanceSession session = new ConformanceSession();
+        try (ConformanceSession session = session();
                 BufferedReader calls = server.inputReader(UTF_8)) {
             while (true) {
                 String line = calls.readLine();
