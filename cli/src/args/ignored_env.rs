@@ -39,6 +39,7 @@ pub(crate) fn find_ignored(
     let flags = missing_flags(command, matches);
     let mut ignored = Vec::new();
     for (variable, value) in environment {
+        let variable = ticketing_inputs::canonical_name(variable);
         let (Some(variable), value) = (variable.to_str(), value.to_string_lossy()) else { continue };
         let Some(own) = variable.strip_prefix("TICKETING_") else { continue };
         if value.is_empty() || CLIENT_VARIABLES.iter().chain(SERVER_VARIABLES).any(|known| *known == variable)

@@ -6,7 +6,7 @@
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 
-use ticketing_inputs::{misspelled_connection_variable, secrets, unquote};
+use ticketing_inputs::{canonical_name, misspelled_connection_variable, secrets, unquote};
 use ticketing_protocol::handshake::Domain;
 
 use crate::config::address::Address;
@@ -38,8 +38,9 @@ impl Variables {
     pub(crate) fn parse<K: Into<OsString>, V: Into<OsString>>(
         environment: impl IntoIterator<Item = (K, V)>,
     ) -> Result<Self, String> {
-        let source =
-            Source(environment.into_iter().map(|(name, value)| (name.into(), value.into())).collect());
+        let variables =
+            environment.into_iter().map(|(name, value)| (canonical_name(name.into()), value.into()));
+        let source = Source(variables.collect());
         if let Some(unknown) = misspelled_connection_variable(&source.0) {
             return Err(unknown.to_string());
         }

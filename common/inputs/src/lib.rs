@@ -39,5 +39,6 @@ pub use secrets::{BadSecrets, MIN_SECRET_BYTES, secrets};
 pub use text::{NotText, text};
 pub use tls_errors::{describe_handshake_error, describe_tls_error, unsupported_certificate};
 pub use variables::{
-    CLIENT_VARIABLES, Reader, SERVER_VARIABLES, Unknown, misspelled_connection_variable, unknown_variables,
+    CLIENT_VARIABLES, Reader, SERVER_VARIABLES, Unknown, canonical_name, misspelled_connection_variable,
+    unknown_variables,
 };

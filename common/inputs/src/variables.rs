@@ -163,6 +163,15 @@ impl fmt::Display for Unknown {
     }
 }
 
+/// Returns the name by which the system finds a variable. Windows ignores its case.
+#[must_use]
+pub fn canonical_name(mut name: OsString) -> OsString {
+    if cfg!(windows) {
+        name.make_ascii_uppercase();
+    }
+    name
+}
+
 /// Returns the variables that look like typos or aliases of the reader's settings. Other variables
 /// with the `TICKETING_` prefix are not reported, because they may belong to other software.
 ///
@@ -178,7 +187,8 @@ pub fn unknown_variables(
     let read = |reader: Reader| reader.variables().iter().copied().filter(|name| !EXPORTED.contains(name));
     // On a tie, the reader's own variable wins.
     let known = || read(reader).chain(read(reader.other()));
-    let environment = environment.into_iter().collect::<Vec<_>>();
+    let environment =
+        environment.into_iter().map(|(name, value)| (canonical_name(name), value)).collect::<Vec<_>>();
     let is_set = |meant: &&'static str| {
         environment
             .iter()
