@@ -22,12 +22,12 @@ use crate::args::{Acquire, Cli, Command, with_environment_for, with_hints};
 use crate::commands::{acquire, bench, elect, generate, key_for, leader, lock, ping, release, renew};
 use crate::output::Format;
 use crate::output::exit::Exit;
+use crate::supervise::system::guard;
 #[cfg(unix)]
-use crate::supervise::system::{guard, signals};
+use crate::supervise::system::signals;
 
 fn main() -> ExitCode {
     // Internal entry point, deliberately absent from the clap definition.
-    #[cfg(unix)]
     if std::env::args_os().nth(1).is_some_and(|first| first == guard::ARGUMENT) {
         guard::run();
         return ExitCode::SUCCESS;

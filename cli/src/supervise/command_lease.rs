@@ -247,6 +247,14 @@ impl CommandLease {
     }
 }
 
+#[cfg(windows)]
+impl CommandLease {
+    /// The time until the guard kills the command: after the supervisor would have, but before lease expiry.
+    pub(crate) fn until_guard(&self) -> Duration {
+        self.held.remaining().saturating_sub(self.grace().term() / 2)
+    }
+}
+
 #[cfg(unix)]
 impl CommandLease {
     pub(crate) const fn loss_signal(&self) -> crate::args::LossSignal {

@@ -8,4 +8,4 @@ mod windows;
 #[cfg(unix)]
 pub(crate) use unix::{exec, guard, signals, stdout, supervise};
 #[cfg(windows)]
-pub(crate) use windows::{exec, signals, supervise};
+pub(crate) use windows::{exec, guard, signals, supervise};

@@ -39,6 +39,10 @@ impl Signals {
         signal
     }
 
+    pub(crate) const fn has_received(&self) -> bool {
+        self.has_received
+    }
+
     /// Whether the user wants the command to stay stopped, whatever its exit code.
     pub(crate) const fn is_stop_requested(&self, _code: i32) -> bool {
         self.has_received

@@ -5,7 +5,7 @@
 
 use std::io;
 use std::process::{Command, ExitStatus};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use process_wrap::tokio::{ChildWrapper, CommandWrap, JobObject, KillOnDrop};
 use tokio::time::timeout;
@@ -15,6 +15,7 @@ use crate::output::exit::Exit;
 use crate::output::failure::Failure;
 use crate::supervise::command_lease::CommandLease;
 use crate::supervise::outcome::CommandOutcome;
+use crate::supervise::system::windows::guard::{Deadline, Guard};
 use crate::supervise::system::windows::signals::Signals;
 
 /// Timers pause during system suspend but leases do not, so the lease is rechecked this often.
@@ -58,46 +59,77 @@ impl Supervisor {
         command: Command,
         lease: &CommandLease,
     ) -> Result<CommandOutcome, Failure> {
+        let guard_error = |error| Failure::system("cannot start the guard process", error);
+        let mut guard = Guard::start().map_err(guard_error)?;
+        let deadline = Deadline::after(|| lease.until_guard());
+        if lease.until_term().is_zero() {
+            return Ok(CommandOutcome::Lost);
+        }
+        guard.arm(deadline).await.map_err(guard_error)?;
         let mut command = CommandWrap::from(tokio::process::Command::from(command));
         let mut job =
             command.wrap(KillOnDrop).wrap(JobObject).spawn().map_err(|error| spawn_error(&error))?;
-        let status = loop {
-            let left = lease.until_term();
-            if left.is_zero() {
-                let names = lease.held().names();
-                output::note(&format!("cannot hold {names} any longer; terminating the command"));
-                break Ok(None);
-            }
-            tokio::select! {
-                status = job.inner_mut().wait() => break status.map(Some),
-                // The command receives the same event and decides how to react.
-                _ = self.signals.next_termination() => {}
-                () = lease.sleep(left.min(POLL_INTERVAL)) => {}
-            }
-        };
-        let has_exited = matches!(status, Ok(Some(_)));
-        let linger = if has_exited { LINGER.min(lease.held().remaining() / 2) } else { Duration::ZERO };
+        let status = self.wait(&mut *job, lease, &mut guard).await;
+        // The kill comes first, because a full pipe or a selection in the console blocks a write to stderr.
+        if job.start_kill().is_err() {
+            return Ok(CommandOutcome::Alive);
+        }
+        drop(guard);
+        if matches!(status, Ok(None)) {
+            output::note(&format!(
+                "cannot hold {} any longer; terminating the command",
+                lease.held().names()
+            ));
+        }
         // After an error, too, the lock may be released only if the job is known to be empty.
-        if !drain_job(&mut *job, linger).await.unwrap_or(false) {
+        if !matches!(timeout(KILL_TIMEOUT, job.wait()).await, Ok(Ok(_))) {
             return Ok(CommandOutcome::Alive);
         }
         let status = status.map_err(supervision_error)?;
         Ok(status.map_or(CommandOutcome::Lost, |status| CommandOutcome::Exited(code(status))))
     }
 
+    /// Waits until the job is empty or must be killed. Returns the command's status, or `None` if the lock is lost
+    /// while it runs or drains.
+    async fn wait(
+        &mut self,
+        job: &mut dyn ChildWrapper,
+        lease: &CommandLease,
+        guard: &mut Guard,
+    ) -> io::Result<Option<ExitStatus>> {
+        let mut exited: Option<(ExitStatus, Instant)> = None;
+        loop {
+            // Read before the check, so that the deadline of a lost lock is never sent.
+            let deadline = Deadline::after(|| lease.until_guard());
+            let mut left = lease.until_term();
+            // After a console event, a wrapper such as `npm start` can exit while its children drain.
+            let finished = exited.filter(|_| !self.signals.has_received());
+            if let Some((_, at)) = finished {
+                left = left.min(LINGER.saturating_sub(at.elapsed()));
+            }
+            if left.is_zero() {
+                return Ok(finished.map(|(status, _)| status));
+            }
+            guard.maintain(deadline);
+            let next = if exited.is_some() { job.wait() } else { job.inner_mut().wait() };
+            tokio::select! {
+                status = next => {
+                    if exited.is_some() {
+                        return status.map(Some);
+                    }
+                    exited = Some((status?, Instant::now()));
+                }
+                // The command receives the same event and decides how to react.
+                _ = self.signals.next_termination() => {}
+                () = lease.sleep(left.min(POLL_INTERVAL)) => {}
+            }
+        }
+    }
+
     /// Returns the event stream after the command has exited.
     pub(crate) fn dismiss(self) -> Signals {
         self.signals
     }
-}
-
-/// Kills the processes that do not exit within `linger`. Returns whether the job is empty.
-async fn drain_job(job: &mut dyn ChildWrapper, linger: Duration) -> io::Result<bool> {
-    if let Ok(exited) = timeout(linger, job.wait()).await {
-        return exited.map(|_| true);
-    }
-    job.start_kill()?;
-    timeout(KILL_TIMEOUT, job.wait()).await.map_or(Ok(false), |exited| exited.map(|_| true))
 }
 
 fn code(status: ExitStatus) -> i32 {
