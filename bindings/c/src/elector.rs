@@ -1,5 +1,6 @@
 //! The elector, and the thread that runs its function.
 
+use std::cell::Cell;
 use std::ffi::{c_char, c_int, c_void};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -20,6 +21,11 @@ use crate::status::{TICKETING_CLIENT_CAPACITY, TICKETING_STALE_HANDLE, TICKETING
 
 /// What C code expects of a thread on Linux. Rust's default is 2 MiB.
 const STACK_BYTES: usize = 8 << 20;
+
+thread_local! {
+    /// The address of the elector that owns this thread. On Windows, `thread::current` panics while a thread exits.
+    static CURRENT: Cell<usize> = const { Cell::new(0) };
+}
 
 /// The work of a leader. It runs as a block on the elector's own thread, and may call blocking
 /// functions. Return when ticketing_should_stop is nonzero. After any return, the elector requests a
@@ -72,6 +78,7 @@ pub unsafe extern "C" fn ticketing_elector_start(
             if *own.thread() != Some(thread::current().id()) {
                 return;
             }
+            CURRENT.set(Arc::as_ptr(&own).addr());
             while !own.core.is_stopped() {
                 // The core logs a failed campaign, and backs off.
                 let _ = caught(|| {
@@ -158,7 +165,7 @@ pub extern "C" fn ticketing_elector_free(elector: ElectorHandle) -> c_int {
 
 fn join(elector: &Elector, timeout: Duration) -> Result<(), Failure> {
     let waited = elector.thread_exited.wait_timeout_while(elector.thread(), timeout, |running| {
-        running.is_some_and(|id| id != thread::current().id())
+        running.is_some() && CURRENT.try_with(Cell::get) != Ok(ptr::from_ref(elector).addr())
     });
     if waited.unwrap_or_else(PoisonError::into_inner).1.timed_out() {
         let message = "the elector has not stopped yet; its lease is renewed until its function returns";

@@ -5,12 +5,13 @@ mod health;
 mod intake;
 mod tasks;
 
+use std::cell::Cell;
 use std::future::Future;
 use std::marker::PhantomData;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread::{self, JoinHandle, ThreadId};
+use std::thread::JoinHandle;
 
 use futures_util::FutureExt as _;
 use tokio::task::AbortHandle;
@@ -42,13 +43,17 @@ pub struct Embedded {
 
 #[derive(Debug)]
 pub(crate) struct BrokerThread {
-    id: ThreadId,
     thread: Mutex<Option<JoinHandle<()>>>,
     process: u32,
     health: Arc<Health>,
     /// The number of in-flight submissions.
     pub(crate) in_flight: Arc<AtomicUsize>,
     intake: Arc<Intake<Job>>,
+}
+
+thread_local! {
+    /// The address of a client thread's [`Health`]. Unlike `thread::current`, it is safe to read while a thread exits.
+    static CURRENT: Cell<usize> = const { Cell::new(0) };
 }
 
 /// A job to run on the client thread.
@@ -93,6 +98,7 @@ impl Embedded {
         let (shared, submissions, jobs) = (broker.shared(), Arc::clone(&in_flight), Arc::clone(&intake));
         let status = Arc::clone(&health);
         let main = move || {
+            CURRENT.set(Arc::as_ptr(&status).addr());
             let here = Here { tasks: Arc::default(), in_flight: submissions };
             if panic::catch_unwind(AssertUnwindSafe(|| runtime.run(run(&shared, &status, &here, &jobs))))
                 .is_err()
@@ -104,9 +110,8 @@ impl Embedded {
             }
         };
         let thread = background::spawn(main).map_err(Cause::NoThread)?;
-        let id = thread.thread().id();
         let (thread, process) = (Mutex::new(Some(thread)), std::process::id());
-        let thread = BrokerThread { id, thread, process, health, in_flight, intake };
+        let thread = BrokerThread { thread, process, health, in_flight, intake };
         Ok(Self { broker, thread: Arc::new(thread) })
     }
 
@@ -163,7 +168,7 @@ impl Embedded {
     /// on the client.
     #[must_use]
     pub fn is_own_thread(&self) -> bool {
-        thread::current().id() == self.thread.id
+        CURRENT.try_with(Cell::get) == Ok(Arc::as_ptr(&self.thread.health).addr())
     }
 
     /// Whether this process is a fork of the one that started the client.
@@ -194,8 +199,7 @@ impl Embedded {
         // awaited, because this must also work while the calling thread is exiting.
         let mut thread = self.thread.thread.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(thread) = thread.take() {
-            // If the thread panicked, it has still exited.
-            let _ = thread.join();
+            background::join(thread);
         }
     }
 }

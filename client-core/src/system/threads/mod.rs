@@ -219,9 +219,10 @@ mod tests {
                     for _ in 0..THREADS {
                         let (sender, step) = (sender.clone(), &step);
                         scope.spawn(move || {
+                            let parker = Parker::current();
                             for next in 1..=3 {
-                                sender.send(Parker::current()).unwrap();
-                                Parker::current().sleep_until(|| step.load(Ordering::Acquire) >= next);
+                                sender.send(parker.clone()).unwrap();
+                                parker.sleep_until(|| step.load(Ordering::Acquire) >= next);
                             }
                         });
                     }

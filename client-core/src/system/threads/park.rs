@@ -1,21 +1,22 @@
 //! Portable thread parking, which wakes one thread at a time.
+//!
+//! `thread::current`, which `thread::park` needs, panics in a C++ `thread_local` destructor on Windows.
 
-use std::thread::{self, Thread};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
 /// Identifies a parked thread.
 #[derive(Clone, Debug)]
-pub(super) struct Parker(Thread);
+pub(super) struct Parker(Arc<(Mutex<()>, Condvar)>);
 
 impl Parker {
     pub(super) fn current() -> Self {
-        Self(thread::current())
+        Self(Arc::default())
     }
 
     /// Blocks until `is_ready` returns true.
     pub(super) fn sleep_until(&self, is_ready: impl Fn() -> bool) {
-        while !is_ready() {
-            thread::park();
-        }
+        let (mutex, woken) = &*self.0;
+        drop(woken.wait_while(mutex.lock().unwrap_or_else(PoisonError::into_inner), |()| !is_ready()));
     }
 
     /// Adds this parker to a wake list.
@@ -25,6 +26,9 @@ impl Parker {
 
     /// Wakes the thread so that it rechecks its condition.
     pub(super) fn wake(&self) {
-        self.0.unpark();
+        let (mutex, woken) = &*self.0;
+        // The thread may be between its check and its wait.
+        drop(mutex.lock());
+        woken.notify_one();
     }
 }
