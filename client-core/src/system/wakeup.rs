@@ -49,6 +49,8 @@ mod sockets {
     use std::io::{Read as _, Write as _};
     use std::net::{Ipv4Addr, TcpListener, TcpStream};
     use std::os::windows::io::AsRawSocket as _;
+    use std::thread;
+    use std::time::Duration;
 
     use super::io;
 
@@ -89,7 +91,15 @@ mod sockets {
 
         pub(crate) fn clear(&self) {
             let mut bytes = [0; 64];
-            while (&self.reader).read(&mut bytes).is_ok_and(|count| count == bytes.len()) {}
+            loop {
+                match (&self.reader).read(&mut bytes) {
+                    Ok(count) if count == bytes.len() => {}
+                    Ok(1..) => return,
+                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
+                    // A firewall or VPN has closed the connection, so it stays readable. The caller must not spin.
+                    Ok(0) | Err(_) => return thread::sleep(Duration::from_millis(1)),
+                }
+            }
         }
     }
 }
