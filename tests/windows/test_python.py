@@ -69,10 +69,21 @@ class WindowsTest(unittest.TestCase):
         self.assert_released("k")
 
     def test_ctrl_c_interrupts_a_wait(self) -> None:
+        is_leading, timed_out = threading.Event(), ticketing.StopEvent()
+        timeout = threading.Timer(TIMEOUT_SECS, timed_out.set)
+        timeout.start()
+        self.addCleanup(timeout.cancel)
+        self.addCleanup(timed_out.set)
+        elector = self.broker.elector("e", "v", lambda _: (is_leading.set(), timed_out.wait()))
+        elector.start()
+        self.assertTrue(is_leading.wait(TIMEOUT_SECS))
         with self.broker.lock("k", lease=250), ticketing.connect(self.server.address) as other:
-            with self.assertRaises(KeyboardInterrupt):
-                threading.Timer(0.5, signal.raise_signal, [signal.SIGINT]).start()
-                other.acquire_sync("k", wait=TIMEOUT_SECS)
+            for wait in (lambda: other.acquire_sync("k", wait=TIMEOUT_SECS), elector.stop_sync, timed_out.wait):
+                with self.subTest(wait.__name__):
+                    with self.assertRaises(KeyboardInterrupt):
+                        threading.Timer(0.5, signal.raise_signal, [signal.SIGINT]).start()
+                        wait()
+                    self.assertFalse(timed_out.is_set())
 
     def test_a_callback_reports_a_loss(self) -> None:
         lost = threading.Event()

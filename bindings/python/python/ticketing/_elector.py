@@ -16,6 +16,7 @@ from ._canceller import Canceller
 from ._election import Leadership
 from ._errors import TicketClientCapacity, TicketError, TicketTimeout
 from ._greenlets import forward_exit, is_spawned_by, patched_gevent, running_hub, start_thread
+from ._interruptible import interruptibly
 from ._log import logger
 from ._loop import loop_mailbox, running_loop
 from ._misuse import is_generator_function, result_checker
@@ -46,7 +47,7 @@ class Elector:
     >>> def schedule(leadership: "Leadership") -> None:
     ...     while not leadership.wait_for_stop_sync(timeout=1):
     ...         print("start the due jobs with the token", leadership.token)
-    >>> def serve(broker: "TicketBroker", shutdown: "threading.Event") -> None:
+    >>> def serve(broker: "TicketBroker", shutdown: "StopEvent") -> None:
     ...     with broker.elector("scheduler", "10.0.0.5:8080", schedule):
     ...         shutdown.wait()
     """
@@ -262,7 +263,7 @@ class Elector:
             return
         if self._task and self._task.get_loop() is running_loop():
             raise RuntimeError(f"waiting for {self!r} would block its event loop: use `await stop()` or `async with`")
-        if concurrent.futures.wait([self._activity], timeout_secs).not_done:
+        if not interruptibly(lambda secs: not concurrent.futures.wait([self._activity], secs).not_done, timeout_secs):
             raise self._timeout_error()
 
     def _timeout_error(self) -> TicketTimeout:

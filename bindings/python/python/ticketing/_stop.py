@@ -12,6 +12,7 @@ from typing import Any
 
 from ._calls import run, submit_sync, wait
 from ._holding import TicketBase
+from ._interruptible import interruptibly
 from ._ticketing import Call, Request
 
 
@@ -44,6 +45,10 @@ class StopEvent(threading.Event):
         for reference in self._tickets.valuerefs():
             if (ticket := reference()) is not None:
                 ticket._request_stop()
+
+    def wait(self, timeout: float | None = None) -> bool:
+        """Like `threading.Event.wait`, but signal handlers also run on Windows."""
+        return interruptibly(super().wait, timeout)
 
     async def _run(self, create: Callable[[], Request]) -> Any:
         if not self.is_set():
