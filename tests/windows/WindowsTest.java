@@ -16,7 +16,9 @@ class WindowsTest {
     private static final String DIRECTORY = "Zoë 1";
 
     public static void main(String[] args) {
-        System.setProperty("ticketing.native.directory", Path.of(args[0], DIRECTORY).toString());
+        if (args.length > 0) {
+            System.setProperty("ticketing.native.directory", Path.of(args[0], DIRECTORY).toString());
+        }
         NativeLibrary.ensureLoaded();
     }
 
@@ -34,12 +36,26 @@ class WindowsTest {
         assertEquals(List.of(unrelated), earlier.stream().filter(Files::exists).toList());
     }
 
-    private static void load(Path parent) throws Exception {
+    @Test
+    void theTemporaryDirectoryCanHaveAnyName(@TempDir Path parent) throws Exception {
+        ProcessBuilder jvm = jvm();
+        jvm.environment().put("TMP", Files.createDirectory(parent.resolve("票")).toString());
+        run(jvm);
+    }
+
+    private static ProcessBuilder jvm() {
         String java = Support.JAVA_HOME.resolve("bin/java").toString();
-        String classes = System.getProperty("java.class.path");
-        Process process = new ProcessBuilder(java, "-cp", classes, WindowsTest.class.getName(), parent.toString())
-                .redirectErrorStream(true)
-                .start();
+        return new ProcessBuilder(java, "-cp", System.getProperty("java.class.path"), WindowsTest.class.getName());
+    }
+
+    private static void load(Path parent) throws Exception {
+        ProcessBuilder jvm = jvm();
+        jvm.command().add(parent.toString());
+        run(jvm);
+    }
+
+    private static void run(ProcessBuilder jvm) throws Exception {
+        Process process = jvm.redirectErrorStream(true).start();
         String output = new String(process.getInputStream().readAllBytes());
         assertEquals(0, process.waitFor(), output);
     }

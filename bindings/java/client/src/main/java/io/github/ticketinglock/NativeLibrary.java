@@ -2,6 +2,7 @@ package io.github.ticketinglock;
 
 import java.io.File;
 import java.io.FileInputStream;
+import java.io.FileNotFoundException;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.OutputStream;
@@ -46,7 +47,7 @@ final class NativeLibrary {
         } catch (IOException | InvalidPathException | UnsatisfiedLinkError cause) {
             String message = "cannot load the Ticketing native library (" + cause + "). Set -D" + LIBRARY_PROPERTY
                     + " to a library that was built for this version, platform and C library";
-            if (library == null) {
+            if (library == null && !(cause instanceof FileNotFoundException)) {
                 // On Windows, the JVM converts the path of a library to the system's code page.
                 String condition = File.separatorChar == '/' ? "is not mounted noexec" : "has an ASCII name";
                 message += ", or set -D" + DIRECTORY_PROPERTY + " to a writable directory that " + condition;
@@ -74,10 +75,24 @@ final class NativeLibrary {
         // A jar that was built from source has one library, without a suffix.
         String musl = platform + "-musl/" + file;
         String resource = NativeLibrary.class.getResource(musl) != null && usesMusl() ? musl : platform + "/" + file;
-        Path directory = Path.of(System.getProperty(DIRECTORY_PROPERTY, System.getProperty("java.io.tmpdir")));
+        String configured = System.getProperty(DIRECTORY_PROPERTY);
+        String directory = configured != null ? configured : System.getProperty("java.io.tmpdir");
+        try {
+            loadCopy(resource, file, Path.of(directory));
+        } catch (UnsatisfiedLinkError error) {
+            // The temporary directory contains the user's name, which may be outside the system's code page.
+            String shared = system.equals("Windows") ? System.getenv("ProgramData") : null;
+            if (configured != null || shared == null || directory.chars().allMatch(it -> it < 128)) {
+                throw error;
+            }
+            loadCopy(resource, file, Path.of(shared));
+        }
+    }
+
+    private static void loadCopy(String resource, String file, Path directory) throws IOException {
         try (InputStream in = NativeLibrary.class.getResourceAsStream(resource)) {
             if (in == null) {
-                throw new UnsatisfiedLinkError("the jar does not contain " + resource);
+                throw new FileNotFoundException("the jar does not contain " + resource);
             }
             // The name is unique because only one class loader can load a file. Only this user can write to it.
             Path copy = Files.createTempFile(directory, null, "-" + file);
