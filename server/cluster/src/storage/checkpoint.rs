@@ -82,7 +82,10 @@ impl Checkpoint {
             TryLockError::WouldBlock => DataDirError::InUse(path.to_owned()),
             TryLockError::Error(error) => DataDirError::io(path, "lock")(error),
         })?;
-        rewrite(&mut file).and(file.unlock()).map_err(DataDirError::io(path, "rewrite"))?;
+        let rewritten = rewrite(&mut file);
+        // Wine reports an error although the file is unlocked. redb fails if it is still locked.
+        let _ = file.unlock();
+        rewritten.map_err(DataDirError::io(path, "rewrite"))?;
         let database = builder().open(path).map_err(|error| Problem::from(error).at(path, "open"))?;
         Ok(Self::of(database, path))
     }
