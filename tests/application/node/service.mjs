@@ -29,8 +29,8 @@ const shutdown = new AbortController();
 void repeat('stock', 1, shutdown.signal);
 void repeat('exports', 3, shutdown.signal);
 
-// The listener stays installed, so that a second SIGTERM does not interrupt the drain.
-await new Promise((resolve) => process.on('SIGTERM', resolve));
+// The listeners stay installed, so that a second signal does not interrupt the drain.
+await new Promise((resolve) => process.on('SIGTERM', resolve).on('SIGINT', resolve));
 shutdown.abort();
 // Signals the work, and renews its locks until it has finished or `drainTimeout` has elapsed.
 await broker.close();

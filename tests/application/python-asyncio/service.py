@@ -4,6 +4,7 @@ import asyncio
 import os
 import signal
 import sys
+import threading
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
@@ -44,7 +45,10 @@ async def lifespan(app: FastAPI) -> AsyncIterator[None]:
 
 
 def exit_soon(*_: object) -> None:
-    signal.alarm(2)  # Python would wait forever for a hung thread.
+    # Python would wait forever for a hung thread.
+    timer = threading.Timer(2, os._exit, [1])
+    timer.daemon = True
+    timer.start()
     sys.exit(0)
 
 
@@ -52,5 +56,6 @@ app = FastAPI(lifespan=lifespan)
 
 if __name__ == "__main__":
     # uvicorn raises the signal again after its graceful shutdown.
-    signal.signal(signal.SIGTERM, exit_soon)
+    for number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(number, exit_soon)
     uvicorn.run(app, host="127.0.0.1", port=int(os.environ["PORT"]), timeout_graceful_shutdown=2)
