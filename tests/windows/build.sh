@@ -34,6 +34,8 @@ build_c() {
     cmake --log-level=error -B build -DCMAKE_SYSTEM_NAME=Windows -DCMAKE_C_COMPILER=$cc -DCMAKE_PREFIX_PATH="$prefix"
     cmake --build build
     cp build/{shared,static}.exe "$out"
+    # On another system, CMake rejects the package and names both.
+    { cmake -B native -DCMAKE_PREFIX_PATH="$prefix" 2>&1 || true; } | grep -F "for $target, not $(uname)" >/dev/null
 
     read -ra shared < <(PKG_CONFIG_PATH=$prefix/lib/pkgconfig pkg-config --cflags --libs ticketing)
     read -ra static < <(PKG_CONFIG_PATH=$prefix/lib/pkgconfig pkg-config --cflags --libs ticketing-static)
@@ -41,6 +43,7 @@ build_c() {
     $cc -o "$out/c-conformance.exe" -include "$root/tests/windows/getline.h" "$root/bindings/c/tests/conformance.c" \
         "${shared[@]}"
     $cc -o "$out/c-host.exe" "$root/tests/windows/host.c"
+    $cc -o "$out/c-thread-exit.exe" "$root/tests/windows/thread_exit.c" "${shared[@]}"
     $cc -o "$out/c-plugin.dll" -shared "$root/tests/windows/plugin.c" "${static[@]}"
 }
 
@@ -65,6 +68,7 @@ build_jvm() {
         src/main/java
     cp -r "$java/java/faults" src/main/java
     cp "$kotlin"/io/github/ticketinglock/coroutines/{Elections,Hold,Locks}Test.kt src/main/kotlin
+    cp "$root"/bindings/java/kotlin/src/conformance/*.kt src/main/kotlin
     # Maven would prefer an earlier build of this version in its cache.
     local cache=${CARGO_TARGET_DIR:-$root/target}/dist/maven-cache
     rm -rf "$cache/io/github/ticketing-lock" "$out/jvm"

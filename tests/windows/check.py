@@ -30,12 +30,12 @@ TARGET = "x86_64-pc-windows-gnu"
 #: The client's name on PyPI and npm.
 NAME = os.environ.pop("TICKETING_PACKAGE_NAME", "") or "ticketing"
 
-#: The conformance runners of each language. Kotlin has none: it adds coroutines to the Java client.
+#: The conformance runners of each language.
 RUNNERS = {
     "python": ["python", "python-blocking"],
     "node": ["node"],
     "java": ["java"],
-    "kotlin": [],
+    "kotlin": ["kotlin"],
     "c": ["c", "c-blocking", "c-queue"],
     "go": ["go"],
 }
@@ -96,6 +96,7 @@ class Check:
         install = ["install", "--no-compile", "--no-index", "--find-links", self.dist, f"{NAME}[server]"]
         run(sys.executable, "-m", "pip", "--python", python, *install, cwd=project)
         run(python, HERE / "test_python.py", cwd=project)
+        run(python, HERE / "test_programs.py", cwd=project)
         shutil.copy(ROOT / "bindings/python/tests/conformance.py", project)
         program = """if True:
             import conformance, pathlib, sys
@@ -119,10 +120,10 @@ class Check:
         run(find("node"), tests / "conformance.test.mjs", cwd=project, TICKETING_BUILT=self.bin)
 
     def java(self, _: Path) -> None:
-        self.junit(r"io\.github\.ticketinglock\.\w+Test")
+        self.junit(r"io\.github\.ticketinglock\.(?!Kotlin)\w+Test")
 
     def kotlin(self, _: Path) -> None:
-        self.junit(r"io\.github\.ticketinglock\.coroutines\.\w+Test")
+        self.junit(r"io\.github\.ticketinglock\.(coroutines\.|Kotlin)\w+Test")
 
     def junit(self, classes: str) -> None:
         # By default, the JVM does not escape the quotes in the name of a case.
@@ -149,6 +150,8 @@ class Check:
                 expect("stopped", output("c-host.exe", end))
             self.extract(f"libticketing-*-{TARGET}.zip", "ticketing-1.dll")
             expect("acquired, token", output("shared.exe"))
+            for opener in ("own", "main"):
+                expect("stopped", output("c-thread-exit.exe", opener))
 
         listed = run(self.scripted, "list", SCENARIOS, cwd=project, capture=True).splitlines()
         cases = [case for case in listed if os.environ.get("CONFORMANCE_ONLY", "") in case]
@@ -197,8 +200,7 @@ def main(dist: str, programs: str, *languages: str) -> int:
             project.mkdir()
             try:
                 getattr(check, language)(project)
-                if RUNNERS[language]:
-                    check.report(RUNNERS[language])
+                check.report(RUNNERS[language])
             except (OSError, RuntimeError, subprocess.SubprocessError):
                 traceback.print_exc()
                 failed.append(language)

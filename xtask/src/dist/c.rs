@@ -73,12 +73,32 @@ pub(super) fn package(native: &Native, dist: &Path) -> Result<()> {
                     &format!("IMPLIB \"{libdir}/{}", windows::IMPORT_LIBRARY),
                 );
         }
+        if file.ends_with("-version.cmake") {
+            text += &platform_check(target);
+        }
         files::write(&lib.join(directory).join(file), &text)?;
     }
     if target.system == System::Windows {
         return windows::zip(&prefix, dist);
     }
     files::archive(&prefix, dist, &name(target))
+}
+
+/// Makes CMake reject the package on another system or a 32-bit one, before the linker fails obscurely.
+fn platform_check(target: Target) -> String {
+    let system = match target.system {
+        System::Glibc | System::Musl => "Linux",
+        System::MacOs => "Darwin",
+        System::Windows => "Windows",
+    };
+    r#"
+if((CMAKE_SYSTEM_NAME AND NOT CMAKE_SYSTEM_NAME STREQUAL "@SYSTEM@") OR CMAKE_SIZEOF_VOID_P EQUAL 4)
+  string(APPEND PACKAGE_VERSION " (for @TRIPLE@, not ${CMAKE_SYSTEM_NAME} with ${CMAKE_SIZEOF_VOID_P}-byte pointers)")
+  set(PACKAGE_VERSION_UNSUITABLE TRUE)
+endif()
+"#
+    .replace("@SYSTEM@", system)
+    .replace("@TRIPLE@", target.triple)
 }
 
 pub(super) fn check(consumer: &Consumer, dist: &Path) -> Result<()> {
