@@ -19,7 +19,8 @@ function find(program) {
   }
   throw new Error(
     `ticketing-server ${version} has no ${program} binary for ${process.platform} on ${process.arch}. The binary is in an optional ` +
-      `dependency (${platforms.join(', ')}): install on the target platform, without --omit=optional`,
+      `dependency (${platforms.join(', ')}): install on the target platform, without --omit=optional. ` +
+      "With tarballs, install the platform's tarball too",
   );
 }
 

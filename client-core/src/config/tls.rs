@@ -93,6 +93,10 @@ impl fmt::Display for Unverified {
             ),
             _ => match ticketing_inputs::unsupported_certificate(&self.0) {
                 Some(cause) => write!(f, "server certificate cannot be verified: {cause}"),
+                // Such as an error of the system's verifier, which rustls prints in debug format.
+                None if let CertificateError::Other(other) = problem => {
+                    write!(f, "server certificate cannot be verified ({other})")
+                }
                 None => write!(f, "server certificate cannot be verified ({problem})"),
             },
         }

@@ -112,6 +112,9 @@ pub(crate) fn describe_syntax_error(file: &str, at: usize) -> Option<String> {
         let value = value.trim_matches(is_typographic);
         return Some(format!("typographic quotes are not valid; use plain quotes: {name} = \"{value}\""));
     }
+    if value.contains('\\') && !value.starts_with('\'') {
+        return Some("a value with backslashes, such as a Windows path, needs single quotes".to_owned());
+    }
     let quoted = format!("{name} = \"{value}\"");
     let is_bare = !value.is_empty() && !value.contains(['"', '\'', '#']) && !value.starts_with(['[', '{']);
     if !is_bare || toml::from_str::<toml::Table>(&quoted).is_err() {

@@ -163,6 +163,8 @@ fn toml_syntax_errors_are_explained() {
     for (line, expected_text) in [
         ("listen = 127.0.0.1:5225", "string needs quotes: listen = \"127.0.0.1:5225\""),
         ("data-dir = /var/lib/ticketing", "string needs quotes: data-dir = \"/var/lib/ticketing\""),
+        (r#"data-dir = "C:\Users\zoe""#, "needs single quotes"),
+        (r"data-dir = C:\Users\zoe", "needs single quotes"),
         ("log-format = json", "string needs quotes: log-format = \"json\""),
         ("listen = “127.0.0.1:5225”", "use plain quotes: listen = \"127.0.0.1:5225\""),
         ("listen = „127.0.0.1:5225“", "use plain quotes: listen = \"127.0.0.1:5225\""),
