@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ctypes
 import os
+import shutil
 import subprocess
 import sys
 import sysconfig
@@ -35,7 +36,7 @@ WORKER = """if True:
 WRAPPER = """if True:
     import os, signal, subprocess, sys, time
     signal.signal(signal.SIGINT, lambda *_: os._exit(1))
-    subprocess.Popen(sys.argv[1:])
+    subprocess.Popen(sys.argv[1:], creationflags=subprocess.DETACHED_PROCESS if "REPEAT" in os.environ else 0)
     time.sleep(1000)"""
 
 #: Runs a command, and presses Ctrl-C in its console once the file in the last argument exists.
@@ -48,12 +49,15 @@ CONSOLE = """if True:
         time.sleep(0.1)
     time.sleep(0.5)
     os.kill(0, signal.CTRL_C_EVENT)
+    while "REPEAT" in os.environ and command.poll() is None:
+        os.kill(0, signal.CTRL_C_EVENT)
+        time.sleep(1)
     command.wait()"""
 
 
 class ProgramsTest(unittest.TestCase):
     def setUp(self) -> None:
-        self.directory = Path(self.enterContext(tempfile.TemporaryDirectory(prefix="Zoë 票 ")))
+        self.directory = Path(self.enterContext(tempfile.TemporaryDirectory(prefix="Zoë 票 ", ignore_cleanup_errors=True)))
         self.file = self.directory / "running"
         self.worker = [sys.executable, "-c", WORKER, str(self.file)]
 
@@ -87,10 +91,30 @@ class ProgramsTest(unittest.TestCase):
     def test_a_healthy_command_outlives_its_first_lease(self) -> None:
         subprocess.run([*self.hold("--lease", "4"), sys.executable, "-c", "import time; time.sleep(6)"], check=True)
 
-    def test_ctrl_c_lets_the_children_of_a_wrapper_drain(self) -> None:
+    def press_ctrl_c(self, **variables: str) -> bytes:
         command = [sys.executable, "-c", CONSOLE, *self.hold(), sys.executable, "-c", WRAPPER, *self.worker]
         options = {"stdin": subprocess.DEVNULL, "creationflags": subprocess.CREATE_NO_WINDOW}
-        self.assertIn(b"drained", subprocess.check_output(command, timeout=TIMEOUT_SECS, **options))
+        return subprocess.check_output(command, timeout=TIMEOUT_SECS, env=os.environ | variables, **options)
+
+    def test_ctrl_c_lets_the_children_of_a_wrapper_drain(self) -> None:
+        self.assertIn(b"drained", self.press_ctrl_c())
+
+    def test_another_ctrl_c_ends_the_drain_of_a_detached_process(self) -> None:
+        self.press_ctrl_c(REPEAT="1")
+        self.assert_no_overlap()
+
+    def test_an_elector_restarts_its_command_after_an_upgrade(self) -> None:
+        cli = Path(shutil.copy(CLI, self.directory))
+        server = self.enterContext(Server())
+        command = [sys.executable, "-c", "print('term')"]
+        elect = [cli, "elect", "k", "--value", "v", "--restart", "--server", server.address, "--", *command]
+        with subprocess.Popen(elect, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE) as elector:
+            try:
+                elector.stdout.readline()
+                cli.rename(cli.with_suffix(".old"))
+                self.assertEqual([elector.stdout.readline().strip() for _ in range(2)], [b"term"] * 2)
+            finally:
+                elector.kill()
 
     def test_the_case_of_a_variable_does_not_matter(self) -> None:
         command = [*self.hold("--wait", "1"), "cmd", "/c", "exit"]

@@ -10,9 +10,9 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 use std::{env, thread};
 
-use futures_util::FutureExt as _;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::{ChildStdin, Command};
+use tokio::time::timeout;
 use windows_link::link;
 
 use crate::output::exit::Exit;
@@ -27,6 +27,9 @@ pub(crate) const ARGUMENT: &str = "__guard";
 /// The time to read the deadlines that queued up while the guard itself was delayed.
 const CATCH_UP_TIME: Duration = Duration::from_millis(10);
 
+/// A write blocks once a suspended guard's pipe is full.
+const SEND_TIMEOUT: Duration = Duration::from_millis(250);
+
 /// Without a console, the guard receives no Ctrl-C.
 const DETACHED_PROCESS: u32 = 8;
 const PROCESS_TERMINATE: u32 = 1;
@@ -36,6 +39,9 @@ const PROCESS_TERMINATE: u32 = 1;
 pub(crate) struct Deadline(u64);
 
 impl Deadline {
+    /// Disarms the guard.
+    pub(crate) const NEVER: Self = Self(u64::MAX);
+
     /// The deadline `left` from now. The clock is read first, so that a pause between the two reads
     /// cannot make the deadline later.
     pub(crate) fn after(left: impl FnOnce() -> Duration) -> Self {
@@ -62,20 +68,21 @@ impl Guard {
         Ok(Self(process.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?))
     }
 
-    /// Sends the first deadline.
-    pub(crate) async fn arm(&mut self, Deadline(deadline): Deadline) -> io::Result<()> {
-        self.0.write_all(&deadline.to_le_bytes()).await?;
-        self.0.flush().await
+    /// Replaces the deadline, and a guard that has been killed or suspended.
+    pub(crate) async fn set(&mut self, deadline: Deadline) -> io::Result<()> {
+        if self.send(deadline).await.is_err() {
+            *self = Self::start()?;
+            self.send(deadline).await?;
+        }
+        Ok(())
     }
 
-    /// Sends a deadline without waiting, and replaces a guard that has been killed. A failure is left for the next
-    /// call, because the supervisor still enforces the lease.
-    pub(crate) fn maintain(&mut self, Deadline(deadline): Deadline) {
-        if let Some(Err(_)) = self.0.write_all(&deadline.to_le_bytes()).now_or_never()
-            && let Ok(replacement) = Self::start()
-        {
-            *self = replacement;
-        }
+    async fn send(&mut self, Deadline(deadline): Deadline) -> io::Result<()> {
+        let send = async {
+            self.0.write_all(&deadline.to_le_bytes()).await?;
+            self.0.flush().await
+        };
+        timeout(SEND_TIMEOUT, send).await?
     }
 }
 

@@ -30,17 +30,19 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The Windows error for a file that is not an executable.
 const ERROR_BAD_EXE_FORMAT: i32 = 193;
 
-/// The console event handlers, which must exist before the command starts.
+/// The console event handlers and the guard, which must exist before the command starts.
 #[derive(Debug)]
 pub(crate) struct Supervisor {
     signals: Signals,
+    /// One for all commands, because an upgrade can rename this program's file.
+    guard: Guard,
 }
 
 impl Supervisor {
     pub(crate) fn start() -> Result<Self, Failure> {
         let signals = Signals::install()
             .map_err(|error| Failure::system("cannot install console event handlers", error))?;
-        Ok(Self { signals })
+        Ok(Self { signals, guard: Guard::start().map_err(guard_error)? })
     }
 
     /// Prepares to run another command. Each has its own job, so no state remains.
@@ -59,22 +61,27 @@ impl Supervisor {
         command: Command,
         lease: &CommandLease,
     ) -> Result<CommandOutcome, Failure> {
-        let guard_error = |error| Failure::system("cannot start the guard process", error);
-        let mut guard = Guard::start().map_err(guard_error)?;
         let deadline = Deadline::after(|| lease.until_guard());
         if lease.until_term().is_zero() {
             return Ok(CommandOutcome::Lost);
         }
-        guard.arm(deadline).await.map_err(guard_error)?;
-        let mut command = CommandWrap::from(tokio::process::Command::from(command));
-        let mut job =
-            command.wrap(KillOnDrop).wrap(JobObject).spawn().map_err(|error| spawn_error(&error))?;
-        let status = self.wait(&mut *job, lease, &mut guard).await;
+        let spawned = self.guard.set(deadline).await.map_err(guard_error).and_then(|()| {
+            let mut command = CommandWrap::from(tokio::process::Command::from(command));
+            command.wrap(KillOnDrop).wrap(JobObject).spawn().map_err(|error| spawn_error(&error))
+        });
+        let mut job = match spawned {
+            Ok(job) => job,
+            Err(failure) => {
+                let _ = self.guard.set(Deadline::NEVER).await;
+                return Err(failure);
+            }
+        };
+        let status = self.wait(&mut *job, lease).await;
         // The kill comes first, because a full pipe or a selection in the console blocks a write to stderr.
         if job.start_kill().is_err() {
             return Ok(CommandOutcome::Alive);
         }
-        drop(guard);
+        let _ = self.guard.set(Deadline::NEVER).await;
         if matches!(status, Ok(None)) {
             output::note(&format!(
                 "cannot hold {} any longer; terminating the command",
@@ -95,7 +102,6 @@ impl Supervisor {
         &mut self,
         job: &mut dyn ChildWrapper,
         lease: &CommandLease,
-        guard: &mut Guard,
     ) -> io::Result<Option<ExitStatus>> {
         let mut exited: Option<(ExitStatus, Instant)> = None;
         loop {
@@ -110,7 +116,9 @@ impl Supervisor {
             if left.is_zero() {
                 return Ok(finished.map(|(status, _)| status));
             }
-            guard.maintain(deadline);
+            // After a failure, this loop still enforces the lease, and tries again.
+            let _ = self.guard.set(deadline).await;
+            let draining = exited.filter(|_| finished.is_none());
             let next = if exited.is_some() { job.wait() } else { job.inner_mut().wait() };
             tokio::select! {
                 status = next => {
@@ -119,9 +127,13 @@ impl Supervisor {
                     }
                     exited = Some((status?, Instant::now()));
                 }
-                // The command receives the same event and decides how to react.
-                _ = self.signals.next_termination() => {}
-                () = lease.sleep(left.min(POLL_INTERVAL)) => {}
+                // The command receives the same event and decides how to react. A detached process does not.
+                _ = self.signals.next_termination() => {
+                    if let Some((status, _)) = draining {
+                        return Ok(Some(status));
+                    }
+                }
+                () = lease.sleep(left.min(lease.until_term()).min(POLL_INTERVAL)) => {}
             }
         }
     }
@@ -146,6 +158,10 @@ fn spawn_error(error: &io::Error) -> Failure {
         Exit::System
     };
     Failure::new(exit, format!("cannot start the command: {error}"))
+}
+
+fn guard_error(error: io::Error) -> Failure {
+    Failure::system("cannot start the guard process", error)
 }
 
 fn supervision_error(error: io::Error) -> Failure {
