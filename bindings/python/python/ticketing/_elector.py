@@ -263,7 +263,11 @@ class Elector:
             return
         if self._task and self._task.get_loop() is running_loop():
             raise RuntimeError(f"waiting for {self!r} would block its event loop: use `await stop()` or `async with`")
-        if not interruptibly(lambda secs: not concurrent.futures.wait([self._activity], secs).not_done, timeout_secs):
+
+        def join(secs: float | None) -> bool:
+            return not concurrent.futures.wait([self._activity], secs).not_done
+
+        if not interruptibly(join, self._activity.done, timeout_secs):
             raise self._timeout_error()
 
     def _timeout_error(self) -> TicketTimeout:

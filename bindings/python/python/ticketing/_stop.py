@@ -48,7 +48,7 @@ class StopEvent(threading.Event):
 
     def wait(self, timeout: float | None = None) -> bool:
         """Like `threading.Event.wait`, but signal handlers also run on Windows."""
-        return interruptibly(super().wait, timeout)
+        return interruptibly(super().wait, self.is_set, timeout)
 
     async def _run(self, create: Callable[[], Request]) -> Any:
         if not self.is_set():
