@@ -2,12 +2,11 @@
 
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { appendFileSync, existsSync } from 'node:fs';
+import { createRequire } from 'node:module';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { CronJob } from 'cron';
-
-// NestJS passes no firing time, so record the second in which its scheduler fires. package.json must therefore name
-// the version of cron that @nestjs/schedule uses.
+// NestJS passes no firing time, so record the second in which its scheduler fires. It may have its own copy of cron.
+const { CronJob } = createRequire(import.meta.resolve('@nestjs/schedule'))('cron');
 const tick = new AsyncLocalStorage();
 const { fireOnTick } = CronJob.prototype;
 CronJob.prototype.fireOnTick = function () {
