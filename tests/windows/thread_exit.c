@@ -14,6 +14,7 @@ static void NTAPI on_thread_event(PVOID module, DWORD reason, PVOID reserved)
         OK(ticketing_release(ticket));
         OK(ticketing_broker_free(broker));
         puts("stopped");
+        fflush(stdout);
     }
 }
 

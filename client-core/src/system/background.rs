@@ -23,16 +23,12 @@ pub(crate) fn spawn(main: impl FnOnce() + Send + 'static) -> io::Result<JoinHand
     without_signals(|| thread::Builder::new().name("ticketing".to_owned()).spawn(main))
 }
 
-/// Waits until the thread's function has returned or panicked.
+/// Waits for the thread to exit, even with a panic.
 pub(crate) fn join(thread: JoinHandle<()>) {
-    // A thread needs the loader lock to exit, and a caller in a C++ `thread_local` destructor holds that lock.
     #[cfg(windows)]
-    while !thread.is_finished() && !super::windows::is_exiting() {
-        thread::sleep(std::time::Duration::from_millis(1));
-    }
-    if !cfg!(windows) {
-        let _ = thread.join();
-    }
+    super::windows::join(thread);
+    #[cfg(not(windows))]
+    let _ = thread.join();
 }
 
 /// Runs a blocking call on a new thread. Tokio's `spawn_blocking` would panic at the process limit.

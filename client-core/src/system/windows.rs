@@ -3,13 +3,15 @@
 #![allow(unsafe_code, reason = "they have no safe wrappers")]
 
 use std::ffi::c_void;
-use std::os::windows::io::AsRawSocket;
+use std::os::windows::io::{AsRawHandle as _, AsRawSocket};
 use std::ptr;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
 
 use windows_link::link;
 
 link!("kernel32.dll" "system" fn GetModuleHandleExW(flags: u32, name: *const u16, module: *mut *mut c_void) -> i32);
+link!("kernel32.dll" "system" fn WaitForSingleObject(handle: *mut c_void, millis: u32) -> u32);
 link!("ntdll.dll" "system" fn RtlDllShutdownInProgress() -> u8);
 link!("ws2_32.dll" "system" fn WSAIoctl(
     socket: usize,
@@ -43,6 +45,22 @@ pub(crate) fn pin_library() {
 pub(crate) fn is_exiting() -> bool {
     // SAFETY: the function has no preconditions.
     unsafe { RtlDllShutdownInProgress() != 0 }
+}
+
+/// Waits for the thread's function to return, and then briefly for its exit. The exit needs the loader lock, which a
+/// caller in a C++ `thread_local` destructor holds. A process that exits during it can lose its buffered output.
+#[allow(clippy::needless_pass_by_value, reason = "like `JoinHandle::join`")]
+pub(crate) fn join(thread: JoinHandle<()>) {
+    const EXIT_MILLIS: u32 = 250;
+    const WAIT_TIMEOUT: u32 = 258;
+    loop {
+        let was_finished = thread.is_finished();
+        // SAFETY: the handle is open.
+        if unsafe { WaitForSingleObject(thread.as_raw_handle(), EXIT_MILLIS) } != WAIT_TIMEOUT || was_finished
+        {
+            return;
+        }
+    }
 }
 
 /// Makes a connection to a closed port fail immediately. By default, Windows retries for two seconds, which would
