@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::Result;
 
 use super::cell::{Age, Cell, Runtime, declared, parse_release};
-use crate::{go, paths};
+use crate::{cargo, go, paths};
 
 pub(super) const RUNTIME: Runtime = Runtime {
     // The same toolchain as `go`, without conda's C compilers.
@@ -15,6 +15,9 @@ pub(super) const RUNTIME: Runtime = Runtime {
     oldest: ("bindings/go/go.mod", "\ngo "),
     require: go::require,
 };
+
+/// Selects the latest release of each direct dependency. `go get -u` would also look up the unpublished SDK.
+const NEWEST: &str = "{{if not (or .Main .Indirect .Replace)}}{{.Path}}@latest{{end}}";
 
 pub(super) fn test(cell: &Cell) -> Result<()> {
     let sdk = if cell.is_default { Ok(()) } else { test_sdk(cell) };
@@ -35,7 +38,9 @@ fn test_adapter(cell: &Cell, module: &str) -> Result<()> {
     let copy = cell.copy(module)?.join("go.mod");
     let modfile = format!("-modfile={}", copy.display());
     if cell.age == Age::Newest {
-        run(cell, &mut go::command(module, &["get", &modfile, "-u", "-t", "./..."])?)?;
+        let mut list = go::command(module, &["list", &modfile, "-m", "-f", NEWEST, "all"])?;
+        let newest = String::from_utf8(cargo::output(activate(cell, &mut list)?)?)?;
+        run(cell, go::command(module, &["get", &modfile])?.args(newest.split_whitespace()))?;
     }
     if cell.is_default && fs::read(copy)? == fs::read(paths::root().join(manifest))? {
         return Ok(());
@@ -44,8 +49,12 @@ fn test_adapter(cell: &Cell, module: &str) -> Result<()> {
 }
 
 fn run(cell: &Cell, command: &mut Command) -> Result<()> {
+    cargo::run(activate(cell, command)?)
+}
+
+fn activate<'a>(cell: &Cell, command: &'a mut Command) -> Result<&'a mut Command> {
     // `local` keeps Go from switching to another release.
-    cell.run(
+    cell.activate(
         command.envs([("CGO_ENABLED", "1"), ("CC", "gcc"), ("GOTOOLCHAIN", "local")]).env_remove("GOROOT"),
     )
 }
