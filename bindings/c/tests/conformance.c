@@ -363,8 +363,8 @@ static void *wait_for_elector(void *argument)
 static void spawn(void *(*run)(void *), call *of)
 {
     pthread_t thread;
+    /* Not detached: with MinGW's pthreads, detaching a thread as it exits can corrupt the next one. */
     CHECK(pthread_create(&thread, NULL, run, of) == 0);
-    pthread_detach(thread);
 }
 
 /* Starts a call with a callback, or on a thread if it has no such form. */
