@@ -132,9 +132,9 @@ async fn a_wait_that_expires_during_a_failover_is_verified() {
             let (mut next, owner) = fail_over(&server, peer, millis(850), millis(150)).await;
             assert_eq!(next.next().await, Request::Verify { owner, key: "k".into() });
             if is_granted {
-                next.grant(owner, 7, 30_000, "k").await
+                next.grant(owner, 7, 30_000, "k").await;
             } else {
-                next.busy(owner, "k").await
+                next.busy(owner, "k").await;
             }
             next
         };
