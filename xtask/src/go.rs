@@ -39,6 +39,13 @@ const REAL_TIME_TESTS: [(&str, &str); 3] = [
     ("bindings/go/internal/conformance", "conformance.test"),
 ];
 
+/// The tests that build programs outside the clone.
+const INSTALLATION_TESTS: [&str; 3] = ["test", "-count=1", "./internal/installation"];
+
+/// Each of these compiles and links the SDK again, so only `test --all` runs them.
+const SLOW_INSTALLATION_TESTS: &str =
+    "TestRelease|TestLibraryOfAnotherVersion|TestInstallation/(tarball|git|missing_library)";
+
 /// Fails unless a supported Go and the tools for cgo are installed.
 pub(crate) fn require() -> Result<()> {
     let required = format!("requires Go {}.{} or newer", MIN_VERSION.0, MIN_VERSION.1);
@@ -88,15 +95,16 @@ pub(crate) fn sdk_tests(directory: &Path) -> Result<Vec<Command>> {
     REAL_TIME_TESTS.into_iter().map(tests).collect()
 }
 
-/// Runs the linters, and the tests that build programs outside the clone.
+/// Runs the linters, and installs the SDK from a clone.
 pub(crate) fn check() -> Result<()> {
     [SDK, "tests/application/go", "tests/lifecycle/go"].into_iter().chain(ADAPTERS).try_for_each(lint)?;
-    cargo::run(&mut command(SDK, &["test", "-count=1", "./internal/installation"])?)
+    cargo::run(command(SDK, &INSTALLATION_TESTS)?.args(["-skip", SLOW_INSTALLATION_TESTS]))
 }
 
-/// Lints the remaining modules, and tests the integrations.
+/// Lints the remaining modules, and tests the integrations and the other ways to install the SDK.
 pub(crate) fn test_integrations() -> Result<()> {
     OTHER_MODULES.into_iter().chain([LINEARIZABILITY]).try_for_each(lint)?;
+    cargo::run(command(SDK, &INSTALLATION_TESTS)?.args(["-run", SLOW_INSTALLATION_TESTS]))?;
     ADAPTERS
         .into_iter()
         .chain([LINEARIZABILITY])

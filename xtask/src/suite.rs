@@ -32,9 +32,9 @@ pub(crate) enum Suite {
     ActiveRecord,
     /// Test the Go SDK.
     Go,
-    /// Lint and package the Go SDK.
+    /// Lint the Go SDK, and install it from a clone.
     GoStatic,
-    /// Test the Go integrations, and check a cluster with Porcupine.
+    /// Test the Go integrations and packages, and check a cluster with Porcupine.
     GoIntegrations,
     /// Test the Java and Kotlin SDKs.
     Java,
