@@ -20,6 +20,7 @@ use clap::parser::ValueSource;
 use clap::{
     ArgMatches, Args, CommandFactory as _, Error, FromArgMatches as _, Parser, Subcommand, ValueEnum,
 };
+use git_version::git_version;
 
 pub(crate) use crate::args::election::{Elect, Leader};
 pub(crate) use crate::args::hints::with_hints;
@@ -31,13 +32,17 @@ pub(crate) use crate::args::operator::{
 };
 use crate::output::exit;
 
-/// The version, and the commit if the source is a Git checkout.
-const VERSION: &str = git_version::git_version!(
-    args = ["--always", "--abbrev=8", "--exclude=*"],
-    prefix = concat!(env!("CARGO_PKG_VERSION"), " ("),
-    suffix = ")",
-    fallback = env!("CARGO_PKG_VERSION")
-);
+/// The version, and the commit if Git tracks this crate. An extracted archive can be inside an unrelated repository.
+const VERSION: &str = if git_version!(args = ["--always", "HEAD:./Cargo.toml"], fallback = "").is_empty() {
+    env!("CARGO_PKG_VERSION")
+} else {
+    git_version!(
+        args = ["--always", "--abbrev=8", "--exclude=*"],
+        prefix = concat!(env!("CARGO_PKG_VERSION"), " ("),
+        suffix = ")",
+        fallback = ""
+    )
+};
 
 /// Distributed FIFO locks with fencing tokens.
 ///

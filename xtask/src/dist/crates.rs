@@ -52,10 +52,19 @@ pub(super) fn check(consumer: &Consumer, dist: &Path) -> Result<()> {
         format!(r#"workspace.members = ["ticketing-server-{VERSION}", "ticketing-cli-{VERSION}"]"#);
     consumer.write("Cargo.toml", &format!("{programs}\n{manifest}"))?;
     consumer.write("src/main.rs", &consumer.quick_start("rust")?)?;
+    // Cargo's registry can be inside an unrelated repository, such as a home directory under Git.
+    let commit =
+        "git init --quiet && git -c user.name=test -c user.email= commit --quiet --allow-empty -m test";
+    cargo::run(files::command("sh", &consumer.directory).args(["-c", commit]))?;
     let mut build = in_project(consumer, &["build", "--workspace"]);
     cargo::reuse_allocator(&mut build)?;
     cargo::run(&mut build)?;
     consumer.has_programs("target/debug")?;
+    for name in ["ticketing", "ticketing-server"] {
+        let mut program = Command::new(consumer.directory.join("target/debug").join(name));
+        let version = String::from_utf8(cargo::output(program.arg("--version"))?)?;
+        ensure!(version == format!("{name} {VERSION}\n"), "an untracked copy reports a commit: {version}");
+    }
 
     consumer.write("Cargo.toml", &manifest)?;
     check_client(consumer)
