@@ -30,7 +30,8 @@ fn wait_logged(server: &Server, text: &str, times: usize) {
 
 #[test]
 fn abandoned_forced_releases_complete_and_are_audited() {
-    const LOCKS: usize = 40;
+    // The server runs this many of the operator's requests at a time. It would not start further ones.
+    const LOCKS: usize = 8;
     let disk = FaultyDisk::build();
     let server = disk.attach(Server::builder().admin()).start();
     let mut holder = Raw::open(server.addr());

@@ -61,7 +61,10 @@ impl Participants {
                 location.enter();
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
                 runtime.block_on(async {
-                    let broker = TicketBroker::connect(addresses.iter().map(ToString::to_string)).unwrap();
+                    // A background thread would go on renewing while this one simulates a pause of the process.
+                    let builder = TicketBroker::builder().threadless();
+                    let broker =
+                        builder.addresses(addresses.iter().map(ToString::to_string)).build().unwrap();
                     let observes = async {
                         tokio::join!(recorder.watch(&broker, host, index), recorder.poll(&broker, host))
                     };
