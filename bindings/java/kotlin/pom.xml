@@ -75,4 +75,34 @@
             </plugin>
         </plugins>
     </build>
+
+    <profiles>
+        <!-- Generates the API reference for `cargo xtask site`. Dokka reads sources, so it can run first. -->
+        <profile>
+            <id>dokka</id>
+            <build>
+                <plugins>
+                    <plugin>
+                        <groupId>org.jetbrains.dokka</groupId>
+                        <artifactId>dokka-maven-plugin</artifactId>
+                        <version>2.2.0</version>
+                        <configuration>
+                            <offlineMode>true</offlineMode>
+                            <includes>
+                                <include>${project.basedir}/reference.md</include>
+                            </includes>
+                        </configuration>
+                        <executions>
+                            <execution>
+                                <phase>validate</phase>
+                                <goals>
+                                    <goal>dokka</goal>
+                                </goals>
+                            </execution>
+                        </executions>
+                    </plugin>
+                </plugins>
+            </build>
+        </profile>
+    </profiles>
 </project>

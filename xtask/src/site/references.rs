@@ -11,12 +11,13 @@ use crate::{cargo, conda, java, lint, paths, python};
 /// Writes a reference to a directory that does not exist yet.
 type Generator = fn(&Path) -> Result<()>;
 
-pub(super) const GENERATORS: [(&str, Generator); 7] = [
+pub(super) const GENERATORS: [(&str, Generator); 8] = [
     ("c", doxygen),
     ("go", go_doc),
     ("ruby", rdoc),
     ("node", typedoc),
     ("java", javadoc),
+    ("kotlin", dokka),
     ("python", pdoc),
     ("rust", rustdoc),
 ];
@@ -99,6 +100,13 @@ fn javadoc(output: &Path) -> Result<()> {
     // The modules depend on each other, and Maven resolves only those that it has compiled.
     cargo::run(maven.args(["compile", "javadoc:aggregate-no-fork"]))?;
     Ok(fs::rename(paths::root().join("bindings/java/target/reports/apidocs"), output)?)
+}
+
+fn dokka(output: &Path) -> Result<()> {
+    // Dokka needs the Java SDK's classes, but neither the native library nor compiled Kotlin.
+    let goals = ["-Pdokka", "compiler:compile", "validate"];
+    cargo::run(java::maven()?.args(["--quiet", "--projects", "client,junit,kotlin"]).args(goals))?;
+    Ok(fs::rename(paths::root().join("bindings/java/kotlin/target/dokka"), output)?)
 }
 
 fn pdoc(output: &Path) -> Result<()> {
