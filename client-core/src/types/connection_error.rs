@@ -170,6 +170,9 @@ impl ConnectionError {
             Some(Reason::NotActive) => Self::NotActive,
             None if reason == "revoked" => Self::Revoked,
             None if reason == "forbidden" => Self::Forbidden,
+            None if reason == "peer_port" => {
+                Self::Refused("this is its peer port; use its client address".into())
+            }
             Some(_) | None => Self::Refused(reason.into()),
         }
     }

@@ -1,8 +1,12 @@
 //! Misconfigurations are reported with a remedy, and change nothing.
 
-use ticketing_chaos::{Cluster, Host, Network};
-use ticketing_test_support::{Raw, Server};
+use std::time::Duration;
 
+use ticketing::blocking;
+use ticketing_chaos::{Cluster, Host, Network};
+use ticketing_test_support::{Raw, Server, wait_until};
+
+use super::TIMEOUT;
 use super::client::Client;
 
 /// Asserts that a server fails to start with these arguments, and returns its log.
@@ -76,6 +80,10 @@ fn swapped_ports_are_reported() {
     let peers = cluster.peer_address(Host(0));
     // The client waits for a greeting, and gets an error instead.
     cluster.as_client(|| Raw::connect(peers).expect_error("peer_port"));
+    let broker = cluster.as_client(|| blocking::TicketBroker::connect([peers.to_string()]).unwrap());
+    wait_until("the client to name the mistake", TIMEOUT, || {
+        broker.wait_ready(Duration::ZERO).unwrap_err().to_string().contains("use its client address")
+    });
     let secret = cluster.secret();
     let slots = cluster.slots();
     let mixed = slots.split(',').map(|slot| {
