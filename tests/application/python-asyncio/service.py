@@ -31,9 +31,8 @@ async def serve(broker: ticketing.TicketBroker, key: str, limit: int) -> None:
 
 @asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
-    servers, secret_file = os.environ["TICKETING_SERVERS"], os.environ["TICKETING_CLIENT_SECRET_FILE"]
     # Closing signals the running work, and waits for it for up to 25 s.
-    async with ticketing.TicketBroker(servers, secret_file=secret_file, drain_timeout=25) as broker:
+    async with ticketing.from_env(drain_timeout=25) as broker:
         app.state.broker = broker
         broker.elector("scheduler", os.environ["SERVICE_NAME"], work).start()
         tasks = [asyncio.create_task(serve(broker, *lock)) for lock in [("stock", 1), ("exports", 3)]]

@@ -26,9 +26,8 @@ def serve(broker: ticketing.TicketBroker, key: str, limit: int) -> None:
 def main() -> None:
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: shutdown.set())
-    servers, secret_file = os.environ["TICKETING_SERVERS"], os.environ["TICKETING_CLIENT_SECRET_FILE"]
     # Closing signals the running work, and waits for it for up to 25 s.
-    with ticketing.TicketBroker(servers, secret_file=secret_file, drain_timeout=25) as broker:
+    with ticketing.from_env(drain_timeout=25) as broker:
         broker.elector("scheduler", os.environ["SERVICE_NAME"], work).start()
         for key, limit in [("stock", 1), ("exports", 3)]:
             # A daemon, because Python would wait forever for any other hung thread.
