@@ -82,7 +82,7 @@ fn swapped_ports_are_reported() {
     cluster.as_client(|| Raw::connect(peers).expect_error("peer_port"));
     let broker = cluster.as_client(|| blocking::TicketBroker::connect([peers.to_string()]).unwrap());
     wait_until("the client to name the mistake", TIMEOUT, || {
-        broker.wait_ready(Duration::ZERO).unwrap_err().to_string().contains("use its client address")
+        format!("{:?}", broker.wait_ready(Duration::ZERO)).contains("use its client address")
     });
     let secret = cluster.secret();
     let slots = cluster.slots();
