@@ -85,7 +85,7 @@ pub(crate) fn test() -> Result<()> {
     sdk_tests(&paths::target("go")?)?.iter_mut().try_for_each(cargo::run)
 }
 
-/// The commands of [`test`], for the binaries of [`test_builds`].
+/// The commands of [`test()`], for the binaries of [`test_builds`].
 pub(crate) fn sdk_tests(directory: &Path) -> Result<Vec<Command>> {
     let tests = |(package, binary)| {
         let mut tests = program(directory.join(binary), package)?;

@@ -54,7 +54,7 @@ pub(crate) fn test() -> Result<()> {
     cargo::run(&mut sdk_tests(MIN_VERSION)?)
 }
 
-/// The command of [`test`], for this version of Node.js or a newer one.
+/// The command of [`test()`], for this version of Node.js or a newer one.
 pub(crate) fn sdk_tests(version: (u32, u32)) -> Result<Command> {
     tests(version, |file| file.ends_with(".test.mjs") && !STATIC_TESTS.contains(&file))
 }

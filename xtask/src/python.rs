@@ -126,7 +126,7 @@ impl Venv {
         Ok(pytest)
     }
 
-    /// The command of [`test`].
+    /// The command of [`test()`].
     pub(crate) fn sdk_tests(&self) -> Result<Command> {
         let mut tests = self.pytest()?;
         tests
