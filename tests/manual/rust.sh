@@ -18,6 +18,7 @@ ticketing-server --listen 127.0.0.1:0 2>"$work/log" &
 server=$!
 await grep listening "$work/log"
 address=$(sed -n 's/.*listening client=\([0-9.:]*\).*/\1/p' "$work/log")
+export TICKETING_SERVERS=$address
 
 cargo new --quiet --vcs none "$work/shop"
 cd "$work/shop"

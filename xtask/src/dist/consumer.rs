@@ -27,7 +27,8 @@ pub(super) struct Consumer {
     /// The contents of the server's archive.
     pub(super) prefix: TempDir,
     path: OsString,
-    address: String,
+    /// The server's client address.
+    pub(super) address: String,
     server: Child,
 }
 

@@ -79,7 +79,7 @@ fn check_client(consumer: &Consumer) -> Result<()> {
         command
     };
     cargo::run(&mut newest(&["update"]))?;
-    consumer.acquires(&mut newest(&["run"]))?;
+    consumer.acquires(newest(&["run"]).env("TICKETING_SERVERS", &consumer.address))?;
 
     // Cargo reports the warnings of path dependencies. It would hide those of a registry dependency.
     let check = ["check", "--message-format", "json", "--features", lint::FENCING_FEATURES];
