@@ -9,17 +9,16 @@ use git_version::git_version;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// The version, and the commit if Git tracks this crate. An extracted archive can be inside an unrelated repository.
-const VERSION: &str =
-    if let [] = git_version!(args = ["--always", "HEAD:./Cargo.toml"], fallback = "").as_bytes() {
-        env!("CARGO_PKG_VERSION")
-    } else {
-        git_version!(
-            args = ["--always", "--abbrev=8", "--exclude=*"],
-            prefix = concat!(env!("CARGO_PKG_VERSION"), " ("),
-            suffix = ")",
-            fallback = ""
-        )
-    };
+const VERSION: &str = if git_version!(args = ["--always", "HEAD:./Cargo.toml"], fallback = "").is_empty() {
+    env!("CARGO_PKG_VERSION")
+} else {
+    git_version!(
+        args = ["--always", "--abbrev=8", "--exclude=*"],
+        prefix = concat!(env!("CARGO_PKG_VERSION"), " ("),
+        suffix = ")",
+        fallback = ""
+    )
+};
 
 fn main() -> std::process::ExitCode {
     ticketing_server::program::main_with_version(VERSION)

@@ -33,17 +33,16 @@ pub(crate) use crate::args::operator::{
 use crate::output::exit;
 
 /// The version, and the commit if Git tracks this crate. An extracted archive can be inside an unrelated repository.
-const VERSION: &str =
-    if let [] = git_version!(args = ["--always", "HEAD:./Cargo.toml"], fallback = "").as_bytes() {
-        env!("CARGO_PKG_VERSION")
-    } else {
-        git_version!(
-            args = ["--always", "--abbrev=8", "--exclude=*"],
-            prefix = concat!(env!("CARGO_PKG_VERSION"), " ("),
-            suffix = ")",
-            fallback = ""
-        )
-    };
+const VERSION: &str = if git_version!(args = ["--always", "HEAD:./Cargo.toml"], fallback = "").is_empty() {
+    env!("CARGO_PKG_VERSION")
+} else {
+    git_version!(
+        args = ["--always", "--abbrev=8", "--exclude=*"],
+        prefix = concat!(env!("CARGO_PKG_VERSION"), " ("),
+        suffix = ")",
+        fallback = ""
+    )
+};
 
 /// Distributed FIFO locks with fencing tokens.
 ///
