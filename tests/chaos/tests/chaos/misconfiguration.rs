@@ -121,7 +121,7 @@ fn a_running_cluster_rejects_unsafe_operations() {
         (!done).then_some(output)
     };
     let mut output = None;
-    ticketing_test_support::wait_until("a rejection", super::TIMEOUT, || {
+    wait_until("a rejection", TIMEOUT, || {
         output = rejected();
         output.is_some()
     });
