@@ -2,12 +2,12 @@
 version: 2
 updates:
   - package-ecosystem: cargo
-    directories: [/, /protocol/fuzz, /tests/fencing/rust, /examples/seat-sale/shops/rust]
+    directories: [/, /protocol/fuzz, /tests/sdk/fencing/rust, /examples/seat-sale/shops/rust]
     schedule: { interval: monthly }
     groups:
       cargo: { update-types: [minor, patch] }
   - package-ecosystem: gomod
-    directories: ["/bindings/go/**", "/tests/application/*", "/tests/lifecycle/go/*", /bench/compare/go, /examples/seat-sale/shops/go]
+    directories: ["/bindings/go/**", "/tests/sdk/application/*", "/tests/sdk/lifecycle/go/*", /bench/compare/go, /examples/seat-sale/shops/go]
     schedule: { interval: monthly }
     groups:
       gomod: { update-types: [minor, patch] }
@@ -17,12 +17,12 @@ updates:
     groups:
       maven: { update-types: [minor, patch] }
   - package-ecosystem: npm
-    directories: [/bindings/node, /tests/fencing/node, /tests/frameworks/node, /tests/status-page, /examples/seat-sale/shops/node]
+    directories: [/bindings/node, /tests/sdk/fencing/node, /tests/sdk/frameworks/node, /tests/server/status-page, /examples/seat-sale/shops/node]
     schedule: { interval: monthly }
     groups:
       npm: { update-types: [minor, patch] }
   - package-ecosystem: pip
-    directories: [/bindings/python, /bindings/python/tests/frameworks, /xtask, /tests/admin-api, /bench/compare, "/examples/*"]
+    directories: [/bindings/python, /bindings/python/tests/frameworks, /xtask, /tests/server/admin-api, /bench/compare, "/examples/*"]
     schedule: { interval: monthly }
     groups:
       pip: { update-types: [minor, patch] }

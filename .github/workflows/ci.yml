@@ -150,7 +150,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: |
-          . tests/manual/blocks.sh
+          . tests/release/manual/blocks.sh
           follow docs/install.md rust:1.95-alpine
           follow docs/install.md "docker build" '/^docker build/!d'
           follow docs/install.md "docker run --detach"

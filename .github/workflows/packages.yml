@@ -68,7 +68,7 @@ jobs:
         with:
           name: ${{ inputs.artifact }}
           path: dist
-      - run: tests/windows/build.sh dist windows-tests
+      - run: tests/release/windows/build.sh dist windows-tests
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: ${{ inputs.artifact }}-windows-tests
@@ -98,4 +98,4 @@ jobs:
           name: ${{ inputs.artifact }}-windows-tests
           path: windows-tests
       # The runner has Node.js, and a JDK 17 as its default.
-      - run: python tests/windows/check.py dist windows-tests
+      - run: python tests/release/windows/check.py dist windows-tests

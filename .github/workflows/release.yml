@@ -80,7 +80,7 @@ jobs:
         if: endsWith(matrix.target, '-linux-musl')
         run: |
           sudo apt-get install --yes --no-install-recommends tzdata tzdata-legacy
-          sudo tests/manual/containers.sh "dist/native/$TARGET"
+          sudo tests/release/manual/containers.sh "dist/native/$TARGET"
           deploy/docker/stage.sh "dist/native/$TARGET"
           version=$(. deploy/release/common.sh && workspace_version)
           docker build --file deploy/docker/Dockerfile --tag ticketing --tag "ticketing:$version" .

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 # The fencing tests start the same databases.
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tests/fencing"))
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tests/support"))
 
 import databases  # noqa: E402
 

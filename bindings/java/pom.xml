@@ -184,16 +184,16 @@
         <profile>
             <id>application</id>
             <modules>
-                <module>../../tests/application/java</module>
-                <module>../../tests/application/kotlin</module>
-                <module>../../tests/application/spring</module>
+                <module>../../tests/sdk/application/java</module>
+                <module>../../tests/sdk/application/kotlin</module>
+                <module>../../tests/sdk/application/spring</module>
             </modules>
         </profile>
         <profile>
             <id>lifecycle</id>
             <modules>
-                <module>../../tests/lifecycle/jvm</module>
-                <module>../../tests/lifecycle/spring</module>
+                <module>../../tests/sdk/lifecycle/jvm</module>
+                <module>../../tests/sdk/lifecycle/spring</module>
             </modules>
         </profile>
         <!-- Adds source and Javadoc jars. -->

@@ -4,7 +4,7 @@ set -euo pipefail
 export DEBIAN_FRONTEND=noninteractive
 pages=/test
 cd "$pages"
-# shellcheck source=tests/manual/blocks.sh
+# shellcheck source=tests/release/manual/blocks.sh
 . ./blocks.sh
 
 trap '[ $? = 0 ] || journalctl --no-pager --lines 60 --unit "ticketing*"' EXIT

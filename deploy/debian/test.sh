@@ -26,7 +26,7 @@ rm -f "$root/usr/sbin/policy-rc.d"
 
 mkdir -p "$root/test/dist"
 cp "$dist"/*.deb "$dist"/*-linux-gnu.tar.gz "$root/test/dist"
-cp -r "$here/../../docs" "$here/../../tests/manual/blocks.sh" "$root/test"
+cp -r "$here/../../docs" "$here/../../tests/release/manual/blocks.sh" "$root/test"
 echo localhost >"$root/etc/hostname"
 echo 127.0.0.1 localhost >"$root/etc/hosts"
 

@@ -15,7 +15,7 @@ cd "$(dirname "$0")/../.."
 work=$(mktemp -d)
 trap 'rm -r "$work"' EXIT
 
-shellcheck tests/manual/*.sh deploy/*/*.sh deploy/debian/{postinst,prerm,postrm}
+shellcheck tests/release/manual/*.sh deploy/*/*.sh deploy/debian/{postinst,prerm,postrm}
 
 # Both services must have the same sandbox settings.
 common() { sed '1,/^# The rest of this file/d' "deploy/debian/$1"; }

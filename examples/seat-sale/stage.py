@@ -34,7 +34,7 @@ async def database(kind: str, directory: Path, seats: int) -> AsyncIterator[Engi
         _populate(engine, seats)
         yield engine
         return
-    async with process(sys.executable, HERE.parents[1] / "tests/fencing/databases.py", "postgresql", end=signal.SIGTERM) as server:
+    async with process(sys.executable, HERE.parents[1] / "tests/support/databases.py", "postgresql", end=signal.SIGTERM) as server:
         assert server.stdout is not None
         if not (ports := await server.stdout.readline()):
             raise Failed("PostgreSQL did not start")

@@ -8,11 +8,11 @@ use crate::{cargo, paths};
 const VENV: &str = "admin-api";
 
 pub(crate) fn prepare() -> Result<()> {
-    Venv::new(VENV)?.install("tests/admin-api/requirements.txt")
+    Venv::new(VENV)?.install("tests/server/admin-api/requirements.txt")
 }
 
 pub(crate) fn test() -> Result<()> {
     let mut tests = Venv::new(VENV)?.command("python");
-    tests.args(["-m", "pytest", "--quiet"]).current_dir(paths::root().join("tests/admin-api"));
+    tests.args(["-m", "pytest", "--quiet"]).current_dir(paths::root().join("tests/server/admin-api"));
     cargo::run(tests.env("TICKETING_BIN_DIR", paths::debug()?))
 }

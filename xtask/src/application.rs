@@ -1,4 +1,4 @@
-//! Builds the services in tests/application, and runs them under injected faults.
+//! Builds the services in tests/sdk/application, and runs them under injected faults.
 
 use std::process::{Command, Stdio};
 use std::{env, fs};
@@ -47,7 +47,7 @@ pub(crate) struct Options {
     /// The services to run [default: all except spring and gocron].
     #[arg(long, value_delimiter = ',')]
     services: Vec<Service>,
-    /// Inject only these kinds of event, as named in tests/application/README.md.
+    /// Inject only these kinds of event, as named in tests/sdk/application/README.md.
     #[arg(long, value_name = "EVENTS")]
     only: Vec<String>,
     /// Instead of injecting events, grow a standalone server into a cluster, shrink it, and move every node.
@@ -122,7 +122,7 @@ impl Service {
                 let name = if self == Self::Go { "go" } else { "gocron" };
                 let (package, program) = if hold { ("./holder", "go-holder") } else { (".", name) };
                 cargo::run(
-                    go::command(&format!("tests/application/{name}"), &["build", "-o"])?
+                    go::command(&format!("tests/sdk/application/{name}"), &["build", "-o"])?
                         .arg(output.join(program))
                         .arg(package),
                 )
@@ -140,15 +140,19 @@ impl Service {
                 cargo::run(
                     Command::new("sh")
                         .args(["-c", &javac])
-                        .current_dir(paths::root().join("tests/application")),
+                        .current_dir(paths::root().join("tests/sdk/application")),
                 )
             }
             Self::C => cargo::run(
                 Command::new("gcc")
                     .current_dir(paths::root())
                     .args(["-Wall", "-Wextra", "-Werror", "-pthread", "-Ibindings/c/include"])
-                    .arg(if hold { "tests/application/c/holder.c" } else { "tests/application/c/service.c" })
-                    .arg("tests/application/c/work.c")
+                    .arg(if hold {
+                        "tests/sdk/application/c/holder.c"
+                    } else {
+                        "tests/sdk/application/c/service.c"
+                    })
+                    .arg("tests/sdk/application/c/work.c")
                     .arg(paths::debug()?.join("libticketing_c.a"))
                     .args(["-lm", "-ldl", "-o"])
                     .arg(output.join(if hold { "c-holder" } else { "c" })),
@@ -169,7 +173,7 @@ impl Service {
         if hold { !FRAMEWORKS.contains(&self) } else { self != Self::RustBlocking }
     }
 
-    /// `NAME=COMMAND` of the holder or the service, for a shell in tests/application.
+    /// `NAME=COMMAND` of the holder or the service, for a shell in tests/sdk/application.
     fn argument(self, hold: bool) -> String {
         let (file, class) = if hold { ("holder", "Holder") } else { ("service", "Service") };
         let suffix = if hold { "-holder" } else { "" };
@@ -250,7 +254,7 @@ fn run(options: &Options) -> Result<()> {
     options.services().iter().try_for_each(|service| service.build(options.hold))?;
     options.holders().iter().try_for_each(|holder| holder.build(true))?;
     let mut test = Command::new(paths::program("ticketing-application")?);
-    test.current_dir(paths::root().join("tests/application"))
+    test.current_dir(paths::root().join("tests/sdk/application"))
         .stdin(Stdio::null())
         .env("TARGET", paths::target("")?)
         .env("GEMS", uniffi::gem_home()?)

@@ -29,6 +29,6 @@ pub(crate) fn check(languages: &[&str]) -> Result<()> {
     let results =
         selected.flat_map(|(_, runners)| *runners).map(|name| directory.join(format!("{name}.jsonl")));
     let mut report = Command::new(paths::program("ticketing-scripted-server")?);
-    report.args(["report", "--complete"]).arg(paths::root().join("tests/conformance/scenarios"));
+    report.args(["report", "--complete"]).arg(paths::root().join("tests/sdk/conformance/scenarios"));
     cargo::run(report.args(results).stdin(Stdio::null()))
 }

@@ -151,7 +151,7 @@ fn build_java_shop() -> Result<()> {
 /// Copies the SQLite driver from the fencing tests, if they have compiled it. Compiling it takes minutes.
 fn reuse_sqlite_driver() -> Result<()> {
     let modules = paths::root().join(SHOPS).join("node/node_modules");
-    let driver = paths::root().join("tests/fencing/node/node_modules/better-sqlite3");
+    let driver = paths::root().join("tests/sdk/fencing/node/node_modules/better-sqlite3");
     if !driver.exists() || modules.join("better-sqlite3").exists() {
         return Ok(());
     }

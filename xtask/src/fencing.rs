@@ -9,9 +9,9 @@ use anyhow::{Context as _, Result, ensure};
 use crate::{cargo, go, java, node, paths, python, tools};
 
 /// The manifest of the Rust tests.
-pub(crate) const RUST: &str = "tests/fencing/rust/Cargo.toml";
+pub(crate) const RUST: &str = "tests/sdk/fencing/rust/Cargo.toml";
 
-pub(crate) const NODE: &str = "tests/fencing/node";
+pub(crate) const NODE: &str = "tests/sdk/fencing/node";
 
 /// The Python SDK's tests that use the databases.
 pub(crate) const PYTHON: [&str; 5] = [
@@ -98,7 +98,7 @@ impl Databases {
     /// Starts the servers and waits until they are ready.
     pub(crate) fn start() -> Result<Self> {
         let mut command = Command::new(python::interpreter()?);
-        command.arg(paths::root().join("tests/fencing/databases.py"));
+        command.arg(paths::root().join("tests/support/databases.py"));
         let mut servers = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let output = servers.stdout.take().context("databases.py has no standard output")?;
         let mut databases = Self { servers, ports: String::new() };

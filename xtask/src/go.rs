@@ -19,9 +19,9 @@ const OTHER_MODULES: [&str; 6] = [
     "bindings/go/fencing/drivertest",
     "examples/seat-sale/shops/go",
     "bench/compare/go",
-    "tests/application/gocron",
-    "tests/lifecycle/go/gocron",
-    "tests/lifecycle/go/goose",
+    "tests/sdk/application/gocron",
+    "tests/sdk/lifecycle/go/gocron",
+    "tests/sdk/lifecycle/go/goose",
 ];
 
 /// The oldest Go that builds [`STATICCHECK`].
@@ -97,7 +97,10 @@ pub(crate) fn sdk_tests(directory: &Path) -> Result<Vec<Command>> {
 
 /// Runs the linters, and installs the SDK from a clone.
 pub(crate) fn check() -> Result<()> {
-    [SDK, "tests/application/go", "tests/lifecycle/go"].into_iter().chain(ADAPTERS).try_for_each(lint)?;
+    [SDK, "tests/sdk/application/go", "tests/sdk/lifecycle/go"]
+        .into_iter()
+        .chain(ADAPTERS)
+        .try_for_each(lint)?;
     cargo::run(command(SDK, &INSTALLATION_TESTS)?.args(["-skip", SLOW_INSTALLATION_TESTS]))
 }
 

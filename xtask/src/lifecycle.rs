@@ -1,4 +1,4 @@
-//! Runs the tables of endings and host events in tests/lifecycle.
+//! Runs the tables of endings and host events in tests/sdk/lifecycle.
 
 use std::process::{Command, Stdio};
 
@@ -19,7 +19,7 @@ pub(crate) struct Options {
     /// Run only these subjects, as named in the subjects.json files.
     #[arg(long, value_name = "NAMES")]
     subjects: Option<String>,
-    /// Run only these cases, as named in tests/lifecycle/README.md.
+    /// Run only these cases, as named in tests/sdk/lifecycle/README.md.
     #[arg(long, value_name = "NAMES")]
     cases: Option<String>,
 }

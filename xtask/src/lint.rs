@@ -26,7 +26,7 @@ pub(crate) fn quick(report: &mut Report) {
     });
     report.step_if("oxlint", node::require(), || run("npx", &["--yes", OXLINT, "--deny-warnings"]));
     report.step_if("rubocop", tools::require(&["rubocop"]), || {
-        let sources = ["bindings/uniffi/ruby", "tests/application/ruby", "tests/lifecycle/ruby"];
+        let sources = ["bindings/uniffi/ruby", "tests/sdk/application/ruby", "tests/sdk/lifecycle/ruby"];
         run("rubocop", &[&["--lint", "--cache=false"][..], &sources].concat())
     });
     report.step_if("links", python::require(), || {
@@ -34,8 +34,8 @@ pub(crate) fn quick(report: &mut Report) {
         cargo::run(python::tool("lychee")?.args(flags).args([".", ".github"]))
     });
     report.step_if("shellcheck", tools::require(&["shellcheck"]), || {
-        let script = "shellcheck .ci/run tests/manual/*.sh tests/application/cli/*.sh tests/lifecycle/*/*.sh \
-                      tests/musl/*.sh tests/windows/*.sh bindings/go/scripts/*.sh \
+        let script = "shellcheck .ci/run tests/release/manual/*.sh tests/sdk/application/cli/*.sh tests/sdk/lifecycle/*/*.sh \
+                      tests/release/musl/*.sh tests/release/windows/*.sh bindings/go/scripts/*.sh \
                       deploy/*/*.sh deploy/debian/post* deploy/debian/prerm";
         run("sh", &["-c", script])
     });

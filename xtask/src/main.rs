@@ -77,9 +77,9 @@ enum Task {
     },
     #[command(flatten)]
     Suite(Suite),
-    /// Run a service in every language against one cluster, with injected faults (see tests/application).
+    /// Run a service in every language against one cluster, with injected faults (see tests/sdk/application).
     Application(application::Options),
-    /// Run every SDK through the tables of endings and host events (see tests/lifecycle).
+    /// Run every SDK through the tables of endings and host events (see tests/sdk/lifecycle).
     Lifecycle(lifecycle::Options),
     /// Test the SDKs on their oldest and newest runtimes and frameworks, after `test --only build-sdks`.
     Matrix {

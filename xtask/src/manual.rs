@@ -1,4 +1,4 @@
-//! Runs the scripts in `tests/manual`, which follow the manual's instructions on real systems.
+//! Runs the scripts in `tests/release/manual`, which follow the manual's instructions on real systems.
 
 use std::process::ExitCode;
 
@@ -42,7 +42,7 @@ impl Part {
     }
 
     fn run(self) -> Result<()> {
-        let mut script = deploy::script(&format!("tests/{}.sh", self.name()))?;
+        let mut script = deploy::script(&format!("tests/release/{}.sh", self.name()))?;
         if matches!(self, Self::Containers | Self::Kubernetes) {
             script.arg(dist::static_programs()?);
         } else if !matches!(self, Self::FromSource | Self::Packages | Self::Musl | Self::Windows) {

@@ -10,7 +10,7 @@ use crate::{cargo, paths, tools};
 
 const PACKAGE: &str = "bindings/node";
 
-pub(crate) const FRAMEWORKS: &str = "tests/frameworks/node";
+pub(crate) const FRAMEWORKS: &str = "tests/sdk/frameworks/node";
 
 /// The oldest Node.js with `--test-concurrency`.
 const MIN_VERSION: (u32, u32) = (20, 10);

@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use crate::{cargo, node, paths, tools};
 
-const TESTS: &str = "tests/status-page";
+const TESTS: &str = "tests/server/status-page";
 
 pub(crate) fn require() -> Result<()> {
     node::require()?;

@@ -61,7 +61,7 @@
                 <artifactId>spotless-maven-plugin</artifactId>
                 <configuration>
                     <kotlin>
-                        <!-- tests/windows/build.sh compiles src/conformance, which extends the Java runner. -->
+                        <!-- tests/release/windows/build.sh compiles src/conformance, which extends the Java runner. -->
                         <includes>
                             <include>src/**/*.kt</include>
                         </includes>

@@ -12,7 +12,7 @@ import { TicketBroker, TicketError, Tickets, keyFor } from '../index.mjs';
 import { binary, built, repository } from './support.mjs';
 
 const SERVER = binary('ticketing-scripted-server');
-const SCENARIOS = path.join(repository, 'tests', 'conformance', 'scenarios');
+const SCENARIOS = path.join(repository, 'tests', 'sdk', 'conformance', 'scenarios');
 
 /** The number of concurrent cases. Cases spend most of their time waiting. */
 const CONCURRENCY = Number(process.env.CONFORMANCE_CONCURRENCY ?? 32);

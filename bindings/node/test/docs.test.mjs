@@ -43,7 +43,7 @@ for (const page of PAGES) {
 test('the TypeScript examples compile and run', async (t) => {
   const { addr } = await startServer(t);
   const directory = await project(t);
-  // tests/fencing/node runs the guide's example, which needs a database.
+  // tests/sdk/fencing/node runs the guide's example, which needs a database.
   const sources = examples('bindings/node/reference.md', 'ts');
   assert.ok(sources.length > 0);
   const files = await Promise.all(

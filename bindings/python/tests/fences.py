@@ -16,7 +16,7 @@ import pymysql
 import pytest
 from ticketing import fencing
 
-#: The ports that `tests/fencing/databases.py` reported, by database.
+#: The ports that `tests/support/databases.py` reported, by database.
 DATABASES: dict[str, int] = json.loads(os.environ.get("TICKETING_DATABASES", "{}"))
 NAMES = ["postgresql", "mysql", "sqlite"]
 DOMAIN = "0123456789abcdef" * 2

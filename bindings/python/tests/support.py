@@ -29,7 +29,7 @@ ROOT = Path(__file__).resolve().parents[3]
 BIN = Path(os.environ.get("TICKETING_BIN_DIR", ROOT / "target" / "debug")).resolve()
 #: Directory for the conformance results, which are compared across languages.
 RESULTS = BIN.parent / "conformance"
-TABLE = ROOT / "tests" / "conformance" / "scenarios"
+TABLE = ROOT / "tests" / "sdk" / "conformance" / "scenarios"
 
 #: Timeout in seconds for an expected event. Generous, to tolerate a loaded machine.
 TIMEOUT = 60.0

@@ -40,7 +40,7 @@ def test_mypy_accepts_the_scripts_that_ci_does_not_run(directory: str, tmp_path:
 
 @pytest.mark.parametrize("service", ["python-asyncio", "python-threads"])
 def test_mypy_accepts_the_services(service: str) -> None:
-    check("mypy", str(PACKAGE.parents[1] / "tests" / "application" / service))
+    check("mypy", str(PACKAGE.parents[1] / "tests" / "sdk" / "application" / service))
 
 
 def test_stub_matches_the_extension_module() -> None:

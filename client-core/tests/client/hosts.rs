@@ -1,4 +1,4 @@
-//! The async client in a program whose runtime is blocked or gone. `tests/lifecycle` has the events of all SDKs.
+//! The async client in a program whose runtime is blocked or gone. `tests/sdk/lifecycle` has the events of all SDKs.
 
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -1,7 +1,7 @@
 //! Tests of the client's public API that a conformance scenario cannot express: exact timing, futures
 //! dropped between polls, thread races, and methods that only the Rust client has.
 //!
-//! Behaviour that is visible on the wire belongs in `tests/conformance`, which every SDK runs.
+//! Behaviour that is visible on the wire belongs in `tests/sdk/conformance`, which every SDK runs.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::wildcard_enum_match_arm)]
 
 mod adapters;

@@ -110,7 +110,7 @@ pub(super) fn check(consumer: &Consumer, dist: &Path) -> Result<()> {
     ensure!(!has_paths, "the library contains paths of the build machine: check --remap-path-prefix");
     consumer.write("main.c", &consumer.quick_start("c")?)?;
 
-    consumer.write("CMakeLists.txt", &files::read("tests/packages/CMakeLists.txt")?)?;
+    consumer.write("CMakeLists.txt", &files::read("tests/release/packages/CMakeLists.txt")?)?;
     cargo::run(consumer.command("cmake").args(["-B", "build"]).env("CMAKE_PREFIX_PATH", &prefix))?;
     cargo::run(consumer.command("cmake").args(["--build", "build"]))?;
     consumer.acquires(&mut consumer.command("build/shared"))?;

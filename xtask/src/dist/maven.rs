@@ -28,11 +28,13 @@ pub(super) fn package(natives: &[Native], repository: &Path) -> Result<()> {
 }
 
 pub(super) fn check(consumer: &Consumer, repository: &Path) -> Result<()> {
-    consumer.write("pom.xml", &files::read("tests/packages/pom.xml")?)?;
+    consumer.write("pom.xml", &files::read("tests/release/packages/pom.xml")?)?;
     consumer.write("Main.java", &consumer.quick_start("java")?)?;
-    consumer.write("Spring.java", &files::read("tests/packages/Spring.java")?)?;
-    consumer
-        .write("src/Main.kt", &(files::read("tests/packages/Main.kt")? + &consumer.quick_start("kotlin")?))?;
+    consumer.write("Spring.java", &files::read("tests/release/packages/Spring.java")?)?;
+    consumer.write(
+        "src/Main.kt",
+        &(files::read("tests/release/packages/Main.kt")? + &consumer.quick_start("kotlin")?),
+    )?;
 
     // Maven would prefer an earlier build of this version in its cache.
     let cache = paths::target("dist")?.join("maven-cache");

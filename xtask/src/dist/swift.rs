@@ -43,7 +43,7 @@ pub(super) fn package(natives: &[Native], dist: &Path) -> Result<()> {
 
 pub(super) fn check(consumer: &Consumer, dist: &Path) -> Result<()> {
     consumer.extract(&dist.join(format!("{NAME}-{VERSION}.tar.gz")))?;
-    consumer.write("Package.swift", &files::read("tests/packages/Package.swift")?)?;
+    consumer.write("Package.swift", &files::read("tests/release/packages/Package.swift")?)?;
     consumer
         .write("Sources/Sell/main.swift", &format!("import Ticketing\n{}", consumer.quick_start("swift")?))?;
     consumer.acquires(consumer.command("swift").arg("run"))

@@ -1,5 +1,5 @@
 //! The steps that differ for Windows. Its files are cross-compiled with MinGW-w64, and depend only on DLLs that are
-//! part of Windows. `tests/windows` checks the packages.
+//! part of Windows. `tests/release/windows` checks the packages.
 
 use std::path::Path;
 use std::process::Command;

@@ -4,7 +4,7 @@ use std::fs;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
-/// The language guides, each with the services in tests/application that it links. The application test runs those.
+/// The language guides, each with the services in tests/sdk/application that it links. The application test runs those.
 const GUIDES: [(&str, &[&str]); 9] = [
     ("c", &["c/service.c"]),
     ("go", &["go/service.go"]),
@@ -54,17 +54,20 @@ fn every_guide_links_its_services() {
     for (guide, services) in GUIDES {
         let text = read(&format!("docs/{guide}.md"));
         for service in services {
-            let link = format!("](../tests/application/{service})");
-            assert!(text.contains(&link), "docs/{guide}.md does not link tests/application/{service}");
+            let link = format!("](../tests/sdk/application/{service})");
+            assert!(text.contains(&link), "docs/{guide}.md does not link tests/sdk/application/{service}");
         }
     }
 }
 
 #[test]
 fn cli_page_shows_its_service_verbatim() {
-    let (text, source) = (read("docs/cli.md"), read("tests/application/cli/service.sh"));
+    let (text, source) = (read("docs/cli.md"), read("tests/sdk/application/cli/service.sh"));
     let mut blocks = text.split("```").filter_map(|block| block.split_once('\n'));
-    assert!(blocks.any(|(_, code)| code == source), "copy tests/application/cli/service.sh into docs/cli.md");
+    assert!(
+        blocks.any(|(_, code)| code == source),
+        "copy tests/sdk/application/cli/service.sh into docs/cli.md"
+    );
 }
 
 #[test]

@@ -36,7 +36,7 @@ fn queue_api_passes_conformance() {
 
 fn run_scenarios(language: &str, form: &str) {
     let server = binary("ticketing-conformance", "ticketing-scripted-server");
-    let table = crate_dir().join("../../tests/conformance/scenarios");
+    let table = crate_dir().join("../../tests/sdk/conformance/scenarios");
     let only = env::var("CONFORMANCE_ONLY").unwrap_or_default();
     let names = output(Command::new(&server).arg("list").arg(&table));
     let names: Vec<&str> = names.lines().filter(|name| name.contains(&only)).collect();

@@ -1,4 +1,4 @@
-// Package conformance runs the scenarios of tests/conformance. CONFORMANCE_ONLY selects the cases whose name contains it.
+// Package conformance runs the scenarios of tests/sdk/conformance. CONFORMANCE_ONLY selects the cases whose name contains it.
 package conformance
 
 import (
@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	scenarios = "../../../../tests/conformance/scenarios"
+	scenarios = "../../../../tests/sdk/conformance/scenarios"
 
 	// concurrency is the number of concurrent cases. Cases spend most of their time waiting.
 	concurrency = 32

@@ -17,7 +17,7 @@ import (
 	ticketing "github.com/ticketing-lock/ticketing/bindings/go"
 )
 
-// call is a line from the scripted server. See tests/conformance/README.md.
+// call is a line from the scripted server. See tests/sdk/conformance/README.md.
 type call struct {
 	ID, Of                         int
 	Call, Broker, Name, Key, Grant string

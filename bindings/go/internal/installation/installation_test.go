@@ -139,7 +139,7 @@ func commands(t *testing.T) scripts {
 	if len(found) != 6 {
 		t.Fatalf("the pages have %d shell blocks, and the tests run 6", len(found))
 	}
-	// The second block needs Zig and the library for musl, so tests/manual/musl.sh runs it.
+	// The second block needs Zig and the library for musl, so tests/release/manual/musl.sh runs it.
 	return scripts{found[0], found[2], found[3], found[4], found[5]}
 }
 

@@ -88,7 +88,7 @@ class Project(contextlib.ExitStack[None]):
         return stdout_of(python(script, timeout=120, **self.env))
 
     def _start_database(self, name: str) -> int:
-        command = [sys.executable, str(ROOT / "tests/fencing/databases.py"), name]
+        command = [sys.executable, str(ROOT / "tests/support/databases.py"), name]
         # It stops when its standard input is closed.
         database = self.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
         assert database.stdout

@@ -13,7 +13,7 @@ end
 
 eval code_block('docs/fencing.md', 'ruby', /module Locked/) # rubocop:disable Security/Eval
 
-databases = IO.popen(['python3', File.join(REPOSITORY, 'tests/fencing/databases.py'), 'postgresql'], 'r+')
+databases = IO.popen(['python3', File.join(REPOSITORY, 'tests/support/databases.py'), 'postgresql'], 'r+')
 Minitest.after_run { databases.close }
 port = JSON.parse(databases.readline).fetch('postgresql')
 # As Rails 6.1 configures it. Later versions have no other mode.

@@ -10,7 +10,7 @@ require_relative 'support'
 # the wire traffic and the outcomes. `CONFORMANCE_ONLY=text` selects the cases whose name contains `text`.
 class ConformanceTest < Minitest::Test
   SERVER = Support.binary('ticketing-scripted-server')
-  TABLE = File.join(REPOSITORY, 'tests/conformance/scenarios')
+  TABLE = File.join(REPOSITORY, 'tests/sdk/conformance/scenarios')
 
   # Each concurrent case gets its own process. Threads would share the GVL in slices of up to 100 ms, which
   # could break the scenarios' upper time bounds.

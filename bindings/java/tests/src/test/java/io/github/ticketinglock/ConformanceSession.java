@@ -26,7 +26,7 @@ import java.util.function.Consumer;
 import java.util.function.Function;
 
 /**
- * Executes the calls of one conformance case. tests/conformance/README.md specifies them. Kotlin's runner overrides
+ * Executes the calls of one conformance case. tests/sdk/conformance/README.md specifies them. Kotlin's runner overrides
  * the calls that take a block.
  */
 class ConformanceSession implements AutoCloseable {

@@ -32,7 +32,7 @@ class ConformanceTest {
 
     private final Path built = Path.of(System.getenv("TICKETING_SERVER_BIN")).getParent();
     private final String scenarios =
-            Support.inRepository("tests/conformance/scenarios").toString();
+            Support.inRepository("tests/sdk/conformance/scenarios").toString();
 
     @Test
     @Timeout(900)

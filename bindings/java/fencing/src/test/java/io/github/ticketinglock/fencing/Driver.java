@@ -37,7 +37,7 @@ enum Driver {
         String ports = System.getenv().getOrDefault("TICKETING_DATABASES", "");
         Matcher port = Pattern.compile('"' + database + "\": (\\d+)").matcher(ports);
         if (!port.find()) {
-            throw new IllegalStateException("set TICKETING_DATABASES to the output of tests/fencing/databases.py");
+            throw new IllegalStateException("set TICKETING_DATABASES to the output of tests/support/databases.py");
         }
         try (Connection connection = DriverManager.getConnection(url.formatted(port.group(1), existing));
                 Statement statement = connection.createStatement()) {

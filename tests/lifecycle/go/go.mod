@@ -1,7 +1,0 @@
-module github.com/ticketing-lock/ticketing/tests/lifecycle/go
-
-go 1.25
-
-require github.com/ticketing-lock/ticketing/bindings/go v0.0.0
-
-replace github.com/ticketing-lock/ticketing/bindings/go => ../../../bindings/go

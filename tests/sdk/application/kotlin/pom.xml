@@ -1,0 +1,52 @@
+<?xml version="1.0" encoding="UTF-8"?>
+<project xmlns="http://maven.apache.org/POM/4.0.0"
+         xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"
+         xsi:schemaLocation="http://maven.apache.org/POM/4.0.0 https://maven.apache.org/xsd/maven-4.0.0.xsd">
+    <modelVersion>4.0.0</modelVersion>
+
+    <parent>
+        <groupId>io.github.ticketing-lock</groupId>
+        <artifactId>ticketing-parent</artifactId>
+        <version>0.4.0</version>
+        <relativePath>../../../../bindings/java</relativePath>
+    </parent>
+    <artifactId>application-kotlin</artifactId>
+    <description>The Kotlin service of the application test</description>
+
+    <dependencies>
+        <dependency>
+            <groupId>io.github.ticketing-lock</groupId>
+            <artifactId>ticketing-kotlin</artifactId>
+            <version>${project.version}</version>
+        </dependency>
+    </dependencies>
+
+    <build>
+        <sourceDirectory>${project.basedir}</sourceDirectory>
+        <plugins>
+            <plugin>
+                <artifactId>maven-dependency-plugin</artifactId>
+            </plugin>
+            <plugin>
+                <groupId>org.jetbrains.kotlin</groupId>
+                <artifactId>kotlin-maven-plugin</artifactId>
+            </plugin>
+            <plugin>
+                <groupId>com.diffplug.spotless</groupId>
+                <artifactId>spotless-maven-plugin</artifactId>
+                <configuration>
+                    <kotlin>
+                        <includes>
+                            <include>*.kt</include>
+                        </includes>
+                        <ktfmt>
+                            <version>0.64</version>
+                            <style>KOTLINLANG</style>
+                            <maxWidth>120</maxWidth>
+                        </ktfmt>
+                    </kotlin>
+                </configuration>
+            </plugin>
+        </plugins>
+    </build>
+</project>
