@@ -216,6 +216,11 @@ pub(crate) fn steps(report: &mut Report) {
     }
 }
 
+/// The suite `release`.
+pub(crate) fn release_steps(report: &mut Report) {
+    steps(report);
+}
+
 /// Compiles the static server and CLI for tests of the container image, and returns their directory.
 pub(crate) fn static_programs() -> Result<PathBuf> {
     let target = Target::parse(&format!("{}-unknown-linux-musl", env::consts::ARCH))?;
