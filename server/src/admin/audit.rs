@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 use tracing::warn;
 
 use crate::admin::caller::Caller;
-use crate::admin::listener::lanes::TenantPermit;
+use crate::admin::listener::pool::TenantPermit;
 
 /// Mutations in flight. They outlive their connections, so the connection limit does not bound them.
 const MAX_IN_FLIGHT: usize = 256;

@@ -1,13 +1,12 @@
 //! The admin listener, which bounds the number of connections and their lifetime.
 
-pub(super) mod lanes;
 pub(super) mod pool;
+mod spare;
 mod stream;
 
-use std::fs::File;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use socket2::SockRef;
@@ -18,39 +17,11 @@ use tokio::time::sleep;
 use crate::admin::socket::Socket;
 use crate::shared::Shared;
 use pool::Pool;
+use spare::{Refill, Spare};
 use stream::{DeadlineStream, MAX_BLOCKED_BYTES, MAX_REQUEST_BYTES};
 
 /// The pause after a failed accept.
 const RETRY: Duration = Duration::from_millis(100);
-
-/// A reserved descriptor that is closed when an accept fails, so that the server can still be
-/// monitored after clients have exhausted all descriptors.
-#[derive(Clone, Default)]
-struct Spare(Arc<Mutex<Option<File>>>);
-
-impl Spare {
-    /// Closes the descriptor, and returns whether it was open.
-    fn release(&self) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take().is_some()
-    }
-
-    fn refill(&self) {
-        let mut file = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if file.is_none() {
-            // Platforms without this file have no spare descriptor.
-            *file = File::open("/dev/null").ok();
-        }
-    }
-}
-
-/// Reopens the spare descriptor when a connection closes.
-struct Refill(Spare);
-
-impl Drop for Refill {
-    fn drop(&mut self) {
-        self.0.refill();
-    }
-}
 
 /// A listener that limits the number of concurrent connections.
 pub(crate) struct BoundedListener {

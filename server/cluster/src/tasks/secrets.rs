@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use crate::node::{Cluster, Inner};
 use crate::storage::identity::random;
+use crate::types::announcement::Announcement;
 use crate::types::calls::{decode, encode, kind};
 use crate::types::cluster_state::{Difference, SecretDifferences, Secrets};
 
@@ -23,28 +24,7 @@ const PEER_SECRET: &str = "peer secret";
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The number of removed values that a node remembers for each label.
-const MAX_REMOVED: usize = 4;
-
 type Tags = BTreeMap<String, BTreeSet<u128>>;
-
-/// This node's secrets.
-#[derive(Default)]
-pub(crate) struct Announcement {
-    valid: Secrets,
-    /// Those that reloads of this process have removed, newest first. They show which of two nodes is behind.
-    removed: Secrets,
-}
-
-impl Announcement {
-    fn followed_by(&self, valid: Secrets) -> Self {
-        let removed = valid.iter().map(|(label, values)| {
-            let earlier = [&self.valid, &self.removed].into_iter().filter_map(|it| it.get(label)).flatten();
-            (label.clone(), earlier.filter(|it| !values.contains(it)).take(MAX_REMOVED).cloned().collect())
-        });
-        Self { removed: removed.collect(), valid }
-    }
-}
 
 /// The request of [`kind::SECRETS`].
 #[derive(Serialize, Deserialize)]

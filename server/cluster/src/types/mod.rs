@@ -1,6 +1,8 @@
 //! Plain data types: log entries, peer messages and configuration.
 
 #[cfg(feature = "raft")]
+pub(crate) mod announcement;
+#[cfg(feature = "raft")]
 pub(crate) mod calls;
 #[cfg(feature = "raft")]
 pub(crate) mod cancelled_lease;

@@ -9,7 +9,6 @@ use ticketing_engine::TenantId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
-use crate::admin::listener::lanes::TenantPermit;
 use crate::client::eviction::EvictionOrder;
 use crate::config::ADMIN_CONNECTIONS;
 
@@ -23,9 +22,19 @@ const MIN_AGE: Duration = Duration::from_millis(20);
 /// The time between two attempts to evict.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
+/// Response bytes that may wait for the slow readers of one tenant: one page of locks.
+pub(crate) const TENANT_BLOCKED_BYTES: u32 = 1 << 20;
+
+/// Counts a tenant's request as running. It is among the request's extensions, for work that outlives the connection.
+pub(crate) struct TenantPermit {
+    pub(crate) _permits: [Option<OwnedSemaphorePermit>; 2],
+    /// One permit for each of [`TENANT_BLOCKED_BYTES`].
+    pub(crate) blocked_bytes: Arc<Semaphore>,
+}
+
 /// The caller of a connection, as far as it is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Group {
+pub(crate) enum Group {
     Host(IpAddr),
     Operator,
     Tenant(TenantId),
@@ -114,7 +123,7 @@ impl Pool {
 
 /// What a connection is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(crate) enum Stage {
     /// For the caller to send a request or read a response. An eviction closes the connection.
     Transferring,
     /// For earlier requests of its caller. An eviction rejects the request.
@@ -138,27 +147,27 @@ impl std::fmt::Debug for Connection {
     }
 }
 
-pub(super) struct State {
+pub(crate) struct State {
     pub(super) stage: Stage,
     group: Group,
     since: Instant,
     is_evicted: bool,
     task: Option<Waker>,
     /// Held until the response to a tenant's request is flushed.
-    pub(super) permit: Option<Arc<TenantPermit>>,
+    pub(crate) permit: Option<Arc<TenantPermit>>,
 }
 
 impl Connection {
-    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         lock(&self.state)
     }
 
-    pub(super) fn enter(self: &Arc<Self>, stage: Stage) {
+    pub(crate) fn enter(self: &Arc<Self>, stage: Stage) {
         let group = self.state().group;
         self.enter_as(group, stage);
     }
 
-    pub(super) fn enter_as(self: &Arc<Self>, group: Group, stage: Stage) {
+    pub(crate) fn enter_as(self: &Arc<Self>, group: Group, stage: Stage) {
         let (mut state, mut evictable) = (self.state(), lock(&self.evictable));
         evictable.remove(state.group, (state.since, self.id));
         (state.group, state.stage, state.since) = (group, stage, Instant::now());
@@ -171,7 +180,7 @@ impl Connection {
         }
     }
 
-    pub(super) fn poll_evicted(&self, cx: &Context<'_>) -> Poll<()> {
+    pub(crate) fn poll_evicted(&self, cx: &Context<'_>) -> Poll<()> {
         let mut state = self.state();
         if state.is_evicted {
             return Poll::Ready(());
@@ -181,7 +190,7 @@ impl Connection {
     }
 
     /// Whether the connection may stay open for another request.
-    pub(super) fn may_keep_alive(&self) -> bool {
+    pub(crate) fn may_keep_alive(&self) -> bool {
         self.permits.available_permits() >= ADMIN_CONNECTIONS / 2 && !self.state().is_evicted
     }
 }

@@ -11,9 +11,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep, sleep};
 
-use crate::admin::listener::Refill;
-use crate::admin::listener::lanes::TENANT_BLOCKED_BYTES;
-use crate::admin::listener::pool::{Connection, Stage};
+use crate::admin::listener::pool::{Connection, Stage, TENANT_BLOCKED_BYTES};
+use crate::admin::listener::spare::Refill;
 use crate::admin::socket::{Socket, Stream};
 use crate::client::closing::LINGER;
 

@@ -10,10 +10,10 @@ use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 
 use crate::admin::caller::Caller;
-use crate::admin::listener::pool::{Group, Stage};
+use crate::admin::listener::pool::{Group, Stage, TENANT_BLOCKED_BYTES, TenantPermit};
 use crate::shared::Shared;
 
 /// Running requests, besides one listing for each caller. With the viewers of the status page, they leave
@@ -23,9 +23,6 @@ const OPERATOR: usize = 8;
 
 /// Running requests of all tenants, including listings.
 const ALL_TENANTS: usize = 16;
-
-/// Response bytes that may wait for the slow readers of one tenant: one page of locks.
-pub(super) const TENANT_BLOCKED_BYTES: u32 = 1 << 20;
 
 /// The operator's routes that respond from memory, or limit their own callers.
 const UNQUEUED: [&str; 4] = ["/metrics", "/status", "/", "/events"];
@@ -45,13 +42,6 @@ pub(crate) struct Lanes {
     shared: Arc<Shared>,
     by_caller: Arc<Mutex<BTreeMap<Group, Lane>>>,
     all_tenants: Arc<Semaphore>,
-}
-
-/// Counts a tenant's request as running. It is among the request's extensions, for work that outlives the connection.
-pub(crate) struct TenantPermit {
-    _permits: [Option<OwnedSemaphorePermit>; 2],
-    /// One permit for each of [`TENANT_BLOCKED_BYTES`].
-    pub(super) blocked_bytes: Arc<Semaphore>,
 }
 
 impl Lanes {
