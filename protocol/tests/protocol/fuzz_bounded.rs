@@ -1,8 +1,8 @@
 //! Runs the fuzz targets on stable Rust with a bounded number of inputs: every seed, and
 //! deterministic mutations of the seeds.
 //!
-//! The seeds in `fuzz/seeds` are generated from the golden vectors. After changing the vectors, run
-//! `UPDATE_SEEDS=1 cargo test -p ticketing-protocol fuzz_bounded` to regenerate them.
+//! The seeds are generated from the golden vectors. `cargo xtask fuzz` sets `FUZZ_CORPUS` to a directory, in
+//! which these tests then write each target's seeds.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -76,7 +76,11 @@ fn handshake() {
 }
 
 fn run(target: &str, seeds: Seeds, body: fn(&[u8])) {
-    check_committed(target, &seeds);
+    if let Some(corpus) = env::var_os("FUZZ_CORPUS") {
+        let directory = PathBuf::from(corpus).join(target);
+        fs::create_dir_all(&directory).unwrap();
+        seeds.iter().for_each(|(name, seed)| fs::write(directory.join(name), seed).unwrap());
+    }
     for (name, seed) in &seeds {
         run_one(body, seed, name);
     }
@@ -86,25 +90,6 @@ fn run(target: &str, seeds: Seeds, body: fn(&[u8])) {
         let input = mutate(&seeds, &mut random);
         run_one(body, &input, &format!("mutation {round}"));
     }
-}
-
-/// Checks that the committed seeds match the vectors. With `UPDATE_SEEDS`, regenerates them first.
-fn check_committed(target: &str, seeds: &Seeds) {
-    let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("fuzz/seeds").join(target);
-    if env::var_os("UPDATE_SEEDS").is_some() {
-        if directory.exists() {
-            fs::remove_dir_all(&directory).unwrap();
-        }
-        fs::create_dir_all(&directory).unwrap();
-        for (name, seed) in seeds {
-            fs::write(directory.join(name), seed).unwrap();
-        }
-    }
-    let files = fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path());
-    let committed: Seeds = files
-        .map(|path| (path.file_name().unwrap().to_str().unwrap().to_owned(), fs::read(&path).unwrap()))
-        .collect();
-    assert!(committed == *seeds, "{} is stale: run this test with UPDATE_SEEDS=1", directory.display());
 }
 
 /// Runs the body and prints the input if it panics.
