@@ -2,34 +2,11 @@
 
 use std::fs;
 use std::path::Path;
-use std::time::Duration;
 
 use ticketing_cluster::{DataDirError, InitError, Stage, StartError};
 use ticketing_engine::{BatchOutcome, Effect};
 
 use crate::harness::{ExpectedLocks, Harness, Memory, eventually, grant, outcome_of, wait};
-
-#[test]
-#[ignore = "slow: three outages that each outlast the quorum timeout"]
-fn a_restarted_node_keeps_its_id() {
-    let mut harness = Harness::with(3, Memory::Log);
-    harness.init(false).unwrap();
-    let mut held = ExpectedLocks::default();
-    for leads in [false, true, false] {
-        let (leader, _) = harness.leader();
-        let slot = if leads { leader } else { (leader + 1) % 3 };
-        harness.fill(&mut held, 10);
-        harness.kill(slot);
-        harness.fill(&mut held, 10);
-        // Longer than the quorum timeout, so that a wrong verdict would have been reached.
-        std::thread::sleep(Duration::from_secs(3));
-        assert!(harness.up().all(|node| node.stage() == Stage::Member));
-        harness.restart(slot);
-        let status = harness.wait_for_agreement();
-        assert_eq!(status.voters.iter().map(|voter| voter.node).collect::<Vec<_>>(), [1, 2, 3]);
-        held.assert_is_held_by(harness.node(slot));
-    }
-}
 
 #[test]
 fn a_wiped_member_gets_a_new_id_and_the_old_node_cannot_rejoin() {

@@ -1,7 +1,5 @@
 //! In-memory nodes, which lose all state when their process exits.
 
-use std::time::{Duration, Instant};
-
 use ticketing_cluster::{InitError, Stage};
 use ticketing_engine::{BatchOutcome, Effect, Epoch};
 
@@ -121,32 +119,4 @@ fn a_cluster_is_permanently_lost_when_a_majority_restarts() {
     wait("all are in the new cluster", || {
         harness.up().all(|node| node.status().identity.as_ref() == Some(&identity))
     });
-}
-
-#[test]
-fn initialization_is_explicit_and_happens_once() {
-    let harness = Harness::uninitialized(3);
-    // Many discovery attempts and election timeouts, none of which may start a cluster.
-    std::thread::sleep(Duration::from_secs(2));
-    assert!(harness.up().all(|node| node.stage() == Stage::Blank));
-    harness.init(false).unwrap();
-    harness.leader();
-    assert!(matches!(harness.init(false), Err(InitError::Exists { .. })));
-    assert!(matches!(harness.init(true), Err(InitError::Exists { .. })));
-}
-
-#[test]
-fn leadership_can_be_transferred_repeatedly() {
-    let harness = Harness::initialized(3);
-    for _ in 0..5 {
-        let (leader, epoch) = harness.leader();
-        let node = harness.node(leader);
-        let start = Instant::now();
-        node.runtime.as_ref().unwrap().block_on(node.cluster.hand_over(Duration::from_secs(5)));
-        let next = eventually("another node is the leader", || {
-            let (slot, next) = harness.leader();
-            (slot != leader && next > epoch).then_some(slot)
-        });
-        println!("{leader} to {next} in {:?}", start.elapsed());
-    }
 }

@@ -3,43 +3,12 @@
 use std::time::Duration;
 
 use ticketing_cluster::{Config, Timing};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use crate::link::{Linked, TIMEOUT, eventually};
-
-/// How long a leader must last: more than ten election timeouts.
-const STABLE: Duration = Duration::from_secs(12);
+use crate::link::{Linked, eventually};
 
 async fn start_with_latency(one_way: u64, timing: Timing) -> Linked {
     Linked::start(Duration::from_millis(one_way), |config| Config { timing, ..config }).await
-}
-
-/// Waits until one leader lasts for [`STABLE`]. A busy machine can depose a few leaders, but timeouts that
-/// are too short for the latency depose every one.
-async fn wait_for_stable_leader(one_way: u64, timing: Timing) {
-    let cluster = start_with_latency(one_way, timing).await;
-    let stable = async {
-        loop {
-            let term = cluster.leader().await.0.term;
-            sleep(STABLE).await;
-            if cluster.leader().await.0.term == term {
-                return;
-            }
-        }
-    };
-    timeout(TIMEOUT, stable).await.expect("a stable leader");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: observes a leader for 12 s"]
-async fn the_leader_is_stable_at_a_round_trip_time_of_150_ms() {
-    wait_for_stable_leader(75, Timing::default()).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: observes a leader for 12 s"]
-async fn the_leader_is_stable_at_a_configured_round_trip_time_of_300_ms() {
-    wait_for_stable_leader(150, Timing::of_round_trip(300).unwrap()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -16,11 +16,11 @@ fn a_leader_stays(builder: ClusterBuilder, one_way: Duration) {
     let leader = cluster.wait_leader();
     let term = cluster.status(leader).unwrap().term;
 
-    // Each phase lasts for several election timeouts.
-    std::thread::sleep(scaled_duration(Duration::from_secs(4)));
+    // Together, the phases last for more than ten election timeouts.
+    std::thread::sleep(scaled_duration(Duration::from_secs(6)));
     assert_leader_stayed(&cluster, leader, term);
     let running = cluster.load(&load());
-    let until = Instant::now() + scaled_duration(Duration::from_secs(4));
+    let until = Instant::now() + scaled_duration(Duration::from_secs(6));
     while Instant::now() < until {
         running.wait_granted(1, TIMEOUT);
     }

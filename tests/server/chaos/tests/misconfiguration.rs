@@ -106,7 +106,7 @@ fn a_running_cluster_rejects_unsafe_operations() {
     let mut cluster = builder.start_on(Network::new(5));
     for args in [&[][..], &["--new-identity"]] {
         let (done, output) = cluster.try_init(args);
-        assert!(!done && output.contains("nothing was changed"), "{output}");
+        assert!(!done && output.contains("already: nothing was changed"), "{output}");
     }
     let mut second = builder.successor(&cluster, Host(1), Host(4));
     second.start();

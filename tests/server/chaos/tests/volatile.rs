@@ -140,7 +140,9 @@ fn an_uninitialized_process_serves_no_client() {
     expect_not_active(&cluster, Host(0));
     cluster.node(Host(1)).start();
     cluster.node(Host(2)).start();
-    std::thread::sleep(Duration::from_secs(1));
+    // Many discovery attempts and election timeouts, none of which may start a cluster.
+    std::thread::sleep(Duration::from_secs(2));
+    assert!(cluster.hosts().all(|host| cluster.status(host).unwrap().role == "blank"));
     expect_not_active(&cluster, Host(0));
     cluster.init();
     cluster.wait_leader();
