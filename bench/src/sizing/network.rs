@@ -1,17 +1,17 @@
 //! Throughput by round-trip time between the nodes. The client has no added delay.
 
-use std::io::{self, Read as _, Write as _};
-use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::mpsc;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Result;
+use ticketing_chaos::{Location, Proxy};
 use ticketing_test_support::Cluster;
 
 use crate::figures::median;
 use crate::report::{Finding, Target};
 use crate::stage::Stage;
+
+/// Not zero, so that the measured overhead includes the proxy's timer.
+const CALIBRATION_DELAY: Duration = Duration::from_micros(250);
 
 pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
     stage.step("network latency");
@@ -21,10 +21,19 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
         let round = |_| Ok(stage.bench(&cluster.clients(), &workload, 100 * tasks)?.cycles_per_sec);
         Ok(median((0..stage.plan.rounds).map(round).collect::<Result<_>>()?))
     };
-    let delayed = |one_way| Cluster::behind_proxies(3, |peer| proxy(peer, one_way));
+    let mut proxies = Vec::new();
+    let mut delayed = |one_way| {
+        Cluster::behind_proxies(3, |peer| {
+            let proxy = Proxy::start((peer.ip(), 0).into(), peer, &Location::default());
+            proxy.distance(one_way);
+            let address = proxy.addr();
+            proxies.push(proxy);
+            address
+        })
+    };
     // The proxy's overhead counts towards the delay. A cycle has two round trips.
     let direct_secs = rate(&Cluster::start(3, false), 1)?.recip();
-    let proxied_secs = rate(&delayed(Duration::ZERO), 1)?.recip();
+    let proxied_secs = rate(&delayed(CALIBRATION_DELAY), 1)?.recip() - 4.0 * CALIBRATION_DELAY.as_secs_f64();
     let overhead = Duration::from_secs_f64((proxied_secs - direct_secs).max(0.0) / 2.0);
     let mut findings = Vec::new();
     for round_trip in [1, 5, 10].map(Duration::from_millis) {
@@ -35,41 +44,4 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
         }
     }
     Ok(findings)
-}
-
-/// Starts a delaying proxy and returns its address. It uses threads, because Tokio's timers round up to 1 ms.
-fn proxy(target: SocketAddr, one_way: Duration) -> io::Result<SocketAddr> {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-    let address = listener.local_addr()?;
-    thread::spawn(move || {
-        for near in listener.incoming().flatten() {
-            // The node may not be listening yet. Its peers retry.
-            let _ = TcpStream::connect(target).and_then(|far| {
-                forward(near.try_clone()?, far.try_clone()?, one_way)?;
-                forward(far, near, one_way)
-            });
-        }
-    });
-    Ok(address)
-}
-
-fn forward(mut source: TcpStream, mut sink: TcpStream, delay: Duration) -> io::Result<()> {
-    sink.set_nodelay(true)?;
-    let (sender, in_flight) = mpsc::sync_channel(1024);
-    thread::spawn(move || {
-        let mut buffer = vec![0; 64 * 1024];
-        while let Ok(length @ 1..) = source.read(&mut buffer) {
-            if sender.send((Instant::now(), buffer[..length].to_vec())).is_err() {
-                break;
-            }
-        }
-    });
-    thread::spawn(move || {
-        for (received, bytes) in in_flight {
-            thread::sleep(delay.saturating_sub(received.elapsed()));
-            sink.write_all(&bytes)?;
-        }
-        sink.shutdown(Shutdown::Write)
-    });
-    Ok(())
 }

@@ -3,15 +3,11 @@
 use std::process::Command;
 
 use rustix::process::Signal;
+use ticketing_test_support::startup::run_server as run;
 use ticketing_test_support::{
     Cluster, PEER_SECRET, Raw, Reply, Server, ServerBuilder, TIMEOUT, binary, free_addr, wait_for_queue,
     wait_until,
 };
-
-fn run(args: &[&str]) -> (bool, String) {
-    let output = Command::new(binary("ticketing-server", "ticketing-server")).args(args).output().unwrap();
-    (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
-}
 
 #[test]
 fn follower_responds_busy_and_redirects() {
@@ -162,20 +158,6 @@ fn status_and_replace_commands_work_on_a_cluster() {
             assert!(!success && text.contains("is not a valid member name"), "{text}");
         }
     }
-}
-
-#[test]
-fn nothing_is_replaced_while_another_node_is_down() {
-    let mut cluster = Cluster::start(3, false);
-    let leader = cluster.leader();
-    let (down, up) = ((leader + 1) % 3, (leader + 2) % 3);
-    cluster.kill(down);
-    let name = ["a", "b", "c"][up];
-    let admin = cluster.node(leader).admin_addr().to_string();
-    wait_until("the leader detects the outage", TIMEOUT, || {
-        let (success, text) = run(&["replace", name, "--admin", &admin]);
-        !success && text.contains("another node is down")
-    });
 }
 
 /// Performs a rolling restart with `restart`, and checks that a held lock survives.
@@ -340,25 +322,6 @@ fn peer_secret_must_differ_from_the_client_secret() {
     server.signal(Signal::HUP);
     server.wait_log("reload failed");
     assert!(server.log().contains("use a separate secret"), "{}", server.log());
-}
-
-#[test]
-fn durable_nodes_keep_their_ids_and_locks_after_all_are_killed() {
-    let mut cluster = Cluster::steady(3, true);
-    let leader = cluster.leader();
-    let mut raw = Raw::open(cluster.node(leader).addr());
-    let held = raw.take("held", 1, 250);
-    let freed = raw.take("freed", 2, 250);
-    raw.release_held("freed", freed);
-    (0..3).for_each(|index| cluster.kill(index));
-    (0..3).for_each(|index| cluster.restart(index));
-    let leader = cluster.leader();
-    assert!((0..3).all(|index| cluster.status_contains(index, &format!("\"node\":{}", index + 1))));
-    let mut raw = Raw::open(cluster.node(leader).addr());
-    raw.acquire("held", 3, 0, 10);
-    raw.expect(&Reply::timed_out(3, "held"));
-    assert!(raw.take("freed", 4, 10) > freed);
-    raw.release_held("held", held);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! A cluster of real server processes on loopback.
 
-use std::io;
+use std::convert::identity;
 use std::net::SocketAddr;
 use std::path::Path;
 
@@ -12,7 +12,8 @@ use crate::{Server, ServerBuilder, Signal, TIMEOUT, free_addr, wait_until};
 pub struct Cluster {
     /// `None` for a node that was killed.
     pub nodes: Vec<Option<Server>>,
-    builders: Vec<ServerBuilder>,
+    /// The settings with which each node restarts.
+    pub builders: Vec<ServerBuilder>,
     slots: String,
     dir: ClusterDir,
 }
@@ -21,20 +22,31 @@ impl Cluster {
     /// Starts uninitialized nodes. If `durable`, each has a data directory.
     #[must_use]
     pub fn blank(nodes: usize, durable: bool) -> Self {
-        Self::uninitialized_with(&Server::builder(), nodes, durable, Ok)
+        Self::blank_with(nodes, durable, |_, node| node)
     }
 
-    fn uninitialized_with(
+    /// Like [`Cluster::blank`]. `configure` can override the settings of the node at each index.
+    #[must_use]
+    pub fn blank_with(
+        nodes: usize,
+        durable: bool,
+        configure: impl Fn(usize, ServerBuilder) -> ServerBuilder,
+    ) -> Self {
+        Self::launch(&Server::builder(), nodes, durable, identity, configure)
+    }
+
+    fn launch(
         server: &ServerBuilder,
         nodes: usize,
         durable: bool,
-        proxy: impl Fn(SocketAddr) -> io::Result<SocketAddr>,
+        mut proxy: impl FnMut(SocketAddr) -> SocketAddr,
+        configure: impl Fn(usize, ServerBuilder) -> ServerBuilder,
     ) -> Self {
         let dir = ClusterDir::create();
         let (mut members, mut builders) = (Vec::new(), Vec::new());
         for name in member_names(nodes) {
             let (peer, client) = (free_addr(), free_addr());
-            let advertised = proxy(peer).expect("start the proxy");
+            let advertised = proxy(peer);
             members.push(format!("{name}={advertised}@{client}"));
             let mut builder = server.clone().listen(client).admin();
             if advertised != peer {
@@ -43,8 +55,9 @@ impl Cluster {
             builders.push(if durable { builder.data_dir(&dir.join(name)) } else { builder });
         }
         let slots = members.join(",");
-        let builders = builders.into_iter().zip(member_names(nodes));
-        let builders: Vec<_> = builders.map(|(node, name)| dir.member(node, &slots, &name)).collect();
+        let builders = builders.into_iter().zip(member_names(nodes)).enumerate();
+        let builders: Vec<_> =
+            builders.map(|(index, (node, name))| configure(index, dir.member(node, &slots, &name))).collect();
         let nodes = builders.iter().map(|builder| Some(builder.start())).collect();
         Self { nodes, builders, slots, dir }
     }
@@ -59,39 +72,35 @@ impl Cluster {
     /// server.
     #[must_use]
     pub fn start_of(program: Option<&Path>, nodes: usize, durable: bool) -> Self {
-        Self::initialized_with(&Server::builder().program(program.map(Path::to_owned)), nodes, durable, Ok)
+        Self::start_with(&Server::builder().program(program.map(Path::to_owned)), nodes, durable)
     }
 
     /// Like [`Cluster::start`], with the longest election timeout, so that a one-second stall does not
     /// depose the leader.
     #[must_use]
     pub fn steady(nodes: usize, durable: bool) -> Self {
-        Self::initialized_with(&Server::builder().args(["--peer-round-trip", "500"]), nodes, durable, Ok)
+        Self::start_with(&Server::builder().args(["--peer-round-trip", "500"]), nodes, durable)
     }
 
     /// Like [`Cluster::start`], in memory. `proxy` maps each node's peer address to the one that its peers dial.
     #[must_use]
-    pub fn behind_proxies(nodes: usize, proxy: impl Fn(SocketAddr) -> io::Result<SocketAddr>) -> Self {
-        Self::initialized_with(&Server::builder(), nodes, false, proxy)
+    pub fn behind_proxies(nodes: usize, proxy: impl FnMut(SocketAddr) -> SocketAddr) -> Self {
+        Self::launch(&Server::builder(), nodes, false, proxy, |_, node| node).initialized()
     }
 
     /// Like [`Cluster::start`], with the settings of `server` on every node.
     #[must_use]
     pub fn start_with(server: &ServerBuilder, nodes: usize, durable: bool) -> Self {
-        Self::initialized_with(server, nodes, durable, Ok)
+        Self::launch(server, nodes, durable, identity, |_, node| node).initialized()
     }
 
-    fn initialized_with(
-        server: &ServerBuilder,
-        nodes: usize,
-        durable: bool,
-        proxy: impl Fn(SocketAddr) -> io::Result<SocketAddr>,
-    ) -> Self {
-        let cluster = Self::uninitialized_with(server, nodes, durable, proxy);
-        let (success, output) = cluster.init();
+    /// Runs `init`, and waits for a leader.
+    #[must_use]
+    pub fn initialized(self) -> Self {
+        let (success, output) = self.init();
         assert!(success, "init failed: {output}");
-        let _ = cluster.leader();
-        cluster
+        let _ = self.leader();
+        self
     }
 
     /// Runs `init` without a restart grace period. Returns whether it succeeded, and its output.

@@ -6,6 +6,7 @@
 //! * [`wire`] and [`Reply`]: request encoding and response decoding. They are written from the protocol
 //!   specification, so that they cannot share a bug with the product's codec.
 //! * [`Authority`]: test certificates.
+//! * [`FaultyDisk`]: a disk that is slow, hangs or fails.
 //! * [`noise`]: a tenant that exhausts a shared resource.
 //! * [`play_matrix`]: runs every request against every key state.
 //! * [`wait_until`]: polls for a condition, in place of a fixed sleep.
@@ -36,6 +37,8 @@ mod binary;
 mod certificate;
 #[cfg(unix)]
 mod cluster;
+#[cfg(unix)]
+mod disk;
 mod matrix;
 #[cfg(unix)]
 pub mod noise;
@@ -59,6 +62,8 @@ pub use binary::binary;
 pub use certificate::{Authority, Identity};
 #[cfg(unix)]
 pub use cluster::Cluster;
+#[cfg(unix)]
+pub use disk::FaultyDisk;
 pub use matrix::{MATRIX_ARGS, play_matrix};
 pub use operator::{ADMIN_SECRET, operator_request};
 #[cfg(unix)]

@@ -2,7 +2,7 @@
 
 use std::ffi::{OsStr, OsString};
 use std::io::{self, BufRead as _, BufReader};
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStderr, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -20,7 +20,8 @@ pub struct ServerBuilder {
     args: Vec<OsString>,
     env: Vec<(OsString, OsString)>,
     listen: Option<SocketAddr>,
-    admin: bool,
+    admin: Option<SocketAddr>,
+    peer_secret_file: Option<PathBuf>,
     admin_headers: &'static str,
     open_files: Option<u32>,
     file_kib: Option<u32>,
@@ -70,8 +71,19 @@ impl ServerBuilder {
     }
 
     /// Enables the admin API on a free port.
-    pub const fn admin(mut self) -> Self {
-        self.admin = true;
+    pub const fn admin(self) -> Self {
+        self.admin_on(SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0))
+    }
+
+    /// Enables the admin API on an address that survives restarts.
+    pub const fn admin_on(mut self, addr: SocketAddr) -> Self {
+        self.admin = Some(addr);
+        self
+    }
+
+    /// Sets or replaces the peer secret file.
+    pub fn peer_secret_file(mut self, path: PathBuf) -> Self {
+        self.peer_secret_file = Some(path);
         self
     }
 
@@ -169,8 +181,11 @@ impl ServerBuilder {
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]);
         command.arg("--listen").arg(self.listen.unwrap_or_else(free_addr).to_string());
-        if self.admin {
-            command.args(["--admin", "127.0.0.1:0"]);
+        if let Some(admin) = self.admin {
+            command.args(["--admin", &admin.to_string()]);
+        }
+        if let Some(path) = &self.peer_secret_file {
+            command.arg("--peer-secret-file").arg(path);
         }
         command.args(&self.args);
         // Do not inherit settings from the caller's environment.
@@ -275,6 +290,15 @@ impl Server {
                 waitid(WaitId::Pid(self.pid()), options).expect("the state of the server process").is_some()
             });
         }
+    }
+
+    /// Sends SIGHUP, and waits until the server has reloaded its files.
+    #[track_caller]
+    pub fn reload(&self) {
+        let reloads = || self.log().matches("reloaded").count();
+        let before = reloads();
+        self.signal(Signal::HUP);
+        wait_until("the reload", TIMEOUT, || reloads() > before);
     }
 
     /// Waits until the server has exited and its whole log has been read.

@@ -22,6 +22,12 @@ pub fn run(command: &mut Command) -> (bool, String) {
     (output.status.success(), String::from_utf8_lossy(&text).into_owned())
 }
 
+/// Runs a subcommand of this workspace's server. Returns what [`run`] returns.
+#[must_use]
+pub fn run_server(args: &[&str]) -> (bool, String) {
+    run(Command::new(binary("ticketing-server", "ticketing-server")).args(args))
+}
+
 /// A cluster's temporary directory, which contains the peer secret.
 #[derive(Debug)]
 pub struct ClusterDir(TempDir);
@@ -49,7 +55,7 @@ impl ClusterDir {
 
     /// Makes `server` the member `name` of the member list `members`.
     pub fn member(&self, server: ServerBuilder, members: &str, name: &str) -> ServerBuilder {
-        server.args(["--cluster", members, "--slot", name, "--peer-secret-file"]).arg(self.secret())
+        server.args(["--cluster", members, "--slot", name]).peer_secret_file(self.secret())
     }
 
     /// Runs a server subcommand with the member list and the peer secret. Returns what [`run`] returns.

@@ -1,9 +1,9 @@
 //! Clusters in which one follower is slower than the load.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ticketing_chaos::Direction::{Downstream, Upstream};
 use ticketing_cluster::Config;
 use ticketing_engine::Epoch;
 use tokio::sync::oneshot;
@@ -18,7 +18,7 @@ async fn a_slow_follower_does_not_pin_the_log_and_catches_up() {
     let cluster = Linked::start(Duration::ZERO, |config| Config { log_memory: LOG_MEMORY, ..config }).await;
     let link = &cluster.links[(cluster.leader().await.1 + 1) % 3];
     // Fast enough that no append times out, which would also release the log.
-    link.rate.store(500_000, Ordering::SeqCst);
+    link.rate(Upstream, Some(500_000));
     let record = Bytes::from(vec![0; ENTRY]);
     for _ in 0..TOTAL / ENTRY {
         // A batch of a past epoch is replicated, but has no effect.
@@ -32,11 +32,11 @@ async fn a_slow_follower_does_not_pin_the_log_and_catches_up() {
         || cluster.nodes.iter().all(|node| node.status().log_bytes <= (8 * LOG_MEMORY + 2 * ENTRY) as u64);
     eventually("the logs are purged", || is_bounded().then_some(())).await;
     assert!(
-        link.delivered.load(Ordering::SeqCst) < TOTAL,
+        link.passed(Upstream) + link.passed(Downstream) < TOTAL as u64,
         "the leader retained every entry for the follower"
     );
 
-    link.rate.store(0, Ordering::SeqCst);
+    link.rate(Upstream, None);
     let applied = || cluster.nodes.iter().map(|node| node.status().applied);
     let last = applied().max();
     eventually("the follower catches up", || (applied().min() >= last).then_some(())).await;

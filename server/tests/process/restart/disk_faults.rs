@@ -1,45 +1,16 @@
-//! Restarts of real processes whose disk is slow or fails. `disk_faults.c` injects the faults.
+//! Restarts of real processes whose disk is slow or fails.
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
-use tempfile::TempDir;
 use ticketing_test_support::{
-    PEER_SECRET, Raw, Reply, Server, ServerBuilder, TIMEOUT, binary, free_addr, wait_until, wire,
+    Cluster, FaultyDisk, Raw, Reply, Server, ServerBuilder, TIMEOUT, wait_until, wire,
 };
 
 use crate::primitives::force_release;
-
-/// A temporary directory with the compiled fault injector.
-struct Injector(TempDir);
-
-impl Injector {
-    fn compile() -> Self {
-        let injector = Self(tempfile::tempdir().unwrap());
-        fs::write(injector.path("faults.c"), include_str!("disk_faults.c")).unwrap();
-        let mut cc = Command::new("cc");
-        cc.args(["-shared", "-fPIC", "faults.c", "-o", "faults.so", "-ldl"]).current_dir(&injector.0);
-        assert!(cc.status().expect("a C compiler").success());
-        injector
-    }
-
-    /// Canonical, because the injector compares it with the paths of descriptors.
-    fn path(&self, name: &str) -> PathBuf {
-        self.0.path().canonicalize().unwrap().join(name)
-    }
-
-    fn server(&self, data_dir: &str) -> ServerBuilder {
-        let data_dir = self.path(data_dir);
-        Server::builder()
-            .data_dir(&data_dir)
-            .env("LD_PRELOAD", self.path("faults.so"))
-            .env("FAULT_DIR", data_dir)
-    }
-}
 
 /// One acquire without waiting. `None`: the server did not respond.
 fn try_acquire(server: &Server, key: &str, owner: u64, lease_secs: u8) -> Option<Reply> {
@@ -104,28 +75,17 @@ fn assert_leases_outlast_restarts(builders: &[ServerBuilder], running: Vec<Serve
 #[test]
 #[ignore = "slow: waits out three 5-second leases"]
 fn a_slow_disk_shortens_no_lease_of_a_standalone_server() {
-    let injector = Injector::compile();
-    let builders = [injector.server("data")];
+    let disk = FaultyDisk::build();
+    let builders = [disk.attach(Server::builder())];
     assert_leases_outlast_restarts(&builders, start(&builders, None), 5);
 }
 
 #[test]
 #[ignore = "slow: waits out three 6-second leases"]
 fn slow_disks_shorten_no_lease_of_a_cluster() {
-    let injector = Injector::compile();
-    let secret = injector.path("peer-secret");
-    fs::write(&secret, PEER_SECRET).unwrap();
-    let members = ["a", "b", "c"].map(|name| (name, free_addr(), free_addr()));
-    let list = members.map(|(name, peer, client)| format!("{name}={peer}@{client}")).join(",");
-    let cluster = ["--cluster", &list, "--peer-secret-file", secret.to_str().unwrap()];
-    let builders = members
-        .map(|(name, _, client)| injector.server(name).args(cluster).args(["--slot", name]).listen(client));
-
-    let servers = start(&builders, None);
-    let mut init = Command::new(binary("ticketing-server", "ticketing-server"));
-    let output = init.args(["init", "--restart-grace", "0"]).args(cluster).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
-    assert_leases_outlast_restarts(&builders, servers, 6);
+    let disks = [(); 3].map(|()| FaultyDisk::build());
+    let mut cluster = Cluster::blank_with(3, false, |index, node| disks[index].attach(node)).initialized();
+    assert_leases_outlast_restarts(&cluster.builders, cluster.nodes.drain(..).flatten().collect(), 6);
 }
 
 /// Simulates the loss of the page cache: zeroes every byte whose fsync failed and that was not written and
@@ -158,9 +118,9 @@ fn lose_failed_writes(trace: &str) {
 #[test]
 #[ignore = "slow: restarts the server three times for each fsync of a run"]
 fn a_power_loss_after_a_failed_fsync_and_a_restart_loses_nothing() {
-    let injector = Injector::compile();
-    let trace = injector.path("trace");
-    let builder = injector.server("data");
+    let disk = FaultyDisk::build();
+    let trace = disk.path("trace");
+    let builder = disk.attach(Server::builder());
     let traced = builder.clone().env("FAULT_TRACE", &trace);
     let mut server = builder.start();
     for failing in 1.. {
@@ -188,14 +148,13 @@ fn a_power_loss_after_a_failed_fsync_and_a_restart_loses_nothing() {
 
 #[test]
 fn a_forced_release_that_commits_after_its_timeout_is_announced_and_audited() {
-    let injector = Injector::compile();
-    let stall = injector.path("stall");
-    let server = injector.server("data").env("FAULT_STALL", &stall).admin().start();
+    let disk = FaultyDisk::build();
+    let server = disk.attach(Server::builder()).admin().start();
     let token = Raw::open(server.addr()).take("k", 1, 250);
     let mut session = Raw::open_with_all_extensions(server.addr());
-    fs::write(&stall, "").unwrap();
+    disk.hang();
     assert_eq!(force_release(&server, "k", token), 503);
-    fs::remove_file(&stall).unwrap();
+    disk.repair();
     // If the stall has ended the epoch, leader notices come first.
     let notice = std::iter::repeat_with(|| session.read()).find(|reply| !matches!(reply, Reply::Leader(_)));
     assert_eq!(notice, Some(Reply::Revoked { token }));

@@ -6,7 +6,8 @@ use std::process::{Child, Command};
 use std::time::Duration;
 
 use ticketing::TicketBroker;
-use ticketing_test_support::{Cluster, Server, ServerBuilder, binary, free_addr, wait_until};
+use ticketing_test_support::startup::run_server;
+use ticketing_test_support::{Cluster, free_addr, wait_until};
 use tokio::runtime::Runtime;
 
 use super::{TIMEOUT, rounds};
@@ -17,32 +18,20 @@ const WAITERS: u32 = 5;
 
 /// Three durable nodes whose advertised client addresses refuse connections, and their balancer.
 struct Deployment {
-    builders: Vec<ServerBuilder>,
-    nodes: Vec<Server>,
+    cluster: Cluster,
     haproxy: Child,
     address: SocketAddr,
 }
 
 impl Deployment {
     fn start(dir: &Path, health_check: &str) -> Self {
-        let names = ["a", "b", "c"];
-        let secret = dir.join("peer-secret");
-        std::fs::write(&secret, "the secret of the peers in tests").unwrap();
-        let members = names.map(|name| format!("{name}={}@{}", free_addr(), free_addr())).join(",");
-        let common = ["--cluster", &members, "--peer-secret-file", secret.to_str().unwrap()];
-        let builders = Vec::from(names.map(|name| {
-            let admin = free_addr().to_string();
-            let server = Server::builder().args(common).args(["--slot", name, "--admin", &admin]);
-            server.listen(free_addr()).data_dir(&dir.join(name))
-        }));
-        let nodes: Vec<_> = builders.iter().map(ServerBuilder::start).collect();
-        operate(&[&["init", "--restart-grace", "0"][..], &common].concat()).unwrap();
-
+        let cluster = Cluster::blank_with(3, true, |_, node| node.listen(free_addr()).admin_on(free_addr()))
+            .initialized();
         let address = free_addr();
         let (config, _) = MANUAL.split_once("```haproxy\n").unwrap().1.split_once("```").unwrap();
         let mut config =
             config.replace("10.0.0.10:5225", &address.to_string()).replace("/readyz", health_check);
-        for (number, node) in (1..).zip(&nodes) {
+        for (number, node) in (1..).zip(cluster.nodes.iter().flatten()) {
             let (client, admin) = (node.addr(), node.admin_addr());
             let backend = format!("{client} addr {} port {}", admin.ip(), admin.port());
             config = config.replace(&format!("10.0.0.{number}:5225 port 9225"), &backend);
@@ -51,33 +40,38 @@ impl Deployment {
         assert!(config.split_whitespace().filter(|word| word.contains(':')).all(is_local), "{config}");
         let path = dir.join("haproxy.cfg");
         std::fs::write(&path, config).unwrap();
-        let haproxy = Command::new("haproxy").args(["-db", "-n", "200", "-f"]).arg(path).spawn().unwrap();
-        Self { builders, nodes, haproxy, address }
+        let haproxy = Command::new("haproxy")
+            .args(["-db", "-n", "200", "-f"])
+            .arg(path)
+            .spawn()
+            .expect("start haproxy (apt-get install haproxy)");
+        Self { cluster, haproxy, address }
     }
 
     /// Waits until every running node is ready and exactly one passes the leader check.
     fn leader(&self) -> usize {
         let mut leaders = Vec::new();
         wait_until("one leader", TIMEOUT, || {
-            leaders =
-                (0..self.nodes.len()).filter(|&it| self.nodes[it].admin_get("/leaderz").0 == 200).collect();
-            leaders.len() == 1 && self.nodes.iter().all(|node| node.admin_get("/readyz").0 == 200)
+            let nodes = || (0..3).filter_map(|index| Some((index, self.cluster.nodes[index].as_ref()?)));
+            leaders = nodes().filter(|(_, node)| node.admin_get("/leaderz").0 == 200).collect();
+            leaders.len() == 1 && nodes().all(|(_, node)| node.admin_get("/readyz").0 == 200)
         });
-        leaders[0]
+        leaders[0].0
     }
 
     fn transfer_leadership(&self) {
         // A transfer is rejected until a follower has caught up.
         wait_until("a transfer", TIMEOUT, || {
-            operate(&["transfer", "--admin", &self.nodes[self.leader()].admin_addr().to_string()]).is_ok()
+            let admin = self.cluster.node(self.leader()).admin_addr().to_string();
+            run_server(&["transfer", "--admin", &admin]).0
         });
     }
 
     fn crash_leader(&mut self) {
         let leader = self.leader();
-        self.nodes.remove(leader).kill();
+        self.cluster.kill(leader);
         self.leader();
-        self.nodes.insert(leader, self.builders[leader].start());
+        self.cluster.restart(leader);
     }
 }
 
@@ -86,11 +80,6 @@ impl Drop for Deployment {
         let _ = self.haproxy.kill();
         let _ = self.haproxy.wait();
     }
-}
-
-fn operate(args: &[&str]) -> Result<(), String> {
-    let output = Command::new(binary("ticketing-server", "ticketing-server")).args(args).output().unwrap();
-    if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
 }
 
 fn survive_transfers_and_crashes(health_check: &str) {
@@ -139,8 +128,8 @@ fn survive_transfers_and_crashes(health_check: &str) {
     }
 
     let leader = deployment.leader();
-    let last = deployment.nodes.remove(leader);
-    deployment.nodes.drain(..).for_each(Server::kill);
+    (1..3).for_each(|offset| deployment.cluster.kill((leader + offset) % 3));
+    let last = deployment.cluster.node(leader);
     wait_until("a failed leader check without a quorum", TIMEOUT, || last.admin_get("/leaderz").0 == 503);
 }
 

@@ -1,16 +1,14 @@
 //! Every secret and certificate of a cluster is rotated without downtime.
 
 use std::fs;
-use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use ticketing::blocking::TicketBroker;
 use ticketing::{ErrorKind, TlsOptions};
-use ticketing_test_support::{Authority, Server, ServerBuilder, Signal, binary, free_addr, wait_until};
+use ticketing_test_support::{Authority, Cluster, PEER_SECRET, Server, wait_until};
 
 use super::TIMEOUT;
 
@@ -23,13 +21,6 @@ struct Step<'a> {
     signer: &'a Authority,
     /// The CAs that peers trust.
     roots: &'a [&'a Authority],
-}
-
-/// A node with its own credential files.
-struct Node {
-    files: PathBuf,
-    builder: ServerBuilder,
-    server: Server,
 }
 
 fn write(files: &Path, step: Step<'_>) {
@@ -46,47 +37,19 @@ fn write(files: &Path, step: Step<'_>) {
     }
 }
 
-impl Node {
-    fn start(files: &Path, addrs: &[SocketAddr], slots: &str, slot: &str) -> Self {
-        let file = |name: &str| files.join(name).display().to_string();
-        let (cert, key) = (file("cert.pem"), file("key.pem"));
-        let builder = Server::builder().listen(addrs[1]).admin().args(
-            [
-                ["--cluster", slots],
-                ["--slot", slot],
-                ["--client-secret-file", &file("client-secret")],
-                ["--peer-secret-file", &file("peer-secret")],
-                ["--tls-cert", &cert],
-                ["--tls-key", &key],
-                ["--peer-tls-cert", &cert],
-                ["--peer-tls-key", &key],
-                ["--peer-tls-ca", &file("ca.pem")],
-            ]
-            .concat(),
-        );
-        Self { files: files.to_owned(), server: builder.start(), builder }
-    }
+/// The flags that name files in a node's credential directory.
+fn flags(files: &Path, names: [(&str, &str); 3]) -> [String; 3] {
+    names.map(|(flag, name)| format!("--{flag}={}", files.join(name).display()))
+}
 
-    fn is_ready(&self) -> bool {
-        self.server.admin_get("/readyz").0 == 200
-    }
+fn is_ready(node: &Server) -> bool {
+    node.admin_get("/readyz").0 == 200
+}
 
-    /// Writes the step's credentials and reloads them with SIGHUP.
-    fn reload(&self, step: Step<'_>) {
-        write(&self.files, step);
-        let reloads = || self.server.log().matches("reloaded").count();
-        let before = reloads();
-        self.server.signal(Signal::HUP);
-        wait_until("the reload", TIMEOUT, || reloads() > before);
-    }
-
-    /// Restarts the node without state, so that it must authenticate with its peers again.
-    fn restart(&mut self) {
-        self.server.signal(Signal::KILL);
-        self.server.wait_exit();
-        self.server = self.builder.start();
-        wait_until("the node to rejoin", TIMEOUT, || self.is_ready());
-    }
+/// Restarts a node without state, so that it must authenticate with its peers again.
+fn restart(cluster: &mut Cluster, index: usize) {
+    cluster.restart(index);
+    wait_until("the node to rejoin", TIMEOUT, || is_ready(cluster.node(index)));
 }
 
 /// Acquires and releases until `done` is set. Requests may be delayed, but authentication must never
@@ -115,18 +78,17 @@ fn all_secrets_and_certificates_rotate_without_locking_out_a_client() {
     const NEW: &str = "the new secret of many bytes";
     let (old, new) = (Authority::new(), Authority::new());
     let both = [&old, &new];
-    let first =
-        Step { client_secrets: OLD, peer_secrets: "the old secret of peers", signer: &old, roots: &[&old] };
+    let first = Step { client_secrets: OLD, peer_secrets: PEER_SECRET, signer: &old, roots: &[&old] };
     let steps = [
         Step {
             client_secrets: &format!("{OLD}\n{NEW}\n"),
-            peer_secrets: "the old secret of peers\nthe new secret of peers\n",
+            peer_secrets: &format!("{PEER_SECRET}\nthe new secret of peers\n"),
             roots: &both,
             ..first
         },
         Step {
             client_secrets: &format!("{OLD}\n{NEW}\n"),
-            peer_secrets: "the old secret of peers\nthe new secret of peers\n",
+            peer_secrets: &format!("{PEER_SECRET}\nthe new secret of peers\n"),
             signer: &new,
             roots: &both,
         },
@@ -134,40 +96,23 @@ fn all_secrets_and_certificates_rotate_without_locking_out_a_client() {
     ];
 
     let dir = tempfile::tempdir().unwrap();
-    let addrs = (0..6).map(|_| free_addr()).collect::<Vec<_>>();
-    let names = ["a", "b", "c"];
-    let slots = names.iter().zip(addrs.chunks(2)).map(|(name, at)| format!("{name}={}@{}", at[0], at[1]));
-    let slots = slots.collect::<Vec<_>>().join(",");
-    let mut nodes = names.iter().zip(addrs.chunks(2)).map(|(name, addrs)| {
-        let files = dir.path().join(name);
+    let files = |index: usize| dir.path().join(index.to_string());
+    let client = [("client-secret-file", "client-secret"), ("tls-cert", "cert.pem"), ("tls-key", "key.pem")];
+    let peer = [("peer-tls-ca", "ca.pem"), ("peer-tls-cert", "cert.pem"), ("peer-tls-key", "key.pem")];
+    let mut cluster = Cluster::blank_with(3, false, |index, node| {
+        let files = files(index);
         fs::create_dir(&files).unwrap();
         write(&files, first);
-        Node::start(&files, addrs, &slots, name)
+        node.peer_secret_file(files.join("peer-secret")).args(flags(&files, client)).args(flags(&files, peer))
     });
-    let mut nodes = nodes.by_ref().collect::<Vec<_>>();
-    let file = |name: &str| nodes[0].files.join(name);
-    let init = Command::new(binary("ticketing-server", "ticketing-server"))
-        .args(["init", "--restart-grace", "0", "--cluster", &slots])
-        .args([
-            Path::new("--peer-secret-file"),
-            &file("peer-secret"),
-            Path::new("--peer-tls-ca"),
-            &file("ca.pem"),
-        ])
-        .args([
-            Path::new("--peer-tls-cert"),
-            &file("cert.pem"),
-            Path::new("--peer-tls-key"),
-            &file("key.pem"),
-        ])
-        .output()
-        .unwrap();
-    assert!(init.status.success(), "{}", String::from_utf8_lossy(&init.stderr));
-    wait_until("all nodes to be ready", TIMEOUT, || nodes.iter().all(Node::is_ready));
+    let [ca, cert, key] = flags(&files(0), peer);
+    let (is_done, output) = cluster.operate(&["init", "--restart-grace", "0", &ca, &cert, &key]);
+    assert!(is_done, "{output}");
+    wait_until("all nodes to be ready", TIMEOUT, || cluster.nodes.iter().flatten().all(is_ready));
 
     let roots = dir.path().join("both.pem");
     fs::write(&roots, both.map(|root| fs::read_to_string(root.root_file()).unwrap()).concat()).unwrap();
-    let clients = addrs.chunks(2).map(|at| at[1].to_string()).collect::<Vec<_>>().join(", ");
+    let clients = cluster.clients();
     let done = [AtomicBool::new(false), AtomicBool::new(false)];
     let cycles = [AtomicU64::new(0), AtomicU64::new(0)];
     let served = |client: usize| {
@@ -187,18 +132,18 @@ fn all_secrets_and_certificates_rotate_without_locking_out_a_client() {
                 done[0].store(true, Ordering::SeqCst);
                 early.join().unwrap();
             }
-            for index in 0..nodes.len() {
-                nodes[index].reload(step);
+            for index in 0..3 {
+                write(&files(index), step);
+                cluster.node(index).reload();
                 // Restart in the middle of a step, while the nodes have different credentials.
                 if index == 1 {
-                    let restarted = number % nodes.len();
-                    nodes[restarted].restart();
+                    restart(&mut cluster, number);
                 }
                 served(usize::from(number > 0));
             }
         }
-        wait_until("all are ready", TIMEOUT, || nodes.iter().all(Node::is_ready));
-        nodes.iter_mut().for_each(Node::restart);
+        wait_until("all are ready", TIMEOUT, || cluster.nodes.iter().flatten().all(is_ready));
+        (0..3).for_each(|index| restart(&mut cluster, index));
         served(1);
     });
 }

@@ -17,7 +17,9 @@ use super::{TIMEOUT, assert_leader_stayed, finish_and_check, finish_and_check_de
 
 /// The server of the release whose highest feature level is this one.
 fn released(level: u8) -> PathBuf {
-    std::env::var_os(format!("TICKETING_LEVEL_{level}_SERVER")).expect("set by cargo xtask upgrade").into()
+    std::env::var_os(format!("TICKETING_LEVEL_{level}_SERVER"))
+        .expect("set by cargo xtask test upgrade")
+        .into()
 }
 
 /// Performs a rolling restart into another release under load, with the leader last.

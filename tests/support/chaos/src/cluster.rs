@@ -9,10 +9,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use serde::Deserialize;
-use ticketing_test_support::startup::{ClusterDir, member_names, run};
+use ticketing_test_support::startup::{ClusterDir, member_names, run, run_server};
 use ticketing_test_support::{Raw, Server, binary, wait_until};
 
-use crate::{Direction, Host, Load, Network, Node, Proxy, Running};
+use crate::{Host, Load, Network, Node, Proxy, Running};
 
 /// The ports are the same on every host.
 const CLIENT: u16 = 5225;
@@ -180,7 +180,7 @@ impl ClusterBuilder {
         self
     }
 
-    /// Routes peer traffic through proxies that add this delay in each direction.
+    /// Routes peer traffic through proxies that simulate this [distance](Proxy::distance).
     pub const fn peer_delay(mut self, one_way: Duration) -> Self {
         self.peer_delay = Some(one_way);
         self
@@ -282,8 +282,7 @@ fn peer_proxies(network: &Network, nodes: usize, one_way: Duration) -> Vec<Proxy
     let start_proxy = |host| {
         let at = |port| SocketAddr::new(network.ip(host), port);
         let proxy = Proxy::start(at(PEER_PROXY), at(PEER), &network.location(host));
-        proxy.delay(Direction::Upstream, one_way, Duration::ZERO);
-        proxy.delay(Direction::Downstream, one_way, Duration::ZERO);
+        proxy.distance(one_way);
         proxy
     };
     (0..nodes).map(Host).map(start_proxy).collect()
@@ -372,7 +371,7 @@ impl Cluster {
     /// Runs a server subcommand on `host`. Returns whether it succeeded, and its output.
     #[must_use]
     pub fn run(&self, host: Host, args: &[&str]) -> (bool, String) {
-        self.run_program(host, binary("ticketing-server", "ticketing-server"), args)
+        self.network.location(host).within(|| run_server(args))
     }
 
     /// Runs the contended benchmark (64 tasks) for `cycles` acquire/release cycles. Returns whether it
@@ -388,10 +387,7 @@ impl Cluster {
     /// Runs the CLI on `host`. Returns whether it succeeded, and its output.
     #[must_use]
     pub fn ticketing(&self, host: Host, args: &[&str]) -> (bool, String) {
-        self.run_program(host, binary("ticketing-cli", "ticketing"), args)
-    }
-
-    fn run_program(&self, host: Host, program: PathBuf, args: &[&str]) -> (bool, String) {
+        let program = binary("ticketing-cli", "ticketing");
         self.network.location(host).within(|| run(Command::new(program).args(args)))
     }
 

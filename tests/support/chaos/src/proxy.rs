@@ -61,6 +61,7 @@ struct Shared {
     /// Notified to silence all open connections.
     silences: watch::Sender<()>,
     refuses: watch::Sender<bool>,
+    connect_delay: watch::Sender<Duration>,
     /// The requested and the actual state of the listener.
     should_listen: watch::Sender<bool>,
     listens: AtomicBool,
@@ -117,6 +118,7 @@ impl Proxy {
             cuts,
             silences: watch::Sender::default(),
             refuses,
+            connect_delay: watch::Sender::default(),
             should_listen,
             listens,
         });
@@ -165,6 +167,13 @@ impl Proxy {
             .link(direction)
             .faults
             .send_modify(|faults| (faults.delay, faults.jitter) = (delay, jitter));
+    }
+
+    /// Simulates distance: delays both directions, and each new connection by the handshakes of TCP and TLS.
+    pub fn distance(&self, one_way: Duration) {
+        self.delay(Direction::Upstream, one_way, Duration::ZERO);
+        self.delay(Direction::Downstream, one_way, Duration::ZERO);
+        self.shared.connect_delay.send_replace(4 * one_way);
     }
 
     /// Limits one direction to `bytes` per second. `None` removes the limit.
@@ -253,7 +262,9 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>) {
 async fn connection(mut client: TcpStream, shared: Arc<Shared>) {
     let mut cuts = shared.cuts.subscribe();
     let mut silences = shared.silences.subscribe();
+    let connects = Instant::now() + *shared.connect_delay.borrow();
     let serve = async {
+        sleep_precisely(connects).await;
         let mut target = TcpStream::connect(shared.target).await?;
         client.set_nodelay(true)?;
         target.set_nodelay(true)?;
@@ -275,6 +286,15 @@ async fn connection(mut client: TcpStream, shared: Arc<Shared>) {
     tokio::select! {
         _ = serve => {}
         _ = cuts.changed() => {}
+    }
+}
+
+/// Sleeps on a thread, because Tokio's timers round up to 1 ms, and the benchmarks add shorter delays.
+async fn sleep_precisely(until: Instant) {
+    if until > Instant::now() {
+        let sleep = move || std::thread::sleep(until.saturating_duration_since(Instant::now()));
+        // Fails only when the proxy is dropped.
+        let _ = tokio::task::spawn_blocking(sleep).await;
     }
 }
 
@@ -326,7 +346,7 @@ async fn write_chunks(
 ) -> io::Result<()> {
     let mut faults = link.faults.subscribe();
     while let Some((arrives, chunk)) = receiver.recv().await {
-        tokio::time::sleep_until(arrives).await;
+        sleep_precisely(arrives).await;
         let Ok(now) = faults.wait_for(|faults| !faults.stalled).await.map(|faults| *faults) else {
             return Ok(());
         };

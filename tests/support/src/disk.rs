@@ -6,7 +6,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use tempfile::TempDir;
-use ticketing_test_support::ServerBuilder;
+
+use crate::ServerBuilder;
 
 /// Controls the fsyncs of the servers that are started with its [environment](Self::env).
 #[derive(Debug)]
@@ -17,22 +18,22 @@ impl FaultyDisk {
     #[must_use]
     pub fn build() -> Self {
         let disk = Self(tempfile::tempdir().expect("a temporary directory"));
-        fs::write(disk.path("faulty.c"), include_str!("disk/faulty.c")).expect("a writable directory");
+        fs::write(disk.path("faulty.c"), include_str!("disk_faults.c")).expect("a writable directory");
         let mut cc = Command::new("cc");
-        cc.args(["-shared", "-fPIC", "-o", "faulty.so", "faulty.c"]).current_dir(&disk.0);
-        assert!(cc.status().expect("a C compiler named cc").success());
+        cc.args(["-shared", "-fPIC", "-o", "faulty.so", "faulty.c", "-ldl"]).current_dir(&disk.0);
+        assert!(cc.status().expect("a C compiler named cc (apt-get install gcc)").success());
         disk
     }
 
     /// The environment variables that put a server on this disk.
     #[must_use]
     pub fn env(&self) -> [(&'static str, PathBuf); 2] {
-        [("LD_PRELOAD", self.path("faulty.so")), ("FAULTY_DISK", self.path("control"))]
+        [("LD_PRELOAD", self.path("faulty.so")), ("FAULT_CONTROL", self.path("control"))]
     }
 
-    /// Gives a standalone server a data directory on this disk.
+    /// Gives a server a data directory on this disk, to which the other faults of `disk_faults.c` apply too.
     pub fn attach(&self, server: ServerBuilder) -> ServerBuilder {
-        let server = server.data_dir(&self.path("data"));
+        let server = server.data_dir(&self.path("data")).env("FAULT_DIR", self.path("data"));
         self.env().into_iter().fold(server, |server, (name, value)| server.env(name, value))
     }
 
@@ -60,7 +61,9 @@ impl FaultyDisk {
         fs::write(self.path("control"), line).expect("a writable directory");
     }
 
-    fn path(&self, name: &str) -> PathBuf {
-        self.0.path().join(name)
+    /// A path on this disk. It is canonical, because the library compares it with the paths of descriptors.
+    #[must_use]
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.0.path().canonicalize().expect("an existing directory").join(name)
     }
 }

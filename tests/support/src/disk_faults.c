@@ -2,8 +2,10 @@
  *
  * FAULT_SEED        delay every call by a pseudo-random time
  * FAULT_FAIL_SYNC   fail the sync with this number, counted from 1
- * FAULT_STALL       block every sync while this file exists
  * FAULT_TRACE       append "write|sync|fail OFFSET LENGTH PATH" to this file for each write and sync
+ *
+ * The file FAULT_CONTROL applies in every directory, and holds "MILLIS PATTERN". A sync of a path that contains
+ * PATTERN takes MILLIS longer, or hangs while MILLIS is negative.
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -17,7 +19,9 @@
 #include <string.h>
 #include <unistd.h>
 
-#define REAL(name) ((__typeof__(&name))dlsym(RTLD_NEXT, #name))
+/* Cached, because benchmarks preload this library too. */
+#define REAL(name) \
+    ({ static void *_Atomic next; (__typeof__(&name))(next ? next : (next = dlsym(RTLD_NEXT, #name))); })
 
 static int is_watched(const char *path) {
     const char *dir = getenv("FAULT_DIR");
@@ -51,23 +55,34 @@ static void trace(const char *event, long long offset, size_t length, const char
 
 static void before_write(int fd, off64_t offset, size_t length) {
     char path[PATH_MAX];
-    if (!resolve(fd, path)) return;
+    if (!getenv("FAULT_DIR") || !resolve(fd, path)) return;
     delay(4);
     trace("write", offset < 0 ? lseek64(fd, 0, SEEK_CUR) : offset, length, path);
 }
 
 static void before_access(int fd) {
     char path[PATH_MAX];
-    if (resolve(fd, path)) delay(4);
+    if (getenv("FAULT_DIR") && resolve(fd, path)) delay(4);
+}
+
+static int sync_delay_millis(const char *path) {
+    char pattern[64];
+    int millis;
+    FILE *control = fopen(getenv("FAULT_CONTROL"), "r");
+    if (!control) return 0;
+    int fields = fscanf(control, "%d %63s", &millis, pattern);
+    fclose(control);
+    return fields == 2 && strstr(path, pattern) ? millis : 0;
 }
 
 static int sync_with(int (*real)(int), int fd) {
     static _Atomic long syncs;
     char path[PATH_MAX];
-    if (!resolve(fd, path)) return real(fd);
+    int is_below_dir = resolve(fd, path), millis;
+    while ((millis = sync_delay_millis(path)) < 0) usleep(10000);
+    if (millis > 0) usleep(1000 * millis);
+    if (!is_below_dir) return real(fd);
     delay(150);
-    const char *stall = getenv("FAULT_STALL");
-    while (stall && access(stall, F_OK) == 0) usleep(10000);
     const char *failing = getenv("FAULT_FAIL_SYNC");
     int fails = failing && ++syncs == atol(failing);
     trace(fails ? "fail" : "sync", 0, 0, path);
