@@ -6,7 +6,7 @@ use std::{env, fs};
 use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 
-use crate::{cargo, go, java, node, paths, python, suite, tools, uniffi};
+use crate::{cargo, go, java, node, paths, python, tools, uniffi};
 
 /// Enough to apply every kind of event to every service.
 pub(crate) const LONG_FORM_EVENTS: usize = 200;
@@ -33,8 +33,8 @@ const SMALL_HEAPS: [(&str, &str); 4] = [
     ("MALLOC_ARENA_MAX", "1"),
 ];
 
-const SPRING_CLASSPATH: &str = "spring/target:../../bindings/java/spring-boot-starter/target/classes:\
-                                $(cat ../../bindings/java/spring-boot-starter/target/classpath)";
+const SPRING_CLASSPATH: &str = "spring/target:../../../bindings/java/spring-boot-starter/target/classes:\
+                                $(cat ../../../bindings/java/spring-boot-starter/target/classpath)";
 
 #[derive(Args, Default)]
 pub(crate) struct Options {
@@ -112,7 +112,7 @@ impl Service {
     }
 
     /// Builds what the preparation of the SDK suites does not.
-    fn build(self, hold: bool) -> Result<()> {
+    fn build(self) -> Result<()> {
         let output = paths::target("application")?;
         fs::create_dir_all(&output)?;
         match self {
@@ -120,11 +120,9 @@ impl Service {
             Self::Go | Self::Gocron => {
                 go::install_library(&paths::debug()?)?;
                 let name = if self == Self::Go { "go" } else { "gocron" };
-                let (package, program) = if hold { ("./holder", "go-holder") } else { (".", name) };
                 cargo::run(
                     go::command(&format!("tests/sdk/application/{name}"), &["build", "-o"])?
-                        .arg(output.join(program))
-                        .arg(package),
+                        .arg(output.join(name)),
                 )
             }
             Self::Spring => {
@@ -147,15 +145,10 @@ impl Service {
                 Command::new("gcc")
                     .current_dir(paths::root())
                     .args(["-Wall", "-Wextra", "-Werror", "-pthread", "-Ibindings/c/include"])
-                    .arg(if hold {
-                        "tests/sdk/application/c/holder.c"
-                    } else {
-                        "tests/sdk/application/c/service.c"
-                    })
-                    .arg("tests/sdk/application/c/work.c")
+                    .args(["tests/sdk/application/c/service.c", "tests/sdk/application/c/work.c"])
                     .arg(paths::debug()?.join("libticketing_c.a"))
                     .args(["-lm", "-ldl", "-o"])
-                    .arg(output.join(if hold { "c-holder" } else { "c" })),
+                    .arg(output.join("c")),
             ),
             Self::Rust
             | Self::RustBlocking
@@ -175,29 +168,30 @@ impl Service {
 
     /// `NAME=COMMAND` of the holder or the service, for a shell in tests/sdk/application.
     fn argument(self, hold: bool) -> String {
-        let (file, class) = if hold { ("holder", "Holder") } else { ("service", "Service") };
-        let suffix = if hold { "-holder" } else { "" };
         // The JVM restarts too often to benefit from the optimizing compiler.
-        let jvm = |name: &str, classpath: &str, class: &str| {
-            format!(r#"{name}=java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp "{classpath}" {class}"#)
+        let jvm = |classpath: &str, class: &str| {
+            format!(r#"java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp "{classpath}" {class}"#)
         };
-        match self {
-            Self::Rust => format!(r#"rust="$TARGET/debug/rust-{file}""#),
-            Self::RustBlocking => r#"rust-blocking="$TARGET/debug/rust-holder" blocking"#.into(),
-            Self::PythonAsyncio => format!(r#"python-asyncio=PORT=0 "$PYTHON" python-asyncio/{file}.py"#),
-            Self::PythonThreads => format!(r#"python-threads="$PYTHON" python-threads/{file}.py"#),
-            Self::Node => format!("node=node --expose-gc node/{file}.mjs"),
-            Self::Ruby => format!(r#"ruby=GEM_HOME="$GEMS" ruby ruby/{file}.rb"#),
-            Self::Go => format!(r#"go="$TARGET/application/go{suffix}""#),
-            Self::Java => jvm("java", "java/target/classes:$(cat java/target/classpath)", class),
+        let (name, command): (_, &str) = match self {
+            Self::Rust => ("rust", r#""$TARGET/debug/rust-service""#),
+            Self::RustBlocking => ("rust-blocking", r#"HOLDER=blocking "$TARGET/debug/rust-service""#),
+            Self::PythonAsyncio => ("python-asyncio", r#"PORT=0 "$PYTHON" python-asyncio/service.py"#),
+            Self::PythonThreads => ("python-threads", r#""$PYTHON" python-threads/service.py"#),
+            Self::Node => ("node", "node --expose-gc node/service.mjs"),
+            Self::Ruby => ("ruby", r#"GEM_HOME="$GEMS" ruby ruby/service.rb"#),
+            Self::Go => ("go", r#""$TARGET/application/go""#),
+            Self::Java => ("java", &jvm("java/target/classes:$(cat java/target/classpath)", "Service")),
             Self::Kotlin => {
-                jvm("kotlin", "kotlin/target/classes:$(cat kotlin/target/classpath)", &format!("{class}Kt"))
+                ("kotlin", &jvm("kotlin/target/classes:$(cat kotlin/target/classpath)", "ServiceKt"))
             }
-            Self::C => format!(r#"c="$TARGET/application/c{suffix}""#),
-            Self::Cli => format!(r#"cli=PATH="$TARGET/debug:$PATH" bash cli/{file}.sh"#),
-            Self::Spring => jvm("spring", SPRING_CLASSPATH, class),
-            Self::Gocron => r#"gocron="$TARGET/application/gocron""#.into(),
-        }
+            Self::C => ("c", r#""$TARGET/application/c""#),
+            // The manual shows service.sh verbatim, so it has no test hook.
+            Self::Cli if hold => ("cli", r#"PATH="$TARGET/debug:$PATH" bash cli/work.sh calls"#),
+            Self::Cli => ("cli", r#"PATH="$TARGET/debug:$PATH" bash cli/service.sh"#),
+            Self::Spring => ("spring", &jvm(SPRING_CLASSPATH, "Service")),
+            Self::Gocron => ("gocron", r#""$TARGET/application/gocron""#),
+        };
+        format!("{name}={}{command}", if hold { "HOLDER=1 " } else { "" })
     }
 }
 
@@ -208,11 +202,8 @@ pub(crate) fn require(options: &Options) -> Result<()> {
     options.services().iter().try_for_each(|service| service.require())
 }
 
-/// Runs the test, preparing the SDKs first unless [`suite::PREPARED`] is set.
+/// Prepares the SDKs, and runs the test.
 pub(crate) fn prepare_and_run(options: &Options) -> Result<()> {
-    if env::var_os(suite::PREPARED).is_some() {
-        return run(options);
-    }
     require(options)?;
     cargo::build_all(&[])?;
     if options
@@ -251,11 +242,11 @@ fn run(options: &Options) -> Result<()> {
         options.services().iter().all(|service| service.exists(options.hold)),
         "rust-blocking runs only with --hold, and spring and gocron only without it"
     );
-    options.services().iter().try_for_each(|service| service.build(options.hold))?;
-    options.holders().iter().try_for_each(|holder| holder.build(true))?;
+    options.services().iter().try_for_each(|service| service.build())?;
     let mut test = Command::new(paths::program("ticketing-application")?);
     test.current_dir(paths::root().join("tests/sdk/application"))
         .stdin(Stdio::null())
+        .env_remove("HOLDER")
         .env("TARGET", paths::target("")?)
         .env("GEMS", uniffi::gem_home()?)
         .env("PYTHON", python::Venv::new(python::TEST_VENV)?.program("python"))

@@ -12,6 +12,7 @@
 /* The application. work finishes after ticketing_should_stop, and aborts after ticketing_loss_only. */
 void work(void *user_data, ticketing_ticket ticket);
 void report(const ticketing_error *error);
+void run_test_calls(ticketing_broker broker);
 
 struct job {
     const char *key;
@@ -32,22 +33,20 @@ static void require(int status)
 static void *serve(void *argument)
 {
     const struct job *job = argument;
-    ticketing_acquire_options options = {
-        .size = sizeof options, .wait = 60, .lease = 10, .limit = job->limit, .resolve = 1,
-    };
+    ticketing_acquire_options options = TICKETING_HOLD_OPTIONS_INIT;
+    options.lease = 10;
+    options.limit = job->limit;
     while (!stopping) {
         ticketing_error error = TICKETING_ERROR_INIT;
         ticketing_ticket ticket;
         int status = ticketing_acquire(broker, job->key, strlen(job->key), &options, &ticket);
-        if (status == TICKETING_OK && (status = ticketing_keep(ticket, 3600, NULL, NULL)) == TICKETING_OK
-            && (status = ticketing_ticket_enter(ticket)) == TICKETING_OK) {
+        if (status == TICKETING_OK) {
             work(NULL, ticket);
             status = ticketing_ticket_exit(ticket);
         }
         if (status != TICKETING_OK && !stopping) {
             ticketing_last_error(&error);
             report(&error);
-            ticketing_ticket_free(ticket);
             usleep(200000);
         }
     }
@@ -57,7 +56,7 @@ static void *serve(void *argument)
 int main(void)
 {
     static struct job jobs[] = { { "stock", 1 }, { "exports", 3 } };
-    const char *servers = getenv("TICKETING_SERVERS"), *name = getenv("SERVICE_NAME");
+    const char *name = getenv("SERVICE_NAME");
     ticketing_broker_options options = TICKETING_BROKER_OPTIONS_INIT;
     ticketing_elector elector;
     sigset_t signals;
@@ -67,11 +66,10 @@ int main(void)
     sigaddset(&signals, SIGTERM);
     pthread_sigmask(SIG_BLOCK, &signals, NULL); /* first, so that every thread inherits the mask */
 
-    options.addresses = &servers;
-    options.address_count = 1;
-    options.secret_file = getenv("TICKETING_CLIENT_SECRET_FILE");
+    options.from_env = 1;
     options.drain_timeout = 25;
     require(ticketing_broker_open(&options, &broker));
+    run_test_calls(broker); /* test hook; omit it in your service */
     require(ticketing_elector_open(broker, "scheduler", 9, name, name ? strlen(name) : 0, NULL, &elector));
     require(ticketing_elector_start(elector, work, NULL));
     for (int i = 0; i < 2; i++) {

@@ -15,13 +15,13 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
-	secret := ticketing.WithSecretFile(os.Getenv("TICKETING_CLIENT_SECRET_FILE"))
-	broker, err := ticketing.Connect(os.Getenv("TICKETING_SERVERS"), secret, ticketing.WithDrainTimeout(25*time.Second))
+	broker, err := ticketing.FromEnv(ticketing.WithDrainTimeout(25 * time.Second))
 	if err != nil {
 		log.Fatal(err)
 	}
 	// Close waits for running work, which keeps its lock until it returns or the drain timeout elapses.
 	defer broker.Close()
+	runTestCalls(broker) // test hook; omit it in your service
 	elector, err := broker.Elector("scheduler", os.Getenv("SERVICE_NAME"), work)
 	if err != nil {
 		log.Fatal(err)
@@ -37,8 +37,7 @@ func main() {
 func serve(ctx context.Context, broker *ticketing.Broker, key string, limit int) {
 	for ctx.Err() == nil {
 		request, cancel := newRequest(ctx)
-		err := broker.Do(request, key, work, ticketing.Limit(limit), ticketing.Resolve(),
-			ticketing.Wait(time.Minute), ticketing.Lease(10*time.Second), ticketing.Keep(time.Hour))
+		err := broker.Hold(request, key, work, ticketing.Limit(limit), ticketing.Lease(10*time.Second))
 		cancel()
 		if err != nil && ctx.Err() == nil {
 			report(err)

@@ -56,11 +56,15 @@ func report(err error) {
 	if errors.Is(err, errAborted) && !errors.Is(err, ticketing.ErrLost) {
 		log.Fatalf("the error of a lost block does not match ErrLost: %v", err)
 	}
-	failure := &ticketing.Error{Kind: "other"}
-	errors.As(err, &failure)
 	s := connectToStore()
 	defer s.Close()
-	s.call("error %s %s %s", os.Getenv("SERVICE_NAME"), string(failure.Kind), strings.ReplaceAll(err.Error(), "\n", " "))
+	s.call("error %s %s", os.Getenv("SERVICE_NAME"), describe(err))
+}
+
+func describe(err error) string {
+	failure := &ticketing.Error{Kind: "other"}
+	errors.As(err, &failure)
+	return string(failure.Kind) + " " + strings.ReplaceAll(err.Error(), "\n", " ")
 }
 
 // store is a connection to the test harness. The service exits if it fails.

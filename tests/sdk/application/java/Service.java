@@ -1,24 +1,17 @@
 import io.github.ticketinglock.AcquireOptions;
 import io.github.ticketinglock.Elector;
-import io.github.ticketinglock.Ticket;
+import io.github.ticketinglock.Locks;
 import io.github.ticketinglock.TicketBroker;
 import io.github.ticketinglock.TicketException;
-import java.nio.file.Path;
 import java.time.Duration;
 import java.util.concurrent.locks.LockSupport;
 
 /** A service that does elected, exclusive and limited work until SIGTERM. */
 final class Service {
-    private static final AcquireOptions OPTIONS = AcquireOptions.defaults()
-            .withWait(Duration.ofSeconds(60))
-            .withLease(Duration.ofSeconds(10))
-            .withKeep(Duration.ofHours(1))
-            .withResolve(true);
+    private static final AcquireOptions OPTIONS = AcquireOptions.defaults().withLease(Duration.ofSeconds(10));
 
-    private final TicketBroker broker = TicketBroker.builder(System.getenv("TICKETING_SERVERS"))
-            .secretFile(Path.of(System.getenv("TICKETING_CLIENT_SECRET_FILE")))
-            .drainTimeout(Duration.ofSeconds(25))
-            .build();
+    private final TicketBroker broker =
+            TicketBroker.builderFromEnv().drainTimeout(Duration.ofSeconds(25)).build();
     private final Elector elector = broker.elector("scheduler", System.getenv("SERVICE_NAME"), Work::work);
 
     public static void main(String[] args) {
@@ -26,6 +19,7 @@ final class Service {
     }
 
     private void start() {
+        Work.runTestCalls(broker); // test hook; omit it in your service
         Runtime.getRuntime().addShutdownHook(new Thread(this::stop));
         elector.start();
         new Thread(() -> serve("stock", OPTIONS)).start();
@@ -33,9 +27,13 @@ final class Service {
     }
 
     private void serve(String key, AcquireOptions options) {
+        Locks.Block<Void, RuntimeException> job = ticket -> {
+            Work.work(ticket);
+            return null;
+        };
         while (true) {
-            try (Ticket ticket = broker.acquire(key, options)) {
-                Work.work(ticket);
+            try {
+                broker.hold(key, job, options);
             } catch (InterruptedException stopping) {
                 return;
             } catch (TicketException error) {

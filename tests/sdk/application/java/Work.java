@@ -1,6 +1,9 @@
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import io.github.ticketinglock.AcquireOptions;
+import io.github.ticketinglock.Locks;
 import io.github.ticketinglock.Ticket;
+import io.github.ticketinglock.TicketBroker;
 import io.github.ticketinglock.TicketException;
 import io.github.ticketinglock.TicketException.LossReason;
 import java.io.BufferedReader;
@@ -9,11 +12,13 @@ import java.io.IOException;
 import java.io.InputStreamReader;
 import java.io.UncheckedIOException;
 import java.net.Socket;
+import java.time.Duration;
 import java.util.Locale;
 
 /** The application logic of the service. The test harness paces it and records its steps. */
 final class Work {
     private static final String NAME = System.getenv("SERVICE_NAME");
+    private static final AcquireOptions JOB = AcquireOptions.defaults().withHoldAtLeast(Duration.ofSeconds(60));
 
     private Work() {}
 
@@ -54,7 +59,48 @@ final class Work {
         return !reply.equals("done");
     }
 
-    static final class Store implements AutoCloseable {
+    /** If HOLDER is set, makes the calls that the store assigns, and never returns. */
+    static void runTestCalls(TicketBroker broker) {
+        if (System.getenv("HOLDER") != null) {
+            new Thread(() -> makeCalls(broker)).start();
+            new Thread(() -> makeCalls(broker)).start();
+            makeCalls(broker);
+        }
+    }
+
+    private static void makeCalls(TicketBroker broker) {
+        try {
+            while (true) {
+                String[] call = request("next", NAME).split(" ");
+                request("outcome", call[1], outcome(broker, call[0], call[1], call[2]));
+            }
+        } catch (IOException | InterruptedException | RuntimeException error) {
+            error.printStackTrace();
+            System.exit(1);
+        }
+    }
+
+    private static String outcome(TicketBroker broker, String verb, String id, String key)
+            throws IOException, InterruptedException {
+        Locks.Block<String, IOException> block = ticket -> request("work", id, Long.toUnsignedString(ticket.token()));
+        try {
+            if (verb.equals("try")) {
+                return broker.tryHold(key, block, JOB).isSkipped() ? "skipped" : "ok";
+            }
+            broker.hold(key, block);
+            return "ok";
+        } catch (TicketException error) {
+            return error.kind().name().toLowerCase(Locale.ROOT) + " " + error.getMessage();
+        }
+    }
+
+    private static String request(String... words) throws IOException {
+        try (Store store = new Store()) {
+            return store.send(words);
+        }
+    }
+
+    private static final class Store implements AutoCloseable {
         private final Socket socket;
         private final BufferedReader replies;
 

@@ -2,20 +2,14 @@ import io.github.ticketinglock.TicketBroker
 import io.github.ticketinglock.TicketException
 import io.github.ticketinglock.coroutines.*
 import kotlin.concurrent.thread
-import kotlin.io.path.Path
-import kotlin.time.Duration.Companion.hours
 import kotlin.time.Duration.Companion.seconds
 import kotlin.time.toJavaDuration
 import kotlinx.coroutines.*
 
 /** A service that does elected, exclusive and limited work until SIGTERM. */
 fun main() {
-    val secret = Path(System.getenv("TICKETING_CLIENT_SECRET_FILE"))
-    val broker =
-        TicketBroker.builder(System.getenv("TICKETING_SERVERS"))
-            .secretFile(secret)
-            .drainTimeout(25.seconds.toJavaDuration())
-            .build()
+    val broker = TicketBroker.builderFromEnv().drainTimeout(25.seconds.toJavaDuration()).build()
+    runTestCalls(broker) // test hook; omit it in your service
     val elector = broker.coroutineElector("scheduler", System.getenv("SERVICE_NAME")) { work(it) }
     val service =
         CoroutineScope(Dispatchers.Default).launch(start = CoroutineStart.LAZY) {
@@ -35,13 +29,13 @@ fun main() {
 }
 
 suspend fun serve(broker: TicketBroker, key: String, limit: Int) = coroutineScope {
-    val options = acquireOptions(wait = 60.seconds, lease = 10.seconds, keep = 1.hours, limit = limit, resolve = true)
+    val options = acquireOptions(lease = 10.seconds, limit = limit)
     while (isActive) {
         // Each request is a job, so cancelling one does not end the loop.
         val request = launch {
             val job = coroutineContext.job
             try {
-                broker.withLock(key, options) { work(it, job) }
+                broker.hold(key, options) { work(it, job) }
             } catch (error: TicketException) {
                 report(error)
                 delay(200)

@@ -1,11 +1,13 @@
 // The application logic of the service. The test harness paces it and records its steps.
 
 import io.github.ticketinglock.Ticket
+import io.github.ticketinglock.TicketBroker
 import io.github.ticketinglock.TicketException
+import io.github.ticketinglock.coroutines.*
 import java.net.Socket
-import kotlinx.coroutines.Dispatchers
-import kotlinx.coroutines.Job
-import kotlinx.coroutines.withContext
+import kotlin.system.exitProcess
+import kotlin.time.Duration.Companion.seconds
+import kotlinx.coroutines.*
 
 private val name: String = System.getenv("SERVICE_NAME")
 
@@ -42,3 +44,50 @@ suspend fun <T> withStore(action: (send: (String) -> String) -> T): T =
             }
         }
     }
+
+/** If HOLDER is set, makes the calls that the store assigns, and never returns. */
+fun runTestCalls(broker: TicketBroker): Unit = runBlocking {
+    if (System.getenv("HOLDER") == null) return@runBlocking
+    repeat(3) {
+        launch {
+            while (true) {
+                val (verb, id, key) = request("next $name").split(" ")
+                request("outcome $id ${outcome(broker, verb, id, key)}")
+            }
+        }
+    }
+}
+
+private suspend fun outcome(broker: TicketBroker, verb: String, id: String, key: String): String =
+    try {
+        if (verb == "try") {
+            broker.tryHold(key, acquireOptions(holdAtLeast = 60.seconds)) { block(id, it) } ?: "skipped"
+        } else {
+            broker.hold(key) { block(id, it) }
+        }
+    } catch (error: TicketException) {
+        "${error.kind().name.lowercase()} ${error.message}"
+    } catch (leaked: CancellationException) {
+        "other $leaked"
+    }
+
+/** Swallows a cancellation, which must not make the call succeed. */
+private suspend fun block(id: String, ticket: Ticket): String {
+    try {
+        request("work $id ${ticket.token().toULong()}")
+    } catch (_: CancellationException) {}
+    return "ok"
+}
+
+/** Runs in another scope, because a cancellation cannot end a blocking read. */
+private suspend fun request(line: String): String =
+    CoroutineScope(Dispatchers.IO)
+        .async {
+            try {
+                withStore { send -> send(line) }
+            } catch (error: Exception) {
+                error.printStackTrace()
+                exitProcess(1)
+            }
+        }
+        .await()

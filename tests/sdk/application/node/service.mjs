@@ -1,22 +1,18 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { TicketBroker } from 'ticketing';
+import { fromEnv } from 'ticketing';
 
-import { report, work } from './work.mjs';
+import { report, runTestCalls, work } from './work.mjs';
 
-const broker = new TicketBroker({
-  addrs: process.env.TICKETING_SERVERS,
-  secretFile: process.env.TICKETING_CLIENT_SECRET_FILE,
-  drainTimeout: 25,
-});
+const broker = fromEnv({ drainTimeout: 25 });
+await runTestCalls(broker); // test hook; omit it in your service
 
 // `work` finishes gracefully once its signal aborts, and immediately once `ticket.lossSignal` does.
 broker.elector('scheduler', process.env.SERVICE_NAME, { lease: 10 }, work).start();
 
 async function repeat(key, limit, shutdown) {
-  const options = { limit, lease: 10, keep: 3600, wait: 60, resolve: true, signal: shutdown };
   while (!shutdown.aborted) {
     try {
-      await broker.withLock(key, options, work);
+      await broker.hold(key, { limit, lease: 10, signal: shutdown }, work);
     } catch (error) {
       if (error === shutdown.reason) return;
       await report(error);

@@ -5,13 +5,13 @@ import { randomUUID } from 'node:crypto';
 import { connect } from 'node:net';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { TicketBroker } from 'ticketing';
+import { TicketError, fromEnv } from 'ticketing';
 
-const { SERVICE_NAME, STORE_ADDRESS, TICKETING_SERVERS, TICKETING_CLIENT_SECRET_FILE } = process.env;
+const { HOLDER, SERVICE_NAME, STORE_ADDRESS } = process.env;
 const { hostname, port } = new URL(`tcp://${STORE_ADDRESS}`);
 
 /** @type {(session: (request: (line: string) => Promise<string>) => Promise<unknown>) => Promise<void>} */
-export async function withStore(session) {
+async function withStore(session) {
   const socket = connect({ host: hostname, port: Number(port), noDelay: true });
   const replies = createInterface({ input: socket })[Symbol.asyncIterator]();
   try {
@@ -31,7 +31,7 @@ export async function withStore(session) {
  * Such blocks cannot end, so they have their own client and keys.
  */
 async function collectGarbage() {
-  const broker = new TicketBroker({ addrs: TICKETING_SERVERS, secretFile: TICKETING_CLIENT_SECRET_FILE });
+  const broker = fromEnv();
   const [lock, election] = [`lock:${randomUUID()}`, `election:${randomUUID()}`];
   const endless = (onStart) => () => new Promise(() => onStart());
   await new Promise((resolve) => broker.withLock(lock, { resolve: true }, endless(resolve)));
@@ -68,4 +68,28 @@ export function work(ticket, stop) {
 /** @type {(error: Error & { code?: string }) => Promise<void>} */
 export function report({ code = 'other', message }) {
   return withStore((request) => request(`error ${SERVICE_NAME} ${code} ${message.replaceAll('\n', ' ')}`));
+}
+
+/** @type {(broker: import('ticketing').TicketBroker) => Promise<void>} */
+function makeCalls(broker) {
+  return withStore(async (request) => {
+    for (;;) {
+      const [verb, id, key] = (await request(`next ${SERVICE_NAME}`)).split(' ');
+      // On its own connection, so that the store notices an outcome that precedes the end of the block.
+      const block = ({ token }) => withStore((send) => send(`work ${id} ${token}`));
+      let outcome = 'ok';
+      try {
+        if (verb === 'hold') await broker.hold(key, block);
+        else if ((await broker.tryHold(key, { holdAtLeast: 60 }, block)).skipped) outcome = 'skipped';
+      } catch (error) {
+        outcome = `${error instanceof TicketError ? error.code : 'other'} ${String(error).replaceAll('\n', ' ')}`;
+      }
+      await request(`outcome ${id} ${outcome}`);
+    }
+  });
+}
+
+/** If HOLDER is set, makes the calls that the store assigns, and never returns. */
+export async function runTestCalls(broker) {
+  if (HOLDER) await Promise.all([makeCalls(broker), makeCalls(broker), makeCalls(broker)]);
 }

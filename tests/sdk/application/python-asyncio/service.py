@@ -11,12 +11,12 @@ from contextlib import asynccontextmanager, suppress
 import ticketing
 import uvicorn
 from fastapi import FastAPI
-from work import report, work
+from work import report, run_test_calls, work
 
 
 async def run_job(broker: ticketing.TicketBroker, key: str, limit: int) -> None:
     try:
-        async with broker.lock(key, wait=60, lease=10, keep=3600, limit=limit, resolve=True) as ticket:
+        async with broker.hold(key, lease=10, limit=limit) as ticket:
             await work(ticket)  # calls asyncio.to_thread
     except Exception as error:
         await report(error)
@@ -33,6 +33,7 @@ async def serve(broker: ticketing.TicketBroker, key: str, limit: int) -> None:
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
     # Closing signals the running work, and waits for it for up to 25 s.
     async with ticketing.from_env(drain_timeout=25) as broker:
+        await run_test_calls(broker)  # test hook; omit it in your service
         app.state.broker = broker
         broker.elector("scheduler", os.environ["SERVICE_NAME"], work).start()
         tasks = [asyncio.create_task(serve(broker, *lock)) for lock in [("stock", 1), ("exports", 3)]]

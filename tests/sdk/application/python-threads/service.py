@@ -6,7 +6,7 @@ import threading
 from concurrent.futures import CancelledError
 
 import ticketing
-from work import report, work
+from work import report, run_test_calls, work
 
 shutdown = ticketing.StopEvent()
 
@@ -28,6 +28,7 @@ def main() -> None:
         signal.signal(number, lambda *_: shutdown.set())
     # Closing signals the running work, and waits for it for up to 25 s.
     with ticketing.from_env(drain_timeout=25) as broker:
+        run_test_calls(broker)  # test hook; omit it in your service
         broker.elector("scheduler", os.environ["SERVICE_NAME"], work).start()
         for key, limit in [("stock", 1), ("exports", 3)]:
             # A daemon, because Python would wait forever for any other hung thread.

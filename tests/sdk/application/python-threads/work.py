@@ -1,9 +1,11 @@
 """The service's work: steps that the test's store paces and records."""
 
 import gc
+import logging
 import os
 import socket
 import threading
+import traceback
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
@@ -58,3 +60,43 @@ def connect() -> Iterator[Callable[[str], str]]:
             return reply.strip()
 
         yield call
+
+
+def ask(request: str) -> str:
+    try:
+        with connect() as call:
+            return call(request)
+    except OSError:
+        traceback.print_exc()
+        os._exit(1)
+
+
+def make_call(broker: ticketing.TicketBroker, verb: str, call_id: str, key: str) -> str:
+    if verb == "hold":
+        with broker.hold(key) as ticket:
+            ask(f"work {call_id} {ticket.token}")
+        return "ok"
+    with broker.try_hold(key, hold_at_least=60) as attempt:
+        if attempt.skipped:
+            return "skipped"
+        ask(f"work {call_id} {attempt.ticket.token}")
+    return "ok"
+
+
+def make_calls(broker: ticketing.TicketBroker) -> None:
+    while True:
+        verb, call_id, key = ask(f"next {NAME}").split(" ")
+        try:
+            outcome = make_call(broker, verb, call_id, key)
+        except Exception as error:
+            outcome = f"{getattr(error, 'kind', 'other')} {error!r}"
+        ask(f"outcome {call_id} {outcome}")
+
+
+def run_test_calls(broker: ticketing.TicketBroker) -> None:
+    """If HOLDER is set, makes the calls that the store assigns, and never returns."""
+    if "HOLDER" in os.environ:
+        logging.basicConfig(format="%(asctime)s %(message)s")
+        for _ in range(2):
+            threading.Thread(target=make_calls, args=(broker,)).start()
+        make_calls(broker)

@@ -5,9 +5,7 @@ require_relative 'work'
 def repeat(broker, key, limit, shutdown)
   until shutdown.cancelled?
     begin
-      broker.acquire(key, limit:, lease: 10, keep: 3600, wait: 60, resolve: true, cancellation: shutdown) do |ticket|
-        work(ticket)
-      end
+      broker.hold(key, limit:, lease: 10, cancellation: shutdown) { |ticket| work(ticket) }
     rescue Ticketing::Cancelled, Ticketing::Closed
       break
     rescue StandardError => e
@@ -20,8 +18,8 @@ end
 terminated = Queue.new
 trap('TERM') { terminated.close }
 
-secret_file = ENV.fetch('TICKETING_CLIENT_SECRET_FILE')
-broker = Ticketing::Broker.new(ENV.fetch('TICKETING_SERVERS'), secret_file:, drain_timeout: 25)
+broker = Ticketing.from_env(drain_timeout: 25)
+run_test_calls(broker) # test hook; omit it in your service
 broker.elector('scheduler', ENV.fetch('SERVICE_NAME'), lease: 10) { |ticket| work(ticket) }.start
 shutdown = Ticketing::Cancellation.new
 { 'stock' => 1, 'exports' => 3 }.each { |key, limit| Thread.new { repeat(broker, key, limit, shutdown) } }

@@ -32,3 +32,31 @@ def report(error)
   kind = error.is_a?(Ticketing::Error) ? error.kind : 'other'
   with_store { |request| request["error #{ENV.fetch('SERVICE_NAME')} #{kind} #{error.message.tr("\n", ' ')}"] }
 end
+
+def ask(line)
+  with_store { |request| request[line] }
+end
+
+def call(broker, verb, id, key)
+  block = ->(ticket) { ask("work #{id} #{ticket.token}") }
+  result = verb == 'try' ? broker.try_hold(key, hold_at_least: 60, &block) : broker.hold(key, &block)
+  result ? 'ok' : 'skipped'
+rescue Ticketing::Error => e
+  "#{e.kind} #{e.message.tr("\n", ' ')}"
+end
+
+# If HOLDER is set, makes the calls that the store assigns, and never returns.
+def run_test_calls(broker)
+  return unless ENV.key?('HOLDER')
+
+  Thread.abort_on_exception = true
+  callers = Array.new(3) do
+    Thread.new do
+      loop do
+        verb, id, key = ask("next #{ENV.fetch('SERVICE_NAME')}").split
+        ask("outcome #{id} #{call(broker, verb, id, key)}")
+      end
+    end
+  end
+  callers.each(&:join)
+end

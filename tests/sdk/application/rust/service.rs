@@ -5,21 +5,15 @@ mod work;
 use std::time::Duration;
 use std::{env, process};
 
-use ticketing::{CampaignOptions, TicketBroker, TicketError};
+use ticketing::{Block, Builder, CampaignOptions, HoldOptions, TicketBroker};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
-
-const WAIT: Duration = Duration::from_secs(60);
-const LEASE: Duration = Duration::from_secs(10);
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let mut sigterm = signal(SignalKind::terminate())?;
-    let broker = TicketBroker::builder()
-        .address(env::var("TICKETING_SERVERS")?)
-        .secret_file(env::var("TICKETING_CLIENT_SECRET_FILE")?)
-        .drain_timeout(Duration::from_secs(25))
-        .build()?;
+    let broker = Builder::from_env()?.drain_timeout(Duration::from_secs(25)).build()?;
+    work::run_test_calls(&broker).await?; // test hook; omit it in your service
 
     let elector = broker.elector("scheduler", &env::var("SERVICE_NAME")?, CampaignOptions::default())?;
     elector.start(|term| async {
@@ -35,29 +29,18 @@ async fn main() -> anyhow::Result<()> {
 }
 
 async fn serve(broker: TicketBroker, key: &str, limit: u16) {
+    let options = HoldOptions::default().with_lease(Duration::from_secs(10)).with_limit(limit);
+    // The thread owns the block, so the lock stays held if this future is dropped.
+    let job = |block: Block| spawn_blocking(move || work::run(block.ticket(), &block.monitor()));
     loop {
-        match run_once(&broker, key, limit).await {
-            Ok(()) => {}
+        match broker.hold_with(key, options, job).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => std::panic::resume_unwind(error.into_panic()),
             Err(error) if error.is_closed() => return,
             Err(error) => {
                 work::report(&error);
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }
         }
-    }
-}
-
-async fn run_once(broker: &TicketBroker, key: &str, limit: u16) -> Result<(), TicketError> {
-    let ticket = broker.acquire(key, WAIT, LEASE).limit(limit).resolve().await?;
-    ticket.keep(Duration::from_secs(3600))?;
-    let signal = ticket.enter()?;
-    // The thread owns the ticket, so cancelling this task cannot release the lock under it.
-    let job = spawn_blocking(move || {
-        work::run(&ticket, &signal);
-        ticket
-    });
-    match job.await {
-        Ok(ticket) => ticket.exit().await,
-        Err(error) => std::panic::resume_unwind(error.into_panic()),
     }
 }

@@ -12,7 +12,7 @@ use rustix::process::Pid;
 use serde_json::Value;
 use ticketing::blocking::TicketBroker;
 use ticketing_chaos::{Cluster, ClusterBuilder, Host, Network};
-use ticketing_test_support::{Raw, Signal, TIMEOUT, wait_until};
+use ticketing_test_support::{Raw, TIMEOUT, wait_until};
 
 use crate::record::{Grant, KEYS};
 
@@ -227,12 +227,7 @@ impl Servers {
 
     fn reload(&self, secrets: &str) {
         fs::write(self.directory.join(SERVER_SECRETS), secrets).unwrap();
-        for server in self.cluster.hosts().map(|host| self.cluster.server(host)) {
-            let reloads = || server.log().matches("reloaded").count();
-            let before = reloads();
-            server.signal(Signal::HUP);
-            wait_until("the reload", TIMEOUT, || reloads() > before);
-        }
+        self.cluster.hosts().for_each(|host| self.cluster.server(host).reload());
     }
 
     fn save_log(&self, host: Host) {
