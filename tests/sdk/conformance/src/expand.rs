@@ -37,20 +37,38 @@ pub(crate) fn apply_defaults(scenario: &mut Value) -> Result<()> {
     Ok(())
 }
 
+/// Which values of a scenario's `wire_parameter` become cases.
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum WireVariants {
+    /// Every value.
+    Run,
+    /// Only the middle value.
+    Skip,
+}
+
 /// Returns the label and the expanded scenario of each case. The label is empty if there are no
 /// parameters. With `only`, returns just the case with that label.
-pub(crate) fn cases(mut scenario: Value, only: Option<&str>) -> Result<Vec<(String, Value)>> {
+pub(crate) fn cases(
+    mut scenario: Value,
+    only: Option<&str>,
+    variants: WireVariants,
+) -> Result<Vec<(String, Value)>> {
     let mut cases = vec![(String::new(), Value::Null)];
     let parameters = scenario.as_object_mut().and_then(|object| object.remove("for_each"));
+    let parameters = as_object(parameters.as_ref())?;
+    let wire = scenario.as_object_mut().and_then(|object| object.remove("wire_parameter"));
+    let is_wire = |name: &String| wire.as_ref().is_some_and(|wire| wire == name);
+    ensure!(wire.is_none() || parameters.keys().any(is_wire), "`wire_parameter` is not in `for_each`");
     cases[0].1 = scenario;
-    for (name, range) in as_object(parameters.as_ref())? {
+    for (name, range) in parameters {
         let values = values(range).with_context(|| format!("for_each {name}"))?;
         let mut next = Vec::with_capacity(cases.len() * values.len());
         for (label, case) in &cases {
             for (index, value) in values.iter().enumerate() {
                 let comma = if label.is_empty() { "" } else { "," };
                 let label = format!("{label}{comma}{name}={}", text_of(value, index));
-                if only.is_some_and(|only| !only.starts_with(&label)) {
+                let is_skipped = variants == WireVariants::Skip && is_wire(name) && index != values.len() / 2;
+                if is_skipped || only.is_some_and(|only| !only.starts_with(&label)) {
                     continue;
                 }
                 let mut case = case.clone();
@@ -152,6 +170,7 @@ fn repeated(repeat: &Value, item: &Value) -> Result<Vec<Value>> {
 
 #[cfg(test)]
 mod tests {
+    use super::WireVariants::{Run, Skip};
     use super::*;
     use serde_json::json;
 
@@ -182,10 +201,19 @@ mod tests {
     }
 
     #[test]
+    fn only_the_wire_parameter_is_skipped() {
+        let scenario = json!({"wire_parameter": "k", "for_each": {"how": ["fin", "rst"], "k": [1, 2, 3]}});
+        assert_eq!(cases(scenario.clone(), None, Run).unwrap().len(), 6);
+        let labels: Vec<_> = cases(scenario, None, Skip).unwrap().into_iter().map(|case| case.0).collect();
+        assert_eq!(labels, ["how=fin,k=2", "how=rst,k=2"]);
+        assert!(cases(json!({"wire_parameter": "k"}), None, Run).is_err());
+    }
+
+    #[test]
     fn parameters_multiply_and_keep_their_type() {
         let scenario = json!({"for_each": {"how": ["fin", "rst"], "k": {"from": 1, "to": 2}}, "x": ["{k}", "{how}-{k}"]});
-        let only = cases(scenario.clone(), Some("how=rst,k=1")).unwrap();
-        let cases = cases(scenario, None).unwrap();
+        let only = cases(scenario.clone(), Some("how=rst,k=1"), Run).unwrap();
+        let cases = cases(scenario, None, Run).unwrap();
         assert_eq!(only, cases[2..3]);
         let labels: Vec<_> = cases.iter().map(|(label, _)| label.as_str()).collect();
         assert_eq!(labels, ["how=fin,k=1", "how=fin,k=2", "how=rst,k=1", "how=rst,k=2"]);
@@ -196,14 +224,17 @@ mod tests {
     fn fields_of_an_object_parameter_are_substituted() {
         let scenario =
             json!({"for_each": {"case": [{"in": "1.5", "out": 2}]}, "x": ["{case.in}", "{case.out}"]});
-        assert_eq!(cases(scenario, None).unwrap()[0].1, json!({"x": ["1.5", 2]}));
+        assert_eq!(cases(scenario, None, Run).unwrap()[0].1, json!({"x": ["1.5", 2]}));
     }
 
     #[test]
     fn steps_repeat_in_place() {
         let scenario =
             json!({"x": [0, {"repeat": {"i": {"from": 1, "to": 2}}, "steps": ["a{i}", "{i}"]}, 9]});
-        assert_eq!(cases(scenario, None).unwrap(), [(String::new(), json!({"x": [0, "a1", 1, "a2", 2, 9]}))]);
+        assert_eq!(
+            cases(scenario, None, Run).unwrap(),
+            [(String::new(), json!({"x": [0, "a1", 1, "a2", 2, 9]}))]
+        );
     }
 
     #[test]
@@ -215,7 +246,7 @@ mod tests {
             json!({"x": [{"repeat": {"i": [1], "j": [1]}, "steps": []}]}),
             json!({"x": [{"repeat": {"i": [1]}, "steps": [], "more": 1}]}),
         ] {
-            assert!(cases(bad.clone(), None).is_err(), "{bad}");
+            assert!(cases(bad.clone(), None, Run).is_err(), "{bad}");
         }
     }
 }

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::expand;
+use crate::expand::{self, WireVariants};
 use crate::scenario::{
     AcquireRef, Call, ClientStep, Expected, Kind, Listen, Owner, Request, Response, Scenario, Step,
 };
@@ -30,18 +30,20 @@ pub(crate) struct Case {
 }
 
 /// Returns every case in `directory`, in file and scenario order.
-pub(crate) fn all(directory: &Path) -> Result<Vec<Case>> {
-    read(directory, None)
+pub(crate) fn all(directory: &Path, variants: WireVariants) -> Result<Vec<Case>> {
+    read(directory, None, variants)
 }
 
 /// The case with that name.
 pub(crate) fn find(directory: &Path, name: &str) -> Result<Case> {
-    read(directory, Some(name))?.pop().with_context(|| format!("there is no case named {name:?}"))
+    read(directory, Some(name), WireVariants::Run)?
+        .pop()
+        .with_context(|| format!("there is no case named {name:?}"))
 }
 
 /// Reads all cases, or only one. Each case runs in its own process, which would otherwise spend
 /// most of its time loading the others.
-fn read(directory: &Path, only: Option<&str>) -> Result<Vec<Case>> {
+fn read(directory: &Path, only: Option<&str>, variants: WireVariants) -> Result<Vec<Case>> {
     // `scenario`, or `scenario[label]`.
     let only =
         only.map(|case| case.strip_suffix(']').and_then(|case| case.split_once('[')).unwrap_or((case, "")));
@@ -71,7 +73,7 @@ fn read(directory: &Path, only: Option<&str>) -> Result<Vec<Case>> {
             }
             expand::apply_defaults(&mut scenario).with_context(location)?;
             for (label, raw) in
-                expand::cases(scenario, only.map(|(_, label)| label)).with_context(location)?
+                expand::cases(scenario, only.map(|(_, label)| label), variants).with_context(location)?
             {
                 let name = if label.is_empty() { name.clone() } else { format!("{name}[{label}]") };
                 let case = Case { name, raw };

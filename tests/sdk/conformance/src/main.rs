@@ -29,6 +29,7 @@ use anyhow::Result;
 use clap::{Parser, Subcommand};
 
 use crate::case_state::CaseState;
+use crate::expand::WireVariants;
 use crate::play::Verdict;
 
 /// Runs conformance scenarios against the Ticketing client of any language.
@@ -37,6 +38,9 @@ use crate::play::Verdict;
 struct Arguments {
     #[command(subcommand)]
     command: Command,
+    /// Whether `list` and `report` include the cases that differ only in a cut or a malformed frame.
+    #[arg(long, global = true, env = "CONFORMANCE_WIRE_VARIANTS", default_value = "run")]
+    wire_variants: WireVariants,
 }
 
 #[derive(Subcommand)]
@@ -68,7 +72,7 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    match run(Arguments::parse().command) {
+    match run(Arguments::parse()) {
         Ok(code) => code,
         Err(error) => {
             // If stderr is not writable, there is nowhere left to report the error.
@@ -78,10 +82,10 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(command: Command) -> Result<ExitCode> {
+fn run(Arguments { command, wire_variants }: Arguments) -> Result<ExitCode> {
     match command {
         Command::List { quick, table } => {
-            let mut cases = load::all(&table)?;
+            let mut cases = load::all(&table, wire_variants)?;
             if quick {
                 cases.dedup_by(|case, first| case.scenario_name() == first.scenario_name());
                 cases.retain(|case| case.estimated_ms() < 2000);
@@ -103,7 +107,11 @@ fn run(command: Command) -> Result<ExitCode> {
             Ok(if matches!(verdict, Verdict::Failed(_)) { ExitCode::FAILURE } else { ExitCode::SUCCESS })
         }
         Command::Report { complete, results } => {
-            let cases = complete.as_deref().map(load::all).transpose()?.unwrap_or_default();
+            let cases = complete
+                .as_deref()
+                .map(|table| load::all(table, wire_variants))
+                .transpose()?
+                .unwrap_or_default();
             let cases: Vec<String> = cases.into_iter().map(|case| case.name).collect();
             let report = report::read(&results, &cases)?;
             write!(io::stdout().lock(), "{}", report.table)?;

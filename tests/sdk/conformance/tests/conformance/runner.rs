@@ -37,7 +37,7 @@ pub(crate) trait Session: Default {
 
 /// Runs every case, and writes the results next to those of the other languages.
 pub(crate) async fn run_all_cases<S: Session + Send + 'static>() {
-    let verdicts = run_cases::<S>(&[]).await;
+    let verdicts = run_cases::<S>(&["--wire-variants=run"]).await;
     let directory = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("conformance");
     std::fs::create_dir_all(&directory).unwrap();
     let path = directory.join(format!("{}.jsonl", S::LANGUAGE));
