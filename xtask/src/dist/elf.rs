@@ -1,9 +1,9 @@
-//! Checks that a binary needs only the oldest supported glibc.
+//! Checks that a binary needs only the oldest supported glibc, and that a library uses the system's unwinder.
 
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 
 use super::target::GLIBC_MINOR;
 use crate::cargo;
@@ -14,14 +14,30 @@ const GLIBC_LIBRARIES: [&str; 7] =
 /// Prefixes of the symbols that Python and Node.js provide to their extensions.
 const HOST_SYMBOLS: [&str; 5] = ["Py", "_Py", "napi_", "node_api_", "uv_"];
 
-/// Fails with the libraries and symbols that the oldest supported glibc lacks.
+/// The symbol versions of the unwinder in `libgcc_s`. All are much older than the oldest supported glibc.
+const UNWINDER_VERSIONS: [&str; 3] = ["@GCC_3.0", "@GCC_3.3", "@GCC_4.2.0"];
+
+/// Fails unless the program or shared library works on every supported system.
 pub(super) fn check(file: &Path) -> Result<()> {
     let mut readelf = Command::new("readelf");
     readelf.args(["--wide", "--dynamic", "--dyn-syms"]).arg(file).env("LC_ALL", "C");
     let listing = String::from_utf8(cargo::output(&mut readelf)?)?;
-    ensure!(listing.contains("@GLIBC_"), "{} is not linked against glibc", file.display());
-    let missing = listing.lines().filter_map(unavailable).collect::<Vec<_>>().join(", ");
-    ensure!(missing.is_empty(), "{} needs more than glibc 2.{GLIBC_MINOR}: {missing}", file.display());
+    let is_library = file.extension().is_some_and(|extension| extension == "so");
+    check_listing(&listing, is_library).with_context(|| file.display().to_string())
+}
+
+fn check_listing(listing: &str, is_library: bool) -> Result<()> {
+    ensure!(listing.contains("@GLIBC_"), "not linked against glibc");
+    let mut missing: Vec<_> = listing.lines().filter_map(unavailable).collect();
+    if is_library {
+        // Rust's personality routine calls this function with the context of the host's unwinder.
+        ensure!(
+            missing.contains(&"_Unwind_GetLanguageSpecificData@GCC_3.0"),
+            "has a private unwinder, which crashes in pthread_exit: link it again, against libgcc_s"
+        );
+        missing.retain(|it| *it != "libgcc_s.so.1" && !UNWINDER_VERSIONS.iter().any(|end| it.ends_with(end)));
+    }
+    ensure!(missing.is_empty(), "needs more than glibc 2.{GLIBC_MINOR}: {}", missing.join(", "));
     Ok(())
 }
 
@@ -42,6 +58,20 @@ fn unavailable(line: &str) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn libraries_and_only_libraries_use_the_system_unwinder() {
+        let private = "1: 0 0 FUNC GLOBAL DEFAULT UND read@GLIBC_2.3.4 (2)";
+        let unused = format!("{private}\n0x1 (NEEDED) Shared library: [libgcc_s.so.1]");
+        let system =
+            format!("{unused}\n2: 0 0 FUNC GLOBAL DEFAULT UND _Unwind_GetLanguageSpecificData@GCC_3.0");
+        let too_new = format!("{system}\n3: 0 0 FUNC GLOBAL DEFAULT UND __extendhfsf2@GCC_12.0.0");
+        let accepted = |is_library| {
+            [private, &unused, &system, &too_new].map(|it| super::check_listing(it, is_library).is_ok())
+        };
+        assert_eq!(accepted(true), [false, false, true, false]);
+        assert_eq!(accepted(false), [true, false, false, false]);
+    }
+
     #[test]
     fn finds_imports_that_the_oldest_glibc_lacks() {
         let listing = "

@@ -23,7 +23,10 @@ const REVISION: &str = "revision";
 
 /// Fails unless the server's man page can be generated.
 pub(super) fn require() -> Result<()> {
-    ensure!(cargo::succeeds(Command::new("help2man").arg("--version")), "requires help2man");
+    ensure!(
+        cargo::succeeds(Command::new("help2man").arg("--version")),
+        "requires help2man (Debian: apt install help2man)"
+    );
     Ok(())
 }
 
@@ -134,6 +137,10 @@ pub(super) fn compile(target: Target, profile: &str, crates: &[&str]) -> Result<
     if target.system == System::Musl && crates != PROGRAM_CRATES {
         // The programs are static, but a shared library must use the C library of its host process.
         flags.extend(["-C", "target-feature=-crt-static"].map(str::to_owned));
+    }
+    // musl unwinds no stack when a thread exits, and its systems often lack libgcc_s.
+    if target.system == System::Glibc && crates != PROGRAM_CRATES {
+        build.env("RUSTC_WORKSPACE_WRAPPER", paths::root().join("deploy/release/system-unwinder.sh"));
     }
     build.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
     // Without debug information, macOS produces no dSYM bundle.
