@@ -22,4 +22,4 @@ const filename = typeof __filename === 'string' && path.isAbsolute(__filename) ?
 /** Loads a module that a bundler must not include, such as native code. */
 const requireExternal = createRequire(filename);
 
-module.exports = { AsyncLocalStorage, AsyncResource, diagnosticsChannel, events, filename, fs, path, requireExternal, timers, types, vm };
+module.exports = { AsyncLocalStorage, AsyncResource, diagnosticsChannel, events, fileURLToPath, filename, fs, path, requireExternal, timers, types, vm };

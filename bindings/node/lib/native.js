@@ -95,7 +95,8 @@
  */
 
 const { name, version } = require('../package.json');
-const { filename, fs, path, requireExternal } = require('./host.js');
+const { addonUrl } = require('./assets.js');
+const { fileURLToPath, filename, fs, path, requireExternal } = require('./host.js');
 const { PREBUILT, platform } = require('./platforms.js');
 
 /** @returns {Native} */
@@ -114,7 +115,7 @@ function load() {
   }
   if (PREBUILT.includes(suffix)) {
     try {
-      return requireExternal(`${name}-${suffix}`);
+      return loadPackage(suffix);
     } catch (error) {
       const message =
         `cannot load the native addon package ${name}-${suffix}. ` +
@@ -128,6 +129,21 @@ function load() {
     `ticketing has no prebuilt native addon for ${suffix} (available: ${PREBUILT.join(', ')}). ` +
       'To build from source, see "Install" in docs/node.md in the repository',
   );
+}
+
+/**
+ * @param {string} suffix
+ * @returns {Native}
+ */
+function loadPackage(suffix) {
+  try {
+    return requireExternal(`${name}-${suffix}`);
+  } catch (error) {
+    // Turbopack replaces `__filename` with a placeholder, from which no package resolves.
+    const url = addonUrl(suffix);
+    if (url?.protocol !== 'file:') throw error;
+    return requireExternal(fileURLToPath(url.href));
+  }
 }
 
 const native = load();

@@ -28,4 +28,10 @@ packAll({
   prebuilt,
   local: () => path.join(root, `ticketing.${platform()}.node`),
   contents: (suffix, addon) => ({ [`ticketing.${suffix}.node`]: addon }),
+  generatedFor: (suffix) => ({ 'url.mjs': `export const url = new URL('./ticketing.${suffix}.node', import.meta.url);\n` }),
+  generated(platforms) {
+    const cases = platforms.map((suffix) => `case '${suffix}': return require('${manifest.name}-${suffix}/url.mjs').url;`);
+    const template = readFileSync(path.join(root, 'lib/assets.js'), 'utf8');
+    return { 'lib/assets.js': template.replace('// PLATFORM CASES', cases.join('\n      ')) };
+  },
 });

@@ -1,0 +1,60 @@
+// Builds a Next.js application in the current directory, and acquires a lock in a route: `node nextjs.mjs PACKAGE`
+//
+// The directory must have Next.js and the packed client, and TICKETING_SERVERS must name a server.
+
+import assert from 'node:assert/strict';
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:net';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+
+const NEXT = 'node_modules/next/dist/bin/next';
+const name = process.argv[2];
+process.env.NEXT_TELEMETRY_DISABLED = '1';
+
+mkdirSync('app/buy', { recursive: true });
+writeFileSync(
+  'app/buy/route.js',
+  `import { fromEnv } from '${name}';
+   import '${name}/fencing';
+   const broker = fromEnv();
+   export const POST = () => broker.hold('stock', () => new Response('sold'));`,
+);
+
+async function assertSells(t, ...args) {
+  // The standalone server treats port 0 as unset.
+  const probe = createServer().listen(0, '127.0.0.1');
+  await once(probe, 'listening');
+  const { port } = probe.address();
+  await once(probe.close(), 'close');
+  const server = spawn(process.execPath, args, { env: { ...process.env, HOSTNAME: '127.0.0.1', PORT: port }, stdio: 'inherit' });
+  t.after(() => server.kill('SIGKILL'));
+  let response;
+  while (!response && server.exitCode === null) {
+    await sleep(100, undefined, { signal: t.signal });
+    response = await fetch(`http://127.0.0.1:${port}/buy`, { method: 'POST' }).catch(() => {});
+  }
+  assert.equal(await response?.text(), 'sold');
+}
+
+for (const [bundler, config] of [
+  ['turbopack', {}],
+  ['turbopack', { output: 'standalone' }],
+  ['turbopack', { output: 'standalone', serverExternalPackages: [name] }],
+  ['webpack', { output: 'standalone', serverExternalPackages: [name] }],
+]) {
+  test(`${bundler} with ${JSON.stringify(config)}`, { timeout: 600_000 }, async (t) => {
+    writeFileSync('next.config.js', `module.exports = ${JSON.stringify(config)};`);
+    execFileSync(process.execPath, [NEXT, 'build', `--${bundler}`]);
+    if (!config.output) return assertSells(t, NEXT, 'start', '--hostname', '127.0.0.1');
+    // As in a container image, the project's node_modules must be out of reach.
+    const image = mkdtempSync(path.join(tmpdir(), 'ticketing-nextjs-'));
+    t.after(() => rmSync(image, { recursive: true }));
+    renameSync('.next/standalone', image);
+    await assertSells(t, path.join(image, 'server.js'));
+  });
+}
