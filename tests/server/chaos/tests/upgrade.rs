@@ -3,7 +3,7 @@
 mod data_directories;
 mod operator_files;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ticketing::blocking::{Leadership, Ticket, TicketBroker};
@@ -15,11 +15,16 @@ use super::client::Client;
 use super::levels::{assert_features_work, wait_for_features};
 use super::{TIMEOUT, assert_leader_stayed, finish_and_check, finish_and_check_dense, load};
 
-/// The server of the release whose highest feature level is this one.
+/// The server of the first release whose highest feature level is this one.
 fn released(level: u8) -> PathBuf {
     std::env::var_os(format!("TICKETING_LEVEL_{level}_SERVER"))
         .expect("set by cargo xtask test upgrade")
         .into()
+}
+
+/// The server of the previous release.
+fn latest() -> PathBuf {
+    std::env::var_os("TICKETING_LATEST_SERVER").expect("set by cargo xtask test upgrade").into()
 }
 
 /// Performs a rolling restart into another release under load, with the leader last.
@@ -276,14 +281,24 @@ fn transfer(cluster: &Cluster, running: &Running, to: Host) {
 #[test]
 #[ignore = "requires the servers of earlier releases"]
 fn a_cluster_at_level_5_is_upgraded_and_rolled_back_under_load() {
+    upgrade_and_roll_back(&released(5));
+}
+
+#[test]
+#[ignore = "requires the servers of earlier releases"]
+fn a_cluster_of_the_previous_release_is_upgraded_and_rolled_back_under_load() {
+    upgrade_and_roll_back(&latest());
+}
+
+fn upgrade_and_roll_back(earlier: &Path) {
     for builder in [Cluster::builder(), Cluster::builder().durable()] {
         // The log is so short that a restarted node needs a snapshot.
         let builder = builder.stable_leader().arg("--log-memory").arg("4096");
-        let mut cluster = builder.program(released(5)).start();
+        let mut cluster = builder.program(earlier.to_owned()).start();
         wait_for_features(&cluster);
         let held = Client::new(&cluster).take("held", 0, 250);
         let running = cluster.load(&load());
-        for program in [None, Some(released(5))] {
+        for program in [None, Some(earlier.to_owned())] {
             for host in cluster.hosts() {
                 running.annotate(&format!("{host:?} restarts as {program:?}"), || {
                     cluster.node(host).restart_with(program.clone());

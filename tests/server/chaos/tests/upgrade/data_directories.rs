@@ -4,13 +4,14 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 
 use ticketing_chaos::{Cluster, Host, Network};
 use ticketing_test_support::{Raw, Reply, Server, Signal, wire};
 
-use super::released;
+use super::{latest, released};
 
 /// A graceful shutdown and a crash.
 const SIGNALS: [Signal; 2] = [Signal::TERM, Signal::KILL];
@@ -85,11 +86,11 @@ fn log_files(data_dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
         .collect()
 }
 
-fn open_standalone(level: u8) {
+fn open_standalone(program: &Path) {
     for signal in SIGNALS {
         let dir = tempfile::tempdir().unwrap();
         let builder = Server::builder().data_dir(dir.path()).args(["--log-memory", LOG_MEMORY]);
-        let mut old = builder.clone().program(Some(released(level))).start();
+        let mut old = builder.clone().program(Some(program.to_owned())).start();
         let state = Acknowledged::write(old.addr());
         old.signal(signal);
         assert_eq!(old.wait_exit().success(), signal == Signal::TERM);
@@ -97,12 +98,12 @@ fn open_standalone(level: u8) {
     }
 }
 
-fn open_cluster(level: u8) {
+fn open_cluster(program: &Path) {
     for signal in SIGNALS {
         let builder = Cluster::builder().durable().arg("--log-memory").arg(LOG_MEMORY);
         // The first release has no setting for the election timeout.
-        let builder = if level == 1 { builder } else { builder.stable_leader() };
-        let mut cluster = builder.program(released(level)).start();
+        let builder = if program == released(1) { builder } else { builder.stable_leader() };
+        let mut cluster = builder.program(program.to_owned()).start();
         let addr = cluster.address(cluster.wait_leader());
         let state = cluster.as_client(|| Acknowledged::write(addr));
         for host in cluster.hosts() {
@@ -120,19 +121,19 @@ fn open_cluster(level: u8) {
 #[test]
 #[ignore = "requires the servers of earlier releases"]
 fn a_standalone_server_opens_level_1_data() {
-    open_standalone(1);
+    open_standalone(&released(1));
 }
 
 #[test]
 #[ignore = "requires the servers of earlier releases"]
 fn a_standalone_server_opens_level_2_data() {
-    open_standalone(2);
+    open_standalone(&released(2));
 }
 
 #[test]
 #[ignore = "requires the servers of earlier releases"]
 fn a_standalone_server_opens_level_5_data() {
-    open_standalone(5);
+    open_standalone(&released(5));
 }
 
 #[test]
@@ -173,19 +174,26 @@ fn a_standalone_server_can_roll_back_until_it_grants_a_share() {
 #[test]
 #[ignore = "requires the servers of earlier releases"]
 fn a_cluster_opens_level_1_data() {
-    open_cluster(1);
+    open_cluster(&released(1));
 }
 
 #[test]
 #[ignore = "requires the servers of earlier releases"]
 fn a_cluster_opens_level_2_data() {
-    open_cluster(2);
+    open_cluster(&released(2));
 }
 
 #[test]
 #[ignore = "requires the servers of earlier releases"]
 fn a_cluster_opens_level_5_data() {
-    open_cluster(5);
+    open_cluster(&released(5));
+}
+
+#[test]
+#[ignore = "requires the servers of earlier releases"]
+fn the_data_of_the_previous_release_opens() {
+    open_standalone(&latest());
+    open_cluster(&latest());
 }
 
 #[test]
