@@ -1,4 +1,4 @@
-# `cargo xtask check` runs only the Lint department.
+# `cargo xtask test lint` runs only the Lint department.
 AllCops:
   TargetRubyVersion: 3.1
   NewCops: disable

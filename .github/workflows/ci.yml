@@ -4,10 +4,13 @@ on:
   push:
     branches: [main]
   pull_request:
-  schedule:
-    - cron: "17 3 * * *"
   workflow_dispatch:
   workflow_call:
+    inputs:
+      suites:
+        description: A JSON array of suites, each of which gets a job
+        type: string
+        required: true
 
 permissions:
   contents: read
@@ -26,22 +29,20 @@ jobs:
       - uses: Swatinem/rust-cache@v2
       - run: cargo test --locked
 
-  # `.ci/run` for every change. Nightly, on request and for a release, every suite.
+  # `.ci/run` for every change, or one job for each suite of the caller.
   ci:
     strategy:
       fail-fast: false
       matrix:
-        include:
-          - arguments: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag') && '--all' || '' }}
-          # The tests that Debian's JDK and Python skip.
-          - arguments: --all --only system-packages,build-sdks,java-newest,python-newest
+        suite: ${{ fromJSON(inputs.suites || '[""]') }}
     runs-on: ubuntu-latest
     container:
-      image: rust:1.95-bookworm
+      # Debian 12 has no Wine 10.
+      image: rust:1.95-${{ matrix.suite == 'wine' && 'trixie' || 'bookworm' }}
       # Fault injection creates network namespaces and mounts, and uses ptrace. `--init` reaps orphans.
       options: --privileged --init
-    # The longest that a hosted runner allows. Every suite, with a cold cache, takes several hours.
-    timeout-minutes: 360
+    # 30 minutes, plus a build with a cold cache.
+    timeout-minutes: 75
     steps:
       - uses: actions/checkout@v4
         with:
@@ -52,8 +53,7 @@ jobs:
       - uses: Swatinem/rust-cache@v2
         with:
           # Only main's cache is visible to other branches, and the repository's caches share one quota.
-          save-if: ${{ github.ref == 'refs/heads/main' }}
-          key: ${{ strategy.job-index }}
+          save-if: ${{ github.ref == 'refs/heads/main' && !matrix.suite }}
       - uses: actions/setup-node@v4
         with:
           node-version: 20
@@ -71,7 +71,9 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - run: .ci/run ${{ matrix.arguments }}
+      - if: matrix.suite == 'musl' || matrix.suite == 'wine'
+        run: rustup target add x86_64-unknown-linux-musl x86_64-pc-windows-gnu
+      - run: .ci/run ${{ matrix.suite }}
 
   # The client's unit tests, the binaries, and linking the library into Go. The other suites need Linux.
   macos:
@@ -139,21 +141,6 @@ jobs:
     uses: ./.github/workflows/packages.yml
     with:
       artifact: dist-unoptimized
-
-  # The documented build of the image on a host that has only Docker. It is optimized, and too slow for every change.
-  image:
-    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
-    runs-on: ubuntu-latest
-    timeout-minutes: 60
-    env:
-      pages: .
-    steps:
-      - uses: actions/checkout@v4
-      - run: |
-          . tests/release/manual/blocks.sh
-          follow docs/install.md rust:1.95-alpine
-          follow docs/install.md "docker build" '/^docker build/!d'
-          follow docs/install.md "docker run --detach"
 
   # Licenses, advisories, sources and duplicate dependencies.
   dependencies:

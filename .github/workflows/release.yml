@@ -17,7 +17,7 @@ env:
 jobs:
   # For both triggers, this runs every suite.
   tests:
-    uses: ./.github/workflows/ci.yml
+    uses: ./.github/workflows/nightly.yml
 
   # Without a cache, so that a release contains no output of another run.
   build:
@@ -165,40 +165,9 @@ jobs:
       artifact: dist
       linux-runners: '["ubuntu-24.04", "ubuntu-24.04-arm"]'
 
-  # Documentation tests that are too slow to run on every change.
-  manual:
-    strategy:
-      fail-fast: false
-      matrix:
-        part: [rust, kotlin, swift, containers, kubernetes, install, from-source, packages]
-    runs-on: ubuntu-24.04
-    timeout-minutes: 90
-    env:
-      PART: ${{ matrix.part }}
-    steps:
-      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
-        with:
-          persist-credentials: false
-      - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
-        with:
-          go-version: "1.26"
-          cache: false
-      - name: Install tools
-        run: |
-          rustup toolchain install 1.95 --profile minimal --target x86_64-unknown-linux-musl
-          rustup default 1.95
-          sudo apt-get update
-          sudo apt-get install --yes --no-install-recommends debian-archive-keyring
-      - name: Install micromamba, which provides Kubernetes
-        if: matrix.part == 'kubernetes'
-        run: |
-          "$CONDA/bin/conda" create --yes --prefix ~/mamba --override-channels --channel conda-forge micromamba
-          sudo ln -s ~/mamba/bin/micromamba /usr/local/bin
-      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo xtask manual "$PART"
-
   draft:
     if: github.event_name == 'push'
-    needs: [tests, install, install-elsewhere, manual]
+    needs: [tests, install, install-elsewhere]
     runs-on: ubuntu-latest
     permissions:
       contents: write

@@ -71,7 +71,7 @@
                     <artifactId>maven-compiler-plugin</artifactId>
                     <version>3.14.1</version>
                     <configuration>
-                        <!-- `cargo xtask java` adds -Werror. Here it would let a newer JDK break an install. -->
+                        <!-- `cargo xtask test java` adds -Werror. Here it would let a newer JDK break an install. -->
                         <showWarnings>true</showWarnings>
                         <compilerArgs>
                             <arg>-Xlint:all</arg>

@@ -10,6 +10,10 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::paths;
 
+/// The client's optional features.
+pub(crate) const FENCING_FEATURES: &str =
+    "ticketing/fencing-mysql,ticketing/fencing-postgres,ticketing/fencing-sqlite";
+
 /// `cargo ARGS` in the workspace root, with the same Cargo that started this program.
 pub(crate) fn command<I: IntoIterator<Item: AsRef<OsStr>>>(args: I) -> Command {
     let mut command = in_workspace(cargo_program());
@@ -35,6 +39,24 @@ pub(crate) fn clear_package_variables(command: &mut Command) {
     for (name, _) in env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_from_cargo)) {
         command.env_remove(name);
     }
+}
+
+/// The command that runs suites whose SDKs are already built.
+pub(crate) fn built_suites(names: &[&str]) -> Result<Command> {
+    let mut xtask = Command::new(paths::program("xtask")?);
+    xtask.args(["test", "--no-build"]).args(names);
+    Ok(xtask)
+}
+
+/// Copies the files that `git ls-files ARGS` lists to the same relative paths in `destination`.
+pub(crate) fn copy_files(args: &[impl AsRef<OsStr>], destination: &Path) -> Result<()> {
+    let files = String::from_utf8(output(in_workspace("git".into()).args(["ls-files", "-z"]).args(args))?)?;
+    for file in files.split_terminator('\0').filter(|file| paths::root().join(file).exists()) {
+        let copy = destination.join(file);
+        copy.parent().map(fs::create_dir_all).transpose()?;
+        fs::copy(paths::root().join(file), copy).with_context(|| format!("cannot copy {file}"))?;
+    }
+    Ok(())
 }
 
 /// Runs `command` with inherited output. Fails unless it exits with 0.

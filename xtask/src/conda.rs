@@ -10,7 +10,10 @@ use crate::{cargo, paths};
 
 /// Fails unless micromamba is installed.
 pub(crate) fn require() -> Result<()> {
-    ensure!(cargo::succeeds(Command::new("micromamba").arg("--version")), "requires micromamba");
+    ensure!(
+        cargo::succeeds(Command::new("micromamba").arg("--version")),
+        "requires micromamba (https://mamba.readthedocs.io)"
+    );
     Ok(())
 }
 

@@ -53,7 +53,7 @@ impl Options {
 }
 
 /// Fails unless Python and Node.js are installed.
-pub(crate) fn require() -> Result<()> {
+fn require() -> Result<()> {
     python::require()?;
     node::require()
 }
@@ -104,25 +104,21 @@ pub(crate) fn lock() -> Result<File> {
     Ok(lock)
 }
 
-/// Prepares for [`test()`].
-pub(crate) fn prepare_tests() -> Result<()> {
+/// Runs small sales: with fencing the audit must pass, and without it the audit must detect conflicts.
+pub(crate) fn test() -> Result<()> {
     build_rust_shop()?;
     build_go_shop()?;
     build_java_shop()?;
     reuse_sqlite_driver()?;
     install_node_shop(Database::Sqlite)?;
-    install_python_shops()
-}
-
-/// Runs small sales: with fencing the audit must pass, and without it the audit must detect conflicts.
-pub(crate) fn test() -> Result<()> {
+    install_python_shops()?;
     let sell = |database, no_fence| {
         cargo::run(&mut sale(&Options { no_fence, database: Some(database), seats: 200, buyers: 1_000 })?)
     };
     sell(Database::Sqlite, false)?;
     // This tests the audit, which is the same for both databases.
     sell(Database::Sqlite, true)?;
-    if has_postgres() { sell(Database::Postgres, false) } else { Ok(()) }
+    sell(Database::Postgres, false)
 }
 
 fn build_rust_shop() -> Result<()> {

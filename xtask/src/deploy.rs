@@ -4,15 +4,10 @@ use std::process::{Command, Stdio};
 
 use anyhow::Result;
 
-use crate::{cargo, conda, paths, tools};
+use crate::{cargo, conda, paths};
 
 pub(crate) const HELM: conda::Program =
     conda::Program { name: "helm", package: "kubernetes-helm", probe: &["version"] };
-
-/// Fails with the names of missing tools. cargo-deb is installed on demand.
-pub(crate) fn require() -> Result<()> {
-    tools::require(&["help2man", "lintian", "promtool", "shellcheck", "systemd-analyze"])
-}
 
 /// Tests the alert rules, packages the debug binaries and inspects the result.
 pub(crate) fn check() -> Result<()> {

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::{cargo, go, java, node, paths, python, tools};
+use crate::{cargo, go, java, node, paths, python};
 
 /// The manifest of the Rust tests.
 pub(crate) const RUST: &str = "tests/sdk/fencing/rust/Cargo.toml";
@@ -27,23 +27,12 @@ const GO: &str = "bindings/go/fencing/drivertest";
 /// Selects the Maven module of the JDBC tests.
 const JAVA: [&str; 4] = ["-Pfencing", "--projects", "fencing", "--also-make"];
 
-pub(crate) fn require() -> Result<()> {
-    python::require()?;
-    node::require()?;
-    tools::require(&tools::DATABASES)
-}
-
-pub(crate) fn prepare() -> Result<()> {
+pub(crate) fn test() -> Result<()> {
     cargo::run(&mut with_sqlx(&["test", "--quiet", "--no-run"], RUST)?)?;
-    node::install_debug_addon()?;
     install_node_drivers()?;
-    go::install_library(&paths::debug()?)?;
     cargo::run(go::command(GO, &["test", "-c", "-o"])?.arg(go_tests()?))?;
     cargo::run(java::maven()?.args(["--quiet", "test", "-DskipTests"]).args(JAVA))?;
-    python::prepare()
-}
 
-pub(crate) fn test() -> Result<()> {
     let mut python = python::pytest()?;
     python.args(PYTHON);
     let node = node_tests(&paths::root().join(NODE));

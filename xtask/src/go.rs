@@ -9,7 +9,7 @@ use crate::{cargo, paths, tools};
 
 const SDK: &str = "bindings/go";
 
-/// The modules that are released with the SDK. Only `test --all` runs their tests.
+/// The modules that are released with the SDK. [`test_integrations`] runs their tests.
 pub(crate) const ADAPTERS: [&str; 3] = ["bindings/go/gocron", "bindings/go/goose", "bindings/go/otel"];
 
 const LINEARIZABILITY: &str = "bindings/go/linearizability";
@@ -42,13 +42,13 @@ const REAL_TIME_TESTS: [(&str, &str); 3] = [
 /// The tests that build programs outside the clone.
 const INSTALLATION_TESTS: [&str; 3] = ["test", "-count=1", "./internal/installation"];
 
-/// Each of these compiles and links the SDK again, so only `test --all` runs them.
+/// Each of these compiles and links the SDK again, so only [`test_integrations`] runs them.
 const SLOW_INSTALLATION_TESTS: &str =
     "TestRelease|TestLibraryOfAnotherVersion|TestInstallation/(tarball|git|missing_library)";
 
 /// Fails unless a supported Go and the tools for cgo are installed.
 pub(crate) fn require() -> Result<()> {
-    let required = format!("requires Go {}.{} or newer", MIN_VERSION.0, MIN_VERSION.1);
+    let required = format!("requires Go {}.{} or newer (https://go.dev/dl)", MIN_VERSION.0, MIN_VERSION.1);
     let version = setting("GOVERSION").with_context(|| format!("{required}: go not found"))?;
     ensure!(major_and_minor(&version) >= Some(MIN_VERSION), "{required}: found {version}");
     tools::require(&["gcc", "make", "git"])
@@ -80,9 +80,10 @@ pub(crate) fn install_library(directory: &Path) -> Result<()> {
     cargo::run(program("make", SDK)?.arg("--silent").arg(format!("LIBS={}", directory.display())))
 }
 
-/// Runs the SDK's tests, examples and conformance scenarios with the race detector.
+/// Runs the SDK's tests, examples and conformance scenarios with the race detector, and installs it from a clone.
 pub(crate) fn test() -> Result<()> {
-    sdk_tests(&paths::target("go")?)?.iter_mut().try_for_each(cargo::run)
+    sdk_tests(&paths::target("go")?)?.iter_mut().try_for_each(cargo::run)?;
+    cargo::run(command(SDK, &INSTALLATION_TESTS)?.args(["-skip", SLOW_INSTALLATION_TESTS]))
 }
 
 /// The commands of [`test()`], for the binaries of [`test_builds`].
@@ -95,13 +96,9 @@ pub(crate) fn sdk_tests(directory: &Path) -> Result<Vec<Command>> {
     REAL_TIME_TESTS.into_iter().map(tests).collect()
 }
 
-/// Runs the linters, and installs the SDK from a clone.
+/// Runs the linters.
 pub(crate) fn check() -> Result<()> {
-    [SDK, "tests/sdk/application/go", "tests/sdk/lifecycle/go"]
-        .into_iter()
-        .chain(ADAPTERS)
-        .try_for_each(lint)?;
-    cargo::run(command(SDK, &INSTALLATION_TESTS)?.args(["-skip", SLOW_INSTALLATION_TESTS]))
+    [SDK, "tests/sdk/application/go", "tests/sdk/lifecycle/go"].into_iter().chain(ADAPTERS).try_for_each(lint)
 }
 
 /// Lints the remaining modules, and tests the integrations and the other ways to install the SDK.

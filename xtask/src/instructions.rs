@@ -38,7 +38,7 @@ pub(crate) fn compare() -> Result<()> {
     ensure!(
         changes.is_empty(),
         "the instructions per cycle changed by more than {TOLERANCE} %:\n{changes}\
-         If this is intended, run `cargo xtask instructions --write` and explain why in the commit message."
+         If this is intended, run `cargo xtask record-instructions` and explain why in the commit message."
     );
     Ok(())
 }
@@ -51,12 +51,12 @@ pub(crate) fn write() -> Result<()> {
 }
 
 /// Fails on unsupported platforms, without valgrind, and with another compiler than the baseline's.
-pub(crate) fn require() -> Result<()> {
+fn require() -> Result<()> {
     ensure!(cfg!(all(target_os = "linux", target_arch = "x86_64")), "requires Linux on x86-64");
     let baseline = fs::read_to_string(expected())?;
     ensure!(
         baseline.starts_with(&compiler()?),
-        "requires {}, or a new baseline (cargo xtask instructions --write)",
+        "requires {}, or a new baseline (cargo xtask record-instructions)",
         baseline.lines().next().unwrap_or(EXPECTED)
     );
     tools::require(&["valgrind"])

@@ -19,7 +19,9 @@ pub(crate) const TEST_GOALS: [&str; 4] = ["--projects", "!.", "jar:jar", "surefi
 
 /// Fails unless a supported JDK and Maven are installed.
 pub(crate) fn require() -> Result<()> {
-    let required = format!("requires JDK {MIN_VERSION} or newer, with Maven");
+    let required = format!(
+        "requires JDK {MIN_VERSION} or newer, with Maven (Debian: apt install default-jdk-headless maven)"
+    );
     let output = cargo::output(Command::new("javac").arg("--version").stdin(Stdio::null()));
     let version = String::from_utf8(output.with_context(|| format!("{required}: javac not found"))?)?;
     ensure!(major(&version) >= Some(MIN_VERSION), "{required}: found {}", version.trim());
@@ -47,11 +49,6 @@ pub(crate) fn check() -> Result<()> {
 /// Runs the tests against the jar, with the native library in it.
 pub(crate) fn test() -> Result<()> {
     cargo::run(maven()?.args(TEST_GOALS))
-}
-
-/// [`prepare`] for the Spring Boot starter.
-pub(crate) fn prepare_spring() -> Result<()> {
-    cargo::run(maven()?.args(["--quiet", "package", "-DskipTests"]).args(SPRING))
 }
 
 /// Tests the Spring Boot starter with Spring Boot 4, and then the same classes with 3.5.

@@ -5,11 +5,7 @@ use std::process::{Command, Stdio};
 use anyhow::Result;
 use clap::Args;
 
-use crate::suite::Suite;
-use crate::{cargo, paths, python, tools};
-
-/// The suites whose preparation the slow subjects need too.
-const FRAMEWORKS: [Suite; 3] = [Suite::NodeFrameworks, Suite::GoIntegrations, Suite::Spring];
+use crate::{cargo, node, paths, python};
 
 #[derive(Args, Default)]
 pub(crate) struct Options {
@@ -24,27 +20,15 @@ pub(crate) struct Options {
     cases: Option<String>,
 }
 
-/// Fails with the name of a missing tool.
-pub(crate) fn require() -> Result<()> {
-    tools::require_root().and(tools::require(&["cc", "bash"]))?;
-    Suite::SDKS.iter().try_for_each(|suite| suite.require())
+/// Runs every cell, after the SDKs have been built.
+pub(crate) fn test() -> Result<()> {
+    run(&Options { all: true, ..Options::default() })
 }
 
-/// Prepares the SDKs, and runs the test.
-pub(crate) fn prepare_and_run(options: &Options) -> Result<()> {
-    cargo::build_all(&[])?;
-    Suite::SDKS.iter().try_for_each(|suite| suite.require().and_then(|()| suite.prepare()))?;
-    run(options)
-}
-
-/// Runs the test, after the SDK suites have been prepared.
-pub(crate) fn test(all: bool) -> Result<()> {
-    run(&Options { all, ..Options::default() })
-}
-
-fn run(Options { all, subjects, cases }: &Options) -> Result<()> {
+/// Runs the selected cells, after the SDKs have been built.
+pub(crate) fn run(Options { all, subjects, cases }: &Options) -> Result<()> {
     if *all || subjects.is_some() {
-        FRAMEWORKS.iter().try_for_each(|suite| suite.require().and_then(|()| suite.prepare()))?;
+        node::install_frameworks()?;
         python::install_frameworks()?;
     }
     let mut test = Command::new(paths::program("ticketing-lifecycle")?);

@@ -2,19 +2,14 @@
 
 #![allow(clippy::print_stdout, reason = "tasks report their progress")]
 
-mod admin_api;
 mod application;
-mod background;
 mod cargo;
 mod compare;
-mod compatibility;
 mod conda;
-mod conformance;
 mod demo;
 mod deploy;
 mod dist;
 mod docs;
-mod examples;
 mod fencing;
 mod fuzz;
 mod go;
@@ -22,18 +17,11 @@ mod instructions;
 mod java;
 mod languages;
 mod lifecycle;
-mod lint;
-mod manual;
-mod matrix;
-mod nextest;
 mod node;
 mod paths;
 mod python;
 mod report;
-mod simulation;
 mod site;
-mod status_page;
-mod suite;
 mod test;
 mod tools;
 mod uniffi;
@@ -45,9 +33,6 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Parser, Subcommand};
 
-use suite::Suite;
-use test::Tier;
-
 /// Development tasks of the Ticketing workspace.
 #[derive(Parser)]
 #[command(name = "cargo xtask", bin_name = "cargo xtask")]
@@ -58,36 +43,16 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Check formatting, spelling and lints.
-    Check,
-    /// Run what CI runs: `cargo test`, the linters, the SDK suites, the application test and the chaos smoke set.
+    /// Run test suites, by default those of CI (see tests/README.md).
     ///
-    /// Continues after a failed step and ends with a table of results. As root on Debian, installs missing
-    /// system packages.
-    Test {
-        /// Also run all chaos tests, the long simulation, databases, examples, packaging and compatibility checks.
-        #[arg(long)]
-        all: bool,
-        /// Count a skipped step as failed.
-        #[arg(long)]
-        strict: bool,
-        /// Run only these steps, as named in the table of results.
-        #[arg(long, value_name = "STEP", value_delimiter = ',')]
-        only: Vec<String>,
-    },
-    #[command(flatten)]
-    Suite(Suite),
-    /// Run a service in every language against one cluster, with injected faults (see tests/sdk/application).
+    /// Continues after a failure, and ends with a table of results.
+    Test(test::Options),
+    /// Install the Debian packages that test suites need (requires root).
+    Setup(test::Selection),
+    /// Run the application test with selected services, events or seeds (see tests/sdk/application).
     Application(application::Options),
-    /// Run every SDK through the tables of endings and host events (see tests/sdk/lifecycle).
+    /// Run selected cells of the lifecycle test (see tests/sdk/lifecycle).
     Lifecycle(lifecycle::Options),
-    /// Test the SDKs on their oldest and newest runtimes and frameworks, after `test --only build-sdks`.
-    Matrix {
-        /// The cells to run, such as python-oldest or ruby-newest [default: all].
-        cells: Vec<String>,
-    },
-    /// Upgrade clusters and data directories of each earlier release, which is built from the git history.
-    Upgrade,
     /// Sell the seats of an event under injected faults, then audit the sale (see examples/seat-sale).
     ///
     /// Exits with 0 if the audit passes or, with --no-fence, if it detects the resulting conflicts.
@@ -113,14 +78,8 @@ enum Task {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<String>,
     },
-    /// Count the server's instructions per lock cycle (Linux, x86-64, valgrind).
-    ///
-    /// Exits with 1 if a count differs from the baseline by more than 3%.
-    Instructions {
-        /// Record the counts as the new baseline.
-        #[arg(long)]
-        write: bool,
-    },
+    /// Record the server's instruction counts as the baseline of the suite `instructions`.
+    RecordInstructions,
     /// Benchmark against locks on Redis, PostgreSQL, ZooKeeper and etcd (see bench/compare).
     #[command(disable_help_flag = true)]
     Compare {
@@ -134,11 +93,6 @@ enum Task {
     Site,
     /// Generate the Kotlin, Swift and Ruby sources into bindings/uniffi/generated.
     Bindings,
-    /// Run the manual's installation and deployment instructions (as root on Debian; see CONTRIBUTING.md).
-    Manual {
-        /// The scripts to run [default: all].
-        parts: Vec<manual::Part>,
-    },
     /// Set the release version in every manifest, lock file and installation command.
     Version {
         /// The new version.
@@ -159,17 +113,11 @@ enum Task {
 
 fn main() -> Result<ExitCode> {
     match Cli::parse().task {
-        Task::Check => return Ok(test::run(Tier::Check, false, Vec::new())),
-        Task::Test { all, strict, only } => {
-            return Ok(test::run(if all { Tier::All } else { Tier::Ci }, strict, only));
-        }
-        Task::Matrix { cells } => return Ok(matrix::run(cells)),
-        Task::Manual { parts } => return Ok(manual::run(&parts)),
+        Task::Test(options) => return Ok(test::run(&options)),
+        Task::Setup(selection) => test::setup(&selection)?,
         Task::Dist(options) => return dist::run(&options),
-        Task::Suite(suite) => suite.prepare_and_run()?,
         Task::Application(options) => application::prepare_and_run(&options)?,
-        Task::Lifecycle(options) => lifecycle::prepare_and_run(&options)?,
-        Task::Upgrade => compatibility::upgrade()?,
+        Task::Lifecycle(options) => test::prepare("lifecycle").and_then(|()| lifecycle::run(&options))?,
         Task::Demo(options) => demo::run(&options)?,
         Task::WaitingRoom { args } => waiting_room::run(&args)?,
         Task::Bench { args } => {
@@ -177,8 +125,7 @@ fn main() -> Result<ExitCode> {
             cargo::run(cargo::command(bench).args(args))?;
         }
         Task::BenchLanguages { args } => languages::bench(&args)?,
-        Task::Instructions { write: true } => instructions::write()?,
-        Task::Instructions { write: false } => instructions::compare()?,
+        Task::RecordInstructions => instructions::write()?,
         Task::Compare { args } => compare::run(&args)?,
         Task::Docs => {
             docs::write()?;

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::{cargo, paths, tools};
+use crate::{cargo, paths};
 
 const PACKAGE: &str = "bindings/node";
 
@@ -15,15 +15,21 @@ pub(crate) const FRAMEWORKS: &str = "tests/sdk/frameworks/node";
 /// The oldest Node.js with `--test-concurrency`.
 const MIN_VERSION: (u32, u32) = (20, 10);
 
-/// The tests that run tsc and build tools.
-const STATIC_TESTS: [&str; 3] = ["types.test.mjs", "docs.test.mjs", "package.test.mjs"];
+/// The tests that only run tsc.
+const TYPE_TESTS: &str = "types.test.mjs";
+
+/// These run build tools, which would starve the other tests.
+const BUILD_TESTS: [&str; 2] = ["docs.test.mjs", "package.test.mjs"];
 
 /// A second build of the addon, in which tests can inject faults.
 const FAULTY_ADDON: &str = "ticketing-node-with-faults.node";
 
 /// Fails unless a supported Node.js and npm are installed.
 pub(crate) fn require() -> Result<()> {
-    let required = format!("requires Node.js {}.{} or newer, with npm", MIN_VERSION.0, MIN_VERSION.1);
+    let required = format!(
+        "requires Node.js {}.{} or newer, with npm (https://nodejs.org/en/download)",
+        MIN_VERSION.0, MIN_VERSION.1
+    );
     let version = evaluate("process.versions.node").with_context(|| format!("{required}: node not found"))?;
     ensure!(major_and_minor(&version) >= Some(MIN_VERSION), "{required}: found {version}");
     ensure!(cargo::succeeds(&mut npm(&["--version"])), "{required}: npm not found");
@@ -44,51 +50,64 @@ pub(crate) fn prepare() -> Result<()> {
     install_debug_addon()
 }
 
-/// Runs tsc and the packaging tests.
+/// Runs tsc.
 pub(crate) fn check() -> Result<()> {
-    cargo::run(&mut tests(MIN_VERSION, |file| STATIC_TESTS.contains(&file))?)
+    cargo::run(tests(MIN_VERSION)?.args(files(&paths::root(), |file| file == TYPE_TESTS)?))
 }
 
 /// Runs the SDK's other tests.
 pub(crate) fn test() -> Result<()> {
-    cargo::run(&mut sdk_tests(MIN_VERSION)?)
+    let builds = files(&paths::root(), |file| BUILD_TESTS.contains(&file))?;
+    cargo::run(&mut sdk_tests(MIN_VERSION)?).and(cargo::run(tests(MIN_VERSION)?.args(builds)))
 }
 
-/// The command of [`test()`], for this version of Node.js or a newer one.
+/// The tests of the SDK's behaviour, for this version of Node.js or a newer one.
 pub(crate) fn sdk_tests(version: (u32, u32)) -> Result<Command> {
-    tests(version, |file| file.ends_with(".test.mjs") && !STATIC_TESTS.contains(&file))
+    let mut tests = tests(version)?;
+    tests.args(files(&paths::root(), |file| file != TYPE_TESTS && !BUILD_TESTS.contains(&file))?);
+    Ok(tests)
 }
 
-fn tests(version: (u32, u32), is_selected: impl Fn(&str) -> bool) -> Result<Command> {
+/// The tests in a copy of the workspace, except those of the packaging scripts. `option` is for `node --test`.
+pub(crate) fn released_tests(root: &Path, option: &str) -> Result<Command> {
+    let mut tests = tests(MIN_VERSION)?;
+    tests.arg(option).args(files(root, |file| file != "package.test.mjs")?).current_dir(root.join(PACKAGE));
+    Ok(tests)
+}
+
+fn files(root: &Path, is_selected: impl Fn(&str) -> bool) -> Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(root.join(PACKAGE).join("test"))? {
+        let entry = entry?;
+        let is_test = |name: &str| name.ends_with(".test.mjs") && is_selected(name);
+        files.extend(entry.file_name().to_str().is_some_and(is_test).then(|| entry.path()));
+    }
+    Ok(files)
+}
+
+fn tests(version: (u32, u32)) -> Result<Command> {
     let (package, built) = (paths::root().join(PACKAGE), paths::debug()?);
     let mut tests = Command::new("node");
     // By default, two cores run one file at a time, although most tests only wait.
     tests.arg("--test").args((version >= MIN_VERSION).then_some("--test-concurrency=3"));
     tests.current_dir(&package).stdin(Stdio::null());
-    for entry in fs::read_dir(package.join("test"))? {
-        let entry = entry?;
-        tests.args(entry.file_name().to_str().is_some_and(&is_selected).then(|| entry.path()));
-    }
     tests.env("TICKETING_BUILT", &built).env("TICKETING_FAULTY_ADDON", built.join(FAULTY_ADDON));
     Ok(tests)
 }
 
-/// Fails unless the framework tests can load NestJS and start Redis.
-pub(crate) fn require_frameworks() -> Result<()> {
-    require()?;
-    let can_require_esm = evaluate("process.features.require_module")? == "true";
-    ensure!(can_require_esm, "requires Node.js 20.19, 22.12 or newer");
-    tools::require(&["python3", "redis-check-rdb"])
-}
-
 /// Installs the frameworks, and links the SDK.
-pub(crate) fn prepare_frameworks() -> Result<()> {
-    install_debug_addon()?;
+pub(crate) fn install_frameworks() -> Result<()> {
+    let can_require_esm = evaluate("process.features.require_module")? == "true";
+    ensure!(
+        can_require_esm,
+        "NestJS requires Node.js 20.19, 22.12 or newer (https://nodejs.org/en/download)"
+    );
     install(FRAMEWORKS, &["--ignore-scripts"])
 }
 
 /// Tests the adapters and recipes with the real frameworks.
 pub(crate) fn test_frameworks() -> Result<()> {
+    install_frameworks()?;
     cargo::run(&mut framework_tests(&paths::root().join(FRAMEWORKS))?)
 }
 

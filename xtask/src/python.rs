@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, bail};
 
-use crate::{cargo, paths, tools};
+use crate::{cargo, paths};
 
 const PACKAGE: &str = "bindings/python";
 
@@ -17,8 +17,11 @@ pub(crate) const TEST_REQUIREMENTS: &str = "bindings/python/requirements-dev.txt
 /// The environment of [`prepare`] and [`pytest`].
 pub(crate) const TEST_VENV: &str = "python";
 
-/// The tests that run type checkers and build tools.
-const STATIC_TESTS: [&str; 2] = ["tests/test_types.py", "tests/test_package.py"];
+/// The tests that run type checkers.
+const TYPE_TESTS: &str = "tests/test_types.py";
+
+/// These run build tools, which would starve the other tests.
+const PACKAGE_TESTS: &str = "tests/test_package.py";
 
 /// The tests that run real frameworks, which take minutes.
 const FRAMEWORK_TESTS: &str = "tests/frameworks";
@@ -39,30 +42,31 @@ pub(crate) fn interpreter() -> Result<&'static str> {
     found.context("requires Python 3.10 or newer with venv (Debian: apt install python3-venv)")
 }
 
-/// Builds the wheel and installs it with the test requirements.
+/// Packs the debug library as a release does, and installs that wheel with the test requirements. maturin would
+/// compile all dependencies again, with other features.
 pub(crate) fn prepare() -> Result<()> {
-    Venv::new(TEST_VENV)?.install_sdk(TEST_REQUIREMENTS, "dev")
+    let venv = Venv::new(TEST_VENV)?;
+    venv.install(TEST_REQUIREMENTS)?;
+    let wheels = venv.root.join("wheels");
+    paths::remove(&wheels)?;
+    let mut pack = venv.command("python");
+    pack.args(["deploy/release/wheels.py", "ticketing", env!("CARGO_PKG_VERSION"), &venv.platform()?]);
+    cargo::run(pack.arg(paths::root().canonicalize()?).arg(paths::library("_ticketing")?).arg(wheels))?;
+    venv.install_wheel(&venv.wheel()?)
 }
 
-/// Runs mypy, pyright and the packaging tests.
+/// Runs mypy and pyright.
 pub(crate) fn check() -> Result<()> {
-    cargo::run(pytest()?.args(STATIC_TESTS))
+    cargo::run(pytest()?.arg(TYPE_TESTS))
 }
 
 /// Runs the SDK's other tests.
 pub(crate) fn test() -> Result<()> {
-    cargo::run(&mut Venv::new(TEST_VENV)?.sdk_tests()?)
-}
-
-/// Fails unless Python and Redis are installed.
-pub(crate) fn require_frameworks() -> Result<()> {
-    require().and(tools::require(&["redis-check-rdb"]))
+    cargo::run(&mut Venv::new(TEST_VENV)?.sdk_tests()?).and(cargo::run(pytest()?.arg(PACKAGE_TESTS)))
 }
 
 /// Tests the adapters and recipes with Celery, Django, APScheduler and tooz.
 pub(crate) fn test_frameworks() -> Result<()> {
-    cargo::build_all(&[])?;
-    prepare()?;
     install_frameworks()?;
     cargo::run(&mut Venv::new(TEST_VENV)?.framework_tests()?)
 }
@@ -126,12 +130,10 @@ impl Venv {
         Ok(pytest)
     }
 
-    /// The command of [`test()`].
+    /// The tests of the SDK's behaviour.
     pub(crate) fn sdk_tests(&self) -> Result<Command> {
         let mut tests = self.pytest()?;
-        tests
-            .args(STATIC_TESTS.iter().flat_map(|file| ["--ignore", file]))
-            .args(["--ignore", FRAMEWORK_TESTS]);
+        tests.args([TYPE_TESTS, PACKAGE_TESTS, FRAMEWORK_TESTS].iter().flat_map(|path| ["--ignore", path]));
         // Most of them wait for leases and timeouts, not for the CPU.
         tests.args(["--numprocesses", "4"]);
         Ok(tests)
@@ -182,9 +184,18 @@ impl Venv {
         pip
     }
 
+    /// The platform tag of a wheel for this machine.
+    fn platform(&self) -> Result<String> {
+        let script = "import sysconfig; print(sysconfig.get_platform(), end='')";
+        Ok(String::from_utf8(cargo::output(self.command("python").args(["-c", script]))?)?
+            .replace(['-', '.'], "_"))
+    }
+
+    /// The client's wheel.
     pub(crate) fn wheel(&self) -> Result<PathBuf> {
         let wheels = self.root.join("wheels");
-        let files = fs::read_dir(&wheels)?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
+        let mut files = fs::read_dir(&wheels)?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
+        files.retain(|file| file.to_string_lossy().contains("-abi3-"));
         match files.as_slice() {
             [file] => Ok(file.clone()),
             _ => bail!("expected one wheel in {}, found {} files", wheels.display(), files.len()),

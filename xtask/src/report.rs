@@ -1,10 +1,9 @@
 //! Runs named steps and reports their results.
 
-use std::fmt;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 enum Outcome {
     Passed,
@@ -12,39 +11,30 @@ enum Outcome {
     Skipped(String),
 }
 
-/// As the context of a step's error, marks a prerequisite that the step could not install. The step is skipped.
-#[derive(Debug)]
-pub(crate) struct Unavailable(pub(crate) &'static str);
-
-impl fmt::Display for Unavailable {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(self.0)
-    }
-}
-
 /// The results so far.
 #[derive(Default)]
 pub(crate) struct Report {
-    /// If not empty, all other steps are omitted.
-    only: Vec<String>,
     steps: Vec<(&'static str, Outcome, Duration)>,
 }
 
 impl Report {
-    /// A report that runs only the named steps, or all of them if none is named.
-    pub(crate) const fn only(only: Vec<String>) -> Self {
-        Self { only, steps: Vec::new() }
+    /// Runs the steps of a suite, and prints their results. Fails with the steps that did not pass.
+    pub(crate) fn run(steps: impl FnOnce(&mut Self)) -> Result<()> {
+        let mut report = Self::default();
+        steps(&mut report);
+        report.finish(true);
+        let failed = report.steps.iter().filter(|(_, outcome, _)| !matches!(outcome, Outcome::Passed));
+        let failed: Vec<_> = failed.map(|(name, outcome, _)| format!("{name} {}", outcome.text())).collect();
+        ensure!(failed.is_empty(), "{}", failed.join("; "));
+        Ok(())
     }
 
     /// Runs a step and records its outcome. Returns `false` if it failed.
     pub(crate) fn step(&mut self, name: &'static str, work: impl FnOnce() -> Result<()>) -> bool {
-        if !self.begin(name) {
-            return true;
-        }
+        println!("\n==> {name}");
         let start = Instant::now();
         let outcome = match work() {
             Ok(()) => Outcome::Passed,
-            Err(error) if error.is::<Unavailable>() => Outcome::Skipped(format!("{error:#}")),
             Err(error) => Outcome::Failed(format!("{error:#}")),
         };
         let passed = matches!(outcome, Outcome::Passed);
@@ -67,23 +57,9 @@ impl Report {
     /// Returns whether the prerequisites are met. If not, records `name` as skipped.
     pub(crate) fn require(&mut self, name: &'static str, prerequisites: Result<()>) -> bool {
         let Err(reason) = prerequisites else { return true };
-        if self.begin(name) {
-            self.record(name, Outcome::Skipped(reason.to_string()), Duration::ZERO);
-        }
+        println!("\n==> {name}");
+        self.record(name, Outcome::Skipped(reason.to_string()), Duration::ZERO);
         false
-    }
-
-    /// Whether this run includes the step.
-    pub(crate) fn is_selected(&self, name: &str) -> bool {
-        self.only.is_empty() || self.only.iter().any(|selected| selected == name)
-    }
-
-    fn begin(&self, name: &str) -> bool {
-        let is_selected = self.is_selected(name);
-        if is_selected {
-            println!("\n==> {name}");
-        }
-        is_selected
     }
 
     fn record(&mut self, name: &'static str, outcome: Outcome, elapsed: Duration) {
@@ -101,11 +77,7 @@ impl Report {
             |is: fn(&Outcome) -> bool| self.steps.iter().filter(|(_, outcome, _)| is(outcome)).count();
         let passed = count(|outcome| matches!(outcome, Outcome::Passed));
         let skipped = count(|outcome| matches!(outcome, Outcome::Skipped(_)));
-        let mut failed = count(|outcome| matches!(outcome, Outcome::Failed(_)));
-        for name in self.only.iter().filter(|name| self.steps.iter().all(|(step, ..)| step != name)) {
-            println!("--only {name}: no such step ran. Check the name, and whether it needs --all");
-            failed += 1;
-        }
+        let failed = count(|outcome| matches!(outcome, Outcome::Failed(_)));
         println!("\n{passed} passed, {failed} failed, {skipped} skipped");
         if failed > 0 || (strict && skipped > 0) { ExitCode::FAILURE } else { ExitCode::SUCCESS }
     }

@@ -1,5 +1,6 @@
 //! System packages that some tests need.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -8,57 +9,34 @@ use std::process::{Command, Stdio};
 use anyhow::{Result, ensure};
 
 use crate::cargo;
-use crate::report::Report;
 
-/// Programs or libraries, each with the Debian package that provides it.
-type Tools = &'static [(&'static str, &'static str)];
-
-/// For fault injection, the SDK suites and the application test.
-pub(crate) const FOR_CI: Tools = &[
-    ("ip", "iproute2"),
-    ("nft", "nftables"),
-    ("gcc", "gcc"),
-    ("g++", "g++"),
-    ("make", "make"),
-    ("nm", "binutils"),
-    ("pkg-config", "pkg-config"),
-    ("valgrind", "valgrind"),
-    ("cmake", "cmake"),
-    ("ruby", "ruby"),
-    (RUBY_FFI, "ruby-ffi"),
-    ("javac", "default-jdk-headless"),
-    ("mvn", "maven"),
-    (DATABASES[0], "postgresql"),
-    ("shellcheck", "shellcheck"),
-    ("rubocop", "rubocop"),
-];
-
-/// For the remaining faults, databases, examples, the status page and packaging.
-pub(crate) const FOR_ALL: Tools = &[
-    ("tc", "iproute2"),
-    ("openssl", "openssl"),
-    (FAKETIME, "libfaketime"),
-    (DATABASES[1], "mariadb-server-core"),
-    (DATABASES[2], "redis-tools"),
+/// The programs and libraries whose Debian package has another name.
+const PACKAGES: &[(&str, &str)] = &[
+    ("cc", "gcc"),
     ("etcd", "etcd-server"),
-    (LIBPQ, "libpq-dev"),
-    (ACTIVE_RECORD[0], "ruby-activerecord"),
-    (ACTIVE_RECORD[1], "ruby-pg"),
-    ("chromium", "chromium"),
+    ("ip", "iproute2"),
+    ("javac", "default-jdk-headless"),
+    ("libpq.so", "libpq-dev"),
+    ("musl-gcc", "musl-tools"),
+    ("mvn", "maven"),
+    ("nft", "nftables"),
+    ("nm", "binutils"),
     ("promtool", "prometheus"),
-    ("haproxy", "haproxy"),
-    ("help2man", "help2man"),
-    ("lintian", "lintian"),
     ("systemd-analyze", "systemd"),
     ("systemd-nspawn", "systemd-container"),
-    ("mmdebstrap", "mmdebstrap"),
+    ("tc", "iproute2"),
+    ("x86_64-w64-mingw32-gcc", "gcc-mingw-w64-x86-64-win32"),
+    (ACTIVE_RECORD[0], "ruby-activerecord"),
+    (ACTIVE_RECORD[1], "ruby-pg"),
+    (DATABASES[0], "postgresql"),
+    (DATABASES[1], "mariadb-server-core"),
+    (DATABASES[2], "redis-tools"),
+    (FAKETIME, "libfaketime"),
+    (RUBY_FFI, "ruby-ffi"),
 ];
 
 /// Programs that indicate PostgreSQL, MariaDB and Redis. The Redis server is one binary with several names.
 pub(crate) const DATABASES: [&str; 3] = ["initdb", "mariadbd", "redis-check-rdb"];
-
-/// PostgreSQL's C client library.
-pub(crate) const LIBPQ: &str = "libpq.so";
 
 /// The library that makes wall clocks jump.
 pub(crate) const FAKETIME: &str = "faketime/libfaketimeMT.so.1";
@@ -66,42 +44,47 @@ pub(crate) const FAKETIME: &str = "faketime/libfaketimeMT.so.1";
 /// `ActiveRecord` and its PostgreSQL driver.
 pub(crate) const ACTIVE_RECORD: [&str; 2] = ["the Ruby gem activerecord", "the Ruby gem pg"];
 
-const RUBY_FFI: &str = "the Ruby gem ffi";
+pub(crate) const RUBY_FFI: &str = "the Ruby gem ffi";
 
-/// As root on Debian, installs the missing tools. Elsewhere, the steps that need them are skipped.
-pub(crate) fn install(report: &mut Report, tools: &[Tools]) {
-    let mut missing = tools.concat();
-    missing.retain(|(tool, _)| !is_installed(tool));
-    if missing.is_empty() || require_root().is_err() || !is_installed("apt-get") {
-        return;
+/// Installs the missing tools as root on Debian. Elsewhere, fails if one is missing.
+pub(crate) fn install(tools: &[&str]) -> Result<()> {
+    let (_, packages) = missing(tools);
+    if packages.is_empty() || require_root().is_err() || !is_installed("apt-get") {
+        return require(tools);
     }
-    report.step("system-packages", || {
-        let apt = |subcommand| {
-            let mut apt = Command::new("apt-get");
-            apt.args([subcommand, "--quiet"]).env("DEBIAN_FRONTEND", "noninteractive").stdin(Stdio::null());
-            apt
-        };
-        cargo::run(&mut apt("update"))?;
-        let _policy = NoServices::enforce()?;
-        let packages = missing.iter().map(|(_, package)| package);
-        cargo::run(apt("install").args(["--yes", "--no-install-recommends"]).args(packages))
-    });
+    let apt = |subcommand| {
+        let mut apt = Command::new("apt-get");
+        apt.args([subcommand, "--quiet"]).env("DEBIAN_FRONTEND", "noninteractive").stdin(Stdio::null());
+        apt
+    };
+    cargo::run(&mut apt("update"))?;
+    let _policy = NoServices::enforce()?;
+    cargo::run(apt("install").args(["--yes", "--no-install-recommends"]).args(packages))
 }
 
-/// Fails with the names of the missing tools and of their Debian packages.
+/// Fails with the names of the missing tools, and the command that installs them.
 pub(crate) fn require(tools: &[&str]) -> Result<()> {
-    let describe = |tool: &&str| match FOR_CI.iter().chain(FOR_ALL).find(|(known, _)| known == tool) {
-        Some((_, package)) => format!("{tool} (Debian package {package})"),
-        None => (*tool).to_owned(),
-    };
-    let missing: Vec<_> = tools.iter().filter(|tool| !is_installed(tool)).map(describe).collect();
-    ensure!(missing.is_empty(), "requires {}", missing.join(", "));
+    let (names, packages) = missing(tools);
+    ensure!(names.is_empty(), "requires {} (Debian: apt install {})", names.join(", "), packages.join(" "));
     Ok(())
+}
+
+/// The tools that are not installed, and their Debian packages.
+fn missing<'a>(tools: &[&'a str]) -> (Vec<&'a str>, Vec<&'a str>) {
+    let package = |tool: &'a str| PACKAGES.iter().find(|(name, _)| *name == tool).map_or(tool, |(_, package)| package);
+    BTreeSet::from_iter(tools)
+        .into_iter()
+        .filter(|tool| !is_installed(tool))
+        .map(|&it| (it, package(it)))
+        .unzip()
 }
 
 /// Fails unless this process runs as root.
 pub(crate) fn require_root() -> Result<()> {
-    ensure!(rustix::process::geteuid().is_root(), "requires root");
+    ensure!(
+        rustix::process::geteuid().is_root(),
+        r#"requires root (sudo --preserve-env env "PATH=$PATH" cargo xtask …)"#
+    );
     Ok(())
 }
 

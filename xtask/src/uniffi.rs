@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Result, ensure};
 
-use crate::{cargo, paths, tools};
+use crate::{cargo, paths};
 
 const GENERATED: &str = "bindings/uniffi/generated";
 const GEM: &str = "bindings/uniffi/ruby";
@@ -68,11 +68,6 @@ pub(crate) fn test_gem() -> Result<()> {
 /// The command of [`test_gem`].
 pub(crate) fn gem_tests() -> Result<Command> {
     ruby("test/all.rb")
-}
-
-pub(crate) fn require_active_record() -> Result<()> {
-    require_ruby()?;
-    tools::require(&[tools::ACTIVE_RECORD[0], tools::ACTIVE_RECORD[1], tools::DATABASES[0], "python3"])
 }
 
 /// Tests the installed gem with `ActiveRecord` and PostgreSQL.

@@ -1,4 +1,4 @@
-//! Repeats one part of a server's work. `cargo xtask instructions` counts the instructions.
+//! Repeats one part of a server's work. `cargo xtask test instructions` counts the instructions.
 
 mod client;
 

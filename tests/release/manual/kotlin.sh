@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Compiles the documented Kotlin example with the generated bindings and runs it against a server.
-# `cargo xtask manual kotlin` generates them and runs this script.
+# `cargo xtask test manual-uniffi` generates them and runs this script.
 #
 # Requires Java and JNA, which it installs when run as root on Debian, and npm, where JetBrains publishes the compiler.
 set -euo pipefail

@@ -23,7 +23,7 @@ fn simulate(seeds: Range<u64>, script: Option<Script>) -> Count {
 }
 
 #[test]
-#[ignore = "slow: CI runs it with --profile simulation"]
+#[ignore = "slow: run `cargo xtask test simulation`"]
 fn every_script_passes() {
     // These write megabytes of log, and are left to the long test.
     let is_heavy = |script: &Script| matches!(script, Script::SlowLink | Script::SmallVolume);
@@ -33,7 +33,7 @@ fn every_script_passes() {
 }
 
 #[test]
-#[ignore = "slow: CI runs it with --profile simulation"]
+#[ignore = "slow: run `cargo xtask test simulation`"]
 fn fixed_seeds_pass() {
     let count = simulate(4..10, None);
     assert!(count.snapshots > 0 && count.replaced > 0 && count.shared > 0, "{count:?}");
@@ -43,7 +43,7 @@ fn fixed_seeds_pass() {
 
 /// Seed 1 has in-memory nodes, and seed 3 has disks.
 #[test]
-#[ignore = "slow: CI runs it with --profile simulation"]
+#[ignore = "slow: run `cargo xtask test simulation`"]
 fn a_seed_passes_and_replays_to_the_same_trace() {
     let digests = [1, 3].map(|seed| {
         let replay = std::thread::spawn(move || simulator().run(seed, Setup::default()));

@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::Result;
 
 use super::{command, scratch};
-use crate::{cargo, conda, java, lint, paths, python};
+use crate::{cargo, conda, java, paths, python};
 
 /// Writes a reference to a directory that does not exist yet.
 type Generator = fn(&Path) -> Result<()>;
@@ -123,6 +123,6 @@ fn rustdoc(output: &Path) -> Result<()> {
     // In the shared target directory, the index would also list the internal crates that the linters document.
     let target = paths::target("site-build")?.join("rust");
     let mut doc = cargo::command(["doc", "--package", "ticketing", "--no-deps"]);
-    cargo::run(doc.args(["--features", lint::FENCING_FEATURES, "--target-dir"]).arg(&target))?;
+    cargo::run(doc.args(["--features", cargo::FENCING_FEATURES, "--target-dir"]).arg(&target))?;
     Ok(fs::rename(target.join("doc"), output)?)
 }

@@ -3,4 +3,3 @@
 
 mod docs;
 mod packages;
-mod suites;

@@ -3,42 +3,46 @@
 use std::ffi::OsStr;
 use std::process::Command;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 
-use crate::report::{Report, Unavailable};
-use crate::{cargo, conda, deploy, node, paths, python, simulation, tools, version};
+use super::rust::SEEDED_FAULTS;
+use crate::cargo::{self, FENCING_FEATURES};
+use crate::report::Report;
+use crate::{conda, deploy, go, java, node, paths, python, version};
 
 const OXLINT: &str = "oxlint@1.99.0";
 
-pub(crate) const FENCING_FEATURES: &str =
-    "ticketing/fencing-mysql,ticketing/fencing-postgres,ticketing/fencing-sqlite";
-
-/// The checks that compile nothing.
-pub(crate) fn quick(report: &mut Report) {
+pub(super) fn steps(report: &mut Report) {
     report.step("lock-files", lock_files);
     report.step_if("version", version::require(), version::check);
     report.step_if("rustfmt", cargo::require_component("fmt", "rustfmt"), || {
         cargo::run(&mut cargo::command(["fmt", "--all", "--check"]))
     });
-    report.step_if("typos", python::require(), || cargo::run(&mut python::tool("typos")?));
-    report.step_if("ruff", python::require(), || {
-        cargo::run(python::tool("ruff")?.args(["check", "--no-cache"]))
-    });
-    report.step_if("oxlint", node::require(), || run("npx", &["--yes", OXLINT, "--deny-warnings"]));
-    report.step_if("rubocop", tools::require(&["rubocop"]), || {
+    report.step("typos", || cargo::run(&mut python::tool("typos")?));
+    report.step("ruff", || cargo::run(python::tool("ruff")?.args(["check", "--no-cache"])));
+    report.step("oxlint", || run("npx", &["--yes", OXLINT, "--deny-warnings"]));
+    report.step("rubocop", || {
         let sources = ["bindings/uniffi/ruby", "tests/sdk/application/ruby", "tests/sdk/lifecycle/ruby"];
         run("rubocop", &[&["--lint", "--cache=false"][..], &sources].concat())
     });
-    report.step_if("links", python::require(), || {
+    report.step("links", || {
         let flags = ["--offline", "--include-fragments", "--no-progress", "--extensions", "md"];
         cargo::run(python::tool("lychee")?.args(flags).args([".", ".github"]))
     });
-    report.step_if("shellcheck", tools::require(&["shellcheck"]), || {
+    report.step("shellcheck", || {
         let script = "shellcheck .ci/run tests/release/manual/*.sh tests/sdk/application/cli/*.sh tests/sdk/lifecycle/*/*.sh \
                       tests/release/musl/*.sh tests/release/windows/*.sh bindings/go/scripts/*.sh \
                       deploy/*/*.sh deploy/debian/post* deploy/debian/prerm";
         run("sh", &["-c", script])
     });
+    report.step_if("clippy", cargo::require_component("clippy", "clippy"), clippy);
+}
+
+pub(super) fn sdk_steps(report: &mut Report) {
+    report.step("python", python::check);
+    report.step("node", node::check);
+    report.step("go", go::check);
+    report.step("java", java::check);
 }
 
 /// Validates the GitHub workflows and the Compose file, and checks that the Kubernetes manifests match the chart.
@@ -59,11 +63,10 @@ fn run(program: impl AsRef<OsStr>, args: &[&str]) -> Result<()> {
     cargo::run(Command::new(program).args(args).current_dir(paths::root()))
 }
 
-/// The commands that lint all Rust code, including tests and the code behind the `seeded-faults` and `fencing-*`
-/// features. They have their own target directory, so that they can run alongside other builds.
-pub(crate) fn clippy() -> Result<Vec<Command>> {
-    cargo::require_component("clippy", "clippy").context(Unavailable("requires Clippy"))?;
-    let workspace = ["--workspace", "--features", simulation::SEEDED_FAULTS];
+/// Lints all Rust code, including tests and the code behind the `seeded-faults` and `fencing-*`
+/// features. It has its own target directory, so that it can run alongside other builds.
+fn clippy() -> Result<()> {
+    let workspace = ["--workspace", "--features", SEEDED_FAULTS];
     // `--all-targets` omits the targets with `test = false`.
     let other_tests = ["--test", "chaos", "--test", "c", "--test", "checker", "--test", "kernel"];
     let selections = [
@@ -71,13 +74,12 @@ pub(crate) fn clippy() -> Result<Vec<Command>> {
         [&workspace[..], &other_tests].concat(),
         vec!["--package", "ticketing", "--features", FENCING_FEATURES],
     ];
-    let command = |selection| {
+    selections.into_iter().try_for_each(|selection| {
         let mut clippy = cargo::command(["clippy", "--target-dir"]);
         clippy.arg(paths::target("clippy")?).args(selection).args(["--", "-D", "warnings"]);
         cargo::reuse_allocator(&mut clippy)?;
-        Ok(clippy)
-    };
-    selections.into_iter().map(command).collect()
+        cargo::run(&mut clippy)
+    })
 }
 
 /// Builds the API documentation, which checks its links.

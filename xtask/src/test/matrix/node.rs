@@ -11,11 +11,11 @@ use super::cell::{Cell, Runtime};
 use crate::fencing::{self, Databases};
 use crate::{node, paths};
 
-pub(super) const RUNTIME: Runtime = Runtime {
+pub(crate) const RUNTIME: Runtime = Runtime {
     package: "nodejs",
     version: ("node", "--version"),
     oldest: ("bindings/node/package.json", "\"node\": \">="),
-    require: || node::require().and(super::require_databases()),
+    tests: [test_oldest, test_newest],
 };
 
 /// The oldest releases that the manual names. The package declares none, because npm would enforce the range of
@@ -38,7 +38,7 @@ const OLDEST_FOR_FRAMEWORKS: &str = "nodejs=20.19";
 const KEPT: [&str; 5] = ["@types/", "typescript", "esbuild", "ticketing", "knex-"];
 
 /// The default run covers the oldest Knex and Sequelize.
-pub(super) fn test_oldest(cell: &Cell) -> Result<()> {
+fn test_oldest(cell: &Cell) -> Result<()> {
     let sdk = test_sdk(cell);
     let cell = cell.with_runtime(OLDEST_FOR_FRAMEWORKS)?;
     link_workspace(&cell)?;
@@ -47,7 +47,7 @@ pub(super) fn test_oldest(cell: &Cell) -> Result<()> {
     sdk.and(cell.run(&mut node::framework_tests(&directory)?))
 }
 
-pub(super) fn test_newest(cell: &Cell) -> Result<()> {
+fn test_newest(cell: &Cell) -> Result<()> {
     let sdk = test_sdk(cell);
     link_workspace(cell)?;
     let frameworks = cell.run(&mut node::framework_tests(&copy_with_newest(cell, node::FRAMEWORKS)?)?);
@@ -57,7 +57,7 @@ pub(super) fn test_newest(cell: &Cell) -> Result<()> {
 }
 
 fn test_sdk(cell: &Cell) -> Result<()> {
-    if cell.is_default { Ok(()) } else { cell.run(&mut node::sdk_tests(cell.release)?) }
+    cell.run(&mut node::sdk_tests(cell.release)?)
 }
 
 /// The copied tests find the SDK and the manual by relative paths.

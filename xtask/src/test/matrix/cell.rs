@@ -16,23 +16,21 @@ pub(super) enum Age {
 }
 
 /// A language's runtime.
-pub(super) struct Runtime {
+pub(crate) struct Runtime {
     /// Its name on conda-forge.
     pub(super) package: &'static str,
     /// A program, and the argument with which it prints the version.
     pub(super) version: (&'static str, &'static str),
     /// The arguments of [`declared`] for the oldest supported version.
     pub(super) oldest: (&'static str, &'static str),
-    /// Fails with the name of a tool that the cells need and do not install.
-    pub(super) require: fn() -> Result<()>,
+    /// The tests of the oldest and of the newest cell.
+    pub(super) tests: [fn(&Cell) -> Result<()>; 2],
 }
 
 pub(super) struct Cell {
     pub(super) age: Age,
     /// The runtime's major and minor version.
     pub(super) release: (u32, u32),
-    /// Whether earlier steps have run the suites on this release, with the pinned frameworks.
-    pub(super) is_default: bool,
     /// Emptied on every run.
     pub(super) directory: PathBuf,
     /// The runtime's programs, unless the cell uses those in `PATH`.
@@ -41,8 +39,8 @@ pub(super) struct Cell {
 
 impl Cell {
     /// Installs the runtime. The one in `PATH` is preferred if it is the same release, or newer than the newest.
-    pub(super) fn create(name: &str, runtime: &Runtime, age: Age, follows_default_run: bool) -> Result<Self> {
-        let directory = paths::target("matrix")?.join(name);
+    pub(super) fn create(name: &str, runtime: &Runtime, age: Age) -> Result<Self> {
+        let directory = paths::target("matrix")?.join(runtime.package).join(name);
         paths::remove(&directory)?;
         fs::create_dir_all(&directory)?;
         let package = match age {
@@ -56,17 +54,15 @@ impl Cell {
         let in_path = release_of(Path::new(program), argument).ok();
         let in_path = in_path.filter(|it| *it == installed || (age == Age::Newest && *it > installed));
         let release = in_path.unwrap_or(installed);
-        let is_default = follows_default_run && in_path.is_some();
-        let note = if is_default { ", which the earlier steps have tested" } else { "" };
-        println!("{program} {}.{}{note}", release.0, release.1);
-        Ok(Self { age, release, is_default, directory, bin: in_path.is_none().then_some(bin) })
+        println!("{program} {}.{}", release.0, release.1);
+        Ok(Self { age, release, directory, bin: in_path.is_none().then_some(bin) })
     }
 
     /// The same cell with the runtime of another conda-forge package.
     pub(super) fn with_runtime(&self, package: &str) -> Result<Self> {
         let bin = conda::install(package, &self.directory.join("other-runtime"))?;
         let release = parse_release(package)?;
-        Ok(Self { release, is_default: false, directory: self.directory.clone(), bin: Some(bin), ..*self })
+        Ok(Self { release, directory: self.directory.clone(), bin: Some(bin), ..*self })
     }
 
     /// The path of one of the runtime's programs, or only its name if it is in `PATH`.
@@ -89,14 +85,7 @@ impl Cell {
     /// Copies the sources in a directory of the workspace to the same relative path in the cell, and returns that
     /// path. Other dependencies can then be installed without affecting the clone.
     pub(super) fn copy(&self, sources: &str) -> Result<PathBuf> {
-        let mut list = Command::new("git");
-        list.args(["ls-files", "-z", "--cached", "--others", "--exclude-standard", sources]);
-        let files = String::from_utf8(cargo::output(list.current_dir(paths::root()))?)?;
-        for file in files.split_terminator('\0').filter(|file| paths::root().join(file).exists()) {
-            let copy = self.directory.join(file);
-            fs::create_dir_all(copy.parent().context("a file has no parent directory")?)?;
-            fs::copy(paths::root().join(file), copy)?;
-        }
+        cargo::copy_files(&["--cached", "--others", "--exclude-standard", sources], &self.directory)?;
         Ok(self.directory.join(sources))
     }
 }

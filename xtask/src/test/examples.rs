@@ -2,29 +2,20 @@
 
 use anyhow::Result;
 
+use super::status_page;
 use crate::fencing::{self, Databases};
 use crate::python::Venv;
-use crate::{cargo, compare, node, python, status_page, tools, waiting_room};
+use crate::{cargo, compare, python, waiting_room};
 
 /// These tests are CPU-bound. They run separately, so that they do not starve those with short leases.
 const WAITING_ROOM_TESTS: &str = "../../tests/release/examples/test_waiting_room.py";
 
-pub(crate) fn require() -> Result<()> {
-    fencing::require()?;
-    status_page::require()?;
-    tools::require(&["cc", "make", "pkg-config", tools::LIBPQ])
-}
-
-pub(crate) fn prepare() -> Result<()> {
-    node::install_debug_addon()?;
+pub(super) fn test() -> Result<()> {
     fencing::install_node_drivers()?;
     compare::install_node_dependencies()?;
     status_page::prepare()?;
-    python::prepare()?;
-    Venv::new(python::TEST_VENV)?.install(waiting_room::REQUIREMENTS)
-}
+    Venv::new(python::TEST_VENV)?.install(waiting_room::REQUIREMENTS)?;
 
-pub(crate) fn test() -> Result<()> {
     let databases = Databases::start()?;
     let mut tests = python::pytest()?;
     // Most of them wait for leases to expire, not for the CPU.

@@ -2,12 +2,13 @@
 
 use std::env::consts::EXE_SUFFIX;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::{cargo, nextest, paths};
+use super::nextest;
+use crate::{cargo, paths};
 
 /// The chaos tests that need the servers of [`RELEASES`], as a nextest filterset.
 pub(crate) const UPGRADE_TESTS: &str = "binary(=chaos) & test(upgrade::)";
@@ -35,7 +36,7 @@ const EXPOSED_TYPES: [(&str, &str); 4] = [
     ),
 ];
 
-struct Release {
+pub(super) struct Release {
     commit: &'static str,
     /// The environment variable that gives the tests the path of its server.
     variable: &'static str,
@@ -43,8 +44,15 @@ struct Release {
     profile: (&'static str, &'static str),
 }
 
+/// The previous release.
+pub(super) const LATEST: Release = Release {
+    commit: "cae7385e889656da0ef8e56f9fa44c59b7d8cf75",
+    variable: "TICKETING_LATEST_SERVER",
+    profile: ("dev", "debug"),
+};
+
 /// Oldest first.
-const RELEASES: [Release; 4] = [
+const RELEASES: [Release; 5] = [
     Release {
         commit: "a623301d9a28e57dd01942ae0f23d382ea1c5391",
         variable: "TICKETING_LEVEL_1_SERVER",
@@ -65,6 +73,7 @@ const RELEASES: [Release; 4] = [
         variable: "TICKETING_LEVEL_5_SERVER",
         profile: ("dev", "debug"),
     },
+    LATEST,
 ];
 
 /// Fails unless this clone has the releases in its history.
@@ -78,7 +87,6 @@ pub(crate) fn require() -> Result<()> {
 
 /// Upgrades each release's clusters under load, and opens the data directories that it wrote.
 pub(crate) fn upgrade() -> Result<()> {
-    require()?;
     let mut tests = nextest::command(&["--test", "chaos"], "all", UPGRADE_TESTS)?;
     for release in &RELEASES {
         tests.env(release.variable, release.build_server()?);
@@ -89,8 +97,7 @@ pub(crate) fn upgrade() -> Result<()> {
 /// Compares the public Rust APIs with those of the latest release.
 pub(crate) fn semver() -> Result<()> {
     cargo::install_plugin("semver-checks")?;
-    let [.., latest] = &RELEASES;
-    let baseline = latest.export()?;
+    let baseline = LATEST.source()?;
     let check = |name: &str| -> Result<Command> {
         // By default, 0.1 to 0.2 counts as a major release, which would allow every change.
         let mut check = cargo::plugin("semver-checks", &["--release-type", "minor", "--default-features"])?;
@@ -128,24 +135,34 @@ fn mentions(change: &str, types: &str) -> bool {
 impl Release {
     /// Returns the path of its server, building it on first use.
     fn build_server(&self) -> Result<PathBuf> {
-        let server = self.directory()?.join(self.profile.1).join(format!("ticketing-server{EXE_SUFFIX}"));
+        let name = format!("ticketing-server{EXE_SUFFIX}");
+        let server = self.directory()?.join(&name);
         if !server.is_file() {
+            // The releases have most of their dependencies in common.
+            let target = paths::target("released")?.join("target");
             let mut build = cargo::command(["build", "--quiet", "--locked", "--package", "ticketing-server"]);
             cargo::reuse_allocator(build.args(["--profile", self.profile.0]))?;
-            cargo::run(build.current_dir(self.export()?).arg("--target-dir").arg(self.directory()?))?;
+            cargo::run(build.current_dir(self.source()?).arg("--target-dir").arg(&target))?;
+            fs::copy(target.join(self.profile.1).join(name), &server)?;
         }
         Ok(server)
     }
 
     /// Extracts its source and returns the directory.
-    fn export(&self) -> Result<PathBuf> {
+    fn source(&self) -> Result<PathBuf> {
         let source = self.directory()?.join("source");
-        fs::create_dir_all(&source)?;
-        let mut archive = git(&["archive", self.commit]).stdout(Stdio::piped()).spawn()?;
+        self.export(&[], &source).map(|()| source)
+    }
+
+    /// Extracts the files of these pathspecs, or all files. They get the current time, because Cargo would otherwise
+    /// reuse the build of another release.
+    pub(super) fn export(&self, pathspecs: &[&str], directory: &Path) -> Result<()> {
+        fs::create_dir_all(directory)?;
+        let mut archive = git(&["archive", self.commit]).args(pathspecs).stdout(Stdio::piped()).spawn()?;
         let files = archive.stdout.take().context("git has no standard output")?;
-        cargo::run(Command::new("tar").arg("-x").current_dir(&source).stdin(files))?;
+        cargo::run(Command::new("tar").arg("-xm").current_dir(directory).stdin(files))?;
         ensure!(archive.wait()?.success(), "git could not export {}", self.commit);
-        Ok(source)
+        Ok(())
     }
 
     fn directory(&self) -> Result<PathBuf> {

@@ -12,11 +12,11 @@ use super::cell::{Cell, Runtime};
 use crate::fencing::Databases;
 use crate::{cargo, java, paths};
 
-pub(super) const RUNTIME: Runtime = Runtime {
+pub(crate) const RUNTIME: Runtime = Runtime {
     package: "openjdk",
     version: ("javac", "--version"),
     oldest: ("bindings/java/pom.xml", "<maven.compiler.release>"),
-    require: || java::require().and(super::require_databases()),
+    tests: [test_oldest, test_newest],
 };
 
 /// Raises every version in the POMs, except that of the MySQL driver, which the tests use with MariaDB.
@@ -30,16 +30,13 @@ const UPDATE: [&str; 3] = [
 const PREVIEWS: &str = "(?i).*[.-](alpha|beta|m|cr|rc|dev)[.-]?[0-9]*(-.*)?";
 
 /// The POMs name the oldest supported libraries, so only the JDK can differ from the default run.
-pub(super) fn test_oldest(cell: &Cell) -> Result<()> {
-    if cell.is_default {
-        return Ok(());
-    }
+fn test_oldest(cell: &Cell) -> Result<()> {
     let project = cell.copy(java::PROJECT)?;
     cargo::run(maven(&project)?.args(["--quiet", "test-compile"]))?;
     test(cell, maven(&project)?.arg("-Pspring-boot-3"))
 }
 
-pub(super) fn test_newest(cell: &Cell) -> Result<()> {
+fn test_newest(cell: &Cell) -> Result<()> {
     let project = cell.copy(java::PROJECT)?;
     cargo::run(maven(&project)?.args(["--quiet", "test-compile"]))?;
     cargo::run(maven(&project)?.args(UPDATE).arg(format!("-Dmaven.version.ignore={PREVIEWS}")))?;

@@ -11,11 +11,11 @@ use crate::{cargo, paths};
 
 const MANIFEST: &str = "bindings/python/pyproject.toml";
 
-pub(super) const RUNTIME: Runtime = Runtime {
+pub(crate) const RUNTIME: Runtime = Runtime {
     package: "python",
     version: ("python3", "--version"),
     oldest: (MANIFEST, "requires-python = \">="),
-    require: || python::require().and(super::require_databases()),
+    tests: [test; 2],
 };
 
 /// The frameworks whose oldest release an extra declares. The oldest tooz needs a newer Python, so the default run
@@ -29,13 +29,12 @@ const OTHERS: [(&str, &str); 2] = [("apscheduler", "3.11.0"), ("sqlalchemy", "2.
 const UNUSED: [&str; 8] =
     ["django-stubs", "hatchling", "kazoo", "maturin", "mypy", "pyright", "python-redis-lock", "types-"];
 
-pub(super) fn test(cell: &Cell) -> Result<()> {
+fn test(cell: &Cell) -> Result<()> {
     let venv = Venv::at(cell.directory.clone());
     venv.create(cell.program("python3"))?;
     install_frameworks(cell, &venv)?;
     venv.install_wheel(&Venv::new(python::TEST_VENV)?.wheel()?)?;
 
-    // The default run cannot replace this suite, which also tests frameworks.
     let sdk = cargo::run(&mut venv.sdk_tests()?);
     let frameworks = cargo::run(&mut venv.framework_tests()?);
     let databases = Databases::start()?;

@@ -1,26 +1,25 @@
 //! The cells of the Go SDK. Go selects the minimum version of a dependency, so each `go.mod` names the oldest.
 
-use std::fs;
 use std::process::Command;
 
 use anyhow::Result;
 
 use super::cell::{Age, Cell, Runtime, declared, parse_release};
-use crate::{cargo, go, paths};
+use crate::{cargo, go};
 
-pub(super) const RUNTIME: Runtime = Runtime {
+pub(crate) const RUNTIME: Runtime = Runtime {
     // The same toolchain as `go`, without conda's C compilers.
     package: "go-nocgo",
     version: ("go", "version"),
     oldest: ("bindings/go/go.mod", "\ngo "),
-    require: go::require,
+    tests: [test; 2],
 };
 
 /// Selects the latest release of each direct dependency. `go get -u` would also look up the unpublished SDK.
 const NEWEST: &str = "{{if not (or .Main .Indirect .Replace)}}{{.Path}}@latest{{end}}";
 
-pub(super) fn test(cell: &Cell) -> Result<()> {
-    let sdk = if cell.is_default { Ok(()) } else { test_sdk(cell) };
+fn test(cell: &Cell) -> Result<()> {
+    let sdk = test_sdk(cell);
     go::ADAPTERS.into_iter().map(|module| test_adapter(cell, module)).fold(sdk, Result::and)
 }
 
@@ -41,9 +40,6 @@ fn test_adapter(cell: &Cell, module: &str) -> Result<()> {
         let mut list = go::command(module, &["list", &modfile, "-m", "-f", NEWEST, "all"])?;
         let newest = String::from_utf8(cargo::output(activate(cell, &mut list)?)?)?;
         run(cell, go::command(module, &["get", &modfile])?.args(newest.split_whitespace()))?;
-    }
-    if cell.is_default && fs::read(copy)? == fs::read(paths::root().join(manifest))? {
-        return Ok(());
     }
     run(cell, go::module_tests(module)?.arg(modfile))
 }

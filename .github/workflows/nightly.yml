@@ -1,0 +1,79 @@
+name: Nightly
+
+# Runs CI's jobs, and every suite of `cargo xtask test --list` as a job of its own.
+on:
+  schedule:
+    - cron: "17 3 * * *"
+  workflow_dispatch:
+  workflow_call:
+
+permissions:
+  contents: read
+
+jobs:
+  list:
+    runs-on: ubuntu-latest
+    timeout-minutes: 10
+    outputs:
+      container: ${{ steps.list.outputs.container }}
+      host: ${{ steps.list.outputs.host }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: list
+        shell: bash
+        run: |
+          cargo xtask test --list | grep -o '^[^ ]*' | jq --raw-input --null-input --raw-output '[inputs] |
+              map(select(startswith("manual-"))) as $host | "host=\($host)", "container=\(. - $host)"' >>"$GITHUB_OUTPUT"
+
+  container:
+    needs: list
+    uses: ./.github/workflows/ci.yml
+    with:
+      suites: ${{ needs.list.outputs.container }}
+
+  # Several of these start containers of their own.
+  host:
+    needs: list
+    strategy:
+      fail-fast: false
+      matrix:
+        suite: ${{ fromJSON(needs.list.outputs.host) }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    env:
+      SUITE: ${{ matrix.suite }}
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+          fetch-depth: 0
+      - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
+        with:
+          go-version: "1.26"
+          cache: false
+      - name: Install tools
+        run: |
+          rustup toolchain install 1.95 --profile minimal --target x86_64-unknown-linux-musl
+          rustup default 1.95
+          sudo apt-get update
+          sudo apt-get install --yes --no-install-recommends debian-archive-keyring
+      - name: Install micromamba, which provides Kubernetes
+        run: |
+          "$CONDA/bin/conda" create --yes --prefix ~/mamba --override-channels --channel conda-forge micromamba
+          sudo ln -s ~/mamba/bin/micromamba /usr/local/bin
+      - run: git config --global --add safe.directory '*'
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run "$SUITE"
+
+  # The documented build of the image on a host that has only Docker. It is optimized, and too slow for every change.
+  image:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    env:
+      pages: .
+    steps:
+      - uses: actions/checkout@v4
+      - run: |
+          . tests/release/manual/blocks.sh
+          follow docs/install.md rust:1.95-alpine
+          follow docs/install.md "docker build" '/^docker build/!d'
+          follow docs/install.md "docker run --detach"

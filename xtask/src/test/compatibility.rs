@@ -1,0 +1,171 @@
+//! Runs the previous release's own tests against this build.
+//!
+//! A copy of the workspace receives that release's tests from git, and the SDKs that have just been built.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context as _, Result, bail, ensure};
+
+use super::releases::LATEST;
+use crate::python::{self, Venv};
+use crate::report::Report;
+use crate::{cargo, go, java, node, paths};
+
+/// Git pathspecs of the release's tests, their harness, and the pages whose programs they run.
+const OVERLAY: [&str; 11] = [
+    "bindings/python/tests",
+    "bindings/node/test",
+    "bindings/go/*_test.go",
+    "bindings/go/internal/testproxy",
+    "bindings/java/*/src/test/*",
+    "cli/tests",
+    "tests/conformance/scenarios",
+    "tests/support/Cargo.toml",
+    "tests/support/src",
+    "*.md",
+    "*/overview.html",
+];
+
+/// The native libraries in the SDKs' directories, which git ignores.
+const LIBRARIES: [&str; 4] =
+    ["--others", "bindings/go/internal/native", ":(glob)bindings/node/*.node", ":!*_test.go"];
+
+const EXCEPTIONS: &str = "tests/release/compatibility-exceptions.txt";
+
+/// The only reasons for which a released test may fail.
+const KINDS: [&str; 4] = ["internals", "reworded message", "newly accepted input", "corrected result"];
+
+/// A released test that does not run. `test` is `*` for a whole file.
+#[derive(Debug, PartialEq, Eq)]
+struct Exception<'a> {
+    file: &'a str,
+    test: &'a str,
+}
+
+pub(super) fn test() -> Result<()> {
+    let text = fs::read_to_string(paths::root().join(EXCEPTIONS))?;
+    let exceptions = parse(&text)?;
+    let tree = &paths::target("compatibility")?.join("source");
+    overlay(tree, &exceptions)?;
+    let skipped = |directory: &'static str| {
+        exceptions.iter().filter(move |it| it.file.starts_with(directory) && it.test != "*")
+    };
+    let names = |directory| skipped(directory).map(|it| escape(it.test)).collect::<Vec<_>>().join("|");
+    Report::run(|report| {
+        report.step("python", || {
+            let deselect = |it: &Exception| {
+                format!("--deselect={}::{}", it.file.replace("bindings/python/", ""), it.test)
+            };
+            run(
+                tree,
+                Venv::new(python::TEST_VENV)?.sdk_tests()?.args(skipped("bindings/python").map(deselect)),
+            )
+        });
+        report.step("node", || {
+            // Node.js 20 has no `--test-skip-pattern`. Later releases also match the root, and then run every test.
+            let others = format!("--test-name-pattern=^(?!(<root>||{})$)", names("bindings/node"));
+            cargo::run(&mut node::released_tests(tree, &others)?)
+        });
+        report.step("go", || {
+            let skip = format!("-test.skip=^({})$", names("bindings/go"));
+            go::test_builds(tree)?.iter_mut().try_for_each(|build| run(tree, build))?;
+            go::sdk_tests(tree)?.iter_mut().try_for_each(|tests| run(tree, tests.arg(&skip)))
+        });
+        report.step("java", || {
+            let exclude = |it: &Exception| format!(",!{}#{}", stem(it.file), it.test);
+            let tests = format!("-Dtest=*Test{}", skipped("bindings/java").map(exclude).collect::<String>());
+            // A released program may use an item that is deprecated by now.
+            let build = ["--quiet", "package", "-DskipTests", "-Dmaven.compiler.failOnWarning=false"];
+            run(tree, java::maven()?.args(build))?;
+            run(
+                tree,
+                java::maven()?
+                    .args(java::TEST_GOALS)
+                    .args([&tests, "-Dsurefire.failIfNoSpecifiedTests=false"]),
+            )
+        });
+        report.step("cli", || {
+            let mut tests = cargo::command(["test", "--package", "ticketing-cli", "--test", "cli", "--"]);
+            tests.args(skipped("cli").map(|it| format!("--skip={}::{}", stem(it.file), it.test)));
+            tests.env("TICKETING_SERVER_BIN", paths::program("ticketing-server")?);
+            run(tree, tests.env("CARGO_TARGET_DIR", tree.with_file_name("target")))
+        });
+    })
+}
+
+fn overlay(tree: &Path, exceptions: &[Exception]) -> Result<()> {
+    paths::remove(tree)?;
+    let mut sources = ["--cached", "--others", "--exclude-standard"].map(str::to_owned).to_vec();
+    sources.extend(OVERLAY.map(|pathspec| format!(":!{pathspec}")));
+    cargo::copy_files(&sources, tree)?;
+    cargo::copy_files(&LIBRARIES, tree)?;
+    symlink(paths::root().join("bindings/node/node_modules"), tree.join("bindings/node/node_modules"))?;
+    LATEST.export(&OVERLAY, tree)?;
+    for Exception { file, test } in exceptions {
+        let source = fs::read_to_string(tree.join(file))
+            .with_context(|| format!("{EXCEPTIONS}: cannot read {file}"))?;
+        if *test == "*" {
+            // An empty Rust module still compiles.
+            if file.starts_with("cli") {
+                fs::write(tree.join(file), "")
+            } else {
+                fs::remove_file(tree.join(file))
+            }?;
+        } else {
+            ensure!(source.contains(test), "{EXCEPTIONS}: {file} has no test {test:?}");
+        }
+    }
+    Ok(())
+}
+
+/// Runs a command in the same directory of the copy.
+fn run(tree: &Path, command: &mut Command) -> Result<()> {
+    let directory = command.get_current_dir().context("the command has no directory")?;
+    let directory = tree.join(directory.strip_prefix(paths::root())?);
+    cargo::run(command.current_dir(directory))
+}
+
+fn parse(text: &str) -> Result<Vec<Exception<'_>>> {
+    let lines = (1..).zip(text.trim_start_matches('\u{feff}').lines());
+    let lines = lines.filter(|(_, line)| !line.trim().is_empty() && !line.starts_with('#'));
+    lines
+        .map(|(number, line)| match line.splitn(4, '|').map(str::trim).collect::<Vec<_>>()[..] {
+            [file, test, kind, reason] if KINDS.contains(&kind) && ![file, test, reason].contains(&"") => {
+                Ok(Exception { file, test })
+            }
+            _ => bail!(
+                "{EXCEPTIONS}:{number}: expected FILE | TEST | KIND | REASON, with one of the kinds {KINDS:?}"
+            ),
+        })
+        .collect()
+}
+
+fn stem(file: &str) -> std::ffi::os_str::Display<'_> {
+    Path::new(file).file_stem().unwrap_or_default().display()
+}
+
+/// A regular expression that matches a test's name.
+fn escape(name: &str) -> String {
+    name.replace(|letter: char| letter.is_ascii_punctuation(), ".")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_exception_needs_a_permitted_kind_and_a_reason() {
+        let parsed = parse("# comment\r\n\r\na.py | test_a | internals | Reads `_b`.\r\n").unwrap();
+        assert_eq!(parsed, [Exception { file: "a.py", test: "test_a" }]);
+        for line in [
+            "a.py | test_a | removed API | Unused.",
+            "a.py | test_a | internals |",
+            "a.py | | internals | Why.",
+        ] {
+            assert!(parse(line).unwrap_err().to_string().contains(".txt:1: expected"), "{line}");
+        }
+    }
+}

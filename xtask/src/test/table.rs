@@ -1,0 +1,158 @@
+//! The suites. CI, the nightly workflow, `--list` and `cargo xtask setup` all read this table.
+
+use anyhow::Result;
+
+use super::needs::*;
+use super::{
+    admin_api, compatibility, conformance, examples, lint, manual, matrix, releases, rust, status_page,
+};
+use crate::report::Report;
+use crate::{
+    application, demo, deploy, dist, fencing, go, instructions, java, lifecycle, node, python, uniffi,
+};
+
+/// When a suite runs, in addition to every night.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Schedule {
+    /// In CI.
+    Ci,
+    /// In CI, on the CPU time that the other suites leave idle. Nothing in it may depend on real time.
+    Background,
+    /// On request.
+    Nightly,
+}
+use Schedule::{Background, Ci, Nightly};
+
+pub(super) struct Suite {
+    pub(super) name: &'static str,
+    pub(super) schedule: Schedule,
+    /// The approximate duration on two cores, after its build.
+    pub(super) minutes: u8,
+    pub(super) purpose: &'static str,
+    pub(super) needs: &'static [Need],
+    pub(super) run: fn() -> Result<()>,
+}
+
+const fn suite(
+    name: &'static str,
+    schedule: Schedule,
+    minutes: u8,
+    purpose: &'static str,
+    needs: &'static [Need],
+    run: fn() -> Result<()>,
+) -> Suite {
+    assert!(minutes < 30, "split the suite");
+    Suite { name, schedule, minutes, purpose, needs, run }
+}
+
+const APPLICATION: &[Need] = &[PYTHON, NODE, GO, JAVA, RUBY, POSTGRES];
+const CHAOS: &[Need] = &[ROOT, tools(&["ip", "tc", "nft", "promtool", "haproxy", crate::tools::FAKETIME])];
+const MACHINE: &[Need] = &[ROOT, PYTHON.toolchain(), CONDA, MUSL_TARGET, tools(&["mmdebstrap", "ip"])];
+
+#[rustfmt::skip]
+pub(super) const SUITES: &[Suite] = &[
+    suite("lint", Background, 4, "Clippy, rustfmt, the scripts' linters, spelling, links and versions",
+        &[PYTHON.toolchain(), NODE.toolchain(), tools(&["rubocop", "shellcheck"])], || Report::run(lint::steps)),
+    suite("sdk-lint", Background, 4, "mypy, pyright, tsc, go vet, staticcheck and Spotless",
+        &[PYTHON, NODE, GO, JAVA], || Report::run(lint::sdk_steps)),
+    suite("rust", Ci, 5, "`cargo test`, every conformance case, and the generated files",
+        &[RUST_TESTS], || Report::run(rust::steps)),
+    suite("c", Ci, 2, "The C SDK",
+        &[C_TOOLS], || conformance::check(&["c", "c-blocking", "c-queue"], rust::test_c)),
+    suite("python", Ci, 2, "The Python SDK",
+        &[PYTHON], || conformance::check(&["python", "python-blocking"], python::test)),
+    suite("node", Ci, 2, "The Node.js SDK", &[NODE], || conformance::check(&["node"], node::test)),
+    suite("go", Ci, 1, "The Go SDK", &[GO], || conformance::check(&["go"], go::test)),
+    suite("java", Ci, 2, "The Java and Kotlin SDKs", &[JAVA], || conformance::check(&["java"], java::test)),
+    suite("ruby", Ci, 1, "The Ruby SDK", &[RUBY], || conformance::check(&["ruby"], uniffi::test_gem)),
+
+    suite("rust-slow", Nightly, 8, "The Rust tests that `cargo test` ignores, and the tests of the test tools",
+        &[ROOT, tools(&["openssl"])], rust::test_slow),
+    suite("simulation", Nightly, 2, "Fixed seeds of the cluster in virtual time",
+        &[], || rust::simulate("simulation", &["--skip", "many_seeds"])),
+    suite("simulation-long", Nightly, 12, "200 seeds of the simulation",
+        &[], || rust::simulate("simulation", &["many_seeds"])),
+    suite("seeded-faults", Nightly, 10, "The simulation and the checkers detect injected bugs",
+        &[], rust::test_seeded_faults),
+    suite("chaos", Nightly, 20, "Real clusters under process, network and disk faults", CHAOS, rust::test_chaos),
+    suite("admin-api", Nightly, 1, "The server against its OpenAPI document",
+        &[WORKSPACE, PYTHON.toolchain()], admin_api::test),
+    suite("status-page", Nightly, 1, "The status page in Chromium",
+        &[WORKSPACE, NODE.toolchain(), CHROMIUM], status_page::test),
+    suite("instructions", Nightly, 1, "The server's instructions per lock cycle stay within 3% of the baseline",
+        &[tools(&["valgrind"])], instructions::compare),
+
+    suite("wire-variants", Nightly, 10, "The SDK suites with every byte cut and malformed frame",
+        &[C_TOOLS, PYTHON, NODE, GO, JAVA, RUBY], conformance::test_wire_variants),
+    suite("lifecycle", Nightly, 10, "Every SDK and adapter through the same endings and host events",
+        &[ROOT, PYTHON, NODE, GO, JAVA, RUBY, REDIS], lifecycle::test),
+    suite("application", Nightly, 3, "A service in each language against one cluster, with injected faults",
+        APPLICATION, || application::test(None).and(application::test_hold(false))),
+    suite("application-long", Nightly, 20, "The same with every fault, membership changes and frameworks",
+        APPLICATION, || application::test(Some(application::LONG_FORM_EVENTS))),
+    suite("hold-long", Nightly, 6, "`hold` with no options in each language, through long outages",
+        APPLICATION, || application::test_hold(true)),
+    suite("fencing", Nightly, 4, "The fencing helpers against real databases",
+        &[PYTHON, NODE, GO, JAVA, DATABASES], fencing::test),
+    suite("python-frameworks", Nightly, 4, "Celery, Django, APScheduler and tooz",
+        &[PYTHON, POSTGRES, REDIS], python::test_frameworks),
+    suite("node-frameworks", Nightly, 3, "NestJS, node-cron, BullMQ and OpenTelemetry",
+        &[NODE, PYTHON.toolchain(), REDIS], node::test_frameworks),
+    suite("go-integrations", Nightly, 6, "The Go adapters, each way to install the SDK, and Porcupine",
+        &[GO], go::test_integrations),
+    suite("spring", Nightly, 6, "The Spring Boot starter", &[JAVA], java::test_spring),
+    suite("active-record", Nightly, 1, "The Ruby guide's database recipe",
+        &[RUBY, PYTHON.toolchain(), POSTGRES, tools(&crate::tools::ACTIVE_RECORD)], uniffi::test_active_record),
+    suite("python-versions", Nightly, 18, "The oldest and newest Python and frameworks",
+        &[PYTHON, CONDA, DATABASES], || matrix::test(&matrix::python::RUNTIME)),
+    suite("node-versions", Nightly, 12, "The oldest and newest Node.js and frameworks",
+        &[NODE, CONDA, DATABASES], || matrix::test(&matrix::node::RUNTIME)),
+    suite("go-versions", Nightly, 10, "The oldest and newest Go and frameworks",
+        &[GO, CONDA], || matrix::test(&matrix::go::RUNTIME)),
+    suite("java-versions", Nightly, 15, "The oldest and newest JDK and frameworks",
+        &[JAVA, CONDA, DATABASES], || matrix::test(&matrix::java::RUNTIME)),
+    suite("ruby-versions", Nightly, 3, "The oldest and newest Ruby",
+        &[RUBY, CONDA], || matrix::test(&matrix::ruby::RUNTIME)),
+
+    suite("release", Nightly, 15, "The SDKs' tests and the lifecycle test against the installed release files",
+        &[ROOT, PACKAGING, C_TOOLS], || Report::run(dist::release_steps)),
+    suite("packages", Nightly, 10, "Each release file installs without Rust, and acquires a lock",
+        &[ROOT, PACKAGING, C_TOOLS, CONDA, DEBIAN], || Report::run(dist::steps)),
+    suite("musl", Nightly, 10, "The musl packages in a root without glibc",
+        &[ROOT, PACKAGING, MUSL_TARGET, DEBIAN, tools(&["musl-gcc"])], || manual::run("musl")),
+    suite("wine", Nightly, 20, "The Windows packages under Wine",
+        &[PACKAGING, C_TOOLS, CONDA, WINDOWS_TARGET, WINE], || manual::run("windows")),
+    suite("compatibility", Nightly, 8, "The previous release's own tests against this build",
+        &[HISTORY, PYTHON, NODE, GO, JAVA], compatibility::test),
+    suite("upgrade", Nightly, 4, "Clusters and data directories of each earlier release",
+        &[HISTORY, tools(&["promtool"])], releases::upgrade),
+    suite("rust-api", Nightly, 10, "Links in the Rust API documentation, and semver against the previous release",
+        &[HISTORY], || lint::rustdoc().and(releases::semver())),
+    suite("examples", Nightly, 4, "The examples that need databases or other languages",
+        &[PYTHON, NODE, DATABASES, CHROMIUM, tools(&["pkg-config", "libpq.so", "etcd"])], examples::test),
+    suite("seat-sale", Nightly, 2, "Small seat sales, with and without fencing",
+        &[PYTHON, NODE, GO, JAVA, POSTGRES], demo::test),
+    suite("deploy", Nightly, 2, "Alert rules, the Debian package, the chart, Compose and the workflows",
+        &[CONDA, tools(&["help2man", "lintian", "promtool", "shellcheck", "systemd-analyze"])],
+        || Report::run(lint::configuration).and(deploy::check())),
+
+    // The nightly workflow runs `manual-*` outside a container, because several start their own.
+    suite("manual-integrations", Nightly, 1, "The manual's commands for psql and Prometheus",
+        &[ROOT, POSTGRES, tools(&["ip", "promtool"])], || manual::with_programs("integrations")),
+    suite("manual-install", Nightly, 10, "Installation from a git URL with cargo, pip and npm",
+        &[PYTHON.toolchain(), NODE.toolchain()], || manual::with_programs("install")),
+    suite("manual-rust", Nightly, 4, "The Rust guide in a new project", &[POSTGRES], || manual::with_programs("rust")),
+    suite("manual-uniffi", Nightly, 8, "The generated Kotlin and Swift bindings",
+        &[ROOT, NODE.toolchain(), JAVA.toolchain(), DEBIAN], manual::uniffi),
+    suite("manual-from-source", Nightly, 5, "Builds from a clone, with an empty home directory",
+        &[PACKAGING, C_TOOLS], || manual::run("from-source")),
+    suite("manual-packages", Nightly, 10, "Each package of the server, built on a minimal Debian",
+        &[ROOT, DEBIAN], || manual::run("packages")),
+    suite("manual-containers", Nightly, 5, "The image and Compose", MACHINE, || manual::in_machine("containers", "")),
+    suite("manual-chart", Nightly, 22, "The chart's runbooks on Kubernetes", MACHINE, || manual::in_machine(
+        "kubernetes", "install bad_values resize rotation drain deleted_volume dns_outage dead_machine")),
+    suite("manual-chart-setup", Nightly, 20, "The chart's initialization and options",
+        MACHINE, || manual::in_machine("kubernetes", "bootstrap options")),
+    suite("manual-manifests", Nightly, 15, "The Kubernetes manifests, and their upgrade to the chart",
+        MACHINE, || manual::in_machine("kubernetes", "upgrade manifests")),
+];
