@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::consumer::Consumer;
 use super::files;
 use super::target::VERSION;
-use crate::{cargo, lint, paths};
+use crate::{cargo, paths};
 
 /// The crates without `publish = false`.
 fn names() -> Result<Vec<String>> {
@@ -82,7 +82,7 @@ fn check_client(consumer: &Consumer) -> Result<()> {
     consumer.acquires(newest(&["run"]).env("TICKETING_SERVERS", &consumer.address))?;
 
     // Cargo reports the warnings of path dependencies. It would hide those of a registry dependency.
-    let check = ["check", "--message-format", "json", "--features", lint::FENCING_FEATURES];
+    let check = ["check", "--message-format", "json", "--features", cargo::FENCING_FEATURES];
     let mut warnings = String::new();
     for message in
         serde_json::Deserializer::from_slice(&cargo::output(&mut newest(&check))?).into_iter::<Value>()
