@@ -34,7 +34,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: ${{ fromJSON(inputs.suites || '[""]') }}
+        # The two suites have the tests that Debian's JDK and Python skip.
+        suite: ${{ fromJSON(inputs.suites || '["", "java-versions", "python-versions"]') }}
     runs-on: ubuntu-latest
     container:
       # Debian 12 has no Wine 10.

@@ -153,10 +153,12 @@ jobs:
           name: dist
           path: dist
       - if: runner.os == 'Linux'
-        run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends maven ruby ruby-ffi
+        run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends maven ruby ruby-ffi valgrind
       - if: runner.os == 'macOS'
         run: gem install --user-install ffi
       - run: cargo xtask dist check
+      - if: runner.os == 'Linux'
+        run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo xtask dist test
 
   install-elsewhere:
     needs: package

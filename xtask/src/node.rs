@@ -68,10 +68,10 @@ pub(crate) fn sdk_tests(version: (u32, u32)) -> Result<Command> {
     Ok(tests)
 }
 
-/// The tests in a copy of the workspace, except those of the packaging scripts. `option` is for `node --test`.
+/// The tests in a copy of the workspace. `option` is for `node --test`.
 pub(crate) fn released_tests(root: &Path, option: &str) -> Result<Command> {
     let mut tests = tests(MIN_VERSION)?;
-    tests.arg(option).args(files(root, |file| file != "package.test.mjs")?).current_dir(root.join(PACKAGE));
+    tests.arg(option).args(files(root, |_| true)?).current_dir(root.join(PACKAGE));
     Ok(tests)
 }
 

@@ -1,10 +1,10 @@
 //! System packages that some tests need.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::{env, fs};
 
 use anyhow::{Result, ensure};
 
@@ -21,6 +21,7 @@ const PACKAGES: &[(&str, &str)] = &[
     ("mvn", "maven"),
     ("nft", "nftables"),
     ("nm", "binutils"),
+    ("pip3", "python3-pip"),
     ("promtool", "prometheus"),
     ("systemd-analyze", "systemd"),
     ("systemd-nspawn", "systemd-container"),
@@ -71,7 +72,8 @@ pub(crate) fn require(tools: &[&str]) -> Result<()> {
 
 /// The tools that are not installed, and their Debian packages.
 fn missing<'a>(tools: &[&'a str]) -> (Vec<&'a str>, Vec<&'a str>) {
-    let package = |tool: &'a str| PACKAGES.iter().find(|(name, _)| *name == tool).map_or(tool, |(_, package)| package);
+    let package =
+        |tool: &'a str| PACKAGES.iter().find(|(name, _)| *name == tool).map_or(tool, |(_, package)| package);
     BTreeSet::from_iter(tools)
         .into_iter()
         .filter(|tool| !is_installed(tool))
@@ -88,7 +90,7 @@ pub(crate) fn require_root() -> Result<()> {
     Ok(())
 }
 
-/// Whether a program or library is in one of the system directories.
+/// Whether a program or library is in `PATH` or in one of the system directories.
 pub(crate) fn is_installed(tool: &str) -> bool {
     if let Some(gem) = tool.strip_prefix("the Ruby gem ") {
         return cargo::succeeds(Command::new("ruby").args(["-e", "gem ARGV[0]", gem]));
@@ -100,6 +102,7 @@ pub(crate) fn is_installed(tool: &str) -> bool {
         .into_iter()
         .chain(within("/usr/lib"))
         .chain(postgres)
+        .chain(env::split_paths(&env::var_os("PATH").unwrap_or_default()))
         .any(|directory| directory.join(tool).is_file())
 }
 

@@ -64,6 +64,10 @@ pub(super) fn test() -> Result<()> {
                 Venv::new(python::TEST_VENV)?.sdk_tests()?.args(skipped("bindings/python").map(deselect)),
             )
         });
+        // The released tests are typed programs that use the package.
+        report.step("python-types", || {
+            run(tree, python::pytest()?.args(["tests/test_types.py", "-k", "its_users"]))
+        });
         report.step("node", || {
             // Node.js 20 has no `--test-skip-pattern`. Later releases also match the root, and then run every test.
             let others = format!("--test-name-pattern=^(?!(<root>||{})$)", names("bindings/node"));

@@ -16,6 +16,8 @@ pub(super) fn check(runners: &[&str], tests: fn() -> Result<()>) -> Result<()> {
     tests()?;
     let mut report = Command::new(paths::program("ticketing-scripted-server")?);
     report.args(["report", "--complete"]).arg(paths::root().join("tests/sdk/conformance/scenarios"));
+    report.args(runners.contains(&"rust").then_some("--wire-variants=run"));
+    // Failed and missing cases go to standard error.
     cargo::run(report.args(results()).stdin(Stdio::null()).stdout(Stdio::null()))
 }
 

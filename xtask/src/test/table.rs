@@ -47,7 +47,7 @@ const fn suite(
 
 const APPLICATION: &[Need] = &[PYTHON, NODE, GO, JAVA, RUBY, POSTGRES];
 const CHAOS: &[Need] = &[ROOT, tools(&["ip", "tc", "nft", "promtool", "haproxy", crate::tools::FAKETIME])];
-const MACHINE: &[Need] = &[ROOT, PYTHON.toolchain(), CONDA, MUSL_TARGET, tools(&["mmdebstrap", "ip"])];
+const KUBERNETES: &[Need] = &[ROOT, PYTHON.toolchain(), CONDA, MUSL_TARGET, tools(&["mmdebstrap", "ip"])];
 
 #[rustfmt::skip]
 pub(super) const SUITES: &[Suite] = &[
@@ -106,11 +106,11 @@ pub(super) const SUITES: &[Suite] = &[
     suite("python-versions", Nightly, 18, "The oldest and newest Python and frameworks",
         &[PYTHON, CONDA, DATABASES], || matrix::test(&matrix::python::RUNTIME)),
     suite("node-versions", Nightly, 12, "The oldest and newest Node.js and frameworks",
-        &[NODE, CONDA, DATABASES], || matrix::test(&matrix::node::RUNTIME)),
+        &[NODE, PYTHON.toolchain(), CONDA, DATABASES], || matrix::test(&matrix::node::RUNTIME)),
     suite("go-versions", Nightly, 10, "The oldest and newest Go and frameworks",
         &[GO, CONDA], || matrix::test(&matrix::go::RUNTIME)),
     suite("java-versions", Nightly, 15, "The oldest and newest JDK and frameworks",
-        &[JAVA, CONDA, DATABASES], || matrix::test(&matrix::java::RUNTIME)),
+        &[JAVA, PYTHON.toolchain(), CONDA, DATABASES], || matrix::test(&matrix::java::RUNTIME)),
     suite("ruby-versions", Nightly, 3, "The oldest and newest Ruby",
         &[RUBY, CONDA], || matrix::test(&matrix::ruby::RUNTIME)),
 
@@ -119,13 +119,13 @@ pub(super) const SUITES: &[Suite] = &[
     suite("packages", Nightly, 10, "Each release file installs without Rust, and acquires a lock",
         &[ROOT, PACKAGING, C_TOOLS, CONDA, DEBIAN], || Report::run(dist::steps)),
     suite("musl", Nightly, 10, "The musl packages in a root without glibc",
-        &[ROOT, PACKAGING, MUSL_TARGET, DEBIAN, tools(&["musl-gcc"])], || manual::run("musl")),
+        &[ROOT, PACKAGING, MUSL_TARGET, DEBIAN, tools(&["musl-gcc", "ip", "pip3"])], || manual::run("musl")),
     suite("wine", Nightly, 20, "The Windows packages under Wine",
         &[PACKAGING, C_TOOLS, CONDA, WINDOWS_TARGET, WINE], || manual::run("windows")),
     suite("compatibility", Nightly, 8, "The previous release's own tests against this build",
         &[HISTORY, PYTHON, NODE, GO, JAVA], compatibility::test),
     suite("upgrade", Nightly, 4, "Clusters and data directories of each earlier release",
-        &[HISTORY, tools(&["promtool"])], releases::upgrade),
+        &[HISTORY, tools(&["promtool", "ip", "tc", "nft"])], releases::upgrade),
     suite("rust-api", Nightly, 10, "Links in the Rust API documentation, and semver against the previous release",
         &[HISTORY], || lint::rustdoc().and(releases::semver())),
     suite("examples", Nightly, 4, "The examples that need databases or other languages",
@@ -148,11 +148,12 @@ pub(super) const SUITES: &[Suite] = &[
         &[PACKAGING, C_TOOLS], || manual::run("from-source")),
     suite("manual-packages", Nightly, 10, "Each package of the server, built on a minimal Debian",
         &[ROOT, DEBIAN], || manual::run("packages")),
-    suite("manual-containers", Nightly, 5, "The image and Compose", MACHINE, || manual::in_machine("containers", "")),
-    suite("manual-chart", Nightly, 22, "The chart's runbooks on Kubernetes", MACHINE, || manual::in_machine(
+    suite("manual-containers", Nightly, 5, "The image and Compose",
+        &[ROOT, PYTHON.toolchain(), MUSL_TARGET, tools(&["mmdebstrap", "ip"])], || manual::in_machine("containers", "")),
+    suite("manual-chart", Nightly, 22, "The chart's runbooks on Kubernetes", KUBERNETES, || manual::in_machine(
         "kubernetes", "install bad_values resize rotation drain deleted_volume dns_outage dead_machine")),
     suite("manual-chart-setup", Nightly, 20, "The chart's initialization and options",
-        MACHINE, || manual::in_machine("kubernetes", "bootstrap options")),
+        KUBERNETES, || manual::in_machine("kubernetes", "bootstrap options")),
     suite("manual-manifests", Nightly, 15, "The Kubernetes manifests, and their upgrade to the chart",
-        MACHINE, || manual::in_machine("kubernetes", "upgrade manifests")),
+        KUBERNETES, || manual::in_machine("kubernetes", "upgrade manifests")),
 ];

@@ -31,7 +31,7 @@ fn test_sdk(cell: &Cell) -> Result<()> {
 fn test_adapter(cell: &Cell, module: &str) -> Result<()> {
     let manifest = format!("{module}/go.mod");
     if parse_release(&declared(&manifest, "\ngo ")?)? > cell.release {
-        println!("{module} needs a newer Go. The step `integrations` tests it");
+        println!("{module} needs a newer Go. The suite `go-integrations` tests it");
         return Ok(());
     }
     let copy = cell.copy(module)?.join("go.mod");

@@ -31,7 +31,7 @@ fn permit(token: u64, generation: u64, slot: u16) -> ExtendedGrant {
 
 /// The port that `tests/support/databases.py` printed for this database.
 fn port(name: &str) -> u64 {
-    let json = env::var("TICKETING_DATABASES").expect("`cargo xtask fencing` starts the databases");
+    let json = env::var("TICKETING_DATABASES").expect("run `cargo xtask test fencing`");
     let ports: serde_json::Value = serde_json::from_str(&json).unwrap();
     ports[name].as_u64().unwrap()
 }
