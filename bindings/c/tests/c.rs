@@ -2,6 +2,7 @@
 //! `AddressSanitizer`, which must report nothing.
 //!
 //! `TICKETING_C_LIBS` is a directory of prebuilt libraries. If it is unset, the tests build them.
+//! `TICKETING_C_PREFIX` selects the header and the shared library of an extracted release instead.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stderr)]
 

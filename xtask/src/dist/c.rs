@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 
@@ -101,10 +101,15 @@ endif()
     .replace("@TRIPLE@", target.triple)
 }
 
-pub(super) fn check(consumer: &Consumer, dist: &Path) -> Result<()> {
+/// Returns the prefix.
+pub(super) fn install(consumer: &Consumer, dist: &Path) -> Result<PathBuf> {
     let name = name(Target::host()?);
     consumer.extract(&dist.join(format!("{name}.tar.gz")))?;
-    let prefix = consumer.directory.join(name);
+    Ok(consumer.directory.join(name))
+}
+
+pub(super) fn check(consumer: &Consumer, dist: &Path) -> Result<()> {
+    let prefix = install(consumer, dist)?;
     let library = fs::read(prefix.join("lib").join(soname(Target::host()?)))?;
     let has_paths = String::from_utf8_lossy(&library).contains("cargo/registry/");
     ensure!(!has_paths, "the library contains paths of the build machine: check --remap-path-prefix");

@@ -68,6 +68,7 @@ impl Consumer {
         }
         // `cargo run` adds the workspace's libraries to the search paths.
         command.env_remove("LD_LIBRARY_PATH").env_remove("DYLD_FALLBACK_LIBRARY_PATH").env_remove("CARGO");
+        command.env_remove("PYTHONPATH").env_remove("NODE_PATH").env_remove("RUBYLIB").env("GOWORK", "off");
         command.env("PATH", &self.path).env("TICKETING_SERVERS", &self.address);
         command
     }

@@ -33,11 +33,15 @@ pub(super) fn package(native: &Native, dist: &Path) -> Result<()> {
     cargo::run(build.env("TICKETING_GEM_PLATFORM", native.target.gem()))
 }
 
+pub(super) fn install(consumer: &Consumer, dist: &Path, home: &Path) -> Result<()> {
+    let mut install = consumer.command("gem");
+    install.args(["install", "--local", "--no-document"]).arg(dist.join(name(Target::host()?) + ".gem"));
+    cargo::run(install.env("GEM_HOME", home))
+}
+
 pub(super) fn check(consumer: &Consumer, dist: &Path) -> Result<()> {
     let (target, home) = (Target::host()?, consumer.directory.join("home"));
-    let mut install = consumer.command("gem");
-    install.args(["install", "--local", "--no-document"]).arg(dist.join(name(target) + ".gem"));
-    cargo::run(install.env("GEM_HOME", &home))?;
+    install(consumer, dist, &home)?;
 
     let mut program = consumer.command("ruby");
     consumer.acquires(program.args(["-e", &consumer.quick_start("ruby")?]).env("GEM_HOME", &home))?;

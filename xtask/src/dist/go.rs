@@ -1,6 +1,7 @@
 //! The Go modules: a file-based module proxy, and a Git bundle with their tags.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::Result;
 
@@ -23,11 +24,11 @@ pub(super) fn package(natives: &[Native], out: &Path) -> Result<()> {
     cargo::run(&mut release)
 }
 
-/// Gets only the adapters, which must bring in the SDK, and acquires a lock through all three.
-pub(super) fn check(consumer: &Consumer, packages: &Path) -> Result<()> {
+/// Returns a builder of `go` commands that get the modules from `packages`.
+fn commands(consumer: &Consumer, packages: &Path) -> Result<impl Fn(&[&str]) -> Command> {
     let upstream = String::from_utf8(cargo::output(consumer.command("go").args(["env", "GOPROXY"]))?)?;
     let tags = if Target::host()?.system == System::Musl { "musl" } else { "" };
-    let go = |args: &[&str]| {
+    Ok(move |args: &[&str]| {
         let mut go = consumer.command("go");
         go.args(args).env("GOPROXY", format!("file://{},{}", packages.display(), upstream.trim()));
         // The user's cache must not retain an unpublished build of this version.
@@ -35,7 +36,19 @@ pub(super) fn check(consumer: &Consumer, packages: &Path) -> Result<()> {
             .env("GONOSUMDB", "github.com/ticketing-lock");
         go.env("GOFLAGS", format!("-modcacherw -tags={tags}"));
         go
-    };
+    })
+}
+
+/// Returns the directory of the SDK's module.
+pub(super) fn download(consumer: &Consumer, packages: &Path) -> Result<PathBuf> {
+    let module = format!("{MODULE}@v{VERSION}");
+    cargo::run(&mut commands(consumer, packages)?(&["mod", "download", &module]))?;
+    Ok(consumer.directory.join("_modules").join(module))
+}
+
+/// Gets only the adapters, which must bring in the SDK, and acquires a lock through all three.
+pub(super) fn check(consumer: &Consumer, packages: &Path) -> Result<()> {
+    let go = commands(consumer, packages)?;
     cargo::run(&mut go(&["mod", "init", "example.com/program"]))?;
     cargo::run(go(&["get"]).args(["gocron", "goose"].map(|name| format!("{MODULE}/{name}@v{VERSION}"))))?;
     let adapters = files::read("bindings/go/internal/installation/testdata/adapters.go")?;

@@ -1,7 +1,7 @@
 //! A Maven repository with the JVM artifacts. The client's jar holds the libraries of all platforms.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
@@ -10,6 +10,7 @@ use super::files;
 use super::target::{Native, VERSION};
 use crate::{cargo, paths};
 
+pub(super) const GROUP: &str = "io/github/ticketing-lock";
 const QUIET: [&str; 2] = ["--batch-mode", "--quiet"];
 
 pub(super) fn package(natives: &[Native], repository: &Path) -> Result<()> {
@@ -27,6 +28,13 @@ pub(super) fn package(natives: &[Native], repository: &Path) -> Result<()> {
     cargo::run(deploy.arg(format!("-DaltDeploymentRepository=dist::file://{}", repository.display())))
 }
 
+/// A local repository without earlier builds of this version, which Maven would prefer.
+pub(super) fn cache() -> Result<PathBuf> {
+    let cache = paths::target("dist")?.join("maven-cache");
+    files::empty(cache.join(GROUP))?;
+    Ok(cache)
+}
+
 pub(super) fn check(consumer: &Consumer, repository: &Path) -> Result<()> {
     consumer.write("pom.xml", &files::read("tests/release/packages/pom.xml")?)?;
     consumer.write("Main.java", &consumer.quick_start("java")?)?;
@@ -36,12 +44,9 @@ pub(super) fn check(consumer: &Consumer, repository: &Path) -> Result<()> {
         &(files::read("tests/release/packages/Main.kt")? + &consumer.quick_start("kotlin")?),
     )?;
 
-    // Maven would prefer an earlier build of this version in its cache.
-    let cache = paths::target("dist")?.join("maven-cache");
-    paths::remove(&cache.join("io/github/ticketing-lock"))?;
     let mut compile = consumer.command("mvn");
     compile.args(QUIET).args(["kotlin:compile", "dependency:build-classpath"]);
-    compile.arg(format!("-Dmaven.repo.local={}", cache.display()));
+    compile.arg(format!("-Dmaven.repo.local={}", cache()?.display()));
     compile.arg(format!("-Dticketing.repository=file://{}", repository.display()));
     cargo::run(compile.arg(format!("-Dticketing.version={VERSION}")))?;
 

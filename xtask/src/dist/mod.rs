@@ -11,6 +11,7 @@ mod elf;
 mod files;
 mod gem;
 mod go;
+mod installed;
 mod maven;
 mod native;
 mod npm;
@@ -48,6 +49,8 @@ enum Stage {
     Package(Selection),
     /// Install each package outside the checkout, without Rust, and acquire a lock.
     Check(Selection),
+    /// Run the SDKs' tests and the lifecycle test against the installed packages. Requires Linux and root.
+    Test,
 }
 
 #[derive(Args)]
@@ -196,29 +199,49 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode> {
             }
             return Ok(report.finish(!selection.packages.is_empty()));
         }
+        Some(Stage::Test) => {
+            require_sdks()?;
+            let mut report = Report::default();
+            installed::steps(&mut report, &dist, &client_name());
+            return Ok(report.finish(true));
+        }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// The steps of `cargo xtask test --all`. They leave `dist/` alone, which may hold a real release.
+/// The suite `packages`.
 pub(crate) fn steps(report: &mut Report) {
-    let dist = || paths::target("dist").map(|directory| directory.join("test"));
     let is_built = report.require("dist", require().and(tools::require(&["cmake", "pkg-config"])))
         && report.step("dist", || {
-            let dist = files::empty(dist()?)?;
             cargo::install_plugin("deb")?;
-            native::build(Target::host()?, "unoptimized", &dist)?;
-            package(Package::value_variants(), &dist)
+            build_for_tests(Package::value_variants())
         });
     // Debian 12 has no Swift compiler. The release workflow checks that package.
     for package in Package::value_variants().iter().filter(|&&it| is_built && it != Package::Swift) {
-        report.step_if(package.step(), package.require(), || package.check(&dist()?));
+        report.step_if(package.step(), package.require(), || package.check(&test_dist()?));
     }
 }
 
 /// The suite `release`.
 pub(crate) fn release_steps(report: &mut Report) {
-    steps(report);
+    let sdks = [Package::C, Package::Wheel, Package::Npm, Package::Go, Package::Maven, Package::Gem];
+    if report.require("release/build", require())
+        && report.step("release/build", || build_for_tests(&sdks))
+        && let Ok(dist) = test_dist()
+    {
+        installed::steps(report, &dist, &client_name());
+    }
+}
+
+/// The suites leave `dist/` alone, which may hold a real release.
+fn test_dist() -> Result<PathBuf> {
+    Ok(paths::target("dist")?.join("test"))
+}
+
+fn build_for_tests(packages: &[Package]) -> Result<()> {
+    let dist = files::empty(test_dist()?)?;
+    native::build(Target::host()?, "release", &dist)?;
+    package(packages, &dist)
 }
 
 /// Compiles the static server and CLI for tests of the container image, and returns their directory.
@@ -230,7 +253,10 @@ pub(crate) fn static_programs() -> Result<PathBuf> {
 
 /// Fails with the name of a missing tool, before the long build starts.
 fn require() -> Result<()> {
-    native::require()?;
+    native::require().and_then(|()| require_sdks())
+}
+
+fn require_sdks() -> Result<()> {
     crate::python::require()?;
     crate::node::require()?;
     crate::go::require()?;

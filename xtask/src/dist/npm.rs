@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::Result;
+use serde_json::{Value, json};
 
 use super::consumer::Consumer;
 use super::files;
@@ -26,16 +27,35 @@ pub(super) fn package(natives: &[Native], dist: &Path, name: &str) -> Result<()>
     cargo::run(&mut server)
 }
 
-pub(super) fn check(consumer: &Consumer, dist: &Path, name: &str) -> Result<()> {
+/// Installs `packages` from the release, and the development dependencies `tools` from the registry.
+pub(super) fn install(
+    consumer: &Consumer,
+    dist: &Path,
+    packages: &[&str],
+    tools: Option<&Value>,
+) -> Result<()> {
     let platform = Target::host()?.npm();
-    consumer.write("package.json", "{}")?;
+    consumer.write("package.json", &json!({ "devDependencies": tools.unwrap_or(&json!({})) }).to_string())?;
     let mut install = consumer.command("npm");
-    install.args(["install", "--offline", "--ignore-scripts", "--no-audit", "--no-fund"]);
-    for package in [name, "ticketing-server"] {
+    install.args(["install", "--ignore-scripts", "--no-audit", "--no-fund"]);
+    install.args(tools.is_none().then_some("--offline"));
+    for package in packages {
         install.arg(dist.join(format!("{package}-{VERSION}.tgz")));
         install.arg(dist.join(format!("{package}-{platform}-{VERSION}.tgz")));
     }
-    cargo::run(&mut install)?;
+    cargo::run(&mut install)
+}
+
+pub(super) fn check_nextjs(consumer: &Consumer, dist: &Path, name: &str) -> Result<()> {
+    install(consumer, dist, &[name], Some(&json!({ "next": "16", "react": "19", "react-dom": "19" })))?;
+    cargo::run(
+        consumer.command("node").arg(paths::root().join("tests/release/packages/nextjs.mjs")).arg(name),
+    )
+}
+
+pub(super) fn check(consumer: &Consumer, dist: &Path, name: &str) -> Result<()> {
+    let platform = Target::host()?.npm();
+    install(consumer, dist, &[name, "ticketing-server"], None)?;
     consumer.has_programs("node_modules/.bin")?;
     consumer.is_stripped("node_modules/ticketing-server-*/bin/* node_modules/*/*.node")?;
     for entry in ["", "/fencing", "/testing"] {

@@ -11,6 +11,7 @@ mod subject;
 
 use std::collections::BTreeSet;
 use std::panic::{self, AssertUnwindSafe};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Mutex;
 use std::sync::atomic::Ordering;
@@ -39,6 +40,9 @@ struct Options {
     /// Run only these cases.
     #[arg(long, value_delimiter = ',')]
     cases: Vec<Case>,
+    /// The parent of the subjects' directories.
+    #[arg(long, default_value = env!("CARGO_MANIFEST_DIR"))]
+    directory: PathBuf,
 }
 
 fn main() -> ExitCode {
@@ -46,7 +50,7 @@ fn main() -> ExitCode {
     for signal in [SIGINT, SIGTERM] {
         signal_hook::flag::register(signal, IS_INTERRUPTED.clone()).unwrap();
     }
-    let subjects = subject::load();
+    let subjects = subject::load(&options.directory);
     let cells = select(&options, &subjects);
     assert!(!cells.is_empty(), "no cell matches");
     let builds: BTreeSet<_> = cells.iter().filter_map(|(subject, _)| subject.build()).collect();

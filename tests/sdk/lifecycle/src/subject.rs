@@ -55,9 +55,9 @@ impl Subject {
     }
 }
 
-pub(crate) fn load() -> Vec<Subject> {
+pub(crate) fn load(parent: &Path) -> Vec<Subject> {
     let mut subjects = Vec::new();
-    for directory in fs::read_dir(env!("CARGO_MANIFEST_DIR")).unwrap().map(|entry| entry.unwrap().path()) {
+    for directory in fs::read_dir(parent).unwrap().map(|entry| entry.unwrap().path()) {
         let file = directory.join("subjects.json");
         let Ok(text) = fs::read_to_string(&file) else { continue };
         let declared: Vec<Subject> =
