@@ -34,7 +34,7 @@ class FakeTicket:
 
 def port(name: str) -> int:
     if name not in DATABASES:
-        pytest.skip("database not in TICKETING_DATABASES: run `cargo xtask fencing`")
+        pytest.skip("database not in TICKETING_DATABASES: run `cargo xtask test fencing`")
     return DATABASES[name]
 
 

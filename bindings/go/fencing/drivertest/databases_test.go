@@ -43,7 +43,7 @@ func forEachDriver(t *testing.T, test func(*testing.T, *database)) {
 func createDatabase(t *testing.T, driver string) *database {
 	var ports struct{ PostgreSQL, MariaDB int }
 	if err := json.Unmarshal([]byte(os.Getenv("TICKETING_DATABASES")), &ports); err != nil {
-		t.Fatalf("invalid TICKETING_DATABASES; run `cargo xtask fencing`: %v", err)
+		t.Fatalf("invalid TICKETING_DATABASES; run `cargo xtask test fencing`: %v", err)
 	}
 	open := func(source string) *database {
 		db, err := sql.Open(driver, source)

@@ -1,6 +1,6 @@
 # frozen_string_literal: true
 
-# The manual's ActiveRecord recipe on PostgreSQL, and ActiveSupport's JSON. `cargo xtask active-record` runs it.
+# The manual's ActiveRecord recipe on PostgreSQL, and ActiveSupport's JSON. `cargo xtask test active-record` runs it.
 
 require 'active_record'
 require 'active_support/json'
