@@ -76,11 +76,26 @@ static void standard(char **address)
     }
 }
 
+static _Atomic int should_park, is_parked;
+
+int epoll_wait(int fd, struct epoll_event *events, int count, int timeout)
+{
+    while (should_park) {
+        is_parked = 1;
+        pause();
+    }
+    return epoll_pwait(fd, events, count, timeout, NULL);
+}
+
 /* A daemon closes all descriptors, opens its own files under their numbers, and forks. */
 static void reopened(char **address)
 {
     int status;
     open_broker(1, address);
+    /* The client's thread would fail on the replaced descriptors, and close them. Its next timer parks it. */
+    for (should_park = 1; !is_parked;) {
+        pause_ms(1);
+    }
     for (int fd = 3; fd < LIMIT; fd++) {
         CHECK(dup2(2, fd) == fd);
     }
