@@ -87,13 +87,20 @@ int epoll_wait(int fd, struct epoll_event *events, int count, int timeout)
     return epoll_pwait(fd, events, count, timeout, NULL);
 }
 
+static void ignore(void *user_data, int status, ticketing_ticket ticket)
+{
+    (void)user_data, (void)status, (void)ticket;
+}
+
 /* A daemon closes all descriptors, opens its own files under their numbers, and forks. */
 static void reopened(char **address)
 {
     int status;
-    open_broker(1, address);
-    /* The client's thread would fail on the replaced descriptors, and close them. Its next timer parks it. */
-    for (should_park = 1; !is_parked;) {
+    ticketing_broker broker = open_broker(1, address);
+    /* The client's thread would fail on the replaced descriptors, and close them. A request wakes it. */
+    should_park = 1;
+    OK(ticketing_acquire_start(broker, "k", 1, NULL, ignore, NULL, NULL));
+    while (!is_parked) {
         pause_ms(1);
     }
     for (int fd = 3; fd < LIMIT; fd++) {
