@@ -95,6 +95,8 @@ pub(super) fn test() -> Result<()> {
             let mut tests = cargo::command(["test", "--package", "ticketing-cli", "--test", "cli", "--"]);
             tests.args(skipped("cli").map(|it| format!("--skip={}::{}", stem(it.file), it.test)));
             tests.env("TICKETING_SERVER_BIN", paths::program("ticketing-server")?);
+            // `--version` names a commit only in a checkout.
+            tests.env("GIT_DIR", paths::root().join(".git")).env("GIT_WORK_TREE", tree);
             run(tree, tests.env("CARGO_TARGET_DIR", tree.with_file_name("target")))
         });
     })
