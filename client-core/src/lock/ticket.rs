@@ -184,10 +184,12 @@ impl Ticket {
     }
 
     fn check_remaining(&self, min_remaining: u64) -> Result<(), TicketError> {
+        // Read first, because a concurrent close makes it zero.
+        let left = self.remaining();
         let checked = if self.broker_ref.0.is_closing() {
             Err(Cause::Closed)
         } else {
-            check_remaining(self.remaining(), min_remaining)
+            check_remaining(left, min_remaining)
         };
         checked.map_err(|cause| cause.for_acquire(&self.key, self.owner))
     }

@@ -243,6 +243,28 @@ fn close_is_visible_at_once_and_a_failed_check_does_not_release_a_running_block(
 }
 
 #[test]
+fn a_check_that_races_with_close_does_not_report_an_expired_lease() {
+    let server = LockServer::start();
+    for round in 0..40 {
+        let (client, started) = (open(&server.address), &Barrier::new(9));
+        let tickets: Vec<_> =
+            (0..8).map(|key| handle(acquire(&client, &format!("{round}.{key}")).run())).collect();
+        thread::scope(|scope| {
+            for ticket in tickets {
+                scope.spawn(move || {
+                    started.wait();
+                    let failure = std::iter::repeat_with(|| ticket.check()).find(Result::is_err).unwrap();
+                    assert_eq!(code(failure), ErrorCode::Kind(ErrorKind::Closed), "in round {round}");
+                });
+            }
+            started.wait();
+            thread::sleep(millis(round % 10));
+            client.close().run().unwrap();
+        });
+    }
+}
+
+#[test]
 fn only_the_last_of_several_blocks_releases_the_lock() {
     let (server, client) = start();
     let ticket = handle(acquire(&client, "k").run());
