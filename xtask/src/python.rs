@@ -42,17 +42,10 @@ pub(crate) fn interpreter() -> Result<&'static str> {
     found.context("requires Python 3.10 or newer with venv (Debian: apt install python3-venv)")
 }
 
-/// Packs the debug library as a release does, and installs that wheel with the test requirements. maturin would
-/// compile all dependencies again, with other features.
+/// Builds the wheel and installs it with the test requirements. The workspace's own build of the library has tokio's
+/// `signal` feature, unlike a release, and fails in a forked child that closes its descriptors.
 pub(crate) fn prepare() -> Result<()> {
-    let venv = Venv::new(TEST_VENV)?;
-    venv.install(TEST_REQUIREMENTS)?;
-    let wheels = venv.root.join("wheels");
-    paths::remove(&wheels)?;
-    let mut pack = venv.command("python");
-    pack.args(["deploy/release/wheels.py", "ticketing", env!("CARGO_PKG_VERSION"), &venv.platform()?]);
-    cargo::run(pack.arg(paths::root().canonicalize()?).arg(paths::library("_ticketing")?).arg(wheels))?;
-    venv.install_wheel(&venv.wheel()?)
+    Venv::new(TEST_VENV)?.install_sdk(TEST_REQUIREMENTS, "dev")
 }
 
 /// Runs mypy and pyright.
@@ -169,7 +162,9 @@ impl Venv {
         let mut build = self.command("maturin");
         build.args(["build", "--quiet", "--locked", "--profile", profile, "--out"]).arg(&wheels);
         cargo::clear_package_variables(build.current_dir(paths::root().join(PACKAGE)));
-        cargo::run(build.env("CARGO_TARGET_DIR", paths::target("")?))?;
+        // A concurrent debug build of the workspace would replace the library.
+        let target = if profile == "dev" { self.root.join("target") } else { paths::target("")? };
+        cargo::run(build.env("CARGO_TARGET_DIR", target))?;
         self.install_wheel(&self.wheel()?)
     }
 
@@ -184,18 +179,9 @@ impl Venv {
         pip
     }
 
-    /// The platform tag of a wheel for this machine.
-    fn platform(&self) -> Result<String> {
-        let script = "import sysconfig; print(sysconfig.get_platform(), end='')";
-        Ok(String::from_utf8(cargo::output(self.command("python").args(["-c", script]))?)?
-            .replace(['-', '.'], "_"))
-    }
-
-    /// The client's wheel.
     pub(crate) fn wheel(&self) -> Result<PathBuf> {
         let wheels = self.root.join("wheels");
-        let mut files = fs::read_dir(&wheels)?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
-        files.retain(|file| file.to_string_lossy().contains("-abi3-"));
+        let files = fs::read_dir(&wheels)?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
         match files.as_slice() {
             [file] => Ok(file.clone()),
             _ => bail!("expected one wheel in {}, found {} files", wheels.display(), files.len()),

@@ -66,7 +66,7 @@ def test_wheel_contents() -> None:
     assert "\nRequires-Python: >=3.10\n" in text
     assert "ticketing/py.typed" in names and "ticketing/_ticketing.pyi" in names
     assert not [name for name in names if "tests/" in name or "bench" in name]
-    assert f"\nRequires-Dist: ticketing-server=={ticketing.__version__}; extra == 'server'\n" in text
+    assert f"\nRequires-Dist: ticketing-server=={ticketing.__version__} ; extra == 'server'\n" in text
 
 
 def test_version_matches_the_workspace() -> None:
