@@ -1,7 +1,7 @@
 //! Decides whether a node's settings suit its cluster.
 //!
 //! No node knows which settings are the right ones, so each compares its own with those of the other voters. The
-//! minority can be right, as during a change node by node. The number of client sessions therefore has the last word.
+//! minority can be right, as during a change node by node. A leader in the minority therefore stays while it has the clients.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -51,7 +51,7 @@ pub(crate) struct Profile {
     pub(crate) is_durable: bool,
     /// Only an in-memory node needs `--state-dir`, so the flag shows that `--data-dir` was not just forgotten.
     pub(crate) has_state_dir: bool,
-    /// On a leader, the time since its last contact with a quorum.
+    /// On a leader, the time since its last contact with a quorum. Only followers of release 0.4 read it.
     pub(crate) quorum_silence: Option<Duration>,
     /// `None` until the server has announced it.
     pub(crate) port: Option<ClientPort>,
@@ -91,14 +91,12 @@ impl Profile {
         let sessions = |profile: &Self| profile.port.as_ref().map_or(0, |port| port.sessions);
         let is_unusable = !self.defects.is_empty()
             && (sessions(other) > sessions(self) || sessions(self) == 0 && other.defects.is_empty());
-        // The minority is right if only it has clients.
-        let is_unused = !other.defects.is_empty() && sessions(self) == 0 && sessions(other) > 0;
         let expires_too = self.certificate().zip(other.certificate()).is_some_and(|(own, other)| {
             !own.is_valid && own.not_after.abs_diff(other.not_after) < SIMULTANEOUS_SECS
         });
         // Sessions do not count here, because they may predate the problem. The target has no reason to yield again.
         let is_sound = other.defects.is_empty() && other.outdated_credential().is_none() && !other.is_partial;
-        is_unusable || is_unused || self.outdated_credential().is_some() && is_sound && !expires_too
+        is_unusable || self.outdated_credential().is_some() && is_sound && !expires_too
     }
 }
 
@@ -353,7 +351,7 @@ mod tests {
             ((false, 9), (true, 9), false),
             ((false, 0), (false, 0), false),
             ((false, 0), (false, 1), true),
-            ((true, 0), (false, 1), true),
+            ((true, 0), (false, 1), false),
             ((true, 1), (false, 9), false),
         ] {
             assert_eq!(profile(leader).should_yield_to(&profile(other)), expected, "{leader:?} {other:?}");
