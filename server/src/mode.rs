@@ -41,9 +41,7 @@ impl Mode {
             hash_seed: engine.hash_seed,
         };
         let cluster = Cluster::standalone_with_log_memory(standalone, config.limits.log_memory()).await?;
-        let mut mode = Self::of(cluster, engine);
-        mode.decider.expect_restart();
-        Ok(mode)
+        Ok(Self::of(cluster, engine))
     }
 
     /// A cluster node.
@@ -72,7 +70,9 @@ impl Mode {
 
     fn of(cluster: Cluster, engine: ticketing_engine::Config) -> Self {
         let status = Status { domain: None, node: None, leader: Leader::Unknown };
-        Self { decider: Decider::new(engine), commit: Commit::Log(Proposals::new(cluster)), status }
+        let mut decider = Decider::new(engine);
+        decider.expect_restart();
+        Self { decider, commit: Commit::Log(Proposals::new(cluster)), status }
     }
 
     pub(crate) fn cluster(&self) -> Option<Cluster> {

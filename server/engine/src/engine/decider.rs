@@ -82,7 +82,7 @@ impl Decider {
         self.engine.recording = recording;
     }
 
-    /// Declares that this server restarts with its log, and has no successor meanwhile. In this and later epochs,
+    /// Declares that this server's log outlives it, through a restart or on a successor. In this and later epochs,
     /// [`Input::Drain`] then rejects only the acquires of clients that cannot reattach.
     pub const fn expect_restart(&mut self) {
         self.engine.restart = Restart::Expected;

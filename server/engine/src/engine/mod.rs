@@ -40,7 +40,7 @@ pub(crate) enum Mode {
     Retired,
 }
 
-/// Whether a drain is followed by a restart with the same log, so that it can spare the clients that reattach.
+/// Whether a drain is followed by a restart or a successor with the same log, so that it can spare the clients that reattach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Restart {
     NotExpected,

@@ -329,8 +329,8 @@ impl Engine {
 
     fn reject_waiter(&mut self, id: u32) {
         let Some(waiter) = self.leave(id) else { return };
-        if self.mode == Mode::Retired && waiter.is_replicated && !fault!(RejectsReplicatedWaiters) {
-            // The next leader has this waiter's queue entry.
+        if self.mode == Mode::Retired && waiter.keeps_place && !fault!(RejectsReplicatedWaiters) {
+            // The next leader has the queue entry, or confirms that the client may start a new acquire.
             return self.notify_removed(&waiter, |owner, key| Answer::Elsewhere { owner, key });
         }
         self.stats.busy += 1;

@@ -90,8 +90,8 @@ pub(crate) enum CommitDependency {
         secs: u8,
         /// The start of the lease that the response reports.
         since: Nanos,
-        /// The grantee had a replicated queue entry, which remains if the batch is lost.
-        was_replicated: bool,
+        /// If the batch is lost, the grantee can reattach at the next leader.
+        can_reattach: bool,
     },
     /// Waits for the commit, which starts the timer of this tombstone.
     Tombstone,
@@ -614,7 +614,7 @@ pub(crate) const fn if_unknown(_: PendingAnswer) -> Answer<'static> {
 pub(crate) fn if_rejected(original: PendingAnswer) -> Answer<'static> {
     match original.answer {
         Answer::Granted { owner, key, .. }
-            if matches!(original.dependency, CommitDependency::Lease { was_replicated: true, .. })
+            if matches!(original.dependency, CommitDependency::Lease { can_reattach: true, .. })
                 && !fault!(LostGrantDropsQueueEntry) =>
         {
             Answer::Elsewhere { owner, key }

@@ -30,7 +30,7 @@ pub(crate) struct Admitted {
     pub(crate) limit: u16,
     pub(crate) received: Nanos,
     pub(crate) wait_ms: u64,
-    pub(crate) was_replicated: bool,
+    pub(crate) can_reattach: bool,
 }
 
 impl Engine {
@@ -67,7 +67,7 @@ impl Engine {
             grant: id,
             secs: lease_secs,
             since: now,
-            was_replicated: admitted.was_replicated,
+            can_reattach: admitted.can_reattach,
         };
         self.pipeline.answer(&mut self.connections, connection, answer, dependency);
         self.record(now, id, HoldChange::Granted, None);
@@ -109,7 +109,7 @@ impl Engine {
             self.time_out_waiter(&waiter);
             return None;
         }
-        let Waiter { connection, owner, received, lease_secs, limit, is_replicated, .. } = waiter;
+        let Waiter { connection, owner, received, lease_secs, limit, keeps_place, .. } = waiter;
         let holder = Holder { connection, owner, token: self.take_token()? };
         Some(Admitted {
             holder,
@@ -117,7 +117,7 @@ impl Engine {
             limit,
             received,
             wait_ms: waiter.wait_ms(now),
-            was_replicated: is_replicated,
+            can_reattach: keeps_place,
         })
     }
 

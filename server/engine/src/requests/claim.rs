@@ -42,14 +42,8 @@ impl Engine {
         if fault!(AttachAddsShare)
             && let Some((lock, share)) = self.locks.lock_of(id).zip(share)
         {
-            let admitted = Admitted {
-                holder,
-                lease_secs,
-                limit: share.limit,
-                received,
-                wait_ms: 0,
-                was_replicated: false,
-            };
+            let admitted =
+                Admitted { holder, lease_secs, limit: share.limit, received, wait_ms: 0, can_reattach: true };
             return self.grant(now, lock, admitted);
         }
         self.stats.given_back += 1;
@@ -71,7 +65,7 @@ impl Engine {
         }
         let token = if fault!(ClaimsReturnOldToken) { old_token } else { token };
         let ends_ms = ends_ms(received, now, lease_secs.min(secs));
-        let dependency = CommitDependency::Lease { grant: id, secs, since: now, was_replicated: false };
+        let dependency = CommitDependency::Lease { grant: id, secs, since: now, can_reattach: true };
         self.answer(connection, Answer::Claimed { token, owner, ends_ms, share, key }, dependency);
     }
 

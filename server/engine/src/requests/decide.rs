@@ -83,6 +83,13 @@ impl Engine {
 
     fn acquire(&mut self, now: Nanos, new_waiter: NewWaiter, key: &[u8]) {
         let NewWaiter { connection, owner, received, wait_secs, lease_secs, limit, .. } = new_waiter;
+        if self.mode == Mode::Retired && new_waiter.keeps_place {
+            return self.pipeline.answer_immediately(
+                &mut self.connections,
+                connection,
+                Answer::Elsewhere { owner, key },
+            );
+        }
         if self.mode == Mode::Retired || self.tombstones.contains(owner, key) {
             return self.busy(connection, owner, key);
         }
@@ -122,7 +129,14 @@ impl Engine {
         self.grant(
             now,
             lock,
-            Admitted { holder, lease_secs, limit, received, wait_ms: 0, was_replicated: false },
+            Admitted {
+                holder,
+                lease_secs,
+                limit,
+                received,
+                wait_ms: 0,
+                can_reattach: new_waiter.keeps_place,
+            },
         );
     }
 

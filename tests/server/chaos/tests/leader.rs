@@ -1,7 +1,10 @@
 //! Leaders and followers that crash.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use ticketing::blocking::TicketBroker;
 use ticketing_chaos::Cluster;
 use ticketing_test_support::{Reply, wait_until, wire};
 
@@ -132,4 +135,32 @@ fn a_crashed_leader_is_replaced_without_the_election_timeout() {
         let mut followers = cluster.hosts().filter(|&host| host != leader);
         followers.any(|host| cluster.server(host).log().contains("refuses connections; starting an election"))
     });
+}
+
+/// A deposed leader that resumes still has requests, some of them decided, and none may fail.
+#[test]
+fn a_paused_leader_fails_no_hold() {
+    let mut cluster = Cluster::builder().start();
+    let addresses = cluster.addresses();
+    let broker =
+        cluster.as_client(|| TicketBroker::connect(addresses.iter().map(ToString::to_string)).unwrap());
+    let is_done = Arc::new(AtomicBool::new(false));
+    let callers = (0..16).map(|caller| {
+        let (broker, is_done) = (broker.clone(), Arc::clone(&is_done));
+        std::thread::spawn(move || {
+            while !is_done.load(Ordering::Relaxed) {
+                broker.hold(&format!("key-{}", caller % 8), |_| ()).unwrap();
+            }
+        })
+    });
+    let callers = callers.collect::<Vec<_>>();
+    for _ in 0..rounds(3) {
+        broker.hold("key-0", |_| ()).unwrap();
+        let leader = cluster.wait_leader();
+        cluster.node(leader).pause();
+        cluster.wait_leader_other_than(leader);
+        cluster.node(leader).resume();
+    }
+    is_done.store(true, Ordering::Relaxed);
+    callers.into_iter().for_each(|caller| caller.join().unwrap());
 }

@@ -69,7 +69,7 @@ impl Model {
             return None;
         }
         let token = self.take_token();
-        self.was_replicated.extend(head.is_replicated.then_some(token));
+        self.can_reattach.extend(head.keeps_place.then_some(token));
         Some((head, token))
     }
 

@@ -218,7 +218,7 @@ impl Model {
             return;
         }
         self.retired = true;
-        self.pipeline.abandon(rejection(self.was_replicated.clone()));
+        self.pipeline.abandon(rejection(self.can_reattach.clone()));
         self.reject_all(|_| true);
         self.reject_observers();
         self.detached.clear();

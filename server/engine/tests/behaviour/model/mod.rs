@@ -156,8 +156,8 @@ pub(crate) struct Model {
     old_before: u64,
     /// The next value of `old_before`.
     young_from: u64,
-    /// Tokens granted to replicated waiters.
-    was_replicated: BTreeSet<u64>,
+    /// Tokens granted to clients that can reattach.
+    can_reattach: BTreeSet<u64>,
     /// The latest receipt of an acquire that queued, or of an extension.
     latest_received: Nanos,
     /// The latest receipt of an observer that waited.
@@ -189,7 +189,7 @@ impl Model {
             next_arrival: 1,
             old_before: 0,
             young_from: 0,
-            was_replicated: BTreeSet::new(),
+            can_reattach: BTreeSet::new(),
             latest_received: 0,
             latest_observed: 0,
             latest_input: 0,
@@ -213,7 +213,7 @@ impl Model {
             Input::Undelivered { token, key } => self.undelivered(now, token, key),
             Input::Tick => self.tick(now),
             Input::Committed(seq) => self.committed(now, seq),
-            Input::Refused(seq) => self.lost(seq, rejection(self.was_replicated.clone())),
+            Input::Refused(seq) => self.lost(seq, rejection(self.can_reattach.clone())),
             Input::Unknown(seq) => self.lost(seq, |_, _| Answer::CloseUnknown),
             Input::Renewals(enabled) => self.renews = enabled,
             Input::ExtendedRecords(enabled) => self.extended_records = enabled,
@@ -315,9 +315,8 @@ impl Model {
         matches: impl Fn(&Waiter) -> bool,
         respond: impl Fn(&mut Self, ConnId, Key, Answer<'static>),
     ) {
-        for Waiter { conn, owner, key, is_replicated, .. } in self.remove_waiters(matches) {
-            // The next leader has this waiter's queue entry.
-            let is_kept = self.retired && is_replicated;
+        for Waiter { conn, owner, key, keeps_place, .. } in self.remove_waiters(matches) {
+            let is_kept = self.retired && keeps_place;
             let busy = Answer::Busy { owner, key };
             respond(self, conn, key, if is_kept { Answer::Elsewhere { owner, key } } else { busy });
         }
@@ -417,11 +416,10 @@ fn ends_ms(now: Nanos, received: Nanos, lease_secs: u8) -> u32 {
     u32::try_from(passed_ms + u64::from(lease_secs) * 1_000).unwrap_or(u32::MAX)
 }
 
-/// Returns the replacement for a gated response whose batch was never appended. A replicated waiter
-/// keeps its queue entry.
-fn rejection(was_replicated: BTreeSet<u64>) -> impl Fn(Key, Answer<'static>) -> Answer<'static> {
+/// Returns the replacement for a gated response whose batch was never appended.
+fn rejection(can_reattach: BTreeSet<u64>) -> impl Fn(Key, Answer<'static>) -> Answer<'static> {
     move |key, answer| match answer {
-        Answer::Granted { owner, token, .. } if was_replicated.contains(&token) => {
+        Answer::Granted { owner, token, .. } if can_reattach.contains(&token) => {
             Answer::Elsewhere { owner, key }
         }
         Answer::Granted { owner, .. } => Answer::Busy { owner, key },

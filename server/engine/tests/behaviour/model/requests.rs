@@ -130,7 +130,9 @@ impl Model {
         let queues = self.queue(key).count() > 0 || !self.fits(key, limit);
         let is_present = self.lock_of(owner, key).is_some() || self.queue(key).any(|it| it.owner == owner);
 
-        if self.retired || self.has_tombstone(owner, key) || limit > 1 && is_present {
+        if self.retired && keeps_place {
+            self.respond_in_order(conn, key, Answer::Elsewhere { owner, key });
+        } else if self.retired || self.has_tombstone(owner, key) || limit > 1 && is_present {
             self.respond_in_order(conn, key, busy);
         } else if queues && wait_secs == 0 {
             self.respond_in_order(conn, key, timed_out);
@@ -138,6 +140,7 @@ impl Model {
             self.respond_in_order(conn, key, busy);
         } else if !queues {
             let token = self.take_token();
+            self.can_reattach.extend(keeps_place.then_some(token));
             self.grant(now, conn, (key, owner, token), (received, lease_secs, limit));
         } else if received.saturating_add(u64::from(wait_secs) * SECOND) <= now {
             self.respond_in_order(conn, key, timed_out);

@@ -233,7 +233,7 @@ fn limits_are_unsupported_until_enabled<M: StateMachine>() {
     fixture.handle(Input::ExtendedRecords(false));
     fixture.handle(Input::Retire);
     fixture.acquire_with_limit(2, K, 2, 2, 30);
-    assert_eq!(fixture.responses(), "c2: busy k for 2", "only the leader knows what is supported");
+    assert_eq!(fixture.responses(), "c2: elsewhere k for 2", "only the leader knows what is supported");
 }
 
 fn invalid_shared_acquires_change_nothing<M: StateMachine>() {
