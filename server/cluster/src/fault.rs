@@ -44,6 +44,12 @@ ticketing_engine::faults! {
     SkipsWalSync,
     /// The content of a snapshot is not synced.
     SkipsSnapshotSync,
+    /// The election timeout never grows, and a leader whose lease has lapsed pauses for a fixed time.
+    FixesElectionTimeout,
+    /// A leader sends no heartbeats while its engine is busy.
+    BusyLeaderSkipsHeartbeats,
+    /// A resize switches to voters that are down or behind.
+    SwitchesToUnreadyVoters,
 }
 
 /// Whether [`Fault::SendsLateGrants`] is active. The server's driver implements it.

@@ -26,11 +26,11 @@ use crate::transport::hello::prompt_hello;
 use crate::transport::peers::Peers;
 use crate::types::announcement::Announcement;
 use crate::types::calls::{Form, Hello};
-use crate::types::cancelled_lease::CancelledLease;
 use crate::types::cluster_state::{ClusterState, Stage, Voters};
 use crate::types::config::{Config, StartMode};
 use crate::types::coordination::Coordination;
 use crate::types::degradation::Degradation;
+use crate::types::failure_detector::FailureDetector;
 use crate::types::fitness::Fitness;
 use crate::types::handover::Handover;
 use crate::types::raft::{LogId, Member, NodeId};
@@ -119,7 +119,7 @@ pub(crate) struct Running {
     pub(crate) superseded: Arc<Notify>,
     /// Notified when a connection from the leader closes.
     pub(crate) leader_disconnected: Notify,
-    pub(crate) cancelled_lease: Mutex<CancelledLease>,
+    pub(crate) detector: Arc<FailureDetector>,
     /// Rollback to an earlier release is ruled out: this release created the cluster, or an
     /// operator has finished the upgrade.
     pub(crate) is_upgraded: AtomicBool,
@@ -127,8 +127,6 @@ pub(crate) struct Running {
     pub(crate) has_seen_older: AtomicBool,
     /// The time of the last successful append from a leader; at first, `started`.
     pub(crate) last_leader_contact: Mutex<Instant>,
-    /// A leader that has reported to this follower that it has no quorum, and the time of its last contact with one.
-    pub(crate) stranded_leader: Mutex<Option<(NodeId, Instant)>>,
     /// When this process started the node.
     pub(crate) started: Instant,
     /// The same, on the process clock.
@@ -329,12 +327,9 @@ impl Running {
             // A standalone server is its own quorum.
             return Duration::ZERO;
         }
-        let last_leader_contact = lock(&self.last_leader_contact).elapsed();
-        let stranded =
-            lock(&self.stranded_leader).filter(|(leader, _)| metrics.current_leader == Some(*leader));
         match metrics.last_quorum_acked.as_ref().filter(|_| metrics.state == ServerState::Leader) {
             Some(acknowledged) => acknowledged.elapsed(),
-            None => stranded.map_or(Duration::ZERO, |(_, since)| since.elapsed()).max(last_leader_contact),
+            None => lock(&self.last_leader_contact).elapsed(),
         }
     }
 }

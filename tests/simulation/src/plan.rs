@@ -65,6 +65,9 @@ pub(crate) struct Plan {
     pub(crate) delay: Time,
     /// The maximum duration of an fsync.
     pub(crate) sync_time: Time,
+    /// The duration of an fsync and the round-trip time between nodes, once a script has slowed the cluster.
+    pub(crate) slow_sync_time: Time,
+    pub(crate) round_trip_millis: u16,
     /// The capacity of each direction of a connection.
     pub(crate) buffer_bytes: usize,
     /// The retained log, in bytes. A small one forces snapshots.
@@ -107,6 +110,8 @@ impl Plan {
             usual_secs: random.pick(if is_long { &[30, 250] } else { &[2, 3, 6, 10] }).unwrap_or(10),
             delay: random.between(30 * MICROSECOND, 5 * MILLISECOND),
             sync_time: random.pick(&[200 * MICROSECOND, 2 * MILLISECOND, 15 * MILLISECOND]).unwrap_or(0),
+            slow_sync_time: 0,
+            round_trip_millis: 0,
             buffer_bytes: random.pick(&[2_000, 65_536]).unwrap_or(0),
             log_memory: random.pick(&[Some(2_000), Some(20_000), None]).flatten(),
             uses_names: random.chance(0.4),

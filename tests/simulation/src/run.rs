@@ -76,7 +76,7 @@ pub(crate) fn run(
     let (mut random, script) = (Random::new(seed), setup.script.unwrap_or(Script::of(seed)));
     let mix = setup.mix.unwrap_or(if setup.script.is_some() { Mix::Basic } else { Mix::of(seed) });
     let mut plan = Plan::generate(&mut random, setup.bug.and_then(Bug::inject), setup.checkers, mix);
-    script.adjust(&mut plan);
+    script.adjust(&mut plan, seed);
     let operator = Operator::new(&mut plan, &mut random);
     trace::note(format_args!("{script:?}, {plan:?}"));
     context::start(plan.clone(), Random::new(random.any()));

@@ -68,11 +68,15 @@ pub(crate) struct World {
     cuts: Vec<Link>,
     slow_machines: Vec<Endpoint>,
     slow_disks: Vec<u8>,
+    /// The slow disks that exceed the supported fsync time.
+    stalled_disks: Vec<u8>,
     degraded: Vec<Endpoint>,
     /// Each with the time since which DNS has been unreliable.
     lookup_faults: Vec<(Endpoint, Time)>,
     /// The last time at which the cluster served, or could not be expected to.
     served_at: Time,
+    /// The same for a cluster that is slow.
+    progressed_at: Time,
 }
 
 impl World {
@@ -95,9 +99,11 @@ impl World {
             cuts: Vec::new(),
             slow_machines: Vec::new(),
             slow_disks: Vec::new(),
+            stalled_disks: Vec::new(),
             degraded: Vec::new(),
             lookup_faults: Vec::new(),
             served_at: 0,
+            progressed_at: 0,
         };
         let founders = (0..world.plan.nodes).map(|_| world.add_machine(None)).collect();
         world.configure(founders);

@@ -41,6 +41,14 @@ fn fixed_seeds_pass() {
     assert!(![purges, blocks, sets, adopted, min_holds, forced, over_quota].contains(&0), "{count:?}");
 }
 
+#[test]
+#[ignore = "slow: run `cargo xtask test simulation`"]
+fn elections_settle_at_every_speed() {
+    for script in [Script::SlowFailover, Script::BusySuccessor, Script::PausedSuccessor] {
+        assert!(simulate(0..60, Some(script)).granted > 0, "{script:?}");
+    }
+}
+
 /// Seed 1 has in-memory nodes, and seed 3 has disks.
 #[test]
 #[ignore = "slow: run `cargo xtask test simulation`"]

@@ -20,6 +20,7 @@ use crate::transport::acknowledgements::Acknowledgements;
 use crate::transport::network::Network;
 use crate::types::cluster_state::Stage;
 use crate::types::coordination::Coordination;
+use crate::types::failure_detector::FailureDetector;
 use crate::types::handover::Handover;
 use crate::types::raft::LogId;
 use crate::types::relocations::Relocations;
@@ -72,7 +73,9 @@ pub(crate) async fn start_node(
     let superseded = Arc::new(Notify::new());
     let config = inner.config.timing.config().map_err(|error| error.to_string())?;
     let acknowledgements = Arc::new(Acknowledgements::default());
+    let detector = Arc::new(FailureDetector::new(inner.config.timing.leader_lease()));
     let network = Network {
+        detector: Arc::clone(&detector),
         peers: peers.clone(),
         log: log.clone(),
         clock: inner.config.clock,
@@ -82,7 +85,8 @@ pub(crate) async fn start_node(
         vote_floor,
         relocations: relocations.clone(),
     };
-    let raft = Raft::new(node, config, network, log.clone(), state_machine.clone());
+    let raft =
+        Raft::new(node, config, network, log.with_detector(Arc::clone(&detector)), state_machine.clone());
     let raft = raft.await.map_err(|error| error.to_string())?;
     let started = Instant::now();
     let running = Arc::new(Running {
@@ -102,11 +106,10 @@ pub(crate) async fn start_node(
         relocations,
         superseded,
         leader_disconnected: Notify::new(),
-        cancelled_lease: Mutex::default(),
+        detector,
         is_upgraded: AtomicBool::new(is_upgraded),
         has_seen_older: AtomicBool::new(false),
         last_leader_contact: Mutex::new(started),
-        stranded_leader: Mutex::new(None),
         started,
         since: (inner.config.clock)(),
         acknowledgements,

@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 use std::io;
-use std::ops::{Range, RangeBounds};
+use std::ops::RangeBounds;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ use crate::storage::entries::Entries;
 use crate::storage::store::{RecoveredState, Write};
 pub(crate) use crate::storage::writer::pending_io::{PendingIo, STALL_TIMEOUT};
 use crate::storage::writer::{Completion, LOG_WRITE, Writer};
+use crate::types::failure_detector::FailureDetector;
 use crate::types::histogram::HistogramSnapshot;
 use crate::types::raft::{Entry, LogId, Types, Vote};
 
@@ -35,6 +36,7 @@ pub(crate) struct Log {
     /// Held by the one task that polls a stalled write. Every heartbeat adds a task until the disk recovers.
     stall_poller: Arc<tokio::sync::Mutex<()>>,
     first_retained: watch::Sender<u64>,
+    detector: Option<Arc<FailureDetector>>,
 }
 
 #[derive(Debug, Default)]
@@ -44,7 +46,6 @@ struct State {
     committed: Option<LogId>,
     /// The term of the last vote that was passed to `save_vote`, durable or not.
     latest_term: u64,
-    last_vote_save: Option<Range<Instant>>,
 }
 
 impl Log {
@@ -145,9 +146,9 @@ impl Log {
         self.lock().latest_term
     }
 
-    /// When this process last saved a vote. The Raft core handles no message during that time.
-    pub(crate) fn last_vote_save(&self) -> Option<Range<Instant>> {
-        self.lock().last_vote_save.clone()
+    /// A clone that reports the votes that it saves. The Raft core handles no message during a save.
+    pub(crate) fn with_detector(&self, detector: Arc<FailureDetector>) -> Self {
+        Self { detector: Some(detector), ..self.clone() }
     }
 
     /// Whether the log is stored on disk.
@@ -196,12 +197,17 @@ impl RaftLogStorage<Types> for Log {
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         self.lock().latest_term = vote.leader_id.term;
         let start = Instant::now();
+        if let Some(detector) = &self.detector {
+            detector.contact(start);
+        }
         match &self.disk {
             Some(disk) if fault!(VotesBeforeSync) => disk.note(Write::Vote(*vote)),
             _ => self.write(Write::Vote(*vote)).await?,
         }
-        let mut state = self.lock();
-        (state.vote, state.last_vote_save) = (Some(*vote), Some(start..Instant::now()));
+        self.lock().vote = Some(*vote);
+        if let Some(detector) = &self.detector {
+            detector.vote_saved(Instant::now(), start.elapsed());
+        }
         Ok(())
     }
 

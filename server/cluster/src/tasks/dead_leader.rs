@@ -20,10 +20,9 @@ use ticketing_peer::CallError;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::info;
 
-use crate::node::{Inner, Running, lock};
+use crate::node::{Inner, Running};
 use crate::transport::hello::hello;
 use crate::transport::probe::{is_refused, is_refused_soon, is_served};
-use crate::types::cancelled_lease::CancelledLease;
 use crate::types::raft::{Member, NodeId, Vote};
 
 /// Followers start their elections this far apart, to avoid a split vote.
@@ -108,7 +107,7 @@ impl Running {
         if !matches!(self.raft.handle_transfer_leader(cancel_lease).await, Ok(Ok(()))) {
             return;
         }
-        *lock(&self.cancelled_lease) = CancelledLease::of(vote);
+        self.detector.leader_exited();
         let mut voters = self.voters().into_iter().flatten().collect::<BTreeSet<_>>();
         voters.remove(&leader);
         let Some(round) = voters.iter().position(|&voter| voter == self.node) else { return };

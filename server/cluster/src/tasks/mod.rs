@@ -1,6 +1,7 @@
 //! The background tasks and operations of a running node, one per file.
 
 mod bootstrap;
+pub(crate) mod check_quorum;
 pub(crate) mod compaction;
 pub(crate) mod dead_leader;
 pub(crate) mod epoch;

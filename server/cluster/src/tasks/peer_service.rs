@@ -182,7 +182,7 @@ impl Handler for PeerConnection {
             | kind::HAND_OVER => {
                 tokio::spawn(handle_slow_call(Arc::clone(&self.inner), call));
             }
-            kind::APPEND | kind::VOTE | kind::PRE_VOTE | kind::SNAPSHOT | kind::TRANSFER => {
+            kind::APPEND | kind::VOTE | kind::PRE_VOTE | kind::SNAPSHOT | kind::TRANSFER | kind::PROBE => {
                 match self.addressed_node() {
                     Some(running) => self.raft(running, call),
                     None => call.reply.fail("this process is not the addressed node"),
@@ -241,12 +241,14 @@ impl PeerConnection {
         let Ok(permit) = Arc::clone(&self.raft_calls).try_acquire_owned() else {
             return call.reply.fail("too many calls are waiting for this node's disk");
         };
-        let now = (self.inner.config.clock)();
-        let lease = self.inner.config.timing.leader_lease();
+        let (now, from) = ((self.inner.config.clock)(), self.link.from.node);
         match call.kind {
             kind::APPEND => forward_to_raft::<Append, _, _>(call, permit, |append| async move {
                 let request = append.arrived(now)?;
-                lock(&running.cancelled_lease).renew(request.vote, now);
+                // On arrival, because the response may wait for this node's disk.
+                if request.vote.leader_id.term >= running.log.latest_term() {
+                    running.detector.contact(Instant::now());
+                }
                 let (vote, is_heartbeat) = (request.vote, request.entries.is_empty());
                 let result = running.raft.append_entries(request).await.map_err(|error| error.to_string())?;
                 match result {
@@ -275,17 +277,19 @@ impl PeerConnection {
             }),
             kind::PRE_VOTE => forward_to_raft::<Candidacy, _, _>(call, permit, |candidacy| async move {
                 let request = running.check_candidate(candidacy)?;
-                // Every election but that of a leadership transfer starts with a pre-vote.
-                if lock(&running.cancelled_lease).is_valid(now, lease) {
-                    return Err("the leader lease has not expired".to_owned());
-                }
-                let arrived = Instant::now();
-                let response = running.raft.pre_vote(request).await.map_err(|error| error.to_string())?;
-                // The response could overtake the vote, and make the candidate abandon an election that it has won.
-                if running.log.last_vote_save().is_some_and(|save| save.end > arrived) {
-                    return Err("this node was saving its vote".to_owned());
+                let is_rival = from < running.node;
+                let mut response = running.raft.pre_vote(request).await.map_err(|error| error.to_string())?;
+                // Every election but that of a leadership transfer starts with a pre-vote. Checked last, because
+                // this node may have been saving a vote meanwhile.
+                response.vote_granted &= running.detector.allows_election(Instant::now());
+                if response.vote_granted && is_rival {
+                    running.detector.saw_rival();
                 }
                 Ok(response)
+            }),
+            kind::PROBE => forward_to_raft::<(), _, _>(call, permit, |()| async move {
+                timeout(MAX_STALL_WAIT, running.log.wait_while_stalled()).await.map_err(|_| DISK_STALLED)?;
+                Ok(running.raft.server_metrics().borrow_watched().vote)
             }),
             kind::TRANSFER => {
                 forward_to_raft::<TransferLeaderRequest<_>, _, _>(call, permit, |request| async move {

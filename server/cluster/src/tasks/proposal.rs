@@ -14,7 +14,7 @@
 //!    a rejected batch ([`Replica`](ticketing_engine::Replica)).
 //! 3. The epoch ends when the node learns that a batch was not applied or that another node is the
 //!    leader. The engine then stops. Waiters reattach to the new leader, or receive `Busy` if their
-//!    queue entries were not replicated yet. If the outcome of a batch is unknown, the connection
+//!    sessions lack extension 2. If the outcome of a batch is unknown, the connection
 //!    is closed and the client reports `Indeterminate`.
 
 use std::pin::Pin;

@@ -13,7 +13,7 @@ use ticketing_peer::{CallError, Refusal};
 use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 
-use crate::node::{Inner, Running, lock};
+use crate::node::{Inner, Running};
 use crate::transport::hello::hello;
 use crate::types::calls::Hello;
 use crate::types::cluster_state::Stage;
@@ -27,7 +27,6 @@ const INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) async fn watch(inner: Arc<Inner>, running: Arc<Running>) {
     tokio::join!(
         report(&inner, &running),
-        watch_leader(&inner, &running),
         detect_lost_state(&inner, &running),
         disk::watch(&inner, &running)
     );
@@ -56,25 +55,6 @@ async fn report(inner: &Inner, running: &Running) {
                 info!("quorum restored: a majority of the nodes is reachable");
             }
         }
-    }
-}
-
-/// Finds out whether this follower's leader has a quorum. A leader without one does not step down. It only pauses its
-/// heartbeats, each time for two leases, which can be less than [`QUORUM_TIMEOUT`].
-async fn watch_leader(inner: &Inner, running: &Running) {
-    let lease = inner.config.timing.leader_lease();
-    loop {
-        sleep(INTERVAL).await;
-        let is_paused = lock(&running.last_leader_contact).elapsed() >= lease / 2;
-        let is_suspect = is_paused || lock(&running.stranded_leader).is_some();
-        let leader = inner.state.borrow().leader.as_ref().map(|leader| leader.node);
-        let stranded = async {
-            let leader = leader.filter(|leader| is_suspect && *leader != running.node)?;
-            let silence = inner.query_member(running, leader).await?.quorum_silence?;
-            Some((leader, Instant::now().checked_sub(silence).filter(|_| silence > lease)?))
-        };
-        let stranded = stranded.await;
-        *lock(&running.stranded_leader) = stranded;
     }
 }
 

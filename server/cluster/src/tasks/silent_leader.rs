@@ -1,8 +1,8 @@
-//! Failover from a leader that is frozen or unreachable: an election as soon as its lease has expired.
+//! Failover from a leader that is frozen or unreachable: an election as soon as the
+//! [failure detector](crate::types::failure_detector) allows one.
 //!
-//! openraft would wait for another election timeout. That wait cannot save a leader that was only briefly silent,
-//! because a leader whose lease has lapsed suspends its heartbeats for longer. The election starts with a
-//! pre-vote, so it fails as long as the other followers receive its heartbeats.
+//! openraft would wait for up to another election timeout. The election starts with a pre-vote, so it fails as long
+//! as the other followers receive the leader's heartbeats.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use futures_util::stream::FuturesUnordered;
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::node::{Inner, Running, lock};
+use crate::node::{Inner, Running};
 use crate::transport::peers::Use;
 use crate::types::calls::kind;
 use crate::types::timing::Timing;
@@ -29,7 +29,8 @@ const PING_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What this task needs from a follower's Raft node.
 trait Follower {
-    fn last_leader_contact(&self) -> Instant;
+    /// When the election timeout expires, if it is running.
+    fn deadline(&self) -> Option<Instant>;
 
     /// This node's position among the voters other than the leader, and their number. `None` if it is not one
     /// of them, or an election has started.
@@ -42,8 +43,8 @@ trait Follower {
 }
 
 impl Follower for Running {
-    fn last_leader_contact(&self) -> Instant {
-        *lock(&self.last_leader_contact)
+    fn deadline(&self) -> Option<Instant> {
+        self.detector.deadline()
     }
 
     fn rank(&self) -> Option<(usize, usize)> {
@@ -76,9 +77,10 @@ pub(crate) async fn watch(inner: Arc<Inner>, running: Arc<Running>) {
 async fn watch_lease(node: &impl Follower, timing: Timing) {
     let lease = timing.leader_lease();
     loop {
-        let contact = node.last_leader_contact();
-        let is_silent = || node.last_leader_contact() == contact;
-        sleep_until(contact + lease).await;
+        let known = node.deadline();
+        let is_silent = || node.deadline() == known;
+        let deadline = known.unwrap_or_else(|| Instant::now() + lease);
+        sleep_until(deadline).await;
         let rank = node.rank().filter(|_| is_silent());
         let steps = rank.into_iter().flat_map(|(rank, count)| (rank..).step_by(count));
         let mut round_trip = None;
@@ -89,7 +91,7 @@ async fn watch_lease(node: &impl Follower, timing: Timing) {
                 round_trip = Some(sent.elapsed().min(timing.round_trip()));
             }
             let step_time = STEP + round_trip.unwrap_or_default();
-            let due = contact + lease + STEP / 4 + step_time * u32::try_from(step).unwrap_or(u32::MAX);
+            let due = deadline + STEP / 4 + step_time * u32::try_from(step).unwrap_or(u32::MAX);
             sleep_until(due).await;
             // A process that was paused has not read the leader's messages yet.
             if !is_silent() || due.elapsed() > STEP || node.rank().is_none() {
@@ -120,8 +122,8 @@ mod tests {
     }
 
     impl Follower for Fake {
-        fn last_leader_contact(&self) -> Instant {
-            self.contact.get()
+        fn deadline(&self) -> Option<Instant> {
+            Some(self.contact.get() + LEASE)
         }
 
         fn rank(&self) -> Option<(usize, usize)> {

@@ -3,7 +3,7 @@
 //! openraft forgets a follower's progress when leadership changes, and retries without a pause when a
 //! follower rejects an entry that it had acknowledged. This record outlives the term.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
@@ -16,6 +16,7 @@ use crate::types::raft::NodeId;
 #[derive(Debug, Default)]
 pub(crate) struct Acknowledgements {
     followers: Mutex<BTreeMap<NodeId, Follower>>,
+    suspended: Mutex<BTreeSet<NodeId>>,
     /// Notified when the result of [`Self::regressed`] changes.
     pub(crate) changed: Notify,
 }
@@ -79,6 +80,15 @@ impl Acknowledgements {
     /// Clears all regressions but keeps the positions: only the current leader sees a repair.
     pub(crate) fn clear_regressions(&self) {
         self.lock().values_mut().for_each(|follower| follower.has_regressed = false);
+    }
+
+    /// Sets the followers that receive only probes, because a quorum has stopped acknowledging.
+    pub(crate) fn suspend(&self, nodes: BTreeSet<NodeId>) {
+        *self.suspended.lock().unwrap_or_else(PoisonError::into_inner) = nodes;
+    }
+
+    pub(crate) fn is_suspended(&self, node: NodeId) -> bool {
+        self.suspended.lock().unwrap_or_else(PoisonError::into_inner).contains(&node)
     }
 
     /// Forgets the nodes that have left the cluster.

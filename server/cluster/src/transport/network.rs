@@ -31,7 +31,8 @@ use crate::transport::piggyback::Piggyback;
 use crate::transport::pipeline::{Appended, pipeline};
 use crate::transport::snapshot::{SendError, SnapshotSender};
 use crate::transport::vote::Candidacy;
-use crate::types::calls::{LogPosition, decode, encode, kind};
+use crate::types::calls::{LogPosition, UNKNOWN_KIND_SUFFIX, decode, encode, kind};
+use crate::types::failure_detector::FailureDetector;
 use crate::types::raft::{LogId, Member, NodeId, Types, Vote};
 use crate::types::relocations::Relocations;
 use crate::types::timing::Timing;
@@ -46,6 +47,7 @@ pub(crate) struct Network {
     pub(crate) log: Log,
     pub(crate) clock: fn() -> Nanos,
     pub(crate) timing: Timing,
+    pub(crate) detector: Arc<FailureDetector>,
     /// Notified when a peer reports that this node has been replaced.
     pub(crate) superseded: Arc<Notify>,
     pub(crate) acknowledgements: Arc<Acknowledgements>,
@@ -64,6 +66,7 @@ impl Network {
             peers: self.peers.clone(),
             log: self.log.clone(),
             timing: self.timing,
+            detector: Arc::clone(&self.detector),
             clock: self.clock,
             append_timeout: AdaptiveTimeout::new(self.timing.rpc_timeout()),
             heartbeats: None,
@@ -103,6 +106,7 @@ pub(crate) struct Link {
     peers: Peers,
     log: Log,
     timing: Timing,
+    detector: Arc<FailureDetector>,
     clock: fn() -> Nanos,
     append_timeout: AdaptiveTimeout,
     /// The heartbeats in flight, oldest first. `None` if this link is not used for heartbeats.
@@ -168,6 +172,36 @@ impl Link {
         decode(&response).map_err(|problem| invalid_response(&problem))
     }
 
+    /// After a slow election, the first response waits for several writes, and a reconnect would delay it further.
+    fn rpc_timeout(&self) -> Duration {
+        self.append_timeout.get().max(self.timing.rpc_timeout() + 2 * self.detector.backoff())
+    }
+
+    /// Sends a probe instead of `heartbeat`. Its response counts as contact with the follower.
+    fn probe(
+        &self,
+        heartbeat: &AppendEntriesRequest<Types>,
+    ) -> impl Future<Output = Appended> + Send + Sync + use<> {
+        let (vote, matched, superseded) =
+            (heartbeat.vote, heartbeat.prev_log_id, Arc::clone(&self.superseded));
+        let (append_timeout, rpc_timeout) = (self.append_timeout.clone(), self.rpc_timeout());
+        let response = self.peer.call_in_row(kind::PROBE, Vec::new(), Instant::now() + rpc_timeout);
+        async move {
+            match response.await {
+                Ok(response) => {
+                    let theirs = decode::<Vote>(&response).map_err(|problem| invalid_response(&problem))?;
+                    Ok(if theirs > vote { Err(AppendError::HigherVote(theirs)) } else { Ok(matched) })
+                }
+                // An earlier release is reachable, and reports its vote to the next heartbeat.
+                Err(error) if error.to_string().ends_with(UNKNOWN_KIND_SUFFIX) => Ok(Ok(matched)),
+                Err(error) => {
+                    append_timeout.failed(Instant::now(), rpc_timeout, &error);
+                    Err(failed(&error, &superseded))
+                }
+            }
+        }
+    }
+
     /// Sends an append request, which may be empty. Requests are sent in call order, regardless of
     /// when their futures are awaited.
     fn append(
@@ -181,7 +215,7 @@ impl Link {
         // Read before sending: an acknowledgement that overtakes this append proves nothing about it.
         let acknowledged = acknowledgements.highest(target);
         let message = Append::new(request, (self.clock)()).encode();
-        let (append_timeout, rpc_timeout) = (self.append_timeout.clone(), self.append_timeout.get());
+        let (append_timeout, rpc_timeout) = (self.append_timeout.clone(), self.rpc_timeout());
         let sent = Instant::now();
         let response = self.peer.call_in_row(kind::APPEND, message, sent + rpc_timeout);
         let superseded = Arc::clone(&self.superseded);
@@ -222,7 +256,11 @@ impl Link {
     /// its contact by one round trip. Safety does not depend on that, because a result is reported
     /// only after it has committed.
     async fn heartbeat(&mut self, heartbeat: AppendEntriesRequest<Types>) -> Appended {
-        let sent = Box::pin(self.append(heartbeat));
+        let sent = Box::pin(if self.acknowledgements.is_suspended(self.target) {
+            self.probe(&heartbeat).left_future()
+        } else {
+            self.append(heartbeat).right_future()
+        });
         let waiting = self.heartbeats.get_or_insert_default();
         waiting.push_back(sent);
         let mut last = None;
@@ -267,11 +305,14 @@ impl RaftNetworkV2<Types> for Link {
             }))
         } else {
             let link = &*self;
-            Box::pin(pipeline(
-                Piggyback::new(requests),
-                |request| link.append(request),
-                link.log.first_retained(),
-            ))
+            let send = |request| {
+                if link.acknowledgements.is_suspended(link.target) {
+                    async { Err(unusable("this leader has no contact with a quorum")) }.left_future()
+                } else {
+                    link.append(request).right_future()
+                }
+            };
+            Box::pin(pipeline(Piggyback::new(requests), send, link.log.first_retained()))
         };
         Box::pin(async move { Ok(responses) })
     }
@@ -285,16 +326,13 @@ impl RaftNetworkV2<Types> for Link {
         request: VoteRequest<Types>,
         _: RPCOption,
     ) -> RpcResult<VoteResponse<Types>> {
-        // The election timeout also runs while this node saves its vote. With a slow disk, it would depose every
-        // leader that it has just voted for.
-        if self
-            .log
-            .last_vote_save()
-            .is_some_and(|save| Instant::now() < save.end + self.timing.campaign_delay(save.end - save.start))
-        {
-            return Err(unusable("this node has only just saved its vote"));
+        let rivals = self.detector.rivals();
+        if !self.detector.allows_election(Instant::now()) {
+            return Err(unusable("the election timeout has not expired"));
         }
-        self.request_vote(kind::PRE_VOTE, &request).await
+        let mut response = self.request_vote(kind::PRE_VOTE, &request).await?;
+        response.vote_granted &= self.detector.rivals() <= rivals;
+        Ok(response)
     }
 
     async fn full_snapshot(

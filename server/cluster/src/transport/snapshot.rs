@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::LogIdOptionExt as _;
 use ticketing_engine::Nanos;
-use ticketing_peer::{CallError, Peer, PendingCall};
+use ticketing_peer::{CallError, Peer};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until};
 
@@ -48,7 +48,6 @@ pub(super) struct SnapshotSender {
     target: NodeId,
     clock: fn() -> Nanos,
     acknowledgements: Arc<Acknowledgements>,
-    transfer: Option<Transfer>,
 }
 
 /// A transfer in progress.
@@ -56,9 +55,6 @@ struct Transfer {
     vote: Vote,
     meta: SnapshotMeta,
     bytes: Bytes,
-    /// The end of the chunks that have been sent.
-    sent: usize,
-    in_flight: Option<PendingCall>,
 }
 
 impl SnapshotSender {
@@ -67,29 +63,17 @@ impl SnapshotSender {
         clock: fn() -> Nanos,
         acknowledgements: Arc<Acknowledgements>,
     ) -> Self {
-        Self { target, clock, acknowledgements, transfer: None }
+        Self { target, clock, acknowledgements }
     }
 
     /// Sends a snapshot, and returns the follower's vote.
-    ///
-    /// After a cancellation, a call for the same snapshot resumes the transfer. openraft cancels it whenever the
-    /// leader lease lapses, which the transfer itself causes if it delays the heartbeats of a needed follower.
     pub(super) async fn send(
-        &mut self,
+        &self,
         peer: &Peer,
         vote: Vote,
         snapshot: FullSnapshot,
     ) -> Result<Vote, SendError> {
-        self.transfer.take_if(|transfer| transfer.vote != vote || transfer.meta != snapshot.meta);
-        let transfer = if let Some(transfer) = self.transfer.take() {
-            drop(snapshot);
-            transfer
-        } else {
-            self.start(peer, vote, snapshot).await?
-        };
-        let result = self.transfer.insert(transfer).finish(peer).await;
-        self.transfer = None;
-        result
+        self.start(peer, vote, snapshot).await?.finish(peer).await
     }
 
     async fn start(&self, peer: &Peer, vote: Vote, snapshot: FullSnapshot) -> Result<Transfer, SendError> {
@@ -110,43 +94,31 @@ impl SnapshotSender {
         let (bytes, next_at) = serialize.await.map_err(|error| SendError::Retry(error.to_string()))?;
         let index = meta.last_log_id.index().unwrap_or(0);
         self.acknowledgements.record_snapshot(self.target, SentSnapshot { index, next_at });
-        Ok(Transfer { vote, meta, bytes, sent: 0, in_flight: None })
+        Ok(Transfer { vote, meta, bytes })
     }
 }
 
 impl Transfer {
-    /// Sends the remaining chunks. Cancellation safe.
-    async fn finish(&mut self, peer: &Peer) -> Result<Vote, SendError> {
-        loop {
-            let call = self.in_flight.take().unwrap_or_else(|| self.send_chunk(peer));
-            let response = self.in_flight.insert(call).await?;
-            self.in_flight = None;
-            let problem = match decode(&response) {
-                Ok(ChunkResponse::Whole(vote)) => return Ok(vote),
-                Ok(ChunkResponse::More) if self.sent < self.bytes.len() => continue,
-                Ok(ChunkResponse::More) => "the peer requested data past the end of the snapshot".to_owned(),
-                Ok(ChunkResponse::Again(why)) => why,
-                Err(problem) => format!("invalid response: {problem}"),
+    async fn finish(self, peer: &Peer) -> Result<Vote, SendError> {
+        let total = self.bytes.len();
+        for offset in (0..total).step_by(CHUNK_BYTES) {
+            let end = total.min(offset + CHUNK_BYTES);
+            let chunk = SnapshotChunk {
+                vote: self.vote,
+                meta: self.meta.clone(),
+                total: total as u64,
+                offset: offset as u64,
+                bytes: self.bytes.slice(offset..end),
             };
-            return Err(SendError::Retry(problem));
+            let to_install = if end == total { u32::try_from(total).unwrap_or(u32::MAX) } else { 0 };
+            let deadline = Instant::now() + TIMEOUT + INSTALL_TIME_PER_BYTE * to_install;
+            match decode(&peer.call(kind::SNAPSHOT, encode(&chunk), deadline).await?) {
+                Ok(ChunkResponse::Whole(vote)) => return Ok(vote),
+                Ok(ChunkResponse::More) => {}
+                Ok(ChunkResponse::Again(why)) => return Err(SendError::Retry(why)),
+                Err(problem) => return Err(SendError::Retry(format!("invalid response: {problem}"))),
+            }
         }
-    }
-
-    fn send_chunk(&mut self, peer: &Peer) -> PendingCall {
-        let (offset, total) = (self.sent, self.bytes.len());
-        self.sent = total.min(offset + CHUNK_BYTES);
-        let chunk = SnapshotChunk {
-            vote: self.vote,
-            meta: self.meta.clone(),
-            total: total as u64,
-            offset: offset as u64,
-            bytes: self.bytes.slice(offset..self.sent),
-        };
-        let to_install = if self.sent == total { u32::try_from(total).unwrap_or(u32::MAX) } else { 0 };
-        peer.call(
-            kind::SNAPSHOT,
-            encode(&chunk),
-            Instant::now() + TIMEOUT + INSTALL_TIME_PER_BYTE * to_install,
-        )
+        Err(SendError::Retry("the peer requested data past the end of the snapshot".to_owned()))
     }
 }

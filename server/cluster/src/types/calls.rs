@@ -55,6 +55,8 @@ pub(crate) mod kind {
     pub(crate) const JOIN_UNLESS_DUPLICATE: u8 = 47;
     /// As [`PLAN`] with an abort, but returns what was aborted. To the leader.
     pub(crate) const ABORT: u8 = 48;
+    /// Queries the vote, without restarting the election timeout. From a leader without a quorum.
+    pub(crate) const PROBE: u8 = 49;
     /// Raft `AppendEntries`.
     pub(crate) const APPEND: u8 = 16;
     /// Raft `RequestVote`.

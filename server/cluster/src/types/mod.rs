@@ -4,8 +4,6 @@
 pub(crate) mod announcement;
 #[cfg(feature = "raft")]
 pub(crate) mod calls;
-#[cfg(feature = "raft")]
-pub(crate) mod cancelled_lease;
 pub(crate) mod cluster_state;
 pub(crate) mod config;
 #[cfg(feature = "raft")]
@@ -13,6 +11,8 @@ pub(crate) mod coordination;
 pub(crate) mod degradation;
 #[cfg(feature = "raft")]
 pub(crate) mod description;
+#[cfg(feature = "raft")]
+pub(crate) mod failure_detector;
 pub(crate) mod feature_levels;
 #[cfg(feature = "raft")]
 pub(crate) mod fitness;

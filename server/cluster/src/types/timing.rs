@@ -14,7 +14,7 @@ const MIN_ROUND_TRIP_MS: u16 = 150;
 const MAX_ROUND_TRIP_MS: u16 = 500;
 
 /// The heartbeat interval. Heartbeats are pipelined, so it does not depend on the round-trip time.
-const HEARTBEAT: Duration = Duration::from_millis(100);
+pub(crate) const HEARTBEAT: Duration = Duration::from_millis(100);
 
 /// Processing time allowed on top of the round trip, for a peer that is short of CPU or has a slow disk.
 const SLACK: Duration = Duration::from_millis(100);
@@ -102,7 +102,7 @@ impl Timing {
         (shortest, 2 * shortest)
     }
 
-    /// After acknowledging its leader, a node rejects other candidates for this long.
+    /// After acknowledging its leader, a node rejects other candidates for at least this long.
     pub(crate) fn leader_lease(self) -> Duration {
         self.election().1
     }
@@ -110,12 +110,6 @@ impl Timing {
     /// The RPC timeout. When it expires, the connection is closed and the next message opens a new one.
     pub(crate) fn rpc_timeout(self) -> Duration {
         2 * (self.round_trip() + SLACK)
-    }
-
-    /// How long a node does not campaign after a vote that took `save_time` to persist. The limit outlasts the
-    /// period in which a leader without a quorum sends no heartbeats.
-    pub(crate) fn campaign_delay(self, save_time: Duration) -> Duration {
-        (2 * save_time).min(3 * self.leader_lease())
     }
 
     /// The connection limits. Opening a connection takes up to six round trips.
@@ -140,8 +134,8 @@ impl Timing {
             election_timeout_max: millis(longest),
             // A node that returns from a partition must not depose a healthy leader.
             enable_pre_vote: Some(true),
-            // A leader that can reach only a bridge node in a partial partition must step down.
-            quorum_loss_probe_interval: Some(millis(2 * longest)),
+            // `check_quorum` does this instead.
+            quorum_loss_probe_interval: fault!(FixesElectionTimeout).then(|| millis(2 * longest)),
             // In-memory nodes lose their state on exit, so an earlier log position or leadership
             // proves nothing.
             allow_log_reversion: Some(false),

@@ -73,6 +73,10 @@ pub(crate) struct Server {
     waiting_since: Option<Time>,
     /// The last commit or proposal, while a batch is in flight.
     pub(crate) committing_since: Option<Time>,
+    /// The last proposal. Few batches are in flight, so proposals stop soon after commits do.
+    pub(crate) proposed_at: Time,
+    /// The next iteration of a leader's driver blocks its thread for this long.
+    pub(crate) engine_stall: Option<Time>,
     /// The ledger's model of the queues and the holders, and its epoch.
     queues: Queues,
     holders: Holders,

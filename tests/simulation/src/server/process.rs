@@ -66,6 +66,7 @@ impl Node {
         if settings.cluster.is_some() {
             settings.slot = Some(format!("n{}", self.member));
             settings.peer_listen = Some(address(self.slot, PEER_PORT));
+            settings.peer_round_trip = Settings::defaults().peer_round_trip.max(Some(plan.round_trip_millis));
             settings.log_memory = plan.log_memory;
             settings.state_dir = plan.has_state_dir.then(|| disk.join("state"));
             secrets.peer_secret = Some(PEER_SECRET.to_vec());

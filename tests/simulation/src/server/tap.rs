@@ -41,6 +41,7 @@ impl Interceptor for Tap {
     fn batch(&mut self, epoch: Epoch, batch: &Batch) {
         with(self.0, |ctx, node| {
             node.server.has_decided = true;
+            node.server.proposed_at = ctx.now;
             ctx.ledger.proposed_batch(ctx.now, epoch, batch.seq());
             let mut handed_off = None;
             for effect in batch.effects() {
@@ -113,6 +114,13 @@ impl Interceptor for Tap {
                 ctx.ledger.fail("Invariant", format!("node {}: violated: {invariant}", node.slot));
             }
         });
+        if let Some(stall) =
+            with(self.0, |_, node| node.server.engine_stall.take_if(|_| decider.epoch().is_some()))
+        {
+            with(self.0, |_, node| node.machine.is_paused = true);
+            std::thread::sleep(std::time::Duration::from_nanos(stall));
+            with(self.0, |ctx, node| (node.machine.is_paused, node.machine.awake_since) = (false, ctx.now));
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use ticketing_kernel::{self as kernel, ConnId, Connection};
 
 use super::{Endpoint, Link, World};
-use crate::time::{MILLISECOND, Time};
+use crate::time::{MILLISECOND, SECOND, Time};
 use crate::trace::note;
 use crate::{client, context, server};
 
@@ -96,9 +96,11 @@ impl World {
         ));
         let host = Endpoint::Node(slot).machine().host;
         self.slow_disks.push(slot);
+        self.stalled_disks.extend((sync_time > SECOND).then_some(slot));
         host.set_sync_time(sync_time / 2, sync_time);
         self.repair_in(lasts, move |world| {
             if remove_last(&mut world.slow_disks, &slot) {
+                world.stalled_disks.retain(|&stalled| stalled != slot);
                 host.set_sync_time(world.plan.sync_time / 2, world.plan.sync_time);
             }
         });
@@ -116,7 +118,7 @@ impl World {
                 fault(connection.id);
                 match client::on(connection.client) {
                     Some(number) => context::with(|ctx| ctx.availability(number).disturb(kernel::now())),
-                    None => self.served_at = kernel::now(),
+                    None => (self.served_at, self.progressed_at) = (kernel::now(), kernel::now()),
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! Continuous checks: a healthy quorum serves, and memory stays bounded.
+//! Continuous checks: a healthy quorum serves, a slow one commits, and memory stays bounded.
 
 use super::{Endpoint, World, fail};
 use crate::time::{MILLISECOND, SECOND, Time};
@@ -6,6 +6,9 @@ use crate::{client, context, server};
 
 /// A connected, healthy quorum serves within this time. It covers a shutdown and several split votes.
 const MAX_OUTAGE: Time = 8 * SECOND;
+
+/// A connected quorum commits within this time, even if its disks or links are slow.
+const MAX_SLOW_OUTAGE: Time = 20 * SECOND;
 
 /// A leader that has waited longer for its quorum does not count as serving.
 const MAX_QUORUM_WAIT: Time = 250 * MILLISECOND;
@@ -17,10 +20,18 @@ impl World {
     pub(super) fn check_progress(&mut self, now: Time) {
         let leader = self.leader();
         let serves = leader.is_some_and(|slot| self.serves(slot));
-        if serves || !self.must_serve(leader) {
+        let is_slow =
+            !self.slow_disks.is_empty() || self.nodes().iter().any(|node| self.slow_machines.contains(node));
+        let must_serve = !serves && self.must_serve(leader);
+        if !must_serve || is_slow {
             self.served_at = now;
         } else if now - self.served_at > MAX_OUTAGE {
             fail("Liveness", format!("a healthy quorum has not served for {} s", MAX_OUTAGE / SECOND));
+        }
+        if !must_serve || leader.is_some_and(|slot| self.commits(slot)) {
+            self.progressed_at = now;
+        } else if now - self.progressed_at > MAX_SLOW_OUTAGE {
+            fail("Liveness", format!("a slow quorum has not committed for {} s", MAX_SLOW_OUTAGE / SECOND));
         }
         for number in 0..self.plan.clients {
             let endpoint = Endpoint::Client(number);
@@ -63,18 +74,25 @@ impl World {
             })
     }
 
-    /// Whether a quorum is healthy and fully connected. A slow node may be a slow leader, which is allowed.
+    /// Whether this leader is idle, or has proposed a batch since the last check.
+    fn commits(&self, slot: u8) -> bool {
+        server::with(slot, |_, node| {
+            node.machine.runs()
+                && (node.server.committing_since.is_none() || node.server.proposed_at > self.progressed_at)
+        })
+    }
+
+    /// Whether a quorum is fully connected, and healthy apart from its speed.
     fn must_serve(&self, leader: Option<u8>) -> bool {
-        let healthy: Vec<_> = self.nodes().into_iter().filter(|&node| self.is_healthy(node)).collect();
+        let is_usable = |&node: &Endpoint| self.works_slowly(node) && !self.lacks_addresses(node);
+        let healthy: Vec<_> = self.nodes().into_iter().filter(is_usable).collect();
         let is_quorum = |subset: u32| {
             let nodes =
                 || (0..).zip(&healthy).filter(|(bit, _)| subset >> bit & 1 == 1).map(|(_, &node)| node);
             self.is_quorum(|slot| nodes().any(|node| node == Endpoint::Node(slot)))
                 && nodes().all(|one| nodes().all(|other| self.is_connected(one, other)))
         };
-        self.slow_disks.is_empty()
-            && !context::with(|ctx| ctx.ledger.is_closed)
-            && !self.nodes().iter().any(|node| self.slow_machines.contains(node))
+        !context::with(|ctx| ctx.ledger.is_closed)
             && leader.is_none_or(|slot| !self.degraded.contains(&Endpoint::Node(slot)))
             && (0..1 << healthy.len()).any(is_quorum)
     }
@@ -85,11 +103,17 @@ impl World {
 
     /// Whether it is healthy, apart from its DNS.
     fn works(&self, endpoint: Endpoint) -> bool {
-        endpoint.machine().runs()
+        self.works_slowly(endpoint)
             && !self.slow_machines.contains(&endpoint)
+            && !matches!(endpoint, Endpoint::Node(slot) if self.slow_disks.contains(&slot))
+    }
+
+    /// Whether it is healthy, apart from its DNS and its speed.
+    fn works_slowly(&self, endpoint: Endpoint) -> bool {
+        endpoint.machine().runs()
             && !self.degraded.contains(&endpoint)
             && match endpoint {
-                Endpoint::Node(slot) => self.may_vote(slot) && !self.slow_disks.contains(&slot),
+                Endpoint::Node(slot) => self.may_vote(slot) && !self.stalled_disks.contains(&slot),
                 Endpoint::Client(_) => true,
             }
     }

@@ -3,6 +3,7 @@
 
 mod addresses;
 mod degraded;
+mod elections;
 mod membership;
 mod nodes;
 mod settings;
@@ -11,6 +12,7 @@ mod waiters;
 use clap::ValueEnum;
 use ticketing_kernel as kernel;
 
+use self::elections::Stall;
 use super::{Endpoint, Step, World, between, fail};
 use crate::client::{self, ScriptedAcquire};
 use crate::context;
@@ -130,6 +132,16 @@ pub enum Script {
     UnfitReplacement,
     /// After two founders were removed, all three restart with their first flags, including `--init`.
     LeftoverInit,
+    /// The leader fails while all disks and links are slow. The seed selects their speeds and the cluster size.
+    SlowFailover,
+    /// The same, and the engine of every new leader blocks its thread.
+    BusySuccessor,
+    /// The same, and the process of every new leader is paused.
+    PausedSuccessor,
+    /// The leader's engine blocks its thread forever.
+    HungEngine,
+    /// A new member is down or behind when the other one has caught up.
+    UnreadyLearner,
 }
 
 const READER: ScriptedAcquire = ScriptedAcquire {
@@ -147,7 +159,11 @@ const LONG: ScriptedAcquire =
 
 impl Script {
     /// The scripts that last minutes or end the cluster, and therefore run only on request.
-    pub const LONG: [Self; 5] = [
+    pub const LONG: [Self; 9] = [
+        Self::SlowFailover,
+        Self::BusySuccessor,
+        Self::PausedSuccessor,
+        Self::HungEngine,
         Self::StaleExtension,
         Self::LongWait,
         Self::JointMajorityLost,
@@ -164,7 +180,10 @@ impl Script {
     }
 
     /// Changes the parameters that the script depends on.
-    pub(crate) fn adjust(self, plan: &mut Plan) {
+    pub(crate) fn adjust(self, plan: &mut Plan, seed: u64) {
+        if matches!(self, Self::SlowFailover | Self::BusySuccessor | Self::PausedSuccessor) {
+            elections::sweep(plan, seed);
+        }
         let is_standalone = matches!(
             self,
             Self::SlowStart
@@ -188,6 +207,7 @@ impl Script {
                     | Self::SwappedAddresses
                     | Self::WrongSettings
                     | Self::UnfitReplacement
+                    | Self::UnreadyLearner
             )
         {
             (plan.durable, plan.loses_quorum, plan.has_state_dir) = (true, false, false);
@@ -207,7 +227,11 @@ impl Script {
             plan.nodes = 1;
         } else if matches!(
             self,
-            Self::LearnerCrash | Self::AbortedResize | Self::PartialMemberList | Self::LeftoverInit
+            Self::LearnerCrash
+                | Self::UnreadyLearner
+                | Self::AbortedResize
+                | Self::PartialMemberList
+                | Self::LeftoverInit
         ) {
             plan.nodes = 3;
         } else if self == Self::OfflineRemoval {
@@ -277,6 +301,11 @@ impl World {
             Script::WrongSettings => self.without_loss(Self::wrong_settings),
             Script::UnfitReplacement => self.without_loss(Self::unfit_replacement),
             Script::LeftoverInit => self.without_loss(Self::leftover_init),
+            Script::SlowFailover => self.slow_failover(leader, Stall::None),
+            Script::BusySuccessor => self.slow_failover(leader, Stall::Engine),
+            Script::PausedSuccessor => self.slow_failover(leader, Stall::Process),
+            Script::HungEngine => self.hung_engine(leader),
+            Script::UnreadyLearner => self.unready_learner(),
         }
     }
 

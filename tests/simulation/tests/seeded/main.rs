@@ -51,6 +51,9 @@ const fn script(bug: Bug) -> Option<Script> {
         Cluster(ClusterFault::ResolvesOnEveryDial) => Script::SlowDns,
         Cluster(ClusterFault::RetainsLogForSlowFollower) => Script::SlowLink,
         Cluster(ClusterFault::IdentifiesMembersByAddress) => Script::SwappedAddresses,
+        Cluster(ClusterFault::FixesElectionTimeout) => Script::SlowFailover,
+        Cluster(ClusterFault::BusyLeaderSkipsHeartbeats) => Script::BusySuccessor,
+        Cluster(ClusterFault::SwitchesToUnreadyVoters) => Script::UnreadyLearner,
         // Neither script loses power.
         Cluster(
             ClusterFault::AcknowledgesBeforeSync | ClusterFault::VotesBeforeSync | ClusterFault::SkipsWalSync,

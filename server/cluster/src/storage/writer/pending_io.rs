@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// A disk operation that takes longer than this is stalled. It is ten times the fsync latency at which
-/// elections start to fail, and leaves time to report the stall within 10 s.
+/// A disk operation that takes longer than this is stalled. It is four times the highest supported
+/// fsync latency, and leaves time to report the stall within 10 s.
 pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The disk operations in flight, at most one per thread or task that writes. Clones share them.

@@ -1,12 +1,9 @@
-use std::sync::atomic::{AtomicU64, Ordering};
-
 use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
-use ticketing_engine::SECOND;
 use ticketing_peer::{Peer, PeerIdentity};
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::node::Cluster;
+use crate::node::{Cluster, lock};
 use crate::storage::tests::config;
 use crate::transport::append::Append;
 use crate::types::calls::{Form, Founder, decode, encode, kind};
@@ -17,7 +14,6 @@ use crate::types::timing::Timing;
 /// Node 2 is real. The test sends the messages of the leader, node 1, and of the candidate, node 3.
 #[tokio::test]
 async fn a_heartbeat_after_a_false_alarm_restores_the_leader_lease() {
-    static NOW: AtomicU64 = AtomicU64::new(SECOND);
     let (mut listeners, mut slots) = (Vec::new(), Vec::new());
     for node in 1..=3 {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -25,7 +21,7 @@ async fn a_heartbeat_after_a_false_alarm_restores_the_leader_lease() {
         listeners.push(listener);
     }
     let (slots, timing) = (slots.join(",").parse().unwrap(), Timing::widest());
-    let config = Config { slots, timing, clock: || NOW.load(Ordering::Relaxed), ..config() };
+    let config = Config { slots, timing, ..config() };
     let inner = Cluster::start(config, listeners.remove(1)).await.unwrap().0;
     let member = |slot| inner.config.member(slot).unwrap();
     let incarnation = *lock(&inner.incarnation);
@@ -55,6 +51,6 @@ async fn a_heartbeat_after_a_false_alarm_restores_the_leader_lease() {
         heartbeat().await;
         assert!(!grants_pre_vote().await, "the leader is alive");
     }
-    NOW.fetch_add(60 * SECOND, Ordering::Relaxed);
+    sleep_until(running.detector.deadline().unwrap()).await;
     assert!(grants_pre_vote().await, "the restored lease expires");
 }

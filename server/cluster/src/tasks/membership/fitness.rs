@@ -150,7 +150,7 @@ impl Inner {
     }
 
     /// The current profile of another node, if it responds.
-    pub(crate) async fn query_member(&self, running: &Running, node: NodeId) -> Option<Profile> {
+    async fn query_member(&self, running: &Running, node: NodeId) -> Option<Profile> {
         let peer = self.anonymous_peers.at_address(&running.member(node)?.peer);
         let response = query_profile(&peer).await;
         let outcome = response.as_ref().map(drop).map_err(ToString::to_string);

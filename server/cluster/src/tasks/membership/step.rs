@@ -82,6 +82,6 @@ impl View {
     fn switch_voters(&self) -> Option<Step> {
         let target = self.resize()?.target.slots().into_iter().map(|slot| self.node_of(slot));
         let target = target.collect::<Option<BTreeSet<_>>>()?;
-        target.is_subset(&self.ready).then_some(Step::SetVoters(target))
+        (target.is_subset(&self.ready) || fault!(SwitchesToUnreadyVoters)).then_some(Step::SetVoters(target))
     }
 }

@@ -62,30 +62,27 @@ async fn nothing_is_serialized_for_an_unreachable_follower() {
     let clock = || SERIALIZED.fetch_add(1, Ordering::SeqCst) as Nanos;
     let closed = TcpSocket::new_v4().unwrap();
     closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
-    let mut sender = SnapshotSender::new(FOLLOWER, clock, Arc::default());
+    let sender = SnapshotSender::new(FOLLOWER, clock, Arc::default());
     let result = sender.send(&peer(closed.local_addr().unwrap()), Vote::new(1, 1), snapshot()).await;
     assert!(matches!(result, Err(SendError::Call(_))), "{result:?}");
     assert_eq!(SERIALIZED.load(Ordering::SeqCst), 0);
 }
 
 #[tokio::test]
-async fn a_cancelled_transfer_resumes() {
+async fn a_large_snapshot_is_sent_in_chunks() {
     let ((peer, mut chunks), vote) = (follower().await, Vote::new(1, 1));
-    let mut sender = SnapshotSender::new(FOLLOWER, || 0, Arc::default());
-    let bytes = Bytes::from(vec![0; 2 * CHUNK_BYTES + 1]);
-    sender.transfer = Some(Transfer { vote, meta: snapshot().meta, bytes, sent: 0, in_flight: None });
-    for (index, response) in
-        [ChunkResponse::More, ChunkResponse::More, ChunkResponse::Whole(vote)].iter().enumerate()
-    {
-        let call = tokio::select! {
-            result = sender.send(&peer, vote, snapshot()) => panic!("{result:?}"),
-            call = chunks.recv() => call.unwrap(),
-        };
-        assert_eq!(decode::<SnapshotChunk>(&call.body).unwrap().offset, (index * CHUNK_BYTES) as u64);
-        call.reply.send(encode(response));
-    }
-    assert_eq!(sender.send(&peer, vote, snapshot()).await.unwrap(), vote);
-    assert!(sender.transfer.is_none() && chunks.recv().now_or_never().is_none());
+    let transfer = Transfer { vote, meta: snapshot().meta, bytes: vec![0; 2 * CHUNK_BYTES + 1].into() };
+    let receive = async {
+        for (index, response) in
+            [ChunkResponse::More, ChunkResponse::More, ChunkResponse::Whole(vote)].iter().enumerate()
+        {
+            let call = chunks.recv().await.unwrap();
+            assert_eq!(decode::<SnapshotChunk>(&call.body).unwrap().offset, (index * CHUNK_BYTES) as u64);
+            call.reply.send(encode(response));
+        }
+    };
+    assert_eq!(tokio::join!(transfer.finish(&peer), receive).0.unwrap(), vote);
+    assert!(chunks.recv().now_or_never().is_none());
 }
 
 #[tokio::test]
@@ -99,7 +96,7 @@ async fn consecutive_snapshots_are_paced_by_their_cost() {
     let (acknowledgements, start) = (Arc::default(), Instant::now());
     for _ in 0..2 {
         // openraft creates a sender for each snapshot.
-        let mut sender = SnapshotSender::new(FOLLOWER, clock, Arc::clone(&acknowledgements));
+        let sender = SnapshotSender::new(FOLLOWER, clock, Arc::clone(&acknowledgements));
         let send = async { while sender.send(&peer, vote, snapshot()).await.is_err() {} };
         let install = async { chunks.recv().await.unwrap().reply.send(encode(&ChunkResponse::Whole(vote))) };
         tokio::join!(send, install);

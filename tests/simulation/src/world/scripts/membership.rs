@@ -116,6 +116,20 @@ impl World {
         })
     }
 
+    pub(super) fn unready_learner(&mut self) -> Step {
+        let (target, unready) = (self.start_resize()?, self.plan.nodes + 1);
+        self.step_until("both members are admitted", |_| admissions() >= 2)?;
+        if self.random.chance(0.5) {
+            self.crash(Endpoint::Node(unready), Crash::Power, 8 * SECOND);
+        } else {
+            self.slow_disk(unready, 60 * MINUTE, 8 * SECOND);
+        }
+        self.expect_for("the voters are unchanged", 7 * SECOND, |world| {
+            world.leader().and_then(status).is_some_and(|status| status.voters.len() == 3)
+        })?;
+        self.expect_members(&[&target])
+    }
+
     pub(super) fn uncommitted_joint(&mut self) -> Step {
         let target = self.start_resize()?;
         self.step_until("the joint entry is appended but not committed", |world| {

@@ -1,0 +1,133 @@
+//! Scripts in which leaders are slow, and the cluster must still settle on one.
+
+use ticketing_kernel as kernel;
+
+use super::READER;
+use crate::client::{self, ScriptedAcquire};
+use crate::plan::Plan;
+use crate::time::{MILLISECOND, MINUTE, SECOND, Time};
+use crate::trace::note;
+use crate::world::topology::status;
+use crate::world::{Endpoint, Step, World, between};
+use crate::{context, server};
+
+const SYNC_MILLIS: [Time; 10] = [300, 0, 100, 200, 250, 350, 400, 500, 700, 1000];
+
+/// One data center, the default limit and the highest one.
+const ROUND_TRIP_MILLIS: [u16; 3] = [0, 150, 500];
+
+/// Longer than the election timeout takes to decay.
+const STABLE_TIME: Time = 35 * SECOND;
+
+/// The duration of each pause of a new leader. It exceeds the default election timeout.
+const PAUSE: Time = 900 * MILLISECOND;
+
+/// The time in which the engine of a new leader restores a very large table.
+const RESTORE_TIME: Time = 3 * SECOND;
+
+/// What delays every new leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stall {
+    None,
+    Engine,
+    Process,
+}
+
+/// Sixty consecutive seeds cover all combinations.
+pub(super) fn sweep(plan: &mut Plan, seed: u64) {
+    let index = usize::try_from(seed % 60).unwrap_or(0);
+    plan.slow_sync_time = SYNC_MILLIS[index % 10] * MILLISECOND;
+    plan.round_trip_millis = ROUND_TRIP_MILLIS[index / 10 % 3];
+    plan.nodes = if index < 30 { 3 } else { 5 };
+    (plan.durable, plan.loses_quorum, plan.has_state_dir, plan.log_memory) = (true, false, false, None);
+}
+
+fn grants() -> u64 {
+    context::with(|ctx| ctx.ledger.count.granted)
+}
+
+impl World {
+    /// The leader fails while all nodes are slow. A successor serves within the bound of `docs/cluster.md`, and stays.
+    pub(super) fn slow_failover(&mut self, leader: u8, stall: Stall) -> Step {
+        let (sync_time, round_trip) =
+            (self.plan.slow_sync_time, Time::from(self.plan.round_trip_millis) * MILLISECOND);
+        for slot in self.members.clone() {
+            self.slow_disk(slot, sync_time, 60 * MINUTE);
+            Endpoint::Node(slot).machine().host.set_sync_time(sync_time * 19 / 20, sync_time);
+        }
+        for (from, to) in between(&self.nodes(), &self.nodes()).into_iter().filter(|_| round_trip > 0) {
+            kernel::set_latency(from.machine().host, to.machine().host, round_trip * 9 / 20, round_trip / 2);
+        }
+        let before = self.term();
+        self.expect_term(before, 15 * SECOND)?;
+
+        let attempt = 2 * SECOND + 12 * sync_time + 12 * round_trip;
+        let (start, crash) = (kernel::now(), self.any_crash());
+        let deadline = start
+            + match stall {
+                Stall::None => attempt,
+                Stall::Engine => attempt + RESTORE_TIME,
+                Stall::Process => 3 * attempt,
+            };
+        if stall == Stall::Engine {
+            server::all(|nodes| {
+                nodes.iter_mut().for_each(|node| node.server.engine_stall = Some(RESTORE_TIME))
+            });
+        }
+        self.crash(Endpoint::Node(leader), crash, 60 * MINUTE);
+        let left = || deadline.saturating_sub(kernel::now());
+        loop {
+            self.expect("a leader is elected", left(), |world| world.leader().is_some())?;
+            let (term, leader) = (self.term(), self.leader());
+            if stall == Stall::Process {
+                self.pause(Endpoint::Node(leader.unwrap_or(0)), PAUSE);
+                self.wait(PAUSE, |world| world.term() != term)?;
+            }
+            let granted = grants();
+            self.request_grant();
+            self.expect("the leader serves", left(), |world| grants() > granted || world.term() != term)?;
+            if self.term() == term {
+                note(format_args!(
+                    "settled after {} ms and {} terms",
+                    (kernel::now() - start) / MILLISECOND,
+                    term - before
+                ));
+                return self.expect_term(term, STABLE_TIME);
+            }
+            self.expect("only a paused leader is deposed", 0, |_| stall == Stall::Process)?;
+            self.expect("its epoch ends", left(), |world| world.leader() != leader)?;
+        }
+    }
+
+    pub(super) fn hung_engine(&mut self, leader: u8) -> Step {
+        server::with(leader, |_, node| node.server.engine_stall = Some(60 * MINUTE));
+        self.request_grant();
+        self.expect("another node is the leader", 7 * SECOND, |world| {
+            world.leader().is_some_and(|new| new != leader)
+        })?;
+        self.expect_service(3 * SECOND)?;
+        self.pass(3 * SECOND)
+    }
+
+    /// The highest term of any running node.
+    fn term(&self) -> u64 {
+        self.members.iter().filter_map(|&slot| status(slot)).map(|status| status.term).fold(0, u64::max)
+    }
+
+    fn request_grant(&self) {
+        let acquire = ScriptedAcquire { key: "slow", limit: u16::MAX, hold: 0, ..READER };
+        client::with(self.plan.clients - 1, |_, client| client.start_scripted(acquire));
+    }
+
+    /// Requires that the cluster grants locks, and holds no election.
+    fn expect_term(&mut self, term: u64, lasts: Time) -> Step {
+        let (end, granted) = (kernel::now() + lasts, grants());
+        while kernel::now() < end {
+            self.request_grant();
+            let pause = self.random.between(SECOND / 2, 3 * SECOND);
+            self.pass(pause)?;
+            self.expect("the term is unchanged", 0, |world| world.term() == term)?;
+        }
+        self.expect("locks are granted", 0, |_| grants() > granted)
+    }
+}
