@@ -4,6 +4,7 @@ mod client_port;
 mod reload;
 mod restart;
 mod runtime;
+mod watchdog;
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use crate::admin::forced_releases::ForcedReleases;
 use crate::admin::member_health::HealthTracker;
 use crate::admin::state::Admin;
 use crate::admin::{disk_space, history_parts, pages};
+use crate::client::key_exchange::KeyExchangePool;
 use crate::client::listener::{self, bind};
 use crate::client::mailbox::Message;
 use crate::clock::Clock;
@@ -106,7 +108,8 @@ impl Server {
         config: ValidSettings,
         interceptor: impl Interceptor,
     ) -> Result<Self, StartError> {
-        let mut runtime = ServerRuntime::start(config.threads).await.map_err(|error| no_thread(&error))?;
+        let mut runtime =
+            ServerRuntime::start("server", config.threads).await.map_err(|error| no_thread(&error))?;
         let instance = runtime
             .spawn(Instance::start(config, interceptor))
             .await
@@ -189,6 +192,7 @@ struct Instance {
     /// The replicated log; `None` for an in-memory standalone server.
     cluster: Option<Cluster>,
     has_peers: bool,
+    _tls_runtime: Option<ServerRuntime>,
 }
 
 impl Instance {
@@ -210,6 +214,14 @@ impl Instance {
         let run = if config.cluster.is_none() { Some(u32::from_ne_bytes(random()?)) } else { None };
         let (shared, inbox) = Shared::new(&config, credentials, Clock::SYSTEM, mode.status.clone(), run);
         let (shared, grace) = (Arc::new(shared), config.restart_grace);
+
+        let mut tls_runtime = None;
+        if config.tls.is_some() {
+            let runtime =
+                ServerRuntime::start("tls", config.threads).await.map_err(|error| no_thread(&error))?;
+            shared.key_exchanges.get_or_init(|| KeyExchangePool::new(runtime.handle.clone()));
+            tls_runtime = Some(runtime);
+        }
 
         let event_log = start_history(&config, &shared)?;
         let published = Published::default();
@@ -240,6 +252,9 @@ impl Instance {
         if let Some(cluster) = cluster.as_ref().filter(|_| has_peers) {
             tokio::spawn(Arc::clone(&shared).announce_voters(cluster.voters()));
             tokio::spawn(client_port::announce(Arc::clone(&shared), cluster.clone(), client_addr));
+            if config.threads.get() > 1 {
+                tokio::spawn(watchdog::run(Arc::clone(&shared), cluster.clone()));
+            }
         }
         let driver = tokio::spawn(driver.run());
         if let Some(cluster) = cluster.as_ref().filter(|_| !has_peers) {
@@ -304,6 +319,7 @@ impl Instance {
             archiver,
             cluster,
             has_peers,
+            _tls_runtime: tls_runtime,
         })
     }
 

@@ -9,6 +9,7 @@ use ticketing_protocol::Extensions;
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use crate::client::addresses::ClientAddresses;
+use crate::client::key_exchange::KeyExchangePool;
 use crate::client::mailbox::Message;
 use crate::client::overflow::Overflow;
 use crate::client::rejection_log::{RejectionKind, RejectionLog};
@@ -48,6 +49,8 @@ pub(crate) struct Shared {
     pub(crate) run: Option<u32>,
     pub(crate) senders: Senders,
     pub(crate) revocations: Revocations,
+    /// Set only with TLS.
+    pub(crate) key_exchanges: OnceLock<KeyExchangePool>,
     /// Set only in a cluster.
     pub(crate) voters: OnceLock<watch::Receiver<Option<Voters>>>,
 }
@@ -97,6 +100,7 @@ impl Shared {
             run,
             senders: Senders::default(),
             revocations: Revocations::default(),
+            key_exchanges: OnceLock::new(),
             voters: OnceLock::new(),
         };
         (shared, inbox)

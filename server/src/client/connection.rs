@@ -56,7 +56,11 @@ pub(crate) async fn serve(tcp: TcpStream, accepted: Accepted, shared: Arc<Shared
         // In two steps, because a TCP health check also ends the handshake, but without a hello.
         let hello = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), tcp).await?;
         let abandoned = &shared.counters.tls_abandoned;
-        hello.into_stream(tls).await.inspect_err(|error| abandoned.add(is_abandoned(error).into()))
+        let accept = match shared.key_exchanges.get() {
+            Some(pool) => pool.run(|| hello.into_stream(tls)).await?,
+            None => hello.into_stream(tls),
+        };
+        accept.await.inspect_err(|error| abandoned.add(is_abandoned(error).into()))
     });
     let problem = match timeout_at(accepted.at + HANDSHAKE_TIMEOUT, handshake).await {
         Ok(Ok(stream)) => {

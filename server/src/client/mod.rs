@@ -32,6 +32,7 @@ pub(crate) mod connection;
 pub(crate) mod eviction;
 pub(crate) mod handshake;
 pub(crate) mod input;
+pub(crate) mod key_exchange;
 pub(crate) mod listener;
 pub(crate) mod liveness;
 pub(crate) mod mailbox;

@@ -20,7 +20,7 @@ pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Runs tasks until it is closed or dropped. Dropping it blocks for up to [`CLOSE_TIMEOUT`].
 #[derive(Debug)]
 pub(super) struct ServerRuntime {
-    handle: Handle,
+    pub(super) handle: Handle,
     /// Dropped by the thread after all tasks: closing the log can block, and must not keep a port open.
     pub(super) cluster: Option<Cluster>,
     stop: Option<oneshot::Sender<Option<Cluster>>>,
@@ -30,12 +30,12 @@ pub(super) struct ServerRuntime {
 }
 
 impl ServerRuntime {
-    pub(super) async fn start(threads: NonZeroU16) -> io::Result<Self> {
+    pub(super) async fn start(name: &str, threads: NonZeroU16) -> io::Result<Self> {
         let (send_handle, handle) = oneshot::channel();
         let (stop, stopped) = oneshot::channel();
         let (is_running, done) = oneshot::channel();
         let (is_running_blocking, done_blocking) = mpsc::channel();
-        thread::Builder::new().name("server".to_owned()).spawn(move || {
+        thread::Builder::new().name(name.to_owned()).spawn(move || {
             let _until_done = (is_running, is_running_blocking);
             let threads = threads.get().into();
             let mut builder =

@@ -1,9 +1,10 @@
 use std::path::Path;
 
-use ticketing_test_support::free_addr;
+use ticketing_test_support::{Authority, Identity, Raw, free_addr, wait_until};
 use tokio::time::timeout;
 
 use super::*;
+use crate::client::mailbox::Inspect;
 use crate::config::{Secrets, Settings};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -122,4 +123,67 @@ async fn a_blocked_write_delays_neither_shutdown_nor_the_ports() {
     server.runtime.spawn(hang).await.unwrap();
     timeout(TIMEOUT, server.shutdown(std::future::pending())).await.unwrap();
     bind("listen", address).unwrap();
+}
+
+#[tokio::test]
+async fn sessions_are_served_while_tls_handshakes_wait_for_their_thread() {
+    let authority = Authority::new();
+    let Identity { certificate, key } = authority.issue("server", &["localhost"]);
+    let settings = Settings {
+        listen: Some(free_addr()),
+        tls_cert: Some(certificate),
+        tls_key: Some(key),
+        ..Settings::default()
+    };
+    let server = start(&settings).await.unwrap();
+    let (address, config) = (server.client_addr(), authority.client_config());
+    let open = move || {
+        let mut session = Raw::connect_tls(address, "localhost", Arc::clone(&config));
+        session.handshake(b"", false);
+        session
+    };
+    let mut established = open();
+    let (unblock, blocked) = std::sync::mpsc::channel::<()>();
+    server.instance._tls_runtime.as_ref().unwrap().spawn(async move { blocked.recv() });
+
+    let connecting = std::thread::spawn(open);
+    while server.instance.shared.counters.accepted.get() < 2 {
+        established.acquire_and_release("key");
+    }
+    for _ in 0..200 {
+        established.acquire_and_release("key");
+    }
+    assert!(!connecting.is_finished(), "the handshake ran on the thread of the sessions");
+    drop(unblock);
+    connecting.join().unwrap().acquire_and_release("key");
+}
+
+/// The simulation covers a server with one thread.
+#[tokio::test]
+#[ignore = "slow: an engine counts as hung after five seconds"]
+async fn a_leader_with_several_threads_is_replaced_if_its_engine_hangs() {
+    let members = ["a", "b", "c"].map(|name| format!("{name}={}@{}", free_addr(), free_addr())).join(",");
+    let mut servers = Vec::new();
+    for name in ["a", "b", "c"] {
+        let settings = Settings {
+            cluster: Some(members.clone()),
+            slot: Some(name.to_owned()),
+            init: Some(name == "a"),
+            restart_grace: (name == "a").then_some(0),
+            threads: Some(3),
+            ..Settings::default()
+        };
+        let secrets = Secrets { peer_secret: Some(vec![b'x'; 32]), ..Secrets::default() };
+        servers.push(Server::spawn(settings.validate(secrets).unwrap()).await.unwrap());
+    }
+    let is_leader = |server: &Server| server.instance.shared.status.borrow().leader == Leader::Local;
+    wait_until("a leader is elected", TIMEOUT, || servers.iter().any(is_leader));
+    let hung = servers.iter().find(|server| is_leader(server)).unwrap();
+    let (_unblock, blocked) = std::sync::mpsc::channel::<()>();
+    // Lets the other workers take over the thread's tasks, which is the case in which Raft continues.
+    let hang = Inspect(Box::new(move |_, _| _ = tokio::task::block_in_place(|| blocked.recv())));
+    hung.instance.shared.driver.send(Message::Inspect(hang)).await.unwrap();
+    wait_until("only another node is the leader", TIMEOUT, || {
+        !is_leader(hung) && servers.iter().any(is_leader)
+    });
 }
