@@ -32,7 +32,7 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
     let (median, worst) =
         (quantile(50).context("no failover was measured")?, quantile(99).unwrap_or_default());
     Ok(vec![
-        Finding::new("failover time (leader kill to first grant), p50", median, "ms", Target::AtMost(400.0)),
+        Finding::new("failover time (leader kill to first grant), p50", median, "ms", Target::AtMost(100.0)),
         Finding::new("failover time (leader kill to first grant), p99", worst, "ms", Target::AtMost(700.0)),
     ])
 }

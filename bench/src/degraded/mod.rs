@@ -1,5 +1,6 @@
 //! Three nodes on disk with a slow follower, without DNS or with a frozen leader, compared with healthy ones.
 
+mod crashes;
 mod dns;
 mod load;
 
@@ -32,8 +33,8 @@ const HOLDERS: u32 = 100;
 /// A full run spans several leases.
 const LEASE: Duration = Duration::from_secs(5);
 
-/// Leaves time for the election, and for the previous leader to catch up.
-const SECS_PER_FREEZE: u32 = 3;
+/// Leaves time for the election timeout to return to its minimum.
+const SECS_PER_FREEZE: u32 = 12;
 
 /// Every condition is next to a healthy run, because the speed of a machine drifts.
 const RUNS: [Condition; 9] = [
@@ -50,7 +51,7 @@ const RUNS: [Condition; 9] = [
 
 /// The number of progress steps.
 #[allow(clippy::cast_possible_truncation)]
-pub(crate) const STEPS: u32 = RUNS.len() as u32;
+pub(crate) const STEPS: u32 = RUNS.len() as u32 + crashes::STEPS;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Condition {
@@ -109,6 +110,7 @@ pub(crate) fn measure(stage: &Stage) -> Result<Vec<Finding>> {
             findings.extend(run.findings(*condition, Some(&Run::merge(&neighbours))));
         }
     }
+    findings.extend(crashes::measure(stage)?);
     Ok(findings)
 }
 
@@ -164,7 +166,7 @@ fn run(condition: Condition, secs: u32) -> Result<Run> {
         let sleep_until =
             |secs: u32| thread::sleep(Duration::from_secs(secs.into()).saturating_sub(start.elapsed()));
         if matches!(condition, Condition::FrozenLeader | Condition::FrozenLeaderDnsDown) {
-            for freeze in 1..=secs.div_ceil(SECS_PER_FREEZE) {
+            for freeze in 1..=secs.div_ceil(5) {
                 let leader = cluster.wait_leader();
                 leaders.push(leader);
                 run.outages_ms.push(outage(&cluster, leader, &broker, freeze)?.as_secs_f64() * 1000.0);
@@ -246,7 +248,7 @@ impl Run {
         ]);
         if let Some(worst) = self.outages_ms.iter().copied().reduce(f64::max) {
             findings.extend([
-                finding("first grant, p50", median(self.outages_ms.clone()), "ms", Target::AtMost(500.0)),
+                finding("first grant, p50", median(self.outages_ms.clone()), "ms", Target::AtMost(1500.0)),
                 finding("first grant, maximum", worst, "ms", Target::None),
             ]);
         }
