@@ -15,7 +15,6 @@ from typing import Any
 from ._adapter import KEEP_SECS, LEASE_SECS, KeyTemplate, check_broker, has_other_threads, require
 from ._broker import TicketBroker
 from ._descendants import kill_descendants
-from ._django_transaction import open_transaction
 from ._errors import TicketError, TicketTimeout
 from ._log import logger
 from ._signals import SignalWatcher
@@ -61,11 +60,6 @@ class LockedCommand(BaseCommand):
         """Runs the command with the lock, from the command line or `call_command`."""
         name = f"{type(self).__module__}.{type(self).__name__}"
         broker = check_broker(f"{name}.lock_broker", self.lock_broker)
-        if alias := open_transaction():
-            raise CommandError(
-                f"{name} would release its lock before the transaction on {alias!r} commits: "
-                "call it outside atomic(), or from transaction.on_commit()"
-            )
         shutdown = self.__shutdown
         with contextlib.ExitStack() as stack:
             try:

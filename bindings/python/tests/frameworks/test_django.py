@@ -437,7 +437,7 @@ def test_plain_lock_works_in_an_old_django(server: Server, tmp_path: Path) -> No
 def test_misuse_names_the_remedy(server: Server, tmp_path: Path) -> None:
     with Project(tmp_path, server.address) as project:
         project.run("""
-            import django, pytest
+            import django, pytest, ticketing
             from django.core.management import CommandError, call_command
             from django.db import transaction
             from django.test import TestCase
@@ -446,8 +446,8 @@ def test_misuse_names_the_remedy(server: Server, tmp_path: Path) -> None:
 
             django.setup()
             with transaction.atomic():
-                with pytest.raises(CommandError, match="outside atomic"):
-                    call_command("digest")
+                with pytest.warns(ticketing.TicketWarning, match="outside atomic"):
+                    call_command(type("Nested", (Command,), {"lock_key": "nested"})())
                 with pytest.raises(ValueError, match="outside atomic"), locked_transaction("key"):
                     pass
             for name, value, message in [
