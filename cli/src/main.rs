@@ -24,12 +24,17 @@ use crate::output::Format;
 use crate::output::exit::Exit;
 use crate::supervise::system::guard;
 #[cfg(unix)]
-use crate::supervise::system::signals;
+use crate::supervise::system::{relay, signals};
 
 fn main() -> ExitCode {
-    // Internal entry point, deliberately absent from the clap definition.
+    // Internal entry points, deliberately absent from the clap definition.
     if std::env::args_os().nth(1).is_some_and(|first| first == guard::ARGUMENT) {
         guard::run();
+        return ExitCode::SUCCESS;
+    }
+    #[cfg(unix)]
+    if std::env::args_os().nth(1).is_some_and(|first| first == relay::ARGUMENT) {
+        let _ = relay::run();
         return ExitCode::SUCCESS;
     }
     let line = std::env::args_os().collect::<Vec<_>>();
@@ -118,6 +123,6 @@ fn log_to_stderr(verbose: u8) {
         .log_internal_errors(false)
         .with_env_filter(EnvFilter::new(level))
         .with_ansi(std::io::stderr().is_terminal())
-        .with_writer(std::io::stderr)
+        .with_writer(|| output::stderr::Stderr)
         .init();
 }

@@ -57,6 +57,13 @@ pub(crate) struct Elect {
     #[arg(short, long)]
     pub(crate) quiet: bool,
 
+    /// Run the command in the caller's process group, so that both can use the terminal at once.
+    ///
+    /// For a pager in the same pipeline, or a caller that prompts while the command runs.
+    /// The command's `kill 0` then also signals the caller. No effect on Windows.
+    #[arg(long)]
+    pub(crate) foreground: bool,
+
     /// Command to run, with its arguments.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,

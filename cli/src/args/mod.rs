@@ -337,9 +337,16 @@ pub(crate) struct Lock {
     ///
     /// Stops a host with a late clock from repeating a short cron job; use it with
     /// --wait 0. ticketing exits when the command ends, whatever its exit code, and
-    /// the lease expires shortly after this time.
+    /// the lease expires up to 10 s after this time.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, allow_negative_numbers = true)]
     pub(crate) hold_at_least: Option<Duration>,
+
+    /// Run the command in the caller's process group, so that both can use the terminal at once.
+    ///
+    /// For a pager in the same pipeline, or a caller that prompts while the command runs.
+    /// The command's `kill 0` then also signals the caller. No effect on Windows.
+    #[arg(long)]
+    pub(crate) foreground: bool,
 
     /// Command to run, with its arguments.
     #[arg(last = true, required = true, value_name = "COMMAND")]

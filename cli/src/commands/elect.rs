@@ -27,7 +27,15 @@ pub(crate) fn run(args: &Elect, connection: &Connection, format: Format) -> i32 
         Ok(CommandLease::of_leader(leadership, LeasePlan::for_leader(args)))
     };
     let keys = slice::from_ref(&args.name);
-    let job = Job { keys, command: &args.command, wait, restart: args.restart, is_hold: false, format };
+    let job = Job {
+        keys,
+        command: &args.command,
+        wait,
+        restart: args.restart,
+        is_hold: false,
+        foreground: args.foreground,
+        format,
+    };
     let result = args.validate().and_then(|()| job.run(connection, acquire));
     lock::exit_code(result, args.quiet, format)
 }

@@ -24,8 +24,15 @@ pub(crate) fn run(args: &Lock, connection: &Connection, format: Format) -> i32 {
     let acquire = async |broker: &TicketBroker| {
         CommandLease::acquire(broker, &args.keys, wait, LeasePlan::new(args)).await
     };
-    let job =
-        Job { keys: &args.keys, command: &args.command, wait, restart: false, is_hold: args.is_hold, format };
+    let job = Job {
+        keys: &args.keys,
+        command: &args.command,
+        wait,
+        restart: false,
+        is_hold: args.is_hold,
+        foreground: args.foreground,
+        format,
+    };
     let result = args.validate().and_then(|()| job.run(connection, acquire));
     exit_code(result, args.request.quiet, format)
 }
@@ -49,6 +56,8 @@ pub(crate) struct Job<'a> {
     pub(crate) restart: bool,
     /// Whether the client's parser reads the environment, and every loss is a failure.
     pub(crate) is_hold: bool,
+    /// Whether the command stays in this process group.
+    pub(crate) foreground: bool,
     pub(crate) format: Format,
 }
 
@@ -61,7 +70,7 @@ impl Job<'_> {
     ) -> Result<i32, Failure> {
         // Report a mistyped command before waiting for the lock.
         let command = exec::find(self.command)?;
-        runtime()?.block_on(async {
+        let work = async {
             let broker = if self.is_hold {
                 connection.broker_from_variables()
             } else {
@@ -76,7 +85,8 @@ impl Job<'_> {
             let is_overdue = result.is_err() && self.wait.is_overdue();
             interrupt::close(&broker, &mut supervisor.dismiss(), is_overdue).await;
             result
-        })
+        };
+        output::stderr::with_queue(|| runtime()?.block_on(work))
     }
 
     async fn supervise(
@@ -91,7 +101,11 @@ impl Job<'_> {
                 output::note(&format!("warning: {warning}"));
             }
             lease.held().export(self.keys, &mut command);
-            let outcome = supervisor.run(command, &lease).await;
+            let outcome = tokio::select! {
+                biased;
+                outcome = supervisor.run(command, &lease, self.foreground) => outcome,
+                never = lease.bridge_min_hold() => match never {},
+            };
             let can_restart = match &outcome {
                 Ok(outcome) => *outcome != CommandOutcome::Alive,
                 Err(failure) => failure.is_shortage,
@@ -101,7 +115,8 @@ impl Job<'_> {
             if !self.restart || !can_restart || supervisor.signals().is_stop_requested(code) {
                 return result;
             }
-            supervisor.reset()?;
+            #[cfg(unix)]
+            supervisor.reset();
             if let Err(failure) = result {
                 failure.report_to_stderr(self.format);
             }

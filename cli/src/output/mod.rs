@@ -6,6 +6,7 @@
 pub(crate) mod exit;
 pub(crate) mod failure;
 pub(crate) mod grant_format;
+pub(crate) mod stderr;
 pub(crate) mod time_format;
 
 use std::io::{self, IsTerminal as _, Write as _};
@@ -47,7 +48,7 @@ pub(crate) fn note(message: &str) {
 
 /// Writes a line to stderr.
 pub(crate) fn stderr_line(text: &str) {
-    let _ = writeln!(io::stderr().lock(), "{}", escape_invisible(text));
+    let _ = stderr::Stderr.write_all(format!("{}\n", escape_invisible(text)).as_bytes());
 }
 
 /// Escapes text that contains control, bidirectional or invisible characters, which could

@@ -2,6 +2,8 @@
 //! lock is released afterwards.
 
 use std::cell::{Cell, OnceCell};
+use std::convert::Infallible;
+use std::future;
 use std::time::{Duration, Instant};
 
 use ticketing::{Kept, Leadership, LossReason, TicketBroker, TicketError};
@@ -14,7 +16,7 @@ use crate::client::wait::Wait;
 use crate::output;
 use crate::output::exit::Exit;
 use crate::output::failure::{Failure, chain};
-use crate::supervise::lease_plan::{LeasePlan, ShortLease};
+use crate::supervise::lease_plan::{BRIDGE_LEASE, LeasePlan, ShortLease};
 
 /// A renewal that grants less by more than this was shortened by the server. The rest is the client's drift margin.
 const MAX_RENEWAL_SHORTFALL: Duration = Duration::from_millis(1500);
@@ -27,6 +29,10 @@ const RELEASE_CONFIRMATION_LEASE: Duration = Duration::from_secs(2);
 
 /// How long a finished command waits to report its end during a minimum hold.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A shorter command does not prolong its minimum hold. Auto-renewal also adopts the full lease within this time.
+const BRIDGE_DELAY: Duration = Duration::from_secs(1);
+const BRIDGE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Held locks and the schedule of their lease.
 #[derive(Debug)]
@@ -131,10 +137,26 @@ impl CommandLease {
         self.kept.as_ref()?.warning()
     }
 
+    /// Keeps [`BRIDGE_LEASE`] ahead of a running command until the full lease applies, so that it survives an outage.
+    /// One longer renewal would not do: if the outage delayed it, the lock would expire too late.
+    pub(crate) async fn bridge_min_hold(&self) -> Infallible {
+        let lease = BRIDGE_LEASE.min(self.plan.lease);
+        sleep(BRIDGE_DELAY).await;
+        while self.short_grace.get().is_some() && self.started.elapsed() < self.plan.min_hold + BRIDGE_DELAY {
+            if self.held.remaining() < lease && self.loss().is_none() {
+                // Auto-renewal reports a loss.
+                let _ = self.held.renew(lease).await;
+            }
+            sleep(BRIDGE_INTERVAL).await;
+        }
+        future::pending().await
+    }
+
     /// The grace period of the current lease.
     fn grace(&self) -> Grace {
-        if self.started.elapsed() >= self.plan.min_hold && self.held.remaining() > self.plan.grace.term() * 2
-        {
+        let left = self.held.remaining();
+        let is_full = left > BRIDGE_LEASE || self.plan.lease <= BRIDGE_LEASE;
+        if self.started.elapsed() >= self.plan.min_hold && is_full && left > self.plan.grace.term() * 2 {
             self.short_grace.set(None);
         }
         self.short_grace.get().unwrap_or(self.plan.grace)
@@ -230,7 +252,8 @@ impl CommandLease {
         let lease = if is_deferred { CONFIRMATION_LEASE } else { RELEASE_CONFIRMATION_LEASE };
         let confirmed = self.held.renew(lease.min(self.plan.lease)).await;
         let is_lost = confirmed.as_ref().is_err_and(TicketError::is_not_held);
-        let response = if is_lost || is_deferred {
+        // If the minimum hold has passed meanwhile, auto-renewal may have requested the full lease.
+        let response = if is_lost || self.started.elapsed() < self.plan.min_hold {
             self.let_expire();
             confirmed
         } else {

@@ -11,9 +11,11 @@ use ticketing::{AcquireOptions, RenewalPlan};
 use crate::args::grace::Grace;
 use crate::args::{Elect, Lock, LossSignal};
 
-/// Limits of the short lease, in seconds. A longer one survives a longer outage, but holds the lock for longer
-/// after a command that ends just before the minimum hold.
-const SHORT_LEASE_SECS: (u64, u64) = (2, 10);
+/// The longest renewal during the minimum hold, and therefore the most by which the lock outlasts it.
+pub(crate) const BRIDGE_LEASE: Duration = Duration::from_secs(10);
+
+/// Limits of the short lease, in seconds.
+const SHORT_LEASE_SECS: (u64, u64) = (2, BRIDGE_LEASE.as_secs());
 
 /// Added to `--keep`, because the command's own clock starts only after it has been loaded.
 const STARTUP_ALLOWANCE: Duration = Duration::from_secs(1);

@@ -1,5 +1,6 @@
-//! Every descendant in the session is supervised, and no other process is. `timeout` creates a process group.
+//! Every descendant except a daemon is supervised, and no other process is. `timeout` creates a process group.
 
+use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 use std::{fs, thread};
 
@@ -7,6 +8,7 @@ use ticketing_test_support::{Raw, Server, Signal, TIMEOUT, wait_for_queue, wait_
 
 use crate::common::{CommandRunExt as _, first_line, guard_of, shell, state, ticketing, wait_gone};
 use crate::service::{Service, revoke, send};
+use crate::terminal::Session;
 
 /// Defines `step NAME`, which runs in its own group until SIGKILL, and writes its PID to the file `NAME`.
 const STEP: &str = r#"step() {
@@ -15,13 +17,17 @@ const STEP: &str = r#"step() {
 
 #[test]
 fn every_ending_kills_steps_and_orphans_in_other_groups() {
+    ["", "--foreground"].into_iter().for_each(check_every_ending);
+}
+
+fn check_every_ending(flags: &str) {
     let server = Server::builder().admin().start();
     let script = format!(
         "{STEP}; (step orphan &); step child &
         echo $$ > wrapper; while [ -e wrapper ]; do sleep 0.01; done; exit 3"
     );
     for (ending, code) in [("failure", 3), ("revoked", 106), ("killed", 137), ("paused", 106)] {
-        let service = Service::start(&server, &format!("lock {ending} --grace 0.2"), &script);
+        let service = Service::start(&server, &format!("lock {ending} --grace 0.2 {flags}"), &script);
         let steps = ["orphan", "child"].map(|name| service.line(name));
         match ending {
             "failure" => {
@@ -95,19 +101,23 @@ fn processes_of_the_calling_shell_are_not_signalled() {
 #[test]
 fn nested_command_receives_one_stop_request() {
     let server = Server::start(&[]);
-    let script = r#""$TICKETING" lock inner -- sh -c 'trap "echo >> got" TERM
-        echo $PPID > inner; while [ -e inner ]; do sleep 0.01; done'; :"#;
+    // The inner `ticketing` ignores the signal, and so does not forward it.
+    let script = r#"env --ignore-signal=TERM "$TICKETING" lock inner -- env --default-signal sh -c '
+        trap "echo >> got" TERM; echo > inner; while [ -e inner ]; do sleep 0.01; done'; :"#;
+    let forwarding = Service::start(&server, "lock outer", &script.replace("--ignore-signal=TERM", ""));
+    forwarding.line("inner");
+    forwarding.running.signal(Signal::TERM);
+    forwarding.line("got");
+    fs::remove_file(forwarding.dir.path().join("inner")).unwrap();
+    forwarding.running.finish().expect(143);
+
     let service = Service::start(&server, "lock outer", &format!("echo $$ > wrapper; {script}"));
-    let inner = service.line("inner");
-    send(&inner, Signal::STOP);
-    wait_until("the inner ticketing stops", TIMEOUT, || state(&inner) == Some('T'));
+    service.line("inner");
     service.running.signal(Signal::TERM);
     wait_gone(&service.line("wrapper"));
     // Time for a direct signal to take effect. The only one must come from the inner `ticketing`.
     thread::sleep(Duration::from_millis(300));
     assert!(!service.dir.path().join("got").exists());
-    send(&inner, Signal::CONT);
-    service.line("got");
     fs::remove_file(service.dir.path().join("inner")).unwrap();
     service.running.finish().expect(143);
 }
@@ -136,6 +146,141 @@ fn standby_reaps_the_daemons_of_earlier_terms() {
     wait_for_queue(&mut observer, "k", 1);
     send(&daemon, Signal::KILL);
     wait_reaped(&daemon);
+}
+
+const SUBCOMMANDS: [&str; 3] = ["hold k", "lock k", "elect k --value v"];
+
+/// Writes its PID to the file `job`, and runs until that is removed. SIGTERM only creates the file `term`.
+const JOB: &str =
+    r#"trap "echo > term" TERM; trap "" HUP; echo $$ > job; while [ -e job ]; do sleep 0.1; done"#;
+
+#[test]
+#[ignore = "requires root and su"]
+fn job_behind_su_ends_before_its_lock() {
+    let check = |args, ending| {
+        let server = Server::builder().admin().start();
+        let script = format!(
+            "chmod 777 .; echo '{JOB}' > run; echo $$ > wrapper; exec su nobody -s /bin/sh -c 'sh run; :'"
+        );
+        let service = Service::start(&server, args, &script);
+        let job = service.line("job");
+        if ["drained", "killed in a drain"].contains(&ending) {
+            service.running.signal(Signal::TERM);
+            service.line("term");
+            wait_reaped(&service.line("wrapper"));
+            ticketing(&server).run_with(["acquire", "k", "--wait", "1"]).expect(102);
+        }
+        match ending {
+            "drained" => fs::remove_file(service.dir.path().join("job")).unwrap(),
+            "revoked" => revoke(&server, "k"),
+            _ => service.running.signal(Signal::KILL),
+        }
+        wait_gone(&job);
+        service.running.finish();
+    };
+    for args in SUBCOMMANDS {
+        thread::scope(|scope| {
+            for ending in ["drained", "revoked", "killed", "killed in a drain"] {
+                scope.spawn(move || check(args, ending));
+            }
+        });
+    }
+}
+
+/// With a terminal, `sudo` starts a session on a pseudo-terminal.
+#[test]
+#[ignore = "requires root and sudo"]
+fn job_behind_sudo_ends_with_its_lock() {
+    let (server, dir) = (Server::builder().admin().start(), tempfile::tempdir().unwrap());
+    fs::set_permissions(&dir, fs::Permissions::from_mode(0o777)).unwrap();
+    fs::write(dir.path().join("run"), JOB).unwrap();
+    let mut session = Session::start(&server);
+    session.line(&format!(
+        "cd {}; ticketing hold k -- sudo -u nobody sh -c 'timeout 1h sh run; :'",
+        dir.path().display()
+    ));
+    let job = first_line(&dir.path().join("job"));
+    revoke(&server, "k");
+    session.expect("command terminated");
+    assert_eq!(state(&job), None);
+}
+
+#[test]
+#[ignore = "requires root and su"]
+fn daemon_behind_su_survives_a_successful_command() {
+    let server = Server::start(&[]);
+    let script = format!("chmod 777 .; echo '{JOB}' > run; su nobody -s /bin/sh -c 'sh run > out & sleep 2'");
+    let service = Service::start(&server, "hold k", &script);
+    let daemon = service.line("job");
+    service.running.finish().expect(0);
+    assert!(state(&daemon).is_some());
+}
+
+#[test]
+#[ignore = "requires setsid"]
+fn daemon_survives_and_is_named_after_a_stop_or_a_loss() {
+    let server = Server::builder().admin().start();
+    let script = format!("setsid sh -c '{JOB}' > out & until [ -e stop ]; do sleep 0.05; done");
+    for (args, code) in SUBCOMMANDS.into_iter().flat_map(|args| [0, 143, 106].map(|code| (args, code))) {
+        let service = Service::start(&server, args, &script);
+        let daemon = service.line("job");
+        match code {
+            0 => fs::write(service.dir.path().join("stop"), "").unwrap(),
+            143 => service.running.signal(Signal::TERM),
+            _ => revoke(&server, "k"),
+        }
+        service.running.finish().expect(code);
+        assert!(state(&daemon).is_some() && !service.dir.path().join("term").exists());
+        let log = fs::read_to_string(service.dir.path().join("log")).unwrap();
+        assert_eq!(log.contains(&format!("without the lock: {daemon} (")), code != 0, "{log}");
+    }
+}
+
+#[test]
+fn terminated_background_process_is_named() {
+    let server = Server::start(&[]);
+    let run = ticketing(&server).run_with(["hold", "k", "--", "sh", "-c", "sleep 100 & echo $!"]).expect(0);
+    assert!(run.stderr.contains(&format!("did not wait for: {} (", run.stdout.trim())), "{run:?}");
+}
+
+#[test]
+fn stopped_processes_handle_a_stop_request() {
+    let server = Server::start(&[]);
+    let stop = r#"trap "exit 7" TERM; echo $$ > job; kill -STOP $$"#;
+    for args in SUBCOMMANDS.into_iter().chain(["hold k --foreground"]) {
+        for (script, code) in [(stop.to_owned(), 7), (format!("sh -c '{stop}' & wait"), 143)] {
+            let service = Service::start(&server, args, &script);
+            let job = service.line("job");
+            wait_until("the job stops", TIMEOUT, || state(&job) == Some('T'));
+            service.running.signal(Signal::TERM);
+            service.running.finish().expect(code);
+        }
+    }
+}
+
+#[test]
+fn full_stderr_does_not_delay_the_kill() {
+    let server = Server::builder().admin().start();
+    for args in SUBCOMMANDS.into_iter().chain(["hold k -vv"]) {
+        let dir = tempfile::tempdir().unwrap();
+        // Nothing reads stderr before `finish`.
+        let line = format!(r#"exec "$TICKETING" {args} --lease 250 -- sh -c 'echo $$ > job; exec yes >&2'"#);
+        let running = shell(&server, &line).current_dir(&dir).start();
+        let job = first_line(&dir.path().join("job"));
+        wait_until("the pipe is full", TIMEOUT, || state(&job) == Some('S'));
+        revoke(&server, "k");
+        wait_gone(&job);
+        assert!(running.finish().expect(106).stderr.contains("terminating the command"));
+    }
+}
+
+#[test]
+fn kill_by_name_does_not_match_the_guard() {
+    let server = Server::start(&[]);
+    let service = Service::start(&server, "hold k", "exec sleep 100");
+    let guard = guard_of(&service.running);
+    let matches = |file| fs::read_to_string(format!("/proc/{guard}/{file}")).unwrap().contains("ticketing");
+    wait_until("the guard has its own name", TIMEOUT, || !matches("comm") && !matches("cmdline"));
 }
 
 #[track_caller]

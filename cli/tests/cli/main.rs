@@ -11,6 +11,7 @@ mod descendants;
 mod election;
 mod exit_codes;
 mod failover;
+mod flock;
 mod history;
 mod hold;
 mod lease;

@@ -3,9 +3,10 @@
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use ticketing_test_support::{Raw, Server};
+use ticketing_test_support::{Raw, Server, Signal};
 
 use crate::common::{CommandRunExt as _, Fault, at, faulty_server, ticketing};
+use crate::service::Service;
 
 /// Runs `ticketing lock` with arguments that contain no spaces.
 #[track_caller]
@@ -136,4 +137,33 @@ fn minimum_hold_of_several_locks_starts_at_the_last_grant() {
             });
         }
     });
+}
+
+#[test]
+#[ignore = "slow: outlasts a minimum hold"]
+fn command_survives_an_outage_at_any_point_of_the_minimum_hold() {
+    thread::scope(|scope| {
+        for (min_hold, outage_at) in [(5, 3), (5, 5), (20, 10), (20, 13), (20, 16), (20, 19), (20, 20)] {
+            scope.spawn(move || {
+                let server = Server::start(&[]);
+                let script = format!("sleep {outage_at}; echo > ready; sleep 10");
+                let service = Service::start(&server, &format!("hold k --hold-at-least {min_hold}"), &script);
+                thread::sleep(Duration::from_secs(outage_at));
+                service.line("ready");
+                rustix::process::kill_process(server.pid(), Signal::STOP).unwrap();
+                thread::sleep(Duration::from_secs(6));
+                rustix::process::kill_process(server.pid(), Signal::CONT).unwrap();
+                service.running.finish().expect(0);
+            });
+        }
+    });
+}
+
+#[test]
+fn lock_outlasts_a_command_near_its_minimum_hold_by_at_most_ten_seconds() {
+    let server = Server::builder().admin().start();
+    ticketing(&server).run_with("hold k --hold-at-least 4 -- sleep 2".split(' ')).expect(0);
+    let shown = ticketing(&server).run_with(["show", "k", "--admin", &server.admin_addr().to_string()]);
+    // On a slow host, the lock has already been released.
+    assert!(shown.code == 108 || shown.json()["lease_left_seconds"].as_f64().unwrap() <= 10.0, "{shown:?}");
 }

@@ -15,7 +15,7 @@ use ticketing_test_support::{Raw, Server, TIMEOUT, wait_until};
 use crate::common::{self, CommandRunExt as _, clean};
 
 /// An interactive shell on its own pseudo-terminal.
-struct Session {
+pub(crate) struct Session {
     shell: Child,
     keyboard: File,
     screen: Arc<Mutex<String>>,
@@ -25,7 +25,7 @@ struct Session {
 
 impl Session {
     #[allow(unsafe_code, reason = "runs code between fork and exec")]
-    fn start(server: &Server) -> Self {
+    pub(crate) fn start(server: &Server) -> Self {
         let keyboard = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).unwrap();
         grantpt(&keyboard).unwrap();
         unlockpt(&keyboard).unwrap();
@@ -64,17 +64,17 @@ impl Session {
         session
     }
 
-    fn keys(&mut self, keys: &str) {
+    pub(crate) fn keys(&mut self, keys: &str) {
         self.keyboard.write_all(keys.as_bytes()).unwrap();
     }
 
-    fn line(&mut self, text: &str) {
+    pub(crate) fn line(&mut self, text: &str) {
         self.keys(&format!("{text}\n"));
     }
 
     /// Types a line and waits for the expected output.
     #[track_caller]
-    fn enter(&mut self, line: &str, shown: &str) {
+    pub(crate) fn enter(&mut self, line: &str, shown: &str) {
         self.line(line);
         self.expect(shown);
     }
@@ -89,7 +89,7 @@ impl Session {
 
     /// Waits for `text` to appear after the output consumed so far.
     #[track_caller]
-    fn expect(&mut self, text: &str) {
+    pub(crate) fn expect(&mut self, text: &str) {
         let start = std::time::Instant::now();
         loop {
             let screen = self.screen.lock().unwrap().clone();
@@ -100,6 +100,11 @@ impl Session {
             assert!(start.elapsed() < TIMEOUT, "no {text:?} after {:?} in:\n{screen}", self.seen);
             thread::sleep(std::time::Duration::from_millis(5));
         }
+    }
+
+    /// The output that `expect` has consumed.
+    pub(crate) fn consumed(&self) -> String {
+        self.screen.lock().unwrap()[..self.seen].to_owned()
     }
 
     /// Checks the exit code of the last command.
@@ -117,8 +122,8 @@ impl Drop for Session {
     }
 }
 
-const CTRL_C: &str = "\x03";
-const CTRL_Z: &str = "\x1a";
+pub(crate) const CTRL_C: &str = "\x03";
+pub(crate) const CTRL_Z: &str = "\x1a";
 const ASK: &str = "sh -c 'echo ready; read word; echo got:$word'";
 
 /// Starts a server and a shell whose `ticketing` is configured for it.
@@ -140,12 +145,39 @@ fn interactive_command_gets_the_terminal() {
 }
 
 #[test]
-fn plain_command_starts_in_the_foreground() {
+fn command_starts_in_the_foreground() {
     let (_server, mut session) = setup();
     // Fields 5 and 8 of /proc/PID/stat are the process group and the terminal's foreground group.
-    let script = "until set -- $(cat /proc/$$/stat); [ $5 = $8 ]; do sleep 0.01; done; echo in front";
-    session.enter(&format!("ticketing lock k -- sh -c '{script}'"), "in front");
-    session.expect_code(0);
+    let script = "read stat < /proc/$$/stat; set -- $stat; [ $5 = $8 ] && echo in front";
+    for args in ["lock k", "hold k", "elect k --value v"] {
+        let line = format!("ticketing {args} -- sh -c '{script}'");
+        for line in [format!("{line} | cat"), format!("({line}; :)"), line] {
+            session.enter(&line, "in front");
+            session.expect_code(0);
+        }
+    }
+}
+
+#[test]
+fn caller_is_interrupted_only_by_the_terminal() {
+    let (_server, mut session) = setup();
+    let line = |script| {
+        format!(
+            "(trap 'seen=yes' INT; ticketing hold a -- ticketing hold b -- sh -c '{script}'; echo $?:$seen.)"
+        )
+    };
+    session.enter(&line("exit 130"), "130:.");
+    session.enter(&line("kill -INT 0"), "130:.");
+    session.enter(&line("trap \"exit 3\" INT; echo ready; while :; do sleep 0.01; done"), "ready");
+    session.keys(CTRL_C);
+    session.expect("3:yes.");
+}
+
+#[test]
+fn script_regains_the_terminal_after_ticketing_is_killed() {
+    let (_server, mut session) = setup();
+    let wait = "until set -- $(cat /proc/self/stat); [ $5 = $8 ]; do sleep 0.05; done; echo in front";
+    session.enter(&format!("(ticketing hold k -- sh -c 'kill -KILL $PPID; sleep 100'; {wait})"), "in front");
 }
 
 #[test]
@@ -193,9 +225,7 @@ fn ctrl_c_aborts_an_enclosing_script() {
 #[ignore = "requires bash and dash"]
 fn ctrl_c_aborts_bash_and_dash_scripts() {
     let server = Server::start(&[]);
-    // The second step reads from the terminal, so it is moved to the foreground and only it
-    // receives Ctrl-C. In the first, a child prints `ready`, because a shell misses a SIGINT that
-    // arrives while it spawns one.
+    // In the first step, a child prints `ready`, because a shell misses a SIGINT that arrives while it spawns one.
     let steps = ["sh -c \"(echo ready; exec sleep 1000); :\"", "sh -c \"echo ready; read word; :\""];
     for shell in ["bash", "dash"] {
         for step in steps {
@@ -224,7 +254,6 @@ fn command_that_handles_ctrl_c_sets_the_exit_code() {
 fn ctrl_z_stops_the_job_and_fg_continues_it() {
     let server = Server::start(&[]);
     let command = "ticketing lock k -- sh -c 'echo ready; for n in 1 2; do read word; echo got:$word; done'";
-    // The terminal is lent immediately for the plain command, and on demand in the script.
     let in_a_script = format!("sh -c \"{}; :\"", command.replace('$', "\\$"));
     for line in [command, &in_a_script] {
         let mut session = Session::start(&server);
@@ -263,8 +292,8 @@ fn ctrl_z_stops_a_command_that_does_not_use_the_terminal() {
     let command = "ticketing lock k -- sh -c 'echo ready >&2; while [ ! -e $0 ]; do sleep 0.01; done'";
     let dir = tempfile::tempdir().unwrap();
     let stop = dir.path().join("stop");
-    // In a pipeline the terminal is not lent.
-    session.enter(&format!("{command} {} | cat", stop.display()), "ready");
+    // With another stdin, the terminal is not lent.
+    session.enter(&format!("true | {command} {} | cat", stop.display()), "ready");
     session.keys(CTRL_Z);
     session.expect("Stopped");
     session.line("bg");
@@ -289,7 +318,7 @@ fn background_job_that_reads_the_terminal_stops_until_fg() {
 #[test]
 fn pipeline_gets_the_terminal_on_demand() {
     let (_server, mut session) = setup();
-    session.line("ticketing lock k -- sh -c 'echo ready >&2; read word < /dev/tty; echo got:$word' | cat");
+    session.line("true | ticketing lock k -- timeout --foreground 1h sh -c 'echo ready >&2; read word < /dev/tty; echo got:$word' | cat");
     session.expect("ready");
     session.enter("hello", "got:hello");
     session.expect_code(0);

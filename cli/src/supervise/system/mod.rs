@@ -6,6 +6,6 @@ mod unix;
 mod windows;
 
 #[cfg(unix)]
-pub(crate) use unix::{exec, guard, signals, stdout, supervise};
+pub(crate) use unix::{exec, guard, relay, signals, stdout, supervise};
 #[cfg(windows)]
 pub(crate) use windows::{exec, guard, signals, supervise};

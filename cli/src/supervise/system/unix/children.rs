@@ -2,7 +2,6 @@
 
 use std::io;
 use std::iter;
-use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
 use rustix::io::Errno;
@@ -32,13 +31,12 @@ pub(crate) struct MainProcess {
 }
 
 impl MainProcess {
-    /// Spawns the command as the leader of a new process group.
     pub(crate) fn spawn(mut command: Command) -> io::Result<Self> {
-        let child = command.process_group(0).spawn()?;
+        let child = command.spawn()?;
         Ok(Self { pid: Pid::from_child(&child), exit_code: None, has_killed_survivor: false })
     }
 
-    /// The PID, which is also the ID of its process group.
+    /// The PID, which is also the ID of its process group, except with `--foreground`.
     pub(crate) const fn id(&self) -> Pid {
         self.pid
     }

@@ -1,9 +1,11 @@
-//! Finds and signals the command and every descendant that has not called `setsid`.
+//! Finds and signals the command and its descendants, except daemons, which have called `setsid`.
 //!
 //! One process group does not contain them: `timeout` and shells with job control create their own. A new
 //! session would, but the command would lose the terminal. A scan of this session therefore follows parent
 //! links from the known groups, from the supervisor, which adopts orphans, and from the processes with the
 //! supervisor's mark, which identifies orphans once the supervisor is dead.
+//!
+//! `su` and `sudo` also call `setsid`, for a job that they wait for. Such a session is followed until it is empty.
 //!
 //! Signals go to whole groups where possible, because a concurrent fork cannot evade those.
 
@@ -66,14 +68,42 @@ pub(crate) struct Descendants<'a> {
     main: Option<Pid>,
     /// The non-empty groups that belong to the command, including `main`.
     groups: HashMap<Pid, Leader>,
+    /// The session of `ticketing`.
+    session: Option<Pid>,
+    /// The leaders of the followed sessions, with their start times. With `--foreground`, the first process counts
+    /// as one, because no group identifies it and it can call `setsid`.
+    followed: HashMap<Pid, Option<u64>>,
 }
 
 impl<'a> Descendants<'a> {
-    /// `main` is the command's own process group.
+    /// `main` is the command's first process.
     pub(crate) fn new(table: &'a mut ProcessTable, ancestry: Ancestry, main: Option<Pid>) -> Self {
         // The start time is read later, which spares a short command the cost.
         let groups = main.into_iter().map(|group| (group, Leader::Present { start_time: None })).collect();
-        Self { table, ancestry, guard: None, main, groups }
+        let session = Process::of(getpid()).and_then(|this| this.session);
+        let mut this = Self { table, ancestry, guard: None, main, groups, session, followed: HashMap::new() };
+        let first = main.and_then(Process::of);
+        this.follow(first.filter(|it| it.group != it.pid || it.session != session).map(|it| it.pid));
+        this
+    }
+
+    /// The followed sessions.
+    pub(crate) fn sessions(&self) -> impl Iterator<Item = Pid> {
+        self.followed.keys().copied()
+    }
+
+    /// Adds to the followed sessions.
+    pub(crate) fn follow(&mut self, sessions: impl IntoIterator<Item = Pid>) {
+        for leader in sessions {
+            self.followed.entry(leader).or_insert_with(|| process_table::start_time(leader));
+        }
+    }
+
+    /// Forgets the followed sessions, except for `kept`. A scan finds those again whose `su` is still running.
+    pub(crate) fn unfollow(&mut self, kept: &[Pid]) {
+        if self.followed.extract_if(|leader, _| !kept.contains(leader)).count() > 0 {
+            self.groups.retain(|group, _| Some(*group) == self.main);
+        }
     }
 
     /// Identifies the supervisor's only child that is not a descendant of the command.
@@ -99,30 +129,27 @@ impl<'a> Descendants<'a> {
     pub(crate) fn is_empty(&mut self) -> bool {
         self.prune();
         let is_childless = || self.ancestry.adopter.is_some() && !process_table::has_orphans(self.guard);
-        self.groups.is_empty() && (is_childless() || self.scan().is_empty())
+        self.groups.is_empty() && (self.followed.is_empty() && is_childless() || self.scan().is_empty())
     }
 
     /// Lists the processes, including zombies, and records their groups.
     pub(crate) fn scan(&mut self) -> Vec<Process> {
         self.prune();
-        // Without groups, only Linux has a starting point.
-        if self.groups.is_empty() && !cfg!(target_os = "linux") {
+        // Otherwise, only Linux has a starting point.
+        if self.groups.is_empty() && self.followed.is_empty() && !cfg!(target_os = "linux") {
             return Vec::new();
         }
-        let session = self.table.scan();
-        // After the scan, so that the supervisor's PID cannot have been reused during it.
-        let adopter = self.ancestry.adopter.filter(|&pid| pid == getpid() || Some(pid) == getppid());
-        let (mut found, mut others): (Vec<_>, Vec<_>) = session.into_iter().partition(|process| {
-            self.groups.contains_key(&process.group)
-                || process.mark == Some(self.ancestry.mark)
-                || adopter.is_some() && process.parent == adopter && Some(process.pid) != self.guard
-        });
-        let mut known = 0;
-        while known < found.len() {
-            let parents: HashSet<_> = found.iter().skip(known).map(|process| Some(process.pid)).collect();
-            known = found.len();
-            found.extend(others.extract_if(.., |other| parents.contains(&other.parent)));
-        }
+        // Another start time shows that the ID was reused.
+        self.followed
+            .retain(|&id, start| process_table::start_time(id).is_none_or(|now| Some(now) == *start));
+        let (found, others) = loop {
+            let (found, others, sessions) = self.scan_sessions();
+            if sessions.is_empty() {
+                break (found, others);
+            }
+            self.follow(sessions);
+        };
+        self.followed.retain(|&id, _| found.iter().any(|it| it.pid == id || it.session == Some(id)));
         // A descendant can join a group of unrelated processes, such as that of `ticketing`.
         let shared: HashSet<_> = others.iter().map(|other| other.group).collect();
         for process in &found {
@@ -137,6 +164,53 @@ impl<'a> Descendants<'a> {
             }
         }
         found
+    }
+
+    /// Returns the command's processes in the known sessions, the others there, and further sessions to follow.
+    fn scan_sessions(&mut self) -> (Vec<Process>, Vec<Process>, Vec<Pid>) {
+        let is_followed =
+            |it: &Process| it.session.iter().chain([&it.pid]).any(|id| self.followed.contains_key(id));
+        let is_inside = |it: &Process| it.session == self.session || is_followed(it);
+        let mut all = self.table.scan(|it| is_inside(it) || it.session == Some(it.pid));
+        if all.is_empty() {
+            // The table is unavailable.
+            all.extend(self.sessions().chain([getpid()]).filter_map(Process::of));
+        }
+        let (mut others, mut leaders): (Vec<_>, Vec<_>) = all.into_iter().partition(is_inside);
+        let found = extract_trees(&mut others, |it| is_followed(it) || self.is_known(it));
+        leaders.retain(|leader| found.iter().any(|it| Some(it.pid) == leader.parent) && is_job(leader));
+        (found, others, leaders.iter().map(|leader| leader.pid).collect())
+    }
+
+    /// Whether the process is a descendant by its group, its mark or its adoption.
+    fn is_known(&self, process: &Process) -> bool {
+        // Checked after a scan, so that the supervisor's PID cannot have been reused during it.
+        let is_adopter =
+            |pid| Some(pid) == self.ancestry.adopter && (pid == getpid() || Some(pid) == getppid());
+        self.groups.contains_key(&process.group)
+            || process.mark == Some(self.ancestry.mark)
+            || process.parent.is_some_and(is_adopter) && Some(process.pid) != self.guard
+    }
+
+    /// One descendant of each other session.
+    pub(crate) fn detached(&mut self) -> Vec<Process> {
+        let mut all = self.table.scan(|it| it.session != self.session);
+        let mut sessions = HashSet::new();
+        extract_trees(&mut all, |it| self.is_known(it))
+            .into_iter()
+            .filter(|it| sessions.insert(it.session))
+            .collect()
+    }
+
+    /// Whether `group` is `job`, or belongs to the command of any `ticketing` in it.
+    pub(crate) fn is_part_of(&mut self, job: Pid, group: Pid) -> bool {
+        let is_command =
+            |it: &Process| it.group == group && (it.mark.is_some() || !cfg!(target_os = "linux"));
+        if group == job || self.groups.contains_key(&group) {
+            return true;
+        }
+        let mut all = self.table.scan(|it| it.session == self.session);
+        extract_trees(&mut all, |it| it.group == job).iter().any(is_command)
     }
 
     /// Whether the process belongs to the command of another `ticketing` among the descendants.
@@ -184,4 +258,23 @@ impl<'a> Descendants<'a> {
             }
         }
     }
+}
+
+/// Removes and returns the roots and their descendants.
+fn extract_trees(all: &mut Vec<Process>, is_root: impl Fn(&Process) -> bool) -> Vec<Process> {
+    let mut found: Vec<_> = all.extract_if(.., |process| is_root(process)).collect();
+    let mut known = 0;
+    while known < found.len() {
+        let parents: HashSet<_> = found.iter().skip(known).map(|process| Some(process.pid)).collect();
+        known = found.len();
+        found.extend(all.extract_if(.., |other| parents.contains(&other.parent)));
+    }
+    found
+}
+
+/// Whether a privileged parent has started this session for another user, as `su` does, or on a new terminal, as
+/// `sudo` does. A daemon has no terminal.
+fn is_job(leader: &Process) -> bool {
+    let Some(parent @ (_, 0)) = leader.parent.and_then(process_table::users) else { return false };
+    leader.has_terminal || process_table::users(leader.pid).is_some_and(|users| users != parent)
 }

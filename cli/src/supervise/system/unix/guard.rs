@@ -8,27 +8,31 @@
 //! signals only the first process, is cleared on a change of user, and does not fire
 //! when the parent is stopped.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::os::fd::{AsFd as _, BorrowedFd};
-use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use std::{env, thread};
 
-use nix::sys::signal::SigSet;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::{Errno, ioctl_fionbio};
-use rustix::process::{Pid, getpid};
+use rustix::process::{Pid, getpid, getppid};
 use rustix::time::{ClockId, Timespec, clock_gettime};
 
 use crate::output;
 use crate::supervise::system::unix::descendants::{Ancestry, Descendants};
-use crate::supervise::system::unix::exec;
-use crate::supervise::system::unix::process_table::{self, Mark, ProcessTable};
+use crate::supervise::system::unix::process_table::{self, Mark, Process, ProcessTable};
+use crate::supervise::system::unix::terminal::Terminal;
+use crate::supervise::system::unix::{exec, helper};
 
 /// The argument that starts this program as a guard.
 pub(crate) const ARGUMENT: &str = "__guard";
+const NAME: &str = "lock-guard";
+
+/// Keeps a message within `PIPE_BUF`, so that its write is atomic. The guard finds other sessions by their parents.
+const MAX_SESSIONS: usize = 50;
 
 /// Timeouts pause during system suspend but leases do not, so the deadline is rechecked this often.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -68,8 +72,9 @@ pub(crate) struct Guard {
     process: Option<Child>,
     /// The latest deadline.
     deadline: Duration,
-    /// The deadline last sent to `process`.
+    /// The deadline and the sessions last sent to `process`.
     sent: Duration,
+    sent_sessions: BTreeSet<i32>,
     has_fired: bool,
     restarted: Option<Instant>,
     has_warned: bool,
@@ -83,6 +88,7 @@ impl Guard {
             process: None,
             deadline: Duration::ZERO,
             sent: Duration::ZERO,
+            sent_sessions: BTreeSet::new(),
             has_fired: false,
             restarted: None,
             has_warned: false,
@@ -94,37 +100,17 @@ impl Guard {
         if self.is_running() {
             return Ok(());
         }
-        let process = match self.spawn(&mut Command::new(env::current_exe()?)) {
-            // An upgrade has replaced the file. The link is only a fallback, because it names the process `exe`.
-            Err(error) if cfg!(target_os = "linux") && error.kind() == io::ErrorKind::NotFound => {
-                self.spawn(Command::new("/proc/self/exe").arg0("ticketing"))
-            }
-            result => result,
-        }?;
-        (self.process, self.sent) = (Some(process), Duration::ZERO);
-        Ok(())
-    }
-
-    #[allow(unsafe_code, reason = "runs code between fork and exec")]
-    fn spawn(&self, command: &mut Command) -> io::Result<Child> {
-        // A service manager signals every process of a service, and the guard must outlast the command's
-        // drain. The mask survives exec, so it also covers the guard's startup.
-        // SAFETY: the closure makes only async-signal-safe calls and does not allocate.
-        unsafe { command.pre_exec(|| Ok(SigSet::all().thread_block()?)) };
-        let process = command
-            .args([ARGUMENT, &self.ancestry.mark.as_raw().to_string()])
-            .args(self.ancestry.adopter.map(|pid| pid.as_raw_pid().to_string()))
-            // The guard needs no environment, which may contain secrets.
-            .env_clear()
-            .process_group(0)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()?;
+        let process = helper::spawn(NAME, |guard| {
+            guard.args([ARGUMENT, &self.ancestry.mark.as_raw().to_string()]);
+            guard.args(self.ancestry.adopter.map(|pid| pid.as_raw_pid().to_string()));
+            guard.stdin(Stdio::piped()).stdout(Stdio::piped());
+            Ok(())
+        })?;
         // A stopped guard must not block the supervisor.
         process.stdin.iter().try_for_each(|pipe| ioctl_fionbio(pipe, true))?;
         process.stdout.iter().try_for_each(|pipe| ioctl_fionbio(pipe, true))?;
-        Ok(process)
+        (self.process, self.sent) = (Some(process), Duration::ZERO);
+        Ok(())
     }
 
     /// The PID of the latest guard process.
@@ -181,19 +167,25 @@ impl Guard {
         self.deadline = self.deadline.max(deadline);
     }
 
-    /// Sends the deadline, and replaces a guard that an operator or the OOM killer has killed. `group` is the
-    /// command's own process group, unless it is empty.
+    /// Sends the deadline and the followed sessions. Replaces a guard that an operator or the OOM killer has killed.
     ///
     /// A failure is left for the next call. The supervisor still enforces the lease, so the command continues.
-    pub(crate) fn maintain(&mut self, group: Option<Pid>) {
+    pub(crate) fn maintain(&mut self, descendants: &Descendants) {
+        let sessions: BTreeSet<_> = descendants.sessions().take(MAX_SESSIONS).map(Pid::as_raw_pid).collect();
         let is_running = self.is_running();
-        if self.has_fired || !is_running && !self.restart() || self.deadline <= self.sent + MIN_EXTENSION {
+        if self.has_fired
+            || !is_running && !self.restart()
+            || self.deadline <= self.sent + MIN_EXTENSION && sessions == self.sent_sessions
+        {
             return;
         }
         // A single write, because this process could be stopped between two.
-        let message = format!("{} {}\n", Pid::as_raw(group), self.deadline.as_millis());
+        let mut words =
+            vec![Pid::as_raw(descendants.main_group()).to_string(), self.deadline.as_millis().to_string()];
+        words.extend(sessions.iter().map(i32::to_string));
+        let message = words.join(" ") + "\n";
         if self.pipe().and_then(|pipe| Ok(rustix::io::write(pipe, message.as_bytes())?)).is_ok() {
-            self.sent = self.deadline;
+            (self.sent, self.sent_sessions) = (self.deadline, sessions);
         } else {
             // The guard has exited, or has been stopped for so long that the pipe is full.
             self.dismiss();
@@ -240,6 +232,8 @@ impl Guard {
 
 /// Main function of the guard process.
 pub(crate) fn run() {
+    helper::set_name(NAME);
+    let supervisor = getppid().and_then(Process::of);
     let mut arguments = env::args_os().skip(2).map(|argument| argument.into_string().unwrap_or_default());
     // After an upgrade, an earlier release can start this one, without arguments.
     let mark = arguments.next().and_then(|mark| Mark::from_raw(mark.parse().ok()?));
@@ -250,8 +244,9 @@ pub(crate) fn run() {
     let Ok(pipe) = io::stdin().as_fd().try_clone_to_owned() else { return };
     let mut messages = BufReader::new(File::from(pipe));
     // No message means that the command was never started.
-    let Some((group, deadline)) = next_message(&mut messages) else { return };
+    let Some((group, deadline, sessions)) = next_message(&mut messages) else { return };
     let mut descendants = Descendants::new(&mut table, ancestry, group);
+    descendants.follow(sessions);
     descendants.set_guard(Some(getpid()));
     wait_for_deadline(&mut messages, deadline, &mut descendants);
     // Report first, so that the supervisor never sees the kill without the report.
@@ -259,6 +254,10 @@ pub(crate) fn run() {
     for _ in 0..KILL_ROUNDS {
         descendants.kill();
         thread::sleep(KILL_INTERVAL);
+    }
+    // An enclosing script would stay in the background. An interactive shell has taken the terminal by now.
+    if let (Some(terminal), Some(group), Some(supervisor)) = (Terminal::open(), group, supervisor) {
+        terminal.transfer(group, supervisor.group);
     }
 }
 
@@ -291,20 +290,24 @@ fn wait_for_deadline(messages: &mut BufReader<File>, mut deadline: Duration, des
             }
         }
         match next_message(messages) {
-            Some((_, later)) => deadline = later,
+            Some((_, later, sessions)) => {
+                deadline = later;
+                descendants.unfollow(&sessions);
+                descendants.follow(sessions);
+            }
             None => return,
         }
     }
 }
 
-/// The command's own process group and the deadline. Returns `None` when the pipe is closed.
-fn next_message(messages: &mut BufReader<File>) -> Option<(Option<Pid>, Duration)> {
+/// The command's own process group, the deadline and the followed sessions. Returns `None` when the pipe is closed.
+fn next_message(messages: &mut BufReader<File>) -> Option<(Option<Pid>, Duration, Vec<Pid>)> {
     let mut line = String::new();
     messages.read_line(&mut line).ok()?;
-    let (group, deadline_ms) = line.trim_end().split_once(' ')?;
+    let mut words = line.split_whitespace();
     // Signaling process group 1 is `kill(-1)`, which would kill every process.
-    let group = parse_pid(group).filter(|group| *group != Pid::INIT);
-    Some((group, Duration::from_millis(deadline_ms.parse().ok()?)))
+    let group = parse_pid(words.next()?).filter(|group| *group != Pid::INIT);
+    Some((group, Duration::from_millis(words.next()?.parse().ok()?), words.filter_map(parse_pid).collect()))
 }
 
 fn parse_pid(text: &str) -> Option<Pid> {

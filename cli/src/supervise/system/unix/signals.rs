@@ -16,7 +16,7 @@ use crate::output::exit;
 use crate::supervise::system::unix::children;
 use crate::supervise::system::unix::terminal::Terminal;
 
-const HANDLED: [Signal; 9] = [
+const HANDLED: [Signal; 11] = [
     Signal::INT,
     Signal::TERM,
     Signal::HUP,
@@ -25,6 +25,8 @@ const HANDLED: [Signal; 9] = [
     Signal::USR2,
     Signal::WINCH,
     Signal::TSTP,
+    Signal::TTIN,
+    Signal::TTOU,
     Signal::CONT,
 ];
 
@@ -38,7 +40,7 @@ const CONTINUE: usize = 0;
 #[derive(Debug)]
 pub(crate) struct Signals {
     streams: Vec<(Signal, unix::Signal)>,
-    /// Which of `SIGTSTP` and `SIGCONT` arrived last. The streams do not preserve that order.
+    /// Whether a stop signal or `SIGCONT` arrived last. The streams do not preserve that order.
     last: Arc<AtomicUsize>,
     /// The mask of the signals that [`next`](Self::next) has returned.
     received: u64,
@@ -46,6 +48,8 @@ pub(crate) struct Signals {
     terminating: Arc<AtomicBool>,
     /// The mask of the signals that [`next_termination`](Self::next_termination) skips.
     reloads: u64,
+    /// Whether no command is running, so that `SIGTTIN` and `SIGTTOU` stop this process as usual.
+    idle: Arc<AtomicBool>,
 }
 
 impl Signals {
@@ -57,20 +61,28 @@ impl Signals {
         let ignored = ignored();
         let last = Arc::new(AtomicUsize::new(CONTINUE));
         let terminating = Arc::default();
+        let idle = Arc::new(AtomicBool::new(true));
         let mut streams = Vec::new();
         for handled in HANDLED.into_iter().filter(|handled| ignored & bit(*handled) == 0) {
-            if let Signal::TSTP | Signal::CONT = handled {
-                let state = if handled == Signal::TSTP { STOP } else { CONTINUE };
+            if let Signal::TSTP | Signal::TTIN | Signal::TTOU | Signal::CONT = handled {
+                let state = if handled == Signal::CONT { CONTINUE } else { STOP };
                 // Register the flag first, to minimize the window in which another signal can
                 // arrive before it is set.
                 flag::register_usize(handled.as_raw(), Arc::clone(&last), state)?;
             } else if handled == Signal::TERM {
                 flag::register(handled.as_raw(), Arc::clone(&terminating))?;
             }
+            if let Signal::TTIN | Signal::TTOU = handled {
+                flag::register_conditional_default(handled.as_raw(), Arc::clone(&idle))?;
+            }
             streams.push((handled, signal(SignalKind::from_raw(handled.as_raw()))?));
         }
         streams.push((Signal::CHILD, signal(SignalKind::child())?));
-        Ok(Self { streams, last, received: 0, terminating, reloads: 0 })
+        Ok(Self { streams, last, received: 0, terminating, reloads: 0, idle })
+    }
+
+    pub(crate) fn set_idle(&self, is_idle: bool) {
+        self.idle.store(is_idle, Ordering::SeqCst);
     }
 
     /// Ignores reload signals while no command is running, because operators send them to every instance of
@@ -89,11 +101,14 @@ impl Signals {
                 .map_or(Poll::Pending, Poll::Ready)
         })
         .await;
-        self.received |= bit(signal);
-        if signal == Signal::INT {
-            record_interrupt();
-        }
+        self.record(signal);
         signal
+    }
+
+    /// Counts a signal as received, such as one that the terminal has sent only to the command.
+    pub(crate) fn record(&mut self, signal: Signal) {
+        self.received |= bit(signal);
+        INTERRUPTED.fetch_or(signal == Signal::INT, Ordering::Relaxed);
     }
 
     /// Waits for a termination signal and returns its number. For use while no command is running.
@@ -136,15 +151,10 @@ impl Signals {
         self.has_received(Signal::HUP) && code == i32::from(exit::of_signal(Signal::HUP.as_raw()))
     }
 
-    /// Whether the most recent job control signal was `SIGTSTP` rather than `SIGCONT`.
+    /// Whether the most recent job control signal was a stop signal rather than `SIGCONT`.
     pub(crate) fn is_stop_pending(&self) -> bool {
         self.last.load(Ordering::SeqCst) == STOP
     }
-}
-
-/// Records that Ctrl-C interrupted the command, and therefore this process.
-pub(crate) fn record_interrupt() {
-    INTERRUPTED.store(true, Ordering::Relaxed);
 }
 
 /// Re-raises SIGINT if it caused this exit code.
@@ -160,7 +170,7 @@ pub(crate) fn reraise_interrupt(code: i32) {
 
 /// Whether the signal's default action terminates a process.
 fn terminates_by_default(signal: Signal) -> bool {
-    ![Signal::WINCH, Signal::TSTP, Signal::CONT, Signal::CHILD].contains(&signal)
+    ![Signal::WINCH, Signal::TSTP, Signal::TTIN, Signal::TTOU, Signal::CONT, Signal::CHILD].contains(&signal)
 }
 
 const fn bit(signal: Signal) -> u64 {

@@ -24,19 +24,27 @@ impl Stop {
         // Scan first, because the processes that a signal handler starts must not receive the signal.
         let found = descendants.scan();
         descendants.signal_main(signal);
-        Self::send_to_others(descendants, signal, found)
+        // A stopped process handles the signal only after it is continued.
+        descendants.signal_main(Signal::CONT);
+        Self::send_to_others(descendants, signal, descendants.main_group(), found)
     }
 
-    /// Sends `signal`, which the terminal has sent to the command's own group, to the other groups.
-    pub(crate) fn spread(descendants: &mut Descendants, signal: Signal) -> Self {
+    /// Sends `signal`, which the terminal has sent to `group`, to the other groups.
+    pub(crate) fn spread(descendants: &mut Descendants, signal: Signal, group: Pid) -> Self {
         let found = descendants.scan();
-        Self::send_to_others(descendants, signal, found)
+        Self::send_to_others(descendants, signal, Some(group), found)
     }
 
-    fn send_to_others(descendants: &mut Descendants, signal: Signal, mut found: Vec<Process>) -> Self {
-        let groups = descendants.main_group().into_iter().collect();
+    fn send_to_others(
+        descendants: &mut Descendants,
+        signal: Signal,
+        group: Option<Pid>,
+        mut found: Vec<Process>,
+    ) -> Self {
+        let groups = group.into_iter().collect();
         let mut stop = Self { signal, groups, recipients: HashSet::new() };
         stop.add_recipients(&found);
+        found.retain(|process| Some(process.group) != group);
         // A nested `ticketing` forwards these, and a second one makes many programs abort their drain.
         if [Signal::TERM, Signal::INT, Signal::QUIT].contains(&signal) {
             found.retain(|process| !descendants.is_nested(process));

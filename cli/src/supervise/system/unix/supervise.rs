@@ -1,12 +1,12 @@
 //! Supervises the command and terminates it before its lease expires.
 
 use std::io;
+use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use nix::sys::signal::SigSet;
 use rustix::io::Errno;
-use rustix::process::{Signal, getpid, kill_current_process_group, kill_process};
+use rustix::process::{Pid, Signal, getpgrp, getpid, kill_current_process_group, kill_process};
 
 use crate::args::LossSignal;
 use crate::output;
@@ -17,8 +17,9 @@ use crate::supervise::outcome::CommandOutcome;
 use crate::supervise::system::unix::children::{self, MainProcess};
 use crate::supervise::system::unix::descendants::{Ancestry, Descendants};
 use crate::supervise::system::unix::guard::{Deadline, Guard};
-use crate::supervise::system::unix::process_table::{self, Mark, ProcessTable};
-use crate::supervise::system::unix::signals::{self, Signals};
+use crate::supervise::system::unix::process_table::{self, Mark, Process, ProcessTable};
+use crate::supervise::system::unix::relay::{self, Relay};
+use crate::supervise::system::unix::signals::Signals;
 use crate::supervise::system::unix::stop::{self, Stop};
 use crate::supervise::system::unix::terminal::Terminal;
 
@@ -35,8 +36,17 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for processes that are about to exit anyway, such as a `tee` writing its last lines.
 const LINGER: Duration = Duration::from_millis(500);
 
-/// Exit code of a command killed by Ctrl-C.
-const INTERRUPTED: u8 = 130;
+/// Time for others to react to a stop before it is undone: `ssh` and `runuser` stop themselves, and a shell takes
+/// the terminal.
+const SETTLE: Duration = Duration::from_millis(100);
+
+/// A session can be recognized only while its `su` is running, so the processes are scanned periodically. Within
+/// these limits, the interval is a multiple of the duration of a scan.
+const SCAN_INTERVAL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
+const SCAN_INTERVAL_FACTOR: u32 = 200;
+
+/// The most processes that one message names.
+const MAX_NAMED: usize = 20;
 
 /// The signal handlers and the guard, which must exist before the command starts.
 #[derive(Debug)]
@@ -45,30 +55,26 @@ pub(crate) struct Supervisor {
     ancestry: Ancestry,
     table: ProcessTable,
     guard: Guard,
-    /// The signal mask at startup, which every command inherits.
-    mask: SigSet,
 }
 
 impl Supervisor {
     pub(crate) fn start() -> Result<Self, Failure> {
         let signals =
             Signals::install().map_err(|error| Failure::system("cannot install signal handlers", error))?;
-        let mask = SigSet::thread_get_mask().map_err(|error| supervision_error(error.into()))?;
         let adopter = (process_table::adopt_orphans() && !children::any()).then(getpid);
         let ancestry = Ancestry { mark: Mark::generate(), adopter };
         let table = ProcessTable::open();
         let mut guard = Guard::new(ancestry);
         guard.start().map_err(guard_error)?;
-        Ok(Self { signals, ancestry, table, guard, mask })
+        Ok(Self { signals, ancestry, table, guard })
     }
 
     /// Prepares to run another command. A guard watches only one.
-    pub(crate) fn reset(&mut self) -> Result<(), Failure> {
+    pub(crate) fn reset(&mut self) {
         self.guard.dismiss();
         self.guard = Guard::new(self.ancestry);
         // Arming the guard tries again, and reports a failure.
         let _ = self.guard.start();
-        self.mask.thread_set_mask().map_err(|error| supervision_error(error.into()))
     }
 
     /// The signal stream, for use while no command is running.
@@ -76,26 +82,45 @@ impl Supervisor {
         &mut self.signals
     }
 
-    /// Runs the command. On error, none of its processes remain.
+    /// Runs the command, in its own process group unless `foreground` is set. On error, none of its processes remain.
     pub(crate) async fn run(
         &mut self,
         mut command: Command,
         lease: &CommandLease,
+        foreground: bool,
     ) -> Result<CommandOutcome, Failure> {
-        let Self { signals, ancestry, table, guard, .. } = self;
-        let terminal = Terminal::open();
+        let Self { signals, ancestry, table, guard } = self;
+        let mut terminal = Terminal::open();
+        let relay = terminal.as_ref().map(|_| Relay::start(&mut command, ancestry.mark));
+        let relay = relay.transpose().map_err(guard_error)?;
+        if !foreground {
+            command.process_group(0);
+            terminal.iter_mut().try_for_each(|it| it.lend_at_start(&mut command)).map_err(guard_error)?;
+        }
         guard.arm(&mut command, Deadline::after(|| lease.until_guard())).map_err(guard_error)?;
-        let main = MainProcess::spawn(command).map_err(|error| spawn_error(&error))?;
+        signals.set_idle(false);
+        let main = match MainProcess::spawn(command) {
+            Ok(main) => main,
+            Err(error) => {
+                drop(relay);
+                return_terminal(terminal.as_mut(), None, signals);
+                return Err(spawn_error(&error));
+            }
+        };
         let mut running = RunningCommand {
             descendants: Descendants::new(table, *ancestry, Some(main.id())),
             main,
-            terminal: terminal.filter(|terminal| terminal.block_sigttou().is_ok()),
+            foreground,
+            terminal,
+            relay,
             lease,
             signals,
             guard,
             stop: None,
             idle_since: None,
-            was_interrupted: false,
+            interrupt: None,
+            duplicate: None,
+            request: None,
             is_finished: false,
         };
         let result = running.wait().await.map(|code| code.filter(|&code| !running.was_killed_by_guard(code)));
@@ -114,7 +139,11 @@ impl Supervisor {
 struct RunningCommand<'a> {
     main: MainProcess,
     descendants: Descendants<'a>,
+    /// Whether the command shares the process group of `ticketing`.
+    foreground: bool,
     terminal: Option<Terminal>,
+    /// Runs as long as the first process, if there is a terminal.
+    relay: Option<Relay>,
     lease: &'a CommandLease,
     signals: &'a mut Signals,
     guard: &'a mut Guard,
@@ -122,8 +151,12 @@ struct RunningCommand<'a> {
     stop: Option<Stop>,
     /// The time since which only background jobs remain.
     idle_since: Option<Instant>,
-    /// Whether Ctrl-C killed the command while it had the terminal, so that no other process received it.
-    was_interrupted: bool,
+    /// The latest Ctrl-C, Ctrl-\ or hangup that the terminal has sent to the command's group.
+    interrupt: Option<Signal>,
+    /// With `foreground`, the same signal until this process has received it too.
+    duplicate: Option<Signal>,
+    /// The stop signal that the terminal has sent to the command's group, until it is handled.
+    request: Option<Signal>,
     /// Whether no process remains, which is final.
     is_finished: bool,
 }
@@ -131,11 +164,7 @@ struct RunningCommand<'a> {
 impl<'a> RunningCommand<'a> {
     /// Returns the command's exit code, or `None` once it must be terminated.
     async fn wait(&mut self) -> io::Result<Option<u8>> {
-        if let Some(terminal) = &mut self.terminal
-            && terminal.should_lend_immediately()
-        {
-            terminal.lend(self.main.id());
-        }
+        let mut next_scan = Instant::now() + POLL_INTERVAL;
         let mut has_exited = false;
         loop {
             // Read the lease first, so that a pause of this process cannot hide an exit that preceded the loss.
@@ -144,8 +173,12 @@ impl<'a> RunningCommand<'a> {
             if let Some(code) = self.main.reap() {
                 let is_first = !std::mem::replace(&mut has_exited, true);
                 if is_first {
-                    self.was_interrupted =
-                        code == INTERRUPTED && self.terminal.as_ref().is_some_and(Terminal::is_lent);
+                    self.poll_relay();
+                    self.relay = None;
+                    if code == 0 && !self.signals.is_stop_requested(0) {
+                        // What `su -c 'daemon &'` leaves must not depend on whether a scan has seen it.
+                        self.descendants.unfollow(&[]);
+                    }
                 }
                 // During a drain, an exit that is noticed after the loss may also have happened after it.
                 if self.is_empty() && (is_first || !left.is_zero() || self.idle_since.is_some()) {
@@ -162,21 +195,27 @@ impl<'a> RunningCommand<'a> {
                 }
                 // Ctrl-C must still reach the other groups.
                 if let (Some(terminal), None) = (&mut self.terminal, self.descendants.main_group()) {
-                    terminal.take_back();
+                    terminal.take_back(None);
                 }
             }
             if left.is_zero() {
                 return Ok(None);
             }
+            let now = Instant::now();
+            if cfg!(target_os = "linux") && now >= next_scan {
+                self.descendants().scan();
+                next_scan =
+                    now + (now.elapsed() * SCAN_INTERVAL_FACTOR).clamp(SCAN_INTERVAL.0, SCAN_INTERVAL.1);
+            }
             self.guard.extend(Deadline::after(|| self.lease.until_guard()));
-            self.guard.maintain(self.descendants.main_group());
+            self.guard.maintain(&self.descendants);
             // The guard stops the command before it kills it.
-            if let Some(signal) = self.main.stopped()?.filter(|_| !self.guard.has_fired()) {
-                self.command_stopped(signal);
+            if !self.foreground && !self.guard.has_fired() {
+                self.follow_job_control().await?;
             }
             tokio::select! {
-                signal = self.signals.next() => self.forward(signal),
-                () = self.lease.sleep(left.min(interval)) => {}
+                signal = self.signals.next() => self.forward(signal).await,
+                () = self.lease.sleep(self.lease.until_term().min(interval)) => {}
             }
         }
     }
@@ -199,8 +238,8 @@ impl<'a> RunningCommand<'a> {
     /// `npm start` exits on a request to stop, while the service behind it drains.
     fn is_draining(&mut self, code: u8) -> bool {
         if self.stop.is_none() {
-            if self.was_interrupted {
-                self.stop = Some(Stop::spread(self.descendants(), Signal::INT));
+            if let Some(signal) = self.interrupt {
+                self.spread(signal);
             } else if self.signals.is_hangup(code.into()) {
                 self.stop = Some(Stop::send(self.descendants(), Signal::HUP));
             }
@@ -212,13 +251,43 @@ impl<'a> RunningCommand<'a> {
     /// Whether the guard killed the command because the lease ran down while this process was stopped.
     fn was_killed_by_guard(&mut self, code: u8) -> bool {
         // During a drain, the code can be that of a wrapper that exited before the kill.
-        let is_stopping = self.signals.is_stop_requested(code.into()) || self.was_interrupted;
+        let is_stopping = self.signals.is_stop_requested(code.into());
         let is_drain_killed = is_stopping && self.main.has_killed_survivor();
         (is_drain_killed || code == exit::of_signal(Signal::KILL.as_raw())) && self.guard.has_fired()
     }
 
+    /// Handles the signals that the terminal has sent to the command's group.
+    fn poll_relay(&mut self) {
+        // At the prompt of `ticketing hold KEY -- bash`, Ctrl-Z must do nothing, and Ctrl-C must spare background jobs.
+        let is_whole_job = self.terminal.as_ref().is_some_and(Terminal::is_whole_job);
+        for signal in self.relay.as_ref().map(Relay::take).unwrap_or_default() {
+            if let Signal::TSTP | Signal::TTIN | Signal::TTOU = signal {
+                self.request = (signal != Signal::TSTP || !is_whole_job).then_some(signal);
+                continue;
+            }
+            self.signals.record(signal);
+            (self.interrupt, self.duplicate) = (Some(signal), self.foreground.then_some(signal));
+            if is_whole_job {
+                // Find the session of a `su` before that exits.
+                self.descendants().scan();
+            } else {
+                self.spread(signal);
+            }
+        }
+    }
+
+    /// Sends a terminal's signal to the processes that have not received it.
+    fn spread(&mut self, signal: Signal) {
+        let group = if self.foreground { getpgrp() } else { self.main.id() };
+        self.stop = Some(Stop::spread(self.descendants(), signal, group));
+    }
+
     /// Forwards a signal to the processes that it is meant for.
-    fn forward(&mut self, signal: Signal) {
+    async fn forward(&mut self, signal: Signal) {
+        self.poll_relay();
+        if self.duplicate.take_if(|duplicate| *duplicate == signal).is_some() {
+            return;
+        }
         let is_hangup = signal == Signal::HUP && self.terminal.as_ref().is_some_and(Terminal::is_hung_up);
         match signal {
             Signal::CHILD => {}
@@ -226,6 +295,7 @@ impl<'a> RunningCommand<'a> {
             Signal::TERM | Signal::INT | Signal::QUIT | Signal::HUP => {
                 self.stop = Some(Stop::send(self.descendants(), signal));
             }
+            Signal::TTIN | Signal::TTOU => self.yield_terminal().await,
             _ => self.forward_job_control(signal),
         }
     }
@@ -247,8 +317,8 @@ impl<'a> RunningCommand<'a> {
                 return;
             }
             self.descendants.prune();
-            if let (Some(terminal), Some(group)) = (&mut self.terminal, self.descendants.main_group()) {
-                terminal.lend_again(group);
+            if let Some(terminal) = &mut self.terminal {
+                terminal.lend(self.descendants.main_group());
             }
         }
         self.descendants.signal_main(signal);
@@ -256,7 +326,7 @@ impl<'a> RunningCommand<'a> {
             && let Some(terminal) = &mut self.terminal
             && terminal.has_job_control()
         {
-            terminal.take_back();
+            terminal.take_back(Some(self.main.id()));
             // The shell continues this process, which then continues the command. A shell that
             // waits for another process of the job, such as a script, may already have sent
             // SIGCONT.
@@ -268,32 +338,80 @@ impl<'a> RunningCommand<'a> {
         }
     }
 
-    /// Handles a stop of the command that this process did not cause.
-    fn command_stopped(&mut self, signal: Signal) {
-        // Without a terminal, the sender of the signal must continue the command. The lease still expires.
-        let Some(terminal) = &mut self.terminal else { return };
-        let needs_terminal = [Signal::TTIN, Signal::TTOU].contains(&signal);
-        if needs_terminal && terminal.lend(self.main.id()) {
-            self.descendants.signal_main(Signal::CONT);
-        } else if terminal.has_job_control() && (needs_terminal || terminal.is_lent()) {
-            // Ctrl-Z in the command, or a background command that needs the terminal: stop the
-            // whole job. This process stops in its own SIGTSTP handler.
-            terminal.take_back();
-            let _ = kill_current_process_group(Signal::TSTP);
-        } else if terminal.is_lent() {
+    /// Gives the command the terminal if it needs it, and handles a stop that this process did not cause.
+    async fn follow_job_control(&mut self) -> io::Result<()> {
+        // Without a terminal, the sender of a stop signal must continue the command.
+        let stopped = self.main.stopped()?.filter(|_| !self.guard.has_fired());
+        if stopped.is_some() {
+            self.poll_relay();
+        }
+        let Some(terminal) = &mut self.terminal else { return Ok(()) };
+        match self.request.take().or(stopped) {
+            Some(signal @ (Signal::TTIN | Signal::TTOU)) => {
+                terminal.is_wanted = true;
+                self.lease.sleep(SETTLE.min(self.lease.until_term())).await;
+                if claim(terminal, &mut self.descendants, self.main.id()) {
+                    self.descendants.signal_main(Signal::CONT);
+                } else if terminal.has_job_control() {
+                    // The job is in the background. Its shell or an enclosing `ticketing` continues it.
+                    relay::pass_on(signal);
+                }
+            }
+            Some(_) if terminal.is_lent && terminal.has_job_control() => {
+                if stopped.is_none() {
+                    // A full-screen program restores the terminal before it stops.
+                    self.lease.sleep(SETTLE.min(self.lease.until_term())).await;
+                }
+                // Ctrl-Z in the command stops the whole job. This process stops in its own SIGTSTP handler.
+                terminal.take_back(Some(self.main.id()));
+                let _ = kill_current_process_group(Signal::TSTP);
+            }
             // No shell could continue the command later.
-            self.descendants.signal_main(Signal::CONT);
+            Some(_) if terminal.is_lent => self.descendants.signal_main(Signal::CONT),
+            // No signal reports that `fg` has moved a running job to the foreground.
+            _ if !self.signals.is_stop_pending() => terminal.lend(self.descendants.main_group()),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Handles the stop of this job after one of its processes, such as a pager, has used the terminal.
+    async fn yield_terminal(&mut self) {
+        let Some(terminal) = &mut self.terminal else { return };
+        let was_lent = terminal.is_lent;
+        if was_lent {
+            terminal.is_wanted = false;
+            self.lease.sleep(SETTLE.min(self.lease.until_term())).await;
+        }
+        if !self.signals.is_stop_pending() {
+            return;
+        }
+        if claim(terminal, &mut self.descendants, terminal.job) {
+            let _ = kill_current_process_group(Signal::CONT);
+        } else if was_lent {
+            output::note(
+                "warning: the caller was stopped for using the command's terminal; run fg, or use --foreground",
+            );
+        } else {
+            self.forward_job_control(Signal::TSTP);
         }
     }
 
     /// Terminates the remaining processes so that the lock can be released.
     async fn clean_up(mut self, result: io::Result<Option<u8>>) -> Result<CommandOutcome, Failure> {
+        self.relay = None;
         // The guard's deadline is no longer extended, so a renewal must not postpone the kill either.
         let (started, limit) = (Instant::now(), self.lease.until_kill());
         let lease = self.lease;
         let must_kill = || started.elapsed() >= limit || lease.until_kill().is_zero();
         let is_empty = match result {
             Ok(Some(_)) => {
+                if !self.is_empty() && !must_kill() {
+                    let jobs = self.descendants().scan();
+                    warn("terminating background processes that the command did not wait for", &jobs, |it| {
+                        Some(it.pid)
+                    });
+                }
                 let idle_since = self.idle_since.unwrap_or(started);
                 let must_kill = || idle_since.elapsed() >= lease.grace_period() || must_kill();
                 self.terminate(Signal::TERM, must_kill).await
@@ -305,17 +423,19 @@ impl<'a> RunningCommand<'a> {
             }
             Err(_) => self.kill().await,
         };
-        if let Some(terminal) = &mut self.terminal {
-            terminal.take_back();
-            if self.was_interrupted && matches!(result, Ok(Some(_))) {
-                // Forward Ctrl-C to the enclosing script or pipeline.
-                signals::record_interrupt();
-                let _ = kill_current_process_group(Signal::INT);
-            }
-            // A command that exits normally is responsible for the terminal modes that it leaves.
-            if !matches!(result, Ok(Some(code)) if code < 128) {
-                terminal.restore_modes();
-            }
+        if !matches!(result, Ok(Some(code)) if !self.signals.is_stop_requested(code.into())) {
+            warn("detached sessions continue without the lock", &self.descendants().detached(), |it| {
+                it.session
+            });
+        }
+        return_terminal(self.terminal.as_mut(), Some(self.main.id()), self.signals);
+        // A command that exits normally is responsible for the terminal modes that it leaves.
+        if !matches!(result, Ok(Some(code)) if code < 128) {
+            self.terminal.iter().for_each(Terminal::restore_modes);
+        }
+        // Not earlier: if a script exits, its shell takes the terminal from a command that is still cleaning up.
+        if let Some(signal) = self.interrupt.filter(|_| !self.foreground) {
+            relay::pass_on(signal);
         }
         match result {
             _ if !is_empty => Ok(CommandOutcome::Alive),
@@ -336,13 +456,11 @@ impl<'a> RunningCommand<'a> {
             return self.kill().await;
         }
         Stop::send(self.descendants(), signal);
-        // A stopped process handles the signal only after it is continued.
-        self.descendants.signal_main(Signal::CONT);
         while !self.is_empty() {
             if must_kill() {
                 return self.kill().await;
             }
-            self.guard.maintain(self.descendants.main_group());
+            self.guard.maintain(&self.descendants);
             tokio::time::sleep(EXIT_POLL_INTERVAL).await;
         }
         true
@@ -360,6 +478,41 @@ impl<'a> RunningCommand<'a> {
                 return is_empty;
             }
         }
+    }
+}
+
+/// Moves `group` to the foreground, unless the terminal belongs to another job. Returns whether it did.
+fn claim(terminal: &mut Terminal, descendants: &mut Descendants, group: Pid) -> bool {
+    let mut is_moved = false;
+    // Another `ticketing` of this job can move the terminal during the check.
+    for _ in 0..3 {
+        let owner = terminal.foreground().filter(|&owner| descendants.is_part_of(terminal.job, owner));
+        is_moved = owner.is_some_and(|owner| terminal.transfer(owner, group));
+        if is_moved {
+            break;
+        }
+    }
+    terminal.is_lent = is_moved && group != terminal.job;
+    is_moved
+}
+
+/// Takes the terminal back from a finished command, and continues a pager that has just been stopped for using it.
+fn return_terminal(terminal: Option<&mut Terminal>, group: Option<Pid>, signals: &Signals) {
+    if terminal.is_some_and(|terminal| terminal.take_back(group)) && signals.is_stop_pending() {
+        let _ = kill_current_process_group(Signal::CONT);
+    }
+    signals.set_idle(true);
+}
+
+/// Names the processes in a warning, if there are any.
+fn warn(message: &str, processes: &[Process], id: impl Fn(&Process) -> Option<Pid>) {
+    let describe = |it: &Process| {
+        format!("{} ({})", Pid::as_raw(id(it)), process_table::name(it.pid).unwrap_or_default())
+    };
+    let names: Vec<_> = processes.iter().take(MAX_NAMED).map(describe).collect();
+    if !names.is_empty() {
+        let rest = if processes.len() > MAX_NAMED { " and others" } else { "" };
+        output::note(&format!("warning: {message}: {}{rest}", names.join(", ")));
     }
 }
 

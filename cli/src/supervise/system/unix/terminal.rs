@@ -1,19 +1,18 @@
 //! The controlling terminal and its foreground process group.
 //!
-//! The command runs in its own process group, so that it can be terminated as a whole.
-//! The kernel stops a background group that reads from the terminal, so an interactive
-//! command must be moved to the foreground. Ctrl-C and Ctrl-Z then reach only the
-//! command, not a script or pipeline that encloses `ticketing`. The terminal is
-//! therefore lent immediately only if there is no enclosing script or pipeline, and
-//! otherwise when the command first accesses it.
+//! The command runs in its own process group, so that its `kill 0` spares the caller. Only one group can be in the
+//! foreground. A command whose stdin is the terminal starts there, because programs such as Ansible skip their
+//! prompts in the background. After that, the terminal goes to the group that the kernel stops for using it.
 
 use std::fs::File;
 use std::io::{self, IsTerminal as _};
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
 
-use nix::sys::signal::{SigSet, Signal as MaskedSignal};
+use nix::sys::signal::{SIGTTOU, SigSet, SigmaskHow};
 use rustix::io::Errno;
-use rustix::process::{Pid, getpgid, getpgrp, getpid, getsid};
-use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetpgrp, tcsetattr, tcsetpgrp};
+use rustix::process::{Pid, getpgid, getpgrp, getpid, getsid, test_kill_process_group};
+use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetpgrp, tcsetattr, tcsetpgrp};
 
 /// The controlling terminal.
 #[derive(Debug)]
@@ -21,10 +20,11 @@ pub(crate) struct Terminal {
     tty: File,
     modes: Option<Termios>,
     /// This process's own group.
-    job: Pid,
-    lent: bool,
+    pub(crate) job: Pid,
+    /// Whether the command has received the terminal. A shell or another `ticketing` may have taken it since.
+    pub(crate) is_lent: bool,
     /// Whether the command should get the terminal whenever this job is in the foreground.
-    wanted: bool,
+    pub(crate) is_wanted: bool,
 }
 
 impl Terminal {
@@ -32,43 +32,54 @@ impl Terminal {
     pub(crate) fn open() -> Option<Self> {
         let tty = File::options().read(true).write(true).open("/dev/tty").ok()?;
         let modes = tcgetattr(&tty).ok();
-        Some(Self { tty, modes, job: getpgrp(), lent: false, wanted: false })
+        Some(Self { tty, modes, job: getpgrp(), is_lent: false, is_wanted: false })
     }
 
-    /// Blocks SIGTTOU, so that terminal calls from the background cannot stop this process while it
-    /// monitors the lease. Call this after spawning the command, which would inherit the mask.
-    pub(crate) fn block_sigttou(&self) -> io::Result<()> {
-        let mut mask = SigSet::empty();
-        mask.add(MaskedSignal::SIGTTOU);
-        Ok(mask.thread_block()?)
+    /// Whether an interactive shell started `ticketing` directly, outside any script or pipeline.
+    pub(crate) fn is_whole_job(&self) -> bool {
+        self.job == getpid() && io::stdout().is_terminal() && io::stderr().is_terminal()
     }
 
-    /// Whether the command should get the terminal immediately: an interactive shell started
-    /// `ticketing` directly, outside any script or pipeline.
-    pub(crate) fn should_lend_immediately(&self) -> bool {
-        self.job == getpid()
-            && io::stdin().is_terminal()
-            && io::stdout().is_terminal()
-            && io::stderr().is_terminal()
-    }
-
-    /// Moves `group` to the foreground if this job is there. Returns whether `group` is now in the
-    /// foreground.
-    pub(crate) fn lend(&mut self, group: Pid) -> bool {
-        self.wanted = true;
-        let foreground = tcgetpgrp(&self.tty).ok();
-        if foreground == Some(self.job) {
-            self.lent = tcsetpgrp(&self.tty, group).is_ok();
-            return self.lent;
+    /// Lets a command whose stdin is the terminal move to the foreground before it executes.
+    #[allow(unsafe_code, reason = "runs code between fork and exec")]
+    pub(crate) fn lend_at_start(&mut self, command: &mut Command) -> io::Result<()> {
+        // Raw mode shows that another program, such as a pager, is reading the terminal.
+        let is_free = self.modes.as_ref().is_some_and(|modes| modes.local_modes.contains(LocalModes::ICANON));
+        self.is_wanted = tcgetpgrp(io::stdin()).is_ok() && (is_free || self.is_whole_job());
+        self.is_lent = self.is_wanted && self.foreground() == Some(self.job);
+        if self.is_lent {
+            let this = Self { tty: self.tty.try_clone()?, modes: None, ..*self };
+            let take = move || {
+                this.transfer(this.job, getpid());
+                Ok(())
+            };
+            // SAFETY: the closure makes only async-signal-safe calls and does not allocate.
+            unsafe { command.pre_exec(take) };
         }
-        foreground == Some(group)
+        Ok(())
     }
 
-    /// Returns the terminal to the command after the job is continued, if the command had it before.
-    pub(crate) fn lend_again(&mut self, group: Pid) {
-        if self.wanted {
-            self.lend(group);
-        }
+    pub(crate) fn foreground(&self) -> Option<Pid> {
+        tcgetpgrp(&self.tty).ok()
+    }
+
+    /// Moves group `to` to the foreground if group `from` is there. Returns whether it did. Async-signal-safe.
+    pub(crate) fn transfer(&self, from: Pid, to: Pid) -> bool {
+        without_sigttou(|| self.foreground() == Some(from) && tcsetpgrp(&self.tty, to).is_ok())
+    }
+
+    /// Moves the command's group to the foreground if it wants the terminal and this job is there.
+    pub(crate) fn lend(&mut self, group: Option<Pid>) {
+        self.is_lent |= self.is_wanted && group.is_some_and(|group| self.transfer(self.job, group));
+    }
+
+    /// Takes the terminal back from the command's group or an empty one, but never from a shell that has taken it
+    /// after the enclosing script exited. Returns whether it did.
+    pub(crate) fn take_back(&mut self, group: Option<Pid>) -> bool {
+        let is_ours =
+            |owner: &Pid| Some(*owner) == group || test_kill_process_group(*owner) == Err(Errno::SRCH);
+        std::mem::take(&mut self.is_lent)
+            && self.foreground().filter(is_ours).is_some_and(|owner| self.transfer(owner, self.job))
     }
 
     /// Whether the terminal has been closed, or the leader of its session has exited.
@@ -76,24 +87,12 @@ impl Terminal {
         matches!(tcgetpgrp(&self.tty), Err(Errno::IO | Errno::NOTTY | Errno::NXIO | Errno::BADF))
     }
 
-    pub(crate) const fn is_lent(&self) -> bool {
-        self.lent
-    }
-
-    /// Moves this job back to the foreground if the terminal was lent.
-    pub(crate) fn take_back(&mut self) {
-        if std::mem::take(&mut self.lent) {
-            // Fails only if the terminal has been closed.
-            let _ = tcsetpgrp(&self.tty, self.job);
-        }
-    }
-
     /// Restores the initial terminal modes, after a command was killed before it could do so.
     pub(crate) fn restore_modes(&self) {
         if let Some(modes) = &self.modes
             && tcgetpgrp(&self.tty) == Ok(self.job)
         {
-            let _ = tcsetattr(&self.tty, OptionalActions::Now, modes);
+            without_sigttou(|| tcsetattr(&self.tty, OptionalActions::Now, modes).is_ok());
         }
     }
 
@@ -103,4 +102,12 @@ impl Terminal {
             .and_then(|leader| getpgid(Some(leader)))
             .is_ok_and(|group_of_leader| group_of_leader != self.job)
     }
+}
+
+/// Makes a terminal call that would stop this job if it were in the background.
+fn without_sigttou(call: impl FnOnce() -> bool) -> bool {
+    let Ok(mask) = SigSet::from(SIGTTOU).thread_swap_mask(SigmaskHow::SIG_BLOCK) else { return false };
+    let result = call();
+    let _ = mask.thread_set_mask();
+    result
 }

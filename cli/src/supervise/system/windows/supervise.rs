@@ -45,11 +45,6 @@ impl Supervisor {
         Ok(Self { signals, guard: Guard::start().map_err(guard_error)? })
     }
 
-    /// Prepares to run another command. Each has its own job, so no state remains.
-    pub(crate) const fn reset(&mut self) -> Result<(), Failure> {
-        Ok(())
-    }
-
     /// The event stream, for use while no command is running.
     pub(crate) fn signals(&mut self) -> &mut Signals {
         &mut self.signals
@@ -60,6 +55,7 @@ impl Supervisor {
         &mut self,
         command: Command,
         lease: &CommandLease,
+        _foreground: bool,
     ) -> Result<CommandOutcome, Failure> {
         let deadline = Deadline::after(|| lease.until_guard());
         if lease.until_term().is_zero() {
@@ -77,7 +73,6 @@ impl Supervisor {
             }
         };
         let status = self.wait(&mut *job, lease).await;
-        // The kill comes first, because a full pipe or a selection in the console blocks a write to stderr.
         if job.start_kill().is_err() {
             return Ok(CommandOutcome::Alive);
         }

@@ -17,6 +17,7 @@ use crate::supervise::system::unix::process_table::process::{Mark, Process};
 
 /// Field numbers of `/proc/PID/stat`, as in proc(5).
 const PARENT: usize = 4;
+const TERMINAL: usize = 7;
 const START_TIME: usize = 22;
 const IGNORED_SIGNALS: usize = 33;
 
@@ -35,8 +36,8 @@ impl ProcessTable {
         Self(file.and_then(|file| Dir::new(file).ok()))
     }
 
-    /// The processes of this session.
-    pub(crate) fn scan(&mut self) -> Vec<Process> {
+    /// The processes that `select` accepts by their ID, group and session.
+    pub(crate) fn scan(&mut self, select: impl Fn(&Process) -> bool) -> Vec<Process> {
         if self.0.is_none() {
             *self = Self::open();
         }
@@ -45,15 +46,16 @@ impl ProcessTable {
         let pids = directory
             .map_while(Result::ok)
             .filter_map(|entry| Pid::from_raw(entry.file_name().to_str().ok()?.parse().ok()?));
-        pids.filter_map(Process::in_session).map(describe).collect()
+        pids.filter_map(Process::of).filter(select).map(describe).collect()
     }
 }
 
 fn describe(process: Process) -> Process {
     let pid = process.pid;
     let mark = read_mark(pid);
-    if let Some([parent, ignored]) = read_stat(pid, [PARENT, IGNORED_SIGNALS]) {
-        return Process { parent: parent.try_into().ok().and_then(Pid::from_raw), mark, ignored, ..process };
+    if let Some([parent, terminal, ignored]) = read_stat(pid, [PARENT, TERMINAL, IGNORED_SIGNALS]) {
+        let parent = parent.try_into().ok().and_then(Pid::from_raw);
+        return Process { parent, has_terminal: terminal != 0, mark, ignored, ..process };
     }
     let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
     Process { parent: waitid(WaitId::Pid(pid), options).is_ok().then(getpid), mark, ..process }
@@ -73,6 +75,24 @@ fn read_stat<const N: usize>(pid: Pid, numbers: [usize; N]) -> Option<[u64; N]> 
 /// The time at which the process started, which distinguishes it from others with the same PID.
 pub(crate) fn start_time(pid: Pid) -> Option<u64> {
     IS_PROC_USABLE.then(|| read_stat(pid, [START_TIME]))?.map(|[ticks]| ticks)
+}
+
+/// The real and the effective user ID.
+pub(crate) fn users(pid: Pid) -> Option<(i64, i64)> {
+    let line = read_status(pid, "Uid:")?;
+    let mut ids = line.split_whitespace().map(|id| id.parse().ok());
+    ids.next()?.zip(ids.next()?)
+}
+
+pub(crate) fn name(pid: Pid) -> Option<String> {
+    read_status(pid, "Name:")
+}
+
+fn read_status(pid: Pid, field: &str) -> Option<String> {
+    let status = fs::read(format!("/proc/{}/status", pid.as_raw_pid())).ok()?;
+    String::from_utf8_lossy(&status)
+        .lines()
+        .find_map(|line| Some(line.strip_prefix(field)?.trim().to_owned()))
 }
 
 /// Marks this process and its future descendants. Async-signal-safe.

@@ -1,4 +1,4 @@
-//! Lists the processes of this session. A process leaves it only by calling `setsid`.
+//! Lists the processes of this host.
 
 #[cfg(target_os = "linux")]
 mod linux;
@@ -7,7 +7,7 @@ mod portable;
 mod process;
 
 #[cfg(target_os = "linux")]
-pub(crate) use linux::{ProcessTable, adopt_orphans, has_orphans, set_mark, start_time};
+pub(crate) use linux::{ProcessTable, adopt_orphans, has_orphans, name, set_mark, start_time, users};
 #[cfg(not(target_os = "linux"))]
-pub(crate) use portable::{ProcessTable, adopt_orphans, has_orphans, set_mark, start_time};
+pub(crate) use portable::{ProcessTable, adopt_orphans, has_orphans, name, set_mark, start_time, users};
 pub(crate) use process::{Mark, Process, exists};

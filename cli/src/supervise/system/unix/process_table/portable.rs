@@ -14,19 +14,32 @@ impl ProcessTable {
         Self
     }
 
-    /// The processes of this session, or none if `ps` fails.
-    pub(crate) fn scan(&mut self) -> Vec<Process> {
-        let mut ps = Command::new("/bin/ps");
-        let Ok(output) = ps.args(["-A", "-o", "pid=", "-o", "ppid="]).stdin(Stdio::null()).output() else {
-            return Vec::new();
-        };
-        String::from_utf8_lossy(&output.stdout).lines().filter_map(parse_line).collect()
+    /// The processes that `select` accepts, or none if `ps` fails.
+    pub(crate) fn scan(&mut self, select: impl Fn(&Process) -> bool) -> Vec<Process> {
+        let table = ps(&["-A", "-o", "pid=", "-o", "ppid="]).unwrap_or_default();
+        table.lines().filter_map(parse_line).filter(select).collect()
     }
+}
+
+fn ps(arguments: &[&str]) -> Option<String> {
+    let output = Command::new("/bin/ps").args(arguments).stdin(Stdio::null()).output().ok()?;
+    Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
+
+/// The real and the effective user ID.
+pub(crate) fn users(pid: Pid) -> Option<(i64, i64)> {
+    let line = ps(&["-o", "ruid=", "-o", "uid=", "-p", &pid.as_raw_pid().to_string()])?;
+    let mut ids = line.split_whitespace().map(|id| id.parse().ok());
+    ids.next()?.zip(ids.next()?)
+}
+
+pub(crate) fn name(pid: Pid) -> Option<String> {
+    ps(&["-o", "comm=", "-p", &pid.as_raw_pid().to_string()])
 }
 
 fn parse_line(line: &str) -> Option<Process> {
     let mut pids = line.split_whitespace().map(|word| Pid::from_raw(word.parse().ok()?));
-    let process = Process::in_session(pids.next()??)?;
+    let process = Process::of(pids.next()??)?;
     // The dispositions are unknown. If a background job were assumed to handle SIGINT, a drain would never end.
     Some(Process { parent: pids.next()?, ignored: u64::MAX, ..process })
 }

@@ -6,11 +6,14 @@ use nix::errno::Errno;
 use nix::unistd;
 use rustix::process::{Pid, Signal, kill_process};
 
-/// A process or zombie in this session.
+/// A process or zombie.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Process {
     pub(crate) pid: Pid,
     pub(crate) group: Pid,
+    /// `None` if the leader is in another PID namespace.
+    pub(crate) session: Option<Pid>,
+    pub(crate) has_terminal: bool,
     pub(crate) parent: Option<Pid>,
     pub(crate) mark: Option<Mark>,
     /// The mask of the signals that the process is known to ignore.
@@ -18,21 +21,20 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// Returns `None` unless the process is in this session. This needs no descriptor.
+    /// The group and session of a process. This needs no descriptor.
     ///
     /// It uses nix because rustix cannot represent ID 0, which stands for another PID namespace.
-    pub(super) fn in_session(pid: Pid) -> Option<Self> {
+    pub(crate) fn of(pid: Pid) -> Option<Self> {
         let id = Some(unistd::Pid::from_raw(pid.as_raw_pid()));
-        if unistd::getsid(id).ok()? != unistd::getsid(None).ok()? {
-            return None;
-        }
-        let group = Pid::from_raw(unistd::getpgid(id).ok()?.as_raw())?;
-        Some(Self { pid, group, parent: None, mark: None, ignored: 0 })
+        let session = Pid::from_raw(unistd::getsid(id).ok()?.as_raw());
+        // Group 1, which is never signaled as a whole, stands in for a group of another namespace.
+        let group = Pid::from_raw(unistd::getpgid(id).ok()?.as_raw()).unwrap_or(Pid::INIT);
+        Some(Self { pid, group, session, has_terminal: false, parent: None, mark: None, ignored: 0 })
     }
 
     /// Whether the PID is still in the same session and group, which a process that reused it is not.
     pub(crate) fn is_current(&self) -> bool {
-        Self::in_session(self.pid).is_some_and(|now| now.group == self.group)
+        Self::of(self.pid).is_some_and(|now| (now.session, now.group) == (self.session, self.group))
     }
 
     /// Sends a signal to this process only.
