@@ -1,6 +1,7 @@
 package bank;
 
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatCode;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.awaitility.Awaitility.await;
 
@@ -107,6 +108,32 @@ class DefaultProjectTest {
         gate.release();
         requests.forEach(CompletableFuture::join);
         assertThat(find().balance).isEqualTo(2 * REQUESTS);
+    }
+
+    @Test
+    void aHoldWarnsOnceInATransactionOrAfterAQuery() {
+        Runnable hold =
+                () -> assertThatCode(() -> other.hold(key, ticket -> null)).doesNotThrowAnyException();
+        try (Warnings warnings = new Warnings(TicketBroker.class)) {
+            request(hold);
+            assertThat(warnings.messages()).isEmpty();
+            for (int i = 0; i < 2; i++) {
+                request(() -> bank.inTransaction(hold));
+                request(() -> {
+                    find();
+                    hold.run();
+                });
+            }
+            request(() -> {
+                accounts.count();
+                assertThatCode(() -> other.tryHold(key, ticket -> null)).doesNotThrowAnyException();
+            });
+            assertThat(warnings.messages())
+                    .satisfiesExactly(
+                            it -> assertThat(it).contains("inside a transaction", "@Locked"),
+                            it -> assertThat(it).contains("open-in-view=false"),
+                            it -> assertThat(it).contains("open-in-view=false"));
+        }
     }
 
     @Test

@@ -2,6 +2,7 @@ package io.github.ticketinglock;
 
 import static java.util.Objects.requireNonNull;
 
+import io.github.ticketinglock.internal.GuardListener;
 import java.nio.charset.StandardCharsets;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
@@ -86,6 +87,10 @@ public final class Fencing {
             switch (step.text()) {
                 case "accept" -> {
                     SpringGuards.record(connection, fence, claims);
+                    GuardListener listener = GuardListener.CURRENT.get();
+                    if (listener != null) {
+                        listener.onAccepted(claims);
+                    }
                     return;
                 }
                 case "execute" -> {

@@ -3,6 +3,7 @@ package io.github.ticketinglock;
 import static java.util.Objects.requireNonNull;
 
 import io.github.ticketinglock.internal.DeferredResults;
+import io.github.ticketinglock.internal.TrackedBlock;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
@@ -91,14 +92,18 @@ public final class Locks {
     public static <T extends @Nullable Object, E extends Exception> T withLock(
             TicketBroker broker, String key, AcquireOptions options, Block<T, E> block) throws E, InterruptedException {
         requireNonNull(block, "block");
-        return run(requireNonNull(broker, "broker").acquire(key, options), block);
+        try (TrackedBlock tracked = new TrackedBlock(requireNonNull(broker, "broker"))) {
+            return run(tracked.start(broker.acquire(key, options)), block);
+        }
     }
 
     /** Like {@code withLock}, but skips the block instead of queueing. The timeout of a nested lock is still thrown. */
     public static <T extends @Nullable Object, E extends Exception> Attempt<T> tryWithLock(
             TicketBroker broker, String key, AcquireOptions options, Block<T, E> block) throws E {
         requireNonNull(block, "block");
-        return attempt(requireNonNull(broker, "broker").tryAcquire(key, options), block);
+        try (TrackedBlock tracked = new TrackedBlock(requireNonNull(broker, "broker"))) {
+            return attempt(broker.tryAcquire(key, options).map(tracked::start), block);
+        }
     }
 
     /**

@@ -3,6 +3,7 @@ package io.github.ticketinglock;
 import static java.util.Objects.requireNonNull;
 
 import io.github.ticketinglock.TicketException.Kind;
+import io.github.ticketinglock.internal.TrackedBlock;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Arrays;
@@ -112,6 +113,9 @@ public final class TicketBroker implements AutoCloseable {
      * <p>The lock is not reentrant, and the block cannot release or detach it. The block's own exception passes through,
      * after a {@linkplain Ticket#requestStop stop request}. A failed release is only logged, unless it reveals a loss.
      *
+     * <p>Inside a Spring transaction, or with a bound {@code EntityManager} that is in use, the lock cannot prevent lost
+     * updates. Each such call site logs one warning.
+     *
      * @param options optional; an option that is set in several of them has the last value
      * @throws TicketException {@code NOT_HELD} with a {@linkplain TicketException#lossReason reason} if the lock was
      *     lost, although the work may have committed. Before the block starts: {@code UNSUPPORTED} by a server without
@@ -122,8 +126,9 @@ public final class TicketBroker implements AutoCloseable {
      */
     public <T extends @Nullable Object, E extends Exception> T hold(
             String key, Locks.Block<T, E> block, AcquireOptions... options) throws E, InterruptedException {
-        requireNonNull(block, "block");
-        return Locks.run(acquire(key, AcquireOptions.forHold(false, options)), block);
+        try (TrackedBlock tracked = beginHold(block)) {
+            return Locks.run(tracked.start(acquire(key, AcquireOptions.forHold(false, options))), block);
+        }
     }
 
     /**
@@ -133,20 +138,20 @@ public final class TicketBroker implements AutoCloseable {
      */
     public <T extends @Nullable Object, E extends Exception> Locks.Attempt<T> tryHold(
             String key, Locks.Block<T, E> block, AcquireOptions... options) throws E, InterruptedException {
-        requireNonNull(block, "block");
-        return Locks.attempt(
-                optionalCall("acquire", key, AcquireOptions.forHold(true, options))
-                        .await(),
-                block);
+        try (TrackedBlock tracked = beginHold(block)) {
+            Call<Optional<Ticket>> acquire = optionalCall("acquire", key, AcquireOptions.forHold(true, options));
+            return Locks.attempt(acquire.await().map(tracked::start), block);
+        }
     }
 
     /** Like {@link #hold}, for the locks of {@link #acquireAll}. The loss of any of them fails the call. */
     public <T extends @Nullable Object, E extends Exception> T holdAll(
             Collection<String> keys, Locks.MultiBlock<T, E> block, AcquireOptions... options)
             throws E, InterruptedException {
-        requireNonNull(block, "block");
-        Tickets tickets = acquireAll(keys, AcquireOptions.forHold(false, options));
-        return Locks.run(tickets, block.getClass(), () -> block.run(tickets));
+        try (TrackedBlock tracked = beginHold(block)) {
+            Tickets tickets = tracked.start(acquireAll(keys, AcquireOptions.forHold(false, options)));
+            return Locks.run(tickets, block.getClass(), () -> block.run(tickets));
+        }
     }
 
     /** Acquires a lock with the {@linkplain AcquireOptions#defaults default options}. */
@@ -386,6 +391,11 @@ public final class TicketBroker implements AutoCloseable {
     /** The asynchronous form of {@link #close}. */
     public CompletableFuture<@Nullable Void> closeAsync() {
         return closeCall().submit();
+    }
+
+    private TrackedBlock beginHold(Object block) {
+        SpringHolds.check(requireNonNull(block, "block").getClass());
+        return new TrackedBlock(this);
     }
 
     /** An acquire whose result is empty if the wait elapses. */

@@ -1,22 +1,29 @@
 package io.github.ticketinglock.spring;
 
 import io.github.ticketinglock.TicketBroker;
+import io.github.ticketinglock.internal.TrackedBlock;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import org.springframework.beans.factory.DisposableBean;
 import org.springframework.beans.factory.support.MergedBeanDefinitionPostProcessor;
 import org.springframework.beans.factory.support.RootBeanDefinition;
+import org.springframework.context.SmartLifecycle;
 import org.springframework.core.PriorityOrdered;
+import org.springframework.scheduling.concurrent.ExecutorConfigurationSupport;
 
 /**
  * Closes the client beans after all other beans, any of which may wait for work that holds a lock.
  *
  * <p>A scheduler has no declared dependency on the client, so Spring could close the client first. Beans are destroyed
  * in reverse order of creation, and this post-processor is created before every ordinary bean.
+ *
+ * <p>The database is closed by then, so running blocks get their stop request earlier, when the executors stop.
  */
-final class ClientCloser implements MergedBeanDefinitionPostProcessor, PriorityOrdered, DisposableBean {
+final class ClientCloser implements MergedBeanDefinitionPostProcessor, PriorityOrdered, SmartLifecycle, DisposableBean {
     private final Set<String> names = ConcurrentHashMap.newKeySet();
     private final Set<TicketBroker> clients = ConcurrentHashMap.newKeySet();
+    private volatile boolean isRunning;
 
     @Override
     public void postProcessMergedBeanDefinition(RootBeanDefinition definition, Class<?> type, String name) {
@@ -31,12 +38,42 @@ final class ClientCloser implements MergedBeanDefinitionPostProcessor, PriorityO
     public Object postProcessAfterInitialization(Object bean, String name) {
         if (bean instanceof TicketBroker client && names.contains(name)) {
             clients.add(client);
+            TrackedBlock.track(client);
         }
         return bean;
     }
 
     @Override
+    public void start() {
+        isRunning = true;
+    }
+
+    @Override
+    public boolean isRunning() {
+        return isRunning;
+    }
+
+    /** After the web server has drained its requests, and within the same timeout as the executors. */
+    @Override
+    public int getPhase() {
+        return ExecutorConfigurationSupport.DEFAULT_PHASE;
+    }
+
+    @Override
+    public void stop() {
+        stop(() -> {});
+    }
+
+    @Override
+    public void stop(Runnable onStopped) {
+        isRunning = false;
+        CompletableFuture.allOf(clients.stream().map(TrackedBlock::stopAll).toArray(CompletableFuture<?>[]::new))
+                .thenRun(onStopped);
+    }
+
+    @Override
     public void destroy() {
+        clients.forEach(TrackedBlock::untrack);
         // The clients drain concurrently, so that their timeouts do not add up.
         clients.forEach(TicketBroker::closeAsync);
         clients.forEach(TicketBroker::close);

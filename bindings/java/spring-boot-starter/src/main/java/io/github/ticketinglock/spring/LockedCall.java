@@ -3,11 +3,16 @@ package io.github.ticketinglock.spring;
 import static java.util.Objects.requireNonNull;
 
 import io.github.ticketinglock.FencedLock;
+import io.github.ticketinglock.Grant;
 import io.github.ticketinglock.Ticket;
 import io.github.ticketinglock.TicketBroker;
 import io.github.ticketinglock.TicketException;
 import io.github.ticketinglock.TicketException.Kind;
+import io.github.ticketinglock.internal.GuardListener;
+import io.github.ticketinglock.internal.TrackedBlock;
 import java.lang.System.Logger.Level;
+import java.util.ArrayList;
+import java.util.Collections;
 import java.util.List;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.ExecutionException;
@@ -21,13 +26,12 @@ import org.springframework.util.ClassUtils;
  * One call of a {@link Locked} method, on one thread. {@link #run} is the advice outside the method's own transaction,
  * and {@link #start} is the advice inside it.
  */
-final class LockedCall {
+final class LockedCall implements GuardListener {
     static final boolean HAS_TRANSACTIONS = isPresent("org.springframework.transaction.TransactionManager");
     private static final boolean HAS_JPA =
             isPresent("org.springframework.orm.jpa.EntityManagerHolder") && isPresent("jakarta.persistence.Entity");
-    private static final ThreadLocal<@Nullable LockedCall> CURRENT = new ThreadLocal<>();
 
-    private final @Nullable LockedCall outer = CURRENT.get();
+    private final @Nullable LockedCall outer = current();
     private final long calledAt = System.nanoTime();
     private final LockedMethod method;
     private final TicketBroker broker;
@@ -39,6 +43,9 @@ final class LockedCall {
     /** Null while this call has no hold. */
     private @Nullable Ticket ticket;
 
+    private @Nullable TrackedBlock tracked;
+    private @Nullable Object[] arguments = {};
+    private boolean isGuarded;
     private boolean isProvisional;
     private boolean hasStarted;
 
@@ -58,7 +65,7 @@ final class LockedCall {
 
     /** Returns this thread's innermost call. */
     static @Nullable LockedCall current() {
-        return CURRENT.get();
+        return CURRENT.get() instanceof LockedCall call ? call : null;
     }
 
     /** Records that a transaction has committed writes during this thread's calls. */
@@ -78,6 +85,13 @@ final class LockedCall {
 
     @Nullable
     Object run(MethodInvocation call) throws Throwable {
+        try (TrackedBlock block = new TrackedBlock(broker)) {
+            tracked = block;
+            return runLocked(call);
+        }
+    }
+
+    private @Nullable Object runLocked(MethodInvocation call) throws Throwable {
         boolean inTransaction = HAS_TRANSACTIONS && TransactionalUnlock.isTransactionOpen();
         if (!(inTransaction ? waiters.await(this::acquire) : acquireWithoutConnection())) {
             return method.skip(key);
@@ -122,12 +136,9 @@ final class LockedCall {
                 return method.skip(key);
             }
             protect();
-            for (OpenSession session : sessions) {
-                if (!session.refresh(call.getArguments())) {
-                    method.warnOnce("cannot refresh every entity that was read before the grant: set"
-                            + " spring.jpa.open-in-view=false, or read entities only inside the method");
-                }
-            }
+            requireNonNull(tracked).start(ticket());
+            arguments = call.getArguments();
+            refresh(sessions, arguments);
             hasStarted = true;
         }
         if (HAS_TRANSACTIONS && TransactionalUnlock.isTransactionOpen()) {
@@ -135,6 +146,33 @@ final class LockedCall {
             TransactionalUnlock.defer(ticket(), LockedCall::recordCommit, isCommitted -> {});
         }
         return call.proceed();
+    }
+
+    /** A previous holder that paused after its own guard can commit between the grant and this call's first guard. */
+    @Override
+    public void onAccepted(List<Grant> grants) {
+        List<String> keys = grants.stream().map(Grant::key).toList();
+        List<@Nullable Object> inUse = new ArrayList<>();
+        boolean isFirst = false;
+        for (LockedCall call = this; call != null; call = call.outer) {
+            Collections.addAll(inUse, call.arguments);
+            if (!call.isGuarded && !call.isReentry && keys.contains(call.key)) {
+                call.isGuarded = true;
+                isFirst = true;
+            }
+        }
+        if (isFirst) {
+            refresh(sessions(), inUse.toArray());
+        }
+    }
+
+    private void refresh(List<OpenSession> sessions, @Nullable Object[] inUse) {
+        for (OpenSession session : sessions) {
+            if (!session.refresh(inUse)) {
+                method.warnOnce("cannot refresh every entity that was read before the grant: set"
+                        + " spring.jpa.open-in-view=false, or read entities only inside the method");
+            }
+        }
     }
 
     /** Returns whether the call can wait for a pooled connection before the method starts. */

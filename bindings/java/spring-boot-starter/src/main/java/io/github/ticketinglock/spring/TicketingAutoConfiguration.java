@@ -50,10 +50,24 @@ public final class TicketingAutoConfiguration {
             Environment environment,
             ObjectProvider<SslBundles> bundles,
             ObjectProvider<TicketBrokerCustomizer> customizers) {
+        warnOfEmptyTlsProperties(environment);
         TicketBroker.Builder builder = properties.builder(bundles::getObject);
         builder.drainTimeout(shutdownTimeout(environment));
         customizers.orderedStream().forEach(it -> it.customize(builder));
         return builder.build();
+    }
+
+    /** Unlike {@code fromEnv}, this accepts them, because a placeholder with an empty default is common in Spring. */
+    private static void warnOfEmptyTlsProperties(Environment environment) {
+        for (String name : List.of("tls-ca", "tls-name", "tls-client-cert", "tls-client-key")) {
+            if (Binder.get(environment)
+                    .bind("ticketing." + name, String.class)
+                    .map(String::isBlank)
+                    .orElse(false)) {
+                String message = "ticketing." + name + " is empty, and does not enable TLS: set a value, or remove it";
+                System.getLogger(TicketingAutoConfiguration.class.getName()).log(Level.WARNING, message);
+            }
+        }
     }
 
     private static Duration shutdownTimeout(Environment environment) {

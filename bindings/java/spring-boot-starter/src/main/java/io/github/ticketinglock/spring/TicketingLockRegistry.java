@@ -6,6 +6,7 @@ import io.github.ticketinglock.AcquireOptions;
 import io.github.ticketinglock.FencedLock;
 import io.github.ticketinglock.Ticket;
 import io.github.ticketinglock.TicketBroker;
+import io.github.ticketinglock.internal.TrackedBlock;
 import java.time.Duration;
 import java.util.Collections;
 import java.util.List;
@@ -103,7 +104,8 @@ public final class TicketingLockRegistry implements ExpirableLockRegistry<Fenced
             Object name, CheckedCallable<T, E> work) {
         return () -> {
             Ticket ticket = obtain(name).ticket();
-            try {
+            try (TrackedBlock tracked = new TrackedBlock(broker)) {
+                tracked.start(ticket);
                 return work.call();
             } catch (Throwable failure) {
                 Holds.signalIfLast(broker, ticket);

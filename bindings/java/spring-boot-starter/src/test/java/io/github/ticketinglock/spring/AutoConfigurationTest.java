@@ -4,6 +4,8 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.awaitility.Awaitility.await;
 
+import io.github.ticketinglock.LockHandle;
+import io.github.ticketinglock.Locks;
 import io.github.ticketinglock.Ticket;
 import io.github.ticketinglock.TicketBroker;
 import io.github.ticketinglock.TicketException;
@@ -19,6 +21,9 @@ import java.util.Base64;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.Callable;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.FutureTask;
+import java.util.function.Function;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.LockProvider;
 import net.javacrumbs.shedlock.core.SimpleLock;
@@ -165,6 +170,45 @@ class AutoConfigurationTest {
         assertThat(hung[0].lossReason()).isNotNull();
     }
 
+    static class Job {
+        @Locked("a")
+        public Object run(Function<LockHandle, Object> work) {
+            return work.apply(CurrentLock.ticket());
+        }
+    }
+
+    @ParameterizedTest
+    @CsvSource({"locked", "hold", "tryHold", "holdAll", "withLock", "registry"})
+    void aBlockStopsBeforeAnyBeanIsDestroyed(String form, TestServer server) {
+        List<String> events = new CopyOnWriteArrayList<>();
+        Function<LockHandle, Object> work = locks -> {
+            events.add("started");
+            await().forever().until(locks::shouldStop);
+            return events.add("stopped");
+        };
+        DisposableBean database = () -> events.add("destroyed");
+        runner(server)
+                .withBean(Job.class)
+                .withBean(DisposableBean.class, () -> database)
+                .run(context -> {
+                    TicketBroker broker = context.getBean(TicketBroker.class);
+                    TicketingLockRegistry registry = context.getBean(TicketingLockRegistry.class);
+                    Callable<Object> block = () -> switch (form) {
+                        case "locked" -> context.getBean(Job.class).run(work);
+                        case "hold" -> broker.hold("a", work::apply);
+                        case "tryHold" -> broker.tryHold("a", work::apply);
+                        case "holdAll" -> broker.holdAll(List.of("a", "b"), work::apply);
+                        case "withLock" -> Locks.withLock(broker, "a", work::apply);
+                        default ->
+                            registry.executeLocked(
+                                    "a", () -> work.apply(registry.obtain("a").ticket()));
+                    };
+                    new Thread(new FutureTask<>(block)).start();
+                    await().forever().until(() -> !events.isEmpty());
+                });
+        assertThat(events).containsExactly("started", "stopped", "destroyed");
+    }
+
     record ClientUser(TicketBroker broker) {}
 
     @Test
@@ -243,9 +287,20 @@ class AutoConfigurationTest {
                 .run(context -> assertThat(context).doesNotHaveBean("ticketingHealthIndicator"));
     }
 
-    @Test
-    void tlsRejectsAPlainServer(TestServer server) {
-        runner(server, "ticketing.tls=true")
+    @ParameterizedTest
+    @CsvSource({"tls-ca", "tls-name", "tls-client-cert", "tls-client-key"})
+    void anEmptyTlsPropertyIsLogged(String name, TestServer server) {
+        try (Warnings warnings = new Warnings()) {
+            runner(server, "ticketing." + name + "=")
+                    .run(context -> assertThat(context).hasNotFailed());
+            assertThat(warnings.messages()).singleElement().asString().contains(name + " is empty");
+        }
+    }
+
+    @ParameterizedTest
+    @CsvSource({"tls=true", "tls-name=locks"})
+    void tlsRejectsAPlainServer(String property, TestServer server) {
+        runner(server, "ticketing." + property)
                 .run(context -> assertThatThrownBy(
                                 () -> context.getBean(TicketBroker.class).waitReady(Duration.ofSeconds(2)))
                         .isInstanceOf(TicketException.class));

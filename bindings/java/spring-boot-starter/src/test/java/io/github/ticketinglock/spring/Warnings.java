@@ -9,10 +9,16 @@ import java.util.logging.Logger;
 
 /** Collects the starter's warnings until it is closed. */
 public final class Warnings extends Handler implements AutoCloseable {
-    private final Logger logger = Logger.getLogger(Locked.class.getPackageName());
+    private final Logger logger;
     private final List<String> messages = new CopyOnWriteArrayList<>();
 
     public Warnings() {
+        this(Locked.class);
+    }
+
+    /** Collects those of another package. */
+    public Warnings(Class<?> member) {
+        logger = Logger.getLogger(member.getPackageName());
         logger.addHandler(this);
     }
 
