@@ -32,6 +32,7 @@ int main(int argc, char **argv)
     }
 
     turn_begin("delivery-notes"); /* new */
+    turn_guard(db); /* new: no earlier holder can write after the read below */
 
     next = PQexec(db, "SELECT coalesce(max(number), 0) + 1 FROM delivery_notes");
     check(db, next);

@@ -7,7 +7,7 @@
 
 #include <ticketing.h>
 
-#define LEASE 60 /* seconds: longer than printing takes */
+#define LEASE 60 /* seconds: a crashed holder blocks the others for this long */
 
 /* The fencing rule from docs/fencing.md: raises the key's stored token and returns whether it now equals ours. */
 static const char FENCE[] =
@@ -24,7 +24,7 @@ static ticketing_ticket ticket;
 static void release_lock(void)
 {
     /* A failed release does not affect committed data. */
-    if (ticketing_release(ticket) != TICKETING_OK) {
+    if (ticketing_ticket_exit(ticket) != TICKETING_OK) {
         fprintf(stderr, "%s\n", ticketing_last_message());
     }
     ticketing_broker_free(broker);
@@ -32,16 +32,11 @@ static void release_lock(void)
 
 void turn_begin(const char *key)
 {
-    const char *servers = getenv("TICKETING_SERVERS"); /* host:port,host:port,… */
     ticketing_broker_options options = TICKETING_BROKER_OPTIONS_INIT;
-    ticketing_acquire_options acquire_options = TICKETING_ACQUIRE_OPTIONS_INIT;
+    ticketing_acquire_options acquire_options = TICKETING_HOLD_OPTIONS_INIT;
     int status;
 
-    if (servers == NULL) {
-        servers = "127.0.0.1:5225";
-    }
-    options.addresses = &servers;
-    options.address_count = 1;
+    options.from_env = 1;
     acquire_options.wait = 2 * LEASE; /* long enough to outlast the lease of a crashed holder */
     acquire_options.lease = LEASE;
 

@@ -5,5 +5,5 @@
 /* Waits for the distributed lock KEY, and holds it until the program exits. */
 void turn_begin(const char *key);
 
-/* Call first in the writing transaction. Exits if the lease has expired and a newer holder has written. */
+/* Call before a read, and first in the writing transaction. Exits if the lease has expired and a newer holder has written. */
 void turn_guard(PGconn *db);

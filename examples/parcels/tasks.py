@@ -13,11 +13,11 @@ app = Celery("parcels", broker=os.environ.get("REDIS_URL", "redis://127.0.0.1:63
 app.conf.update(task_acks_late=True, task_reject_on_worker_lost=True, worker_prefetch_multiplier=1)
 
 # Each forked worker reconnects on first use.
-broker = ticketing.TicketBroker(os.environ.get("TICKETING_SERVERS", "127.0.0.1:5225").split(","))
+broker = ticketing.from_env()
 
 
 class LockUnavailable(Exception):
-    """The lock was not granted or the outcome is unknown, and a later attempt may succeed."""
+    """The lock was not granted or was lost, and a later attempt may succeed."""
 
 
 # StaleToken: the lock has had a newer holder, so the retry finds its label.
@@ -26,14 +26,17 @@ def buy_label(order: int) -> None:
     try:
         buy_once(order)
     except ticketing.TicketError as error:
-        if error.transient:
+        # After a loss, the retry finds the label if it was committed.
+        if error.transient or isinstance(error, ticketing.TicketNotHeld):
             raise LockUnavailable(str(error)) from error
         raise  # for example a wrong secret, which no retry can fix
 
 
 def buy_once(order: int) -> None:
-    with broker.lock(f"order:{order}", wait=60, lease=30) as ticket:
+    with broker.hold(f"order:{order}", wait=60, lease=30) as ticket:
         with psycopg.connect() as connection:
+            # The read is fenced too, so that an earlier holder cannot store a label after it.
+            fencing.guard(connection, ticket)
             if connection.execute("SELECT FROM labels WHERE order_id = %s", (order,)).fetchone() is not None:
                 return
         label = pay_carrier(order)

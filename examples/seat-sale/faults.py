@@ -42,7 +42,7 @@ async def pause_past_the_lease(sale: Sale, kind: str) -> None:
         sale.overwritten.add(seat)
         sale.note(f"{kind} was paused", f"seat {seat} went to {winner}; LATE WRITE LANDED")
     elif response == f"too-late {seat}":
-        sale.note(f"{kind} was paused", f"seat {seat} went to {winner}; late write rejected")
+        sale.note(f"{kind} was paused", f"seat {seat} went to {winner}; late write prevented")
     else:
         raise Failed(f"{kind} resumed during the sale of seat {seat} and responded {response!r}")
 

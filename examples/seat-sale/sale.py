@@ -144,7 +144,7 @@ def summary(sale: Sale) -> Table:
     table = Table(show_header=False)
     table.add_row("sold", f"{counts['yours']:,} of {sale.seats:,} seats")
     table.add_row("rejected as sold out", f"{counts['sold-out']:,}")
-    table.add_row("stale writes fenced off", f"{counts['too-late']:,}")
+    table.add_row("stale writes prevented", f"{counts['too-late']:,}")
     table.add_row("no definite response", f"{counts['nothing'] + counts['unknown']:,}")
     table.add_row("time", f"{sale.secs():.0f} s", end_section=True)
     for note in sale.notes:

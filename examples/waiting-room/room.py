@@ -35,6 +35,7 @@ class Room:
 
     async def visit(self, show_position: ShowPosition, poll_secs: float, shop: GoShopping) -> None:
         """Waits in the queue, then runs `shop` with a permit. Cancelling this gives up the position or the permit."""
+        # Not `hold`, because only an acquire reports its queue position.
         acquire = self.broker.acquire(self.key, limit=self.limit, wait=MAX_WAIT_SECS, lease=LEASE_SECS)
         polling = asyncio.create_task(_poll_position(acquire, show_position, poll_secs))
         try:

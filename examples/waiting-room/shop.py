@@ -36,21 +36,25 @@ class Shop:
 
     async def sell(self, seat: int, buyer: int, permit: ticketing.Ticket) -> bool:
         """Sells the seat, or returns false without a write if it is unavailable."""
+        is_sold = False
         try:
-            async with self.broker.lock(f"{self.key_prefix}{seat}", wait=0, lease=10) as ticket:
+            async with self.broker.hold(f"{self.key_prefix}{seat}", wait=0, lease=10) as ticket:
                 with self._fenced(permit, ticket):
                     if self.database.execute("SELECT buyer FROM seats WHERE id = ?", (seat,)).fetchone() != (None,):
                         return False
                 await asyncio.sleep(PAYMENT_SECS)  # The payment is too slow to run inside a transaction.
                 with self._fenced(permit, ticket):
                     self.database.execute("UPDATE seats SET buyer = ? WHERE id = ?", (buyer, seat))
-                return True
+                is_sold = True
         except ticketing.TicketTimeout:
             return False  # Another buyer is paying for this seat.
         except (ticketing.TicketBusy, ticketing.TicketNotConnected, ticketing.TicketIndeterminate):
             return False  # A failover is in progress.
         except (ticketing.TicketInsufficientLease, fencing.StaleToken):
             return False  # This process paused past a lease.
+        except ticketing.TicketNotHeld:
+            pass  # A sale that committed before the loss stands.
+        return is_sold
 
     async def sell_best(self, buyer: int, permit: ticketing.Ticket) -> int | None:
         """Sells one of the best free seats and returns it, or returns None if all seats are sold."""

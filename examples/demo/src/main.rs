@@ -14,11 +14,11 @@ use ticketing_admin_client::{AdminClient, escape};
 use ticketing_server::config::Secrets;
 use ticketing_server::{Server, Settings, StartError};
 use tokio::signal::ctrl_c;
+use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 const KEY: &str = "seat:12";
 const WAIT: Duration = Duration::from_secs(30);
-const LEASE: Duration = Duration::from_secs(30);
 
 /// Starts an in-memory Ticketing server, shows three clients taking turns on one key, and keeps serving
 #[derive(Parser)]
@@ -82,9 +82,20 @@ async fn start(args: &Args) -> Result<Server> {
 /// Alice holds the lock while Bob and Carol queue for it. Each release grants it to the head of the queue.
 async fn take_turns(server: SocketAddr, admin: SocketAddr) -> Result<()> {
     let alice = TicketBroker::connect([server.to_string()])?;
-    let ticket = alice.acquire(KEY, WAIT, LEASE).await?;
-    println!("alice acquired {KEY}, fencing token {}", ticket.token());
+    let waiters = alice.hold(KEY, |block| queue_others(block.token(), server, admin)).await??;
+    alice.close().await;
+    for waiter in waiters {
+        waiter.await??;
+    }
+    Ok(())
+}
 
+async fn queue_others(
+    token: u64,
+    server: SocketAddr,
+    admin: SocketAddr,
+) -> Result<Vec<JoinHandle<Result<()>>>> {
+    println!("alice acquired {KEY}, fencing token {token}");
     let mut waiters = Vec::new();
     for (position, name) in (1..).zip(["bob", "carol"]) {
         waiters.push(tokio::spawn(take_turn(name, server)));
@@ -93,20 +104,17 @@ async fn take_turns(server: SocketAddr, admin: SocketAddr) -> Result<()> {
             .with_context(|| format!("{name} did not queue"))??;
         println!("{name:<5} is waiting at position {position}");
     }
-
-    ticket.release().await?;
-    alice.close().await;
-    for waiter in waiters {
-        waiter.await??;
-    }
-    Ok(())
+    Ok(waiters)
 }
 
 async fn take_turn(name: &str, server: SocketAddr) -> Result<()> {
     let client = TicketBroker::connect([server.to_string()])?;
-    let ticket = client.acquire(KEY, WAIT, LEASE).await?;
-    println!("{name:<5} acquired {KEY}, fencing token {}", ticket.token());
-    ticket.release().await?;
+    client
+        .hold(
+            KEY,
+            |block| async move { println!("{name:<5} acquired {KEY}, fencing token {}", block.token()) },
+        )
+        .await?;
     client.close().await;
     Ok(())
 }

@@ -7,7 +7,7 @@ import asyncio
 import os
 import sys
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 
 import ticketing
 from sqlalchemy import make_url, text
@@ -26,26 +26,29 @@ database = create_async_engine(url, connect_args={"timeout": 30} if "sqlite" in 
 async def serve(broker: ticketing.TicketBroker, buyer: str) -> str:
     """Finds a seat for a buyer and returns the response."""
     while (seat := await free_seat()) is not None:
+        response = None  # Without one, pick another seat.
         try:
-            ticket = await broker.acquire(f"seat:{seat}", wait=10, lease=3)
-        except (ticketing.TicketTimeout, ticketing.TicketBusy, ticketing.TicketNotConnected):
-            continue  # Not granted: pick another seat.
-        except ticketing.TicketIndeterminate:
-            continue  # Outcome unknown: treat it as not granted.
-        try:
-            async with fenced(ticket) as transaction:
-                taken = await transaction.scalar(text("SELECT buyer FROM seats WHERE id = :seat"), {"seat": seat})
-            if taken is None:
-                await pay(buyer, seat)
+            async with broker.hold(f"seat:{seat}", wait=10, lease=3) as ticket:
                 async with fenced(ticket) as transaction:
-                    sale = text("UPDATE seats SET buyer = :buyer WHERE id = :seat")
-                    await transaction.execute(sale, {"buyer": buyer, "seat": seat})
-                return f"yours {seat}"
+                    taken = await transaction.scalar(text("SELECT buyer FROM seats WHERE id = :seat"), {"seat": seat})
+                if taken is None:
+                    response = f"too-late {seat}"
+                    await pay(buyer, seat)
+                    if not ticket.should_stop():
+                        response = "unknown"
+                        async with fenced(ticket) as transaction:
+                            sale = text("UPDATE seats SET buyer = :buyer WHERE id = :seat")
+                            await transaction.execute(sale, {"buyer": buyer, "seat": seat})
+                        response = f"yours {seat}"
         except StaleToken:
             return f"too-late {seat}"  # The lock has had a newer holder. Nothing was written.
-        finally:
-            with suppress(ticketing.TicketError):  # If the release fails, the lease expires.
-                await ticket.release()
+        except ticketing.TicketNotHeld:
+            pass  # A loss cancels the block, and the response shows how far it got.
+        except ticketing.TicketError as error:
+            if not error.transient:
+                raise
+        if response:
+            return response
     return "sold-out"
 
 

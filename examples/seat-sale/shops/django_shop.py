@@ -6,7 +6,7 @@ Prints the port that it listens on. Its responses are the same as those of the o
 import os
 import socket
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from urllib.parse import urlsplit
 
 import django
@@ -46,26 +46,26 @@ class Seat(models.Model):
 def buy(request: HttpRequest, buyer: str) -> HttpResponse:
     """Finds a seat for a buyer. A database error becomes a 500, and the sale may have been committed."""
     while (seat := Seat.objects.filter(buyer=None).order_by("?").first()) is not None:
+        response = None  # Without one, pick another seat.
         try:
-            ticket = broker.acquire_sync(f"seat:{seat.id}", wait=10, lease=3)
-        except (ticketing.TicketTimeout, ticketing.TicketBusy, ticketing.TicketNotConnected):
-            continue  # Not granted: pick another seat.
-        except ticketing.TicketIndeterminate:
-            continue  # Outcome unknown: treat it as not granted.
-        try:
-            with fenced(ticket):
-                seat.refresh_from_db()
-            if seat.buyer is None:
-                pay(buyer, seat.id)
+            with broker.hold(f"seat:{seat.id}", wait=10, lease=3) as ticket:
                 with fenced(ticket):
-                    seat.buyer = buyer
-                    seat.save()
-                return HttpResponse(f"yours {seat.id}")
+                    seat.refresh_from_db()
+                if seat.buyer is None:
+                    pay(buyer, seat.id)
+                    with fenced(ticket):
+                        seat.buyer = buyer
+                        seat.save()
+                    response = f"yours {seat.id}"
         except StaleToken:
             return HttpResponse(f"too-late {seat.id}")  # The lock has had a newer holder. Nothing was written.
-        finally:
-            with suppress(ticketing.TicketError):  # If the release fails, the lease expires.
-                ticket.release_sync()
+        except ticketing.TicketNotHeld:
+            pass  # A committed sale stands.
+        except ticketing.TicketError as error:
+            if not error.transient:
+                raise
+        if response:
+            return HttpResponse(response)
     return HttpResponse("sold-out")
 
 

@@ -78,7 +78,6 @@ class Example:
 
     def __init__(self, name: str, tmp_path: Path, server: Server, database: Database) -> None:
         self.server = server
-        self._first_token = server.status()["next_token"]
         self.database = database
         self._source = ROOT / "examples" / name
         self._tmp_path = tmp_path
@@ -100,10 +99,6 @@ class Example:
         """Runs a query and returns one row. Reuses one connection, so it is cheap to poll."""
         self._cursor.execute(sql)
         return tuple(self._cursor.fetchone())
-
-    def has_granted(self) -> bool:
-        """Whether any lock has been granted, even if it has been released since."""
-        return bool(self.server.status()["next_token"] != self._first_token)
 
     def copy(self) -> Path:
         directory = self._tmp_path / f"copy{len(list(self._tmp_path.iterdir()))}"

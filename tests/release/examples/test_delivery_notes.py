@@ -52,12 +52,13 @@ def test_jam_consumes_no_number(example: Example, installed: Path, fault: str) -
     make(directory, installed)
     printer = Jam(directory / "printer")
     jammed = example.start("sh", "-c", "exec ./delivery-note Ada > printer", directory=directory)
-    eventually(example.has_granted)
+    has_read = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND query LIKE 'SELECT coalesce%'"
+    eventually(lambda: example.query(has_read) == (1,))
     next_one = example.start(make(example.directory, installed), "Ben")
-    if fault == "dies":
-        jammed.die()
+    jammed.die() if fault == "dies" else jammed.sleep()
     assert printed(next_one) == 1
     if fault == "sleeps":
+        jammed.wake()
         printer.clear()
         code, output = jammed.wait_exit()
         assert (code, "discard the printed note" in output) == (1, True), output

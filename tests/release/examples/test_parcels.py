@@ -6,10 +6,12 @@ from pathlib import Path
 
 import psycopg
 import pytest
+import ticketing
 from celery import Celery
 from conftest import BLOCKED, Example, Machine
 from fences import port
 from support import Server, eventually
+from ticketing import fencing
 
 EXAMPLE = ("parcels", "postgresql")
 
@@ -57,22 +59,36 @@ def test_each_order_is_paid_once(example: Example, queue: Queue) -> None:
 
 @pytest.mark.parametrize("fault", ["dies", "sleeps"])
 def test_worker_that_fails_under_the_lock_is_replaced(example: Example, queue: Queue, fault: str) -> None:
-    with psycopg.connect(example.database.url) as hold:
-        hold.execute("LOCK TABLE labels")
-        failing = queue.worker(example.with_short_lease("tasks.py", "lease=30", "lease=5"))
-        queue.deliver(7)
-        eventually(lambda: example.query(BLOCKED) != ([],))
-        healthy = queue.worker()
-        queue.deliver(7)
-        healthy.find("received")
-        failing.die() if fault == "dies" else failing.sleep()
+    directory = example.with_short_lease("tasks.py", "lease=30", "lease=5")
+    tasks = directory / "tasks.py"
+    tasks.write_text(tasks.read_text().replace("time.sleep(0.5)", "while not os.path.exists('paid'): time.sleep(0.05)"))
+    failing = queue.worker(directory)
+    queue.deliver(7)
+    failing.find("paid the carrier")
+    healthy = queue.worker()
+    queue.deliver(7)
+    healthy.find("received")
+    failing.die() if fault == "dies" else failing.sleep()
+    (directory / "paid").touch()
     healthy.find("succeeded")
     if fault == "sleeps":
-        # The paused worker saw no label and pays again, which no lock can prevent. Its label is rejected.
+        # The paused worker has also paid, which no lock can prevent. Its label is rejected.
         failing.wake()
         failing.find("StaleToken")
         eventually(lambda: (failing.output() + healthy.output()).count("succeeded") == 2)
     assert (healthy.output().count("paid the carrier"), labels(example)) == (1, 1)
+
+
+def test_read_waits_for_the_commit_of_an_earlier_holder(example: Example, queue: Queue) -> None:
+    worker = queue.worker()
+    with psycopg.connect(example.database.url) as late, ticketing.TicketBroker(example.server.address) as broker:
+        with broker.hold("order:7") as ticket:
+            fencing.guard(late, ticket)
+        late.execute("INSERT INTO labels VALUES (7, 'late')")
+        queue.deliver(7)
+        eventually(lambda: example.query(BLOCKED) != ([],))
+    worker.find("succeeded")
+    assert "paid the carrier" not in worker.output()
 
 
 def test_transient_error_is_retried(example: Example, queue: Queue) -> None:

@@ -68,25 +68,27 @@ func serve(ctx context.Context, broker *ticketing.Broker, db *database, buyer st
 		} else if err != nil {
 			return "", err
 		}
-		ticket, err := broker.Acquire(ctx, fmt.Sprint("seat:", seat), ticketing.Wait(10*time.Second), ticketing.Lease(3*time.Second))
+		var sold bool
+		var saleErr error
+		// The sale ignores the block's context, because a cancelled write would have an unknown outcome.
+		err = broker.Hold(ctx, fmt.Sprint("seat:", seat), func(_ context.Context, ticket *ticketing.Ticket) error {
+			sold, saleErr = sell(ctx, db, ticket, seat, buyer)
+			return saleErr
+		}, ticketing.Wait(10*time.Second), ticketing.Lease(3*time.Second))
 		var failure *ticketing.Error
-		if errors.As(err, &failure) && failure.Transient {
-			// Not granted, or the outcome is unknown: pick another seat.
-			continue
-		} else if err != nil {
-			return "", err
-		}
-		sold, err := sell(ctx, db, ticket, seat, buyer)
-		// If the release fails, the lease expires.
-		_ = ticket.Release()
 		switch {
-		case errors.Is(err, fencing.ErrStaleToken):
+		case errors.Is(saleErr, fencing.ErrStaleToken):
 			// The lock has had a newer holder. Nothing was written.
 			return fmt.Sprint("too-late ", seat), nil
-		case err != nil:
-			return "", err
+		case saleErr != nil:
+			return "", saleErr
 		case sold:
+			// A committed sale stands after a loss.
 			return fmt.Sprint("yours ", seat), nil
+		case err == nil, errors.Is(err, ticketing.ErrLost), errors.As(err, &failure) && failure.Transient:
+			// Pick another seat.
+		default:
+			return "", err
 		}
 	}
 }

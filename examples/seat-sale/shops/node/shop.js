@@ -5,7 +5,7 @@
 import { once } from 'node:events';
 import net from 'node:net';
 
-import { TicketBroker, TicketBusy, TicketIndeterminate, TicketNotConnected, TicketTimeout } from 'ticketing';
+import { TicketBroker, TicketError, TicketNotHeld } from 'ticketing';
 import { StaleToken } from 'ticketing/fencing';
 
 import { fenced, query } from './database.js';
@@ -18,30 +18,22 @@ async function serve(buyer) {
     const [free] = await query('SELECT id FROM seats WHERE buyer IS NULL ORDER BY random() LIMIT 1');
     if (free === undefined) return 'sold-out';
     const seat = free.id;
-    let ticket;
+    let isSold = false;
     try {
-      ticket = await broker.acquire(`seat:${seat}`, { wait: 10, lease: 3 });
-    } catch (error) {
-      // Not granted: pick another seat.
-      if (error instanceof TicketTimeout || error instanceof TicketBusy || error instanceof TicketNotConnected) continue;
-      // Outcome unknown: treat it as not granted.
-      if (error instanceof TicketIndeterminate) continue;
-      throw error;
-    }
-    try {
-      const [{ buyer: taken }] = await fenced(ticket, 'SELECT buyer FROM seats WHERE id = $1', seat);
-      if (taken === null) {
+      await broker.hold(`seat:${seat}`, { wait: 10, lease: 3 }, async (ticket) => {
+        const [{ buyer: taken }] = await fenced(ticket, 'SELECT buyer FROM seats WHERE id = $1', seat);
+        if (taken !== null) return;
         await pay(buyer, seat);
         await fenced(ticket, 'UPDATE seats SET buyer = $1 WHERE id = $2', buyer, seat);
-        return `yours ${seat}`;
-      }
+        isSold = true;
+      });
     } catch (error) {
       // The lock has had a newer holder. Nothing was written.
       if (error instanceof StaleToken) return `too-late ${seat}`;
-      throw error;
-    } finally {
-      await ticket.release().catch(() => {}); // If the release fails, the lease expires.
+      // A committed sale stands after a loss. Without a sale, pick another seat.
+      if (!(error instanceof TicketNotHeld || (error instanceof TicketError && error.transient))) throw error;
     }
+    if (isSold) return `yours ${seat}`;
   }
 }
 

@@ -3,7 +3,7 @@
 use std::env;
 
 use sqlx::{PgPool, Postgres, Sqlite, SqlitePool, Transaction, query, query_scalar};
-use ticketing::Ticket;
+use ticketing::Block;
 use ticketing::fencing::{self, FencingError};
 
 const FREE_SEAT: &str = "SELECT id FROM seats WHERE buyer IS NULL ORDER BY random() LIMIT 1";
@@ -32,16 +32,16 @@ impl Database {
     }
 
     /// The read is fenced like the sale, so that no stale write can land between them.
-    pub async fn is_free(&self, ticket: &Ticket, seat: i32) -> Result<bool, FencingError> {
+    pub async fn is_free(&self, block: &Block, seat: i32) -> Result<bool, FencingError> {
         let buyer: Option<String>;
         match self {
             Self::Postgres(pool) => {
-                let mut transaction = postgres(pool, ticket).await?;
+                let mut transaction = postgres(pool, block).await?;
                 buyer = query_scalar(BUYER).bind(seat).fetch_one(&mut *transaction).await?;
                 transaction.commit().await?;
             }
             Self::Sqlite(pool) => {
-                let mut transaction = sqlite(pool, ticket).await?;
+                let mut transaction = sqlite(pool, block).await?;
                 buyer = query_scalar(BUYER).bind(seat).fetch_one(&mut *transaction).await?;
                 transaction.commit().await?;
             }
@@ -49,15 +49,15 @@ impl Database {
         Ok(buyer.is_none())
     }
 
-    pub async fn sell(&self, ticket: &Ticket, seat: i32, buyer: &str) -> Result<(), FencingError> {
+    pub async fn sell(&self, block: &Block, seat: i32, buyer: &str) -> Result<(), FencingError> {
         match self {
             Self::Postgres(pool) => {
-                let mut transaction = postgres(pool, ticket).await?;
+                let mut transaction = postgres(pool, block).await?;
                 query(SELL).bind(buyer).bind(seat).execute(&mut *transaction).await?;
                 transaction.commit().await?;
             }
             Self::Sqlite(pool) => {
-                let mut transaction = sqlite(pool, ticket).await?;
+                let mut transaction = sqlite(pool, block).await?;
                 query(SELL).bind(buyer).bind(seat).execute(&mut *transaction).await?;
                 transaction.commit().await?;
             }
@@ -66,14 +66,14 @@ impl Database {
     }
 }
 
-async fn postgres(pool: &PgPool, ticket: &Ticket) -> Result<Transaction<'static, Postgres>, FencingError> {
+async fn postgres(pool: &PgPool, block: &Block) -> Result<Transaction<'static, Postgres>, FencingError> {
     let transaction = pool.begin().await?;
-    if fenced() { fencing::postgres::guard(transaction, ticket).await } else { Ok(transaction) }
+    if fenced() { fencing::postgres::guard(transaction, block).await } else { Ok(transaction) }
 }
 
-async fn sqlite(pool: &SqlitePool, ticket: &Ticket) -> Result<Transaction<'static, Sqlite>, FencingError> {
+async fn sqlite(pool: &SqlitePool, block: &Block) -> Result<Transaction<'static, Sqlite>, FencingError> {
     let transaction = pool.begin_with("BEGIN IMMEDIATE").await?;
-    if fenced() { fencing::sqlite::guard(transaction, ticket).await } else { Ok(transaction) }
+    if fenced() { fencing::sqlite::guard(transaction, block).await } else { Ok(transaction) }
 }
 
 /// `--no-fence` disables fencing to demonstrate the consequences.

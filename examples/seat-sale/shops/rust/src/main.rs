@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use ticketing::fencing::FencingError;
-use ticketing::{ErrorKind, Ticket, TicketBroker};
+use ticketing::{Block, ErrorKind, HoldOptions, TicketBroker};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -43,42 +43,48 @@ async fn main() -> Result<(), Failure> {
 
 /// Finds a seat for a buyer and returns the response.
 async fn serve(broker: &TicketBroker, database: &Database, buyer: &str) -> Result<String, Failure> {
-    let (wait, lease) = (Duration::from_secs(10), Duration::from_secs(3));
+    let options =
+        HoldOptions::default().with_wait(Duration::from_secs(10)).with_lease(Duration::from_secs(3));
     while let Some(seat) = database.free_seat().await? {
-        let ticket = match broker.acquire(&format!("seat:{seat}"), wait, lease).await {
-            Ok(ticket) => ticket,
-            Err(error) => match error.kind() {
-                // Not granted: pick another seat.
-                ErrorKind::Timeout | ErrorKind::Busy | ErrorKind::NotConnected => continue,
-                // Outcome unknown: treat it as not granted.
-                ErrorKind::Indeterminate => continue,
-                _ => return Err(error.into()),
-            },
-        };
-        let sold = sell(database, &ticket, seat, buyer).await;
-        // If the release fails, the lease expires.
-        let _ = ticket.release().await;
-        match sold {
-            Ok(true) => return Ok(format!("yours {seat}")),
-            Ok(false) => {}
+        // A loss drops the block's future, so this records how far it got. Without a response, pick another seat.
+        let mut response = None;
+        let key = format!("seat:{seat}");
+        match broker.hold_with(&key, options, |block| sell(database, block, seat, buyer, &mut response)).await
+        {
             // The lock has had a newer holder. Nothing was written.
-            Err(error) if matches!(error.downcast_ref(), Some(FencingError::StaleToken { .. })) => {
+            Ok(Err(error)) if matches!(error.downcast_ref(), Some(FencingError::StaleToken { .. })) => {
                 return Ok(format!("too-late {seat}"));
             }
-            Err(error) => return Err(error),
+            Ok(result) => result?,
+            Err(error) if error.is_transient() || error.kind() == ErrorKind::NotHeld => {}
+            Err(error) => return Err(error.into()),
+        }
+        if let Some(response) = response {
+            return Ok(response);
         }
     }
     Ok("sold-out".to_owned())
 }
 
-/// Sells a seat while its lock is held. Returns whether the seat was still free.
-async fn sell(database: &Database, ticket: &Ticket, seat: i32, buyer: &str) -> Result<bool, Failure> {
-    if !database.is_free(ticket, seat).await? {
-        return Ok(false);
+/// Sells a seat if it is still free.
+async fn sell(
+    database: &Database,
+    block: Block,
+    seat: i32,
+    buyer: &str,
+    response: &mut Option<String>,
+) -> Result<(), Failure> {
+    if !database.is_free(&block, seat).await? {
+        return Ok(());
     }
+    *response = Some(format!("too-late {seat}"));
     pay(buyer, seat).await?;
-    database.sell(ticket, seat, buyer).await?;
-    Ok(true)
+    if !block.should_stop() {
+        *response = Some("unknown".to_owned());
+        database.sell(&block, seat, buyer).await?;
+        *response = Some(format!("yours {seat}"));
+    }
+    Ok(())
 }
 
 /// Authorizes the payment at the bank, which is slow.

@@ -15,6 +15,7 @@ import java.time.Duration;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
 
 /**
  * A shop with Java and JDBC: {@code java -jar shop.jar NAME BUYERS}.
@@ -42,7 +43,7 @@ record Shop(TicketBroker broker, Seats seats) {
     private String respond(String buyer) {
         try {
             return serve(buyer);
-        } catch (SQLException | IOException | InterruptedException | RuntimeException error) {
+        } catch (Exception error) {
             // For example a lost database connection. The sale may have been committed.
             System.err.println(buyer + " " + error);
             return "unknown";
@@ -50,17 +51,15 @@ record Shop(TicketBroker broker, Seats seats) {
     }
 
     /** Finds a seat for a buyer and returns the response. */
-    private String serve(String buyer) throws SQLException, IOException, InterruptedException {
+    private String serve(String buyer) throws Exception {
         for (Integer seat = seats.pickFree(); seat != null; seat = seats.pickFree()) {
-            try (Ticket ticket = broker.acquire("seat:" + seat, OPTIONS)) {
-                if (seats.isFree(ticket, seat)) {
-                    pay(buyer, seat);
-                    seats.sell(ticket, seat, buyer);
-                    return "yours " + seat;
-                }
+            int number = seat;
+            AtomicBoolean isSold = new AtomicBoolean();
+            try {
+                broker.hold("seat:" + seat, ticket -> isSold.getAndSet(sell(ticket, number, buyer)), OPTIONS);
             } catch (TicketException error) {
-                // After a transient error the lock is not ours to use: pick another seat.
-                if (!error.isTransient()) {
+                // A committed sale stands after a loss. Without a sale, pick another seat.
+                if (!error.isTransient() && error.kind() != TicketException.Kind.NOT_HELD) {
                     throw error;
                 }
             } catch (FencingException error) {
@@ -70,8 +69,21 @@ record Shop(TicketBroker broker, Seats seats) {
                 // The lock has had a newer holder. Nothing was written.
                 return "too-late " + seat;
             }
+            if (isSold.get()) {
+                return "yours " + seat;
+            }
         }
         return "sold-out";
+    }
+
+    /** Returns whether the seat was still free. */
+    private boolean sell(Ticket ticket, int seat, String buyer) throws SQLException, IOException {
+        if (!seats.isFree(ticket, seat)) {
+            return false;
+        }
+        pay(buyer, seat);
+        seats.sell(ticket, seat, buyer);
+        return true;
     }
 
     /** Authorizes the payment at the bank, which is slow. */
