@@ -17,12 +17,12 @@ updates:
     groups:
       maven: { update-types: [minor, patch] }
   - package-ecosystem: npm
-    directories: [/bindings/node, /tests/sdk/fencing/node, /tests/sdk/frameworks/node, /tests/server/status-page, /examples/seat-sale/shops/node]
+    directories: [/bindings/node, /tests/sdk/fencing/node, /tests/sdk/frameworks/node, /tests/server/status-page, /examples/seat-sale/shops/node, /examples/shop/express]
     schedule: { interval: monthly }
     groups:
       npm: { update-types: [minor, patch] }
   - package-ecosystem: pip
-    directories: [/bindings/python, /bindings/python/tests/frameworks, /xtask, /tests/server/admin-api, /bench/compare, "/examples/*"]
+    directories: [/bindings/python, /bindings/python/tests/frameworks, /xtask, /tests/server/admin-api, /bench/compare, "/examples/*", /examples/shop/fastapi]
     schedule: { interval: monthly }
     groups:
       pip: { update-types: [minor, patch] }

@@ -32,6 +32,8 @@ const LOCATIONS: &[(&str, &str)] = &[
     ("*/gocron/go.mod", "\tgithub.com/ticketing-lock/… v"),
     ("*/goose/go.mod", "\tgithub.com/ticketing-lock/… v"),
     ("*/otel/go.mod", "\tgithub.com/ticketing-lock/… v"),
+    ("examples/shop/go/go.mod", "\tgithub.com/ticketing-lock/… v"),
+    ("examples/shop/spring/pom.xml", "<artifactId>ticketing…<version>"),
     ("docs/*.md", "<artifactId>ticketing…<version>"),
     ("docs/*.md", "io.github.ticketing-lock:…:"),
     ("docs/*.md", "ticketing-go-"),

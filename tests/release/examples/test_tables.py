@@ -8,7 +8,7 @@ import pytest
 from conftest import ROOT
 from ticketing import fencing
 
-TABLES = sorted((ROOT / "examples").glob("*/tables.sql"))
+TABLES = sorted(path for depth in ("*", "shop/*", "shop/spring/src/*/*") for path in ROOT.glob(f"examples/{depth}/tables.sql"))
 
 
 @pytest.mark.parametrize("tables", TABLES, ids=lambda tables: tables.parent.name)

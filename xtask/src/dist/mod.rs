@@ -233,6 +233,13 @@ pub(crate) fn release_steps(report: &mut Report) {
     }
 }
 
+/// Builds the release files that examples/shop installs, and returns their directory.
+pub(crate) fn build_for_shops() -> Result<PathBuf> {
+    require()?;
+    build_for_tests(&[Package::Wheel, Package::Npm, Package::Go, Package::Maven])?;
+    test_dist()
+}
+
 /// The suites leave `dist/` alone, which may hold a real release.
 fn test_dist() -> Result<PathBuf> {
     Ok(paths::target("dist")?.join("test"))

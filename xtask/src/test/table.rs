@@ -130,6 +130,8 @@ pub(super) const SUITES: &[Suite] = &[
         &[HISTORY], || lint::rustdoc().and(releases::semver())),
     suite("examples", Nightly, 3, "The examples that need databases or other languages",
         &[PYTHON, NODE, DATABASES, CHROMIUM, tools(&["pkg-config", "libpq.so", "etcd"])], examples::test),
+    suite("shops", Nightly, 6, "The four example shops, installed from the release files, under load and faults",
+        &[PYTHON, PACKAGING, DATABASES], examples::test_shops),
     suite("seat-sale", Nightly, 2, "Small seat sales, with and without fencing",
         &[PYTHON, NODE, GO, JAVA, POSTGRES], demo::test),
     suite("deploy", Nightly, 2, "Alert rules, the Debian package, the chart, Compose and the workflows",
