@@ -1,6 +1,6 @@
 'use strict';
 
-// Fencing helpers for three database drivers. This module loads none of them.
+// Fencing helpers for three database drivers, and one for any PostgreSQL library. This module loads none of them.
 
 /**
  * The required subset of a `pg` `Client` or `PoolClient`. A `Pool` does not work, because it has no transactions.
@@ -44,9 +44,10 @@ const { FencingError } = errors;
 // Always fails, which makes PostgreSQL reject every later statement in the transaction.
 const ABORT = "DO $$ BEGIN RAISE 'ticketing: transaction rejected by the fence'; END $$";
 
-// Within a savepoint, this statement fails with the SQLSTATE below.
+// Fails within a savepoint.
 const SAVEPOINT_PROBE = 'SELECT pg_export_snapshot()';
-const ACTIVE_SQL_TRANSACTION = '25001';
+
+const OTHER_LIBRARIES = 'for another PostgreSQL library, use guardPostgres (see docs/fencing.md)';
 
 /**
  * Checks a ticket against the fence of its lock, in the transaction that `BEGIN` opened on this `pg` client.
@@ -74,10 +75,17 @@ async function guardPg(client, ticket, options = {}) {
   checkConnection(client, 'query', 'a pg client');
   const check = new Check('postgresql', '$1', ticket, options);
   /** @param {FenceStatement} statement */
-  const execute = async ({ sql, values }) => (await client.query({ text: sql, values, rowMode: 'array' })).rows[0];
+  const execute = async ({ sql, values }) => {
+    try {
+      return (await client.query({ text: sql, values, rowMode: 'array' })).rows[0];
+    } catch (cause) {
+      // An ORM's `query` has other arguments or another result. A check of the class would reject wrapped clients.
+      throw cause instanceof TypeError ? new TypeError(`connection must be a pg client: ${OTHER_LIBRARIES}`, { cause }) : cause;
+    }
+  };
   const managed = options.managed ?? hasOrmTransaction(client);
   const reject = (/** @type {Error} */ error) => {
-    if (managed) return abortPg(client, error);
+    if (managed) return abortPg(async (sql) => client.query(sql), error);
     const rollback = client.query('ROLLBACK');
     failKnexTransaction(client, 'query', error);
     return rollback;
@@ -85,11 +93,43 @@ async function guardPg(client, ticket, options = {}) {
   await run(check, execute, reject);
 }
 
-/** @type {(client: PgClient, rejection: Error) => Promise<void>} */
-async function abortPg(client, rejection) {
-  const isNested = await client.query(SAVEPOINT_PROBE).then(() => false, ({ code }) => code === ACTIVE_SQL_TRANSACTION);
-  if (isNested) warnOfNestedGuard(rejection);
-  await client.query(ABORT).catch(() => {});
+/**
+ * Like `guardPg`, for any PostgreSQL library. docs/fencing.md has the call for Drizzle, Kysely, TypeORM, postgres.js
+ * and Prisma.
+ *
+ * `execute` runs one statement in the open transaction, and returns its rows (objects or arrays), or a result with
+ * `rows`. The placeholders are `$1`, `$2` and so on, each once and in that order.
+ *
+ * Rejects with `NoTransaction` if the statements do not share a transaction. Any error aborts the transaction, so it
+ * cannot commit even if the error is caught. Guard in the outermost transaction, because a rollback to a savepoint undoes
+ * that.
+ *
+ * @param {(sql: string, values: string[]) => PromiseLike<unknown>} execute
+ * @param {Claims} ticket
+ * @param {FenceOptions} [options]
+ */
+async function guardPostgres(execute, ticket, options = {}) {
+  if (typeof execute !== 'function') throw typeError('execute', 'a function of (sql, values)', execute);
+  try {
+    const check = new Check('postgresql', '$1', ticket, options);
+    for (const { sql, values } of check) {
+      const result = /** @type {any} */ (await execute(sql, values.map(String)));
+      const rows = result?.rows ?? result;
+      // Every statement returns one row. The fence would report any other result as a missing table.
+      if (!Array.isArray(rows) || rows.length !== 1) throw typeError('the result of execute', "the array of the statement's rows", result);
+      check.record(Object.values(rows[0]));
+    }
+  } catch (error) {
+    await abortPg(async (sql) => execute(sql, []), error);
+    throw error;
+  }
+}
+
+/** @type {(query: (sql: string) => Promise<unknown>, error: unknown) => Promise<void>} */
+async function abortPg(query, error) {
+  // After a driver error, the probe would fail in any transaction.
+  if (error instanceof FencingError) await query(SAVEPOINT_PROBE).catch(() => warnOfNestedGuard(error));
+  await query(ABORT).catch(() => {});
 }
 
 /** @type {(rejection: Error) => void} A program may recover from one item's rejection on purpose, so this is no error. */
@@ -174,7 +214,8 @@ function guardSqlite(database, ticket, options = {}) {
 function checkConnection(connection, method, expected) {
   if (typeof connection?.[method] === 'function') return;
   const hint = typeof connection?.then === 'function' ? ' (is an await missing?)' : '';
-  throw typeError('connection', `${expected} with a ${method} method${hint}`, connection);
+  const error = typeError('connection', `${expected} with a ${method} method${hint}`, connection);
+  throw Object.assign(new TypeError(`${error.message}: ${OTHER_LIBRARIES}`), error);
 }
 
 /**
@@ -216,4 +257,4 @@ async function run(check, execute, rollback) {
   }
 }
 
-module.exports = { guardPg, guardMysql, guardSqlite, schema, ...errors };
+module.exports = { guardPg, guardPostgres, guardMysql, guardSqlite, schema, ...errors };

@@ -14,11 +14,13 @@ pub(crate) const RUST: &str = "tests/sdk/fencing/rust/Cargo.toml";
 pub(crate) const NODE: &str = "tests/sdk/fencing/node";
 
 /// The Python SDK's tests that use the databases.
-pub(crate) const PYTHON: [&str; 5] = [
+pub(crate) const PYTHON: [&str; 7] = [
     "tests/test_fencing.py",
     "tests/test_fencing_django.py",
     "tests/test_fencing_docs.py",
     "tests/test_fencing_isolation.py",
+    "tests/test_fencing_postgres.py",
+    "tests/test_fencing_reload.py",
     "tests/test_fencing_shares.py",
 ];
 
@@ -51,7 +53,10 @@ pub(crate) fn test() -> Result<()> {
 /// The command that runs the tests in [`NODE`] or in a copy of it.
 pub(crate) fn node_tests(directory: &Path) -> Command {
     let mut tests = Command::new("node");
-    tests.args(["--test", "fencing.test.mjs"]).current_dir(directory).stdin(Stdio::null());
+    tests
+        .args(["--test", "fencing.test.mjs", "libraries.test.mjs"])
+        .current_dir(directory)
+        .stdin(Stdio::null());
     tests
 }
 

@@ -161,6 +161,8 @@ pub(crate) fn install_command(node: &Path) -> Result<Command> {
     if prefix.join("include/node/node.h").exists() {
         install.env("npm_config_nodedir", prefix);
     }
+    // Any existing file prevents the download of Prisma's migration engine, which no test uses.
+    install.env("PRISMA_SCHEMA_ENGINE_BINARY", std::env::current_exe()?);
     Ok(install)
 }
 

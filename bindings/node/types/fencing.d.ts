@@ -78,6 +78,19 @@ export type FenceOptions = {
 };
 
 /**
+ * Like `guardPg`, for any PostgreSQL library. docs/fencing.md has the call for Drizzle, Kysely, TypeORM, postgres.js
+ * and Prisma.
+ *
+ * `execute` runs one statement in the open transaction, and returns its rows (objects or arrays), or a result with
+ * `rows`. The placeholders are `$1`, `$2` and so on, each once and in that order.
+ *
+ * Rejects with `NoTransaction` if the statements do not share a transaction. Any error aborts the transaction, so it
+ * cannot commit even if the error is caught. Guard in the outermost transaction, because a rollback to a savepoint undoes
+ * that.
+ */
+export function guardPostgres(execute: (sql: string, values: string[]) => PromiseLike<unknown>, ticket: Claims, options?: FenceOptions): Promise<void>;
+
+/**
  * Like `guardPg`, in the transaction that `beginTransaction` opened on this `mysql2` connection.
  *
  * With `managed`, a rejection replaces the transaction with a read-only one, so every later write fails until the owner

@@ -4,16 +4,16 @@ use std::fs;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
-/// The language guides, each with the services in tests/sdk/application that it links. The application test runs those.
+/// The language guides, each with the services that it links. The suites `shops` and `application` run those.
 const GUIDES: [(&str, &[&str]); 9] = [
-    ("c", &["c/service.c"]),
-    ("go", &["go/service.go"]),
-    ("java", &["java/Service.java"]),
-    ("kotlin", &["kotlin/Service.kt"]),
-    ("node", &["node/service.mjs"]),
-    ("python", &["python-asyncio/service.py", "python-threads/service.py"]),
-    ("ruby", &["ruby/service.rb"]),
-    ("rust", &["rust/service.rs"]),
+    ("c", &["tests/sdk/application/c/service.c"]),
+    ("go", &["examples/shop/go/main.go"]),
+    ("java", &["examples/shop/spring/src/main/java/shop/Shop.java"]),
+    ("kotlin", &["tests/sdk/application/kotlin/Service.kt"]),
+    ("node", &["examples/shop/express/shop.mjs"]),
+    ("python", &["examples/shop/fastapi/shop.py"]),
+    ("ruby", &["tests/sdk/application/ruby/service.rb"]),
+    ("rust", &["tests/sdk/application/rust/service.rs"]),
     ("swift", &[]),
 ];
 
@@ -54,8 +54,8 @@ fn every_guide_links_its_services() {
     for (guide, services) in GUIDES {
         let text = read(&format!("docs/{guide}.md"));
         for service in services {
-            let link = format!("](../tests/sdk/application/{service})");
-            assert!(text.contains(&link), "docs/{guide}.md does not link tests/sdk/application/{service}");
+            let link = format!("](../{service})");
+            assert!(text.contains(&link), "docs/{guide}.md does not link {service}");
         }
     }
 }

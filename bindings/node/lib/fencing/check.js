@@ -46,10 +46,15 @@
 
 const input = require('../input.js');
 const { Tickets } = require('../tickets.js');
+const { warn } = require('../warnings.js');
 const { ForeignDomain, NoTransaction, StaleToken, UnusableFence } = require('./errors.js');
 
 // Documented in `src/fencing.rs`.
 const { Fence } = /** @type {any} */ (require('../native.js'));
+
+/** @type {Set<string>} The option names that have caused a warning. */
+const unknownOptions = new Set();
+const MAX_UNKNOWN_OPTIONS = 100;
 
 /**
  * Yields the statements of one fence check. Call `record` or `fail` after executing each. The iteration completes only
@@ -121,8 +126,14 @@ function schema(database, options = {}) {
  * @type {<T>(options: FenceOptions, call: (table: string | undefined) => T) => T}
  */
 function withTable(options, call) {
-  // `schema` also accepts `managed`, so that it can share its options with a guard.
-  const { table } = input.options('options', options, ['table', 'managed']);
+  if (typeof options !== 'object' || options === null) throw input.typeError('options', 'an object', options);
+  for (const name in options) {
+    // `schema` also accepts `managed`, so that it can share its options with a guard.
+    if (name === 'table' || name === 'managed' || unknownOptions.has(name) || unknownOptions.size >= MAX_UNKNOWN_OPTIONS) continue;
+    unknownOptions.add(name);
+    warn('TICKETING_UNKNOWN_OPTION', `unknown fencing option ${name} is ignored; valid options are table, managed`);
+  }
+  const { table } = options;
   if (table !== undefined && typeof table !== 'string') throw new RangeError(`invalid fence table name: expected a string, not ${typeof table}`);
   try {
     return call(table);

@@ -202,9 +202,19 @@ for (const kind of Object.keys(kinds)) {
     await assert.rejects(connection.guard(claim(1n), { table: 'x; DROP TABLE seats' }), RangeError);
   });
 
-  test(`${kind}: an unknown option or a wrong connection is a TypeError`, async (t) => {
+  test(`${kind}: an unknown option is ignored, with one warning`, async (t) => {
     const { connection } = await fenced(t);
-    for (const options of [{ manged: true }, { tableName: 'x' }, true, null]) {
+    const { mock } = t.mock.method(process, 'emitWarning', () => {});
+    const options = { [`${kind}Table`]: 'x' };
+    await connection.begin();
+    await connection.guard(claim(1n), options);
+    assert.equal(schema(kind, options), schema(kind));
+    assert.deepEqual(mock.calls.map((call) => call.arguments[0].code), ['TICKETING_UNKNOWN_OPTION']);
+  });
+
+  test(`${kind}: options or a connection of the wrong type are a TypeError`, async (t) => {
+    const { connection } = await fenced(t);
+    for (const options of [true, null]) {
       await assert.rejects(connection.guard(claim(1n), options), { name: 'TypeError', message: /^options/ });
       assert.throws(() => schema(kind, options), { name: 'TypeError', message: /^options/ });
     }

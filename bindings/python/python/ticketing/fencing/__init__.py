@@ -11,7 +11,8 @@ higher than all earlier ones, and the database rejects a token lower than one it
 
 `guard` takes a sqlite3, psycopg, psycopg2 or PyMySQL connection, and `guard_async` takes an
 async psycopg connection. For SQLAlchemy sessions and Django transactions, with any driver, use
-`ticketing.fencing.sqlalchemy` and `ticketing.fencing.django`. All of them need a fence table
+`ticketing.fencing.sqlalchemy` and `ticketing.fencing.django`. `guard_postgres` and
+`guard_postgres_async` work with any other PostgreSQL library. All of them need a fence table
 (see `schema`), and none has additional dependencies.
 
 docs/fencing.md explains the fencing rule.
@@ -20,6 +21,7 @@ docs/fencing.md explains the fencing rule.
 from ._check import TABLE, Claims, Held, schema
 from ._dbapi import Connection, guard, guard_async
 from ._errors import FencingError, ForeignDomain, NoTransaction, StaleToken, UnusableFence
+from ._postgres import guard_postgres, guard_postgres_async
 
 __all__ = [
     "TABLE",
@@ -33,6 +35,8 @@ __all__ = [
     "UnusableFence",
     "guard",
     "guard_async",
+    "guard_postgres",
+    "guard_postgres_async",
     "schema",
 ]
 

@@ -14,6 +14,9 @@ from ._errors import ForeignDomain, NoTransaction, StaleToken, UnusableFence
 #: The default name of the fence table.
 TABLE: str = Fence.default_table()
 
+#: Always fails, which makes PostgreSQL reject every later statement in the transaction.
+ABORT = "DO $$ BEGIN RAISE 'ticketing: transaction rejected by the fence'; END $$"
+
 #: The attributes of a shared ticket or grant that the core needs, which are also its JSON fields.
 _SHARE_FIELDS = ("key", "token", "domain", "generation", "slot", "limit")
 
@@ -120,6 +123,17 @@ def schema(dialect: str, *, table: str = TABLE) -> str:
     )
     """
     return Fence.schema(dialect, table)
+
+
+def unsupported(connection: object, expected: str) -> TypeError:
+    """Returns the error for an object that needs another guard."""
+    kind = type(connection)
+    return TypeError(
+        f"{kind.__module__}.{kind.__qualname__} is not {expected}. Use ticketing.fencing.guard for a blocking driver, "
+        "guard_async for async psycopg, the same names in ticketing.fencing.sqlalchemy for SQLAlchemy, "
+        "ticketing.fencing.django.guard for Django, and ticketing.fencing.guard_postgres or guard_postgres_async "
+        "for any other PostgreSQL library"
+    )
 
 
 def _text(value: object) -> str | None:

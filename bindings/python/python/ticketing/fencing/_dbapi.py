@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import inspect
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any, Protocol
 
-from ._check import TABLE, Check, Claims
+from ._check import ABORT, TABLE, Check, Claims, unsupported
 from ._errors import FencingError
 
 if TYPE_CHECKING:
@@ -31,9 +32,6 @@ _DRIVERS = {
     "psycopg2": ("postgresql", "%s"),
     "pymysql": ("mysql", "%s"),
 }
-
-#: Always fails, which makes PostgreSQL reject every later statement in the transaction.
-_ABORT = "DO $$ BEGIN RAISE 'ticketing: transaction rejected by the fence'; END $$"
 
 #: Marks a psycopg2 transaction that is empty, and aborted only to reject unfenced writes.
 _REJECTED = "SAVEPOINT ticketing_rejected"
@@ -92,6 +90,10 @@ def guard(connection: Connection, ticket: Claims, *, table: str = TABLE) -> None
 
 async def guard_async(connection: psycopg.AsyncConnection[Any], ticket: Claims, *, table: str = TABLE) -> None:
     """Like `guard`, for a psycopg `AsyncConnection`."""
+    # By attributes, because tracing libraries wrap connections.
+    is_blocking = hasattr(connection, "__enter__") and not hasattr(connection, "__aenter__")
+    if is_blocking or not (hasattr(connection, "cursor") and hasattr(connection, "info")):
+        raise unsupported(connection, "a psycopg AsyncConnection")
     from psycopg import Error, ProgrammingError
 
     check = Check(*_DRIVERS["psycopg"], ticket, table, _in_transaction(connection, "psycopg"))
@@ -110,17 +112,19 @@ async def guard_async(connection: psycopg.AsyncConnection[Any], ticket: Claims, 
             await connection.rollback()
         except ProgrammingError:
             with suppress(Error):
-                await connection.execute(_ABORT)
+                await connection.execute(ABORT)
         raise
 
 
 def _driver_of(connection: Any) -> str:
+    if inspect.iscoroutinefunction(getattr(connection, "rollback", None)):
+        raise unsupported(connection, "a blocking connection")
     # The application may have subclassed the driver's connection.
     for cls in type(connection).__mro__:
-        if (driver := cls.__module__.partition(".")[0]) in _DRIVERS:
+        if (driver := cls.__module__.partition(".")[0]) in _DRIVERS and hasattr(connection, "cursor"):
             return driver
     supported = ", ".join(_DRIVERS)
-    raise TypeError(f"{type(connection).__qualname__} is not a connection from a supported driver: {supported}")
+    raise unsupported(connection, f"a connection from a supported driver: {supported}")
 
 
 def _use_tuple_rows(cursor: Any, driver: str) -> None:
@@ -179,10 +183,10 @@ def _roll_back(connection: Any, driver: str) -> None:
         # ends such a transaction with its own statement, so one must stay open.
         if driver == "psycopg2" and connection.info.transaction_status != 0:
             with suppress(connection.Error), connection.cursor() as cursor:
-                cursor.execute(_ABORT)
+                cursor.execute(ABORT)
         elif driver == "psycopg2" and _in_psycopg2_block(connection):
             with suppress(connection.Error), connection.cursor() as cursor:
-                cursor.execute(f"{_REJECTED}; {_ABORT}")
+                cursor.execute(f"{_REJECTED}; {ABORT}")
         elif driver == "sqlite3" and getattr(connection, "autocommit", None) is True and connection.in_transaction:
             connection.execute("ROLLBACK")
             connection.execute("BEGIN")
@@ -195,4 +199,4 @@ def _roll_back(connection: Any, driver: str) -> None:
         # Inside a `transaction()` block, which rolls back when the exception leaves it. Abort the
         # transaction so that no write succeeds if the application catches the exception in the block.
         with suppress(Error):
-            connection.execute(_ABORT)
+            connection.execute(ABORT)

@@ -11,14 +11,17 @@
 
 from __future__ import annotations
 
+import warnings
 from typing import TYPE_CHECKING, Any
 
 from sqlalchemy import Connection, text
-from sqlalchemy.orm import Session, scoped_session
+from sqlalchemy.orm import Session, SessionTransactionOrigin, scoped_session
 
-from ._check import TABLE, Check, Claims
+from .._errors import TicketWarning
+from ._check import TABLE, Check, Claims, unsupported
 from ._dbapi import in_sqlite_transaction
 from ._errors import FencingError
+from ._reload import Reloader
 
 if TYPE_CHECKING:
     # This import requires greenlet, which synchronous applications may not have.
@@ -32,11 +35,25 @@ def guard(session: Session | scoped_session[Any] | Connection, ticket: Claims, *
 
     A `scoped_session`, such as Flask-SQLAlchemy's `db.session`, stands for its current session.
     Raises the same errors, and rolls back the session on a `FencingError`.
+
+    The first guard with a token reloads the loaded columns of the session's unmodified objects, so compute new values
+    after it. It flushes and expires nothing. Data that can still be stale, such as a modified object or a loaded
+    collection, causes a `TicketWarning`.
     """
-    connection = session.connection() if isinstance(session, (Session, scoped_session)) else session
+    _warn(_guard(session() if isinstance(session, scoped_session) else session, ticket, table))
+
+
+def _guard(session: Session | Connection, ticket: Claims, table: str) -> set[str]:
+    """Returns descriptions of the data that can still be stale."""
+    earlier = session.get_transaction() if isinstance(session, Session) else None
+    connection = session.connection() if isinstance(session, Session) else session
+    if hasattr(connection, "run_sync") or not (hasattr(connection, "dialect") and hasattr(connection, "execute")):
+        raise unsupported(session, "a blocking SQLAlchemy session or connection")
     check = Check(connection.dialect.name, ":name", ticket, table, _in_transaction(connection))
+    claims: list[object] = []
     try:
         for statement in check:
+            claims.append(statement.values)
             try:
                 result = connection.execute(text(statement.sql), dict(statement.parameters))
                 check.record(result.all() if statement.returns_row else ())
@@ -45,6 +62,24 @@ def guard(session: Session | scoped_session[Any] | Connection, ticket: Claims, *
     except FencingError:
         session.rollback()
         raise
+    if not isinstance(session, Session):
+        return set()
+    # PostgreSQL and SQLite fail a guard whose snapshot lacks the previous holder's commit. InnoDB does not.
+    has_old_snapshot = (
+        connection.dialect.name in ("mysql", "mariadb")
+        and earlier is not None
+        and earlier.origin is SessionTransactionOrigin.AUTOBEGIN
+        and connection.get_isolation_level() == "REPEATABLE READ"
+    )
+    return Reloader.of(session).reload(session, claims, has_old_snapshot)
+
+
+def _warn(stale: set[str]) -> None:
+    if stale:
+        # Without keys or IDs, so that each call site warns once.
+        cause = f"the guard cannot reload {', '.join(sorted(stale))}, which can lack the previous holder's writes"
+        remedy = "start a new session inside the lock, and call the guard before you read or change objects"
+        warnings.warn(f"{cause}: {remedy}", TicketWarning, stacklevel=3)
 
 
 def _in_transaction(connection: Connection) -> bool:
@@ -68,4 +103,6 @@ async def guard_async(
 
     # A scoped session does not proxy `run_sync`.
     current: AsyncSession | AsyncConnection = session() if isinstance(session, async_scoped_session) else session
-    await current.run_sync(lambda inner: guard(inner, ticket, table=table))
+    if not hasattr(current, "run_sync"):
+        raise unsupported(current, "an async SQLAlchemy session or connection")
+    _warn(await current.run_sync(lambda inner: _guard(inner, ticket, table)))

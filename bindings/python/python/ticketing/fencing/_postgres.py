@@ -1,0 +1,75 @@
+"""Fencing on PostgreSQL with any driver, through a function that executes a statement."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from typing import Any, Literal, cast
+
+from ._check import ABORT, TABLE, Check, Claims
+
+
+def guard_postgres(
+    execute: Callable[[str, tuple[Any, ...]], Sequence[Any]],
+    ticket: Claims,
+    *,
+    table: str = TABLE,
+    placeholder: Literal["$1", "%s"] = "$1",
+) -> None:
+    """Like `guard`, for any PostgreSQL library.
+
+    `execute(sql, values)` runs one statement in the open transaction, and returns the list of its rows, as sequences
+    or mappings. `placeholder` is the library's parameter style. All values are strings.
+
+    Raises the errors of `guard`, including `NoTransaction` if the statements do not share a transaction. Any error
+    aborts the transaction, so it cannot commit even if the error is caught. Guard in the outermost transaction,
+    because a rollback to a savepoint undoes that.
+    """
+    _check_callable(execute)
+    try:
+        check = Check("postgresql", placeholder, ticket, table, None)
+        for statement in check:
+            check.record(_rows(execute(statement.sql, statement.values)))
+    except Exception:
+        with suppress(Exception):
+            _rows(execute(ABORT, ()))
+        raise
+
+
+async def guard_postgres_async(
+    execute: Callable[[str, tuple[Any, ...]], Awaitable[Sequence[Any]]],
+    ticket: Claims,
+    *,
+    table: str = TABLE,
+    placeholder: Literal["$1", "%s"] = "$1",
+) -> None:
+    """Like `guard_postgres`, for an async library. With asyncpg, pass `lambda sql, values: db.fetch(sql, *values)`."""
+    _check_callable(execute)
+    try:
+        check = Check("postgresql", placeholder, ticket, table, None)
+        for statement in check:
+            result = cast("object", execute(statement.sql, statement.values))
+            if not inspect.isawaitable(result):
+                raise TypeError("execute returned no awaitable: use guard_postgres with a blocking library")
+            check.record(_rows(await result))
+    except Exception:
+        with suppress(Exception):
+            await execute(ABORT, ())
+        raise
+
+
+def _check_callable(execute: object) -> None:
+    if not callable(execute):
+        raise TypeError(f"execute must be a function of (sql, values), not {type(execute).__qualname__}")
+
+
+def _rows(result: object) -> Sequence[Any]:
+    """Every statement returns one row. The fence would report any other result as a missing table."""
+    kind = type(result).__qualname__
+    if inspect.iscoroutine(result):
+        result.close()
+        raise TypeError("execute returned a coroutine: await it, and use guard_postgres_async")
+    if isinstance(result, Sequence) and len(rows := cast("Sequence[object]", result)) == 1:
+        return rows
+    raise TypeError(f"execute must return the list of the statement's rows, but its {kind} is not such a list")
