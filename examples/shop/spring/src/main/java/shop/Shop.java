@@ -23,24 +23,23 @@ import org.springframework.web.bind.annotation.PathVariable;
 import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RestController;
 import org.springframework.web.util.UriComponentsBuilder;
+import org.springframework.web.util.UriUtils;
 
 /** A shop that never oversells, on any number of instances: {@code POST /buy/lamp}. */
 @SpringBootApplication
 public class Shop {
     public static void main(String[] args) {
-        String url = Objects.requireNonNull(System.getenv("DATABASE_URL"), "DATABASE_URL is not set");
-        System.setProperty("spring.datasource.url", jdbcUrl(url));
+        useDatabase(Objects.requireNonNull(System.getenv("DATABASE_URL"), "DATABASE_URL is not set"));
         SpringApplication.run(Shop.class, args);
     }
 
-    /** JDBC takes the credentials of {@code postgresql://user:password@host/database} as query parameters. */
-    private static String jdbcUrl(String url) {
+    /** JDBC takes the credentials of {@code postgresql://user:password@host/database} separately. */
+    private static void useDatabase(String url) {
         UriComponentsBuilder uri = UriComponentsBuilder.fromUriString(url).scheme("jdbc:postgresql");
-        String login = uri.build().getUserInfo();
-        if (login != null) {
-            uri.query("user=" + login.replace("+", "%2B").replace("&", "%26").replaceFirst(":", "&password="));
-        }
-        return uri.userInfo(null).build().toUriString();
+        String[] login = Objects.toString(uri.build().getUserInfo(), "").split(":", 2);
+        System.setProperty("spring.datasource.username", UriUtils.decode(login[0], "UTF-8"));
+        System.setProperty("spring.datasource.password", login.length > 1 ? UriUtils.decode(login[1], "UTF-8") : "");
+        System.setProperty("spring.datasource.url", uri.userInfo(null).build().toUriString());
     }
 }
 
