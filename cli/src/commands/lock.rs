@@ -99,6 +99,7 @@ impl Job<'_> {
             let lease = interrupt::wait(acquire(), self.keys, supervisor.signals()).await?;
             if let Some(warning) = lease.warning() {
                 output::note(&format!("warning: {warning}"));
+                output::stderr::flush(lease.until_term() / 4).await;
             }
             lease.held().export(self.keys, &mut command);
             let outcome = tokio::select! {

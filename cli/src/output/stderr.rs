@@ -4,14 +4,20 @@
 //! `O_NONBLOCK` is no alternative, because the command shares that flag.
 
 use std::io::{self, Write};
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
 
 /// Further messages are dropped.
 const MAX_QUEUED: usize = 1024;
 
 static QUEUE: Mutex<Option<Queue>> = Mutex::new(None);
+
+/// The numbers of messages that have been queued and written.
+static QUEUED: AtomicUsize = AtomicUsize::new(0);
+static WRITTEN: AtomicUsize = AtomicUsize::new(0);
 
 struct Queue {
     sender: SyncSender<Vec<u8>>,
@@ -34,6 +40,14 @@ pub(crate) fn with_queue<T>(work: impl FnOnce() -> T) -> T {
     result
 }
 
+/// Waits for the queued messages, so that they precede a command's output. Stops after `timeout`, or at most a second.
+pub(crate) async fn flush(timeout: Duration) {
+    let (queued, deadline) = (QUEUED.load(SeqCst), Instant::now() + timeout.min(Duration::from_secs(1)));
+    while WRITTEN.load(SeqCst) < queued && Instant::now() < deadline {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+}
+
 /// The standard error stream. Each write is one message.
 #[derive(Debug)]
 pub(crate) struct Stderr;
@@ -42,7 +56,9 @@ impl Write for Stderr {
     fn write(&mut self, message: &[u8]) -> io::Result<usize> {
         let mut queue = lock(&QUEUE);
         let Some(queue) = queue.as_mut() else { return io::stderr().write(message) };
-        let _ = queue.sender.try_send(message.to_vec());
+        if queue.sender.try_send(message.to_vec()).is_ok() {
+            QUEUED.fetch_add(1, SeqCst);
+        }
         if queue.writer.is_none() {
             let receiver = Arc::clone(&queue.receiver);
             let write = move || {
@@ -64,6 +80,7 @@ impl Write for Stderr {
 fn drain(receiver: &Mutex<Receiver<Vec<u8>>>) {
     for message in lock(receiver).iter() {
         let _ = io::stderr().write_all(&message);
+        WRITTEN.fetch_add(1, SeqCst);
     }
 }
 
