@@ -343,7 +343,7 @@ pub(crate) struct Lock {
 
     /// Run the command in the caller's process group, so that both can use the terminal at once.
     ///
-    /// For a pager in the same pipeline, or a caller that prompts while the command runs.
+    /// For a command that prompts only in the foreground, or shares the terminal with its caller.
     /// The command's `kill 0` then also signals the caller. No effect on Windows.
     #[arg(long)]
     pub(crate) foreground: bool,

@@ -206,14 +206,48 @@ fn job_behind_sudo_ends_with_its_lock() {
 }
 
 #[test]
+#[ignore = "requires root, su, setsid and setpriv"]
+fn daemon_of_another_user_survives() {
+    let check = |start, code| {
+        let server = Server::builder().admin().start();
+        let rest =
+            format!("sh -c 'sleep 2; echo > ready; until [ -e stop ]; do sleep 0.05; done; exit {code}'");
+        let script = format!("chmod 777 .; echo '{JOB}' > run; {start} {rest}; exit");
+        let service = Service::start(&server, "hold k", &script);
+        let daemon = service.line("job");
+        service.line("ready");
+        match code {
+            143 => service.running.signal(Signal::TERM),
+            106 => revoke(&server, "k"),
+            _ => fs::write(service.dir.path().join("stop"), "").unwrap(),
+        }
+        service.running.finish().expect(code);
+        assert!(state(&daemon).is_some() && !service.dir.path().join("term").exists(), "{start} {code}");
+    };
+    for start in [
+        "su nobody -s /bin/sh -c 'sh run > out & sleep 2';",
+        "setsid setpriv --reuid nobody env --default-signal sh run > out &",
+        "setsid setpriv --reuid nobody sh run > out & exec timeout 100",
+    ] {
+        thread::scope(|scope| {
+            for code in [0, 1, 143, 106] {
+                scope.spawn(move || check(start, code));
+            }
+        });
+    }
+}
+
+#[test]
 #[ignore = "requires root and su"]
-fn daemon_behind_su_survives_a_successful_command() {
+fn daemon_survives_the_exit_of_its_su() {
     let server = Server::start(&[]);
-    let script = format!("chmod 777 .; echo '{JOB}' > run; su nobody -s /bin/sh -c 'sh run > out & sleep 2'");
-    let service = Service::start(&server, "hold k", &script);
-    let daemon = service.line("job");
-    service.running.finish().expect(0);
-    assert!(state(&daemon).is_some());
+    for code in [0, 1] {
+        let su = format!("su nobody -s /bin/sh -c 'sh run > out & sleep 2; exit {code}'");
+        let service = Service::start(&server, "hold k", &format!("chmod 777 .; echo '{JOB}' > run; {su}"));
+        let daemon = service.line("job");
+        service.running.finish().expect(code);
+        assert!(state(&daemon).is_some());
+    }
 }
 
 #[test]

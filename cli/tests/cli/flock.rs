@@ -105,7 +105,7 @@ fn perform(step: Step, session: Option<&mut Session>, dir: &Path) {
         (Type(keys), Some(session)) => session.keys(keys),
         (Expect(_) | Type(_), None) => {}
         (Stopped, _) => {
-            wait_until("the job stops", TIMEOUT, || wrapper().split(' ').all(|pid| state(pid) == Some('T')))
+            wait_until("the job stops", TIMEOUT, || wrapper().split(' ').all(|pid| state(pid) == Some('T')));
         }
         (Kill, _) => kill_process(pid(), Signal::TERM).unwrap(),
         (KillJob, _) => kill_process_group(getpgid(Some(pid())).unwrap(), Signal::TERM).unwrap(),
@@ -158,7 +158,16 @@ fn prompts() {
 fn shared_terminal() {
     agree(&[Script], "$A sh modes x y & $B sh modes y x & wait", &[], "went-on:0");
     agree(&[Script], "$A true; sh confirm", ANSWER, "got:sure");
-    agree(&[Terminal], "$A sh produce | sh pager", ANSWER, "got:sure");
+    agree(&[Terminal, Script], "$A sh produce | sh pager", ANSWER, "got:sure");
+    agree(&[Script], "sh pager < <($A sh produce)", ANSWER, "got:sure");
+    agree(
+        &[Terminal, Script],
+        "{ read text; echo ready; read word < /dev/tty; echo got:$word; rm produce; } < <($A sh produce)",
+        ANSWER,
+        "got:sure",
+    );
+    agree(&[Terminal, Script], "word=$($A sh -c 'sh ask >&2')", ANSWER, "got:sure");
+    agree(&[Script], "$A sh confirm 2>&1 | tee log", ANSWER, "got:sure");
     agree(&[Terminal, Script], "$F sh produce | sh pager", ANSWER, "got:sure");
     agree(
         &[Script],
@@ -239,8 +248,21 @@ fn deliberate_differences() {
         &[],
         ["filtered", "terminating background"],
     );
-    differ("Stdin is not the terminal", TERMINALS, "echo sure | $A sh confirm", &[], ["got:sure", "skipped"]);
+    differ(
+        "The command starts in the background",
+        TERMINALS,
+        "echo sure | $A sh confirm",
+        &[],
+        ["got:sure", "skipped"],
+    );
+    differ(
+        "The command starts in the background",
+        &[Script],
+        "$A sh -c 'sh confirm < /dev/null' | sort",
+        &[],
+        ["got:", "skipped"],
+    );
     let resume = [Expect("use --foreground"), Type("fg\n"), Expect("ready"), Type("sure\n")];
-    let output = run(false, Script, "$A sh produce | sh pager", &resume);
+    let output = run(false, Script, "$A sh -c 'stty -echo; sh produce' | sh pager", &resume);
     assert!(output.contains("Stopped") && output.contains("went-on:0"), "{output}");
 }

@@ -173,6 +173,103 @@ fn caller_is_interrupted_only_by_the_terminal() {
     session.expect("3:yes.");
 }
 
+/// Runs `script` in `sh`, in a directory in which the file `job` contains `job`.
+fn start_script(script: &str, job: &str) -> (Server, Session, tempfile::TempDir) {
+    let ((server, mut session), dir) = (setup(), tempfile::tempdir().unwrap());
+    std::fs::write(dir.path().join("script"), format!("{script}; echo went-on:$?.")).unwrap();
+    std::fs::write(dir.path().join("job"), job).unwrap();
+    session.line(&format!("cd {}; sh script", dir.path().display()));
+    (server, session, dir)
+}
+
+const IDLE: &str = "echo ready; while [ -e job ]; do sleep 0.05; done";
+
+#[test]
+fn concurrent_caller_keeps_the_terminal() {
+    let ask = format!("read line; {ASK} < /dev/tty; rm job");
+    for script in [
+        format!("ticketing hold k -- sh job | ({ask})"),
+        format!("ticketing hold k -- sh job | cat | ({ask})"),
+        format!(
+            "ticketing hold k -- sh job < /dev/tty > out & until [ -s out ]; do sleep 0.05; done; ({ask}) < out; wait"
+        ),
+        "stty tostop; ticketing hold k -- echo ready | cat; read word; echo got:$word".to_owned(),
+    ] {
+        let (_server, mut session, _dir) = start_script(&script, IDLE);
+        session.expect("ready");
+        session.enter("hello", "got:hello");
+        session.expect("went-on:0.");
+    }
+}
+
+#[test]
+fn ctrl_c_reaches_a_parallel_caller_before_the_command_exits() {
+    let script = "xargs -a /dev/null -P 2 ticketing hold k -- sh job";
+    let (_server, mut session, _dir) = start_script(script, &format!("trap '' INT; {IDLE}"));
+    session.expect("ready");
+    session.interrupt();
+    session.expect_code(130);
+}
+
+#[test]
+fn ctrl_c_that_an_interactive_command_handles_spares_the_caller() {
+    // `ticketing` forwards SIGUSR1 only after it has handled the earlier Ctrl-C.
+    let job = format!("stty -icanon < /dev/tty; trap 'kill -USR1 $PPID' INT; trap 'exit 0' USR1; {IDLE}");
+    for stdin in ["", "< /dev/null"] {
+        let script = format!("trap exit INT; ticketing hold k -- sh job {stdin}");
+        let (_server, mut session, _dir) = start_script(&script, &job);
+        session.expect("ready");
+        session.keys(CTRL_C);
+        session.expect("went-on:0.");
+    }
+}
+
+#[test]
+fn keys_at_the_prompt_of_a_locked_shell_affect_nothing_else() {
+    let (_server, mut session, dir) =
+        start_script("PS1=locked: ticketing hold k -- sh -i", &format!("{IDLE}; echo finished"));
+    session.expect("locked:");
+    session.enter("sh job > out &", "locked:");
+    common::first_line(&dir.path().join("out"));
+    session.keys(CTRL_Z);
+    session.keys(CTRL_C);
+    session.expect("locked:");
+    session.enter("sleep 0.3; rm job; wait; cat out; exit 0", "finished");
+    session.expect("went-on:0.");
+}
+
+#[test]
+fn ctrl_c_reaches_a_foreground_command_that_left_the_group() {
+    let line = "ticketing hold k --foreground -- timeout 100 sh -c 'echo ready; exec sleep 100'";
+    let (_server, mut session) = setup();
+    for line in [line.to_owned(), format!("(trap : INT; {line}; exit)")] {
+        session.enter(&line, "ready");
+        session.interrupt();
+        session.expect_code(130);
+    }
+}
+
+#[test]
+fn ctrl_z_does_not_block_a_drain() {
+    let job = format!(
+        "trap '' TERM; (while kill -0 $$ 2>&-; do sleep 0.05; done; sleep 0.2; {ASK} < /dev/tty) &
+        trap - TERM; kill $PPID; wait"
+    );
+    let (_server, mut session, _dir) = start_script("ticketing hold k -- sh job", &job);
+    session.expect("ready");
+    session.keys(CTRL_Z);
+    session.enter("hello", "went-on:143.");
+}
+
+#[test]
+fn ignored_ctrl_c_is_not_forwarded() {
+    let job = "stty -echo; timeout 100 sh -c 'echo ready; sleep 1'; exit";
+    let (_server, mut session, _dir) = start_script("trap '' INT; ticketing hold k -- sh job", job);
+    session.expect("ready");
+    session.keys(CTRL_C);
+    session.expect("went-on:0.");
+}
+
 #[test]
 fn script_regains_the_terminal_after_ticketing_is_killed() {
     let (_server, mut session) = setup();

@@ -5,7 +5,8 @@
 //! links from the known groups, from the supervisor, which adopts orphans, and from the processes with the
 //! supervisor's mark, which identifies orphans once the supervisor is dead.
 //!
-//! `su` and `sudo` also call `setsid`, for a job that they wait for. Such a session is followed until it is empty.
+//! `su` and `sudo` also call `setsid`, for a job that they wait for. Such a session is followed until that job
+//! exits, and after a stop request until it is empty.
 //!
 //! Signals go to whole groups where possible, because a concurrent fork cannot evade those.
 
@@ -14,7 +15,7 @@ use std::collections::{HashMap, HashSet};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, getpid, getppid, kill_process_group, test_kill_process_group};
 
-use crate::supervise::system::unix::process_table::{self, Mark, Process, ProcessTable};
+use crate::supervise::system::unix::process_table::{self, Mark, Process, ProcessTable, SHELLS};
 
 /// How to recognize the descendants of a supervisor's commands.
 #[derive(Clone, Copy, Debug)]
@@ -73,6 +74,8 @@ pub(crate) struct Descendants<'a> {
     /// The leaders of the followed sessions, with their start times. With `--foreground`, the first process counts
     /// as one, because no group identifies it and it can call `setsid`.
     followed: HashMap<Pid, Option<u64>>,
+    /// The `su` of each session that a scan has found.
+    launchers: HashMap<Pid, Pid>,
 }
 
 impl<'a> Descendants<'a> {
@@ -81,7 +84,16 @@ impl<'a> Descendants<'a> {
         // The start time is read later, which spares a short command the cost.
         let groups = main.into_iter().map(|group| (group, Leader::Present { start_time: None })).collect();
         let session = Process::of(getpid()).and_then(|this| this.session);
-        let mut this = Self { table, ancestry, guard: None, main, groups, session, followed: HashMap::new() };
+        let mut this = Self {
+            table,
+            ancestry,
+            guard: None,
+            main,
+            groups,
+            session,
+            followed: HashMap::new(),
+            launchers: HashMap::new(),
+        };
         let first = main.and_then(Process::of);
         this.follow(first.filter(|it| it.group != it.pid || it.session != session).map(|it| it.pid));
         this
@@ -104,6 +116,17 @@ impl<'a> Descendants<'a> {
         if self.followed.extract_if(|leader, _| !kept.contains(leader)).count() > 0 {
             self.groups.retain(|group, _| Some(*group) == self.main);
         }
+    }
+
+    /// Forgets the sessions whose leader and `su` have both exited. What remains in them is a daemon.
+    pub(crate) fn unfollow_finished(&mut self) {
+        let is_finished = |leader: &Pid| {
+            self.launchers
+                .get(leader)
+                .is_some_and(|&su| ![su, *leader].into_iter().any(process_table::exists))
+        };
+        let kept: Vec<_> = self.sessions().filter(|leader| !is_finished(leader)).collect();
+        self.unfollow(&kept);
     }
 
     /// Identifies the supervisor's only child that is not a descendant of the command.
@@ -150,6 +173,7 @@ impl<'a> Descendants<'a> {
             self.follow(sessions);
         };
         self.followed.retain(|&id, _| found.iter().any(|it| it.pid == id || it.session == Some(id)));
+        self.launchers.retain(|id, _| self.followed.contains_key(id));
         // A descendant can join a group of unrelated processes, such as that of `ticketing`.
         let shared: HashSet<_> = others.iter().map(|other| other.group).collect();
         for process in &found {
@@ -179,6 +203,7 @@ impl<'a> Descendants<'a> {
         let (mut others, mut leaders): (Vec<_>, Vec<_>) = all.into_iter().partition(is_inside);
         let found = extract_trees(&mut others, |it| is_followed(it) || self.is_known(it));
         leaders.retain(|leader| found.iter().any(|it| Some(it.pid) == leader.parent) && is_job(leader));
+        self.launchers.extend(leaders.iter().filter_map(|it| Some((it.pid, it.parent?))));
         (found, others, leaders.iter().map(|leader| leader.pid).collect())
     }
 
@@ -276,5 +301,12 @@ fn extract_trees(all: &mut Vec<Process>, is_root: impl Fn(&Process) -> bool) -> 
 /// `sudo` does. A daemon has no terminal.
 fn is_job(leader: &Process) -> bool {
     let Some(parent @ (_, 0)) = leader.parent.and_then(process_table::users) else { return false };
-    leader.has_terminal || process_table::users(leader.pid).is_some_and(|users| users != parent)
+    // `setsid daemon &` can change its user too. Its parent is a shell, unless that has called `exec`, and `&` makes
+    // it ignore SIGQUIT.
+    let is_daemon = leader.parent.and_then(process_table::program).is_some_and(|program| {
+        SHELLS.contains(&program.as_str())
+            || leader.ignores(Signal::QUIT) && !["runuser", "su", "sudo"].contains(&program.as_str())
+    });
+    !is_daemon
+        && (leader.has_terminal || process_table::users(leader.pid).is_some_and(|users| users != parent))
 }

@@ -1,5 +1,6 @@
 //! Unix process supervision: signals, process groups and terminals.
 
+mod caller;
 mod children;
 mod descendants;
 pub(crate) mod exec;

@@ -23,7 +23,7 @@ use crate::supervise::system::unix::process_table::{self, Mark};
 
 /// The argument that starts this program as a relay.
 pub(crate) const ARGUMENT: &str = "__relay";
-const NAME: &str = "lock-relay";
+pub(crate) const NAME: &str = "lock-relay";
 
 /// Bounds the wait for a relay that gets no CPU time. The guard enforces the lease meanwhile.
 const TIMEOUT: Duration = Duration::from_secs(1);

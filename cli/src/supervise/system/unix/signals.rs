@@ -81,6 +81,11 @@ impl Signals {
         Ok(Self { streams, last, received: 0, terminating, reloads: 0, idle })
     }
 
+    /// Whether the signal was ignored at startup.
+    pub(crate) fn ignores(&self, signal: Signal) -> bool {
+        self.streams.iter().all(|(handled, _)| *handled != signal)
+    }
+
     pub(crate) fn set_idle(&self, is_idle: bool) {
         self.idle.store(is_idle, Ordering::SeqCst);
     }

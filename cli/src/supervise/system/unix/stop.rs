@@ -32,6 +32,11 @@ impl Stop {
     /// Sends `signal`, which the terminal has sent to `group`, to the other groups.
     pub(crate) fn spread(descendants: &mut Descendants, signal: Signal, group: Pid) -> Self {
         let found = descendants.scan();
+        // With `--foreground`, a first process such as `timeout` can have left the terminal's group.
+        if descendants.main_group().is_some_and(|main| main != group) {
+            descendants.signal_main(signal);
+            descendants.signal_main(Signal::CONT);
+        }
         Self::send_to_others(descendants, signal, Some(group), found)
     }
 

@@ -14,6 +14,7 @@ use crate::output::exit::{self, Exit};
 use crate::output::failure::Failure;
 use crate::supervise::command_lease::CommandLease;
 use crate::supervise::outcome::CommandOutcome;
+use crate::supervise::system::unix::caller;
 use crate::supervise::system::unix::children::{self, MainProcess};
 use crate::supervise::system::unix::descendants::{Ancestry, Descendants};
 use crate::supervise::system::unix::guard::{Deadline, Guard};
@@ -55,6 +56,8 @@ pub(crate) struct Supervisor {
     ancestry: Ancestry,
     table: ProcessTable,
     guard: Guard,
+    /// Whether the caller can do without the terminal.
+    is_terminal_spare: bool,
 }
 
 impl Supervisor {
@@ -63,10 +66,11 @@ impl Supervisor {
             Signals::install().map_err(|error| Failure::system("cannot install signal handlers", error))?;
         let adopter = (process_table::adopt_orphans() && !children::any()).then(getpid);
         let ancestry = Ancestry { mark: Mark::generate(), adopter };
-        let table = ProcessTable::open();
+        let mut table = ProcessTable::open();
+        let is_terminal_spare = caller::can_spare_terminal(&mut table, &signals);
         let mut guard = Guard::new(ancestry);
         guard.start().map_err(guard_error)?;
-        Ok(Self { signals, ancestry, table, guard })
+        Ok(Self { signals, ancestry, table, guard, is_terminal_spare })
     }
 
     /// Prepares to run another command. A guard watches only one.
@@ -89,13 +93,16 @@ impl Supervisor {
         lease: &CommandLease,
         foreground: bool,
     ) -> Result<CommandOutcome, Failure> {
-        let Self { signals, ancestry, table, guard } = self;
+        let Self { signals, ancestry, table, guard, is_terminal_spare } = self;
         let mut terminal = Terminal::open();
         let relay = terminal.as_ref().map(|_| Relay::start(&mut command, ancestry.mark));
         let relay = relay.transpose().map_err(guard_error)?;
         if !foreground {
             command.process_group(0);
-            terminal.iter_mut().try_for_each(|it| it.lend_at_start(&mut command)).map_err(guard_error)?;
+            terminal
+                .iter_mut()
+                .try_for_each(|it| it.lend_at_start(&mut command, *is_terminal_spare))
+                .map_err(guard_error)?;
         }
         guard.arm(&mut command, Deadline::after(|| lease.until_guard())).map_err(guard_error)?;
         signals.set_idle(false);
@@ -175,7 +182,7 @@ impl<'a> RunningCommand<'a> {
                 if is_first {
                     self.poll_relay();
                     self.relay = None;
-                    if code == 0 && !self.signals.is_stop_requested(0) {
+                    if code < 128 && !self.signals.is_stop_requested(0) {
                         // What `su -c 'daemon &'` leaves must not depend on whether a scan has seen it.
                         self.descendants.unfollow(&[]);
                     }
@@ -186,6 +193,10 @@ impl<'a> RunningCommand<'a> {
                 }
                 if self.is_draining(code) {
                     (self.idle_since, interval) = (None, DRAIN_POLL_INTERVAL);
+                    // Nothing reports a Ctrl-Z now, so it would block the terminal and the lock indefinitely.
+                    if !left.is_zero() && self.terminal.as_ref().is_some_and(|it| it.is_lent) {
+                        self.descendants.signal_main(Signal::CONT);
+                    }
                 } else {
                     let idle = self.idle_since.get_or_insert_with(Instant::now).elapsed();
                     if left.is_zero() || idle >= LINGER.min(self.lease.grace_period()) {
@@ -197,6 +208,8 @@ impl<'a> RunningCommand<'a> {
                 if let (Some(terminal), None) = (&mut self.terminal, self.descendants.main_group()) {
                     terminal.take_back(None);
                 }
+            } else if self.stop.is_none() && self.interrupt.is_none() {
+                self.descendants.unfollow_finished();
             }
             if left.is_zero() {
                 return Ok(None);
@@ -258,22 +271,40 @@ impl<'a> RunningCommand<'a> {
 
     /// Handles the signals that the terminal has sent to the command's group.
     fn poll_relay(&mut self) {
-        // At the prompt of `ticketing hold KEY -- bash`, Ctrl-Z must do nothing, and Ctrl-C must spare background jobs.
-        let is_whole_job = self.terminal.as_ref().is_some_and(Terminal::is_whole_job);
         for signal in self.relay.as_ref().map(Relay::take).unwrap_or_default() {
-            if let Signal::TSTP | Signal::TTIN | Signal::TTOU = signal {
-                self.request = (signal != Signal::TSTP || !is_whole_job).then_some(signal);
+            if let Signal::TTIN | Signal::TTOU = signal {
+                self.request = Some(signal);
+                continue;
+            } else if self.signals.ignores(signal) {
+                continue;
+            }
+            let owns_keys = self.owns_keys();
+            if signal == Signal::TSTP {
+                self.request = (!owns_keys).then_some(signal);
                 continue;
             }
             self.signals.record(signal);
             (self.interrupt, self.duplicate) = (Some(signal), self.foreground.then_some(signal));
-            if is_whole_job {
+            if owns_keys {
                 // Find the session of a `su` before that exits.
                 self.descendants().scan();
             } else {
                 self.spread(signal);
             }
         }
+    }
+
+    /// Whether the effect of a key is left to the command. At the prompt of `ticketing hold KEY -- bash`, Ctrl-Z
+    /// must do nothing, and Ctrl-C must spare background jobs.
+    fn owns_keys(&mut self) -> bool {
+        let Some(terminal) = self.terminal.as_mut().filter(|_| !self.foreground) else { return false };
+        terminal.check_use();
+        // A shell without a line editor stays in canonical mode.
+        let has_job_control =
+            |it: &Process| it.pid == self.main.id() && it.ignores(Signal::TSTP) && it.ignores(Signal::TTOU);
+        self.descendants.set_guard(self.guard.id());
+        terminal.is_used |= cfg!(target_os = "linux") && self.descendants.scan().iter().any(has_job_control);
+        terminal.is_used || terminal.is_whole_job()
     }
 
     /// Sends a terminal's signal to the processes that have not received it.
@@ -346,9 +377,10 @@ impl<'a> RunningCommand<'a> {
             self.poll_relay();
         }
         let Some(terminal) = &mut self.terminal else { return Ok(()) };
+        terminal.check_use();
         match self.request.take().or(stopped) {
             Some(signal @ (Signal::TTIN | Signal::TTOU)) => {
-                terminal.is_wanted = true;
+                (terminal.is_wanted, terminal.is_used) = (true, true);
                 self.lease.sleep(SETTLE.min(self.lease.until_term())).await;
                 if claim(terminal, &mut self.descendants, self.main.id()) {
                     self.descendants.signal_main(Signal::CONT);
@@ -433,8 +465,14 @@ impl<'a> RunningCommand<'a> {
         if !matches!(result, Ok(Some(code)) if code < 128) {
             self.terminal.iter().for_each(Terminal::restore_modes);
         }
+        // In a program such as `psql`, Ctrl-C cancels one query, which must not abort the caller later.
+        let was_input = |signal: Signal| {
+            signal != Signal::HUP
+                && self.terminal.as_ref().is_some_and(|it| it.is_used)
+                && !matches!(result, Ok(Some(code)) if code == exit::of_signal(signal.as_raw()))
+        };
         // Not earlier: if a script exits, its shell takes the terminal from a command that is still cleaning up.
-        if let Some(signal) = self.interrupt.filter(|_| !self.foreground) {
+        if let Some(signal) = self.interrupt.filter(|&signal| !self.foreground && !was_input(signal)) {
             relay::pass_on(signal);
         }
         match result {

@@ -1,15 +1,16 @@
 //! The controlling terminal and its foreground process group.
 //!
 //! The command runs in its own process group, so that its `kill 0` spares the caller. Only one group can be in the
-//! foreground. A command whose stdin is the terminal starts there, because programs such as Ansible skip their
-//! prompts in the background. After that, the terminal goes to the group that the kernel stops for using it.
+//! foreground. A command whose stdin is the terminal starts there if the caller can spare it, because programs such
+//! as Ansible skip their prompts in the background. After that, the terminal goes to the group that the kernel stops
+//! for using it.
 
 use std::fs::File;
 use std::io::{self, IsTerminal as _};
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
-use nix::sys::signal::{SIGTTOU, SigSet, SigmaskHow};
+use nix::sys::signal::{SIGTTIN, SIGTTOU, SigHandler, SigSet, SigmaskHow, signal};
 use rustix::io::Errno;
 use rustix::process::{Pid, getpgid, getpgrp, getpid, getsid, test_kill_process_group};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetpgrp, tcsetattr, tcsetpgrp};
@@ -25,6 +26,8 @@ pub(crate) struct Terminal {
     pub(crate) is_lent: bool,
     /// Whether the command should get the terminal whenever this job is in the foreground.
     pub(crate) is_wanted: bool,
+    /// Whether the command is known to use the terminal, so that Ctrl-C and Ctrl-Z can be ordinary input.
+    pub(crate) is_used: bool,
 }
 
 impl Terminal {
@@ -32,7 +35,7 @@ impl Terminal {
     pub(crate) fn open() -> Option<Self> {
         let tty = File::options().read(true).write(true).open("/dev/tty").ok()?;
         let modes = tcgetattr(&tty).ok();
-        Some(Self { tty, modes, job: getpgrp(), is_lent: false, is_wanted: false })
+        Some(Self { tty, modes, job: getpgrp(), is_lent: false, is_wanted: false, is_used: false })
     }
 
     /// Whether an interactive shell started `ticketing` directly, outside any script or pipeline.
@@ -42,9 +45,11 @@ impl Terminal {
 
     /// Lets a command whose stdin is the terminal move to the foreground before it executes.
     #[allow(unsafe_code, reason = "runs code between fork and exec")]
-    pub(crate) fn lend_at_start(&mut self, command: &mut Command) -> io::Result<()> {
+    pub(crate) fn lend_at_start(&mut self, command: &mut Command, is_spare: bool) -> io::Result<()> {
         // Raw mode shows that another program, such as a pager, is reading the terminal.
-        let is_free = self.modes.as_ref().is_some_and(|modes| modes.local_modes.contains(LocalModes::ICANON));
+        // With `stty tostop`, even a filter needs it.
+        let modes = self.modes.as_ref().map(|it| it.local_modes & (LocalModes::ICANON | LocalModes::TOSTOP));
+        let is_free = is_spare && modes == Some(LocalModes::ICANON);
         self.is_wanted = tcgetpgrp(io::stdin()).is_ok() && (is_free || self.is_whole_job());
         self.is_lent = self.is_wanted && self.foreground() == Some(self.job);
         if self.is_lent {
@@ -55,8 +60,18 @@ impl Terminal {
             };
             // SAFETY: the closure makes only async-signal-safe calls and does not allocate.
             unsafe { command.pre_exec(take) };
+        } else if self.foreground() == Some(self.job) {
+            // `$(…)` at a bash prompt ignores SIGTTIN, so a read would fail instead of requesting the terminal.
+            // SAFETY: as above, and no handler is installed.
+            unsafe { command.pre_exec(|| Ok(signal(SIGTTIN, SigHandler::SigDfl).map(drop)?)) };
         }
         Ok(())
+    }
+
+    /// Records whether the command has switched to raw mode, as line editors and full-screen programs do.
+    pub(crate) fn check_use(&mut self) {
+        self.is_used |=
+            self.is_lent && tcgetattr(&self.tty).is_ok_and(|it| !it.local_modes.contains(LocalModes::ICANON));
     }
 
     pub(crate) fn foreground(&self) -> Option<Pid> {

@@ -13,7 +13,7 @@ use rustix::process::{
     Pid, Resource, Rlimit, WaitId, WaitIdOptions, getpid, getrlimit, set_child_subreaper, setrlimit, waitid,
 };
 
-use crate::supervise::system::unix::process_table::process::{Mark, Process};
+use crate::supervise::system::unix::process_table::process::{Mark, Process, base_name};
 
 /// Field numbers of `/proc/PID/stat`, as in proc(5).
 const PARENT: usize = 4;
@@ -86,6 +86,17 @@ pub(crate) fn users(pid: Pid) -> Option<(i64, i64)> {
 
 pub(crate) fn name(pid: Pid) -> Option<String> {
     read_status(pid, "Name:")
+}
+
+/// The name of the running program. Unlike [`name`], that is the interpreter of a script.
+pub(crate) fn program(pid: Pid) -> Option<String> {
+    let line = fs::read(format!("/proc/{}/cmdline", pid.as_raw_pid())).ok()?;
+    base_name(String::from_utf8_lossy(&line).split('\0').next()?)
+}
+
+/// The state letter, as `ps` shows it.
+pub(crate) fn state(pid: Pid) -> Option<char> {
+    read_status(pid, "State:")?.chars().next()
 }
 
 fn read_status(pid: Pid, field: &str) -> Option<String> {

@@ -7,7 +7,11 @@ mod portable;
 mod process;
 
 #[cfg(target_os = "linux")]
-pub(crate) use linux::{ProcessTable, adopt_orphans, has_orphans, name, set_mark, start_time, users};
+pub(crate) use linux::{
+    ProcessTable, adopt_orphans, has_orphans, name, program, set_mark, start_time, state, users,
+};
 #[cfg(not(target_os = "linux"))]
-pub(crate) use portable::{ProcessTable, adopt_orphans, has_orphans, name, set_mark, start_time, users};
-pub(crate) use process::{Mark, Process, exists};
+pub(crate) use portable::{
+    ProcessTable, adopt_orphans, has_orphans, name, program, set_mark, start_time, state, users,
+};
+pub(crate) use process::{Mark, Process, SHELLS, exists};

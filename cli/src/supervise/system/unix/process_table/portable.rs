@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 
 use rustix::process::Pid;
 
-use crate::supervise::system::unix::process_table::process::{Mark, Process};
+use crate::supervise::system::unix::process_table::process::{Mark, Process, base_name};
 
 #[derive(Debug)]
 pub(crate) struct ProcessTable;
@@ -35,6 +35,14 @@ pub(crate) fn users(pid: Pid) -> Option<(i64, i64)> {
 
 pub(crate) fn name(pid: Pid) -> Option<String> {
     ps(&["-o", "comm=", "-p", &pid.as_raw_pid().to_string()])
+}
+
+pub(crate) fn program(pid: Pid) -> Option<String> {
+    base_name(&name(pid)?)
+}
+
+pub(crate) fn state(pid: Pid) -> Option<char> {
+    ps(&["-o", "state=", "-p", &pid.as_raw_pid().to_string()])?.chars().next()
 }
 
 fn parse_line(line: &str) -> Option<Process> {

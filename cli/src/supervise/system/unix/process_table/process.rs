@@ -6,6 +6,9 @@ use nix::errno::Errno;
 use nix::unistd;
 use rustix::process::{Pid, Signal, kill_process};
 
+/// The program names of POSIX shells.
+pub(crate) const SHELLS: [&str; 6] = ["ash", "bash", "dash", "ksh", "sh", "zsh"];
+
 /// A process or zombie.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Process {
@@ -48,6 +51,11 @@ impl Process {
     pub(crate) const fn ignores(&self, signal: Signal) -> bool {
         self.ignored >> (signal.as_raw() - 1) & 1 == 1
     }
+}
+
+/// The program name in an `argv[0]`, without its directory or the `-` of a login shell.
+pub(super) fn base_name(argument: &str) -> Option<String> {
+    Some(argument.rsplit('/').next()?.trim_start_matches('-').to_owned())
 }
 
 /// Whether any process or zombie has this PID.
