@@ -100,9 +100,9 @@ async function guardPg(client, ticket, options = {}) {
  * `execute` runs one statement in the open transaction, and returns its rows (objects or arrays), or a result with
  * `rows`. The placeholders are `$1`, `$2` and so on, each once and in that order.
  *
- * Rejects with `NoTransaction` if the statements do not share a transaction. Any error aborts the transaction, so it
- * cannot commit even if the error is caught. Guard in the outermost transaction, because a rollback to a savepoint undoes
- * that.
+ * Rejects with `NoTransaction` if the statements do not share a transaction. An error aborts the transaction, so it
+ * cannot commit even if the error is caught. That requires an `execute` that works and uses the transaction. Guard in the
+ * outermost transaction, because a rollback to a savepoint undoes the abort.
  *
  * @param {(sql: string, values: string[]) => PromiseLike<unknown>} execute
  * @param {Claims} ticket

@@ -67,6 +67,26 @@ def test_asyncpg(database: Database, broker: ticketing.TicketBroker) -> None:
     assert database.buyer() == "Ada"
 
 
+def test_cancelled_guard_aborts_the_transaction(database: Database) -> None:
+    async def main() -> None:
+        async with asyncpg.create_pool(database.url, min_size=1) as pool, pool.acquire() as db, db.transaction():
+
+            async def execute(sql: str, values: tuple[Any, ...]) -> Any:
+                rows = await db.fetch(sql, *values)
+                # Like a timeout that expires too late for the driver to cancel the statement.
+                guard.cancel()
+                await asyncio.sleep(0)
+                return rows
+
+            await db.execute("UPDATE seats SET buyer = 'unfenced'")
+            guard: asyncio.Task[None] = asyncio.create_task(fencing.guard_postgres_async(execute, FakeTicket(1)))
+            with pytest.raises(asyncio.CancelledError):
+                await guard
+
+    asyncio.run(main())
+    assert database.buyer() == "nobody"
+
+
 def test_each_wrong_guard_names_the_others(database: Database) -> None:
     async def main() -> None:
         guards: list[Callable[..., Any]] = [fencing.guard, fencing.guard_async, orm.guard, orm.guard_async]

@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 import warnings
 from collections.abc import Iterator
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from fences import Database, FakeTicket
-from sqlalchemy import JSON, ForeignKey, create_engine, event, inspect, literal, select
+from sqlalchemy import JSON, ForeignKey, PickleType, create_engine, event, inspect, literal, select
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.ext.mutable import MutableDict
 from sqlalchemy.orm import (
@@ -21,6 +22,8 @@ from sqlalchemy.orm import (
     relationship,
     with_expression,
 )
+from sqlalchemy.orm.attributes import flag_modified
+from sqlalchemy.orm.exc import StaleDataError
 from ticketing import TicketWarning
 from ticketing.fencing.sqlalchemy import guard, guard_async
 
@@ -56,12 +59,33 @@ class Part(Base):
     item: Mapped[Item] = relationship(back_populates="parts")
 
 
+class Account(Base):
+    __tablename__ = "account"
+    id: Mapped[int] = mapped_column(primary_key=True)
+    balance: Mapped[int] = mapped_column(default=5)
+    version: Mapped[int] = mapped_column("revision")
+    __mapper_args__ = {"version_id_col": version}
+
+
+class Document(Base):
+    __tablename__ = "document"
+    id: Mapped[int] = mapped_column(primary_key=True)
+    views: Mapped[int] = mapped_column(default=0)
+    plain: Mapped[Any] = mapped_column(JSON, default=dict)
+    array: Mapped[Any] = mapped_column(JSON, default=lambda: [{}])
+    tracked: Mapped[Any] = mapped_column(MutableDict.as_mutable(JSON()), default=lambda: {"nested": {}})
+    pickled: Mapped[Any] = mapped_column(PickleType, default=lambda: SimpleNamespace(nested={}))
+
+    def dictionaries(self) -> list[dict[str, bool]]:
+        return [self.plain, self.array[0], self.tracked["nested"], self.pickled.nested]
+
+
 @pytest.fixture
 def session(database: Database) -> Iterator[Session]:
     engine = create_engine(database.sqlalchemy, **({"isolation_level": "READ COMMITTED"} if database.name == "mysql" else {}))
     Base.metadata.create_all(engine)
     with Session(engine, expire_on_commit=False) as session:
-        session.add_all([Item(id=1, parts=[Part(maker=1, number=1, price=1)]), Lamp(id=2, watts=40)])
+        session.add_all([Item(id=1, parts=[Part(maker=1, number=1, price=1)]), Lamp(id=2, watts=40), Account(id=1), Document(id=1)])
         session.commit()
         session.expunge_all()
         yield session
@@ -72,7 +96,8 @@ def test_only_loaded_columns_are_reloaded(session: Session, database: Database) 
     item = session.scalars(select(Item).filter_by(id=1).options(with_expression(Item.score, literal(3)))).one()
     lamp, part = session.get_one(Lamp, 2), session.get_one(Part, (1, 1))
     database.run("UPDATE item SET pieces = 4", "UPDATE lamp SET watts = 60", "UPDATE part SET price = 2")
-    guard(session, TICKET)
+    with pytest.warns(TicketWarning, match="reload the computed attribute Item.score, which"):
+        guard(session, TICKET)
     assert inspect(item).unloaded == {"weight", "parts"}
     assert (item.pieces, item.score, lamp.pieces, lamp.watts, part.price) == (4, 3, 4, 60, 2)
 
@@ -102,6 +127,83 @@ def test_stale_object_warns_and_stays_readable(session: Session, database: Datab
     with pytest.warns(TicketWarning, match=stale):
         guard(session, TICKET)
     assert part.price == 1
+
+
+@pytest.mark.parametrize("views", [0, 1])
+def test_edit_in_place_can_be_flagged_after_the_guard(session: Session, database: Database, views: int) -> None:
+    document = session.get_one(Document, 1)
+    for it in document.dictionaries():
+        it["paid"] = True
+    database.run(f"UPDATE document SET views = {views}")
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        guard(session, TICKET)
+    assert document.views == views
+    for column in ("plain", "array", "tracked", "pickled"):
+        flag_modified(document, column)
+    session.commit()
+    session.expire_all()
+    assert document.dictionaries() == [{"paid": True}] * 4
+    assert "the mutable value Document.plain" in str(caught[0].message)
+
+
+def test_mutable_value_that_another_holder_changed_warns(session: Session, database: Database) -> None:
+    item = session.get_one(Item, 1)
+    tags = item.tags
+    database.run("""UPDATE item SET tags = '{"new": 1}'""")
+    with pytest.warns(TicketWarning, match="the mutable value Item.tags"):
+        guard(session, TICKET)
+    assert item.tags is tags
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_version_conflict_still_fails_the_flush(session: Session, database: Database, is_deleted: bool) -> None:
+    account = session.get_one(Account, 1)
+    balance = account.balance + 1
+    if is_deleted:
+        session.delete(account)
+    database.run("UPDATE account SET balance = 50, revision = 2")
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        guard(session, TICKET)
+    account.balance = balance
+    with pytest.raises(StaleDataError):
+        session.commit()
+    assert "an outdated version of Account" in str(caught[0].message)
+
+    session.rollback()
+    balance = account.balance + 1
+    guard(session, TICKET)
+    account.balance = balance
+    session.commit()
+    assert (account.balance, account.version) == (51, 3)
+
+
+def test_object_of_another_schema_or_shard_is_not_reloaded(session: Session, database: Database) -> None:
+    item = session.scalars(select(Item).filter_by(id=1).execution_options(identity_token="tenant")).one()
+    database.run("UPDATE item SET pieces = 4")
+    with pytest.warns(TicketWarning, match="identity token"):
+        guard(session, TICKET)
+    assert item.pieces == 5
+
+
+def test_guard_of_the_connection_reloads_nothing(session: Session, database: Database) -> None:
+    item = session.get_one(Item, 1)
+    database.run("UPDATE item SET pieces = 4")
+    guard(session.connection(), TICKET)
+    session.commit()
+    assert (item.pieces, database.mark()) == (5, 7)
+
+
+def test_alternating_locks_reload_once_each(session: Session) -> None:
+    _item = session.get_one(Item, 1)
+    queries: list[Any] = []
+    event.listen(session, "do_orm_execute", queries.append)
+    for _ in range(3):
+        for key in "abab":
+            guard(session, FakeTicket(7, key=key))
+        session.commit()
+    assert len(queries) == 2
 
 
 def test_call_site_warns_once(session: Session) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+from asyncio import CancelledError
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Any, Literal, cast
@@ -22,9 +23,9 @@ def guard_postgres(
     `execute(sql, values)` runs one statement in the open transaction, and returns the list of its rows, as sequences
     or mappings. `placeholder` is the library's parameter style. All values are strings.
 
-    Raises the errors of `guard`, including `NoTransaction` if the statements do not share a transaction. Any error
-    aborts the transaction, so it cannot commit even if the error is caught. Guard in the outermost transaction,
-    because a rollback to a savepoint undoes that.
+    Raises the errors of `guard`, including `NoTransaction` if the statements do not share a transaction. An error
+    aborts the transaction, so it cannot commit even if the error is caught. That requires an `execute` that works and
+    uses the transaction. Guard in the outermost transaction, because a rollback to a savepoint undoes the abort.
     """
     _check_callable(execute)
     try:
@@ -53,7 +54,8 @@ async def guard_postgres_async(
             if not inspect.isawaitable(result):
                 raise TypeError("execute returned no awaitable: use guard_postgres with a blocking library")
             check.record(_rows(await result))
-    except Exception:
+    except (Exception, CancelledError):
+        # The caller can catch its own timeout, and a cancellation does not always fail the statement.
         with suppress(Exception):
             await execute(ABORT, ())
         raise

@@ -5,12 +5,16 @@ Expiring them would drop pending changes by cascade, and make attribute access r
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping
+from datetime import date, time, timedelta
+from enum import Enum
+from numbers import Number
 from typing import Any
+from uuid import UUID
 from weakref import WeakSet
 
-from sqlalchemy import event, inspect, select, tuple_
+from sqlalchemy import Column, event, inspect, select, tuple_
 from sqlalchemy.exc import InvalidRequestError
 from sqlalchemy.orm import MANYTOONE, InstanceState, Mapper, Session, SessionTransaction
 from sqlalchemy.orm.attributes import set_committed_value
@@ -18,13 +22,19 @@ from sqlalchemy.orm.attributes import set_committed_value
 #: Keeps a query below the parameter limit of every database.
 _BATCH_SIZE = 200
 
+#: The number of guards that a session remembers. An older one only causes another reload.
+_MAX_GUARDS = 64
+
+#: Any other value can contain an edit that the caller has not flagged yet, which looks like another holder's write.
+_IMMUTABLE = (type(None), Number, str, bytes, date, time, timedelta, UUID, Enum)
+
 
 class Reloader:
     """Reloads a session once per token. No earlier holder can write after that, unless the guard is rolled back."""
 
     def __init__(self, session: Session) -> None:
-        self._claims: object = None
-        self._is_committed = False
+        self._committed: deque[object] = deque(maxlen=_MAX_GUARDS)
+        self._uncommitted: deque[object] = deque(maxlen=_MAX_GUARDS)
         self._attached: WeakSet[InstanceState[Any]] = WeakSet()
         event.listen(session, "after_commit", self._on_commit)
         event.listen(session, "after_rollback", self._forget_uncommitted)
@@ -39,19 +49,21 @@ class Reloader:
     def reload(self, session: Session, claims: object, has_old_snapshot: bool) -> set[str]:
         """Returns a description of each kind of data that can still be stale."""
         objects: list[Any]
-        if claims == self._claims:
+        is_repeated = claims in self._committed or claims in self._uncommitted
+        if is_repeated:
             objects = [state.object for state in self._attached if state.persistent and state.session is session]
         else:
-            self._claims, self._is_committed = None, False
             objects = list(session.identity_map.values())
         with session.no_autoflush:
             stale = set(_reload(session, [inspect(it) for it in objects if it is not None], has_old_snapshot))
-        self._claims = claims
+        if not is_repeated:
+            self._uncommitted.append(claims)
         self._attached.clear()
         return stale
 
     def _on_commit(self, session: Session) -> None:
-        self._is_committed |= not session.in_nested_transaction()
+        if not session.in_nested_transaction():
+            self._committed += self._uncommitted
 
     def _on_end(self, session: Session, transaction: SessionTransaction) -> None:
         # `close` rolls back without a rollback event.
@@ -59,8 +71,7 @@ class Reloader:
             self._forget_uncommitted(session)
 
     def _forget_uncommitted(self, _: Session) -> None:
-        if not self._is_committed:
-            self._claims = None
+        self._uncommitted.clear()
 
     def _on_attach(self, _: Session, instance: Any) -> None:
         self._attached.add(inspect(instance))
@@ -69,18 +80,16 @@ class Reloader:
 def _reload(session: Session, states: Iterable[InstanceState[Any]], has_old_snapshot: bool) -> Iterator[str]:
     groups: dict[tuple[Mapper[Any], tuple[str, ...]], list[InstanceState[Any]]] = defaultdict(list)
     for state in states:
-        name, loaded = state.class_.__name__, state.dict
+        name, loaded, origin = state.class_.__name__, state.dict, state.identity_token
         for relationship in state.mapper.relationships:
             if relationship.key in loaded and relationship.direction is not MANYTOONE:
                 yield f"the loaded relationship {name}.{relationship.key}"
         if state.modified:
             yield f"a modified {name}"
-        elif columns := tuple(
-            it.key
-            for it in state.mapper.column_attrs
-            # Only the original query can compute a `query_expression`.
-            if it.key in loaded and ("query_expression", True) not in it.strategy_key
-        ):
+        elif origin is not None:
+            # Only the original query knows the schema or shard.
+            yield f"a {name} with an identity token"
+        elif columns := tuple(it.key for it in state.mapper.column_attrs if it.key in loaded):
             groups[state.mapper, columns].append(state)
     if groups and has_old_snapshot:
         yield "the transaction's REPEATABLE READ snapshot"
@@ -99,13 +108,23 @@ def _reload(session: Session, states: Iterable[InstanceState[Any]], has_old_snap
 def _refresh(
     session: Session, state: InstanceState[Any], columns: Iterable[str], stored: Mapping[str, Any]
 ) -> Iterator[str]:
-    """Refreshes only the columns that differ, because the caller can still change a mutable value by reference."""
+    """Refreshes only the columns that differ, unless that could drop a change or conceal a conflict."""
     name, attributes = state.class_.__name__, state.mapper.column_attrs
     old = {
         it: state.dict.get(it)
         for it in columns
         if it not in stored or attributes[it].columns[0].type.compare_values(state.dict.get(it), stored[it]) is not True
     }
+    if any(column is state.mapper.version_id_col for it in old for column in attributes[it].columns):
+        # The caller can have used the old values, and relies on the flush to fail.
+        yield f"an outdated version of {name}"
+        return
+    for it, value in list(old.items()):
+        # A refresh would reset a `query_expression`, which no public API distinguishes from a `column_property`.
+        is_computed = not isinstance(attributes[it].columns[0], Column)
+        if is_computed or not isinstance(value, _IMMUTABLE):
+            del old[it]
+            yield f"the {'computed attribute' if is_computed else 'mutable value'} {name}.{it}"
     if not old:
         return
     try:

@@ -37,8 +37,9 @@ def guard(session: Session | scoped_session[Any] | Connection, ticket: Claims, *
     Raises the same errors, and rolls back the session on a `FencingError`.
 
     The first guard with a token reloads the loaded columns of the session's unmodified objects, so compute new values
-    after it. It flushes and expires nothing. Data that can still be stale, such as a modified object or a loaded
-    collection, causes a `TicketWarning`.
+    after it. It flushes and expires nothing. Data that it cannot reload safely causes a `TicketWarning`: for example
+    a modified object, an outdated version counter, a JSON value that differs from its row, or a loaded collection.
+    To reload nothing, pass `session.connection()`.
     """
     _warn(_guard(session() if isinstance(session, scoped_session) else session, ticket, table))
 
