@@ -10,6 +10,7 @@ import com.zaxxer.hikari.HikariDataSource;
 import io.github.ticketinglock.AcquireOptions;
 import io.github.ticketinglock.Ticket;
 import io.github.ticketinglock.TicketBroker;
+import io.github.ticketinglock.internal.GuardListener;
 import io.github.ticketinglock.junit.TestServer;
 import io.github.ticketinglock.junit.TicketingExtension;
 import io.github.ticketinglock.spring.CurrentLock;
@@ -327,6 +328,72 @@ class DefaultProjectTest {
         })));
         assertThat(attempts).hasValue(2);
         assertThat(find().balance).isOne();
+    }
+
+    @ParameterizedTest
+    @ValueSource(longs = {1, -10})
+    void aGuardShowsTheCommitOfAPausedHolder(long amount) {
+        request(() -> bank.withLock(id, () -> {
+            Account account = find();
+            write("UPDATE account SET balance = 10 WHERE id = ?");
+            guarded(() -> account.balance += amount);
+        }));
+        assertThat(find().balance).isEqualTo(10 + amount);
+    }
+
+    @Test
+    void aGuardDoesNotConcealAVersionConflict() {
+        request(() -> bank.withLock(id, () -> {
+            Card card = find().cards.get(0);
+            long spent = card.spent + 1;
+            write("UPDATE card SET spent = 10, version = 1 WHERE account_id = ?");
+            assertThatThrownBy(() -> guarded(() -> card.spent = spent))
+                    .isInstanceOf(OptimisticLockingFailureException.class);
+        }));
+    }
+
+    @Test
+    void aGuardDoesNotConcealADeletion() {
+        request(() -> bank.withLock(id, () -> {
+            Account account = find();
+            write("DELETE FROM card WHERE account_id = ?");
+            write("DELETE FROM account WHERE id = ?");
+            assertThatThrownBy(() -> guarded(() -> account.balance++))
+                    .isInstanceOf(OptimisticLockingFailureException.class);
+        }));
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void aGuardKeepsACollection(boolean isLoaded) {
+        request(() -> bank.withLock(id, () -> {
+            List<Card> cards = find().cards;
+            if (isLoaded) {
+                cards.size();
+            }
+            write("UPDATE account SET note = 'other' WHERE id = ?");
+            guarded(() -> cards.add(new Card()));
+        }));
+        assertThat(find().note).isEqualTo("other");
+        assertThat(read("SELECT id FROM card WHERE account_id = ?")).hasSize(3);
+    }
+
+    @Test
+    void aGuardKeepsAnEmbeddedObject() {
+        request(() -> bank.withLock(id, () -> {
+            Account.Address address = find().address;
+            write("UPDATE account SET city = 'Molde' WHERE id = ?");
+            guarded(() -> address.city = "Bergen");
+        }));
+        assertThat(find().address.city).isEqualTo("Bergen");
+    }
+
+    /** The fence does not support H2, so this only reports an accepted guard. */
+    private void guarded(Runnable work) {
+        bank.inTransaction(() -> {
+            GuardListener.CURRENT.get().onAccepted(CurrentLock.ticket().grants());
+            work.run();
+        });
     }
 
     private long createAccount() {

@@ -18,7 +18,7 @@ import org.springframework.scheduling.concurrent.ExecutorConfigurationSupport;
  * <p>A scheduler has no declared dependency on the client, so Spring could close the client first. Beans are destroyed
  * in reverse order of creation, and this post-processor is created before every ordinary bean.
  *
- * <p>The database is closed by then, so running blocks get their stop request earlier, when the executors stop.
+ * <p>The database is closed by then, so running blocks get their stop request earlier, after the executors stop.
  */
 final class ClientCloser implements MergedBeanDefinitionPostProcessor, PriorityOrdered, SmartLifecycle, DisposableBean {
     private final Set<String> names = ConcurrentHashMap.newKeySet();
@@ -53,10 +53,10 @@ final class ClientCloser implements MergedBeanDefinitionPostProcessor, PriorityO
         return isRunning;
     }
 
-    /** After the web server has drained its requests, and within the same timeout as the executors. */
+    /** After the web server and the executors have drained, because a stop request can fail a job that would finish. */
     @Override
     public int getPhase() {
-        return ExecutorConfigurationSupport.DEFAULT_PHASE;
+        return ExecutorConfigurationSupport.DEFAULT_PHASE - 1;
     }
 
     @Override

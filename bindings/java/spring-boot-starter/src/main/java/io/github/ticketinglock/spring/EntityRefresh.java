@@ -40,6 +40,7 @@ final class EntityRefresh {
     private static final int MAX_ENTITIES = 256;
 
     private final EventSource session;
+    private final boolean hasStarted;
     private final Set<Object> arguments = identitySet();
     private final Set<Object> ownersOfDirtyCollections = identitySet();
 
@@ -49,8 +50,9 @@ final class EntityRefresh {
     /** The unused entities whose rows another holder has deleted. */
     private final Map<Object, EntityPersister> deleted = new IdentityHashMap<>();
 
-    EntityRefresh(EventSource session, @Nullable Object[] arguments) {
+    EntityRefresh(EventSource session, @Nullable Object[] arguments, boolean hasStarted) {
         this.session = session;
+        this.hasStarted = hasStarted;
         for (Object argument : arguments) {
             if (argument != null) {
                 this.arguments.add(unproxy(argument));
@@ -127,7 +129,7 @@ final class EntityRefresh {
 
         Map<Integer, @Nullable Object> changes = new HashMap<>();
         boolean isEnhanced = entity instanceof SelfDirtinessTracker;
-        boolean isRefreshable = !ownersOfDirtyCollections.contains(entity);
+        boolean isRefreshable = !hasStarted && !ownersOfDirtyCollections.contains(entity);
         for (int i = 0; i < types.length; i++) {
             if (!isSame(types[i], loaded[i], current[i])) {
                 changes.put(i, current[i]);
@@ -158,6 +160,14 @@ final class EntityRefresh {
             boolean isUnchanged = types[i] instanceof CollectionType type
                     ? hasSameElements(type, loaded[i], stored[i])
                     : isSame(types[i], loaded[i], stored[i]);
+            // A running method can refer to the objects that a refresh replaces, and rely on the version that it read.
+            boolean canCopy = hasStarted && !persister.isVersioned() && !changes.containsKey(i);
+            if (!isUnchanged && canCopy && isPlain(types[i], loaded[i]) && isPlain(types[i], stored[i])) {
+                persister.setValue(entity, i, stored[i]);
+                // The flush detects changes by comparison with this snapshot.
+                loaded[i] = stored[i];
+                continue;
+            }
             isStale |= !isUnchanged;
             isRefreshable &= isUnchanged || !changes.containsKey(i);
             if (isUnchanged && !isEnhanced && types[i].isMutable() && !types[i].isAssociationType()) {
@@ -170,6 +180,11 @@ final class EntityRefresh {
             kept.forEach((index, value) -> persister.setValue(entity, index, value));
         }
         return !isStale || isRefreshable;
+    }
+
+    /** Returns whether the value is fetched and immutable, and belongs to no session. */
+    private static boolean isPlain(Type type, @Nullable Object value) {
+        return value != UNFETCHED_PROPERTY && !type.isMutable() && !type.isAssociationType() && !type.isComponentType();
     }
 
     /** Returns the element type of a collection, and any other type itself. */

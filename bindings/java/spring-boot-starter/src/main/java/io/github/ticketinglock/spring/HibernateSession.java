@@ -13,9 +13,9 @@ record HibernateSession(EventSource session) implements OpenSession {
     }
 
     @Override
-    public boolean refresh(@Nullable Object[] arguments) {
+    public boolean refresh(@Nullable Object[] arguments, boolean hasStarted) {
         try {
-            return !needsConnection() || new EntityRefresh(session, arguments).run();
+            return !needsConnection() || new EntityRefresh(session, arguments, hasStarted).run();
         } catch (LinkageError unsupportedRelease) {
             return false;
         }

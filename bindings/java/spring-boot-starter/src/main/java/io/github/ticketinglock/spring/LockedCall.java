@@ -168,9 +168,9 @@ final class LockedCall implements GuardListener {
 
     private void refresh(List<OpenSession> sessions, @Nullable Object[] inUse) {
         for (OpenSession session : sessions) {
-            if (!session.refresh(inUse)) {
+            if (!session.refresh(inUse, hasStarted)) {
                 method.warnOnce("cannot refresh every entity that was read before the grant: set"
-                        + " spring.jpa.open-in-view=false, or read entities only inside the method");
+                        + " spring.jpa.open-in-view=false, or read entities only inside the method, after its guard");
             }
         }
     }

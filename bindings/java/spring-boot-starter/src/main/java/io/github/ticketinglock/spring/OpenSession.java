@@ -5,8 +5,12 @@ import org.jspecify.annotations.Nullable;
 /** A JPA persistence context that is bound to this thread, by open-in-view or by a transaction. */
 @FunctionalInterface
 interface OpenSession {
-    /** Updates the entities that were read before the grant. Returns false if one of them can still be stale. */
-    boolean refresh(@Nullable Object[] arguments);
+    /**
+     * Updates the entities that were read before the grant. Returns false if one of them can still be stale.
+     *
+     * @param hasStarted whether the method is running, and can have read or referenced any attribute
+     */
+    boolean refresh(@Nullable Object[] arguments, boolean hasStarted);
 
     /** Returns whether the session has a connection that it does not use. Only valid outside a transaction. */
     default boolean hasIdleConnection() {

@@ -13,7 +13,7 @@ final class OpenSessions {
             ClassUtils.isPresent("org.hibernate.Session", Locked.class.getClassLoader());
 
     /** JPA itself cannot list the entities of a persistence context. */
-    private static final OpenSession OTHER_PROVIDER = arguments -> false;
+    private static final OpenSession OTHER_PROVIDER = (arguments, hasStarted) -> false;
 
     private OpenSessions() {}
 

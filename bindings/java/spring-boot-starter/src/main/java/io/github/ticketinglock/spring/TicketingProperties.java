@@ -33,7 +33,6 @@ import org.springframework.util.Assert;
  * @param expectDomain The only fencing domain to accept.
  * @param tls Whether to use TLS, by default with the operating system's CA certificates.
  * @param tlsCa PEM file of the CA certificates to trust. Enables TLS.
- * @param tlsName Name that the server certificates must match. Enables TLS.
  * @param tlsClientCert PEM file of the client certificate chain, reread on reconnect. Enables TLS.
  * @param tlsClientKey PEM file of the private key of tls-client-cert.
  * @param sslBundle Name of the SSL bundle whose trust store to use. Enables TLS.
@@ -53,7 +52,6 @@ record TicketingProperties(
         @Nullable String expectDomain,
         boolean tls,
         @Nullable Path tlsCa,
-        @DefaultValue("") String tlsName,
         @Nullable Path tlsClientCert,
         @Nullable Path tlsClientKey,
         @Nullable String sslBundle,
@@ -83,9 +81,6 @@ record TicketingProperties(
         Optional.ofNullable(tlsCa).ifPresent(builder::caFile);
         Optional.ofNullable(sslBundle)
                 .ifPresent(name -> builder.caPem(trustedPem(bundles.get().getBundle(name))));
-        if (!tlsName.isBlank()) {
-            builder.serverName(tlsName.strip());
-        }
         if (tlsClientCert != null && tlsClientKey != null) {
             builder.clientCertificate(tlsClientCert, tlsClientKey);
         }

@@ -19,8 +19,10 @@ import java.time.Duration;
 import java.time.Instant;
 import java.util.Base64;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.FutureTask;
 import java.util.function.Function;
@@ -35,13 +37,16 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
 import org.springframework.beans.factory.DisposableBean;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
+import org.springframework.boot.autoconfigure.context.LifecycleAutoConfiguration;
 import org.springframework.boot.autoconfigure.ssl.SslAutoConfiguration;
 import org.springframework.boot.test.context.FilteredClassLoader;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.core.env.SystemEnvironmentPropertySource;
 import org.springframework.expression.Expression;
 import org.springframework.expression.spel.standard.SpelExpressionParser;
 import org.springframework.integration.support.locks.DefaultLockRegistry;
 import org.springframework.integration.support.locks.LockRegistry;
+import org.springframework.scheduling.concurrent.ThreadPoolTaskExecutor;
 
 @ExtendWith(TicketingExtension.class)
 @Timeout(120)
@@ -209,6 +214,36 @@ class AutoConfigurationTest {
         assertThat(events).containsExactly("started", "stopped", "destroyed");
     }
 
+    @Test
+    void aJobOfAnExecutorGetsNoStopRequestBeforeTheTimeout(TestServer server) throws Exception {
+        CompletableFuture<Void> started = new CompletableFuture<>();
+        CompletableFuture<Long> stoppedAt = new CompletableFuture<>();
+        long[] closedAt = {0};
+        Function<LockHandle, Object> work = locks -> {
+            started.complete(null);
+            await().forever().until(locks::shouldStop);
+            return stoppedAt.complete(System.nanoTime());
+        };
+        runner(server, "spring.lifecycle.timeout-per-shutdown-phase=2s")
+                .withConfiguration(AutoConfigurations.of(LifecycleAutoConfiguration.class))
+                .withBean(Job.class)
+                .withBean(ThreadPoolTaskExecutor.class)
+                .run(context -> {
+                    Job job = context.getBean(Job.class);
+                    context.getBean(ThreadPoolTaskExecutor.class).execute(() -> {
+                        try {
+                            job.run(work);
+                        } finally {
+                            // On a slow machine, the executor's interrupt can precede the next poll.
+                            stoppedAt.complete(System.nanoTime());
+                        }
+                    });
+                    started.get();
+                    closedAt[0] = System.nanoTime();
+                });
+        assertThat(Duration.ofNanos(stoppedAt.get() - closedAt[0])).isGreaterThanOrEqualTo(Duration.ofSeconds(2));
+    }
+
     record ClientUser(TicketBroker broker) {}
 
     @Test
@@ -288,7 +323,7 @@ class AutoConfigurationTest {
     }
 
     @ParameterizedTest
-    @CsvSource({"tls-ca", "tls-name", "tls-client-cert", "tls-client-key"})
+    @CsvSource({"tls-ca", "tls-client-cert", "tls-client-key"})
     void anEmptyTlsPropertyIsLogged(String name, TestServer server) {
         try (Warnings warnings = new Warnings()) {
             runner(server, "ticketing." + name + "=")
@@ -297,10 +332,23 @@ class AutoConfigurationTest {
         }
     }
 
-    @ParameterizedTest
-    @CsvSource({"tls=true", "tls-name=locks"})
-    void tlsRejectsAPlainServer(String property, TestServer server) {
-        runner(server, "ticketing." + property)
+    @Test
+    void aTlsNameIsIgnoredWithAWarning(TestServer server) {
+        SystemEnvironmentPropertySource variables =
+                new SystemEnvironmentPropertySource("test-systemEnvironment", Map.of("TICKETING_TLS_NAME", "locks"));
+        try (Warnings warnings = new Warnings()) {
+            runner(server)
+                    .withInitializer(
+                            it -> it.getEnvironment().getPropertySources().addFirst(variables))
+                    .run(context ->
+                            context.getBean(TicketBroker.class).acquire("a").release());
+            assertThat(warnings.messages()).singleElement().asString().contains("TICKETING_TLS_NAME", "ignored");
+        }
+    }
+
+    @Test
+    void tlsRejectsAPlainServer(TestServer server) {
+        runner(server, "ticketing.tls=true")
                 .run(context -> assertThatThrownBy(
                                 () -> context.getBean(TicketBroker.class).waitReady(Duration.ofSeconds(2)))
                         .isInstanceOf(TicketException.class));
