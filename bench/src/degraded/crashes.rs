@@ -1,5 +1,6 @@
 //! Leader changes in a cluster whose nodes are all slow or busy, while default `hold` blocks run.
 
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
@@ -9,7 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use rustix::process::{Signal, kill_process};
 use ticketing::{HoldOptions, TicketBroker, TicketError};
 use ticketing_chaos::FaultyDisk;
-use ticketing_test_support::{Cluster, Raw, Reply, Server, wait_until, wire};
+use ticketing_test_support::{Cluster, Raw, Reply, Server, binary, wait_until, wire};
 use tokio::runtime::Runtime;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -97,9 +98,15 @@ fn run(condition: Condition, name: &str, scale: u32) -> Result<Vec<Finding>> {
         let throttles = survivors.map(|node| Throttle::start(cluster.node(node))).collect::<Vec<_>>();
         let (before, start) = (term(&cluster)?, Instant::now());
         if is_transfer {
-            let (is_done, output) =
-                cluster.operate(&["transfer", "--admin", &cluster.node(leader).admin_addr().to_string()]);
-            ensure!(is_done, "the transfer failed: {output}");
+            let mut transfer = Command::new(binary("ticketing-server", "ticketing-server"));
+            let output = transfer
+                .args(["transfer", "--admin", &cluster.node(leader).admin_addr().to_string()])
+                .output()?;
+            ensure!(
+                output.status.success(),
+                "the transfer failed: {}",
+                String::from_utf8_lossy(&output.stderr)
+            );
         } else {
             cluster.kill(leader);
         }
