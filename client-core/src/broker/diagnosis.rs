@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::connection::Connection;
 use super::leader::{has_address, is_awaiting_election, leads, votes};
-use crate::types::connection_error::{At, ConnectionError, LeaderUnreachable};
+use crate::types::connection_error::{At, ConnectionError, LeaderUnreachable, Stage};
 use crate::types::error_kind::ErrorKind;
 
 /// The first address's error, if every configured address fails with a configuration error and no session is
@@ -13,6 +13,12 @@ pub(super) fn refusal(connections: &[Connection]) -> Option<Arc<At<ConnectionErr
     let mut relevant = connections.iter().filter(|one| !one.is_hinted() || one.handle.is_some());
     let first = connections.first().and_then(|connection| connection.error.clone());
     first.filter(|_| relevant.all(|connection| configuration(connection).is_some()))
+}
+
+/// Whether the first attempt to an address has only just started, or is pending after a slow name lookup.
+pub(super) fn is_resolving(connection: &Connection) -> bool {
+    let error = connection.error.as_ref().map(|error| &error.what);
+    connection.handle.is_none() && matches!(error, None | Some(ConnectionError::NotYet(Stage::Lookup)))
 }
 
 /// Prefers an unreachable leader, then an election, then a configuration error, then the latest error.

@@ -10,7 +10,7 @@ use tokio::sync::{Notify, watch};
 
 use super::cluster_matcher::{ClusterMatcher, match_cluster};
 use super::connection::{Connection, ConnectionStatus};
-use super::diagnosis::{explanation, refusal};
+use super::diagnosis::{explanation, is_resolving, refusal};
 use super::hints::{Hint, is_named, is_wanted, unknown_server};
 use super::leader::{
     candidates, has_address, has_dead_redirect, has_plain_redirect, has_unconfirmed_leader, leadership, leads,
@@ -46,6 +46,8 @@ pub(crate) struct Route {
     pub(super) is_disputed: bool,
     /// Whether a version 1 server's notice excludes its session, and offers no usable leader instead.
     pub(super) is_misled: bool,
+    /// Whether name lookups may be delaying the first connection to an address.
+    pub(crate) is_resolving: bool,
     /// Set if every connection fails with a configuration error.
     pub(crate) refusal: Option<Arc<At<ConnectionError>>>,
     /// The best explanation of why no session is available.
@@ -440,6 +442,7 @@ impl State {
         let is_disputed = has_unconfirmed_leader(connections);
         let is_misled = handles.is_empty() && connections.iter().any(has_plain_redirect)
             || !leads && has_dead_redirect(connections);
-        Route { phase: *phase, handles, leads, is_disputed, is_misled, refusal, error }
+        let is_resolving = connections.iter().any(is_resolving);
+        Route { phase: *phase, handles, leads, is_disputed, is_misled, is_resolving, refusal, error }
     }
 }

@@ -44,6 +44,8 @@ pub(crate) enum Command {
     Submit(Request, Caller),
     /// The caller of this acquire or observation has gone away.
     Abandon { owner: u64, key: Arc<str> },
+    /// Remove this acquire from the server's queue. Its caller still awaits the response.
+    Withdraw { owner: u64, key: Arc<str> },
     /// Another server's notice changed this session's leadership status.
     Leadership(Leadership),
     /// Check that the connection still carries data.
@@ -90,7 +92,7 @@ impl SessionHandle {
     /// Sends a command to the task.
     ///
     /// The channel can be unbounded: each request holds a quota permit, and is followed by at most one
-    /// `Abandon`.
+    /// position query, one `Withdraw` and one `Abandon`.
     ///
     /// # Errors
     /// Returns the command if the session has closed.

@@ -151,6 +151,12 @@ impl Caller {
         (Self { sender: Some(sender), permit: Some(permit), claim: None }, receiver)
     }
 
+    /// Creates the caller for a query that the permit of its acquire covers.
+    pub(crate) fn without_permit() -> (Self, oneshot::Receiver<Response>) {
+        let (sender, receiver) = oneshot::channel();
+        (Self { sender: Some(sender), permit: None, claim: None }, receiver)
+    }
+
     /// Creates the caller for a verify of an unanswered acquire.
     pub(crate) fn verifying(permit: Permit, claim: Arc<Claim>) -> (Self, oneshot::Receiver<Response>) {
         let (mut caller, receiver) = Self::new(permit);

@@ -112,7 +112,7 @@ impl Monitors {
     ) -> Kept {
         let kept = self.section(shared, &leases, params.lease_secs);
         if self.renewal.get().is_none() {
-            renew(shared, leases, params.lease_secs.min(params.renewal_secs), None, &kept);
+            renew(shared, leases, params.renewed_lease_secs(), None, &kept);
         }
         kept
     }

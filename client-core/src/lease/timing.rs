@@ -92,15 +92,17 @@ impl Lease {
     /// renewal does that, and does not prolong a lease that the holder may rely on. The server's history takes it
     /// as the end of the work, and reports a later expiry as a release.
     pub(crate) async fn confirm(&self, permit: Permit) -> Result<(), TicketError> {
-        self.request(permit, 1).await.map_err(|cause| cause.for_token(&self.key, self.token))
+        self.confirm_in_use(permit, 1).await
     }
 
     /// Like [`confirm`](Self::confirm) if a lease of `lease_secs` is not meant to expire, because other work or a
     /// release follows.
     pub(crate) async fn confirm_in_use(&self, permit: Permit, lease_secs: u8) -> Result<(), TicketError> {
-        self.request(permit, lease_secs.clamp(1, 2))
-            .await
-            .map_err(|cause| cause.for_token(&self.key, self.token))
+        match self.request(permit, lease_secs.clamp(1, 2)).await {
+            // Only a grant that exists can have its renewal declined.
+            Ok(()) | Err(Cause::NotRenewed) => Ok(()),
+            Err(cause) => Err(cause.for_token(&self.key, self.token)),
+        }
     }
 
     pub(crate) fn left(&self) -> Duration {

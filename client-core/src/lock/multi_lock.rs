@@ -356,7 +356,9 @@ impl Tickets {
     #[doc(hidden)]
     pub fn keep_with(&self, plan: RenewalPlan) -> Result<Kept, TicketError> {
         let leases = self.tickets.iter().map(Ticket::lease).collect();
-        Ok(self.monitors.keep(&self.broker_ref.0, leases, self.lease_secs, plan)?)
+        let hold = self.tickets.first().filter(|ticket| ticket.is_hold());
+        let lease_secs = hold.map_or(self.lease_secs, |ticket| ticket.params.renewed_lease_secs());
+        Ok(self.monitors.keep(&self.broker_ref.0, leases, lease_secs, plan)?)
     }
 
     /// Marks the start of the critical section. The returned handle reports when any lock is lost.

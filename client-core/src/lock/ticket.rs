@@ -344,7 +344,12 @@ impl Ticket {
     /// Like [`keep`](Self::keep). Not part of the stable API.
     #[doc(hidden)]
     pub fn keep_with(&self, plan: RenewalPlan) -> Result<Kept, TicketError> {
-        let kept = self.monitors.keep(&self.broker_ref.0, vec![self.lease()], self.params.lease_secs, plan);
+        let kept = self.monitors.keep(
+            &self.broker_ref.0,
+            vec![self.lease()],
+            self.params.renewed_lease_secs(),
+            plan,
+        );
         kept.map_err(|cause| self.error(cause))
     }
 

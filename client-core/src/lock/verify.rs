@@ -65,7 +65,7 @@ impl TicketError {
 impl IndeterminateAcquire {
     pub(crate) async fn verify(&self, timeout: Duration) -> Result<Verdict, TicketError> {
         let span = tracing::debug_span!("verify", key = &*self.key, owner = self.owner);
-        match self.query(timeout).instrument(span).await {
+        match self.query(timeout, false).instrument(span).await {
             // The lock is released, by this call or an earlier one.
             Ok(_)
             | Err(Cause::InsufficientLease { .. } | Cause::RevokedOnArrival)
@@ -78,7 +78,8 @@ impl IndeterminateAcquire {
         }
     }
 
-    pub(crate) async fn query(&self, timeout: Duration) -> Result<Verdict, Cause> {
+    /// With `is_admitted`, the verify takes the place of a pending acquire in the quota, so no limit applies.
+    pub(crate) async fn query(&self, timeout: Duration, is_admitted: bool) -> Result<Verdict, Cause> {
         let broker_ref = self.broker_ref.upgrade().ok_or(Cause::Closed)?;
         let shared = &broker_ref.0;
         let until = shared.now().saturating_add(nanos(timeout));
@@ -105,7 +106,11 @@ impl IndeterminateAcquire {
                 return Err(Cause::Invalid(Invalid::AlreadyVerified));
             }
             let full = || Cause::ClientCapacity(shared.quotas.max_pending());
-            let permit = shared.quotas.admit(QuotaClass::Acquire).ok_or_else(full)?;
+            let permit = if is_admitted {
+                shared.quotas.admit_unbounded(QuotaClass::Acquire)
+            } else {
+                shared.quotas.admit(QuotaClass::Acquire).ok_or_else(full)?
+            };
             let (caller, response) = Caller::verifying(permit, Arc::clone(&self.claim));
             let AcquireParams { lease_secs, .. } = self.params;
             let kind = Kind::Verify { owner: self.owner, lease_secs, sent_at: self.sent_at };

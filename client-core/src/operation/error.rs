@@ -78,12 +78,17 @@ impl IndeterminateAcquire {
 pub(crate) enum Cause {
     #[error("timed out waiting for the lock")]
     Timeout,
-    #[error("timed out waiting for the lock, which this client holds; locks are not reentrant")]
+    #[error(
+        "timed out waiting for the lock, which another call of this client holds; if that call encloses this \
+         one, pass its ticket instead, because locks are not reentrant"
+    )]
     TimeoutWhileHeld,
     #[error("the deadline passed before a grant arrived; the acquire was cancelled")]
     Deadline,
     #[error("the deadline passed without a response from a server; the acquire was cancelled")]
     DeadlineUnanswered,
+    #[error("the wait elapsed during a leader change or a connection failure; the lock was not acquired")]
+    WaitUnanswered,
     // The protocol's `B` frame carries no reason.
     #[error("the server rejected the request as busy; retry later")]
     Busy,
@@ -152,7 +157,7 @@ pub(crate) enum Cause {
     BadTls(#[source] BadTls),
     #[error("{0}")]
     Invalid(Invalid),
-    #[error("too many pending requests: the client limit is {0}")]
+    #[error("{}", at_capacity(*.0))]
     ClientCapacity(usize),
     #[error("cannot start a client thread: {0}")]
     NoThread(std::io::Error),
@@ -197,6 +202,11 @@ fn lost(reason: LossReason) -> Message {
     Message::new("lost before the critical section ended: ").append(&reason.message())
 }
 
+fn at_capacity(limit: usize) -> Message {
+    Message::from(format!("too many pending requests: the client limit is {limit}"))
+        .template("; retry later, or raise `max_pending`")
+}
+
 impl Cause {
     /// Checks that a server has the extensions that shares, long waits or elections require.
     pub(crate) const fn require(handle: &SessionHandle, required: Extensions) -> Result<(), Self> {
@@ -220,6 +230,7 @@ impl Cause {
             | Self::NotRenewed => ErrorKind::Busy,
             Self::NotConnected(_)
             | Self::DeadlineUnanswered
+            | Self::WaitUnanswered
             | Self::RenewalUnconfirmed(_)
             | Self::DeclarationUnconfirmed(_) => ErrorKind::NotConnected,
             Self::Indeterminate { .. } => ErrorKind::Indeterminate,
@@ -408,6 +419,8 @@ impl TicketError {
         let start = Message::from(self.key().map(|key| format!("lock {key:?}: ")).unwrap_or_default());
         let own = if let Cause::Invalid(Invalid::Named(message)) = &self.0.cause {
             start.append(message)
+        } else if let Cause::ClientCapacity(limit) = self.0.cause {
+            start.append(&at_capacity(limit))
         } else if let Some(reason) = self.loss_reason() {
             start.append(&lost(reason))
         } else {

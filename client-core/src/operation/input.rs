@@ -106,7 +106,7 @@ pub(crate) struct AcquireParams {
     pub(crate) resolve: bool,
     /// See [`TicketBroker::hold`](crate::TicketBroker::hold).
     pub(crate) is_hold: bool,
-    /// The longest renewal of a `hold`.
+    /// The longest renewal of a `hold`, or 0 for no limit.
     pub(crate) renewal_secs: u8,
 }
 
@@ -146,6 +146,11 @@ impl AcquireParams {
     /// Whether the wait exceeds what one frame carries.
     pub(crate) fn is_long(&self) -> bool {
         self.wait_secs > u32::from(MAX_WAIT_SECS)
+    }
+
+    /// The lease of each auto-renewal.
+    pub(crate) fn renewed_lease_secs(&self) -> u8 {
+        if self.renewal_secs == 0 { self.lease_secs } else { self.lease_secs.min(self.renewal_secs) }
     }
 
     pub(crate) fn is_extended(&self) -> bool {

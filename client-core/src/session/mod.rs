@@ -127,6 +127,14 @@ impl<R: Reply> Session<R> {
         }
     }
 
+    /// Ends the wait of a sent acquire or attach early, if the server can cancel it.
+    pub(crate) fn withdraw(&mut self, owner: u64, key: &str) {
+        let index = self.state.requests.find_sent(CorrelationKey::Owner(owner), key, |_| true);
+        if let Some(index) = index.filter(|_| self.state.extension) {
+            self.state.cut_off(index);
+        }
+    }
+
     /// Whether the server is overdue with a response or a keep-alive, so that other sessions are preferable.
     pub(crate) fn is_stalled(&self, now: u64) -> bool {
         self.state.keepalive.is_stalled(now)

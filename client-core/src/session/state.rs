@@ -195,12 +195,7 @@ impl<R: Reply> SessionState<R> {
         }
         match &mut slot.state {
             State::Queued => self.unsent(index),
-            State::Sent(sent) if sent.cutoff == Cutoff::Due && now >= until => {
-                sent.cutoff = Cutoff::Done;
-                let (origin, overdue_at) = (sent.origin, overdue_at(sent.wait_ends_at));
-                self.cancel(index);
-                self.arm(index, origin, overdue_at);
-            }
+            State::Sent(sent) if sent.cutoff == Cutoff::Due && now >= until => self.cut_off(index),
             State::Sent(sent) if sent.cutoff == Cutoff::Due && now < overdue_at(sent.wait_ends_at) => {
                 let next = now.saturating_add(EXTEND_INTERVAL).min(overdue_at(sent.wait_ends_at));
                 self.extend_wait(index, false);
@@ -212,6 +207,17 @@ impl<R: Reply> SessionState<R> {
                 slot.notify(outcome);
             }
         }
+    }
+
+    /// Cancels a waiter, whose outcome is then a timeout or a grant that was already decided.
+    pub(super) fn cut_off(&mut self, index: usize) {
+        let Some(State::Sent(sent)) = self.requests.get_mut(index).map(|slot| &mut slot.state) else {
+            return;
+        };
+        sent.cutoff = Cutoff::Done;
+        let (origin, overdue_at) = (sent.origin, overdue_at(sent.wait_ends_at));
+        self.cancel(index);
+        self.arm(index, origin, overdue_at);
     }
 
     /// Turns a sent request into a tombstone, which no caller awaits.

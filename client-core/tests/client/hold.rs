@@ -3,13 +3,15 @@
 use std::future::pending;
 
 use ticketing::{Block, ErrorKind, HoldOptions, LossReason};
+use ticketing_protocol::Key;
+use ticketing_protocol::frame::Response;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{advance, sleep, timeout};
 
 use crate::common::lock_server::{Behaviour, LockServer};
 use crate::common::scripted::{Intro, Request, Scripted};
-use crate::common::simulated::{UNREACHABLE, assert_took, builder, connect, timed};
+use crate::common::simulated::{UNREACHABLE, assert_took, builder, connect, delayed, timed};
 use crate::common::{millis, poll_once, secs, soon, wait_until};
 
 const KEY: &str = "report";
@@ -174,4 +176,81 @@ async fn a_process_that_exits_within_its_minimum_hold_frees_the_lock_soon_after(
             "{min_hold} s, {work} s of work: {took:?}"
         );
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_that_ends_during_an_outage_is_not_a_skip() {
+    for is_redirected in [false, true] {
+        let server = Scripted::listen();
+        let (broker, intro) = (connect([&server.address, UNREACHABLE]), Intro::complete(&server.address));
+        let mut peer = server.accept(&intro).await;
+        let (options, key) = (HoldOptions::default().with_wait(secs(1)), Key::new(KEY).unwrap());
+        let hold = tokio::spawn(async move { broker.try_hold_with(KEY, options, async |_| ()).await });
+        let owner = peer.next_acquire().await;
+        sleep(millis(1500)).await;
+        if is_redirected {
+            peer.send(Response::Elsewhere { owner, key }).await;
+        } else {
+            drop(peer);
+            peer = server.accept(&intro).await;
+        }
+        while let Some(request) = peer.next_or_end().await {
+            match request {
+                Request::Attach { .. } => peer.send(Response::Unknown { owner, key }).await,
+                Request::Verify { .. } => peer.busy(owner, KEY).await,
+                other => panic!("{other:?}"),
+            }
+        }
+        assert_eq!(hold.await.unwrap().unwrap_err().kind(), ErrorKind::NotConnected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deadline_skips_only_if_the_server_has_queued_the_call() {
+    for deadline in [200, 2000, 3000] {
+        let options = HoldOptions::default().with_wait(secs(5)).with_deadline(millis(deadline));
+        let frozen = Scripted::listen();
+        let broker = connect([&frozen.address, UNREACHABLE]);
+        let _peer = frozen.accept(&Intro::complete(&frozen.address)).await;
+        let (outcome, took) = timed(broker.try_hold_with(KEY, options, async |_| ())).await;
+        assert_eq!(outcome.unwrap_err().kind(), ErrorKind::NotConnected);
+        assert_took(took, millis(deadline));
+
+        let distant = LockServer::simulated(Behaviour::default());
+        let broker = builder().address(delayed(&distant.address, millis(90))).only_configured(true);
+        let broker = broker.build().unwrap();
+        let _held = broker.acquire(KEY, secs(5), secs(60)).await.unwrap();
+        assert_eq!(broker.try_hold_with(KEY, options, async |_| ()).await.unwrap(), None);
+    }
+}
+
+/// The server declines a renewal that would end before the current lease.
+#[tokio::test(start_paused = true)]
+async fn a_declined_confirmation_is_followed_by_an_awaited_release() {
+    let server = Scripted::listen();
+    let broker = connect([&server.address, UNREACHABLE]);
+    let mut peer = server.accept(&Intro::with_renewals(&server.address)).await;
+    let options = HoldOptions::default().with_lease(secs(2));
+    let hold = tokio::spawn(async move { broker.hold_with(KEY, options, |_| sleep(millis(200))).await });
+    let owner = peer.next_acquire().await;
+    peer.grant(owner, 7, 2000, KEY).await;
+    assert_eq!(peer.next().await, Request::Renew { lease: 2, token: 7, key: KEY.into() });
+    peer.renewed(7, 0, KEY).await;
+    peer.next_release().await;
+    assert!(!hold.is_finished());
+    peer.released(7, KEY).await;
+    hold.await.unwrap().unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn keep_does_not_renew_the_lease_that_a_minimum_hold_has_raised() {
+    let server = LockServer::simulated(Behaviour::default());
+    let broker = connect([&server.address]);
+    let options = HoldOptions::default().with_hold_at_least(secs(200)).with_keep(secs(3600));
+    let work = async |block: Block| {
+        sleep(secs(210)).await;
+        assert!(block.ticket().remaining() <= secs(30));
+    };
+    broker.hold_with(KEY, options, work).await.unwrap();
+    broker.hold_all(["a", "b"], options, work).await.unwrap();
 }

@@ -22,6 +22,7 @@ mod leaders;
 mod long_waits;
 mod multi_lock;
 mod outcomes;
+mod overload;
 mod recovery;
 mod renewals;
 mod sections;

@@ -3,6 +3,7 @@
 //! It runs in the caller's task: choose a session, enqueue the request, await the response. The future is
 //! written by hand so that only the response channel allocates, and so that it is cancel-safe at every point.
 
+mod deadline;
 mod recovery;
 mod send;
 
@@ -18,6 +19,7 @@ use ticketing_protocol::limits::UNLIMITED_HOLDERS;
 use tokio::sync::oneshot;
 use tracing::Span;
 
+use self::deadline::Deadline;
 use crate::broker::{BrokerRef, Lane, NoSession, Phase, Recovery};
 use crate::config::options::{AcquireOptions, AcquirePolicy};
 use crate::connection::{Command, Response, SessionHandle, Unanswered};
@@ -89,8 +91,7 @@ pub struct Acquire {
     /// Set while the acquire is pending.
     lane: Option<Lane>,
     step: Step,
-    /// A timer that starts on its first poll.
-    deadline: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    deadline: Option<Box<Deadline>>,
     /// Shared with [`Placement`] handles. Allocated only if one is created.
     sent_to: OnceLock<Arc<SentTo>>,
     span: Span,
@@ -113,6 +114,8 @@ enum Step {
     Sent(oneshot::Receiver<Response>),
     /// The outcome is unknown, so a verify settles it. The cause is returned if that fails.
     Verify(Pin<Box<dyn Future<Output = Result<Verdict, Cause>> + Send>>, Option<Cause>),
+    /// It has left the queue ahead of its deadline.
+    Withdrawn(Pin<Box<dyn Future<Output = Cause> + Send>>),
     Done,
 }
 
@@ -236,11 +239,10 @@ impl Acquire {
     ///
     /// The acquire then fails with `Timeout`, or `NotConnected` if no server is responding, and a late grant is
     /// released. With a deadline of 0, nothing is sent. It fails with `InvalidInput` if it has already started.
+    ///
+    /// It leaves the queue early by a tenth of the deadline, at most 100 ms, so that a grant in flight can be used.
     pub fn deadline(self, after: Duration) -> Self {
-        self.configure("deadline", |this| {
-            let shared = Arc::clone(&this.broker_ref.0);
-            this.deadline = Some(Box::pin(async move { shared.elapsed(after).await }));
-        })
+        self.configure("deadline", |this| this.deadline = Some(Deadline::new(&this.broker_ref.0, after)))
     }
 
     /// Selects the rules of [`hold`](crate::TicketBroker::hold), for the CLI. Not part of the stable API.
@@ -333,6 +335,10 @@ impl Acquire {
                 }
                 ticket
             }
+            Response::TimedOut if self.is_withdrawn() => {
+                self.await_timeout();
+                return None;
+            }
             Response::TimedOut if self.is_cut_short() => Err(Cause::WaitNotExtended),
             Response::TimedOut => Err(Cause::Timeout),
             Response::Rejected(code) => Err(self.rejected(code)),
@@ -342,7 +348,7 @@ impl Acquire {
             Response::Unsent(permit) => {
                 self.permit = Some(permit);
                 self.handle = None;
-                if self.broker_ref.0.now() < self.until {
+                if self.broker_ref.0.now() < self.until || self.extend_for_lookup() {
                     self.step = Step::Choose;
                     return None;
                 }
@@ -366,7 +372,7 @@ impl Acquire {
                 Err(self.retry_attach(false)?)
             }
             Response::Unknown if self.lost.as_ref().is_some_and(|lost| lost.is_settled) => {
-                Err(if self.wait_elapsed() { Cause::Timeout } else { Cause::PositionLost })
+                Err(self.not_acquired())
             }
             Response::Unknown => Err(self.retry_attach(true)?),
             // Not valid responses to an acquire.
@@ -385,8 +391,21 @@ impl Acquire {
     /// Whether the full wait has elapsed. Always `false` for a try-lock, whose `Timeout` means that the key
     /// is held, which only a server can report.
     fn wait_elapsed(&self) -> bool {
-        let waited = self.broker_ref.0.now().saturating_sub(self.started_at);
-        self.params.wait_secs > 0 && waited >= u64::from(self.params.wait_secs) * SECOND
+        self.params.wait_secs > 0 && self.broker_ref.0.now() >= self.wait_ends_at()
+    }
+
+    fn wait_ends_at(&self) -> u64 {
+        self.started_at.saturating_add(u64::from(self.params.wait_secs) * SECOND)
+    }
+
+    /// The error once recovery has shown that the acquire will never be granted. No server has reported the key as
+    /// held, so a `try_hold` must not skip.
+    fn not_acquired(&self) -> Cause {
+        match (self.wait_elapsed(), self.params.is_hold) {
+            (false, _) => Cause::PositionLost,
+            (true, false) => Cause::Timeout,
+            (true, true) => Cause::WaitUnanswered,
+        }
     }
 
     /// Whether a long wait has a significant part left.
@@ -395,7 +414,7 @@ impl Acquire {
     }
 
     fn poll_outcome(&mut self, cx: &mut Context<'_>) -> Poll<Result<Ticket, Cause>> {
-        if self.deadline.as_mut().is_some_and(|timer| timer.as_mut().poll(cx).is_ready()) {
+        if self.deadline.as_mut().is_some_and(|deadline| deadline.has_passed(cx)) {
             return Poll::Ready(Err(self.cancel_at_deadline()));
         }
         // Matching on the outcome would copy the ticket twice.
@@ -407,22 +426,6 @@ impl Acquire {
                 Err(cause) => self.recover(cause)?,
                 outcome => return Poll::Ready(outcome),
             }
-        }
-    }
-
-    /// A `Timeout` means that the key is held, so it must not hide an outage.
-    fn cancel_at_deadline(&mut self) -> Cause {
-        let is_unsent = self.leave_backlog();
-        let is_unanswered = self.params.wait_secs == 0
-            || matches!(self.step, Step::Wait(_) | Step::Verify(..))
-            || self.handle.as_ref().is_some_and(|handle| handle.is_stalled());
-        self.cancel();
-        if is_unsent {
-            Cause::NotConnected(self.broker_ref.0.directory.route().error.clone())
-        } else if is_unanswered {
-            Cause::DeadlineUnanswered
-        } else {
-            Cause::Deadline
         }
     }
 
@@ -470,7 +473,10 @@ impl Acquire {
                     if self.leave_backlog()
                         && let Poll::Ready(Err(no_session)) = session
                     {
-                        return Poll::Ready(Err(no_session.into()));
+                        if !(matches!(no_session, NoSession::Timeout(_)) && self.extend_for_lookup()) {
+                            return Poll::Ready(Err(no_session.into()));
+                        }
+                        self.step = Step::Choose;
                     }
                 }
                 Step::Wait(handle) => match ready!(handle.as_mut().poll(cx)) {
@@ -494,7 +500,7 @@ impl Acquire {
                 Step::Verify(verdict, fallback) => {
                     let verdict = ready!(verdict.as_mut().poll(cx));
                     let fallback = fallback.take();
-                    let not_acquired = if self.wait_elapsed() { Cause::Timeout } else { Cause::PositionLost };
+                    let not_acquired = self.not_acquired();
                     return Poll::Ready(match (verdict, fallback) {
                         (Ok(Verdict::Held(ticket)), _) => Ok(ticket),
                         (Ok(Verdict::NotAcquired), _) => Err(not_acquired),
@@ -507,6 +513,7 @@ impl Acquire {
                         (Err(cause), None) | (Err(_), Some(cause)) => Err(cause),
                     });
                 }
+                Step::Withdrawn(timeout) => return timeout.as_mut().poll(cx).map(Err),
                 Step::Invalid(_) | Step::Done => {
                     return Poll::Ready(Err(Cause::Invalid(Invalid::AlreadyCompleted)));
                 }
@@ -530,7 +537,10 @@ impl Future for Acquire {
         }
         let span = this.span.clone();
         let _inside = span.enter();
-        let outcome = ready!(this.poll_outcome(cx));
+        let Poll::Ready(outcome) = this.poll_outcome(cx) else {
+            this.prepare_for_deadline(cx);
+            return Poll::Pending;
+        };
         this.step = Step::Done;
         (this.permit, this.deadline, this.lost) = (None, None, None);
         this.leave_lane();

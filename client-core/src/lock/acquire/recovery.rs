@@ -67,10 +67,7 @@ impl Acquire {
     /// Handles a server that does not have the queue entry. Returns the final error, or `None` to continue.
     pub(super) fn retry_attach(&mut self, is_unknown: bool) -> Option<Cause> {
         let Some(lost) = self.lost.take() else { return Some(self.runtime_shutdown()) };
-        let (now, wait_ends) = (
-            self.broker_ref.0.now(),
-            self.started_at.saturating_add(u64::from(self.params.wait_secs) * SECOND),
-        );
+        let (now, wait_ends) = (self.broker_ref.0.now(), self.wait_ends_at());
         let lingering = lost.lingering.as_ref().filter(|_| is_unknown);
         let is_in_transit = lingering.zip(self.handle.as_ref()).is_some_and(|(old, new)| {
             // Another leader cannot receive it.
@@ -118,7 +115,7 @@ impl Acquire {
         let recovery = self.broker_ref.0.recovery.clone();
         let verdict = async move {
             let _recovery = recovery;
-            unresolved.query(timeout).await
+            unresolved.query(timeout, true).await
         };
         self.step = Step::Verify(Box::pin(verdict), Some(cause));
         Ok(())

@@ -6,12 +6,16 @@ use std::time::Duration;
 use ticketing_protocol::Extensions;
 use tokio::sync::oneshot;
 
-use super::{Acquire, Step};
+use super::{Acquire, MIN_SESSION_WAIT, Step};
 use crate::broker::{Phase, Route};
 use crate::connection::{Caller, Command, Response, SessionHandle};
 use crate::operation::error::Cause;
 use crate::session::{Kind, Outcome, Reply as _, Request};
 use crate::state::quota::QuotaClass;
+use crate::system::clock::SECOND;
+
+/// How long a try-lock waits for name lookups. The system resolver tries its second name server after 5 s.
+const MAX_LOOKUP_WAIT: u64 = 6 * SECOND;
 
 impl Acquire {
     /// Sends the request, or waits for a session.
@@ -34,6 +38,18 @@ impl Acquire {
             None => self.wait(Duration::ZERO),
         }
         Ok(())
+    }
+
+    /// Gives an unsent try-lock more time to find a session, and returns whether it did. A scheduled job always has a
+    /// new client, so slow name lookups would fail it on every host.
+    pub(super) fn extend_for_lookup(&mut self) -> bool {
+        let (now, limit) = (self.broker_ref.0.now(), self.started_at.saturating_add(MAX_LOOKUP_WAIT));
+        let is_unsent_try_lock = self.params.wait_secs == 0 && self.lost.is_none();
+        let extends = is_unsent_try_lock && now < limit && self.broker_ref.0.directory.route().is_resolving;
+        if extends {
+            self.until = now.saturating_add(MIN_SESSION_WAIT);
+        }
+        extends
     }
 
     pub(super) fn submit(&mut self, handle: Arc<SessionHandle>) -> Result<(), Cause> {
@@ -123,6 +139,7 @@ impl Acquire {
             | Step::Wait(_)
             | Step::Sent(_)
             | Step::Verify(..)
+            | Step::Withdrawn(_)
             | Step::Done) => self.step = step,
         }
         false
@@ -168,5 +185,39 @@ impl Acquire {
             shared.session(until, Phase::Open, choose).await
         });
         self.step = if is_unsent { Step::Backlog(session, self.join_backlog()) } else { Step::Wait(session) };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::Instant;
+
+    use super::*;
+    use crate::TicketBroker;
+    use crate::system::clock::nanos;
+    use crate::system::environment::Environment;
+    use crate::types::connection_error::{At, ConnectionError, Stage};
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_name_lookup_extends_a_try_lock() {
+        thread_local!(static EPOCH: Instant = Instant::now());
+        let environment = Environment {
+            now: || EPOCH.with(|epoch| nanos(epoch.elapsed())),
+            connect: Some(|_| Box::pin(std::future::pending())),
+            ..Environment::SYSTEM
+        };
+        // The connection attempt fails after 5 s.
+        for (stage, wait, took) in
+            [(Stage::Lookup, 0, 5..=6), (Stage::Lookup, 2, 2..=2), (Stage::Tls, 0, 1..=1)]
+        {
+            let address = "locks.test:5225";
+            let broker = TicketBroker::builder().environment(environment).address(address).build().unwrap();
+            let why = Arc::new(At { address: address.into(), what: ConnectionError::NotYet(stage) });
+            broker.shared().directory.slow(0, &why);
+            let start = Instant::now();
+            let acquire = broker.acquire("k", Duration::from_secs(wait), Duration::from_secs(5));
+            assert!(acquire.await.unwrap_err().is_not_connected());
+            assert!(took.contains(&start.elapsed().as_secs()), "{stage:?}: {:?}", start.elapsed());
+        }
     }
 }

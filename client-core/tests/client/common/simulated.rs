@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use ticketing::sans_io::{ByteStream, Connecting, Environment};
 use ticketing::{Builder, TicketBroker};
-use tokio::io::DuplexStream;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, DuplexStream, split};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::Instant;
 
@@ -43,6 +43,38 @@ pub(crate) fn dial(address: &str) -> Connecting {
     let accepted = LISTENERS.lock().unwrap().get(address).is_some_and(|to| to.send(server).is_ok());
     let client: Box<dyn ByteStream> = Box::new(client);
     Box::pin(async move { if accepted { Ok(client) } else { Err(ErrorKind::ConnectionRefused.into()) } })
+}
+
+/// Returns an address that leads to `target`, with a `delay` in each direction.
+pub(crate) fn delayed(target: &str, delay: Duration) -> String {
+    let (address, target) = (new_address(), target.to_owned());
+    let mut listener = listen(&address);
+    tokio::spawn(async move {
+        while let Some(client) = listener.recv().await {
+            let (client, server) = (split(client), split(dial(&target).await.unwrap()));
+            tokio::spawn(relay(client.0, server.1, delay));
+            tokio::spawn(relay(server.0, client.1, delay));
+        }
+    });
+    address
+}
+
+async fn relay(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin, delay: Duration) {
+    let (sender, mut in_transit) = unbounded_channel();
+    let read = async move {
+        let mut bytes = [0; 4096];
+        while let Ok(count @ 1..) = from.read(&mut bytes).await {
+            sender.send((Instant::now() + delay, bytes[..count].to_vec())).unwrap();
+        }
+    };
+    let write = async {
+        while let Some((arrival, bytes)) = in_transit.recv().await {
+            tokio::time::sleep_until(arrival).await;
+            let _ = to.write_all(&bytes).await;
+        }
+        let _ = to.shutdown().await;
+    };
+    tokio::join!(read, write);
 }
 
 pub(crate) fn now() -> u64 {

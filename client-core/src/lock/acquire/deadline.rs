@@ -1,0 +1,104 @@
+//! The client-side deadline of an acquire.
+//!
+//! On an overloaded key, the head of the queue is always the call that is closest to its deadline, so its grant would
+//! arrive too late. A call therefore leaves the queue early, and accepts a grant in flight until the deadline.
+
+use std::sync::Arc;
+use std::task::Context;
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, FutureExt as _};
+use tokio::sync::oneshot;
+
+use super::{Acquire, Step};
+use crate::broker::{Phase, Shared};
+use crate::connection::{Caller, Command, Response};
+use crate::operation::error::Cause;
+use crate::session::{Kind, Request};
+
+/// How long before its deadline a call leaves the queue, or a tenth of the deadline if that is shorter.
+const MAX_ADVANCE: Duration = Duration::from_millis(100);
+
+/// A shorter deadline can pass before a missed keep-alive reveals an unresponsive server.
+const SHORT_DEADLINE: Duration = Duration::from_secs(3);
+
+/// Both timers start on their first poll.
+pub(super) struct Deadline {
+    timer: BoxFuture<'static, ()>,
+    /// `None` once it has fired.
+    withdrawal: Option<BoxFuture<'static, ()>>,
+    is_short: bool,
+    /// The queue position of a `hold` with a short deadline, which distinguishes a held key from an outage.
+    position: Option<oneshot::Receiver<Response>>,
+}
+
+impl Deadline {
+    pub(super) fn new(shared: &Arc<Shared>, after: Duration) -> Box<Self> {
+        let timer = |after| {
+            let shared = Arc::clone(shared);
+            async move { shared.elapsed(after).await }.boxed()
+        };
+        let withdrawal = Some(timer(after.saturating_sub((after / 10).min(MAX_ADVANCE))));
+        Box::new(Self { timer: timer(after), withdrawal, is_short: after < SHORT_DEADLINE, position: None })
+    }
+
+    pub(super) fn has_passed(&mut self, cx: &mut Context<'_>) -> bool {
+        self.timer.poll_unpin(cx).is_ready()
+    }
+}
+
+impl Acquire {
+    /// Sends the position query and the withdrawal of a pending acquire when they are due.
+    pub(super) fn prepare_for_deadline(&mut self, cx: &mut Context<'_>) {
+        let Some(deadline) = self.deadline.as_mut().filter(|_| self.params.wait_secs > 0) else { return };
+        let withdraws = deadline.withdrawal.take_if(|timer| timer.poll_unpin(cx).is_ready()).is_some();
+        let (Step::Sent(_), Some(handle), owner) = (&self.step, &self.handle, self.owner) else { return };
+        // If the session has closed, the response to the acquire reports that.
+        if self.params.is_hold && deadline.is_short && deadline.position.is_none() {
+            let (caller, response) = Caller::without_permit();
+            let query = Request::new(Arc::clone(&self.key), Kind::Place { owner }, self.until);
+            let _ = handle.send(Command::Submit(query, caller));
+            deadline.position = Some(response);
+        }
+        if withdraws {
+            let _ = handle.send(Command::Withdraw { owner, key: Arc::clone(&self.key) });
+        }
+    }
+
+    /// Whether the acquire may have left the queue before the end of its wait.
+    pub(super) fn is_withdrawn(&self) -> bool {
+        self.deadline.as_ref().is_some_and(|deadline| deadline.withdrawal.is_none()) && !self.wait_elapsed()
+    }
+
+    /// Waits for the deadline, the end of the wait or a close, because a timeout is never early.
+    pub(super) fn await_timeout(&mut self) {
+        let (shared, left) = (Arc::clone(&self.broker_ref.0), self.broker_ref.0.left(self.wait_ends_at()));
+        self.lost = None;
+        self.step = Step::Withdrawn(Box::pin(async move {
+            let closed = shared.within(Some(left), shared.reached(Phase::Draining)).await;
+            closed.map_or(Cause::Timeout, |()| Cause::Closed)
+        }));
+    }
+
+    /// A `Timeout` means that the key is held, so it must not hide an outage.
+    pub(super) fn cancel_at_deadline(&mut self) -> Cause {
+        if matches!(self.step, Step::Withdrawn(_)) {
+            return Cause::Deadline;
+        }
+        let is_unsent = self.leave_backlog();
+        let position = self.deadline.take().and_then(|deadline| deadline.position);
+        let is_unanswered = self.params.wait_secs == 0
+            || matches!(self.step, Step::Wait(_) | Step::Verify(..))
+            || self.handle.as_ref().is_some_and(|handle| handle.is_stalled())
+            || position
+                .is_some_and(|mut it| !matches!(it.try_recv(), Ok(Response::Place { place: 1.., .. })));
+        self.cancel();
+        if is_unsent {
+            Cause::NotConnected(self.broker_ref.0.directory.route().error.clone())
+        } else if is_unanswered {
+            Cause::DeadlineUnanswered
+        } else {
+            Cause::Deadline
+        }
+    }
+}
