@@ -117,7 +117,7 @@ func (e *Error) Verify(ctx context.Context, timeout time.Duration) (*Ticket, err
 // irregularNames are the exceptions to the rule in goName.
 var irregularNames = map[string]string{
 	"drain_timeout": "WithDrainTimeout", "expect_domain": "WithExpectDomain", "keep": "Keep", "secret": "WithSecret",
-	"secret_file": "WithSecretFile", "up_to": "upTo",
+	"secret_file": "WithSecretFile", "up_to": "upTo", "max_pending": "WithMaxPending",
 }
 
 // goName spells a name of the library in Pascal case. A single word is unchanged, because it can also be an argument,

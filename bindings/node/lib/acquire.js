@@ -140,6 +140,8 @@ class AcquireCall extends Call {
     /** @type {any} */
     this.keys = undefined;
     this.throwOnReleaseError = false;
+    /** Whether the grant goes directly to a callback. */
+    this.hasCallback = false;
   }
 
   /** @param {AcquireParams} params */
@@ -152,12 +154,15 @@ class AcquireCall extends Call {
   /** @type {(handle: any) => any} */
   convert(handle) {
     const { bridge, keys, throwOnReleaseError } = this;
+    handle.hasCallback = this.hasCallback;
     if (typeof keys === 'string') return new Ticket(bridge, keys, handle, throwOnReleaseError);
     return new Tickets(bridge, handle, throwOnReleaseError);
   }
 
   /** @type {(failure: Failure) => Promise<never>} */
   rejectWith(failure) {
+    // The ticket of a later `verify` has none.
+    this.hasCallback = false;
     return fail(failure, (unresolved, timeout) => {
       const secs = input.seconds('timeout', timeout);
       return this.bridge.call(
@@ -177,4 +182,19 @@ class AcquireCall extends Call {
   }
 }
 
-module.exports = { Acquire, AcquireAll };
+/** @type {(bridge: Bridge, params: AcquireParams) => Promise<any>} A plain promise is faster than an `Acquire`. */
+function acquireForCallback(bridge, params) {
+  const call = new AcquireCall(bridge);
+  call.hasCallback = true;
+  return new Promise((resolve, reject) => {
+    call.resolve = resolve;
+    call.reject = reject;
+    try {
+      call.start(params);
+    } catch (error) {
+      call.fail(error);
+    }
+  });
+}
+
+module.exports = { Acquire, AcquireAll, acquireForCallback };

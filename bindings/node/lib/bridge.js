@@ -21,6 +21,9 @@ const { emitCoreWarnings, warn } = require('./warnings.js');
 // Keeps a client with pending calls from being garbage-collected when only its own completions reference it.
 const active = new Set();
 
+// The same for a client with running callbacks, which can be unreachable although their timers and listeners still run.
+const holding = new Set();
+
 // The handles of running blocks whose tickets were garbage-collected. Each keeps its client alive through a monitor.
 const unreachableBlocks = new Set();
 
@@ -44,6 +47,8 @@ class Bridge {
   #diagnostics;
   /** @type {any[]} The `Caller` of each pending call. */
   #callers = [];
+  /** @type {Map<number, Handle>} The tickets whose callbacks are running. */
+  #blocks = new Map();
   #nextNumber = 0;
   /** @type {number[]} */
   #freeNumbers = [];
@@ -145,13 +150,27 @@ class Bridge {
 
   /** @type {(ticket: object, handle: Handle) => void} Calls `collected` if the ticket is garbage-collected while held. */
   track(ticket, handle) {
-    tickets.register(ticket, { bridge: this, handle }, handle);
+    if (!handle.isTracked) tickets.register(ticket, { bridge: this, handle }, handle);
+    handle.isTracked = true;
+  }
+
+  /** @type {(ticket: object, handle: Handle, upTo?: number) => Monitor} Starts the block of a callback. */
+  begin(ticket, handle, upTo) {
+    const failure = failureOf(this.core.begin(handle.number, upTo), handle);
+    if (failure) throw errorOf(failure);
+    if (!handle.isTracked) handle.ticket = ticket;
+    if (this.#blocks.set(handle.number, handle).size === 1) holding.add(this);
+    return this.monitor(handle);
   }
 
   /** @param {Handle} handle */
   monitor(handle, isLossOnly = false) {
     const monitor = new Monitor(this.core, isLossOnly);
     (handle.monitors ??= []).push(monitor);
+    if (this.#blocks.has(handle.number) && !this.#isClosed) {
+      monitor.number = handle.number;
+      return monitor;
+    }
     const failure = this.#startMonitor(monitor, handle);
     if (failure) monitor.end(failure);
     return monitor;
@@ -178,9 +197,11 @@ class Bridge {
 
   /** @param {Handle} handle */
   detach(handle) {
+    const remaining = this.core.detach(handle.number);
+    if (!Array.isArray(remaining)) throw errorOf(remaining);
     this.#untrack(handle);
     this.#freeNumbers.push(handle.number);
-    return this.core.detach(handle.number);
+    return remaining;
   }
 
   /** @param {Handle} handle */
@@ -218,12 +239,24 @@ class Bridge {
     monitor.onEnd = () => {
       unreachableBlocks.delete(handle);
       // The work may still be stopping, so the lease is left to expire.
-      this.detach(handle);
+      this.core.letExpire(handle.number);
+      this.discard(handle);
     };
   }
 
   #pollMonitors() {
     for (const caller of this.#callers) if (caller instanceof Monitor) caller.poll();
+    for (const number of this.#blocks.keys()) this.#signal(number);
+  }
+
+  /** @param {number} number */
+  #signal(number) {
+    // The block may have ended, and another may have its number, so the monitors query the core.
+    const handle = this.#blocks.get(number);
+    if (!handle) return;
+    if (handle.ticket) this.track(handle.ticket, handle);
+    handle.ticket = undefined;
+    for (const monitor of handle.monitors ?? []) monitor.poll();
   }
 
   // Claiming a grant rechecks its lease. Each grant is therefore claimed immediately before its caller resumes, and
@@ -235,7 +268,8 @@ class Bridge {
     this.#diagnostics.collect(completed);
     emitCoreWarnings();
     for (const number of completed) {
-      if (!this.#complete(number)) continue;
+      if (number < 0) this.#signal(~number);
+      if (number < 0 || !this.#complete(number)) continue;
       // `await` takes two microtasks to resume from a subclass of Promise.
       await nextMicrotask;
       await nextMicrotask;
@@ -270,12 +304,10 @@ class Bridge {
   /** @type {(monitor: Monitor, handle: Handle, upTo?: number) => Failure | undefined} */
   #startMonitor(monitor, handle, upTo) {
     const number = this.#allocate();
-    const result = this.core.monitor(number, handle.number, monitor.isLossOnly, upTo);
-    if (typeof result === 'string') {
-      warn('TICKETING_KEEP_EXCEEDS_MAX_HOLD', `${handle.name}: ${result}`);
-    } else if (result) {
+    const failure = failureOf(this.core.monitor(number, handle.number, monitor.isLossOnly, upTo), handle);
+    if (failure) {
       this.#freeNumbers.push(number);
-      return result;
+      return failure;
     }
     monitor.number = number;
     this.#callers[number] = monitor;
@@ -283,7 +315,8 @@ class Bridge {
 
   /** @param {Handle} handle */
   #untrack(handle) {
-    tickets.unregister(handle);
+    if (handle.isTracked) tickets.unregister(handle);
+    if (this.#blocks.delete(handle.number) && this.#blocks.size === 0) holding.delete(this);
     for (const monitor of handle.monitors ?? []) {
       // The ticket has just polled it for a loss.
       monitor.end();
@@ -311,8 +344,11 @@ class Bridge {
   }
 
   /** @type {(operation: number, number: number, options?: number[]) => void} */
-  #submit(operation, number, options = []) {
-    this.#records.set([operation, number, ...options], this.#recordCount * RECORD_LENGTH);
+  #submit(operation, number, options) {
+    const start = this.#recordCount * RECORD_LENGTH;
+    this.#records[start] = operation;
+    this.#records[start + 1] = number;
+    if (options) this.#records.set(options, start + 2);
     this.#recordCount += 1;
     if (this.#recordCount === MAX_BATCH) this.#flush();
     else if (!this.#isFlushScheduled) this.#scheduleFlush();
@@ -349,6 +385,13 @@ class Bridge {
     else active.delete(this);
     this.core.keepAlive(isActive);
   }
+}
+
+/** @type {(result: string | Failure | null, handle: Handle) => Failure | null} A string is only a warning. */
+function failureOf(result, handle) {
+  if (typeof result !== 'string') return result;
+  warn('TICKETING_KEEP_EXCEEDS_MAX_HOLD', `${handle.name}: ${result}`);
+  return null;
 }
 
 /** @type {(resolve: (value: any) => void, convert?: (value: any) => unknown, reject?: Reject) => Caller} */

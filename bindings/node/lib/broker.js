@@ -33,7 +33,7 @@
  * @import { AcquireOptions, HoldOptions, Keeping } from './params.js'
  */
 
-const { Acquire, AcquireAll } = require('./acquire.js');
+const { Acquire, AcquireAll, acquireForCallback } = require('./acquire.js');
 const { Bridge } = require('./bridge.js');
 const { Call } = require('./call.js');
 const { ConnectionStatus } = require('./connection-status.js');
@@ -160,21 +160,18 @@ class TicketBroker {
    * @param {any} [section]
    */
   async hold(key, options, section) {
-    const [given = {}, critical] = section === undefined ? [undefined, options] : [options, section];
+    const given = section === undefined ? undefined : options;
+    const critical = section === undefined ? options : section;
     checkCallback(critical);
     const isMultiLock = typeof key === 'object' && key !== null;
     const params = holdParams(isMultiLock ? input.keys(key, MAX_KEY_LIST) : input.text('key', key), given);
-    const upTo = input.optionalSeconds('keep', given.keep);
-    const acquire = new (isMultiLock ? AcquireAll : Acquire)(this.#bridge, () => params);
-    return await Holding.run(await acquire, critical, upTo, true);
+    const upTo = input.optionalSeconds('keep', given?.keep);
+    return await Holding.run(await acquireForCallback(this.#bridge, params), critical, upTo, true);
   }
 
   /**
    * Like `hold`, but skips `fn` if the lock is held. Every other error rejects, including an outage and a
    * `TicketTimeout` that `fn` throws.
-   *
-   * With both `wait` and `deadline`, a server that froze less than 2.5 s before the deadline is indistinguishable from
-   * a held lock. The same applies to `tryWithLock`.
    *
    * @template T
    * @overload
@@ -401,7 +398,7 @@ class TicketBroker {
 
   /**
    * Like `withLock`, but skips `fn` if the lock is held. Every other error rejects, including an outage and a
-   * `TicketTimeout` that `fn` throws.
+   * `TicketTimeout` that `fn` throws. Unlike `tryHold`, it can mistake a short outage during a `wait` for a held lock.
    *
    * @template T
    * @overload

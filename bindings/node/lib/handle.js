@@ -22,8 +22,10 @@ class Handle {
     this.hasScope = false;
     /** Whether the lock is the leadership of an election. */
     this.isTerm = false;
-    /** Whether the lock was acquired by `hold`. */
-    this.isHold = false;
+    /** Whether the garbage collector reports the ticket. */
+    this.isTracked = false;
+    /** @type {object | undefined} The ticket of a callback, until its first signal. Tracking each would be slower. */
+    this.ticket = undefined;
   }
 
   get hasBlock() {

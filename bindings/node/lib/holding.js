@@ -3,7 +3,7 @@
 /** @import { TicketError } from './errors.js' */
 
 const { onDisposeRead } = require('./compat/using.js');
-const { TicketClosed, TicketInvalidInput, TicketNotHeld, errorOf } = require('./errors.js');
+const { TicketClosed, TicketNotHeld } = require('./errors.js');
 const input = require('./input.js');
 const { Kept } = require('./kept.js');
 const { lazyKind, warnOfLazyResult } = require('./lazy.js');
@@ -55,7 +55,7 @@ class Holding {
     this.#bridge = bridge;
     this.#handle = handle;
     this.#throwOnReleaseError = throwOnReleaseError;
-    bridge.track(this, handle);
+    if (!handle.hasCallback) bridge.track(this, handle);
   }
 
   /**
@@ -70,17 +70,19 @@ class Holding {
    * @param {boolean} [isHold] Whether the lock was acquired with the preset of `hold`.
    */
   static async run(ticket, section, upTo, isHold = false) {
-    const [bridge, handle] = [ticket.#bridge, ticket.#handle];
-    const failure = bridge.core.enter(handle.number);
-    if (failure) {
-      ticket[Symbol.dispose]();
-      throw errorOf(failure);
+    const bridge = ticket.#bridge;
+    const handle = ticket.#handle;
+    try {
+      ticket.#monitor = bridge.begin(ticket, handle, upTo);
+    } catch (error) {
+      ticket.#consumed = true;
+      // A failed lease check has already released the lock.
+      await bridge.release(handle, true).catch(() => {});
+      throw error;
     }
     handle.hasCallback = true;
-    handle.isHold = isHold;
     let result;
     try {
-      ticket.#monitor = upTo === undefined ? bridge.monitor(handle) : bridge.keep(handle, upTo);
       result = await section(ticket, ticket.#monitor.signal);
       const kind = lazyKind(result);
       if (kind) warnOfLazyResult(bridge, handle.name, kind);
@@ -110,10 +112,13 @@ class Holding {
    */
   static detach(ticket) {
     if (ticket.#consumed) throw ticket.#notHeld();
-    // The call could no longer report a loss.
-    if (ticket.#handle.isHold) throw new TicketInvalidInput(`${ticket.#handle.name}: cannot detach the ticket of hold; use acquire`);
     ticket.#consume();
-    return ticket.#bridge.detach(ticket.#handle);
+    try {
+      return ticket.#bridge.detach(ticket.#handle);
+    } catch (error) {
+      ticket.#consumed = false;
+      throw error;
+    }
   }
 
   /**

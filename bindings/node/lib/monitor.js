@@ -33,7 +33,7 @@ class Monitor {
   #controller = new AbortController();
   #hasEnded = false;
   #isLost = false;
-  /** @type {number | undefined} The number of the call that waits for the loss, once it has started. */
+  /** @type {number | undefined} The number of its block, or of the call that waits for the loss once that has started. */
   number;
   /** @type {((isLost: boolean) => void) | undefined} */
   onEnd;
@@ -49,7 +49,7 @@ class Monitor {
 
   /** Reports a loss that the event loop has not delivered yet. Returns whether the signal has aborted. */
   poll() {
-    const loss = !this.#hasEnded && this.number !== undefined && this.#core.loss(this.number);
+    const loss = !this.#hasEnded && this.number !== undefined && this.#core.loss(this.number, this.isLossOnly);
     if (loss) this.end(loss);
     return this.#isLost;
   }

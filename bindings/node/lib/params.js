@@ -46,7 +46,8 @@
  * @property {number | undefined} [wait] How long to wait for the lock, 0 to 86400. Default: 60, or 0 for `tryHold`.
  * @property {number | undefined} [lease] The lease TTL, 1 to 250. It bounds both the outage that the callback survives and
  *   how long a crashed holder keeps the lock. Default: 30.
- * @property {number | undefined} [keep] The maximum time to auto-renew the lease. Default: the server's `--max-hold`.
+ * @property {number | undefined} [keep] The maximum time to auto-renew the lease. It never shortens the first lease, so a
+ *   short limit also needs a short `lease`. Default: the server's `--max-hold`.
  */
 
 /**
@@ -74,6 +75,8 @@ const PRESET = 'hold';
 const ACQUIRE_OPTIONS = optionNames(ACQUIRE).filter((name) => name !== PRESET);
 const BLOCK_OPTIONS = [...ACQUIRE_OPTIONS, 'keep'];
 const HOLD_OPTIONS = BLOCK_OPTIONS.filter((name) => name !== 'resolve' && name !== 'throwOnReleaseError');
+
+const HOLD_DEFAULTS = encode(ACQUIRE, {}, true);
 
 /** @type {(table: OptionTable) => string[]} The options of the core, and those that JavaScript implements. */
 function optionNames(table) {
@@ -115,7 +118,8 @@ function acquireParams(keys, wait, lease) {
 
 /** @type {(keys: string | readonly string[], options: unknown) => AcquireParams} Validates the arguments of `hold`. */
 function holdParams(keys, options) {
-  return { keys, ...encode(ACQUIRE, input.options('options', options, HOLD_OPTIONS), true) };
+  const { values, signal } = options === undefined ? HOLD_DEFAULTS : encode(ACQUIRE, input.options('options', options, HOLD_OPTIONS), true);
+  return { keys, values, throwOnReleaseError: false, signal };
 }
 
 /**

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use napi::bindgen_prelude::{BigInt, Either, Either5, Env, External, Float64ArraySlice, Function};
 use napi_derive::napi;
 use ticketing::bridge::{
-    AcquireArgs, Client, ErrorInfo, Event, Handle, Level, LockInfo, Output, Queue, Request, Subscription,
-    Watch,
+    AcquireArgs, Client, ErrorCode, ErrorInfo, Event, Handle, Level, LockInfo, Output, Queue, Request,
+    Subscription, Watch,
 };
-use ticketing::{ConnectionStatus, Place, Share};
+use ticketing::{ConnectionStatus, ErrorKind, Place, Share};
 
 use crate::elector::Candidate;
 use crate::failure::Failure;
@@ -76,12 +76,20 @@ impl Core {
         }
     }
 
-    /// Returns the numbers of the completed calls, each of which must be [claimed](Core::claim).
+    /// Returns the numbers of the completed calls, each of which must be [claimed](Core::claim), and the
+    /// bitwise complements of the numbers of signalled [blocks](Core::begin).
     #[napi(catch_unwind)]
     #[must_use]
-    pub fn drain(&self) -> Vec<u32> {
-        let number =
-            |event| if let Event::Completed { tag, .. } = event { u32::try_from(tag).ok() } else { None };
+    pub fn drain(&self) -> Vec<i32> {
+        let number = |event| {
+            if let Event::Completed { tag, .. } = event {
+                i32::try_from(tag).ok()
+            } else if let Event::Signal { tag } = event {
+                i32::try_from(tag).ok().map(|number| !number)
+            } else {
+                None
+            }
+        };
         self.queue.drain(usize::MAX).into_iter().filter_map(number).collect()
     }
 
@@ -92,7 +100,7 @@ impl Core {
         let result = match self.slots.replace(number, Slot::Empty) {
             Slot::Call(call) | Slot::Release(call) => call.claim(),
             Slot::Monitor(monitor, _) => monitor.loss().map_or(Ok(Output::Done), Err),
-            Slot::Empty | Slot::Held(_) => Err(closed()),
+            Slot::Empty | Slot::Held(_) | Slot::Block(_) => Err(closed()),
         };
         match result {
             Ok(Output::Acquired(handle)) => {
@@ -233,15 +241,16 @@ impl Core {
         }
     }
 
-    /// Returns the loss that a [`monitor`](Core::monitor) call reports, even if it is still undelivered.
+    /// Returns the signal of a block or of a [`monitor`](Core::monitor) call, even if it is still undelivered.
     #[napi(catch_unwind)]
     #[must_use]
-    pub fn loss(&self, monitor: u32) -> Option<Failure> {
-        if let Slot::Monitor(monitor, _) = self.slots.get(monitor) {
-            monitor.loss().map(Into::into)
-        } else {
-            None
-        }
+    pub fn loss(&self, number: u32, is_loss_only: bool) -> Option<Failure> {
+        let monitor = match self.slots.get(number) {
+            Slot::Monitor(monitor, _) => monitor,
+            Slot::Block(block) => block.monitor()?,
+            Slot::Empty | Slot::Call(_) | Slot::Release(_) | Slot::Held(_) => return None,
+        };
+        if is_loss_only { monitor.loss_only().loss() } else { monitor.loss() }.map(Into::into)
     }
 
     /// Withdraws a [`monitor`](Core::monitor) call whose signal is not near, and returns whether it did. The call
@@ -256,13 +265,18 @@ impl Core {
     }
 
     /// Starts a block if the ticket still has the lease time that its acquire required. Otherwise the lock is
-    /// released.
+    /// released. Returns the warning about `keep`, if any.
     #[napi(catch_unwind)]
-    #[must_use]
-    pub fn enter(&self, ticket: u32) -> Option<Failure> {
-        let entered =
-            self.slots.handle(ticket).and_then(|handle| handle.check().and_then(|()| handle.enter()));
-        entered.err().map(Into::into)
+    pub fn begin(&mut self, ticket: u32, keep: Option<f64>) -> Either<Option<String>, Failure> {
+        let signals = Some((&self.queue, ticket.into()));
+        match self.slots.handle(ticket).and_then(|it| it.check().and_then(|()| it.begin(keep, signals))) {
+            Ok(block) => {
+                let warning = block.monitor().and_then(|monitor| monitor.warning().map(str::to_owned));
+                self.slots.replace(ticket, Slot::Block(block));
+                Either::A(warning)
+            }
+            Err(error) => Either::B(error.into()),
+        }
     }
 
     /// Starts a block that runs in any case. An expired ticket is left for the release to report.
@@ -309,10 +323,15 @@ impl Core {
 
     /// Detaches a ticket, and returns the remaining lease of each lock.
     #[napi(catch_unwind)]
-    pub fn detach(&mut self, ticket: u32) -> Vec<f64> {
-        let grants = self.slots.handle(ticket).and_then(Handle::take_grants).unwrap_or_default();
+    pub fn detach(&mut self, ticket: u32) -> Either<Vec<f64>, Failure> {
+        let grants = match self.slots.handle(ticket).and_then(Handle::take_grants) {
+            Err(error) if error.code() == ErrorCode::Kind(ErrorKind::InvalidInput) => {
+                return Either::B(error.into());
+            }
+            grants => grants.unwrap_or_default(),
+        };
         self.slots.replace(ticket, Slot::Empty);
-        grants.iter().map(|it| it.remaining.as_secs_f64()).collect()
+        Either::A(grants.iter().map(|it| it.remaining.as_secs_f64()).collect())
     }
 
     /// Releases a ticket in the background.

@@ -3,7 +3,7 @@
 use std::mem;
 
 use ticketing::ErrorKind;
-use ticketing::bridge::{Call, ErrorCode, ErrorInfo, Handle, Monitor};
+use ticketing::bridge::{Block, Call, ErrorCode, ErrorInfo, Handle, Monitor};
 
 #[derive(Default)]
 pub(crate) enum Slot {
@@ -15,6 +15,8 @@ pub(crate) enum Slot {
     Release(Call),
     /// A ticket, under the number of the call that acquired it.
     Held(Handle),
+    /// A ticket whose callback is running. Its signals arrive under the same number.
+    Block(Block),
     /// A pending loss notification.
     Monitor(Monitor, Call),
 }
@@ -39,7 +41,11 @@ impl Slots {
     /// JavaScript uses a ticket's number only while it owns the ticket, so the ticket is missing only after
     /// a close.
     pub(crate) fn handle(&self, number: u32) -> Result<&Handle, ErrorInfo> {
-        if let Slot::Held(handle) = self.get(number) { Ok(handle) } else { Err(closed()) }
+        match self.get(number) {
+            Slot::Held(handle) => Ok(handle),
+            Slot::Block(block) => Ok(block.handle()),
+            Slot::Empty | Slot::Call(_) | Slot::Release(_) | Slot::Monitor(..) => Err(closed()),
+        }
     }
 }
 

@@ -37,7 +37,11 @@ pub(crate) fn submit(
             // The release takes over the number of its ticket.
             RELEASE | EXIT => {
                 let release = if operation == EXIT { Handle::exit } else { Handle::release };
-                let request = slots.handle(number).map_or_else(Request::from, release);
+                let request = if let (EXIT, Slot::Block(block)) = (operation, slots.get(number)) {
+                    block.end()
+                } else {
+                    slots.handle(number).map_or_else(Request::from, release)
+                };
                 slots.replace(number, Slot::Release(batch.submit_to(request, queue, number.into())));
             }
             // A cancellation. An acquire in the same batch is never sent.

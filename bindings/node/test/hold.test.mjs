@@ -1,12 +1,13 @@
 // The parts of `hold`, `tryHold` and `fromEnv` that are implemented in JavaScript. The scenarios cover the rest.
 
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { TicketInvalidInput, TicketNotHeld, TicketTimeout, fromEnv } from '../index.mjs';
-import { connect, failure, start, startServer, until } from './support.mjs';
+import { binary, connect, failure, start, startServer, until } from './support.mjs';
 
 /** The ways in which a callback ends because of its signal. */
 const CANCELLATIONS = [(signal) => once(signal, 'never', { signal }), (signal) => signal.throwIfAborted()];
@@ -112,4 +113,16 @@ test('close fails a hold only if it cancels the callback or the drain times out'
   const foreign = AbortSignal.abort();
   const error = await failure(closeDuring('another', 60, () => sleep(0, undefined, { signal: foreign })));
   assert.equal(error.cause, foreign.reason);
+});
+
+test('a blocked event loop does not cost a lease for each waiting hold', async (t) => {
+  const broker = await start(t);
+  const { token } = (await broker.acquire('k')).detach();
+  const [expired, ...others] = [6, 250, 250].map((lease) => broker.hold('k', { wait: 250, lease }, () => 'sold'));
+  await until('the holds wait', async () => (await broker.status('k')).waiters === 3);
+  const block = (...args) => execFileSync(binary('ticketing'), ['--server', broker.server.addr, ...args]);
+  block('release', 'k', '--token', String(token));
+  block('acquire', 'k', '--wait', '60', '--lease', '1');
+  await assert.rejects(expired, { code: 'insufficient_lease' });
+  assert.deepEqual(await Promise.all(others), ['sold', 'sold']);
 });

@@ -57,9 +57,6 @@ export class TicketBroker {
     /**
      * Like `hold`, but skips `fn` if the lock is held. Every other error rejects, including an outage and a
      * `TicketTimeout` that `fn` throws.
-     *
-     * With both `wait` and `deadline`, a server that froze less than 2.5 s before the deadline is indistinguishable from
-     * a held lock. The same applies to `tryWithLock`.
      */
     tryHold<T>(key: string, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<Attempt<T>>;
     /**
@@ -160,7 +157,7 @@ export class TicketBroker {
     withLock<T>(keys: Keys, options: (AcquireOptions & Keeping) | undefined, fn: (tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
     /**
      * Like `withLock`, but skips `fn` if the lock is held. Every other error rejects, including an outage and a
-     * `TicketTimeout` that `fn` throws.
+     * `TicketTimeout` that `fn` throws. Unlike `tryHold`, it can mistake a short outage during a `wait` for a held lock.
      */
     tryWithLock<T>(key: string, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<Attempt<T>>;
     /**
@@ -555,7 +552,8 @@ export type HoldDurations = {
      */
     lease?: number | undefined;
     /**
-     * The maximum time to auto-renew the lease. Default: the server's `--max-hold`.
+     * The maximum time to auto-renew the lease. It never shortens the first lease, so a
+     * short limit also needs a short `lease`. Default: the server's `--max-hold`.
      */
     keep?: number | undefined;
 };

@@ -1,15 +1,15 @@
 //! Requests, and the ways to wait for them.
 
-use std::io;
 use std::time::{Duration, Instant};
 
 use pyo3::IntoPyObjectExt as _;
 use pyo3::prelude::*;
-use ticketing::bridge::{self, Event, Output};
+use ticketing::bridge::{self, Output};
 
 use crate::args::integer;
 use crate::error::exception;
 use crate::handle::Handle;
+use crate::queue::Queue;
 use crate::request::Request;
 
 /// How often the main thread runs signal handlers while it is blocked.
@@ -83,11 +83,6 @@ impl Call {
         self.0.cancel();
     }
 
-    /// Withdraws the wait of a monitor whose signal is not near. If it returns `True`, no completion follows.
-    fn withdraw(&self) -> bool {
-        self.0.withdraw()
-    }
-
     fn position(&self) -> Request {
         self.0.position().into()
     }
@@ -107,35 +102,5 @@ fn convert(py: Python<'_>, output: Output) -> PyResult<Py<PyAny>> {
         (status.leader.map(|leader| leader.value), token, status.holders, status.waiters).into_py_any(py)
     } else {
         Ok(py.None())
-    }
-}
-
-/// A completion queue, whose descriptor is readable while it has completions.
-#[pyclass(frozen, module = "ticketing._ticketing")]
-pub(crate) struct Queue(bridge::Queue);
-
-#[pymethods]
-impl Queue {
-    #[new]
-    fn new() -> io::Result<Self> {
-        bridge::Queue::with_descriptor().map(Self)
-    }
-
-    fn fileno(&self) -> i32 {
-        self.0.descriptor().unwrap_or(-1)
-    }
-
-    /// Returns the tags of the completed calls.
-    fn drain(&self) -> Vec<u64> {
-        let tag = |event| if let Event::Completed { tag, .. } = event { Some(tag) } else { None };
-        self.0.drain(usize::MAX).into_iter().filter_map(tag).collect()
-    }
-
-    fn close(&self) {
-        self.0.close();
-    }
-
-    fn is_closed(&self) -> bool {
-        self.0.is_closed()
     }
 }

@@ -7,6 +7,7 @@ use ticketing::bridge;
 use crate::args::Seconds;
 use crate::error::exception;
 use crate::grant::{Fields, fields};
+use crate::queue::Queue;
 use crate::request::Request;
 
 /// One held lock, or a set. A method that describes one lock describes the first.
@@ -68,16 +69,10 @@ impl Handle {
         self.0.check().map_err(exception)
     }
 
-    fn enter(&self) -> PyResult<()> {
-        self.0.enter().map_err(exception)
-    }
-
-    fn exit(&self) -> Request {
-        self.0.exit().into()
-    }
-
-    fn confirm(&self) -> Request {
-        self.0.confirm().into()
+    /// Starts a block, whose signals are reported to `queue` under `tag`.
+    #[pyo3(signature = (keep=None, queue=None, tag=0))]
+    fn begin(&self, keep: Option<f64>, queue: Option<&Bound<'_, Queue>>, tag: u64) -> PyResult<Block> {
+        self.0.begin(keep, queue.map(|queue| (&queue.get().0, tag))).map(Block).map_err(exception)
     }
 
     fn release(&self) -> Request {
@@ -117,6 +112,25 @@ impl Handle {
     }
 }
 
+/// A running block.
+#[pyclass(frozen, module = "ticketing._ticketing")]
+pub(crate) struct Block(bridge::Block);
+
+#[pymethods]
+impl Block {
+    fn monitor(&self) -> Option<Monitor> {
+        self.0.monitor().cloned().map(Monitor)
+    }
+
+    fn end(&self) -> Request {
+        self.0.end().into()
+    }
+
+    fn confirm(&self) -> Request {
+        self.0.confirm().into()
+    }
+}
+
 /// The loss notification of a handle.
 #[pyclass(frozen, module = "ticketing._ticketing")]
 pub(crate) struct Monitor(bridge::Monitor);
@@ -132,6 +146,10 @@ impl Monitor {
 
     fn lost(&self) -> Request {
         self.0.lost().into()
+    }
+
+    fn subscribe(&self, queue: &Queue, tag: u64) {
+        self.0.subscribe(&queue.0, tag);
     }
 
     fn loss_only(&self) -> Self {

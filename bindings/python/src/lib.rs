@@ -17,6 +17,7 @@ mod grant;
 mod handle;
 mod local_server;
 mod log;
+mod queue;
 mod request;
 mod telemetry;
 
@@ -31,16 +32,17 @@ mod module {
     #[pymodule_export]
     use super::{
         args::{check_acquire, check_min_hold, key_for, to_secs},
-        call::{Call, Queue},
+        call::Call,
         client::{Client, WatchState},
         elector::Candidate,
         error::{Unresolved, kinds, register_error},
         fencing::Fence,
         fork_gate::{fork_generation, install_fork_gate, set_python_forking},
         grant::{format_grant, parse_grant},
-        handle::{Handle, Monitor},
+        handle::{Block, Handle, Monitor},
         local_server::LocalServer,
         log::LogQueue,
+        queue::Queue,
         request::Request,
         telemetry::Subscription,
     };

@@ -7,13 +7,17 @@ import contextlib
 import logging
 import os
 import threading
+import time
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 import ticketing
+from holders import no_automatic_collection
 from support import TIMEOUT, Proxy, Server, eventually, is_free, join, on_threads, python, stdout_of
-from ticketing import SKIPPED, Ticket, TicketBroker, TicketNotHeld, Tickets
+from test_asyncio import eventually_async
+from ticketing import SKIPPED, Ticket, TicketBroker, TicketNotHeld, Tickets, _workers
 from ticketing._loop import loop_mailbox
 from typing_extensions import assert_type
 
@@ -144,6 +148,56 @@ async def test_short_block_leaves_nothing_pending(broker: TicketBroker, key: str
     async with broker.hold(key) as ticket:
         assert_type(ticket, Ticket)
     assert not loop_mailbox(asyncio.get_running_loop()).pending
+
+
+async def test_blocked_loop_does_not_cost_a_lease_for_each_waiter(server: Server, broker: TicketBroker, key: str) -> None:
+    async def buy(lease: int) -> None:
+        async with broker.hold(key, wait=250, lease=lease):
+            pass
+
+    first = await broker.acquire(key)
+    expired, *others = [asyncio.create_task(buy(lease)) for lease in (6, 250, 250)]
+    await eventually_async(lambda: server.waiting() == 3)
+    first.release_sync()
+    broker.acquire_sync(key, wait=TIMEOUT).release_sync()
+    await asyncio.gather(*others)
+    with pytest.raises(ticketing.TicketInsufficientLease):
+        await expired
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+async def test_generator_that_outlives_its_task_holds_the_lock_until_it_is_unreachable(
+    broker: TicketBroker, key: str, monkeypatch: pytest.MonkeyPatch, is_cancelled: bool
+) -> None:
+    async def stream() -> AsyncIterator[None]:
+        async with broker.hold(key) as ticket:
+            try:
+                yield
+            finally:
+                remaining_at_cleanup.append(ticket.remaining())
+
+    async def respond() -> None:
+        cycle: list[Any] = [stream()]
+        cycle.append(cycle)
+        reachable.append(cycle)
+        await anext(cycle[0])
+        if is_cancelled:
+            raise asyncio.CancelledError
+
+    reachable: list[object] = []
+    remaining_at_cleanup: list[float] = []
+    monkeypatch.setattr(_workers, "COLLECTION_DELAYS_SECS", (0, 0.2))
+    with no_automatic_collection():
+        before = _workers._collections
+        await asyncio.wait([asyncio.create_task(respond())])
+        deadline = time.monotonic() + TIMEOUT
+        while _workers._collections == before:
+            assert time.monotonic() < deadline
+            await asyncio.sleep(0)
+        assert not is_free(broker, key)
+        reachable.clear()
+        await (await broker.acquire(key, wait=TIMEOUT)).release()
+    assert remaining_at_cleanup[0] > 0
 
 
 def test_block_does_not_succeed_in_a_forked_child(server: Server) -> None:

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::error::{Core, ErrorInfo};
 use super::handle::Handle;
+use super::reader::{Reader, Unclaimed};
 use super::watch::Step;
 use crate::runtime::{Job, TaskId, WakePolicy};
 use crate::system::fork::ForkGuard;
@@ -64,6 +65,13 @@ fn abandon(outcome: Option<Outcome>) {
 /// Receives completed calls.
 pub(super) trait Sink: Send + Sync {
     fn completed(self: Arc<Self>, tag: u64, call: Call);
+
+    fn reader(&self) -> &Arc<Reader>;
+
+    fn is_stalled(&self) -> bool;
+
+    /// Wakes the reader.
+    fn notify(&self);
 }
 
 /// Who is notified of the completion, in addition to any waiters.
@@ -93,6 +101,8 @@ struct State {
     is_complete: bool,
     is_cancelled: bool,
     outcome: Option<Outcome>,
+    /// Set while the outcome is a grant for the reader of a queue.
+    unclaimed: Option<Unclaimed>,
     task: Option<TaskId>,
     /// A job that the client thread has not received yet.
     parked: Option<Job>,
@@ -125,6 +135,7 @@ impl Call {
                 (false, false) => ErrorInfo::invalid("the call is still pending"),
             });
         };
+        state.unclaimed = None;
         drop(state);
         claim(outcome)
     }
@@ -140,7 +151,7 @@ impl Call {
         if state.is_cancelled || state.is_complete && state.outcome.is_none() {
             return;
         }
-        state.is_cancelled = true;
+        (state.is_cancelled, state.unclaimed) = (true, None);
         let (outcome, task) = (state.outcome.take(), state.task.take());
         drop(state);
         abandon(outcome);
@@ -234,6 +245,10 @@ impl Call {
         self.state()?.acquire.clone()
     }
 
+    pub(super) fn sink(&self) -> Option<Arc<dyn Sink>> {
+        if let Target::Sink(sink, _) = &self.state()?.target { Some(Arc::clone(sink)) } else { None }
+    }
+
     pub(super) fn take_target(&self) -> Target {
         self.state().map(|mut state| std::mem::take(&mut state.target)).unwrap_or_default()
     }
@@ -244,6 +259,9 @@ impl Call {
         let mut outcome = Some(outcome);
         if !state.is_cancelled {
             state.outcome = outcome.take();
+        }
+        if let (Some(Ok(Output::Acquired(handle))), Target::Sink(sink, _)) = (&state.outcome, &state.target) {
+            state.unclaimed = handle.expiry().map(|(clock, expiry)| sink.reader().granted(clock, expiry));
         }
         (state.is_complete, state.task) = (true, None);
         let (target, wakers) = (std::mem::take(&mut state.target), std::mem::take(&mut state.wakers));

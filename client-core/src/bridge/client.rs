@@ -60,7 +60,17 @@ impl Client {
     /// See [`Embedded::start`].
     pub fn open(config: Config) -> Result<Self, ErrorInfo> {
         let builder = config.into_builder()?;
-        let original = start(&builder, None)?;
+        Self::with(start(&builder, None)?, builder)
+    }
+
+    /// Starts a client without a thread, for tests in virtual time. Not part of the stable API.
+    #[doc(hidden)]
+    pub fn simulated(builder: Builder) -> Result<Self, ErrorInfo> {
+        let embedded = Embedded::without_thread(builder.clone().build()?);
+        Self::with(Arc::new(Padded(ForkGuard::new(embedded))), builder)
+    }
+
+    fn with(original: Core, builder: Builder) -> Result<Self, ErrorInfo> {
         let sources = original.get().ok_or_else(ErrorInfo::forked)?.broker().shared().config.sources.clone();
         let state = Mutex::new(State { core: Arc::clone(&original), is_closed: false });
         Ok(Self(Arc::new(Inner { builder, sources, original, state })))
@@ -98,11 +108,7 @@ impl Client {
             if args.check_limit()? > 1 {
                 return Err(ErrorInfo::of_invalid(Invalid::shared_multi_lock()));
             }
-            Ok(Operation::other(move |core, broker| {
-                let core = Arc::clone(core);
-                let acquire = broker.acquire_all_with(keys, options).with_policy(policy);
-                acquire.map(move |result| acquired(result, core, min_hold))
-            }))
+            Ok(Operation::AcquireAll(Box::new((keys, options, policy, min_hold))))
         })
     }
 

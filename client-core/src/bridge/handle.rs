@@ -1,8 +1,10 @@
 //! Held locks, shared between threads, and their loss notification.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
+
+use tokio::sync::SetOnce;
 
 use super::args::seconds;
 use super::error::{Core, ErrorInfo};
@@ -28,12 +30,34 @@ struct Shared {
     is_hold: bool,
     /// The loss for which the locks were left to expire.
     loss: OnceLock<LossReason>,
+    /// Whether the [block](super::Block) of a `hold` has begun, whose end must report any loss.
+    needs_outcome: AtomicBool,
+    /// Set if that block has released the locks itself.
+    early_release: OnceLock<Arc<ReleaseOutcome>>,
     /// The number of running blocks.
     blocks: AtomicUsize,
     domain: Option<Domain>,
     /// Boxed, so that the host language's thread only moves a pointer to release them.
     locks: ForkGuard<Mutex<Option<Box<Locks>>>>,
     core: Core,
+}
+
+/// The loss that a release has revealed, if any.
+pub(super) type ReleaseOutcome = SetOnce<Option<LossReason>>;
+
+/// Completes the outcome of an early release, even if that is cancelled.
+pub(super) struct EarlyRelease(Arc<ReleaseOutcome>);
+
+impl EarlyRelease {
+    pub(super) fn finish(self, result: &Result<(), TicketError>) {
+        let _ = self.0.set(result.as_ref().err().and_then(TicketError::loss_reason));
+    }
+}
+
+impl Drop for EarlyRelease {
+    fn drop(&mut self) {
+        let _ = self.0.set(None);
+    }
 }
 
 /// The identity of a lock. It stays readable after the release.
@@ -88,6 +112,8 @@ impl Handle {
             is_elected: matches!(origin, Origin::Elected),
             is_hold: locks.tickets().iter().any(Ticket::is_hold),
             loss: OnceLock::new(),
+            needs_outcome: AtomicBool::new(false),
+            early_release: OnceLock::new(),
             blocks: AtomicUsize::new(0),
             domain: locks.domain(),
             locks: ForkGuard::new(Mutex::new(Some(Box::new(locks)))),
@@ -223,9 +249,15 @@ impl Handle {
     /// Detaches the locks as plain data; see [`Ticket::into_grant`].
     ///
     /// # Errors
-    /// `NotHeld` or `Forked` unless the locks are [owned](Self::is_owned).
+    /// `NotHeld` or `Forked` unless the locks are [owned](Self::is_owned). `InvalidInput` once the block of a
+    /// `hold` has [begun](Self::begin).
     pub fn take_grants(&self) -> Result<Vec<PortableGrant>, ErrorInfo> {
-        self.take().map(|locks| locks.into_grants())
+        if self.0.needs_outcome.load(Ordering::Acquire) && self.is_owned() {
+            let problem =
+                Message::new(": cannot detach the ticket of a hold, which must report a loss; use `acquire`");
+            return Err(error(self.locks(), ErrorKind::InvalidInput, &problem, None));
+        }
+        self.take().map(|(locks, _)| locks.into_grants())
     }
 
     /// Like the last [`exit`](Self::exit), but in the background. Does nothing unless the locks are owned.
@@ -295,8 +327,27 @@ impl Handle {
         self.slot()?.as_deref().map(read).ok_or_else(|| self.not_owned())
     }
 
-    pub(super) fn take(&self) -> Result<Box<Locks>, ErrorInfo> {
-        self.slot()?.take().ok_or_else(|| self.not_owned())
+    /// The client's clock, and the earliest expiry on it.
+    pub(super) fn expiry(&self) -> Option<(fn() -> u64, u64)> {
+        let expiry = self.with(|locks| locks.tickets().iter().map(Ticket::expiry).min()).ok()??;
+        Some((self.0.core.get()?.broker().0.0.config.environment.now, expiry))
+    }
+
+    pub(super) fn require_outcome(&self) {
+        self.0.needs_outcome.store(self.is_hold(), Ordering::Release);
+    }
+
+    pub(super) fn early_release(&self) -> Option<Arc<ReleaseOutcome>> {
+        self.0.early_release.get().cloned()
+    }
+
+    /// Takes the locks. Within the block of a `hold`, the caller must report the outcome of their release.
+    pub(super) fn take(&self) -> Result<(Box<Locks>, Option<EarlyRelease>), ErrorInfo> {
+        // Held to the end, so that a block that finds no locks finds their release.
+        let mut slot = self.slot()?;
+        let locks = slot.take().ok_or_else(|| self.not_owned())?;
+        let release = || EarlyRelease(Arc::clone(self.0.early_release.get_or_init(Arc::default)));
+        Ok((locks, self.0.needs_outcome.load(Ordering::Acquire).then(release)))
     }
 
     /// Ends one block, and returns the locks unless another is still running.

@@ -30,9 +30,9 @@
 //! let Some(Event::Completed { tag: 7, call }) = queue.drain(1).pop() else { unreachable!() };
 //! let Output::Acquired(handle) = call.claim()? else { unreachable!() };
 //!
-//! handle.enter()?;
-//! // The user's block runs here.
-//! handle.exit().run()?;
+//! let block = handle.begin(None, Some((&queue, 7)))?;
+//! // The user's block runs here. A stop request or a loss arrives as `Event::Signal`.
+//! block.end().run()?;
 //! client.close().run()?;
 //! # Ok::<(), ErrorInfo>(())
 //! ```
@@ -42,16 +42,19 @@ mod options;
 
 mod args;
 mod handle;
+mod reader;
 mod telemetry;
 mod unbounded;
 mod watch;
 
 mod call;
 mod queue;
+mod requeue;
 
 mod log;
 mod request;
 
+mod block;
 mod elector;
 
 mod client;
@@ -63,6 +66,7 @@ pub use ticketing_protocol::limits::LEASE_SECS;
 pub use tracing::Level;
 
 pub use self::args::{AcquireArgs, CampaignArgs, Config, TlsConfig, check_schedule, seconds};
+pub use self::block::Block;
 pub use self::call::{Call, Output};
 pub use self::client::Client;
 pub use self::elector::Elector;

@@ -13,6 +13,7 @@ use tracing::Level;
 
 use super::call::{Call, Sink};
 use super::error::Core;
+use super::reader::Reader;
 use crate::runtime::{Embedded, after_batch};
 use crate::system::fork::ForkGuard;
 use crate::system::wakeup::Wakeup;
@@ -38,9 +39,18 @@ pub enum Event {
         /// The message, followed by its fields as `name=value`.
         message: String,
     },
+    /// A [subscribed](super::Monitor::subscribe) monitor may have fired, so check it. The event can arrive after the
+    /// end of its block.
+    Signal {
+        /// The number of the subscription.
+        tag: u64,
+    },
 }
 
 /// A queue of [`Event`]s from any number of clients. Cheap to clone.
+///
+/// Once a grant has expired unclaimed, and the queue has not been drained for 5 s, the grants of its waiting `hold`
+/// calls are released on arrival. Those calls queue again at the next drain, or fail with `InsufficientLease`.
 ///
 /// In a forked child, an inherited queue behaves as if it were closed.
 #[derive(Clone)]
@@ -50,6 +60,7 @@ pub(super) struct Inner {
     state: ForkGuard<Mutex<State>>,
     readable: Condvar,
     signal: Signal,
+    reader: Arc<Reader>,
 }
 
 #[derive(Default)]
@@ -97,7 +108,12 @@ impl Queue {
     }
 
     fn with(signal: Signal) -> Self {
-        Self(Arc::new(Inner { state: ForkGuard::new(Mutex::default()), readable: Condvar::new(), signal }))
+        Self(Arc::new(Inner {
+            state: ForkGuard::new(Mutex::default()),
+            readable: Condvar::new(),
+            signal,
+            reader: Arc::default(),
+        }))
     }
 
     /// The descriptor that is readable while the queue has events or is closed, and occasionally when it is
@@ -119,6 +135,7 @@ impl Queue {
     #[must_use]
     pub fn drain(&self, max: usize) -> Vec<Event> {
         let Some(mut state) = self.0.open_state() else { return Vec::new() };
+        self.0.reader.polled();
         let count = max.min(state.events.len());
         let events: Vec<Event> = state.events.drain(..count).collect();
         if state.log_events > 0 {
@@ -135,6 +152,7 @@ impl Queue {
     pub fn wait(&self, timeout: Option<Duration>) {
         let Some(mut state) = self.0.state() else { return };
         state.blocked_threads += 1;
+        self.0.reader.polled();
         let is_empty = |state: &mut State| state.events.is_empty() && !state.is_closed;
         let readable = &self.0.readable;
         let mut state = match timeout {
@@ -206,23 +224,18 @@ impl Inner {
         self.push(state, Event::Log { level, message });
     }
 
+    pub(super) fn signal(self: &Arc<Self>, tag: u64) {
+        if let Some(state) = self.open_state() {
+            self.push(state, Event::Signal { tag });
+        }
+    }
+
     fn push(self: &Arc<Self>, mut state: MutexGuard<'_, State>, event: Event) {
         state.events.push_back(event);
         if state.events.len() == 1 {
             drop(state);
             let queue = Arc::clone(self);
             after_batch(move || queue.notify());
-        }
-    }
-
-    fn notify(&self) {
-        if self.state().is_some_and(|state| state.blocked_threads > 0) {
-            self.readable.notify_all();
-        }
-        match &self.signal {
-            Signal::None => {}
-            Signal::Descriptor(wakeup) => wakeup.set(),
-            Signal::Callback(wake) => wake.get().into_iter().for_each(|wake| wake()),
         }
     }
 
@@ -255,6 +268,25 @@ impl Sink for Inner {
         match self.open_state() {
             Some(state) => self.push(state, Event::Completed { tag, call }),
             None => call.cancel(),
+        }
+    }
+
+    fn reader(&self) -> &Arc<Reader> {
+        &self.reader
+    }
+
+    fn is_stalled(&self) -> bool {
+        self.reader.is_stalled() && self.open_state().is_some_and(|state| state.blocked_threads == 0)
+    }
+
+    fn notify(&self) {
+        if self.state().is_some_and(|state| state.blocked_threads > 0) {
+            self.readable.notify_all();
+        }
+        match &self.signal {
+            Signal::None => {}
+            Signal::Descriptor(wakeup) => wakeup.set(),
+            Signal::Callback(wake) => wake.get().into_iter().for_each(|wake| wake()),
         }
     }
 }

@@ -12,6 +12,7 @@ use super::call::{Call, Outcome, Output, Target, claim};
 use super::error::{Core, ErrorInfo};
 use super::handle::{Handle, Monitor, Origin};
 use super::queue::Queue;
+use super::requeue::Requeue;
 use crate::config::options::AcquirePolicy;
 use crate::lock::locks::Locks;
 use crate::operation::error::Cause;
@@ -37,6 +38,8 @@ pub(super) enum Operation {
         /// The policy and minimum hold time, unless both are the default. Boxed to keep a [`Job`] small.
         extras: Option<Box<(AcquirePolicy, Duration)>>,
     },
+    /// The keys, the options, the policy and the minimum hold time.
+    AcquireAll(Box<(Vec<String>, AcquireOptions, AcquirePolicy, Duration)>),
     Release(Box<Locks>),
     Exit(Box<Locks>),
     Confirm(BoxFuture<'static, Result<(), TicketError>>),
@@ -58,23 +61,46 @@ impl Operation {
         Self::Other(Box::new(|core, broker| start(core, broker).boxed()))
     }
 
-    /// Returns the future, and for an acquire with `is_queryable`, its key and queue position handle. The future
+    /// Returns the future, and for an acquire with a `call`, its key and queue position handle. The future
     /// includes `finish`, which saves an allocation.
     fn start<T: 'static>(
         self,
         core: &Core,
         broker: &TicketBroker,
-        is_queryable: bool,
+        call: Option<&Call>,
         finish: impl FnOnce(Outcome) -> T + Send + 'static,
     ) -> (BoxFuture<'static, T>, Option<(String, Placement)>) {
+        let requeue = |options: AcquireOptions, policy: AcquirePolicy, placement: Option<&Placement>| {
+            // A try-lock has only just been submitted, so its program is running.
+            let sink = call.filter(|_| policy.is_hold && !options.wait.is_zero())?.sink()?;
+            Some(Requeue {
+                sink,
+                started_at: broker.0.0.now(),
+                policy,
+                sent_to: placement.map(Placement::sent_to),
+            })
+        };
         let future = match self {
             Self::Acquire { key, options, limit, extras } => {
                 let (policy, min_hold) = extras.map(|extras| *extras).unwrap_or_default();
                 let acquire = broker.acquire_with(&key, options).limit(limit).with_policy(policy);
                 let core = Arc::clone(core);
-                let placement = is_queryable.then(|| (key, acquire.placement()));
-                let finish = move |result| finish(acquired(result, core, min_hold));
-                return (acquire.map(finish).boxed(), placement);
+                let placement = call.map(|_| (key, acquire.placement()));
+                let future = match requeue(options, policy, placement.as_ref().map(|it| &it.1)) {
+                    None => acquire.map(move |result| finish(acquired(result, core, min_hold))).boxed(),
+                    requeue => acquire
+                        .then(|result| Requeue::if_stalled(requeue, result.map(Locks::from)))
+                        .map(move |result| finish(acquired(result, core, min_hold)))
+                        .boxed(),
+                };
+                return (future, placement);
+            }
+            Self::AcquireAll(args) => {
+                let (keys, options, policy, min_hold) = *args;
+                let (core, requeue) = (Arc::clone(core), requeue(options, policy, None));
+                let acquire = broker.acquire_all_with(keys, options).with_policy(policy);
+                let acquire = acquire.then(|result| Requeue::if_stalled(requeue, result.map(Locks::from)));
+                acquire.map(move |result| finish(acquired(result, core, min_hold))).boxed()
             }
             Self::Release(locks) => locks.release().map(|result| finish(done(result))).boxed(),
             Self::Exit(locks) => locks.exit().map(|result| finish(done(result))).boxed(),
@@ -97,7 +123,7 @@ impl Operation {
             },
             Self::Other(start) => start(core, broker).map(finish).boxed(),
             Self::WithContext(context, operation) => {
-                let (future, placement) = operation.start(core, broker, is_queryable, finish);
+                let (future, placement) = operation.start(core, broker, call, finish);
                 return (with_context(context, future).boxed(), placement);
             }
         };
@@ -172,9 +198,10 @@ impl Request {
     /// acquire and its grant. Other requests ignore it.
     pub fn with_context(self, context: &str) -> Self {
         Self(match self.0 {
-            Ok((core, operation @ (Operation::Acquire { .. } | Operation::Other(_)))) => {
-                Ok((core, Operation::WithContext(context.into(), Box::new(operation))))
-            }
+            Ok((
+                core,
+                operation @ (Operation::Acquire { .. } | Operation::AcquireAll(_) | Operation::Other(_)),
+            )) => Ok((core, Operation::WithContext(context.into(), Box::new(operation)))),
             other => other,
         })
     }
@@ -209,7 +236,7 @@ impl Request {
             }
             Ok((core, operation)) => {
                 let embedded = core.get().ok_or_else(ErrorInfo::forked)?;
-                claim(block_on(operation.start(&core, embedded.broker(), false, |outcome| outcome).0))
+                claim(block_on(operation.start(&core, embedded.broker(), None, |outcome| outcome).0))
             }
             Err(outcome) => outcome,
         }
@@ -347,6 +374,7 @@ impl Job {
             Operation::Exit(locks) if locks.first().is_hold() => IfClosed::Lose,
             Operation::Confirm(_) => IfClosed::Lose,
             Operation::Acquire { .. }
+            | Operation::AcquireAll(_)
             | Operation::Release(_)
             | Operation::Exit(_)
             | Operation::Position(..)
@@ -380,7 +408,8 @@ impl Job {
         let Self { operation, completion } = self;
         let Some(call) = completion.call.clone() else { return };
         let Some((core, embedded)) = call.core().and_then(|core| Some((core, core.get()?))) else { return };
-        let (future, placement) = operation.start(core, embedded.broker(), true, |it| completion.finish(it));
+        let (future, placement) =
+            operation.start(core, embedded.broker(), Some(&call), |it| completion.finish(it));
         here.tasks.start(future, move |task| call.started(task, placement));
     }
 }
@@ -435,9 +464,17 @@ impl Handle {
     /// Releases the locks; see [`Ticket::release`]. The handle stops owning them
     /// immediately, and dropping the request releases them in the background.
     pub fn release(&self) -> Request {
-        // A `hold` never reports success after a loss, however it ends.
-        let operation = if self.is_hold() { Operation::Exit } else { Operation::Release };
-        Request::new(|| Ok((Arc::clone(self.core()), operation(self.take()?))))
+        Request::new(|| {
+            let operation = match self.take()? {
+                (locks, Some(early)) => {
+                    Operation::Confirm(locks.exit().inspect(|it| early.finish(it)).boxed())
+                }
+                // A `hold` never reports success after a loss, however it ends.
+                (locks, None) if self.is_hold() => Operation::Exit(locks),
+                (locks, None) => Operation::Release(locks),
+            };
+            Ok((Arc::clone(self.core()), operation))
+        })
     }
 
     /// Ends a block. Like [`release`](Self::release), except that lost locks are left to expire; see

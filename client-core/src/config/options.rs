@@ -99,6 +99,8 @@ impl HoldOptions {
     }
 
     /// Limits auto-renewal, like [`Ticket::keep`](crate::Ticket::keep). Default: the server's `--max-hold`.
+    ///
+    /// It never shortens the first lease, so a short limit also needs a short [lease](Self::with_lease).
     pub const fn with_keep(mut self, up_to: Duration) -> Self {
         self.keep = Some(up_to);
         self

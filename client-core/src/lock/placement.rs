@@ -62,6 +62,10 @@ impl Placement {
         Self { shared, key, sent_to }
     }
 
+    pub(crate) fn sent_to(&self) -> Arc<SentTo> {
+        Arc::clone(&self.sent_to)
+    }
+
     /// Queries the server for the current queue position.
     ///
     /// # Errors

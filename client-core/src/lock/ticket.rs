@@ -77,7 +77,7 @@ pub struct Ticket {
     /// The start of a minimum hold.
     pub(crate) granted_at: u64,
     /// The parameters of the acquire.
-    pub(super) params: AcquireParams,
+    pub(crate) params: AcquireParams,
     pub(crate) monitors: Monitors,
 }
 
@@ -221,6 +221,14 @@ impl Ticket {
         let kept =
             self.monitors.start_renewal(shared, vec![self.lease()], lease_secs, Duration::MAX.into(), None);
         kept.map_err(|cause| self.error(cause))
+    }
+
+    pub(crate) fn broker_ref(&self) -> Arc<BrokerRef> {
+        Arc::clone(&self.broker_ref)
+    }
+
+    pub(crate) fn expiry(&self) -> u64 {
+        self.lease.expiry()
     }
 
     pub(crate) fn shared_key(&self) -> Arc<str> {

@@ -124,6 +124,8 @@ pub(crate) enum Cause {
         }
     )]
     InsufficientLease { left: Duration, wanted: Duration },
+    #[error("the event loop was blocked from the grant to the end of the wait; the lock was released unused")]
+    ReaderStalled,
     #[error("not held under this token: the lease expired or the lock was already released")]
     NotHeld,
     #[error("{}", lost(*.0))]
@@ -234,7 +236,9 @@ impl Cause {
             | Self::RenewalUnconfirmed(_)
             | Self::DeclarationUnconfirmed(_) => ErrorKind::NotConnected,
             Self::Indeterminate { .. } => ErrorKind::Indeterminate,
-            Self::InsufficientLease { .. } | Self::RevokedOnArrival => ErrorKind::InsufficientLease,
+            Self::InsufficientLease { .. } | Self::RevokedOnArrival | Self::ReaderStalled => {
+                ErrorKind::InsufficientLease
+            }
             Self::NotHeld | Self::Lost(_) => ErrorKind::NotHeld,
             Self::ForeignGrant { .. } => ErrorKind::WrongDomain,
             Self::ReleaseUnconfirmed { .. } | Self::ReleasedOrExpired => ErrorKind::ReleaseUnconfirmed,

@@ -115,6 +115,18 @@ impl Embedded {
         Ok(Self { broker, thread: Arc::new(thread) })
     }
 
+    /// Runs the jobs in a task on the client's runtime.
+    pub(crate) fn without_thread(broker: TicketBroker) -> Self {
+        let (thread, health, in_flight) = Default::default();
+        let (process, intake) = (std::process::id(), Arc::new(Intake::new()));
+        let thread = Arc::new(BrokerThread { thread, process, health, in_flight, intake });
+        thread.health.set_running();
+        let (shared, state) = (broker.shared(), Arc::clone(&thread));
+        let here = Here { tasks: Arc::default(), in_flight: Arc::clone(&state.in_flight) };
+        broker.shared().spawn(async move { run(&shared, &state.health, &here, &state.intake).await });
+        Self { broker, thread }
+    }
+
     /// Waits briefly for the thread to start, and fails if it cannot serve a request.
     #[inline]
     pub(crate) fn check_thread(&self) -> Result<(), Cause> {

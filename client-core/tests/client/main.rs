@@ -15,6 +15,7 @@ mod credentials;
 mod drops;
 mod elections;
 mod embed;
+mod event_loops;
 mod hold;
 mod hosts;
 mod indeterminate;

@@ -134,7 +134,8 @@ class TicketBroker:
 
         It waits for 60 s unless `wait` is set, and resolves an acquire that gets no response. The lease is 30 s unless
         `lease` is set, and is auto-renewed while the block runs. A block that hangs therefore keeps the lock, up to `keep`
-        or the server's `--max-hold`. The other arguments are those of `lock`.
+        or the server's `--max-hold`. `keep` never shortens the first lease, so a short limit also needs a short `lease`.
+        The other arguments are those of `lock`.
 
         A loss or a stop request, such as `close`, cancels an async block. A thread must check `ticket.should_stop()`.
 

@@ -16,7 +16,7 @@ from ._greenlets import running_hub
 from ._loop import loop_mailbox
 from ._mailbox import Mailbox
 from ._process import current_process
-from ._telemetry import observed
+from ._telemetry import observed, subscribers
 from ._ticketing import Call, Request
 
 
@@ -24,19 +24,21 @@ async def run(create: Callable[..., Request], *args: Any, on_submit: Callable[[C
     """Runs a request on the running loop, and returns its result."""
     loop = asyncio.get_running_loop()
     mailbox, future = loop_mailbox(loop), loop.create_future()
-    call, tag = mailbox.submit(observed(create, args), future)
+    mailbox.batch(loop)
+    call, tag = mailbox.submit(observed(create, args) if subscribers else create(*args), future)
     try:
         if on_submit is not None:
             on_submit(call)
         await future
         return call.claim()
-    finally:
+    except BaseException:
         # For a cancelled task or a closed coroutine. It has no effect on a claimed call.
         call.cancel()
         # The future would keep a loop alive that never runs again. A forked child, in which the queue is closed,
         # must keep its parent's tasks alive.
         if not mailbox.queue.is_closed():
             mailbox.pending.pop(tag, None)
+        raise
 
 
 def hub_mailbox(hub: object) -> Mailbox:
@@ -76,7 +78,7 @@ def run_sync(create: Callable[..., Request], *args: Any) -> Any:
     if running_hub() is not None:
         return wait(*submit_sync(create, *args))
     is_main_thread = threading.get_ident() == current_process().main_thread_id
-    return observed(create, args).run(is_main_thread)
+    return (observed(create, args) if subscribers else create(*args)).run(is_main_thread)
 
 
 def on_completion(create: Callable[[], Request], callback: Callable[[], object]) -> None:

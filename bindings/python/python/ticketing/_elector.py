@@ -169,7 +169,9 @@ class Elector:
         async with leadership:
             # A task of its own, so that cancelling the function does not cancel the elector.
             task = self._function_task = asyncio.create_task(self._call(leadership))
-            Canceller(task, leadership)
+            canceller = Canceller(task, leadership)
+            task.add_done_callback(lambda _: canceller.finish())
+            leadership._get_monitor().subscribe(canceller.mailbox.queue, canceller.tag)
             await asyncio.gather(task, return_exceptions=True)
             if leadership._running_workers():
                 await leadership._join_workers()

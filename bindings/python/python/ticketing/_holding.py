@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import concurrent.futures
-import contextlib
 import copy
 import functools
 import inspect
@@ -12,7 +10,7 @@ import sys
 import threading
 import warnings
 import weakref
-from collections.abc import Callable, Generator
+from collections.abc import Callable
 from typing import Any, ClassVar, NoReturn, TypeVar
 
 from ._calls import on_completion, run, run_sync
@@ -27,26 +25,28 @@ from ._loop import call_without_self_cancellation, loop_mailbox, running_loop
 from ._loss import Kept, LossCallback, StopSource, call_before_release
 from ._misuse import warn_discarded
 from ._process import current_process
-from ._ticketing import Handle, Monitor
+from ._ticketing import Block, Handle, Monitor, Request
 from ._types import Seconds
 from ._workers import WorkerOwner, after_all
 
 H = TypeVar("H", bound="TicketBase")
+R = TypeVar("R")
 
 #: How long executor jobs can delay a release without a warning. A short delay is normal after a cancellation.
 DELAY_WARNING_SECS = 5
-#: How long the end of a `hold` waits for a pending `release`. That takes at most 5 s, unless its event loop has stalled.
-RELEASE_WAIT_SECS = 10
 
 
 class TicketBase(WorkerOwner, StopSource):
     """Base class of `Ticket` and `Tickets`."""
 
     __slots__ = (
-        "_block_depth", "_block_thread", "_early_releases", "_exit_loss", "_expiry_error",
+        "_block", "_block_depth", "_block_thread", "_exit_loss", "_expiry_error",
         "_is_hold", "_is_in_task", "_kept", "_on_lost", "_open_blocks", "_origin", "_other_threads",
         "_raise_on_release_error", "_renewal", "_section",
     )  # fmt: skip
+
+    #: The latest block. Nested blocks share their state in the core, so each of them can end through it.
+    _block: Block
 
     #: While a pytest fixture is active, the latest handle of each key and slot.
     _recorded: ClassVar[dict[tuple[str, int], Handle] | None] = None
@@ -57,7 +57,6 @@ class TicketBase(WorkerOwner, StopSource):
         self._handle = handle
         self._raise_on_release_error = raise_on_release_error
         self._is_hold = False
-        self._early_releases: tuple[concurrent.futures.Future[None], ...] = ()
         #: The call that acquired the lock, until the ticket is used.
         self._origin = None if in_block else call_site(2)
         #: Whether this is the unused result of a task, whose lease may expire before the task is awaited.
@@ -71,7 +70,7 @@ class TicketBase(WorkerOwner, StopSource):
         self._on_lost: tuple[LossCallback, ...] = ()
         self._exit_loss: str | None = None
         self._workers = {}
-        self._abandoned_before = self._entry_thread = None
+        self._abandoned_before = self._entry_thread = self._entry_task = None
         #: The number of `with ticket` blocks on the thread of the first one. A `Lock` counts as one without a thread.
         self._block_depth = 1 if in_block else 0
         self._block_thread: int | None = None
@@ -89,12 +88,12 @@ class TicketBase(WorkerOwner, StopSource):
             self._check(self._handle.check)
         self._is_in_task, self._origin = False, None
 
-    def _check(self, check: Callable[[], None]) -> None:
+    def _check(self, check: Callable[[], R]) -> R:
         """A failed lease check releases the lock, so later ones repeat its error instead of `TicketNotHeld`."""
         if self._expiry_error is not None:
             raise copy.copy(self._expiry_error)
         try:
-            check()
+            return check()
         except TicketInsufficientLease as error:
             self._expiry_error = copy.copy(error)
             raise
@@ -232,46 +231,28 @@ class TicketBase(WorkerOwner, StopSource):
         Raises `TicketNotHeld` if the lease had expired (another client may have acquired
         the lock since), and `TicketReleaseUnconfirmed` if no response arrived.
         """
-        if self._is_hold:
-            with self._releasing_early():
-                await run(self._handle.release)
-        else:
-            await run(self._handle.release)
-
-    def release_sync(self) -> None:
-        """Blocking variant of `release`."""
-        if self._is_hold:
-            with self._releasing_early():
-                run_sync(self._handle.release)
-        else:
-            run_sync(self._handle.release)
-        if "django.db" in sys.modules:
-            warn_if_uncommitted(self._handle, stacklevel=3)
-
-    @contextlib.contextmanager
-    def _releasing_early(self) -> Generator[None, None, None]:
-        """Records the outcome for the end of a `hold`, because it can be the only sign of a loss."""
-        finished = concurrent.futures.Future[None]()
-        # A running future cannot be cancelled by its waiters.
-        finished.set_running_or_notify_cancel()
-        self._early_releases += (finished,)
         try:
-            yield
+            await run(self._handle.release)
         except TicketNotHeld as error:
             self._exit_loss = self._exit_loss or error.loss_reason
             raise
-        finally:
-            finished.set_result(None)
+
+    def release_sync(self) -> None:
+        """Blocking variant of `release`."""
+        try:
+            run_sync(self._handle.release)
+        except TicketNotHeld as error:
+            self._exit_loss = self._exit_loss or error.loss_reason
+            raise
+        if "django.db" in sys.modules:
+            warn_if_uncommitted(self._handle, stacklevel=3)
 
     def _detach(self) -> list[Grant]:
-        if self._is_hold and self._handle.is_owned():
-            message = f"cannot detach {describe_keys(self._keys())} in a hold, which could not report a loss: use `acquire`"
-            raise TicketInvalidInput(message, key=self._handle.key(), token=self._handle.token())
         self._use()
         return [Grant._from_native(*fields) for fields in self._handle.detach()]
 
     def __enter__(self: H) -> H:
-        self._check(self._handle.enter)
+        self._block = self._check(self._handle.begin)
         self._is_in_task = False
         if not self._block_depth:
             self._block_thread = threading.get_ident()
@@ -291,7 +272,9 @@ class TicketBase(WorkerOwner, StopSource):
         # Tracks the loop's jobs, and keeps a descriptor shortage from failing the exit.
         loop_mailbox(asyncio.get_running_loop())
         self._own_workers()
-        return self.__enter__()
+        self.__enter__()
+        self._watch_entry_task()
+        return self
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         await self._exit(error, self._leave_block() or self._has_outer_exited)
@@ -312,13 +295,15 @@ class TicketBase(WorkerOwner, StopSource):
         is_last = not (self._open_blocks or self._has_outer_exited)
         return self._block_thread is not None and (is_last or bool(self._running_workers(only_abandoned=True)))
 
-    def _end_block(self, error: BaseException | None, is_outermost: bool) -> bool:
-        """Returns whether the caller has to submit the exit."""
+    def _end_block(self, error: BaseException | None, is_outermost: bool) -> Callable[[], Request] | None:
+        """Returns the request that the caller has to run, if any."""
+        needs_outcome = self._is_hold and error is None
         if is_outermost:
             self._has_outer_exited = True
+            self._unwatch_entry_task()
             if (error is not None or self._workers) and self._stop_workers(error):
-                return False
-        return self._handle.is_owned()
+                return self._block.confirm if needs_outcome else None
+        return self._block.end if needs_outcome or self._handle.is_owned() else None
 
     def _exit_sync(self, error: BaseException | None, is_outermost: bool) -> None:
         leave_block(self)
@@ -327,21 +312,17 @@ class TicketBase(WorkerOwner, StopSource):
             if error is not None and is_outermost:
                 self._signal_end()
         finally:
-            if self._end_block(error, is_outermost):
+            if end := self._end_block(error, is_outermost):
                 try:
                     if isinstance(error, GeneratorExit) and self._entry_thread != threading.get_ident() and running_loop():
                         # The loop has dropped a thread's generator. Waiting for the server would stall all its tasks.
                         self._exit_in_background()
                     else:
-                        run_sync(self._handle.exit)
+                        run_sync(end)
                 except TicketError as failure:
                     self._report_release_failure(failure, error)
                 if error is None and "django.db" in sys.modules:
                     warn_if_uncommitted(self._handle, stacklevel=4)
-            elif self._is_hold and error is None:
-                with self._raising_any_loss():
-                    concurrent.futures.wait(self._early_releases, RELEASE_WAIT_SECS)
-                    run_sync(self._handle.confirm)
 
     async def _exit(self, error: BaseException | None, is_outermost: bool) -> None:
         try:
@@ -351,28 +332,11 @@ class TicketBase(WorkerOwner, StopSource):
                     # `on_lost=task.cancel` must not replace the block's exception.
                     await call_without_self_cancellation(self._signal_end)
         finally:
-            if self._end_block(error, is_outermost):
+            if end := self._end_block(error, is_outermost):
                 try:
-                    await run(self._handle.exit)
+                    await run(end)
                 except TicketError as failure:
                     self._report_release_failure(failure, error)
-            elif self._is_hold and error is None:
-                with self._raising_any_loss():
-                    if pending := [asyncio.wrap_future(it) for it in self._early_releases if not it.done()]:
-                        await asyncio.wait(pending, timeout=RELEASE_WAIT_SECS)
-                    await run(self._handle.confirm)
-
-    @contextlib.contextmanager
-    def _raising_any_loss(self) -> Generator[None, None, None]:
-        """For a `hold` that ends without an exit: its block has released the lock, or its last worker will."""
-        try:
-            yield
-        except TicketNotHeld as failure:
-            # Without a reason, it only means that the lock has been released.
-            if failure.loss_reason:
-                raise
-        if reason := self.loss_only.loss_reason:
-            raise self._loss_error(reason, f"was lost before its block ended: {reason}")
 
     def _loss_error(self, reason: str, predicate: str) -> TicketNotHeld:
         message = f"{describe_keys(self._keys())} {predicate}"
@@ -407,7 +371,7 @@ class TicketBase(WorkerOwner, StopSource):
     def _exit_in_background(self) -> None:
         if reason := self.loss_only.loss_reason:
             logger.warning("%s was lost before its block or executor jobs ended: %s", describe_keys(self._keys()), reason)
-        self._handle.exit().submit()
+        self._block.end().submit()
 
     def _report_release_failure(self, failure: TicketError, error: BaseException | None) -> None:
         """Reports a failed release on block exit, without masking an exception from the block."""

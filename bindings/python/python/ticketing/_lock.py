@@ -86,7 +86,7 @@ class LockBase(Generic[H, A]):
         except AttributeError:
             # `__init__` rejected an argument.
             return
-        if is_discarded(origin):
+        if origin is not None and is_discarded(origin):
             warn_discarded(self._keys, "was never acquired", self._usage)
 
     def _request(self) -> Request:
@@ -95,21 +95,25 @@ class LockBase(Generic[H, A]):
     def _start_ticket(self, handle: Handle, is_async: bool = False) -> H:
         """Starts the block and its auto-renewal. If that fails, the acquire is undone."""
         ticket = self._result_type(handle, self._raise_on_release_error, True)
+        ticket._is_hold = self._is_hold
+        canceller = None
         try:
-            handle.enter()
-            if self._keep is not None:
-                ticket.keep(self._keep)
-            if self._is_hold:
-                ticket._is_hold, ticket._renewal = True, ticket._renewal or handle.monitor()
+            if is_async and (self._is_hold or self._keep is not None or ticket._renewal):
+                canceller = self._canceller = Canceller(asyncio.current_task(), ticket)
+                ticket._block = handle.begin(self._keep, canceller.mailbox.queue, canceller.tag)
+            else:
+                ticket._block = handle.begin(self._keep)
+            ticket._renewal = ticket._renewal or ticket._block.monitor()
             if self._stop is not None:
                 self._stop._add_block(ticket)
             if is_async:
                 ticket._own_workers()
-                if ticket._renewal is not None:
-                    self._canceller = Canceller(asyncio.current_task(), ticket)
+                ticket._watch_entry_task(canceller.finish if canceller else None)
             else:
                 enter_block(ticket)
         except BaseException:
+            if canceller is not None:
+                canceller.finish()
             handle.abandon()
             raise
         return ticket
@@ -142,6 +146,7 @@ class LockBase(Generic[H, A]):
         if loss := ticket._get_monitor().loss_only().loss():
             # Cancellation does not stop threads that the block started, and they may use the rest of the lease.
             ticket._handle.let_expire()
+            ticket._unwatch_entry_task()
         else:
             await ticket._exit(error, is_outermost=True)
         reason, description = loss or ("closed", "the client was closed, or a stop was requested")

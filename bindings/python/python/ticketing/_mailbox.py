@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import itertools
 import select
 import sys
@@ -29,14 +30,34 @@ class Mailbox:
             self.queue = Queue()
         self.pending: dict[int, Recipient] = {}
         self.has_reader = False
+        self._is_batching = False
         self._tags = itertools.count()
+
+    def register(self, recipient: Recipient) -> int:
+        """Returns its tag in `pending`."""
+        tag = next(self._tags)
+        self.pending[tag] = recipient
+        return tag
 
     def submit(self, request: Request, future: Recipient) -> tuple[Call, int]:
         """Returns the call, and its tag in `pending`."""
-        tag = next(self._tags)
         # Register first, because another thread may deliver the completion before `submit` returns.
-        self.pending[tag] = future
+        tag = self.register(future)
         return request.submit(self.queue, tag), tag
+
+    def batch(self, loop: asyncio.AbstractEventLoop) -> None:
+        """Lets the requests of this loop iteration share one wake-up of the client thread, unless there is only one caller.
+
+        If the loop blocks or stops first, the core sends them within 2 ms.
+        """
+        if self.pending and not self._is_batching:
+            loop.call_soon(self._end_batch)
+            self._is_batching = True
+            self.queue.start_batch()
+
+    def _end_batch(self) -> None:
+        self._is_batching = False
+        self.queue.end_batch()
 
     def deliver(self) -> None:
         for tag in self.queue.drain():

@@ -63,10 +63,14 @@ _collections = 0
 class WorkerOwner:
     """The part of a ticket that records executor jobs."""
 
-    __slots__ = ("__weakref__", "_abandoned_before", "_entry_thread", "_handle", "_has_outer_exited", "_workers")
+    __slots__ = (
+        "__weakref__", "_abandoned_before", "_entry_task", "_entry_thread", "_handle", "_has_outer_exited", "_workers",
+    )  # fmt: skip
 
     #: The value of `_abandoned` when the outermost sync block started.
     _abandoned_before: tuple[object, ...] | None
+    #: The task that started the outermost async block, and its done callback.
+    _entry_task: tuple[weakref.ref[asyncio.Task[Any]], Callable[[asyncio.Task[Any]], None]] | None
     #: The thread on which the outermost sync block started.
     _entry_thread: int | None
     _handle: Handle
@@ -78,6 +82,18 @@ class WorkerOwner:
         """Records the jobs of the current task, and of the tasks that it creates, until the lock is released."""
         track_anyio_workers()
         _owners.set(self._added_to(_owners.get()))
+
+    def _watch_entry_task(self, forget_task: Callable[[], object] | None = None) -> None:
+        """Called when an async block starts. If its task ends first, `forget_task` must drop any reference to the task."""
+        if self._entry_task is None and (task := asyncio.current_task()):
+            callback = functools.partial(_on_entry_task_done, weakref.ref(self), forget_task)
+            task.add_done_callback(callback)
+            self._entry_task = weakref.ref(task), callback
+
+    def _unwatch_entry_task(self) -> None:
+        if self._entry_task is not None and (task := self._entry_task[0]()):
+            task.remove_done_callback(self._entry_task[1])
+        self._entry_task = None
 
     def _added_to(self, references: _Owners) -> _Owners:
         # Ended blocks are removed here, because a block can exit in another context or out of order.
@@ -246,6 +262,17 @@ def _on_task_done(task: asyncio.Task[Any]) -> None:
         _collect_later(references, COLLECTION_DELAYS_SECS)
 
 
+def _on_entry_task_done(
+    owner: weakref.ref[WorkerOwner], forget_task: Callable[[], object] | None, task: asyncio.Task[Any]
+) -> None:
+    """Handles an async block that outlives its task, as in the generator of a stream whose client has left."""
+    # The task's exception refers to its frames, and so to the generator.
+    if forget_task is not None:
+        forget_task()
+    # A task that ends normally has more likely passed the block on, so the collections start later.
+    _collect_later((owner,), COLLECTION_DELAYS_SECS if task.cancelled() else COLLECTION_DELAYS_SECS[-2:])
+
+
 def _collect_from_thread(loop: asyncio.AbstractEventLoop, references: _Owners) -> None:
     if references:
         # The loop may have closed.
@@ -263,11 +290,13 @@ def _collect_later(references: _Owners, delays: tuple[int, ...]) -> None:
 
     def collect() -> None:
         global _collections
-        if _running(references):
+        # The list keeps the tickets alive, whose finalizers would release the locks before the generators' cleanup code.
+        if running := _running(references):
             # A collection stalls the process, so one serves all the blocks that are waiting.
             if _collections == collections_before:
                 _collections += 1
                 gc.collect()
+            running.clear()
             _collect_later(references, delays[1:])
 
     if delays and _running(references):

@@ -289,6 +289,13 @@ impl Acquire {
         Placement::new(Arc::clone(&self.broker_ref.0), Arc::clone(&self.key), self.sent_to())
     }
 
+    /// Takes over the limit and the [`Placement`] handles of a completed acquire.
+    pub(crate) fn replacing(mut self, sent_to: &Arc<SentTo>) -> Self {
+        let limit = sent_to.lock().limit;
+        self.sent_to = Arc::clone(sent_to).into();
+        self.limit(limit)
+    }
+
     fn sent_to(&self) -> Arc<SentTo> {
         Arc::clone(
             self.sent_to.get_or_init(|| SentTo::new(self.handle.clone(), self.params.limit, self.owner)),

@@ -60,7 +60,8 @@ module Ticketing
     #
     # Waits for up to +wait+ seconds (default 60), and resolves an acquire that gets no response. The +lease+
     # (default 30 seconds) is renewed while the block runs, so a block that hangs keeps the lock for +keep+ seconds,
-    # or else until the server's <tt>--max-hold</tt>. The other options are those of #acquire.
+    # or else until the server's <tt>--max-hold</tt>, but at least for its first lease. The other options are those
+    # of #acquire.
     #
     # Neither a loss nor #close interrupts the block, so poll <tt>ticket.should_stop?</tt> between steps. The
     # block may release its ticket early, but not detach it.

@@ -108,7 +108,8 @@ public final class TicketBroker implements AutoCloseable {
      * <p>By default, the call waits up to 60 s, and the lease is 30 s. The call always
      * {@linkplain AcquireOptions#withResolve resolves} an acquire that gets no response. The lease is renewed while the
      * block runs, so a block that hangs keeps the lock, up to {@link AcquireOptions#withKeep} or the server's maximum
-     * hold time. The thread is never interrupted: long work polls {@link Ticket#shouldStop}.
+     * hold time, but at least for its first lease. The thread is never interrupted: long work polls
+     * {@link Ticket#shouldStop}.
      *
      * <p>The lock is not reentrant, and the block cannot release or detach it. The block's own exception passes through,
      * after a {@linkplain Ticket#requestStop stop request}. A failed release is only logged, unless it reveals a loss.

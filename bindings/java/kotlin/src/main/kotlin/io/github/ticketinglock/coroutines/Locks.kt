@@ -41,7 +41,7 @@ private val logger = System.getLogger("io.github.ticketinglock")
  *
  * By default, the call waits up to 60 s, and the lease is 30 s. The call always resolves an acquire that gets no
  * response. The lease is renewed while the block runs, so a block that hangs keeps the lock, up to the option `keep` or
- * the server's maximum hold time. A loss, or closing the client, cancels the block.
+ * the server's maximum hold time, but at least for its first lease. A loss, or closing the client, cancels the block.
  *
  * @throws TicketException `NOT_HELD` with a [reason][TicketException.lossReason] if the lock was lost or a stop request
  *   cancelled the block, although the work may have committed. Before the block starts: `UNSUPPORTED` by a server

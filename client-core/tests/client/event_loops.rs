@@ -1,0 +1,140 @@
+//! The bridge as an event loop uses it, in virtual time: a loop that blocks, and the signals of a block.
+
+use ticketing::bridge::{AcquireArgs, Call, Client, ErrorCode, Event, Handle, Output, Queue, Request};
+use ticketing::{ErrorKind, LossReason};
+use tokio::time::sleep;
+
+use crate::common::lock_server::{Behaviour, LockServer};
+use crate::common::simulated::{assert_took, builder, connect, timed};
+use crate::common::{millis, secs, soon, wait_until};
+
+const KEY: &str = "sale";
+
+fn start() -> (LockServer, Client, Queue) {
+    let server = LockServer::simulated(Behaviour::default());
+    let client = Client::simulated(builder().address(&server.address)).unwrap();
+    (server, client, Queue::new())
+}
+
+fn hold(client: &Client, wait: f64, lease: f64) -> Request {
+    let mut args = AcquireArgs::HOLD;
+    (args.wait, args.lease) = (wait, lease);
+    client.acquire(KEY.into(), args)
+}
+
+async fn outcome(call: &Call) -> Result<Output, ErrorCode> {
+    soon("the completion", call.completed()).await;
+    call.claim().map_err(|error| error.code())
+}
+
+async fn granted(call: &Call) -> Handle {
+    let Output::Acquired(handle) = outcome(call).await.unwrap() else { panic!("not acquired") };
+    handle
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_blocked_loop_delays_a_key_once_and_its_calls_queue_again() {
+    // The loop blocks before the first grant, or between draining and claiming it.
+    for (lease, stall, drains) in [(30.0, 30, false), (30.0, 30, true), (2.0, 6, false)] {
+        let (server, client, queue) = start();
+        let _unclaimed: Vec<_> = (0..3).map(|_| hold(&client, 40.0, lease).submit_to(&queue, 0)).collect();
+        let expired = hold(&client, 40.0, lease).submit_to(&queue, 0);
+        let mut calls: Vec<_> = (0..50).map(|_| hold(&client, 60.0, lease).submit_to(&queue, 0)).collect();
+        calls.push(client.acquire_all(vec!["a".into(), KEY.into()], AcquireArgs::HOLD).submit_to(&queue, 0));
+        let rival = connect([&server.address]);
+        let (ticket, took) = timed(async {
+            wait_until("the calls wait", || server.counts().waiting == 54).await;
+            drop(queue.drain(drains.into()));
+            rival.acquire(KEY, secs(250), secs(5)).await
+        })
+        .await;
+        assert_took(took, secs(stall));
+        ticket.unwrap().release().await.unwrap();
+        sleep(secs(45 - stall)).await;
+        assert!(server.is_clean() && !calls.iter().any(Call::is_complete));
+
+        drop(queue.drain(usize::MAX));
+        assert_eq!(outcome(&expired).await.unwrap_err(), ErrorCode::Kind(ErrorKind::InsufficientLease));
+        for call in &calls {
+            let block = granted(call).await.begin(None, None).unwrap();
+            outcome(&block.end().submit()).await.unwrap();
+        }
+        assert!(server.is_clean());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_blocked_loop_keeps_its_running_blocks_and_its_other_grants() {
+    let (server, client, queue) = start();
+    let running = client.acquire("running".into(), AcquireArgs::HOLD).submit_to(&queue, 0);
+    let block = granted(&running).await.begin(None, Some((&queue, 0))).unwrap();
+    let [_unclaimed, cancelled, closed] = [(); 3].map(|()| hold(&client, 250.0, 10.0).submit_to(&queue, 0));
+    let plain = client.acquire(KEY.into(), AcquireArgs::default()).submit_to(&queue, 0);
+    sleep(secs(60)).await;
+    assert_eq!(server.counts().held, 2);
+    granted(&plain).await;
+    outcome(&block.end().submit()).await.unwrap();
+    cancelled.cancel();
+    assert_eq!(outcome(&cancelled).await.unwrap_err(), ErrorCode::Cancelled);
+    outcome(&client.close().submit()).await.unwrap();
+    assert_eq!(outcome(&closed).await.unwrap_err(), ErrorCode::Kind(ErrorKind::Closed));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_loop_that_polls_is_not_stalled_by_an_unclaimed_grant() {
+    let (server, client, queue) = start();
+    let [_unclaimed, next] = [(); 2].map(|()| hold(&client, 60.0, 10.0).submit_to(&queue, 0));
+    sleep(secs(6)).await;
+    drop(queue.drain(usize::MAX));
+    let _held = granted(&next).await;
+    assert_eq!(server.counts().acquires, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_block_reports_a_stop_and_a_loss_under_its_tag_but_no_release() {
+    let (_server, client, queue) = start();
+    let signals = async |pause| {
+        sleep(pause).await;
+        let events = queue.drain(usize::MAX);
+        assert!(events.iter().all(|event| matches!(event, Event::Signal { tag: 7 })));
+        events.len()
+    };
+    for work in [0, 100] {
+        let block = granted(&hold(&client, 5.0, 30.0).submit()).await.begin(None, Some((&queue, 7))).unwrap();
+        sleep(secs(work)).await;
+        outcome(&block.end().submit()).await.unwrap();
+        assert_eq!(signals(secs(1)).await, 0);
+    }
+    let handle = granted(&hold(&client, 5.0, 30.0).submit()).await;
+    let block = handle.begin(Some(0.0), Some((&queue, 7))).unwrap();
+    assert_eq!(handle.take_grants().unwrap_err().code(), ErrorCode::Kind(ErrorKind::InvalidInput));
+    handle.request_stop();
+    assert_eq!(
+        [signals(millis(1)).await, signals(millis(27_800)).await, signals(millis(60)).await],
+        [1, 0, 1]
+    );
+    assert_eq!(
+        block.monitor().unwrap().loss_only().loss().unwrap().loss_reason(),
+        Some(LossReason::TimeLimit)
+    );
+    assert_eq!(outcome(&block.end().submit()).await.unwrap_err(), ErrorCode::Kind(ErrorKind::NotHeld));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hold_reports_the_outcome_of_its_early_release() {
+    for (is_lost, is_closed) in [(false, false), (true, false), (false, true), (true, true)] {
+        let (_server, client, _) = start();
+        let handle = granted(&hold(&client, 5.0, 30.0).submit()).await;
+        let block = handle.begin(None, None).unwrap();
+        if is_lost {
+            outcome(&client.release(KEY.into(), handle.first().token).submit()).await.unwrap();
+        }
+        let release = handle.release().submit();
+        if is_closed {
+            release.completed().await;
+            outcome(&client.close().submit()).await.unwrap();
+        }
+        let error = outcome(&block.end().submit()).await.err();
+        assert_eq!(error, is_lost.then_some(ErrorCode::Kind(ErrorKind::NotHeld)));
+    }
+}
