@@ -5,8 +5,9 @@
 //! wake any subset of the threads that wait on one futex word in one call. Other systems need one call
 //! per thread.
 //!
-//! The client thread then yields, so that the woken threads can queue their next requests for a single
-//! write. Otherwise each would find the client thread asleep and have to wake it.
+//! After waking several threads, the client thread yields, so that they can queue their next requests for a
+//! single write. Otherwise each would find it asleep and have to wake it. For one thread there is nothing to
+//! gain, and a yield can give a whole time slice to a busy process.
 //!
 //! A thread also yields a few times before it parks. On a busy machine the response has often arrived
 //! by then, which saves a sleep and a wake-up. On an idle one this costs a microsecond or two.
@@ -108,7 +109,8 @@ impl Wake for Waiter {
         self.woken.store(true, Ordering::Release);
         // Thread-local storage is unavailable during thread exit; wake immediately in that case.
         let is_batched = BATCH.try_with(|batch| match &mut *batch.borrow_mut() {
-            Some(parkers) => {
+            Some((parkers, count)) => {
+                *count += 1;
                 self.parker.join(parkers);
                 true
             }
@@ -121,11 +123,11 @@ impl Wake for Waiter {
 }
 
 thread_local! {
-    /// The threads to wake when this thread's [`WakeBatch`] is dropped.
-    static BATCH: RefCell<Option<Vec<Parker>>> = const { RefCell::new(None) };
+    /// The threads to wake when this thread's [`WakeBatch`] is dropped, and their number.
+    static BATCH: RefCell<Option<(Vec<Parker>, usize)>> = const { RefCell::new(None) };
 }
 
-/// Defers this thread's wake-ups of [`block_on`] callers. On drop, wakes them all and yields. The
+/// Defers this thread's wake-ups of [`block_on`] callers. On drop, wakes them all. The
 /// thread must not block while it holds one.
 pub(crate) struct WakeBatch {
     /// Makes the type `!Send`.
@@ -135,16 +137,16 @@ pub(crate) struct WakeBatch {
 impl WakeBatch {
     pub(crate) fn begin() -> Self {
         // During thread exit, wake-ups are not batched.
-        let _ = BATCH.try_with(|batch| batch.replace(Some(Vec::new())));
+        let _ = BATCH.try_with(|batch| batch.replace(Some((Vec::new(), 0))));
         Self { _not_send: PhantomData }
     }
 }
 
 impl Drop for WakeBatch {
     fn drop(&mut self) {
-        let parkers = BATCH.try_with(RefCell::take).ok().flatten().unwrap_or_default();
-        if !parkers.is_empty() {
-            parkers.iter().for_each(Parker::wake);
+        let (parkers, count) = BATCH.try_with(RefCell::take).ok().flatten().unwrap_or_default();
+        parkers.iter().for_each(Parker::wake);
+        if count > 1 {
             thread::yield_now();
         }
     }
