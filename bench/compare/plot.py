@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import html
 import math
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
-from results import Figures
+from results import Figures, Sale
 
 #: In pixels: the name column, a panel, the gap between panels, and a row.
 NAMES, PANEL, GAP, ROW = 290, 290, 40, 26
@@ -36,21 +36,40 @@ text { font: 13px sans-serif; fill: #1f2328 }
 def draw(rows: dict[str, Figures], ours: str, what: str) -> str:
     """Rows whose name contains `ours` are highlighted."""
     width, bottom = NAMES + 2 * (PANEL + GAP), TOP + ROW * len(rows)
+    return _document(width, bottom, what, [*_names(rows), *_cycles(rows, ours), *_waits(rows, ours, bottom)])
+
+
+def draw_sales(rows: dict[str, Sale], ours: str) -> str:
+    """One row per run, with a bar for each second."""
+    secs = max(len(row.timeline) for row in rows.values())
+    step, bottom = 2 * PANEL / secs, TOP + ROW * len(rows)
+    parts = [f'<text class="head" x="{NAMES}" y="24">sales over time</text>', *_names(rows)]
+    for second in range(0, secs, 5):
+        at = NAMES + step * second
+        parts.append(f'<line class="grid" x1="{at:.1f}" y1="{TOP - 4}" x2="{at:.1f}" y2="{bottom}"/>')
+        parts.append(f'<text class="small" x="{at:.1f}" y="{TOP - 10}" text-anchor="middle">{second} s</text>')
+    for number, (name, row) in enumerate(rows.items()):
+        peak, base = max(row.timeline), _middle(number) + 10
+        outline = "".join(f"V{base - 20 * sales / (peak or 1):.1f}h{step:.2f}" for sales in row.timeline)
+        parts.append(f'<path class="{"ours" if ours in name else "other"}" d="M{NAMES} {base}{outline}V{base}z"/>')
+        parts.append(f'<text x="{NAMES + 2 * PANEL + 6}" y="{base - 6}">{peak:,}/s</text>')
+    return _document(NAMES + 2 * (PANEL + GAP), bottom, "Each row is scaled to its peak, which is on the right.", parts)
+
+
+def _document(width: int, bottom: int, what: str, parts: list[str]) -> str:
     return "\n".join(
         [
             f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {bottom + 36}" width="{width}" height="{bottom + 36}">',
             f"<style>{STYLE}</style>",
             f'<rect class="paper" width="{width}" height="{bottom + 36}"/>',
             f'<text class="small" x="10" y="{bottom + 24}">{html.escape(what)}</text>',
-            *_names(rows),
-            *_cycles(rows, ours),
-            *_waits(rows, ours, bottom),
+            *parts,
             "</svg>\n",
         ]
     )
 
 
-def _names(rows: dict[str, Figures]) -> Iterator[str]:
+def _names(rows: Iterable[str]) -> Iterator[str]:
     for number, name in enumerate(rows):
         yield f'<text x="{NAMES - 10}" y="{_middle(number) + 4}" text-anchor="end">{html.escape(name)}</text>'
 

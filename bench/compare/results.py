@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import statistics
 from bisect import bisect, insort
+from collections import Counter
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Any
 
 
@@ -54,3 +56,43 @@ def medians(rounds: list[Figures]) -> Figures:
 def violations(report: dict[str, Any]) -> int:
     """The number of mutual exclusion violations."""
     return int(report["alone"]["violations"] + report["contended"]["violations"])
+
+
+@dataclass(frozen=True)
+class Sale:
+    """The results of one run of `sale.py`."""
+
+    timeline: list[int]
+    """The sales in each second."""
+    per_sec: float
+    """The median of the seconds that had a sale."""
+    longest_stall_secs: float
+    errors: dict[str, int]
+    most_overtaken: int
+    violations: int
+
+
+def read_sale(trace: str, start: float, end: float) -> Sale:
+    """Parses a trace. Appends are atomic, so its order shows an overlap of two holders without any clock."""
+    calls: list[int] = []
+    times, errors = [start], Counter[str]()
+    latest, overlaps = None, 0
+    for event, buyer, at, detail in map(str.split, trace.split("\n")[:-1]):
+        if event == "enter":
+            latest = buyer
+            calls.append(int(detail))
+        elif event == "exit":
+            overlaps += buyer != latest
+            times.append(float(at))
+        elif float(at) < end:
+            errors[detail] += 1
+    times = [at for at in times if at < end]
+    seconds = Counter(int(at - start) for at in times[1:])
+    return Sale(
+        timeline=[seconds[second] for second in range(int(end - start) + 1)],
+        per_sec=statistics.median(seconds.values() or [0]),
+        longest_stall_secs=max(later - earlier for earlier, later in pairwise([*times, end])),
+        errors=dict(errors),
+        most_overtaken=overtaken(calls),
+        violations=overlaps,
+    )

@@ -23,6 +23,7 @@ from typing import Any
 
 import plot
 import results
+import sale
 import servers
 
 HERE = Path(__file__).resolve().parent
@@ -72,6 +73,7 @@ CONTENDERS = [
     Contender("Ticketing", "Node", "Ticketing", "ticketing"),
     Contender("redlock, one Redis", "Node", "Redis", "redlock"),
     Contender("redlock, `retryDelay: 1`", "Node", "Redis", "redlock_eager"),
+    Contender("redis-semaphore, auto-pipelining", "Node", "Redis", "redis_semaphore"),
     Contender("Ticketing", "Go", "Ticketing", "ticketing"),
     Contender("redsync, one Redis", "Go", "Redis", "redsync"),
     Contender("redsync, 1 ms retry delay", "Go", "Redis", "redsync_eager"),
@@ -124,6 +126,22 @@ def table(rows: dict[Contender, results.Figures], tasks: int, keys: int) -> str:
     return "\n".join(lines)
 
 
+def compare_sales(arguments: argparse.Namespace) -> int:
+    rows: dict[str, results.Sale] = {}
+    for system, scenario in sale.RUNS:
+        name = f"{system}: {scenario}"
+        if not arguments.only or any(text in name for text in arguments.only):
+            print(name, file=sys.stderr)
+            if row := sale.measure(system, scenario, sale.QUICK if arguments.quick else sale.Size()):
+                rows[name] = row
+    if not rows:
+        raise SystemExit("nothing to run: no installed system matches --only")
+    print(json.dumps({name: dataclasses.asdict(row) for name, row in rows.items()}) if arguments.json else sale.table(rows))
+    if arguments.plot:
+        arguments.plot.write_text(plot.draw_sales(rows, "Ticketing"))
+    return 1 if any(row.violations for row in rows.values()) else 0
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--tasks", type=between(int, 1, 64), default=16, help="concurrent tasks [default: %(default)s]")
@@ -131,6 +149,7 @@ def main() -> int:
     parser.add_argument("--secs", type=between(float, 0.1, 30), default=1.0, help="seconds per workload and round [default: %(default)s]")
     parser.add_argument("--rounds", type=between(int, 1, 1000), default=5, help="rounds per client [default: %(default)s]")
     parser.add_argument("--only", metavar="TEXT", action="append", help="run only clients whose language or name contains this; can be repeated")
+    parser.add_argument("--sale", action="store_true", help="benchmark the opening of a sale instead, which has fixed sizes")
     parser.add_argument("--json", action="store_true", help="print JSON instead of the table")
     parser.add_argument("--plot", metavar="FILE", type=Path, help="write an SVG plot")
     parser.add_argument("--quick", action="store_true", help="smoke test; the results are meaningless")
@@ -140,6 +159,8 @@ def main() -> int:
     for interruption in (signal.SIGINT, signal.SIGTERM):
         # Raise an exception, so that the servers are stopped.
         signal.signal(interruption, lambda number, _: sys.exit(128 + number))
+    if arguments.sale:
+        return compare_sales(arguments)
 
     wanted = [each for each in CONTENDERS if not arguments.only or any(text in f"{each.language}: {each.name}" for text in arguments.only)]
     if not wanted:

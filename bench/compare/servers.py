@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import secrets
 import signal
+import subprocess
 import sys
 import tempfile
 import time
@@ -119,8 +120,11 @@ SYSTEMS = {
 
 
 @contextlib.contextmanager
-def start(names: Iterable[str]) -> Iterator[dict[str, str]]:
-    """Yields the comma-separated addresses of the installed systems. They stop with this context or this process."""
+def start(names: Iterable[str], processes: dict[str, subprocess.Popen[bytes]] | None = None) -> Iterator[dict[str, str]]:
+    """Yields the comma-separated addresses of the installed systems. They stop with this context or this process.
+
+    `processes` receives the process of each address.
+    """
     with tempfile.TemporaryDirectory(prefix="ticketing-compare-", ignore_cleanup_errors=True) as directory, contextlib.ExitStack() as running:
         root = Path(directory)
         # The databases may run as another user.
@@ -133,6 +137,8 @@ def start(names: Iterable[str]) -> Iterator[dict[str, str]]:
                 for server, port in system.start(root):
                     running.callback(server.stop)
                     nodes.append(f"127.0.0.1:{port}")
+                    if processes is not None:
+                        processes[nodes[-1]] = server.process
                 addresses[name] = ",".join(nodes)
             else:
                 print(f"skipping {name}: not installed ({system.how_to_install})", file=sys.stderr)

@@ -42,10 +42,27 @@ async function redlock(address, options = {}) {
   };
 }
 
+async function redisSemaphore(address) {
+  const [{ default: Redis }, { Mutex }] = await Promise.all([import('ioredis'), import('redis-semaphore')]);
+  const redis = new Redis(`redis://${address}`, { enableAutoPipelining: true });
+  const [, server] = /redis_version:(\S+)/.exec(await redis.info('server'));
+  return {
+    versions: `${version('redis-semaphore')}, Redis ${server}`,
+    async hold(key, work) {
+      const mutex = new Mutex(redis, key, { lockTimeout: LEASE_SECS * 1000, acquireTimeout: Infinity });
+      await mutex.acquire();
+      await work();
+      await mutex.release();
+    },
+    close: () => redis.quit(),
+  };
+}
+
 const CLIENTS = {
   ticketing,
   redlock,
   redlock_eager: (address) => redlock(address, { retryDelay: 1, retryJitter: 1 }),
+  redis_semaphore: redisSemaphore,
 };
 
 /** One lock and its observations. */

@@ -114,9 +114,9 @@ def kazoo(address: str) -> Iterator[tuple[Lock, str]]:
 class Etcd:
     """A connection to the JSON gateway of etcd's lock service, which keeps a queue per lock."""
 
-    def __init__(self, address: str) -> None:
+    def __init__(self, address: str, lease_secs: int = LEASE_SECS, lease: str = "") -> None:
         self._connection = http.client.HTTPConnection(address)
-        self._lease = self.call("lease/grant", TTL=LEASE_SECS)["ID"]
+        self.lease = lease or self.call("lease/grant", TTL=lease_secs)["ID"]
 
     def call(self, what: str, **request: object) -> dict[str, Any]:
         self._connection.request("POST", f"/v3/{what}", json.dumps(request))
@@ -126,8 +126,10 @@ class Etcd:
         return response  # type: ignore[no-any-return]
 
     @contextlib.contextmanager
-    def lock(self, name: str) -> Iterator[None]:
-        held = self.call("lock/lock", name=base64.b64encode(name.encode()).decode(), lease=self._lease)
+    def lock(self, name: str, timeout_secs: float | None = None) -> Iterator[None]:
+        self._connection.sock.settimeout(timeout_secs)
+        held = self.call("lock/lock", name=base64.b64encode(name.encode()).decode(), lease=self.lease)
+        self._connection.sock.settimeout(None)
         try:
             yield
         finally:

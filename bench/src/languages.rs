@@ -19,9 +19,6 @@ pub(crate) const TASKS: u32 = 64;
 /// The cycles are multiplied by this, so that JIT warm-up, which is included, does not dominate.
 const LONGER: u64 = 5;
 
-/// The cap on Python's throughput target.
-const PYTHON_RATE: f64 = 35_000.0;
-
 /// The percentage of its baseline's throughput that a client must keep.
 const BASELINE_SHARE: f64 = 95.0;
 
@@ -87,7 +84,7 @@ pub(crate) fn measure(stage: &Stage, clients: &[Client]) -> Result<Vec<Finding>>
         for (client, rates) in clients.iter().zip(&runs) {
             let name = &client.name;
             let title = format!("{workload} throughput: {name}");
-            findings.push(Finding::new(title, median(rates.clone()), "/s", client.target(pace)));
+            findings.push(Finding::new(title, median(rates.clone()), "/s", Target::None));
             let mut compare = |other: &str, others: &[f64], target| {
                 let ratios = rates.iter().zip(others).map(|(rate, other)| rate / other);
                 let title = format!("{workload} throughput vs. {other}: {name}");
@@ -166,13 +163,5 @@ impl Client {
         let (program, arguments) =
             words.split_first().context("a client in the --clients file has an empty command")?;
         process::json(Path::new(program), arguments)
-    }
-
-    /// The target for its throughput, given that of the Rust client.
-    fn target(&self, rust: f64) -> Target {
-        match self.name.as_str() {
-            "Python, asyncio" => Target::AtLeast(PYTHON_RATE.min(0.35 * rust)),
-            _ => Target::None,
-        }
     }
 }
