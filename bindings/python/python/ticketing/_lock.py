@@ -17,7 +17,7 @@ from ._django_transaction import reject_open_transaction
 from ._holding import TicketBase
 from ._inherited import enter_block
 from ._keys import to_key
-from ._misuse import LOCK_USAGE, is_generator_function, result_checker, warn_discarded, warn_in_loop
+from ._misuse import LOCK_USAGE, is_generator_function, result_checker, warn_discarded, warn_in_loop, warn_of_template
 from ._stop import StopEvent
 from ._ticket import Ticket, Tickets
 from ._ticketing import Client, Handle, Request, check_acquire, to_secs
@@ -197,6 +197,7 @@ class LockBase(Generic[H, A]):
         signature = _signature_of(function)
         ticket_index = guess_ticket_index(*signature.parameters) if signature else 0
         check_result = result_checker(function)
+        warn_of_template(self._keys, signature.parameters if signature else ())
         wrapper: Callable[..., Any]
         if inspect.iscoroutinefunction(function):
 

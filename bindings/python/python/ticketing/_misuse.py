@@ -6,9 +6,10 @@ import asyncio
 import concurrent.futures
 import contextlib
 import inspect
+import re
 import types
 import warnings
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from typing import Any, cast
 
 from ._errors import TicketWarning
@@ -53,6 +54,16 @@ def result_checker(function: Callable[..., object]) -> Callable[[Any], None]:
             warnings.warn(message, TicketWarning, stacklevel=3)
 
     return check
+
+
+def warn_of_template(keys: object, parameters: Container[str]) -> None:
+    """Warns if a decorator's key names a parameter, as a Celery task's would. Other braces are ordinary text."""
+    # `isinstance` would evaluate a lazy string.
+    for key in cast("list[object]", keys) if type(keys) is list else [keys]:
+        if type(key) is str and any(name in parameters for name in re.findall(r"\{(\w+)[^{}]*\}", key)):
+            remedy = "use `with` and an f-string inside the function"
+            message = f"key {key!r} is not a template, so all calls lock that same text: {remedy}"
+            warnings.warn(message, TicketWarning, stacklevel=3)
 
 
 def warn_discarded(keys: object, consequence: str, usage: str = LOCK_USAGE) -> None:
