@@ -44,3 +44,12 @@ def test_overtaken_counts_fifo_violations() -> None:
     assert results.overtaken([0, 1, 2, 3]) == 0
     # The first arrival was overtaken three times, and the last one never.
     assert results.overtaken([1, 2, 3, 0, 4]) == 3
+
+
+def test_overlapping_sales_are_counted_by_their_order_alone() -> None:
+    def violations(*events: str) -> int:
+        return results.read_sale("".join(f"{event} 0.5 0\n" for event in events), 0, 1).violations
+
+    assert violations("enter killed", "enter a", "exit a", "enter b", "exit b") == 0
+    assert violations("enter a", "enter b", "exit a", "exit b") == 1
+    assert violations("enter a", "enter b", "exit b", "exit a") == 1
