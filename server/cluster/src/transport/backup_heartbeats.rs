@@ -76,7 +76,7 @@ async fn run(vote: Vote, peers: Peers, mut check_ins: watch::Receiver<Followers>
             }
             Ok(Err(_term_ended)) => return,
             Err(_) if now < checked_in + MAX_STALL && !fault!(BusyLeaderSkipsHeartbeats) => {
-                send(kind::APPEND, &heartbeat)
+                send(kind::APPEND, &heartbeat);
             }
             Err(_) => {}
         }
