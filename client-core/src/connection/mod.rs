@@ -82,6 +82,11 @@ impl SessionHandle {
         self.is_stalled.load(Ordering::Relaxed)
     }
 
+    /// Whether the session is open and not stalled.
+    pub(crate) fn is_healthy(&self) -> bool {
+        !self.commands.is_closed() && !self.is_stalled()
+    }
+
     pub(crate) fn set_stalled(&self, is_stalled: bool) {
         // Every request reads the flag, so avoid invalidating its cache line.
         if self.is_stalled() != is_stalled {

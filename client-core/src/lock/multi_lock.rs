@@ -197,13 +197,15 @@ async fn acquire(
     let cancel_at = policy.deadline.map(|after| broker_ref.0.now().saturating_add(nanos(after)));
     let deadline = || cancel_at.map(|at| broker_ref.0.left(at));
     let mut tickets = Vec::with_capacity(keys.len());
+    let mut previous = None;
     for key in keys {
         let options = AcquireOptions { wait: broker_ref.0.left(until), ..options };
-        let next = Acquire::with_params(Arc::clone(&broker_ref), &key, AcquireParams::check(&options))
-            .with_policy(AcquirePolicy { deadline: deadline(), ..policy });
+        let mut next = Acquire::with_params(Arc::clone(&broker_ref), &key, AcquireParams::check(&options))
+            .with_policy(AcquirePolicy { deadline: deadline(), ..policy })
+            .following(previous.as_ref());
         let outcome = tokio::select! {
             biased;
-            outcome = next => outcome,
+            outcome = &mut next => outcome,
             lost = first_lost(&tickets, lease_secs) => Err(too_late(lost)),
         };
         match outcome {
@@ -213,11 +215,13 @@ async fn acquire(
                 return Err(error);
             }
         }
+        previous = Some(next);
     }
-    if let Some((_fresh, earlier)) = tickets.split_last() {
+    if let (Some((_fresh, earlier)), Some(last)) = (tickets.split_last(), previous) {
         let leases: Vec<_> = earlier.iter().map(Ticket::lease).collect();
         let renewals = join_all(leases.iter().map(|lease| lease.renew_unbounded(lease_secs)));
-        let renewed = broker_ref.0.within(deadline(), renewals).await.ok_or(Cause::DeadlineUnanswered)?;
+        let renewed =
+            broker_ref.0.within(deadline(), renewals).await.ok_or_else(|| last.deadline_after_grant())?;
         for (ticket, renewed) in earlier.iter().zip(renewed) {
             // After any other error the previous expiry stands, and the lease check below decides.
             if renewed.is_err_and(|error| error.is_not_held()) {

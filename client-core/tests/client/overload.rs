@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use ticketing::{ErrorKind, HoldOptions};
+use ticketing_protocol::Key;
+use ticketing_protocol::frame::Response;
 use tokio::time::sleep;
 
 use crate::common::lock_server::{Behaviour, LockServer};
@@ -41,7 +43,7 @@ async fn sales(round_trip: Duration, options: HoldOptions, limit: Duration) -> u
 async fn a_deadline_completes_about_as_many_blocks_as_a_wait() {
     let wait = HoldOptions::default().with_wait(secs(1));
     for (round_trip, deadline, options) in
-        [(10, 1000, wait), (20, 1000, wait.with_wait(secs(60))), (10, 200, wait)]
+        [(10, 1000, wait), (20, 1000, wait.with_wait(secs(60))), (10, 200, wait), (20, 200, wait)]
     {
         let (round_trip, deadline) = (millis(round_trip), millis(deadline));
         let control = sales(round_trip, wait, secs(1)).await;
@@ -95,4 +97,75 @@ async fn callers_beyond_max_pending_do_not_affect_the_resolution_of_an_admitted_
     peer.grant(owner, 7, 0, KEY).await;
     assert_eq!(admitted.await.unwrap().unwrap().token(), 7);
     assert!(error.is_client_capacity() && error.to_string().contains("max_pending"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_grant_of_the_first_key_is_a_timeout_and_not_an_outage() {
+    // The deadline passes during the second acquire, the third, or the renewal.
+    for (deadline, left) in [1000, 5000].into_iter().flat_map(|it| [(it, 150), (it, 250), (it, 350)]) {
+        let server = LockServer::simulated(Behaviour::default());
+        let broker = builder().address(delayed(&server.address, millis(50))).only_configured(true);
+        let broker = broker.build().unwrap();
+        let held = broker.acquire("a", secs(5), secs(60)).await.unwrap();
+        let release = async {
+            sleep(millis(deadline - left)).await;
+            held.release().await.unwrap();
+        };
+        let options = HoldOptions::default().with_deadline(millis(deadline));
+        let (outcome, ()) = tokio::join!(broker.hold_all(["a", "b", "c"], options, async |_| ()), release);
+        assert_eq!(outcome.unwrap_err().kind(), ErrorKind::Timeout, "{left} of {deadline} ms");
+        wait_until("no lock or waiter is left", || server.is_clean()).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_after_the_grant_of_a_free_key_is_not_a_timeout() {
+    for (deadline, is_closed) in [(200, false), (200, true), (4000, false), (4000, true)] {
+        for granted in [&["a"][..], &["a", "b"]] {
+            let server = Scripted::listen();
+            let broker = connect([&server.address, UNREACHABLE]);
+            let mut peer = server.accept(&Intro::complete(&server.address)).await;
+            let options = HoldOptions::default().with_deadline(millis(deadline));
+            let hold = tokio::spawn(async move { broker.hold_all(["a", "b"], options, async |_| ()).await });
+            for (token, key) in (7..).zip(granted) {
+                let owner = peer.next_acquire().await;
+                peer.grant(owner, token, 30_000, key).await;
+                if deadline == 200 {
+                    assert!(matches!(peer.next().await, Request::Place { .. }));
+                    peer.send(Response::Place { owner, place: 0, waiters: 0, key: Key::new(key).unwrap() })
+                        .await;
+                }
+            }
+            sleep(millis(10)).await;
+            let _frozen = (!is_closed).then_some(peer);
+            let kind = hold.await.unwrap().unwrap_err().kind();
+            assert_eq!(kind, ErrorKind::NotConnected, "{deadline} ms, {granted:?}, closed: {is_closed}");
+        }
+    }
+}
+
+/// A deposed leader's rejection looks like the confirmation of a withdrawal.
+#[tokio::test(start_paused = true)]
+async fn a_withdrawn_hold_times_out_only_if_it_was_queued() {
+    // The wait of 1 s elapses before the longer deadline.
+    for (deadline, reattaches) in [(650, false), (1050, false), (650, true)] {
+        for (place, expected) in [(0, ErrorKind::NotConnected), (1, ErrorKind::Timeout)] {
+            let server = Scripted::listen();
+            let (broker, intro) = (connect([&server.address, UNREACHABLE]), Intro::complete(&server.address));
+            let mut peer = server.accept(&intro).await;
+            let options = HoldOptions::default().with_wait(secs(1)).with_deadline(millis(deadline));
+            let hold = tokio::spawn(async move { broker.hold_with(KEY, options, async |_| ()).await });
+            let (owner, key) = (peer.next_acquire().await, Key::new(KEY).unwrap());
+            if reattaches {
+                drop(peer);
+                peer = server.accept(&intro).await;
+                assert!(matches!(peer.next().await, Request::Attach { .. }));
+            }
+            assert!(matches!(peer.next().await, Request::Place { .. }));
+            peer.send(Response::Place { owner, place, waiters: place, key }).await;
+            assert_eq!(peer.next().await, Request::Cancel { owner, key: KEY.into() });
+            peer.busy(owner, KEY).await;
+            assert_eq!(hold.await.unwrap().unwrap_err().kind(), expected, "{deadline} ms");
+        }
+    }
 }

@@ -20,14 +20,13 @@ use crate::session::{Kind, Request};
 const MAX_ADVANCE: Duration = Duration::from_millis(100);
 
 /// A shorter deadline can pass before a missed keep-alive reveals an unresponsive server.
-const SHORT_DEADLINE: Duration = Duration::from_secs(3);
+pub(super) const SHORT_DEADLINE: Duration = Duration::from_secs(3);
 
 /// Both timers start on their first poll.
 pub(super) struct Deadline {
     timer: BoxFuture<'static, ()>,
     /// `None` once it has fired.
     withdrawal: Option<BoxFuture<'static, ()>>,
-    is_short: bool,
     /// The queue position of a `hold` with a short deadline, which distinguishes a held key from an outage.
     position: Option<oneshot::Receiver<Response>>,
 }
@@ -39,7 +38,7 @@ impl Deadline {
             async move { shared.elapsed(after).await }.boxed()
         };
         let withdrawal = Some(timer(after.saturating_sub((after / 10).min(MAX_ADVANCE))));
-        Box::new(Self { timer: timer(after), withdrawal, is_short: after < SHORT_DEADLINE, position: None })
+        Box::new(Self { timer: timer(after), withdrawal, position: None })
     }
 
     pub(super) fn has_passed(&mut self, cx: &mut Context<'_>) -> bool {
@@ -54,7 +53,7 @@ impl Acquire {
         let withdraws = deadline.withdrawal.take_if(|timer| timer.poll_unpin(cx).is_ready()).is_some();
         let (Step::Sent(_), Some(handle), owner) = (&self.step, &self.handle, self.owner) else { return };
         // If the session has closed, the response to the acquire reports that.
-        if self.params.is_hold && deadline.is_short && deadline.position.is_none() {
+        if self.params.is_hold && self.needs_position && deadline.position.is_none() {
             let (caller, response) = Caller::without_permit();
             let query = Request::new(Arc::clone(&self.key), Kind::Place { owner }, self.until);
             let _ = handle.send(Command::Submit(query, caller));
@@ -62,6 +61,35 @@ impl Acquire {
         }
         if withdraws {
             let _ = handle.send(Command::Withdraw { owner, key: Arc::clone(&self.key) });
+        }
+    }
+
+    /// Consumes the position query, and returns whether there was one that did not confirm a queue entry.
+    pub(super) fn settle_position(&mut self) -> bool {
+        let Some(mut query) = self.deadline.as_mut().and_then(|it| it.position.take()) else { return false };
+        self.needs_position = !matches!(query.try_recv(), Ok(Response::Place { place: 1.., .. }));
+        self.needs_position
+    }
+
+    /// Continues a multi-lock acquire. The queue of an earlier key can leave too little time for another query.
+    pub(crate) fn following(mut self, previous: Option<&Self>) -> Self {
+        self.needs_position &= previous.is_none_or(|previous| previous.needs_position);
+        self
+    }
+
+    /// The error of a multi-lock acquire whose deadline passes after this, its last grant.
+    pub(crate) fn deadline_after_grant(&self) -> Cause {
+        let is_contended = self.params.is_hold && self.params.wait_secs > 0 && !self.needs_position;
+        let is_healthy = self.handle.as_ref().is_some_and(|handle| handle.is_healthy());
+        if is_contended && is_healthy { Cause::Deadline } else { Cause::DeadlineUnanswered }
+    }
+
+    /// A server confirms a withdrawal with `B`, which is also how a deposed leader rejects an acquire of a free key.
+    pub(super) fn after_withdrawal(&mut self, cause: Cause) -> Cause {
+        match (self.settle_position(), cause) {
+            (true, Cause::Deadline) => Cause::DeadlineUnanswered,
+            (true, Cause::Timeout) => Cause::WaitUnanswered,
+            (_, cause) => cause,
         }
     }
 
@@ -83,15 +111,13 @@ impl Acquire {
     /// A `Timeout` means that the key is held, so it must not hide an outage.
     pub(super) fn cancel_at_deadline(&mut self) -> Cause {
         if matches!(self.step, Step::Withdrawn(_)) {
-            return Cause::Deadline;
+            return self.after_withdrawal(Cause::Deadline);
         }
         let is_unsent = self.leave_backlog();
-        let position = self.deadline.take().and_then(|deadline| deadline.position);
         let is_unanswered = self.params.wait_secs == 0
             || matches!(self.step, Step::Wait(_) | Step::Verify(..))
             || self.handle.as_ref().is_some_and(|handle| handle.is_stalled())
-            || position
-                .is_some_and(|mut it| !matches!(it.try_recv(), Ok(Response::Place { place: 1.., .. })));
+            || self.settle_position();
         self.cancel();
         if is_unsent {
             Cause::NotConnected(self.broker_ref.0.directory.route().error.clone())

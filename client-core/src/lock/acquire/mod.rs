@@ -19,7 +19,7 @@ use ticketing_protocol::limits::UNLIMITED_HOLDERS;
 use tokio::sync::oneshot;
 use tracing::Span;
 
-use self::deadline::Deadline;
+use self::deadline::{Deadline, SHORT_DEADLINE};
 use crate::broker::{BrokerRef, Lane, NoSession, Phase, Recovery};
 use crate::config::options::{AcquireOptions, AcquirePolicy};
 use crate::connection::{Command, Response, SessionHandle, Unanswered};
@@ -92,6 +92,8 @@ pub struct Acquire {
     lane: Option<Lane>,
     step: Step,
     deadline: Option<Box<Deadline>>,
+    /// Whether the deadline is short, and no server has confirmed yet that the call was queued.
+    needs_position: bool,
     /// Shared with [`Placement`] handles. Allocated only if one is created.
     sent_to: OnceLock<Arc<SentTo>>,
     span: Span,
@@ -165,6 +167,7 @@ impl Acquire {
             lane: None,
             step,
             deadline: None,
+            needs_position: false,
             sent_to: OnceLock::new(),
             span: Span::none(),
             starts_recorder: false,
@@ -242,7 +245,10 @@ impl Acquire {
     ///
     /// It leaves the queue early by a tenth of the deadline, at most 100 ms, so that a grant in flight can be used.
     pub fn deadline(self, after: Duration) -> Self {
-        self.configure("deadline", |this| this.deadline = Some(Deadline::new(&this.broker_ref.0, after)))
+        self.configure("deadline", |this| {
+            this.deadline = Some(Deadline::new(&this.broker_ref.0, after));
+            this.needs_position = after < SHORT_DEADLINE;
+        })
     }
 
     /// Selects the rules of [`hold`](crate::TicketBroker::hold), for the CLI. Not part of the stable API.
@@ -520,7 +526,10 @@ impl Acquire {
                         (Err(cause), None) | (Err(_), Some(cause)) => Err(cause),
                     });
                 }
-                Step::Withdrawn(timeout) => return timeout.as_mut().poll(cx).map(Err),
+                Step::Withdrawn(timeout) => {
+                    let cause = ready!(timeout.as_mut().poll(cx));
+                    return Poll::Ready(Err(self.after_withdrawal(cause)));
+                }
                 Step::Invalid(_) | Step::Done => {
                     return Poll::Ready(Err(Cause::Invalid(Invalid::AlreadyCompleted)));
                 }
@@ -549,6 +558,7 @@ impl Future for Acquire {
             return Poll::Pending;
         };
         this.step = Step::Done;
+        this.settle_position();
         (this.permit, this.deadline, this.lost) = (None, None, None);
         this.leave_lane();
         let result = outcome.map_err(|cause| this.explain(cause).for_acquire(&this.key, this.owner));

@@ -92,6 +92,8 @@ impl Acquire {
     }
 
     fn caller(&mut self) -> (Caller, oneshot::Receiver<Response>) {
+        // A position query belongs to the previous request, so an unconfirmed one is repeated.
+        self.settle_position();
         // A new acquire after resolution takes the place of its predecessor, so no limit applies.
         let unbounded = || self.broker_ref.0.quotas.admit_unbounded(QuotaClass::Acquire);
         Caller::new(self.permit.take().unwrap_or_else(unbounded))
