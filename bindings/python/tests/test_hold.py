@@ -165,9 +165,10 @@ async def test_blocked_loop_does_not_cost_a_lease_for_each_waiter(server: Server
         await expired
 
 
+@pytest.mark.parametrize("collections_in_use", [1, 3])
 @pytest.mark.parametrize("is_cancelled", [False, True])
 async def test_generator_that_outlives_its_task_holds_the_lock_until_it_is_unreachable(
-    broker: TicketBroker, key: str, monkeypatch: pytest.MonkeyPatch, is_cancelled: bool
+    broker: TicketBroker, key: str, monkeypatch: pytest.MonkeyPatch, is_cancelled: bool, collections_in_use: int
 ) -> None:
     async def stream() -> AsyncIterator[None]:
         async with broker.hold(key) as ticket:
@@ -187,11 +188,12 @@ async def test_generator_that_outlives_its_task_holds_the_lock_until_it_is_unrea
     reachable: list[object] = []
     remaining_at_cleanup: list[float] = []
     monkeypatch.setattr(_workers, "COLLECTION_DELAYS_SECS", (0, 0.2))
+    monkeypatch.setattr(_workers, "COLLECTION_INTERVAL_SECS", 0.1)
     with no_automatic_collection():
         before = _workers._collections
         await asyncio.wait([asyncio.create_task(respond())])
         deadline = time.monotonic() + TIMEOUT
-        while _workers._collections == before:
+        while _workers._collections < before + collections_in_use:
             assert time.monotonic() < deadline
             await asyncio.sleep(0)
         assert not is_free(broker, key)

@@ -35,6 +35,9 @@ from ._ticketing import Handle
 #: The pauses before each garbage collection for a block that a cancellation has left open.
 COLLECTION_DELAYS_SECS = (1, 2, 4, 8, 16)
 
+#: The pause between further collections for an async block, which its next task can abandon at any time.
+COLLECTION_INTERVAL_SECS = 60
+
 _Owners = tuple["weakref.ref[WorkerOwner]", ...]
 
 #: The tickets of the enclosing async blocks. Weak, because copies of a context can outlive the blocks.
@@ -270,7 +273,8 @@ def _on_entry_task_done(
     if forget_task is not None:
         forget_task()
     # A task that ends normally has more likely passed the block on, so the collections start later.
-    _collect_later((owner,), COLLECTION_DELAYS_SECS if task.cancelled() else COLLECTION_DELAYS_SECS[-2:])
+    delays = COLLECTION_DELAYS_SECS if task.cancelled() else COLLECTION_DELAYS_SECS[-2:]
+    _collect_later((owner,), delays, then=(COLLECTION_INTERVAL_SECS,))
 
 
 def _collect_from_thread(loop: asyncio.AbstractEventLoop, references: _Owners) -> None:
@@ -280,11 +284,11 @@ def _collect_from_thread(loop: asyncio.AbstractEventLoop, references: _Owners) -
             loop.call_soon_threadsafe(_collect_later, references, COLLECTION_DELAYS_SECS)
 
 
-def _collect_later(references: _Owners, delays: tuple[int, ...]) -> None:
+def _collect_later(references: _Owners, delays: tuple[int, ...], then: tuple[int, ...] = ()) -> None:
     """Closes the generators of these blocks, if only a reference cycle of the cancellation keeps them alive.
 
     An idle process might never collect them, and would renew their locks. Releasing the locks here instead would be
-    wrong for a generator that another task continues.
+    wrong for a generator that another task continues. After `delays`, those in `then` repeat until the blocks exit.
     """
     collections_before = _collections
 
@@ -297,7 +301,7 @@ def _collect_later(references: _Owners, delays: tuple[int, ...]) -> None:
                 _collections += 1
                 gc.collect()
             running.clear()
-            _collect_later(references, delays[1:])
+            _collect_later(references, delays[1:] or then, then)
 
     if delays and _running(references):
         asyncio.get_running_loop().call_later(delays[0], collect)
