@@ -68,7 +68,7 @@ pub(super) const SUITES: &[Suite] = &[
 
     suite("rust-slow", Nightly, 8, "The Rust tests that `cargo test` ignores, and the tests of the test tools",
         &[ROOT, tools(&["openssl", "less", "sudo"])], rust::test_slow),
-    suite("simulation", Nightly, 2, "Fixed seeds of the cluster in virtual time",
+    suite("simulation", Nightly, 4, "Fixed seeds of the cluster in virtual time",
         &[], || rust::simulate("simulation", &["--skip", "many_seeds"])),
     suite("simulation-long", Nightly, 12, "200 seeds of the simulation",
         &[], || rust::simulate("simulation", &["many_seeds"])),
