@@ -40,7 +40,7 @@ impl Queue {
                 let (log_level, _) = LEVELS.into_iter().find(|&(_, known)| known == level)?;
                 Some(Event { log_level, ..Event::failed(Failure::new(TICKETING_OK, message)) })
             }
-            _ => None,
+            bridge::Event::Signal { .. } | _ => None,
         }
     }
 }

@@ -43,6 +43,9 @@ const fn expected(fault: Fault) -> Option<(Scenario, Rule)> {
         | Fault::VotesBeforeSync
         | Fault::SkipsWalSync
         | Fault::SkipsSnapshotSync
+        | Fault::FixesElectionTimeout
+        | Fault::BusyLeaderSkipsHeartbeats
+        | Fault::SwitchesToUnreadyVoters
         | Fault::ReadsUptimeBeforeRecovery => return None,
     })
 }

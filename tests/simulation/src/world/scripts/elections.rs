@@ -71,7 +71,7 @@ impl World {
             };
         if stall == Stall::Engine {
             server::all(|nodes| {
-                nodes.iter_mut().for_each(|node| node.server.engine_stall = Some(RESTORE_TIME))
+                nodes.iter_mut().for_each(|node| node.server.engine_stall = Some(RESTORE_TIME));
             });
         }
         self.crash(Endpoint::Node(leader), crash, 60 * MINUTE);
