@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use tokio::sync::mpsc::UnboundedReceiver;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tokio_rustls::TlsConnector;
 use tracing::{debug, info, warn};
 
@@ -17,7 +17,7 @@ use crate::identity::PeerIdentity;
 use crate::log_limiter::{LogLimiter, nonzero};
 use crate::outbound::{CloseReason, Disconnected, send_calls};
 use crate::refusal::Refusal;
-use crate::resolver::Endpoint;
+use crate::resolver::{Endpoint, STAGGER};
 use crate::secret::Key;
 use crate::socket::{self, Stream};
 use crate::tls::server_name;
@@ -176,12 +176,39 @@ impl Dialler {
 }
 
 impl Target {
-    /// Tries each secret until the listener accepts one. During a rotation, that may not be the first.
+    /// Dials the resolved addresses. If they are slow or fail, it also dials the address that the node has connected from.
+    ///
+    /// Whole handshakes race, because an outdated address can belong to another node. The source address can too,
+    /// behind a NAT, so it requires a node ID that the handshake verifies, and its errors are not reported.
     async fn connect(&self) -> Result<Connected, ConnectError> {
-        self.endpoint.refresh().await;
+        let mut resolved = pin!(async {
+            self.endpoint.refresh().await;
+            self.connect_to(&self.endpoint).await
+        });
+        let fallback = async {
+            let source = self.endpoint.source().filter(|_| self.meant.node != 0)?;
+            self.connect_to(&source).await.ok()
+        };
+        let mut fallback = Box::pin(fallback);
+        let result = match timeout(STAGGER, &mut resolved).await {
+            Ok(result) => result,
+            Err(_) => tokio::select! {
+                biased;
+                result = &mut resolved => result,
+                connected = &mut fallback => return if let Some(it) = connected { Ok(it) } else { resolved.await },
+            },
+        };
+        match result {
+            Ok(connected) => Ok(connected),
+            Err(error) => fallback.await.ok_or(error),
+        }
+    }
+
+    /// Tries each secret until the listener accepts one. During a rotation, that may not be the first.
+    async fn connect_to(&self, endpoint: &Endpoint) -> Result<Connected, ConnectError> {
         let timeout = self.config.limits.connect_timeout;
         for key in &*self.config.secret.keys() {
-            match timeout_at(Instant::now() + timeout, self.link(key)).await {
+            match timeout_at(Instant::now() + timeout, self.link(endpoint, key)).await {
                 Ok(Err(ConnectError::Refused(Refusal::Secret))) => {}
                 Ok(connected) => return connected,
                 Err(_) => return Err(ConnectError::Timeout(timeout)),
@@ -190,8 +217,8 @@ impl Target {
         Err(ConnectError::Refused(Refusal::Secret))
     }
 
-    async fn link(&self, key: &Key) -> Result<Connected, ConnectError> {
-        let tcp = self.endpoint.connect().await.map_err(ConnectError::Connect)?;
+    async fn link(&self, endpoint: &Endpoint, key: &Key) -> Result<Connected, ConnectError> {
+        let tcp = endpoint.connect().await.map_err(ConnectError::Connect)?;
         let remote = tcp.peer_addr().map_err(ConnectError::Connect)?;
         socket::tune(&tcp).and_then(|()| socket::reset_on_close(&tcp)).map_err(ConnectError::Connect)?;
         let Some(tls) = &self.config.tls else {

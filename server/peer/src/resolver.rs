@@ -8,7 +8,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, ToSocketAddrs as _};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 use std::{fmt, io, thread};
 
@@ -28,7 +28,7 @@ const REFRESH_TIMEOUT: Duration = Duration::from_millis(50);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The head start of each address of a name, as in RFC 8305.
-const STAGGER: Duration = Duration::from_millis(250);
+pub(crate) const STAGGER: Duration = Duration::from_millis(250);
 
 /// Above this, unused names are evicted. Members can be replaced without limit, each under a new name.
 const MAX_NAMES: usize = 64;
@@ -46,6 +46,8 @@ struct Host {
     name: String,
     lookup: Arc<Lookup>,
     state: watch::Sender<HostState>,
+    /// The origin of the host's latest inbound connection, without a port, while a connection from there is open.
+    source: Mutex<Weak<SocketAddr>>,
 }
 
 #[derive(Default)]
@@ -97,7 +99,7 @@ impl Resolver {
             hosts.retain(|_, host| Arc::strong_count(host) > 1);
         }
         let (lookup, state) = (Arc::clone(&self.lookup), watch::Sender::default());
-        let host = Arc::new(Host { name: name.to_owned(), lookup, state });
+        let host = Arc::new(Host { name: name.to_owned(), lookup, state, source: Mutex::default() });
         hosts.insert(name.to_owned(), Arc::clone(&host));
         drop(hosts);
         host.refresh();
@@ -166,6 +168,25 @@ impl Endpoint {
 
     pub(crate) fn as_str(&self) -> &str {
         &self.address
+    }
+
+    /// Records that the node at this endpoint has authenticated from `address`, until the result is dropped.
+    pub(crate) fn connected_from(&self, mut address: SocketAddr) -> Option<Arc<SocketAddr>> {
+        // A dual-stack listener reports IPv4 peers with mapped addresses.
+        address.set_ip(address.ip().to_canonical());
+        address.set_port(0);
+        let mut latest = self.name.as_ref()?.0.source.lock().unwrap_or_else(PoisonError::into_inner);
+        let shared = latest.upgrade().filter(|known| **known == address).unwrap_or_else(|| address.into());
+        *latest = Arc::downgrade(&shared);
+        Some(shared)
+    }
+
+    /// The same port at the address that the host has [connected from](Self::connected_from), if DNS lacks that address.
+    pub(crate) fn source(&self) -> Option<Self> {
+        let (host, port) = self.name.as_ref()?;
+        let mut address = *host.source.lock().unwrap_or_else(PoisonError::into_inner).upgrade()?;
+        address.set_port(*port);
+        (!host.state.borrow().has_any(&[address])).then(|| Self::uncached(&address.to_string()))
     }
 
     /// Waits for up to 30 seconds until the first lookup of the host has succeeded or failed.

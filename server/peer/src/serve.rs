@@ -158,6 +158,7 @@ impl PendingConnection {
         let Some((stream, AuthenticatedPeer { link, permit })) = admitted else { return };
         let Self { state, peer, .. } = self;
         debug!(%peer, from = %link.from, "peer connected");
+        let _source = state.service.endpoint_of(link.from, peer).and_then(|it| it.connected_from(peer));
         let handler = state.service.connected(link);
         let ended = serve_calls(stream, handler, &state.config.limits).await;
         drop(permit);

@@ -1,10 +1,13 @@
 //! The interface through which a node handles calls from its peers.
 
+use std::net::SocketAddr;
+
 use bytes::Bytes;
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::identity::{Link, PeerIdentity};
 use crate::refusal::Refusal;
+use crate::resolver::Endpoint;
 
 /// The server side of a node. It is queried on every handshake, because a process acquires its
 /// cluster ID and node ID at run time.
@@ -22,6 +25,13 @@ pub trait Service: Send + Sync + 'static {
     /// Returns the handler for a new connection. [`Link::answering`] is the identity that this
     /// process had at the handshake, and that the dialler assumes.
     fn connected(&self, link: Link) -> Box<dyn Handler>;
+
+    /// The endpoint at which this process calls an admitted peer, unless `source`, the origin of the peer's
+    /// connection, cannot be its own address. While that connection is open, the endpoint falls back to `source`,
+    /// because a DNS cache can return a previous address for longer than a lease.
+    fn endpoint_of(&self, _from: PeerIdentity, _source: SocketAddr) -> Option<Endpoint> {
+        None
+    }
 }
 
 /// Handles the calls on one connection. It is dropped when the connection closes.

@@ -388,7 +388,7 @@ start_cluster() {
     client_secret ticketing | start_clients "$(default_variables)"
 }
 
-# holds_through COMMAND SECONDS [FLAG...]: a holder works for that long while COMMAND, given the leader's pod, deletes pods.
+# holds_through COMMAND SECONDS: a holder works for that long while COMMAND, given the leader's pod, deletes pods.
 holds_through() {
     local leader holder pod key=$1-$SECONDS
     leader=$(leader_pod)
@@ -397,7 +397,7 @@ holds_through() {
     await test ! -e "/proc/$(cat /k8s/coredns.pid)"
     start_dns
     for pod in ticketing-{0,1,2}; do await getent ahosts "$pod.ticketing.$namespace.svc.cluster.local"; done
-    client hold "$key" "${@:3}" -- /client work "$2" &
+    client hold "$key" -- /client work "$2" &
     holder=$!
     await grep "start $key" "$journal"
     "$1" "$leader"
@@ -409,7 +409,7 @@ holds_through() {
 
 next_pod() { echo "ticketing-$(((${1#*-} + 1) % 3))"; }
 
-# The survivor has the old addresses of both pods, so one of them becomes the leader, long before it is ready.
+# The survivor has the old addresses of both pods, and one of them can become the leader, long before it is ready.
 delete_leader_and_follower() {
     local pods=("$1" "$(next_pod "$1")") pids
     pids=("$(server_pid "${pods[0]}")" "$(server_pid "${pods[1]}")")
@@ -419,15 +419,15 @@ delete_leader_and_follower() {
     kill -KILL "${pids[@]}"
 }
 
-# The survivor has the longest log, so it votes for neither pod, and there is no leader until DNS has their addresses.
+# The survivor has the longest log, so it votes for neither pod, and must reach one before DNS has its address.
 delete_followers() { kubectl delete pod "$(next_pod "$1")" "$(next_pod "$(next_pod "$1")")"; }
 
 scenario_two_pods() {
     start_cluster
     step "the default lease survives, because the Service reaches an unready leader"
     holds_through delete_leader_and_follower 45
-    step "the documented lease outlasts the DNS cache"
-    holds_through delete_followers 95 --lease 90
+    step "it also survives, because the survivor dials the addresses that the pods connect from"
+    holds_through delete_followers 45
 }
 
 scenario_ipv6() {
@@ -435,6 +435,7 @@ scenario_ipv6() {
     prints '^[0-9a-f:]+$' field pod/ticketing-0 '.status.podIPs[*].ip'
     runbook "ticketing show" "s/payroll/singleton/; s/ticketing-0/$(leader_pod)/"
     holds_through delete_leader_and_follower 45
+    holds_through delete_followers 45
 }
 
 scenario_chart_upgrade() {

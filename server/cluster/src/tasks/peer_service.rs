@@ -3,6 +3,7 @@
 #[cfg(test)]
 mod tests;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use openraft::raft::{AppendError, TransferLeaderRequest, VoteRequest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use ticketing_engine::Nanos;
-use ticketing_peer::{Call, Handler, Link, PeerIdentity, Refusal, Service};
+use ticketing_peer::{Call, Endpoint, Handler, Link, PeerIdentity, Refusal, Service};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
@@ -83,6 +84,12 @@ impl Service for PeerService {
     fn connected(&self, link: Link) -> Box<dyn Handler> {
         let (inner, raft_calls) = (Arc::clone(&self.inner), Arc::clone(&self.raft_calls));
         Box::new(PeerConnection { inner, raft_calls, link, incoming: None })
+    }
+
+    fn endpoint_of(&self, from: PeerIdentity, source: SocketAddr) -> Option<Endpoint> {
+        // A mesh's sidecar connects from a loopback address, where this process would dial itself.
+        let running = self.inner.running().filter(|_| !source.ip().to_canonical().is_loopback())?;
+        Some(running.peers.endpoint(&running.member(from.node)?.peer))
     }
 }
 

@@ -151,6 +151,96 @@ async fn a_slow_lookup_moves_a_connection_away_from_a_reused_address() {
     timeout(Duration::from_secs(30), moved).await.unwrap();
 }
 
+/// Other systems have only one loopback address by default.
+#[cfg(target_os = "linux")]
+mod outdated_record {
+    use super::*;
+
+    /// A node with this ID, and the endpoint at which it calls every peer.
+    struct Node(u64, Option<Endpoint>);
+
+    impl Service for Node {
+        fn identity(&self) -> PeerIdentity {
+            node(self.0)
+        }
+        fn admit(&self, _: PeerIdentity, _: PeerIdentity) -> Result<(), Refusal> {
+            Ok(())
+        }
+        fn connected(&self, _: Link) -> Box<dyn Handler> {
+            Box::new(Named(if self.0 == MOVED { "moved" } else { "other" }))
+        }
+        fn endpoint_of(&self, _: PeerIdentity, _: SocketAddr) -> Option<Endpoint> {
+            self.1.clone()
+        }
+    }
+
+    const SURVIVOR: u64 = 1;
+    const MOVED: u64 = 2;
+    const OTHER: u64 = 3;
+
+    fn node(node: u64) -> PeerIdentity {
+        PeerIdentity { cluster: crate::ClusterId([7; 16]), node }
+    }
+
+    fn serve(listener: TcpListener, node: Node) {
+        tokio::spawn(crate::serve(listener, Arc::new(node), config(), std::future::pending()));
+    }
+
+    /// Returns the survivor's endpoint for the moved node, a socket at the address that DNS returns, and the
+    /// moved node's connection to the survivor. `at_source` is the node that listens at the origin of that connection.
+    async fn moved(at_source: u64) -> (Endpoint, tokio::net::TcpSocket, Peer) {
+        let resolved = tokio::net::TcpSocket::new_v4().unwrap();
+        let port = loop {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let port = listener.local_addr().unwrap().port();
+            if resolved.bind(([127, 0, 0, 2], port).into()).is_ok() {
+                serve(listener, Node(at_source, None));
+                break port;
+            }
+        };
+        let resolver = Resolver::new(|_| Ok(vec![([127, 0, 0, 2], 0).into()]));
+        let endpoint = resolver.endpoint(&format!("node.test:{port}"));
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let inbound =
+            Peer::new(listener.local_addr().unwrap().to_string(), node(MOVED), node(SURVIVOR), config());
+        serve(listener, Node(SURVIVOR, Some(endpoint.clone())));
+        call(&inbound).await.unwrap();
+        (endpoint, resolved, inbound)
+    }
+
+    async fn dial(endpoint: &Endpoint, meant: PeerIdentity) -> crate::CallResult {
+        call(&Peer::at(endpoint.clone(), node(SURVIVOR), meant, config())).await
+    }
+
+    #[tokio::test]
+    async fn a_node_is_reached_where_it_has_connected_from() {
+        let (endpoint, old, inbound) = moved(MOVED).await;
+        assert_eq!(dial(&endpoint, node(MOVED)).await.unwrap(), "moved", "the old address refuses");
+        assert!(dial(&endpoint, PeerIdentity::ANONYMOUS).await.is_err(), "no ID verifies the source");
+        let old = old.listen(8).unwrap();
+        assert_eq!(dial(&endpoint, node(MOVED)).await.unwrap(), "moved", "the old address hangs");
+        serve(old, Node(OTHER, None));
+        assert_eq!(dial(&endpoint, node(MOVED)).await.unwrap(), "moved", "another node has the old address");
+
+        drop(inbound);
+        let forgotten = async { while dial(&endpoint, node(MOVED)).await.is_ok() {} };
+        timeout(Duration::from_secs(30), forgotten).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn another_node_at_the_source_changes_nothing() {
+        let (endpoint, resolved, _inbound) = moved(OTHER).await;
+        let error = dial(&endpoint, node(MOVED)).await.unwrap_err();
+        assert!(matches!(error, crate::CallError::Unreachable(_)), "{error}");
+        let resolved = resolved.listen(8).unwrap();
+        let respond_late = async {
+            sleep(2 * STAGGER).await;
+            serve(resolved, Node(MOVED, None));
+        };
+        assert_eq!(tokio::join!(dial(&endpoint, node(MOVED)), respond_late).0.unwrap(), "moved");
+    }
+}
+
 #[tokio::test]
 async fn any_address_of_a_name_suffices() {
     let (deaf, listener) =
