@@ -22,14 +22,15 @@ pub(super) fn check(file: &Path) -> Result<()> {
     let mut readelf = Command::new("readelf");
     readelf.args(["--wide", "--dynamic", "--dyn-syms"]).arg(file).env("LC_ALL", "C");
     let listing = String::from_utf8(cargo::output(&mut readelf)?)?;
-    let is_library = file.extension().is_some_and(|extension| extension == "so");
-    check_listing(&listing, is_library).with_context(|| file.display().to_string())
+    // See deploy/release/system-unwinder.sh.
+    let is_unwound = file.extension().is_some_and(|it| it == "so") && !file.ends_with("libticketing_jni.so");
+    check_listing(&listing, is_unwound).with_context(|| file.display().to_string())
 }
 
-fn check_listing(listing: &str, is_library: bool) -> Result<()> {
+fn check_listing(listing: &str, is_unwound: bool) -> Result<()> {
     ensure!(listing.contains("@GLIBC_"), "not linked against glibc");
     let mut missing: Vec<_> = listing.lines().filter_map(unavailable).collect();
-    if is_library {
+    if is_unwound {
         // Rust's personality routine calls this function with the context of the host's unwinder.
         ensure!(
             missing.contains(&"_Unwind_GetLanguageSpecificData@GCC_3.0"),
@@ -65,8 +66,8 @@ mod tests {
         let system =
             format!("{unused}\n2: 0 0 FUNC GLOBAL DEFAULT UND _Unwind_GetLanguageSpecificData@GCC_3.0");
         let too_new = format!("{system}\n3: 0 0 FUNC GLOBAL DEFAULT UND __extendhfsf2@GCC_12.0.0");
-        let accepted = |is_library| {
-            [private, &unused, &system, &too_new].map(|it| super::check_listing(it, is_library).is_ok())
+        let accepted = |is_unwound| {
+            [private, &unused, &system, &too_new].map(|it| super::check_listing(it, is_unwound).is_ok())
         };
         assert_eq!(accepted(true), [false, false, true, false]);
         assert_eq!(accepted(false), [true, false, false, false]);
