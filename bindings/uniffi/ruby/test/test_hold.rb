@@ -65,6 +65,20 @@ class HoldTest < Minitest::Test
     assert_equal 2, stderr.scan('no longer held').size, stderr
   end
 
+  def test_block_that_cannot_start_does_not_warn_about_its_release
+    [[:hold, 'k'], [:hold, %w[j k]], [:try_hold, 'k'], [:acquire, 'k']].each do |call, keys|
+      broker = connect
+      # Closes the client after the grant is claimed, and before the block starts.
+      trace = TracePoint.new(:call) { broker.close }
+      _, stderr = capture_io do
+        trace.enable(target: Ticketing::Holding.instance_method(:start_block)) do
+          assert_raises(Ticketing::Closed) { broker.public_send(call, keys) { flunk } }
+        end
+      end
+      assert_empty stderr, "#{call} #{keys}"
+    end
+  end
+
   def test_forked_child_does_not_report_success
     program = child({ 'TICKETING_SERVERS' => start_server }, RbConfig.ruby, '-e', <<~RUBY)
       require 'ticketing'
