@@ -24,8 +24,8 @@ pub struct BrokerSettings {
     /// server.
     #[uniffi(default = false)]
     pub only_configured: bool,
-    /// The name shown to operators for this client's locks, truncated to 48 bytes. Default: program and
-    /// host, such as `payroll.rb@db3`. An empty string means no name.
+    /// The name shown to operators for this client's locks, truncated to 48 bytes. Default: program, host
+    /// and PID, such as `payroll.rb@db3[42]`. An empty string means no name.
     #[uniffi(default = None)]
     pub client_name: Option<String>,
     /// The secret shared with the servers. It is passed as bytes to avoid accidental printing, and is
