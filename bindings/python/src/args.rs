@@ -1,6 +1,6 @@
 //! Conversion of arguments. No method that a subclass overrides is called.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 
 use pyo3::exceptions::PyTypeError;
@@ -70,7 +70,7 @@ fn wrong_type(name: &str, expected: &str, value: Borrowed<'_, '_, PyAny>) -> PyE
 
 /// The options of an acquire or a campaign, by the core's names. A missing one is not set.
 #[derive(FromPyObject)]
-pub(crate) struct Options<'py>(HashMap<String, Bound<'py, PyAny>>);
+pub(crate) struct Options<'py>(BTreeMap<String, Bound<'py, PyAny>>);
 
 impl OptionSource for Options<'_> {
     type Error = PyErr;

@@ -73,8 +73,12 @@ impl Handle {
         self.0.begin(None, None).map_err(exception)
     }
 
-    fn end(&self, has_failed: bool) -> Request {
-        self.0.end(if has_failed { Ending::Failed } else { Ending::Returned }).into()
+    fn end(&self) -> Request {
+        self.0.end(Ending::Returned).into()
+    }
+
+    fn fail(&self) -> Request {
+        self.0.end(Ending::Failed).into()
     }
 
     fn needs_outcome(&self) -> bool {

@@ -202,6 +202,34 @@ async def test_generator_that_outlives_its_task_holds_the_lock_until_it_is_unrea
     assert remaining_at_cleanup[0] > 0
 
 
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize("step", [(Ticket, "__init__"), (ticketing.StopEvent, "_add_block")], ids=["first", "last"])
+def test_interrupted_start_undoes_the_acquire(
+    broker: TicketBroker, key: str, monkeypatch: pytest.MonkeyPatch, step: tuple[type, str], is_async: bool
+) -> None:
+    def interrupt(*_: object) -> None:
+        raise InterruptedError
+
+    async def block() -> None:
+        async with hold:
+            pass
+
+    def run() -> None:
+        if is_async:
+            asyncio.run(block())
+        else:
+            with hold:
+                pass
+
+    hold = broker.hold(key, hold_at_least=200, stop=ticketing.StopEvent())
+    # The traceback keeps the handle alive.
+    with monkeypatch.context() as patch, pytest.raises(InterruptedError) as _retained:
+        patch.setattr(*step, interrupt)
+        run()
+    eventually(lambda: is_free(broker, key))
+    run()
+
+
 def test_block_does_not_succeed_in_a_forked_child(server: Server) -> None:
     script = """
         import os, ticketing

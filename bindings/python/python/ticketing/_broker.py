@@ -152,7 +152,7 @@ class TicketBroker:
         # Reading the arguments costs as much as watching for a loss, and most calls have none.
         if not (shared is False and wait is lease is limit is min_remaining is hold_at_least is deadline is None):
             options |= _hold_options(locals())
-        if is_key_list(key):
+        if type(key) is not str and is_key_list(key):
             return Holds(self._client, list(cast("Iterable[str]", key)), options, keep, True, stop)
         return Hold(self._client, key, options, keep, True, stop)
 

@@ -17,34 +17,24 @@ from ._loop import loop_mailbox
 from ._mailbox import Mailbox
 from ._process import current_process
 from ._telemetry import observed, subscribers
-from ._ticketing import Call, Request
+from ._ticketing import Call, Queue, Request
 
-#: The block that a claim begins, if any: its `keep`, and no queue or tag, because a thread polls its signals.
-Begin = tuple[float | None, None, int] | None
-#: Claims a completed call, given its mailbox and tag.
-Claim = Callable[[Call, Mailbox, int], Any]
+#: The block that a claim begins, if any: its `keep`, and the queue and tag of its signals, unless it polls them.
+Begin = tuple[float | None, Queue | None, int] | None
 
 
-async def run(
-    create: Callable[..., Request], *args: Any, on_submit: Callable[[Call], object] | None = None, claim: Claim | None = None
-) -> Any:
+async def run(create: Callable[..., Request], *args: Any, on_submit: Callable[[Call], object] | None = None) -> Any:
     """Runs a request on the running loop, and returns its result."""
     loop = asyncio.get_running_loop()
-    mailbox, future = loop_mailbox(loop), loop.create_future()
-    mailbox.batch(loop)
-    call, tag = mailbox.submit(observed(create, args) if subscribers else create(*args), future)
+    mailbox = loop_mailbox(loop)
+    future, call, tag = mailbox.start(loop, observed(create, args) if subscribers else create(*args))
     try:
         if on_submit is not None:
             on_submit(call)
         await future
-        return call.claim(None) if claim is None else claim(call, mailbox, tag)
+        return call.claim(None)
     except BaseException:
-        # For a cancelled task or a closed coroutine. It has no effect on a claimed call.
-        call.cancel()
-        # The future would keep a loop alive that never runs again. A forked child, in which the queue is closed,
-        # must keep its parent's tasks alive.
-        if not mailbox.queue.is_closed():
-            mailbox.pending.pop(tag, None)
+        mailbox.withdraw(call, tag)
         raise
 
 

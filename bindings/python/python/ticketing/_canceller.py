@@ -9,6 +9,7 @@ from typing import Any
 
 from ._holding import TicketBase
 from ._mailbox import Mailbox
+from ._workers import collect_orphaned_block
 
 #: The bounds of the interval at which a task is cancelled again after a loss.
 MIN_REPEAT_SECS, MAX_REPEAT_SECS = 0.1, 1.6
@@ -21,12 +22,14 @@ class Canceller:
     ends, because a cancellation is easily swallowed, for example by `asyncio.wait_for` before Python 3.12.
 
     Every `hold` has one and few are signalled, so it receives the signals directly, without a future.
-    The caller subscribes the queue of `mailbox` under `tag`, and must call `finish`.
+    The caller subscribes the queue of `mailbox` under `tag`, and must call `finish` unless the task ends first.
     """
 
-    __slots__ = ("_cancels", "_initial_cancels", "_mailbox", "_tag", "_task", "_ticket")
+    __slots__ = ("_cancels", "_initial_cancels", "_is_entry_task", "_mailbox", "_tag", "_task", "_ticket")
 
-    def __init__(self, task: asyncio.Task[Any] | None, ticket: TicketBase, mailbox: Mailbox, tag: int) -> None:
+    def __init__(
+        self, task: asyncio.Task[Any] | None, ticket: TicketBase, mailbox: Mailbox, tag: int, is_entry_task: bool
+    ) -> None:
         if task is None:
             raise RuntimeError("an auto-renewed block must run in a task, which is cancelled if the lock is lost")
         #: `None` once the block or the task has ended.
@@ -35,8 +38,15 @@ class Canceller:
         self._cancels = 0
         if sys.version_info >= (3, 11):
             self._initial_cancels = task.cancelling()
-        self._mailbox, self._tag = mailbox, tag
+        self._mailbox, self._tag, self._is_entry_task = mailbox, tag, is_entry_task
         mailbox.pending[tag] = self
+        task.add_done_callback(self)
+
+    def __call__(self, task: asyncio.Task[Any]) -> None:
+        # The task's exception refers to its frames, and so to a generator that contains the block.
+        self.finish()
+        if self._is_entry_task:
+            collect_orphaned_block(self._ticket, task)
 
     def done(self) -> bool:
         return self._task is None
@@ -63,8 +73,12 @@ class Canceller:
         """Withdraws the cancellations. Returns whether there were some and no others, which Python counts from 3.11."""
         task, self._task = self._task, None
         self._mailbox.pending.pop(self._tag, None)
-        if sys.version_info >= (3, 11) and self._cancels and task is not None:
+        if task is not None:
+            task.remove_done_callback(self)
+        if not self._cancels:
+            return False
+        if sys.version_info >= (3, 11) and task is not None:
             for _ in range(self._cancels):
                 task.uncancel()
             return task.cancelling() <= self._initial_cancels
-        return self._cancels > 0
+        return True

@@ -22,11 +22,12 @@ from ._log import logger
 CallSite = tuple[CodeType, int]
 
 
-def call_site(depth: int) -> CallSite | None:
-    """Identifies the line that is running `depth` frames above the caller."""
+def call_site() -> CallSite | None:
+    """Identifies the line that is running two frames above the caller."""
     frame = inspect.currentframe()
-    for _ in range(depth + 1):
-        frame = frame and frame.f_back
+    frame = frame and frame.f_back
+    frame = frame and frame.f_back
+    frame = frame and frame.f_back
     return (frame.f_code, frame.f_lineno) if frame else None
 
 
@@ -35,7 +36,7 @@ def is_discarded(origin: CallSite | None) -> bool:
 
     The result only selects a warning. See `test_discarded_ticket_warns`.
     """
-    return origin is not None and origin == call_site(2)
+    return origin is not None and origin == call_site()
 
 
 def guess_ticket_index(first: str = "", second: str = "", *_: str) -> int:

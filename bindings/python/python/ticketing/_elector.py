@@ -170,8 +170,7 @@ class Elector:
             # A task of its own, so that cancelling the function does not cancel the elector.
             task = self._function_task = asyncio.create_task(self._call(leadership))
             mailbox = loop_mailbox(task.get_loop())
-            canceller = Canceller(task, leadership, mailbox, tag := next(mailbox.tags))
-            task.add_done_callback(lambda _: canceller.finish())
+            Canceller(task, leadership, mailbox, tag := next(mailbox.tags), is_entry_task=False)
             leadership._handle.subscribe(mailbox.queue, tag)
             await asyncio.gather(task, return_exceptions=True)
             if leadership._running_workers():

@@ -51,7 +51,7 @@ class TicketBase(WorkerOwner, StopSource):
         self._handle = handle
         self._raise_on_release_error = raise_on_release_error
         #: The call that acquired the lock, until the ticket is used.
-        self._origin = None if in_block else call_site(2)
+        self._origin = None if in_block else call_site()
         #: Whether this is the unused result of a task, whose lease may expire before the task is awaited.
         self._is_in_task = False
         #: Weak, because `Kept` holds a strong reference to this ticket.
@@ -229,7 +229,8 @@ class TicketBase(WorkerOwner, StopSource):
         loop_mailbox(asyncio.get_running_loop())
         self._own_workers()
         self.__enter__()
-        self._watch_entry_task()
+        if self._block_thread is not None:
+            self._watch_entry_task()
         return self
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
@@ -256,10 +257,13 @@ class TicketBase(WorkerOwner, StopSource):
         needs_outcome = error is None and self._handle.needs_outcome()
         if is_outermost:
             self._has_outer_exited = True
-            self._unwatch_entry_task()
+            if self._entry_task is not None:
+                self._unwatch_entry_task()
             if (error is not None or self._workers) and self._stop_workers(error):
                 return self._handle.outcome if needs_outcome else None
-        return functools.partial(self._handle.end, error is not None) if needs_outcome or self._handle.is_owned() else None
+        if not (needs_outcome or self._handle.is_owned()):
+            return None
+        return self._handle.end if error is None else self._handle.fail
 
     def _exit_sync(self, error: BaseException | None, is_outermost: bool) -> None:
         leave_block(self)
@@ -321,7 +325,7 @@ class TicketBase(WorkerOwner, StopSource):
     def _exit_in_background(self) -> None:
         if reason := self.loss_only.loss_reason:
             logger.warning("%s was lost before its block or executor jobs ended: %s", describe_keys(self._keys()), reason)
-        self._handle.end(has_failed=False).submit()
+        self._handle.end().submit()
 
     def _report_release_failure(self, failure: TicketError, error: BaseException | None) -> None:
         """Reports a failed release on block exit, without masking an exception from the block."""

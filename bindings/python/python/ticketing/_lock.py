@@ -6,22 +6,22 @@ import asyncio
 import functools
 import inspect
 import sys
-import threading
 from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, ClassVar, Concatenate, Generic, ParamSpec, TypeVar, overload
 
-from ._calls import run, run_sync
+from ._calls import run_sync
 from ._canceller import Canceller
 from ._compat import call_site, guess_ticket_index, is_discarded
 from ._django_transaction import reject_open_transaction
 from ._holding import TicketBase
 from ._inherited import enter_block
 from ._keys import describe_keys, to_key
-from ._mailbox import Mailbox
+from ._loop import loop_mailbox
 from ._misuse import LOCK_USAGE, is_generator_function, result_checker, warn_discarded, warn_in_loop, warn_of_template
 from ._stop import StopEvent
+from ._telemetry import observed, subscribers
 from ._ticket import Ticket, Tickets
-from ._ticketing import Call, Client, Handle, Request, check_acquire, to_secs
+from ._ticketing import Client, Request, check_acquire, to_secs
 from ._types import Options, Seconds
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ class LockBase(Generic[H, A]):
     """Base class of `Lock`, `Locks` and `Campaign`. `H` is the ticket, and `A` the options of the request."""
 
     __slots__ = (
-        "_canceller", "_client", "_in_use", "_keep", "_keys", "_options", "_origin", "_raise_on_release_error",
+        "_canceller", "_client", "_keep", "_keys", "_options", "_origin", "_permit", "_raise_on_release_error",
         "_stop", "_ticket",
     )  # fmt: skip
 
@@ -73,9 +73,10 @@ class LockBase(Generic[H, A]):
         self._raise_on_release_error = raise_on_release_error
         self._ticket: H | None = None
         self._canceller: Canceller | None = None
-        self._in_use = threading.Lock()
+        #: Empty while this object is in use. `pop` is atomic, and cheaper than a mutex.
+        self._permit = [None]
         #: The call of `lock`, until this object is used.
-        self._origin = call_site(2)
+        self._origin = call_site()
 
     def __copy__(self) -> Self:
         """Returns an unused lock with the same settings."""
@@ -94,59 +95,64 @@ class LockBase(Generic[H, A]):
     def _request(self) -> Request:
         raise NotImplementedError
 
-    def _claim(self, call: Call, mailbox: Mailbox, tag: int) -> H:
-        """Begins an async block. If it is auto-renewed, its signals arrive under the tag of its acquire."""
-        if self._is_hold or self._is_term or self._keep is not None:
-            return self._start_ticket(call.claim((self._keep, mailbox.queue, tag)), True, (mailbox, tag))
-        return self._start_ticket(call.claim((None, None, 0)), True)
-
-    def _start_ticket(self, handle: Handle, is_async: bool = False, signals: tuple[Mailbox, int] | None = None) -> H:
-        """Wraps a block that has begun. If that fails, the acquire is undone."""
-        canceller = None
-        try:
-            ticket = self._result_type(handle, self._raise_on_release_error, True)
-            if signals is not None:
-                canceller = self._canceller = Canceller(asyncio.current_task(), ticket, *signals)
-            if self._stop is not None:
-                self._stop._add_block(ticket)
-            if is_async:
-                ticket._own_workers()
-                ticket._watch_entry_task(canceller.finish if canceller else None)
-            else:
-                enter_block(ticket)
-        except BaseException:
-            if canceller is not None:
-                canceller.finish()
-            handle.abandon()
-            raise
-        return ticket
-
     def _mark_in_use(self) -> None:
         """The acquire counts as use, because two concurrent blocks would release each other's ticket."""
         self._origin = None
-        if not self._in_use.acquire(blocking=False):
-            raise RuntimeError(f"{self!r} is already in use; call {self._usage.format(self._keys)} again for a new one")
+        try:
+            self._permit.pop()
+        except IndexError:
+            remedy = f"call {self._usage.format(self._keys)} again for a new one"
+            raise RuntimeError(f"{self!r} is already in use; {remedy}") from None
 
     async def __aenter__(self) -> H:
         self._mark_in_use()
+        stop, handle = self._stop, None
         try:
-            ticket: H = await (run if self._stop is None else self._stop._run)(self._request, claim=self._claim)
-            self._ticket = ticket
+            if stop is not None and stop.is_set():
+                raise asyncio.CancelledError
+            loop = asyncio.get_running_loop()
+            mailbox = loop_mailbox(loop)
+            is_renewed = self._is_hold or self._is_term or self._keep is not None
+            future, call, tag = mailbox.start(loop, observed(self._request, ()) if subscribers else self._request())
+            try:
+                # The signals of an auto-renewed block arrive under the tag of its acquire.
+                begin = self._keep, mailbox.queue if is_renewed else None, tag
+                if stop is None:
+                    await future
+                    handle = call.claim(begin)
+                else:
+                    handle = await stop._wait(call, future, begin)
+            except BaseException:
+                mailbox.withdraw(call, tag)
+                raise
+            ticket = self._result_type(handle, self._raise_on_release_error, True)
+            ticket._own_workers()
+            if is_renewed:
+                self._canceller = Canceller(asyncio.current_task(loop), ticket, mailbox, tag, True)
+            else:
+                ticket._watch_entry_task()
+            if stop is not None:
+                stop._add_block(ticket)
         except BaseException:
-            self._in_use.release()
+            if self._canceller is not None:
+                self._canceller.finish()
+            if handle is not None:
+                handle.abandon()
+            self._permit.append(None)
             raise
-        return self._ticket
+        self._ticket = ticket
+        return ticket
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         ticket, canceller = self._ticket, self._canceller
         if ticket is None:
             return
         self._ticket = self._canceller = None
-        self._in_use.release()
+        self._permit.append(None)
         is_cancelled = canceller is not None and canceller.finish() and isinstance(error, asyncio.CancelledError)
         outcome = ticket._handle.cancel(describe_keys(ticket._keys())) if is_cancelled else None
         try:
-            await ticket._exit(error, is_outermost=True)
+            await ticket._exit(error, True)
             if outcome is not None:
                 raise outcome from error
         finally:
@@ -157,7 +163,16 @@ class LockBase(Generic[H, A]):
         if self._is_hold and "django.db" in sys.modules:
             reject_open_transaction()
         acquire = run_sync if self._stop is None else self._stop._run_sync
-        return self._start_ticket(acquire(self._request, begin=(self._keep, None, 0)))
+        handle = acquire(self._request, begin=(self._keep, None, 0))
+        try:
+            ticket = self._result_type(handle, self._raise_on_release_error, True)
+            if self._stop is not None:
+                self._stop._add_block(ticket)
+            enter_block(ticket)
+        except BaseException:
+            handle.abandon()
+            raise
+        return ticket
 
     def __enter__(self) -> H:
         self._mark_in_use()
@@ -166,14 +181,14 @@ class LockBase(Generic[H, A]):
             self._ticket = self._acquire_sync()
             self._ticket._watch_abandoned_workers()
         except BaseException:
-            self._in_use.release()
+            self._permit.append(None)
             raise
         return self._ticket
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         if (ticket := self._ticket) is not None:
             self._ticket = None
-            self._in_use.release()
+            self._permit.append(None)
             ticket._exit_sync(error, True)
 
     @overload
@@ -302,7 +317,8 @@ class Lock(LockBase[Ticket, Options]):
     _result_type = Ticket
 
     def _request(self) -> Request:
-        return self._client.acquire(to_key(self._keys), self._options)
+        key = self._keys
+        return self._client.acquire(key if type(key) is str else to_key(key), self._options)
 
     def _validate(self) -> None:
         """Rejects invalid options before the first acquire."""

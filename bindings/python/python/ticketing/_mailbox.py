@@ -40,15 +40,27 @@ class Mailbox:
         self.pending[tag] = future
         return request.submit(self.queue, tag), tag
 
-    def batch(self, loop: asyncio.AbstractEventLoop) -> None:
-        """Lets the requests of this loop iteration share one wake-up of the client thread, unless there is only one caller.
+    def start(self, loop: asyncio.AbstractEventLoop, request: Request) -> tuple[asyncio.Future[None], Call, int]:
+        """Like `submit`, with a new future. The caller must claim or `withdraw` the call.
 
-        If the loop blocks or stops first, the core sends them within 2 ms.
+        The requests of one loop iteration share a wake-up of the client thread, unless there is only one caller. If the
+        loop blocks or stops first, the core sends them within 2 ms.
         """
-        if self.pending and not self._is_batching:
+        if not self._is_batching and self.pending:
             loop.call_soon(self._end_batch)
             self._is_batching = True
             self.queue.start_batch()
+        tag = next(self.tags)
+        future = self.pending[tag] = loop.create_future()
+        return future, request.submit(self.queue, tag), tag
+
+    def withdraw(self, call: Call, tag: int) -> None:
+        """For a cancelled task or a closed coroutine. It has no effect on a claimed call."""
+        call.cancel()
+        # The future would keep a loop alive that never runs again. A forked child, in which the queue is closed,
+        # must keep its parent's tasks alive.
+        if not self.queue.is_closed():
+            self.pending.pop(tag, None)
 
     def _end_batch(self) -> None:
         self._is_batching = False

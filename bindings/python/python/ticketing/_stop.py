@@ -10,7 +10,7 @@ import weakref
 from collections.abc import Callable, Generator
 from typing import Any
 
-from ._calls import Begin, Claim, run, submit_sync, wait
+from ._calls import Begin, submit_sync, wait
 from ._holding import TicketBase
 from ._interruptible import interruptibly
 from ._ticketing import Call, Request
@@ -50,10 +50,10 @@ class StopEvent(threading.Event):
         """Like `threading.Event.wait`, but signal handlers also run on Windows."""
         return interruptibly(super().wait, self.is_set, timeout)
 
-    async def _run(self, create: Callable[[], Request], *, claim: Claim) -> Any:
-        if not self.is_set():
-            with contextlib.suppress(concurrent.futures.CancelledError), contextlib.ExitStack() as stack:
-                return await run(create, claim=claim, on_submit=lambda call: stack.enter_context(self._cancelling(call)))
+    async def _wait(self, call: Call, future: asyncio.Future[None], begin: Begin) -> Any:
+        with contextlib.suppress(concurrent.futures.CancelledError), self._cancelling(call):
+            await future
+            return call.claim(begin)
         raise asyncio.CancelledError
 
     def _run_sync(self, create: Callable[[], Request], *, begin: Begin) -> Any:

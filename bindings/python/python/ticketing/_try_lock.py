@@ -111,7 +111,7 @@ class TryLock:
         lock._validate()
         self._lock = lock
         self._name = "try_hold" if lock._is_hold else "try_lock"
-        self._origin = call_site(2)
+        self._origin = call_site()
         self._attempt: Attempt | None = None
         #: Also held by a skipped block, whose exit would otherwise release the ticket of a concurrent one.
         self._in_use = threading.Lock()

@@ -83,13 +83,14 @@ class WorkerOwner:
 
     def _own_workers(self) -> None:
         """Records the jobs of the current task, and of the tasks that it creates, until the lock is released."""
-        track_anyio_workers()
+        if "anyio" in sys.modules:
+            track_anyio_workers()
         _owners.set(self._added_to(_owners.get()))
 
-    def _watch_entry_task(self, forget_task: Callable[[], object] | None = None) -> None:
-        """Called when an async block starts. If its task ends first, `forget_task` must drop any reference to the task."""
+    def _watch_entry_task(self) -> None:
+        """Called when an outermost async block starts without a `Canceller`, which watches the task itself."""
         if self._entry_task is None and (task := asyncio.current_task()):
-            callback = functools.partial(_on_entry_task_done, weakref.ref(self), forget_task)
+            callback = functools.partial(collect_orphaned_block, weakref.ref(self))
             task.add_done_callback(callback)
             self._entry_task = weakref.ref(task), callback
 
@@ -100,11 +101,11 @@ class WorkerOwner:
 
     def _added_to(self, references: _Owners) -> _Owners:
         # Ended blocks are removed here, because a block can exit in another context or out of order.
-        owners: list[weakref.ref[WorkerOwner]] = [weakref.ref(self)]
+        owners: _Owners = (weakref.ref(self),)
         for reference in references:
             if (owner := reference()) and owner is not self and owner._handle.is_owned():
-                owners.append(reference)
-        return tuple(owners)
+                owners += (reference,)
+        return owners
 
     def _watch_abandoned_workers(self) -> None:
         """Called when a sync block starts."""
@@ -265,13 +266,8 @@ def _on_task_done(task: asyncio.Task[Any]) -> None:
         _collect_later(references, COLLECTION_DELAYS_SECS)
 
 
-def _on_entry_task_done(
-    owner: weakref.ref[WorkerOwner], forget_task: Callable[[], object] | None, task: asyncio.Task[Any]
-) -> None:
+def collect_orphaned_block(owner: weakref.ref[Any], task: asyncio.Task[Any]) -> None:
     """Handles an async block that outlives its task, as in the generator of a stream whose client has left."""
-    # The task's exception refers to its frames, and so to the generator.
-    if forget_task is not None:
-        forget_task()
     # A task that ends normally has more likely passed the block on, so the collections start later.
     delays = COLLECTION_DELAYS_SECS if task.cancelled() else COLLECTION_DELAYS_SECS[-2:]
     _collect_later((owner,), delays, then=(COLLECTION_INTERVAL_SECS,))
