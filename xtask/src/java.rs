@@ -48,7 +48,8 @@ pub(crate) fn check() -> Result<()> {
 
 /// Runs the tests against the jar, with the native library in it.
 pub(crate) fn test() -> Result<()> {
-    cargo::run(maven()?.args(TEST_GOALS))
+    // Most tests wait for a lease or a timeout, so two JVMs share the classes.
+    cargo::run(maven()?.arg("-DforkCount=2").args(TEST_GOALS))
 }
 
 /// Tests the Spring Boot starter with Spring Boot 4, and then the same classes with 3.5.
