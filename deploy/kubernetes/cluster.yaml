@@ -164,7 +164,7 @@ spec:
           readinessProbe:
             httpGet: { path: /readyz, port: admin }
             # A new pod has a new IP, and DNS commonly caches the old one for 30 seconds. If an update or a
-            # drain stopped the next pod within that time, the cluster would lose its quorum.
+            # drain stopped the next pod within that time, the cluster could lose its quorum.
             # minReadySeconds would delay only updates, because a disruption budget ignores it.
             initialDelaySeconds: 35
             periodSeconds: 2

@@ -258,7 +258,7 @@ groups:
         expr: |
           ticketing_degraded{reason="quorum_lost"} == 1
           and on (job) ticketing_leading == 1
-        # A restarted pod is isolated until DNS has its new address.
+        # A restarted pod can be isolated until DNS has its new address.
         for: 1m
         labels:
           severity: warning

@@ -5,7 +5,7 @@
 # pass libgcc's context to libunwind, and crash. RUSTFLAGS would also add the dependency to the programs.
 set -eu
 case "$*" in
-# A JVM never unwinds native frames, and jlink images run without libgcc_s.
+# A JVM never unwinds native frames, and some jlink images run without libgcc_s.
 *"--crate-name ticketing_jni "*) exec "$@" ;;
 *"--crate-type cdylib"*) exec "$@" -C "link-arg=$("${CROSS_COMPILE:-}gcc" -print-file-name=libgcc_s.so.1)" ;;
 *) exec "$@" ;;
