@@ -116,6 +116,8 @@ impl Consumer {
         }
         let script = format!("readelf --section-headers --wide {pattern}");
         let sections = String::from_utf8(cargo::output(self.command("sh").args(["-c", &script]))?)?;
+        // It has only the name of a script, and `strip` cannot remove it, because the program loads it.
+        let sections = sections.replace(".debug_gdb_scripts", "");
         ensure!(!sections.contains(" .symtab ") && !sections.contains(" .debug_"), "not stripped: {pattern}");
         Ok(())
     }
