@@ -21,7 +21,7 @@ class StopEvent(threading.Event):
 
     Once it is set, a waiting or later block raises `concurrent.futures.CancelledError`
     (`asyncio.CancelledError` in a coroutine). A running block gets a stop request, and holds
-    its lock until it ends.
+    its lock until it ends. An async `hold` that this cancels raises `TicketNotHeld`, with the reason `closed`.
 
     >>> def export(broker: "TicketBroker", shutdown: "StopEvent") -> None:
     ...     with broker.lock("export", keep=3600, stop=shutdown) as ticket:
