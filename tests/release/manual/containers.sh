@@ -70,7 +70,7 @@ in_node b release payroll --token "$token"
 [ "$(in_node c acquire payroll --token-only)" -gt "$token" ]
 
 step "secrets do not enter the context of a later build"
-printf 'FROM scratch\nCOPY . /\n' | docker build --quiet --file - --output /context ../../..
+printf 'FROM scratch\nCOPY . /\n' | docker build --quiet --file - --output /context "$pages"
 [ "$(find /context -type f)" = /context/deploy/docker/root.tar ]
 
 step passed
