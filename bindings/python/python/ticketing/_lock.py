@@ -13,6 +13,7 @@ from ._calls import run_sync
 from ._canceller import Canceller
 from ._compat import call_site, guess_ticket_index, is_discarded
 from ._django_transaction import reject_open_transaction
+from ._errors import TicketError
 from ._holding import TicketBase
 from ._inherited import enter_block
 from ._keys import describe_keys, to_key
@@ -150,14 +151,29 @@ class LockBase(Generic[H, A]):
         self._ticket = self._canceller = None
         self._permit.append(None)
         is_cancelled = canceller is not None and canceller.finish() and isinstance(error, asyncio.CancelledError)
-        outcome = ticket._handle.cancel(describe_keys(ticket._keys())) if is_cancelled else None
-        try:
-            await ticket._exit(error, True)
-            if outcome is not None:
-                raise outcome from error
-        finally:
-            # Its traceback refers to this frame.
-            del outcome
+        if error is not None:
+            outcome = ticket._handle.cancel(describe_keys(ticket._keys())) if is_cancelled else None
+            try:
+                await ticket._exit(error, True)
+                if outcome is not None:
+                    raise outcome from error
+            finally:
+                # Its traceback refers to this frame.
+                del outcome
+        elif end := ticket._end_block(None, True):
+            # Like `_exit`, whose two further coroutines would slow down every block.
+            loop = asyncio.get_running_loop()
+            try:
+                mailbox = loop_mailbox(loop)
+                future, call, tag = mailbox.start(loop, end())
+                try:
+                    await future
+                except BaseException:
+                    mailbox.withdraw(call, tag)
+                    raise
+                call.claim(None)
+            except TicketError as failure:
+                ticket._report_release_failure(failure, None)
 
     def _acquire_sync(self) -> H:
         if self._is_hold and "django.db" in sys.modules:
