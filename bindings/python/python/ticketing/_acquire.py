@@ -40,9 +40,7 @@ class AcquireBase(Coroutine[Any, Any, H], Generic[H]):
         self._generator: Generator[Any, Any, H] | None = None
 
     def __await__(self) -> Generator[Any, Any, H]:
-        if self._has_started or self._cancelled:
-            self._reject_start(asyncio.CancelledError)
-        self._has_started = True
+        self._mark_started(asyncio.CancelledError)
         try:
             handle = yield from run(self._create, *self._args, on_submit=self._set_call).__await__()
         except concurrent.futures.CancelledError:
@@ -81,9 +79,7 @@ class AcquireBase(Coroutine[Any, Any, H], Generic[H]):
 
         Raises `concurrent.futures.CancelledError` if the acquire is cancelled.
         """
-        if self._has_started or self._cancelled:
-            self._reject_start(concurrent.futures.CancelledError)
-        self._has_started = True
+        self._mark_started(concurrent.futures.CancelledError)
         call, future = submit_sync(self._create, *self._args)
         self._set_call(call)
         return self._result_type(wait(call, future), self._raise_on_release_error)
@@ -124,12 +120,13 @@ class AcquireBase(Coroutine[Any, Any, H], Generic[H]):
                 message = f"{message}; its result does: use `await broker.{method}(…)`, or `broker.{method}_sync(…)`"
             raise AttributeError(message)
 
-    def _reject_start(self, cancelled: type[BaseException]) -> None:
+    def _mark_started(self, cancelled: type[BaseException]) -> None:
         if self._has_started:
             raise RuntimeError("this acquire has already started; call acquire() again for a new one")
         self._has_started = True
-        # Do not send the request: the grant could arrive before the cancellation.
-        raise cancelled
+        if self._cancelled:
+            # Do not send the request: the grant could arrive before the cancellation.
+            raise cancelled
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} key={self._args[0]!r}{'' if self._has_started else ' not started'}>"

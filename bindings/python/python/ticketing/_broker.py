@@ -17,14 +17,14 @@ from ._elector import Elector
 from ._errors import TicketClosed
 from ._grant import Grant, grant_json
 from ._keys import StringLike, is_key_list, to_key, to_keys
-from ._lock import Hold, Holds, Lock, Locks
+from ._lock import Lock, Locks
 from ._process import clients, current_process
 from ._settings import to_bytes, to_path, to_tls
 from ._stop import StopEvent
 from ._telemetry import FLUSH_SECS, unsubscribe
 from ._ticket import Ticket, Tickets
 from ._ticketing import Client, to_secs
-from ._try_lock import SkippableHold, SkippableLock, TryLock
+from ._try_lock import SkippableLock, TryLock
 from ._types import ConnectionStatus, KeyStatus, Leader, Options, Seconds, TlsOptions
 from ._workers import try_track_anyio_workers
 
@@ -153,8 +153,8 @@ class TicketBroker:
         if not (shared is False and wait is lease is limit is min_remaining is hold_at_least is deadline is None):
             options |= _hold_options(locals())
         if type(key) is not str and is_key_list(key):
-            return Holds(self._client, list(cast("Iterable[str]", key)), options, keep, True, stop)
-        return Hold(self._client, key, options, keep, True, stop)
+            return Locks(self._client, list(cast("Iterable[str]", key)), options, keep, True, stop)
+        return Lock(self._client, key, options, keep, True, stop)
 
     def try_hold(
         self,
@@ -174,7 +174,7 @@ class TicketBroker:
         With `hold_at_least`, a job that several hosts schedule runs once. An outage is raised, and is not a skip.
         """
         options = _try_hold_options(locals()) | {"hold": True}
-        return TryLock(SkippableHold(self._client, key, options, keep, True, stop))
+        return TryLock(SkippableLock(self._client, key, options, keep, True, stop))
 
     def acquire(
         self,
@@ -445,7 +445,7 @@ class TicketBroker:
         `TicketInvalidInput`, `TicketClosed` and the configuration errors. When `wait` elapses,
         it raises the error of the last attempt, usually `TicketTimeout`.
         """
-        options = value, _campaign_options(locals())
+        options = _campaign_options(locals()) | {"value": value}
         return Campaign(self._client, name, options, None, raise_on_release_error, StopEvent())
 
     def elector(

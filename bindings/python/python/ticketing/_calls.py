@@ -53,7 +53,7 @@ def submit_sync(create: Callable[..., Request], *args: Any) -> tuple[Call, concu
         return request.submit(), None
     mailbox = hub_mailbox(hub)
     future: concurrent.futures.Future[None] = concurrent.futures.Future()
-    call, _ = mailbox.submit(request, future)
+    call = mailbox.submit(request, future)
     mailbox.serve_greenlets()
     return call, future
 
@@ -80,11 +80,11 @@ def run_sync(create: Callable[..., Request], *args: Any, begin: Begin = None) ->
     return (observed(create, args) if subscribers else create(*args)).run(is_main_thread, begin)
 
 
-def on_completion(create: Callable[[], Request], callback: Callable[[], object]) -> None:
+def on_completion(callback: Callable[[], object], create: Callable[..., Request], *args: Any) -> None:
     """Starts a request, and calls `callback` from a background thread or greenlet. It must not block."""
     if running_hub() is None:
         future = concurrent.futures.Future[None]()
         future.add_done_callback(lambda _: callback())
-        current_process().callback_mailbox().submit(create(), future)
-    elif (submitted := submit_sync(create)[1]) is not None:
+        current_process().callback_mailbox().submit(create(*args), future)
+    elif (submitted := submit_sync(create, *args)[1]) is not None:
         submitted.add_done_callback(lambda _: callback())

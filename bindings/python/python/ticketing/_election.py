@@ -11,7 +11,7 @@ from ._loss import Kept
 from ._misuse import warn_in_loop
 from ._ticket import Ticket
 from ._ticketing import Client, Request, WatchState, to_secs
-from ._types import KeyStatus, Leader, Options, Seconds
+from ._types import KeyStatus, Leader, Seconds
 
 
 class Leadership(Ticket):
@@ -43,7 +43,7 @@ class Leadership(Ticket):
         return self.kept
 
 
-class Campaign(LockBase[Leadership, tuple[object, Options]]):
+class Campaign(LockBase[Leadership]):
     """Holds the leadership of an election around a block or a function. Returned by `TicketBroker.campaign`.
 
     Behaves like a `Lock` with `keep`, with a `Leadership` as its ticket. A loss cancels the
@@ -61,7 +61,7 @@ class Campaign(LockBase[Leadership, tuple[object, Options]]):
 
     __slots__ = ()
     _result_type = Leadership
-    _is_term, _usage = True, "campaign({!r}, value)"
+    _is_term = True
 
     def cancel(self) -> None:
         """Withdraws the candidate permanently, from any thread, with the effects of setting a `StopEvent`.
@@ -72,8 +72,7 @@ class Campaign(LockBase[Leadership, tuple[object, Options]]):
             self._stop.set()
 
     def _request(self) -> Request:
-        value, options = self._options
-        return self._client.campaign(to_key(self._keys, "name"), to_key(value, "value"), options)
+        return self._client.campaign(to_key(self._keys, "name"), to_key(self._options["value"], "value"), self._options)
 
 
 class Watch:

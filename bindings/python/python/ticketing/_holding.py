@@ -168,7 +168,7 @@ class TicketBase(WorkerOwner, StopSource):
         if self._handle.is_owned():
             registered = LossCallback(callback, self._handle)
             self._on_lost += (registered,)
-            on_completion(self._wait_request, functools.partial(_notify_lost, weakref.ref(registered)))
+            on_completion(functools.partial(_notify_lost, weakref.ref(registered)), self._handle.lost, self._is_loss_only)
 
     @property
     def kept(self) -> Kept:
@@ -257,8 +257,8 @@ class TicketBase(WorkerOwner, StopSource):
         needs_outcome = error is None and self._handle.needs_outcome()
         if is_outermost:
             self._has_outer_exited = True
-            if self._entry_task is not None:
-                self._unwatch_entry_task()
+            if self._entry_task is not None and (task := self._entry_task[0]()):
+                task.remove_done_callback(self._entry_task[1])
             if (error is not None or self._workers) and self._stop_workers(error):
                 return self._handle.outcome if needs_outcome else None
         if not (needs_outcome or self._handle.is_owned()):
@@ -368,8 +368,7 @@ def _check_callback(callback: object) -> None:
 
 def _notify_lost(reference: weakref.ref[LossCallback]) -> None:
     """Runs after a loss or the release. The close at interpreter exit does not count as a loss."""
-    callback = None if current_process().is_exiting else reference()
-    if callback is None:
+    if current_process().is_exiting or (callback := reference()) is None:
         return
     # `keep` can have replaced the signal since it fired.
     if callback._handle.is_owned() or callback._handle.loss_reason(is_loss_only=False, includes_exit=False):

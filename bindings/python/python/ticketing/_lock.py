@@ -9,7 +9,7 @@ import sys
 from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, ClassVar, Concatenate, Generic, ParamSpec, TypeVar, overload
 
-from ._calls import run_sync
+from ._calls import run, run_sync
 from ._canceller import Canceller
 from ._compat import call_site, guess_ticket_index, is_discarded
 from ._django_transaction import reject_open_transaction
@@ -31,15 +31,14 @@ if TYPE_CHECKING:
 if sys.version_info >= (3, 14):
     import annotationlib
 
-A = TypeVar("A")
 H = TypeVar("H", bound=TicketBase)
 P = ParamSpec("P")
 R = TypeVar("R")
 S = TypeVar("S")
 
 
-class LockBase(Generic[H, A]):
-    """Base class of `Lock`, `Locks` and `Campaign`. `H` is the ticket, and `A` the options of the request."""
+class LockBase(Generic[H]):
+    """Base class of `Lock`, `Locks` and `Campaign`. `H` is the ticket."""
 
     __slots__ = (
         "_canceller", "_client", "_keep", "_keys", "_options", "_origin", "_permit", "_raise_on_release_error",
@@ -47,8 +46,6 @@ class LockBase(Generic[H, A]):
     )  # fmt: skip
 
     _result_type: type[H]
-    _usage: ClassVar[str] = LOCK_USAGE
-    _is_hold: ClassVar[bool] = False
     _is_term: ClassVar[bool] = False
 
     def __init__(
@@ -70,7 +67,7 @@ class LockBase(Generic[H, A]):
         self._client = client
         #: Lazy strings are evaluated for each acquire, because a decorator is applied at import time.
         self._keys = keys
-        self._options: A = options
+        self._options: Options = options
         self._raise_on_release_error = raise_on_release_error
         self._ticket: H | None = None
         self._canceller: Canceller | None = None
@@ -91,10 +88,13 @@ class LockBase(Generic[H, A]):
             # `__init__` rejected an argument.
             return
         if origin is not None and is_discarded(origin):
-            warn_discarded(self._keys, "was never acquired", self._usage)
+            warn_discarded(self._keys, "was never acquired", self._usage())
 
     def _request(self) -> Request:
         raise NotImplementedError
+
+    def _usage(self) -> str:
+        return "campaign({!r}, value)" if self._is_term else "hold({!r})" if "hold" in self._options else LOCK_USAGE
 
     def _mark_in_use(self) -> None:
         """The acquire counts as use, because two concurrent blocks would release each other's ticket."""
@@ -102,7 +102,7 @@ class LockBase(Generic[H, A]):
         try:
             self._permit.pop()
         except IndexError:
-            remedy = f"call {self._usage.format(self._keys)} again for a new one"
+            remedy = f"call {self._usage().format(self._keys)} again for a new one"
             raise RuntimeError(f"{self!r} is already in use; {remedy}") from None
 
     async def __aenter__(self) -> H:
@@ -113,7 +113,7 @@ class LockBase(Generic[H, A]):
                 raise asyncio.CancelledError
             loop = asyncio.get_running_loop()
             mailbox = loop_mailbox(loop)
-            is_renewed = self._is_hold or self._is_term or self._keep is not None
+            is_renewed = "hold" in self._options or self._is_term or self._keep is not None
             future, call, tag = mailbox.start(loop, observed(self._request, ()) if subscribers else self._request())
             try:
                 # The signals of an auto-renewed block arrive under the tag of its acquire.
@@ -128,15 +128,13 @@ class LockBase(Generic[H, A]):
                 raise
             ticket = self._result_type(handle, self._raise_on_release_error, True)
             ticket._own_workers()
+            if stop is not None:
+                stop._add_block(ticket)
             if is_renewed:
                 self._canceller = Canceller(asyncio.current_task(loop), ticket, mailbox, tag, True)
             else:
                 ticket._watch_entry_task()
-            if stop is not None:
-                stop._add_block(ticket)
         except BaseException:
-            if self._canceller is not None:
-                self._canceller.finish()
             if handle is not None:
                 handle.abandon()
             self._permit.append(None)
@@ -161,22 +159,14 @@ class LockBase(Generic[H, A]):
                 # Its traceback refers to this frame.
                 del outcome
         elif end := ticket._end_block(None, True):
-            # Like `_exit`, whose two further coroutines would slow down every block.
-            loop = asyncio.get_running_loop()
+            # Like `_exit`, whose coroutine would slow down every block.
             try:
-                mailbox = loop_mailbox(loop)
-                future, call, tag = mailbox.start(loop, end())
-                try:
-                    await future
-                except BaseException:
-                    mailbox.withdraw(call, tag)
-                    raise
-                call.claim(None)
+                await run(end)
             except TicketError as failure:
                 ticket._report_release_failure(failure, None)
 
     def _acquire_sync(self) -> H:
-        if self._is_hold and "django.db" in sys.modules:
+        if "hold" in self._options and "django.db" in sys.modules:
             reject_open_transaction()
         acquire = run_sync if self._stop is None else self._stop._run_sync
         handle = acquire(self._request, begin=(self._keep, None, 0))
@@ -266,7 +256,7 @@ class LockBase(Generic[H, A]):
         return f"<{type(self).__name__} key={self._keys!r}>"
 
 
-class Lock(LockBase[Ticket, Options]):
+class Lock(LockBase[Ticket]):
     """Holds a lock around a block or a function. Returned by `TicketBroker.hold` and `TicketBroker.lock`.
 
     A `hold` behaves as if `keep` were always set, and raises after a detected loss.
@@ -343,7 +333,7 @@ class Lock(LockBase[Ticket, Options]):
         check_acquire(self._keys if type(self._keys) is str else "lazy", self._options)
 
 
-class Locks(LockBase[Tickets, Options]):
+class Locks(LockBase[Tickets]):
     """Holds multiple locks around a block or a function. Returned by `hold` and `lock` for multiple keys.
 
     Behaves like `Lock`, with `Tickets` instead of a `Ticket`. The locks are acquired all
@@ -360,20 +350,6 @@ class Locks(LockBase[Tickets, Options]):
 
     def _request(self) -> Request:
         return self._client.acquire_all([to_key(key, "each key") for key in self._keys], self._options)
-
-
-class Hold(Lock):
-    """The `Lock` of `TicketBroker.hold`."""
-
-    __slots__ = ()
-    _is_hold, _usage = True, "hold({!r})"
-
-
-class Holds(Locks):
-    """The `Locks` of `TicketBroker.hold`."""
-
-    __slots__ = ()
-    _is_hold, _usage = True, "hold({!r})"
 
 
 def _signature_of(function: Callable[..., Any]) -> inspect.Signature | None:

@@ -15,7 +15,7 @@ from ._greenlets import start_thread_soon
 from ._log import logger
 from ._loop import running_loop
 from ._process import current_process
-from ._ticketing import Handle, Request, to_secs
+from ._ticketing import Handle, to_secs
 from ._types import Seconds
 
 #: How long a release waits for the `on_lost` callbacks that run on other threads.
@@ -31,9 +31,6 @@ class LossSource:
     _is_loss_only = False
     #: Whether a loss counts that only the release has revealed.
     _includes_exit = True
-
-    def _wait_request(self) -> Request:
-        return self._handle.lost(self._is_loss_only)
 
     def is_lost(self) -> bool:
         """Returns whether the lock is lost, in which case the protected work must stop.
@@ -62,14 +59,14 @@ class LossSource:
     async def lost(self) -> bool:
         """Waits until the lock is lost (`True`) or released normally (`False`)."""
         with contextlib.suppress(TicketClosed, TicketNotHeld):
-            await run(self._wait_request)
+            await run(self._handle.lost, self._is_loss_only)
         return self.is_lost()
 
     def lost_sync(self, timeout: Seconds | None = None) -> bool:
         """Blocking variant of `lost`. Also returns `False` if `timeout` elapses first."""
         timeout_secs = None if timeout is None else to_secs("timeout", timeout)
         with contextlib.suppress(TicketClosed, TicketNotHeld, concurrent.futures.CancelledError):
-            wait(*submit_sync(self._wait_request), timeout_secs)
+            wait(*submit_sync(self._handle.lost, self._is_loss_only), timeout_secs)
         return self.is_lost()
 
 

@@ -33,15 +33,14 @@ class Mailbox:
         self._is_batching = False
         self.tags = itertools.count()
 
-    def submit(self, request: Request, future: Recipient) -> tuple[Call, int]:
-        """Returns the call, and its tag in `pending`."""
+    def submit(self, request: Request, future: Recipient) -> Call:
         # Register first, because another thread may deliver the completion before `submit` returns.
         tag = next(self.tags)
         self.pending[tag] = future
-        return request.submit(self.queue, tag), tag
+        return request.submit(self.queue, tag)
 
     def start(self, loop: asyncio.AbstractEventLoop, request: Request) -> tuple[asyncio.Future[None], Call, int]:
-        """Like `submit`, with a new future. The caller must claim or `withdraw` the call.
+        """Like `submit`, with a new future and its tag. The caller must claim or `withdraw` the call.
 
         The requests of one loop iteration share a wake-up of the client thread, unless there is only one caller. If the
         loop blocks or stops first, the core sends them within 2 ms.

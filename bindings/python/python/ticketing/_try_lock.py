@@ -13,7 +13,7 @@ from typing import Any, Concatenate, Final, ParamSpec, TypeVar, overload
 
 from ._compat import call_site, is_discarded
 from ._errors import TicketNotHeld, TicketTimeout, TicketWarning
-from ._lock import Hold, Lock
+from ._lock import Lock
 from ._misuse import warn_discarded
 from ._ticket import Ticket
 
@@ -84,12 +84,6 @@ class SkippableLock(Lock):
             raise _Contended from None
 
 
-class SkippableHold(SkippableLock, Hold):
-    """The lock inside the `TryLock` of `TicketBroker.try_hold`."""
-
-    __slots__ = ()
-
-
 class TryLock:
     """Like `Lock`, but reports contention as a result. Returned by `TicketBroker.try_hold` and `try_lock`.
 
@@ -110,7 +104,7 @@ class TryLock:
         self._origin = None
         lock._validate()
         self._lock = lock
-        self._name = "try_hold" if lock._is_hold else "try_lock"
+        self._name = "try_hold" if "hold" in lock._options else "try_lock"
         self._origin = call_site()
         self._attempt: Attempt | None = None
         #: Also held by a skipped block, whose exit would otherwise release the ticket of a concurrent one.

@@ -94,11 +94,6 @@ class WorkerOwner:
             task.add_done_callback(callback)
             self._entry_task = weakref.ref(task), callback
 
-    def _unwatch_entry_task(self) -> None:
-        if self._entry_task is not None and (task := self._entry_task[0]()):
-            task.remove_done_callback(self._entry_task[1])
-        self._entry_task = None
-
     def _added_to(self, references: _Owners) -> _Owners:
         # Ended blocks are removed here, because a block can exit in another context or out of order.
         owners: _Owners = (weakref.ref(self),)
