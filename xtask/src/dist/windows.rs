@@ -80,11 +80,20 @@ pub(super) fn strip(built: &Path, native: &Native, dist: &Path) -> Result<()> {
         let missing = unavailable(&listing).join(", ");
         ensure!(missing.is_empty(), "{name} needs DLLs that are not part of Windows: {missing}");
     }
-    let archives = [built, &native.directory].map(|parent| parent.join("libticketing_c.a"));
-    let unused = ["--strip-debug", "--remove-section=.llvmbc", "--remove-section=.llvmcmd"];
-    cargo::run(tool("objcopy").args(unused).args(archives))?;
+    let archive = native.directory.join("libticketing_c.a");
+    files::copy(&built.join("libticketing_c.a"), &archive)?;
+    strip_archive(&archive)?;
     write_import_library(built, native)?;
     zip(&debug, dist)
+}
+
+fn strip_archive(archive: &Path) -> Result<()> {
+    // rustup's standard library has split debug information, whose empty members objcopy rejects.
+    let members = String::from_utf8(cargo::output(tool("ar").arg("t").arg(archive))?)?;
+    let debug = members.lines().filter(|name| Path::new(name).extension().is_some_and(|it| it == "dwo"));
+    cargo::run(tool("ar").arg("d").arg(archive).args(debug))?;
+    let unused = ["--strip-debug", "--remove-section=.llvmbc", "--remove-section=.llvmcmd"];
+    cargo::run(tool("objcopy").args(unused).arg(archive))
 }
 
 /// The DLLs in the output of `objdump -p` that a user may lack, such as a compiler's runtime.
