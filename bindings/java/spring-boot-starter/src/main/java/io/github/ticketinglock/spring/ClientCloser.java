@@ -5,11 +5,13 @@ import io.github.ticketinglock.internal.TrackedBlock;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.stream.Stream;
 import org.springframework.beans.factory.DisposableBean;
 import org.springframework.beans.factory.support.MergedBeanDefinitionPostProcessor;
 import org.springframework.beans.factory.support.RootBeanDefinition;
 import org.springframework.context.SmartLifecycle;
 import org.springframework.core.PriorityOrdered;
+import org.springframework.core.env.Environment;
 import org.springframework.scheduling.concurrent.ExecutorConfigurationSupport;
 
 /**
@@ -19,17 +21,26 @@ import org.springframework.scheduling.concurrent.ExecutorConfigurationSupport;
  * in reverse order of creation, and this post-processor is created before every ordinary bean.
  *
  * <p>The database is closed by then, so running blocks get their stop request earlier, after the executors stop.
+ * If an executor drains only when it is destroyed, that request is omitted, because it would fail the executor's jobs.
  */
 final class ClientCloser implements MergedBeanDefinitionPostProcessor, PriorityOrdered, SmartLifecycle, DisposableBean {
     private final Set<String> names = ConcurrentHashMap.newKeySet();
     private final Set<TicketBroker> clients = ConcurrentHashMap.newKeySet();
+    private final Set<ExecutorConfigurationSupport> executors = ConcurrentHashMap.newKeySet();
+    private final Environment environment;
     private volatile boolean isRunning;
+
+    ClientCloser(Environment environment) {
+        this.environment = environment;
+    }
 
     @Override
     public void postProcessMergedBeanDefinition(RootBeanDefinition definition, Class<?> type, String name) {
         // An empty name means that the application closes the client itself.
         if (type == TicketBroker.class && definition.isSingleton() && !"".equals(definition.getDestroyMethodName())) {
             definition.setDestroyMethodName("");
+            names.add(name);
+        } else if (ExecutorConfigurationSupport.class.isAssignableFrom(type) && definition.isSingleton()) {
             names.add(name);
         }
     }
@@ -39,6 +50,8 @@ final class ClientCloser implements MergedBeanDefinitionPostProcessor, PriorityO
         if (bean instanceof TicketBroker client && names.contains(name)) {
             clients.add(client);
             TrackedBlock.track(client);
+        } else if (bean instanceof ExecutorConfigurationSupport executor && names.contains(name)) {
+            executors.add(executor);
         }
         return bean;
     }
@@ -67,8 +80,20 @@ final class ClientCloser implements MergedBeanDefinitionPostProcessor, PriorityO
     @Override
     public void stop(Runnable onStopped) {
         isRunning = false;
+        if (anExecutorDrainsLater()) {
+            onStopped.run();
+            return;
+        }
         CompletableFuture.allOf(clients.stream().map(TrackedBlock::stopAll).toArray(CompletableFuture<?>[]::new))
                 .thenRun(onStopped);
+    }
+
+    /** Such a pool is still running after its phase. With virtual threads there is no pool, only the property. */
+    private boolean anExecutorDrainsLater() {
+        return executors.stream().anyMatch(ExecutorConfigurationSupport::isRunning)
+                || Stream.of("execution", "scheduling")
+                        .map(kind -> "spring.task." + kind + ".shutdown.await-termination")
+                        .anyMatch(name -> environment.getProperty(name, Boolean.class, false));
     }
 
     @Override

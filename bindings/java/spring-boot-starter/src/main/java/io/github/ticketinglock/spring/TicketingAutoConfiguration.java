@@ -39,8 +39,8 @@ public final class TicketingAutoConfiguration {
     TicketingAutoConfiguration() {}
 
     @Bean
-    static ClientCloser ticketingClientCloser() {
-        return new ClientCloser();
+    static ClientCloser ticketingClientCloser(Environment environment) {
+        return new ClientCloser(environment);
     }
 
     @Bean

@@ -24,6 +24,7 @@ import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.Executor;
 import java.util.concurrent.FutureTask;
 import java.util.function.Function;
 import net.javacrumbs.shedlock.core.LockConfiguration;
@@ -42,11 +43,14 @@ import org.springframework.boot.autoconfigure.ssl.SslAutoConfiguration;
 import org.springframework.boot.test.context.FilteredClassLoader;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.core.env.SystemEnvironmentPropertySource;
+import org.springframework.core.task.SimpleAsyncTaskExecutor;
 import org.springframework.expression.Expression;
 import org.springframework.expression.spel.standard.SpelExpressionParser;
 import org.springframework.integration.support.locks.DefaultLockRegistry;
 import org.springframework.integration.support.locks.LockRegistry;
+import org.springframework.scheduling.concurrent.ExecutorConfigurationSupport;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskExecutor;
+import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
 
 @ExtendWith(TicketingExtension.class)
 @Timeout(120)
@@ -194,6 +198,8 @@ class AutoConfigurationTest {
         DisposableBean database = () -> events.add("destroyed");
         runner(server)
                 .withBean(Job.class)
+                .withBean(ThreadPoolTaskExecutor.class)
+                .withBean(ThreadPoolTaskScheduler.class)
                 .withBean(DisposableBean.class, () -> database)
                 .run(context -> {
                     TicketBroker broker = context.getBean(TicketBroker.class);
@@ -242,6 +248,42 @@ class AutoConfigurationTest {
                     closedAt[0] = System.nanoTime();
                 });
         assertThat(Duration.ofNanos(stoppedAt.get() - closedAt[0])).isGreaterThanOrEqualTo(Duration.ofSeconds(2));
+    }
+
+    @ParameterizedTest
+    @CsvSource({"pool", "scheduler", "execution", "scheduling"})
+    void aJobOfAnExecutorThatAwaitsTerminationGetsNoStopRequest(String kind, TestServer server) throws Exception {
+        ApplicationContextRunner runner = runner(server);
+        Executor executor = switch (kind) {
+            case "pool" -> new ThreadPoolTaskExecutor();
+            case "scheduler" -> new ThreadPoolTaskScheduler();
+            default -> new SimpleAsyncTaskExecutor();
+        };
+        if (executor instanceof ExecutorConfigurationSupport pool) {
+            pool.setWaitForTasksToCompleteOnShutdown(true);
+            pool.setAwaitTerminationSeconds(250);
+        } else {
+            // Spring Boot does this for virtual threads, which Java 17 lacks.
+            ((SimpleAsyncTaskExecutor) executor).setTaskTerminationTimeout(250_000);
+            runner = runner.withPropertyValues("spring.task." + kind + ".shutdown.await-termination=true");
+        }
+        CompletableFuture<LockHandle> started = new CompletableFuture<>();
+        CompletableFuture<Boolean> wasStopped = new CompletableFuture<>();
+        Function<LockHandle, Object> work = locks -> {
+            started.complete(locks);
+            await().forever().until(() -> locks.shouldStop() || wasStopped.isDone());
+            return wasStopped.complete(true);
+        };
+        DisposableBean observer = () -> wasStopped.complete(started.get().shouldStop());
+        runner.withBean(Job.class)
+                .withBean("executor", Executor.class, () -> executor)
+                .withBean(DisposableBean.class, () -> observer, bean -> bean.setDependsOn("executor"))
+                .run(context -> {
+                    Job job = context.getBean(Job.class);
+                    executor.execute(() -> job.run(work));
+                    started.get();
+                });
+        assertThat(wasStopped.get()).isFalse();
     }
 
     record ClientUser(TicketBroker broker) {}
