@@ -52,7 +52,7 @@ pub enum Script {
     ServerOutage,
     /// The leader is partitioned from its peers, while a waiter's connection to the next one is dead.
     SilentSuccessor,
-    /// A client can reach only a deposed leader, for longer than a proposal may take.
+    /// A client can reach only a deposed leader, for longer than a proposal may take. One grant is lost, and one commits.
     IsolatedLeader,
     /// A standalone server starts slowly, grants a lock and restarts.
     SlowStart,

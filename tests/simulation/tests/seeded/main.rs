@@ -34,7 +34,7 @@ const fn script(bug: Bug) -> Option<Script> {
             | Fault::RevokesClaimsInUse
             | Fault::RenewsBySlot,
         ) => Script::FailingProxies,
-        Engine(Fault::UnknownIsApplied) => Script::IsolatedLeader,
+        Engine(Fault::UnknownIsApplied | Fault::UnknownIsRefused) => Script::IsolatedLeader,
         Engine(Fault::AdmitsWhileClosing) => Script::ClosingConnection,
         Engine(Fault::NewLeaderRestartsWaits) => Script::Maintenance,
         Engine(Fault::RestoresOldDeadline) => Script::LongWait,

@@ -31,7 +31,20 @@ impl World {
         self.acquire(1, WRITER)?;
         self.pass(2 * SECOND)?;
         self.acquire(0, ScriptedAcquire { granted_by: Some(kernel::now() + 3 * SECOND), ..WRITER })?;
-        self.pass(13 * SECOND)
+        self.pass(13 * SECOND)?;
+        self.unacknowledged_grant()
+    }
+
+    /// The followers commit a grant without the leader's knowledge, and it expires before its client can reattach.
+    fn unacknowledged_grant(&mut self) -> Step {
+        // The earlier locks on this key must have ended.
+        self.pass(2 * WRITER.hold)?;
+        let Some(leader) = self.leader().map(Endpoint::Node) else { return Ok(()) };
+        let followers: Vec<_> = self.nodes().into_iter().filter(|&node| node != leader).collect();
+        self.cut(followers.iter().map(|&node| (node, leader)).collect(), 13 * SECOND);
+        self.cut(between(&[Endpoint::Client(1)], &followers), 13 * SECOND);
+        self.acquire(1, ScriptedAcquire { lease_secs: 1, hold: 0, ..WRITER })?;
+        self.pass(18 * SECOND)
     }
 
     fn isolate_with_client(&mut self, leader: u8, lasts: Time) {
