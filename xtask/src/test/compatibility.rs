@@ -22,7 +22,7 @@ const OVERLAY: [&str; 11] = [
     "bindings/go/internal/testproxy",
     "bindings/java/*/src/test/*",
     "cli/tests",
-    "tests/conformance/scenarios",
+    "tests/sdk/conformance/scenarios",
     "tests/support/Cargo.toml",
     "tests/support/src",
     "*.md",

@@ -46,13 +46,13 @@ pub(super) struct Release {
 
 /// The previous release.
 pub(super) const LATEST: Release = Release {
-    commit: "cae7385e889656da0ef8e56f9fa44c59b7d8cf75",
+    commit: "6c62af6980521eca02e504ae4d34b2934504aa7b",
     variable: "TICKETING_LATEST_SERVER",
     profile: ("dev", "debug"),
 };
 
 /// Oldest first.
-const RELEASES: [Release; 5] = [
+const RELEASES: [Release; 6] = [
     Release {
         commit: "a623301d9a28e57dd01942ae0f23d382ea1c5391",
         variable: "TICKETING_LEVEL_1_SERVER",
@@ -71,6 +71,11 @@ const RELEASES: [Release; 5] = [
     Release {
         commit: "ed81651a0eabb1b00d3b9fb274f4b37ef8aa7003",
         variable: "TICKETING_LEVEL_5_SERVER",
+        profile: ("dev", "debug"),
+    },
+    Release {
+        commit: "cae7385e889656da0ef8e56f9fa44c59b7d8cf75",
+        variable: "TICKETING_0_4_SERVER",
         profile: ("dev", "debug"),
     },
     LATEST,

@@ -22,6 +22,11 @@ fn released(level: u8) -> PathBuf {
         .into()
 }
 
+/// The server of 0.4.0, the first release that writes history files.
+fn release_0_4() -> PathBuf {
+    std::env::var_os("TICKETING_0_4_SERVER").expect("set by cargo xtask test upgrade").into()
+}
+
 /// The server of the previous release.
 fn latest() -> PathBuf {
     std::env::var_os("TICKETING_LATEST_SERVER").expect("set by cargo xtask test upgrade").into()
@@ -282,6 +287,12 @@ fn transfer(cluster: &Cluster, running: &Running, to: Host) {
 #[ignore = "requires the servers of earlier releases"]
 fn a_cluster_at_level_5_is_upgraded_and_rolled_back_under_load() {
     upgrade_and_roll_back(&released(5));
+}
+
+#[test]
+#[ignore = "requires the servers of earlier releases"]
+fn a_cluster_of_0_4_is_upgraded_and_rolled_back_under_load() {
+    upgrade_and_roll_back(&release_0_4());
 }
 
 #[test]

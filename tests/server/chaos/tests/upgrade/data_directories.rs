@@ -10,7 +10,7 @@ use std::process::ExitStatus;
 use ticketing_chaos::{Cluster, Host, Network};
 use ticketing_test_support::{Raw, Reply, Server, Signal, wire};
 
-use super::{latest, released};
+use super::{latest, release_0_4, released};
 
 /// A graceful shutdown and a crash.
 const SIGNALS: [Signal; 2] = [Signal::TERM, Signal::KILL];
@@ -186,6 +186,13 @@ fn a_cluster_opens_level_2_data() {
 #[ignore = "requires the servers of earlier releases"]
 fn a_cluster_opens_level_5_data() {
     open_cluster(&released(5));
+}
+
+#[test]
+#[ignore = "requires the servers of earlier releases"]
+fn the_data_of_0_4_opens() {
+    open_standalone(&release_0_4());
+    open_cluster(&release_0_4());
 }
 
 #[test]
