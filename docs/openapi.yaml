@@ -949,7 +949,7 @@ components:
         degraded:
           description: |
             The ways in which this server is degraded: `disk_stalled`, `log_regression`, `quorum_lost`,
-            `features_disabled` or `member_misconfigured`. Later releases may add more. Each also has a line in `warnings`
+            `features_disabled`, `member_misconfigured` or `replication_stalled`. Later releases may add more. Each also has a line in `warnings`
           type: array
           items: { type: string }
         log_regressions:
@@ -1155,6 +1155,9 @@ components:
           description: Index of the last log entry replicated to the member. Known only on the leader
           type: [integer, "null"]
           minimum: 0
+        stalled:
+          description: Whether the member receives heartbeats, but none of the log entries that it lacks. Known only on the leader
+          type: boolean
         release:
           description: The member's version, or `null` if it has not announced one
           type: [string, "null"]

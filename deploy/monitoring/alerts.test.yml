@@ -22,6 +22,7 @@ tests:
       - { series: 'ticketing_degraded{job="ticketing",instance="a",reason="quorum_lost"}', values: 0x60 }
       - { series: 'ticketing_degraded{job="ticketing",instance="a",reason="features_disabled"}', values: 0x60 }
       - { series: 'ticketing_degraded{job="ticketing",instance="a",reason="member_misconfigured"}', values: 0x20 1x5 0x35 }
+      - { series: 'ticketing_degraded{job="ticketing",instance="a",reason="replication_stalled"}', values: 0x20 1 0x39 }
       - { series: 'ticketing_log_regressions_total{job="ticketing",instance="a"}', values: 1x60 }
       # A replacement that is allowed for ten minutes, and an isolated node that has missed its end.
       - { series: 'ticketing_membership_change_pending{job="ticketing",instance="a"}', values: 0x49 1x10 }
@@ -199,6 +200,7 @@ tests:
       - { series: 'ticketing_degraded{job="ticketing",instance="b",reason="quorum_lost"}', values: 1x60 }
       - { series: 'ticketing_degraded{job="ticketing",instance="b",reason="features_disabled"}', values: 1x60 }
       - { series: 'ticketing_degraded{job="ticketing",instance="b",reason="member_misconfigured"}', values: 1x60 }
+      - { series: 'ticketing_degraded{job="ticketing",instance="b",reason="replication_stalled"}', values: 1x60 }
       - { series: 'ticketing_member_silence_seconds{job="ticketing",instance="a",member="b"}', values: 0+60x60 }
       - { series: 'ticketing_member_lag_entries{job="ticketing",instance="a",member="b"}', values: 0+1000x60 }
       - { series: 'ticketing_leader_changes_total{job="ticketing",instance="a"}', values: 0+1x60 }
@@ -256,6 +258,7 @@ tests:
           - { labels: '{alertname="TicketingLogRegression"}', value: 1 }
           - { labels: '{alertname="TicketingFeaturesDisabled"}', value: 1 }
           - { labels: '{alertname="TicketingMemberMisconfigured"}', value: 1 }
+          - { labels: '{alertname="TicketingReplicationStalled"}', value: 1 }
 
   - name: a restarted pod is briefly isolated
     interval: 15s

@@ -286,6 +286,17 @@ groups:
           description: A disk write on {{ $labels.instance }} has not completed for several seconds.
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingdiskstalled
 
+      - alert: TicketingReplicationStalled
+        # Both the leader and the member report it.
+        expr: max by (job) (ticketing_degraded{reason="replication_stalled"}) == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: A member receives heartbeats, but no log entries
+          description: A member of {{ $labels.job }} cannot catch up, probably because its network drops large packets. The leader's status names it.
+          runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingreplicationstalled
+
       - alert: TicketingLogRegression
         # The member can rejoin between two scrapes, so the counter is checked too.
         expr: |

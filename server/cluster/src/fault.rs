@@ -50,6 +50,20 @@ ticketing_engine::faults! {
     BusyLeaderSkipsHeartbeats,
     /// A resize switches to voters that are down or behind.
     SwitchesToUnreadyVoters,
+    /// A leader never yields while its heartbeats are acknowledged.
+    HeartbeatsCountAsProgress,
+    /// An append counts as progress only once it is complete.
+    IgnoresPartialAppends,
+    /// A leader that has yielded campaigns like any follower.
+    CampaignsAfterYielding,
+    /// A leader without a quorum keeps sending heartbeats.
+    HeartbeatsWithoutQuorum,
+    /// A leader without a quorum sends no entries to the followers that it reaches.
+    SuspendsReplication,
+    /// A leader without a quorum keeps naming itself to its clients.
+    IsolatedLeaderNamesItself,
+    /// A peer is dialled only at the address in DNS.
+    IgnoresSourceAddress,
 }
 
 /// Whether [`Fault::SendsLateGrants`] is active. The server's driver implements it.

@@ -37,7 +37,8 @@
 //! | A follower cannot cancel the leader lease | A leadership transfer to no node cancels it | `tasks/dead_leader.rs` |
 //! | A cancelled lease is not renewed in the same term | The failure detector rejects pre-votes | `types/failure_detector.rs` |
 //! | A leader without a quorum pauses its heartbeats for a fixed time, or not at all | It probes until a quorum responds | `tasks/check_quorum.rs` |
-//! | A leader rejects writes while its lease has lapsed | Writes are retried | `tasks/{proposal,epoch,reads}.rs` |
+//! | Heartbeats keep a leader in office although its entries are dropped | It yields | `tasks/stalled_replication.rs` |
+//! | A leader rejects writes while its lease has lapsed | Writes are retried | `tasks/{proposal,epoch}.rs` |
 //! | A leader that waits for its disk reports no change of role | The epoch is abandoned | `tasks/quorum/disk.rs` |
 //! | Its snapshot policy counts entries, not bytes | Snapshots and purges are triggered | `tasks/compaction.rs` |
 //! | It defers a purge while a replication stream needs the entries | The stream is failed | `transport/pipeline.rs` |

@@ -24,6 +24,7 @@ use crate::storage::state_machine::{Raft, StateMachine};
 use crate::transport::acknowledgements::Acknowledgements;
 use crate::transport::hello::prompt_hello;
 use crate::transport::peers::Peers;
+use crate::transport::receipts::Receipts;
 use crate::types::announcement::Announcement;
 use crate::types::calls::{Form, Hello};
 use crate::types::cluster_state::{ClusterState, Stage, Voters};
@@ -133,6 +134,8 @@ pub(crate) struct Running {
     pub(crate) since: Nanos,
     /// What the followers have acknowledged while this node was the leader.
     pub(crate) acknowledgements: Arc<Acknowledgements>,
+    /// What has reached this node as a follower.
+    pub(crate) receipts: Receipts,
     /// This node has rejected an append because it lacks the preceding entry.
     pub(crate) append_rejected: Notify,
     /// The last entry that a peer knew to be committed when this node started. The node votes for no

@@ -103,6 +103,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         !self.read.is_empty()
     }
 
+    /// The number of bytes that have been read, and not taken as frames yet.
+    pub(crate) fn buffered(&self) -> usize {
+        self.read.len()
+    }
+
     fn announced(&self) -> Option<u32> {
         (&*self.read).try_get_u32_le().ok()
     }

@@ -14,6 +14,9 @@ use crate::socket::Stream;
 /// Reading pauses while more than this many response bytes are unsent.
 const MAX_UNSENT: usize = 1024 * 1024;
 
+/// A smaller call fits in one packet on any IP network, so its transfer has no progress to report.
+const LARGE_CALL_BYTES: usize = 512;
+
 /// The reason why an established inbound connection closed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CloseReason {
@@ -85,7 +88,12 @@ pub(crate) async fn serve_calls(
                 Err(error) => return CloseReason::Io(error),
             },
             filled = reader.fill(), if may_read => match filled {
-                Ok(true) => last_progress = Instant::now(),
+                Ok(true) => {
+                    last_progress = Instant::now();
+                    if reader.buffered() >= LARGE_CALL_BYTES {
+                        handler.receiving();
+                    }
+                }
                 Ok(false) if reader.has_partial_frame() => return CloseReason::Truncated,
                 Ok(false) => return CloseReason::Closed,
                 Err(error) => return CloseReason::Io(error),

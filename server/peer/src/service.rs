@@ -39,6 +39,10 @@ pub trait Handler: Send + 'static {
     /// Receives the calls in the order in which they were made. Must not block. Responses may be
     /// sent later, from any task and in any order.
     fn call(&mut self, call: Call);
+
+    /// Reports that more bytes of a large call have arrived. On a slow link, such a call takes many seconds to
+    /// complete. Must not block.
+    fn receiving(&mut self) {}
 }
 
 /// An inbound call.

@@ -33,6 +33,9 @@ pub(crate) struct Member {
     admin: Option<SocketAddr>,
     votes: bool,
     pub(crate) health: Health,
+    /// It is behind, and receives no log entries.
+    #[serde(skip)]
+    pub(crate) is_stalled: bool,
     /// Time since the last acknowledgement. Known only on the leader.
     heard_ms_ago: Option<u64>,
     /// The lag in log entries. Known only on the leader.
@@ -76,7 +79,7 @@ impl Members {
             own == leading || has_reached_leader && status.out_of_touch_ms < UNREACHABLE_MS;
         let member = |votes: bool| {
             move |member: MemberStatus| {
-                let MemberStatus { node, slot, client, heard_ms_ago, matched, release, .. } = member;
+                let MemberStatus { node, slot, client, heard_ms_ago, matched, stalled, release, .. } = member;
                 // The leader cannot lag behind itself.
                 let is_leader = leading == Some(node);
                 let heard_ms_ago = heard_ms_ago.filter(|_| serving && !is_leader);
@@ -91,6 +94,7 @@ impl Members {
                     (None, _) if serving => Health::Unreachable,
                     (None, _) => Health::Unknown,
                     (Some(UNREACHABLE_MS..), _) => Health::Unreachable,
+                    _ if stalled => Health::Behind,
                     (Some(SLOW_MS..), _) => Health::Slow,
                     _ if recent.is_slow => Health::Slow,
                     (_, Some(BEHIND..)) => Health::Behind,
@@ -98,7 +102,19 @@ impl Members {
                     (Some(_), _) => Health::Healthy,
                 };
                 let admin = admin_of(node);
-                Member { slot, node, client, admin, votes, health, heard_ms_ago, behind, worst, release }
+                Member {
+                    slot,
+                    node,
+                    client,
+                    admin,
+                    votes,
+                    health,
+                    is_stalled: stalled,
+                    heard_ms_ago,
+                    behind,
+                    worst,
+                    release,
+                }
             }
         };
         let voters = status.voters.into_iter().map(member(true));
@@ -128,6 +144,7 @@ mod tests {
             client: format!("10.0.0.{node}:5225"),
             heard_ms_ago,
             matched,
+            stalled: false,
             release: None,
         }
     }

@@ -178,6 +178,10 @@ fn obstacle_in_cluster(cluster: &Cluster, is_granting: bool) -> Option<Cow<'stat
         Stage::Broken => "failed",
         Stage::Member if state.degraded.contains(&Degradation::DiskStalled) => "the disk is stalled",
         Stage::Member if cluster.out_of_touch() > QUORUM_TIMEOUT => "cannot reach a quorum",
+        // The cluster cannot commit with this follower, so a rolling restart must not stop another one.
+        Stage::Member if !is_leader && state.degraded.contains(&Degradation::ReplicationStalled) => {
+            "receives heartbeats from the leader, but no log entries"
+        }
         Stage::Member if state.leader.is_none() => "no leader is known",
         Stage::Member if !cluster.has_reached_leader() => {
             "no contact with the leader since this node started"

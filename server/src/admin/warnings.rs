@@ -21,6 +21,7 @@ pub(crate) fn warnings(
     let members = members.iter().flat_map(|members| &members.members).filter_map(|member| {
         let problem = match member.health {
             Health::Leader | Health::Healthy | Health::Unknown => return None,
+            Health::Behind if member.is_stalled => "receives heartbeats, but no log entries",
             Health::Behind => "is catching up",
             Health::Slow => "is slow to respond",
             Health::Unreachable => "is unreachable",

@@ -269,6 +269,10 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
         let leader = match &state.leader {
             _ if self.decider.epoch().is_some() => match &state.successor {
                 Some(successor) => Leader::Leaving(successor.client.as_str().into()),
+                // Behind a load balancer, a client looks for a successor only if its server names no leader.
+                None if state.isolated_term == self.decider.epoch().map(|epoch| epoch.term) => {
+                    Leader::Unknown
+                }
                 None => Leader::Local,
             },
             Some(leader) if state.node != Some(leader.node) => Leader::Remote(leader.client.as_str().into()),

@@ -18,7 +18,7 @@ use crate::storage::store::Write;
 use crate::tasks::membership::{fitness, invitation, reconciler, voters};
 use crate::tasks::{
     check_quorum, compaction, dead_leader, epoch, grace, preconnect, quorum, records, round_trip,
-    silent_leader,
+    silent_leader, stalled_replication,
 };
 use crate::types::cluster_state::Stage;
 
@@ -120,6 +120,7 @@ fn spawn_tasks(inner: &Arc<Inner>, running: &Arc<Running>) -> JoinSet<()> {
         tasks.spawn(dead_leader::watch(Arc::clone(inner), Arc::clone(running)));
         tasks.spawn(silent_leader::watch(Arc::clone(inner), Arc::clone(running)));
         tasks.spawn(check_quorum::run(Arc::clone(inner), Arc::clone(running)));
+        tasks.spawn(stalled_replication::run(Arc::clone(inner), Arc::clone(running)));
         tasks.spawn(preconnect::run(Arc::clone(running)));
         tasks.spawn(regression::report(Arc::clone(inner), Arc::clone(running)));
         tasks.spawn(round_trip::watch(Arc::clone(inner), Arc::clone(running)));

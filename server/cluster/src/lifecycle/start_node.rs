@@ -18,6 +18,7 @@ use crate::storage::opened_node::OpenedNode;
 use crate::storage::state_machine::{Raft, StateMachine};
 use crate::transport::acknowledgements::Acknowledgements;
 use crate::transport::network::Network;
+use crate::transport::receipts::Receipts;
 use crate::types::cluster_state::Stage;
 use crate::types::coordination::Coordination;
 use crate::types::failure_detector::FailureDetector;
@@ -113,6 +114,7 @@ pub(crate) async fn start_node(
         started,
         since: (inner.config.clock)(),
         acknowledgements,
+        receipts: Receipts::default(),
         append_rejected: Notify::new(),
         vote_floor,
         closed: OnceCell::new(),

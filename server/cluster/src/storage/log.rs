@@ -146,6 +146,11 @@ impl Log {
         self.lock().latest_term
     }
 
+    /// The ID of the last entry, which may not be durable yet.
+    pub(crate) fn last(&self) -> Option<LogId> {
+        self.lock().entries.last()
+    }
+
     /// A clone that reports the votes that it saves. The Raft core handles no message during a save.
     pub(crate) fn with_detector(&self, detector: Arc<FailureDetector>) -> Self {
         Self { detector: Some(detector), ..self.clone() }

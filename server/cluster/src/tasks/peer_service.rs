@@ -88,7 +88,10 @@ impl Service for PeerService {
 
     fn endpoint_of(&self, from: PeerIdentity, source: SocketAddr) -> Option<Endpoint> {
         // A mesh's sidecar connects from a loopback address, where this process would dial itself.
-        let running = self.inner.running().filter(|_| !source.ip().to_canonical().is_loopback())?;
+        let running = self
+            .inner
+            .running()
+            .filter(|_| !fault!(IgnoresSourceAddress) && !source.ip().to_canonical().is_loopback())?;
         Some(running.peers.endpoint(&running.member(from.node)?.peer))
     }
 }
@@ -100,6 +103,16 @@ impl Running {
             return Err("the candidate lacks committed entries".to_owned());
         }
         Ok(candidacy.arrived(self.raft.server_metrics().borrow_watched().vote))
+    }
+
+    /// Responds to [`kind::RECEIPTS`], without waiting for the disk.
+    fn report_receipts(&self, call: Call) {
+        self.receipts.set_stall_reported_at((decode(&call.body) == Ok(true)).then(Instant::now));
+        // A node with a stalled disk rejects calls that have arrived.
+        if self.log.is_stalled() {
+            self.receipts.record();
+        }
+        call.reply.send(encode(&self.receipts.sample()));
     }
 
     /// Whether `node` has been removed from the cluster. Stale local state is safe here, because
@@ -172,6 +185,10 @@ impl Handler for PeerConnection {
                 Some(running) => self.regression(&running, call),
                 None => call.reply.fail("this process is not a node of the caller's cluster"),
             },
+            kind::RECEIPTS => match self.addressed_node() {
+                Some(running) => running.report_receipts(call),
+                None => call.reply.fail("this process is not the addressed node"),
+            },
             kind::FORM
             | kind::FORM_IN_GRACE
             | kind::EXPECTED_BY
@@ -196,6 +213,12 @@ impl Handler for PeerConnection {
                 }
             }
             unknown => call.reply.fail(&format!("calls of kind {unknown} {UNKNOWN_KIND_SUFFIX}")),
+        }
+    }
+
+    fn receiving(&mut self) {
+        if let Some(running) = self.addressed_node().filter(|_| !fault!(IgnoresPartialAppends)) {
+            running.receipts.record();
         }
     }
 }
@@ -257,6 +280,7 @@ impl PeerConnection {
                     running.detector.contact(Instant::now());
                 }
                 let (vote, is_heartbeat) = (request.vote, request.entries.is_empty());
+                let _receipt = (!is_heartbeat).then(|| running.receipts.track());
                 let result = running.raft.append_entries(request).await.map_err(|error| error.to_string())?;
                 match result {
                     Ok(last) => {
@@ -320,6 +344,7 @@ impl PeerConnection {
         if chunk.vote >= running.raft.server_metrics().borrow_watched().vote {
             *lock(&running.last_leader_contact) = Instant::now();
         }
+        running.receipts.record();
         match self.take(now, &chunk) {
             Ok(None) => call.reply.send(encode(&ChunkResponse::More)),
             Err(why) => call.reply.send(encode(&ChunkResponse::Again(why))),
@@ -358,6 +383,7 @@ impl PeerConnection {
 }
 
 async fn install(running: &Running, incoming: IncomingSnapshot) -> Result<Vote, String> {
+    let _receipt = running.receipts.track();
     let IncomingSnapshot { vote, meta, bytes, began, .. } = incoming;
     let state_machine = running.state_machine.clone();
     let read = spawn_blocking(move || state_machine.read(began, &bytes));

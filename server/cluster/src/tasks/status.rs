@@ -86,6 +86,9 @@ pub struct MemberStatus {
     pub heard_ms_ago: Option<u64>,
     /// The index of the last entry replicated to it. Known only on the leader.
     pub matched: Option<u64>,
+    /// Whether it receives heartbeats, but none of the entries that it lacks. Known only on the leader.
+    #[serde(default)]
+    pub stalled: bool,
     /// Its release. `None` if it has not reported one yet, or is too old to do so.
     #[serde(default)]
     pub release: Option<String>,
@@ -145,6 +148,12 @@ impl Cluster {
         let (table, first_token) = (replica.table(), replica.progress().first_token);
         let last_token = table.last_token().max(first_token.saturating_sub(1));
         Some(AppliedLocks { held: held_by_clients(&replica), last_token })
+    }
+
+    /// The term and the index of the last log entry, by which voters compare their logs. `None` if there is none.
+    #[must_use]
+    pub fn last_entry(&self) -> Option<(u64, u64)> {
+        self.0.running()?.log.last().map(|last| (*last.leader_id, last.index))
     }
 
     /// The progress of the other members that have responded. Empty unless this node is the leader.
@@ -209,6 +218,7 @@ impl Cluster {
                 client: member.client.clone(),
                 heard_ms_ago: last_ack.map(|at| millis(at.elapsed())),
                 matched,
+                stalled: running.acknowledgements.is_stalled(node),
                 release: state.releases.get(&node).cloned(),
             })
         };

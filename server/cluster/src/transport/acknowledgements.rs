@@ -4,7 +4,7 @@
 //! follower rejects an entry that it had acknowledged. This record outlives the term.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -17,6 +17,8 @@ use crate::types::raft::NodeId;
 pub(crate) struct Acknowledgements {
     followers: Mutex<BTreeMap<NodeId, Follower>>,
     suspended: Mutex<BTreeSet<NodeId>>,
+    stalled: Mutex<BTreeSet<NodeId>>,
+    yielded_term: Mutex<Option<u64>>,
     /// Notified when the result of [`Self::regressed`] changes.
     pub(crate) changed: Notify,
 }
@@ -26,6 +28,8 @@ struct Follower {
     highest: LogPosition,
     has_regressed: bool,
     snapshot: Option<SentSnapshot>,
+    /// Shared with each task that is preparing a snapshot for this follower.
+    preparing: Arc<()>,
 }
 
 /// A snapshot whose transfer has started.
@@ -65,6 +69,17 @@ impl Acknowledgements {
         self.lock().entry(node).or_default().snapshot = Some(snapshot);
     }
 
+    /// Until the result is dropped, `node` [awaits a snapshot](Self::awaits_snapshot).
+    #[must_use]
+    pub(crate) fn prepare_snapshot(&self, node: NodeId) -> Arc<()> {
+        Arc::clone(&self.lock().entry(node).or_default().preparing)
+    }
+
+    /// Whether this node is delaying or serializing a snapshot for `node`, and so sends it nothing.
+    pub(crate) fn awaits_snapshot(&self, node: NodeId) -> bool {
+        self.lock().get(&node).is_some_and(|follower| Arc::strong_count(&follower.preparing) > 1)
+    }
+
     /// Records that `node` has lost entries that it had acknowledged.
     pub(crate) fn record_regression(&self, node: NodeId) {
         if !std::mem::replace(&mut self.lock().entry(node).or_default().has_regressed, true) {
@@ -82,13 +97,31 @@ impl Acknowledgements {
         self.lock().values_mut().for_each(|follower| follower.has_regressed = false);
     }
 
-    /// Sets the followers that receive only probes, because a quorum has stopped acknowledging.
+    /// Sets the followers that receive probes instead of heartbeats, because this leader cannot commit.
     pub(crate) fn suspend(&self, nodes: BTreeSet<NodeId>) {
         *self.suspended.lock().unwrap_or_else(PoisonError::into_inner) = nodes;
     }
 
     pub(crate) fn is_suspended(&self, node: NodeId) -> bool {
         self.suspended.lock().unwrap_or_else(PoisonError::into_inner).contains(&node)
+    }
+
+    /// Sets the followers that receive heartbeats but no entries, and returns the previous ones.
+    pub(crate) fn replace_stalled(&self, nodes: BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+        std::mem::replace(&mut self.stalled.lock().unwrap_or_else(PoisonError::into_inner), nodes)
+    }
+
+    pub(crate) fn is_stalled(&self, node: NodeId) -> bool {
+        self.stalled.lock().unwrap_or_else(PoisonError::into_inner).contains(&node)
+    }
+
+    /// Sets the term in which this leader waits for a successor, although a quorum responds to it.
+    pub(crate) fn set_yielded_term(&self, term: Option<u64>) {
+        *self.yielded_term.lock().unwrap_or_else(PoisonError::into_inner) = term;
+    }
+
+    pub(crate) fn has_yielded(&self, term: u64) -> bool {
+        *self.yielded_term.lock().unwrap_or_else(PoisonError::into_inner) == Some(term)
     }
 
     /// Forgets the nodes that have left the cluster.

@@ -10,5 +10,6 @@ pub(crate) mod peers;
 mod piggyback;
 mod pipeline;
 pub(crate) mod probe;
+pub(crate) mod receipts;
 mod snapshot;
 pub(crate) mod vote;

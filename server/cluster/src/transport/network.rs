@@ -177,7 +177,8 @@ impl Link {
         self.append_timeout.get().max(self.timing.rpc_timeout() + 2 * self.detector.backoff())
     }
 
-    /// Sends a probe instead of `heartbeat`. Its response counts as contact with the follower.
+    /// Sends a probe instead of `heartbeat`. Its response counts as contact with the follower, unless this leader has
+    /// yielded: its lease must then lapse, or it would vote for no successor.
     fn probe(
         &self,
         heartbeat: &AppendEntriesRequest<Types>,
@@ -185,15 +186,20 @@ impl Link {
         let (vote, matched, superseded) =
             (heartbeat.vote, heartbeat.prev_log_id, Arc::clone(&self.superseded));
         let (append_timeout, rpc_timeout) = (self.append_timeout.clone(), self.rpc_timeout());
+        let contact = if self.acknowledgements.has_yielded(vote.leader_id.term) {
+            Err(unusable("this leader has yielded"))
+        } else {
+            Ok(Ok(matched))
+        };
         let response = self.peer.call_in_row(kind::PROBE, Vec::new(), Instant::now() + rpc_timeout);
         async move {
             match response.await {
                 Ok(response) => {
                     let theirs = decode::<Vote>(&response).map_err(|problem| invalid_response(&problem))?;
-                    Ok(if theirs > vote { Err(AppendError::HigherVote(theirs)) } else { Ok(matched) })
+                    if theirs > vote { Ok(Err(AppendError::HigherVote(theirs))) } else { contact }
                 }
                 // An earlier release is reachable, and reports its vote to the next heartbeat.
-                Err(error) if error.to_string().ends_with(UNKNOWN_KIND_SUFFIX) => Ok(Ok(matched)),
+                Err(error) if error.to_string().ends_with(UNKNOWN_KIND_SUFFIX) => contact,
                 Err(error) => {
                     append_timeout.failed(Instant::now(), rpc_timeout, &error);
                     Err(failed(&error, &superseded))
@@ -305,9 +311,11 @@ impl RaftNetworkV2<Types> for Link {
             }))
         } else {
             let link = &*self;
-            let send = |request| {
-                if link.acknowledgements.is_suspended(link.target) {
-                    async { Err(unusable("this leader has no contact with a quorum")) }.left_future()
+            let send = |request: AppendEntriesRequest<Types>| {
+                // An empty append would restart the follower's election timeout, like a heartbeat.
+                let is_dispensable = request.entries.is_empty() || fault!(SuspendsReplication);
+                if is_dispensable && link.acknowledgements.is_suspended(link.target) {
+                    async { Err(unusable("this leader cannot commit")) }.left_future()
                 } else {
                     link.append(request).right_future()
                 }
@@ -327,8 +335,8 @@ impl RaftNetworkV2<Types> for Link {
         _: RPCOption,
     ) -> RpcResult<VoteResponse<Types>> {
         let rivals = self.detector.rivals();
-        if !self.detector.allows_election(Instant::now()) {
-            return Err(unusable("the election timeout has not expired"));
+        if !self.detector.allows_campaign(Instant::now()) {
+            return Err(unusable("the election timeout has not expired, or this node has just yielded"));
         }
         let mut response = self.request_vote(kind::PRE_VOTE, &request).await?;
         response.vote_granted &= self.detector.rivals() <= rivals;

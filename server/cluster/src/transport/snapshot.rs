@@ -80,11 +80,13 @@ impl SnapshotSender {
         let previous = self.acknowledgements.last_snapshot(self.target);
         if let Some(previous) = previous.filter(|previous| previous.next_at > Instant::now()) {
             drop(snapshot);
+            let _preparing = self.acknowledgements.prepare_snapshot(self.target);
             sleep_until(previous.next_at).await;
             return Err(SendError::Retry("there may be a newer snapshot by now".to_owned()));
         }
         // openraft retries ten times per second while a follower is down.
         peer.call(kind::HELLO, Vec::new(), Instant::now() + TIMEOUT).await?;
+        let _preparing = self.acknowledgements.prepare_snapshot(self.target);
         let (FullSnapshot { meta, snapshot: image }, clock) = (snapshot, self.clock);
         let serialize = spawn_blocking(move || {
             let start = Instant::now();

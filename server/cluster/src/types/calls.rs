@@ -57,6 +57,9 @@ pub(crate) mod kind {
     pub(crate) const ABORT: u8 = 48;
     /// Queries the vote, without restarting the election timeout. From a leader without a quorum.
     pub(crate) const PROBE: u8 = 49;
+    /// Queries a number that changes whenever log entries arrive. The request says whether the follower is stalled.
+    /// From the leader, to a follower that has stopped acknowledging entries.
+    pub(crate) const RECEIPTS: u8 = 50;
     /// Raft `AppendEntries`.
     pub(crate) const APPEND: u8 = 16;
     /// Raft `RequestVote`.

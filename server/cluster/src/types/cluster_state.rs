@@ -86,6 +86,9 @@ pub struct ClusterState {
     /// Set while this node may decide on requests: it is the leader and has applied all entries of
     /// earlier leaders.
     pub epoch: Option<Epoch>,
+    /// A term in which this node is or was the leader, and has had no contact with a quorum for seconds. Its epoch
+    /// continues, but clients should look for a successor.
+    pub isolated_term: Option<u64>,
     /// The highest feature level that every member supports; see [`FeatureLevels`](crate::FeatureLevels).
     pub readable: u8,
     /// The feature level in force. It stays below `readable` until an operator finishes an upgrade.

@@ -19,6 +19,8 @@ pub enum Degradation {
     FeaturesDisabled,
     /// A member keeps its state in memory although others are durable, or clients could not use it as the leader.
     MemberMisconfigured,
+    /// This follower, or a follower of this leader, receives heartbeats but none of the log entries that it lacks.
+    ReplicationStalled,
 }
 
 impl Degradation {
@@ -29,6 +31,7 @@ impl Degradation {
         Self::QuorumLost,
         Self::FeaturesDisabled,
         Self::MemberMisconfigured,
+        Self::ReplicationStalled,
     ];
 
     /// The stable identifier in `/status` and in the `reason` label of `ticketing_degraded`.
@@ -40,6 +43,7 @@ impl Degradation {
             Self::QuorumLost => "quorum_lost",
             Self::FeaturesDisabled => "features_disabled",
             Self::MemberMisconfigured => "member_misconfigured",
+            Self::ReplicationStalled => "replication_stalled",
         }
     }
 
@@ -49,6 +53,9 @@ impl Degradation {
         match self {
             Self::DiskStalled => "Disk stalled: a write on this server has not completed",
             Self::LogRegression => "Log regression: a member has lost log entries that it had acknowledged",
+            Self::ReplicationStalled => {
+                "Replication stalled: a member receives heartbeats, but no log entries"
+            }
             Self::QuorumLost => "Quorum lost: this node cannot reach a quorum",
             Self::MemberMisconfigured => {
                 "Member misconfigured: its settings do not suit those of the other members"

@@ -32,11 +32,16 @@ struct State {
     timeout: Duration,
     /// The pre-votes granted to lower node IDs since the last contact.
     rivals: u8,
+    /// This node requests no pre-votes before this time.
+    deferred_until: Option<Instant>,
 }
 
 impl FailureDetector {
     pub(crate) const fn new(lease: Duration) -> Self {
-        Self { lease, state: Mutex::new(State { last_contact: None, timeout: lease, rivals: 0 }) }
+        Self {
+            lease,
+            state: Mutex::new(State { last_contact: None, timeout: lease, rivals: 0, deferred_until: None }),
+        }
     }
 
     /// Records a message from the leader or from a candidate that gets this node's vote. On the leader, records
@@ -76,6 +81,15 @@ impl FailureDetector {
         self.deadline().is_none_or(|deadline| deadline <= now)
     }
 
+    /// Leaves the elections before `until` to the other nodes. This node still votes in them.
+    pub(crate) fn defer_campaigns(&self, until: Instant) {
+        self.lock().deferred_until = Some(until);
+    }
+
+    pub(crate) fn allows_campaign(&self, now: Instant) -> bool {
+        self.allows_election(now) && self.lock().deferred_until.is_none_or(|until| until <= now)
+    }
+
     /// Records a pre-vote that this node has granted to one with a lower ID.
     pub(crate) fn saw_rival(&self) {
         let mut state = self.lock();
@@ -88,9 +102,14 @@ impl FailureDetector {
         self.lock().rivals
     }
 
+    /// The current election timeout.
+    pub(crate) fn timeout(&self) -> Duration {
+        self.lock().timeout
+    }
+
     /// By how much the timeout exceeds its minimum.
     pub(crate) fn backoff(&self) -> Duration {
-        self.lock().timeout.saturating_sub(self.lease)
+        self.timeout().saturating_sub(self.lease)
     }
 
     fn limit(&self, timeout: Duration) -> Duration {

@@ -36,6 +36,7 @@ pub(crate) mod roster;
 #[cfg(feature = "raft")]
 mod runtime;
 pub(crate) mod slots;
+pub(crate) mod stall_detector;
 pub(crate) mod timing;
 pub(crate) mod tokens;
 #[cfg(feature = "raft")]

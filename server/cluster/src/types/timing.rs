@@ -112,9 +112,20 @@ impl Timing {
         2 * (self.round_trip() + SLACK)
     }
 
-    /// The connection limits. Opening a connection takes up to six round trips.
+    /// Replication has stalled after this long without progress. It allows for a lost connection: the timeout of its
+    /// call, the dialler's backoff, an attempt that fails, and the round trips of a new connection.
+    pub(crate) fn stall_timeout(self) -> Duration {
+        Duration::from_secs(2) + self.connect_time()
+    }
+
+    /// Opening a connection takes up to six round trips.
+    fn connect_time(self) -> Duration {
+        6 * self.round_trip() + SLACK
+    }
+
+    /// The connection limits.
     fn limits(self, limits: Limits) -> Limits {
-        let opened = 6 * self.round_trip() + SLACK;
+        let opened = self.connect_time();
         Limits {
             handshake_timeout: limits.handshake_timeout.max(opened),
             connect_timeout: limits.connect_timeout.max(opened),

@@ -46,6 +46,13 @@ const fn expected(fault: Fault) -> Option<(Scenario, Rule)> {
         | Fault::FixesElectionTimeout
         | Fault::BusyLeaderSkipsHeartbeats
         | Fault::SwitchesToUnreadyVoters
+        | Fault::HeartbeatsCountAsProgress
+        | Fault::IgnoresPartialAppends
+        | Fault::CampaignsAfterYielding
+        | Fault::HeartbeatsWithoutQuorum
+        | Fault::SuspendsReplication
+        | Fault::IsolatedLeaderNamesItself
+        | Fault::IgnoresSourceAddress
         | Fault::ReadsUptimeBeforeRecovery => return None,
     })
 }

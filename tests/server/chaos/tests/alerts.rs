@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, getrlimit, prlimit};
 use ticketing_chaos::{ALERT_RULES, Cluster, FaultyDisk, Host, Scrapes};
-use ticketing_test_support::{Authority, Raw, Reply, Server, Signal, metric, wait_until};
+use ticketing_test_support::{Authority, Raw, Reply, Server, Signal, metric, wait_until, wire};
 
 use super::TIMEOUT;
 use super::client::Client;
@@ -83,6 +83,42 @@ fn a_follower_is_partitioned() {
 }
 
 #[test]
+#[ignore = "requires root, iproute2, nftables and promtool"]
+fn the_network_of_the_leader_drops_large_packets() {
+    let mut scrapes = Scrapes::new();
+    let cluster = Cluster::builder().stable_leader().start_in_lab();
+    let (old, followers) = scrape_healthy(&mut scrapes, &cluster);
+    // The sessions stay open, because closing one would withdraw its requests.
+    let send_large_batch = |host, name: &str| {
+        let mut session = cluster.session(host);
+        let acquire = |owner| wire::acquire(format!("{name}-{owner:0100}"), owner, 0, 60);
+        session.send((1..50).flat_map(acquire).collect::<Vec<_>>());
+        session
+    };
+    let token = cluster.session(old).take("held", 1, 250);
+    cluster.network().lab().unwrap().drop_large_packets(old, &followers, 1450);
+    let _dropped = send_large_batch(old, "dropped");
+    let leader = cluster.wait_leader_other_than(old);
+    cluster.session(leader).release_held("held", token);
+
+    let _committed = send_large_batch(leader, "committed");
+    [leader, old].into_iter().for_each(|host| cluster.wait_degraded(host, "replication_stalled"));
+    let (code, reason) = cluster.admin_get(old, "/readyz").unwrap();
+    assert!(code == 503 && reason.contains("no log entries"), "{code} {reason}");
+    assert_eq!(cluster.admin_get(leader, "/readyz").unwrap().0, 200);
+    let (_, status) = cluster.ticketing(leader, &["status", "--admin", &cluster.admin(leader)]);
+    assert!(
+        status.contains(&format!("Member {} receives heartbeats, but no log", ["a", "b", "c"][old.0])),
+        "{status}"
+    );
+    scrapes.scrape_cluster(&cluster);
+    scrapes.assert_fires("TicketingReplicationStalled");
+
+    cluster.network().heal();
+    scrape_healthy(&mut scrapes, &cluster);
+}
+
+#[test]
 #[ignore = "requires promtool"]
 fn a_follower_is_down_under_load() {
     let mut scrapes = Scrapes::new();
@@ -99,7 +135,7 @@ fn a_follower_is_down_under_load() {
     // Each request waits for the previous one, so each takes a log entry.
     let mut client = Client::new(&cluster);
     for _ in 0..10_001 {
-        client.request(&ticketing_test_support::wire::release("key", 0));
+        client.request(&wire::release("key", 0));
     }
     wait_until("30 s of silence", 2 * TIMEOUT, || {
         std::thread::sleep(Duration::from_millis(250));

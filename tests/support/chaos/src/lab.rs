@@ -108,6 +108,19 @@ impl Lab {
         }
     }
 
+    /// Silently drops the packets above `bytes` between `host` and the `others`, as a path with a mismatched MTU does.
+    /// [`Lab::apply`] removes the fault.
+    pub fn drop_large_packets(&self, host: Host, others: &[Host], bytes: u16) {
+        self.apply(&Partition::none(), 0);
+        for (from, to) in others.iter().flat_map(|&other| [(host, other), (other, host)]) {
+            let rule = format!(
+                "add rule inet faults arriving ip saddr {} meta length > {bytes} drop",
+                self.ip(from)
+            );
+            run_with_input(&["ip", "netns", "exec", &self.netns(to), "nft", "-f", "-"], &rule);
+        }
+    }
+
     /// Limits the bandwidth of a host in both directions. `None` removes the limit.
     pub fn rate(&self, host: Host, kbit: Option<u32>) {
         for (netns, device) in [(self.netns(host), "eth0".to_owned()), (self.switch(), port(host))] {
