@@ -9,6 +9,9 @@ pub(crate) const CLIENT_PORT: u16 = 5225;
 pub(crate) const PEER_PORT: u16 = 5235;
 pub(crate) const ADMIN_PORT: u16 = 9225;
 
+/// The name of a load balancer. A script selects its backend by repointing the name.
+pub(crate) const BALANCER: &str = "balancer.test";
+
 static USES_NAMES: AtomicBool = AtomicBool::new(false);
 /// The machines that no longer have their first address.
 static MOVED: Mutex<BTreeMap<u8, Ipv4Addr>> = Mutex::new(BTreeMap::new());

@@ -56,6 +56,10 @@ pub(crate) struct Context {
     pub(crate) last_response: Option<String>,
     /// Client connections that closed in the middle of a member list.
     pub(crate) partial_member_lists: u32,
+    /// Acquires that were indeterminate because their grant expired during a leader change.
+    pub(crate) grants_expired_in_flight: u32,
+    /// The scripted calls of `hold` that have not returned.
+    pub(crate) default_holds: u32,
     pub(crate) controller: Thread,
 }
 
@@ -91,6 +95,8 @@ pub(crate) fn start(plan: Plan, random: Random) {
             crashed: None,
             last_response: None,
             partial_member_lists: 0,
+            grants_expired_in_flight: 0,
+            default_holds: 0,
             controller: thread::current(),
         })
     });

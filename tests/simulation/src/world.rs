@@ -4,6 +4,7 @@ mod checks;
 mod degradations;
 mod faults;
 mod nemesis;
+mod paths;
 mod progress;
 pub(crate) mod scripts;
 mod topology;
@@ -66,6 +67,10 @@ pub(crate) struct World {
     down_until: BTreeMap<Endpoint, Time>,
     /// One item for each fault in effect.
     cuts: Vec<Link>,
+    /// The links that lose large packets.
+    narrow_links: Vec<Link>,
+    /// The machine whose name still leads to its previous address.
+    moved: Option<u8>,
     slow_machines: Vec<Endpoint>,
     slow_disks: Vec<u8>,
     /// The slow disks that exceed the supported fsync time.
@@ -97,6 +102,8 @@ impl World {
             repairs: Vec::new(),
             down_until: BTreeMap::new(),
             cuts: Vec::new(),
+            narrow_links: Vec::new(),
+            moved: None,
             slow_machines: Vec::new(),
             slow_disks: Vec::new(),
             stalled_disks: Vec::new(),
@@ -119,6 +126,7 @@ impl World {
             let now = kernel::now();
             self.repair_until(now);
             self.supervise(now);
+            paths::count_dropped_appends();
             self.check_progress(now);
             if self.plan.checkers != Checkers::History && context::with(|ctx| ctx.ledger.broken().is_some()) {
                 return Err(Violated);
@@ -184,7 +192,7 @@ impl World {
         match endpoint {
             Endpoint::Node(slot) => server::with(slot, |_, node| node.start(&self.plan)),
             Endpoint::Client(number) => {
-                client::with(number, |_, client| client.start(self.client_seeds.clone()));
+                client::with(number, |_, client| client.start(&self.client_seeds));
             }
         }
     }

@@ -72,6 +72,20 @@ pub fn set_loss(from: Host, to: Host, percent: u32) {
     });
 }
 
+/// Loses every packet in one direction whose payload exceeds this many bytes, as a path with a mismatched MTU
+/// does. The limit must be below the segment size of 1460 bytes. The default is no limit.
+pub fn set_max_packet(from: Host, to: Host, bytes: Option<usize>) {
+    with(|kernel| match bytes {
+        Some(bytes) => kernel.network.links.max_packets.insert((from, to), bytes),
+        None => kernel.network.links.max_packets.remove(&(from, to)),
+    });
+}
+
+/// The payloads of the packets that [`set_max_packet`] has lost since the last call, once for each attempt.
+pub fn take_oversized_packets() -> Vec<Vec<u8>> {
+    with(|kernel| std::mem::take(&mut kernel.network.links.oversized))
+}
+
 /// Creates or repoints a host name.
 pub fn set_name(name: &str, ip: Ipv4Addr) {
     with(|kernel| kernel.names.records.insert(name.to_owned(), ip));

@@ -34,6 +34,8 @@ pub(crate) struct Client {
     pub(crate) probe: Option<bool>,
     /// Until then, a proxy breaks connections and delays their last requests.
     pub(crate) proxy_fails_until: Time,
+    /// From its next start, it can reach the cluster only through the load balancer.
+    pub(crate) uses_balancer: bool,
 }
 
 /// The controller's access to a running client.
@@ -71,7 +73,16 @@ impl Client {
     pub(crate) fn new(ctx: &mut Context, number: u8) -> Self {
         let drift = ctx.plan.client_drift(&mut ctx.random);
         let machine = Machine::new(Ipv4Addr::new(127, 77, 2, number + 1), drift, &mut ctx.random);
-        Self { number, incarnation: 0, machine, process: None, waiting: 0, probe: None, proxy_fails_until: 0 }
+        Self {
+            number,
+            incarnation: 0,
+            machine,
+            process: None,
+            waiting: 0,
+            probe: None,
+            proxy_fails_until: 0,
+            uses_balancer: false,
+        }
     }
 
     pub(crate) const fn who(&self) -> (u8, u32) {

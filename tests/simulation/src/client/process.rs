@@ -9,20 +9,28 @@ use tokio::sync::watch;
 use super::params::ScriptedAcquire;
 use super::worker::Worker;
 use super::{Client, Process, with};
-use crate::address::{CLIENT_PORT, advertised};
+use crate::address::{BALANCER, CLIENT_PORT, advertised};
+use crate::context::Context;
 use crate::mix::Mix;
 use crate::tenants::Tenant;
+use crate::time::Time;
 
 impl Client {
     /// Starts a client with the addresses of these machines.
-    pub(crate) fn start(&mut self, seeds: Vec<u8>) {
+    pub(crate) fn start(&mut self, seeds: &[u8]) {
         self.incarnation += 1;
-        let number = self.number;
+        let (number, uses_balancer) = (self.number, self.uses_balancer);
+        let addresses: Vec<_> = if uses_balancer {
+            vec![format!("{BALANCER}:{CLIENT_PORT}")]
+        } else {
+            seeds.iter().map(|&slot| advertised(slot, CLIENT_PORT)).collect()
+        };
         self.machine.pid = Some(self.machine.spawn(format!("client {number}"), async move {
             let mix = with(number, |ctx, _| ctx.plan.mix);
             let connect = |&tenant: &Tenant| {
                 let builder = TicketBroker::builder()
-                    .addresses(seeds.iter().map(|&slot| advertised(slot, CLIENT_PORT)))
+                    .addresses(addresses.iter().cloned())
+                    .only_configured(uses_balancer)
                     // The default name depends on the real machine.
                     .client_name("simulation")
                     .threadless();
@@ -50,6 +58,12 @@ impl Client {
 
     pub(crate) fn start_scripted(&self, acquire: ScriptedAcquire) {
         self.spawn(Tenant::Default, |worker| worker.run_scripted(acquire));
+    }
+
+    /// Starts a `hold` with the default options, and a block of this duration. It must succeed.
+    pub(crate) fn start_default_hold(&self, ctx: &mut Context, key: &'static str, duration: Time) {
+        ctx.default_holds += 1;
+        self.spawn(Tenant::Default, |worker| worker.run_default_hold(key, duration));
     }
 
     pub(crate) fn start_probe(&self) {

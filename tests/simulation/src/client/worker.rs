@@ -228,8 +228,11 @@ impl Worker {
             // A persistently slow commit uses up a short lease, and so does the time before a request is read.
             let is_spent = kind == ErrorKind::InsufficientLease
                 && (params.lease_secs < 3 || ctx.leader_paused_at >= invoked);
+            let has_expired = kind == ErrorKind::Indeterminate && ctx.ledger.expired_in_flight(owner);
+            ctx.grants_expired_in_flight += u32::from(has_expired);
             if still_waits
                 && !is_spent
+                && !has_expired
                 && !ctx.ledger.is_forced_owner(owner)
                 && ctx.ledger.had_place(owner)
                 && ctx.availability(client).disturbed_at + DETECTION_TIME < invoked

@@ -49,6 +49,13 @@ impl Ledger {
         self.asks.get(&owner).is_some_and(|ask| ask.had_place)
     }
 
+    /// Whether the acquire's grant was in flight at a leader change, and expired before its client could reattach.
+    /// `docs/concepts/guarantees.md` states that such an acquire is indeterminate.
+    pub(crate) fn expired_in_flight(&self, owner: u64) -> bool {
+        let grant = self.asks.get(&owner).and_then(|ask| self.grants.get(&ask.token?));
+        grant.is_some_and(|grant| !grant.received && grant.expired_before_reattach)
+    }
+
     /// A client received a timeout.
     pub(crate) fn timed_out(&mut self, owner: u64) {
         self.asks.entry(owner).and_modify(|ask| ask.timed_out = true);

@@ -93,6 +93,10 @@ counts! {
     watches_over_quota,
     /// Acquires rejected because their session was above the tenant's quota of connections.
     overflow_acquires,
+    /// Attempts to send an append in a packet that was too large for its link.
+    dropped_appends,
+    /// Nodes that moved while DNS had their previous address.
+    moves,
     /// Faults of all kinds.
     faults,
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use ticketing_cluster::observer::{Command, Entry};
 use ticketing_engine::{Effect, Epoch, Progress, Replica, Share, record};
 
-use super::{Broken, End, Grant, Ledger, PLACE_GRACE, PROMPT};
+use super::{Broken, End, Grant, Ledger, PLACE_GRACE, PROMPT, REATTACH_TIME};
 use crate::time::{SECOND, Time};
 
 impl Ledger {
@@ -247,6 +247,7 @@ impl Ledger {
             has_stale_confirmation: false,
             applied_at: now,
             expired_at: None,
+            expired_before_reattach: false,
             renewed_until: None,
             release_at: None,
             undelivered: None,
@@ -361,6 +362,7 @@ impl Ledger {
         let is_deposed = epoch.is_some_and(|epoch| Some(epoch) < self.epoch);
         if !is_deposed {
             grant.expired_at.get_or_insert((now, epoch));
+            grant.expired_before_reattach = epoch > Some(grant.epoch) && now < ready + REATTACH_TIME;
         } else if grant.renewed_until.is_some() {
             return;
         }

@@ -42,6 +42,9 @@ pub(crate) const PROMPT: Time = 250 * MILLISECOND;
 /// The default grace period of queue entries after their connection closes.
 pub(crate) const PLACE_GRACE: Time = 3 * SECOND;
 
+/// The time in which a waiter finds a new leader.
+const REATTACH_TIME: Time = SECOND;
+
 /// A definitive failure of an acquire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rejection {
@@ -108,6 +111,8 @@ struct Grant {
     applied_at: Time,
     /// When a server first decided that its lease had expired, and in which epoch.
     expired_at: Option<(Time, Option<Epoch>)>,
+    /// A later epoch decided that before the owner had time to reattach.
+    expired_before_reattach: bool,
     /// The latest expiry that any server decided on in a renewal, whether or not it committed.
     renewed_until: Option<Time>,
     /// When its caller requested the release.

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 
 use super::tap::Tap;
 use super::{Node, with};
-use crate::address::{ADMIN_PORT, CLIENT_PORT, PEER_PORT, address};
+use crate::address::{ADMIN_PORT, CLIENT_PORT, PEER_PORT, address, ip};
 use crate::operator::admin_client;
 use crate::plan::Plan;
 use crate::time::Clock;
@@ -73,6 +73,11 @@ impl Node {
             if self.slot == 0 && self.machine.pid.is_none() {
                 (settings.init, settings.restart_grace) = (Some(true), Some(0));
             }
+        }
+        // A node that has moved no longer has a loopback address.
+        if !ip(self.slot).is_loopback() {
+            settings.admin_allow_remote = Some(true);
+            settings.insecure_no_auth = Some(plan.tenants_directory.is_none());
         }
         if let Some(misconfiguration) = self.misconfiguration {
             misconfiguration.apply(&mut settings, &mut secrets);

@@ -11,7 +11,7 @@ use crate::time::{MILLISECOND, SECOND, Time};
 use crate::trace::note;
 
 /// The time after its start in which a process resolves the names of all members.
-const RESOLUTION_TIME: Time = 5 * SECOND;
+pub(super) const RESOLUTION_TIME: Time = 5 * SECOND;
 
 /// The time in which a slow link sends the packets that it has queued.
 const DRAIN_TIME: Time = 3 * SECOND;

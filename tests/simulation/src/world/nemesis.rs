@@ -4,6 +4,7 @@ use ticketing_kernel::{self as kernel, ConnId, Side};
 
 use super::degradations::LOOKUP_FAULTS;
 use super::faults::{ConnectionFault, Crash};
+use super::paths::MIN_PACKET_LIMIT;
 use super::{Endpoint, Step, World, between};
 use crate::context::{self, Workload};
 use crate::time::{MILLISECOND, MINUTE, SECOND, Time};
@@ -22,6 +23,9 @@ enum Fault {
     CutPair,
     CutOneWay,
     Split,
+    PartialPartition,
+    LargePacketLoss,
+    MoveNode,
     CutClient,
     SlowMachine,
     SlowDisk,
@@ -51,6 +55,9 @@ const FAULTS: &[(u32, Fault)] = &[
     (4, Fault::CutPair),
     (6, Fault::CutOneWay),
     (5, Fault::Split),
+    (5, Fault::PartialPartition),
+    (5, Fault::LargePacketLoss),
+    (5, Fault::MoveNode),
     (7, Fault::CutClient),
     (5, Fault::SlowMachine),
     (6, Fault::SlowDisk),
@@ -155,6 +162,10 @@ impl World {
                     self.endpoints().into_iter().partition(|_| self.random.chance(0.5));
                 self.cut(between(&some, &others), lasts);
             }
+            Fault::PartialPartition | Fault::LargePacketLoss | Fault::MoveNode => {
+                // Long enough to violate a bound on the outage.
+                self.inject_path_fault(fault, slot, 3 * lasts);
+            }
             Fault::CutClient => {
                 let mut links = between(&[client], &[node]);
                 if self.random.chance(0.5) {
@@ -222,6 +233,28 @@ impl World {
         Ok(())
     }
 
+    fn inject_path_fault(&mut self, fault: Fault, slot: u8, lasts: Time) {
+        if matches!(fault, Fault::PartialPartition) {
+            let mut pairs = between(&self.nodes(), &self.nodes());
+            pairs.sort_unstable();
+            pairs.dedup();
+            pairs.retain(|(one, other)| one < other && self.random.chance(0.45));
+            self.cut(
+                pairs.into_iter().flat_map(|(one, other)| [(one, other), (other, one)]).collect(),
+                lasts,
+            );
+        } else if matches!(fault, Fault::LargePacketLoss) {
+            let mut links = between(&[Endpoint::Node(slot)], &self.nodes());
+            let share = if self.random.chance(0.7) { 1.0 } else { 0.5 };
+            links.retain(|_| self.random.chance(share));
+            // The appends of the random workload are small.
+            let max_bytes = self.random.between(MIN_PACKET_LIMIT, 300);
+            self.lose_large_packets(links, max_bytes, lasts);
+        } else if self.may_move() {
+            self.move_node(slot, lasts);
+        }
+    }
+
     fn inject_degradation(&mut self, fault: Fault, endpoint: Endpoint, lasts: Time) {
         match (fault, endpoint) {
             (Fault::SlowLink, _) => {
@@ -232,7 +265,7 @@ impl World {
                 let percent = self.random.pick(&[5, 30, 100]).unwrap_or(0);
                 self.lose_packets(endpoint, percent, lasts.min(8 * SECOND));
             }
-            (Fault::Lookups, _) if self.plan.uses_names => {
+            (Fault::Lookups, _) if self.plan.uses_names && self.moved.is_none() => {
                 let endpoints = if self.random.chance(0.5) { vec![endpoint] } else { self.endpoints() };
                 let slots =
                     if self.random.chance(0.3) { vec![self.any_node()] } else { self.members.clone() };

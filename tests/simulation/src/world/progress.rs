@@ -1,4 +1,4 @@
-//! Continuous checks: a healthy quorum serves, a slow one commits, and memory stays bounded.
+//! Continuous checks: a healthy quorum serves, a slow or partially connected one commits, and memory stays bounded.
 
 use super::{Endpoint, World, fail};
 use crate::time::{MILLISECOND, SECOND, Time};
@@ -7,7 +7,7 @@ use crate::{client, context, server};
 /// A connected, healthy quorum serves within this time. It covers a shutdown and several split votes.
 const MAX_OUTAGE: Time = 8 * SECOND;
 
-/// A connected quorum commits within this time, even if its disks or links are slow.
+/// A connected quorum commits within this time, even if its disks or links are slow, or other links lose large packets.
 const MAX_SLOW_OUTAGE: Time = 20 * SECOND;
 
 /// A leader that has waited longer for its quorum does not count as serving.
@@ -20,8 +20,10 @@ impl World {
     pub(super) fn check_progress(&mut self, now: Time) {
         let leader = self.leader();
         let serves = leader.is_some_and(|slot| self.serves(slot));
-        let is_slow =
-            !self.slow_disks.is_empty() || self.nodes().iter().any(|node| self.slow_machines.contains(node));
+        // Each leader on a narrow link takes seconds to notice it, and may have a successor with the same fault.
+        let is_slow = !self.slow_disks.is_empty()
+            || !self.narrow_links.is_empty()
+            || self.nodes().iter().any(|node| self.slow_machines.contains(node));
         let must_serve = !serves && self.must_serve(leader);
         if !must_serve || is_slow {
             self.served_at = now;
@@ -37,7 +39,9 @@ impl World {
             let endpoint = Endpoint::Client(number);
             let is_cut_off = self.cuts.iter().any(|&(from, to)| from == endpoint || to == endpoint)
                 && leader.is_none_or(|slot| !self.is_connected(endpoint, Endpoint::Node(slot)));
-            let is_healthy = self.is_healthy(endpoint) && !is_cut_off;
+            // Unlike a node, a client learns a new address only from DNS.
+            let awaits_dns = self.moved.is_some_and(|moved| leader.is_none_or(|slot| slot == moved));
+            let is_healthy = self.is_healthy(endpoint) && !is_cut_off && !awaits_dns;
             client::with(number, |ctx, client| {
                 if is_healthy && now >= client.proxy_fails_until {
                     ctx.availability(number).sample(now, serves);
@@ -82,19 +86,31 @@ impl World {
         })
     }
 
-    /// Whether a quorum is fully connected, and healthy apart from its speed.
+    /// Whether some node could be elected and commit: it has two-way links to a quorum, and none of those nodes has
+    /// a more recent log. They must be healthy apart from their speed, but need no links to each other.
     fn must_serve(&self, leader: Option<u8>) -> bool {
-        let is_usable = |&node: &Endpoint| self.works_slowly(node) && !self.lacks_addresses(node);
-        let healthy: Vec<_> = self.nodes().into_iter().filter(is_usable).collect();
-        let is_quorum = |subset: u32| {
-            let nodes =
-                || (0..).zip(&healthy).filter(|(bit, _)| subset >> bit & 1 == 1).map(|(_, &node)| node);
-            self.is_quorum(|slot| nodes().any(|node| node == Endpoint::Node(slot)))
-                && nodes().all(|one| nodes().all(|other| self.is_connected(one, other)))
+        let is_usable = |slot: u8| {
+            let node = Endpoint::Node(slot);
+            self.members.contains(&slot) && self.works_slowly(node) && !self.lacks_addresses(node)
+        };
+        let last_entry = |slot| server::cluster(slot).and_then(|cluster| cluster.last_entry());
+        let can_lead = |&hub: &u8| {
+            is_usable(hub)
+                && self.is_quorum(|slot| {
+                    is_usable(slot) && self.carries_entries(hub, slot) && last_entry(slot) <= last_entry(hub)
+                })
         };
         !context::with(|ctx| ctx.ledger.is_closed)
             && leader.is_none_or(|slot| !self.degraded.contains(&Endpoint::Node(slot)))
-            && (0..1 << healthy.len()).any(is_quorum)
+            && self.members.iter().any(can_lead)
+    }
+
+    /// Whether packets of any size pass between two nodes, in both directions.
+    fn carries_entries(&self, one: u8, other: u8) -> bool {
+        let (one, other) = (Endpoint::Node(one), Endpoint::Node(other));
+        self.is_connected(one, other)
+            && !self.narrow_links.contains(&(one, other))
+            && !self.narrow_links.contains(&(other, one))
     }
 
     fn is_healthy(&self, endpoint: Endpoint) -> bool {

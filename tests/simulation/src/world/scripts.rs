@@ -6,6 +6,7 @@ mod degraded;
 mod elections;
 mod membership;
 mod nodes;
+mod partitions;
 mod settings;
 mod waiters;
 
@@ -142,6 +143,26 @@ pub enum Script {
     HungEngine,
     /// A new member is down or behind when the other one has caught up.
     UnreadyLearner,
+    /// The leader's links lose large packets. It then becomes a follower that cannot catch up.
+    NarrowLeader,
+    /// The same, and the election of its successor fails at first.
+    FailedSuccession,
+    /// The same, but no other node can be elected.
+    NoSuccessor,
+    /// An append takes many seconds to cross the leader's links, and then to be persisted.
+    SlowQuorum,
+    /// The leader reaches only one follower, which the others need for their quorum.
+    OneReachableFollower,
+    /// The leader has no quorum. The only node that has one lacks its last entries.
+    LaggingNeighbour,
+    /// A node that the quorum needs moves, and DNS keeps its previous address.
+    StaleDns,
+    /// The leader is partitioned from its peers, while a client reaches it through a load balancer.
+    IsolatedBehindBalancer,
+    /// The quorum is lost for seconds, while such a client holds a lock and waits for it.
+    OutageBehindBalancer,
+    /// A grant is in flight during a quorum stall and a transfer, and expires before its client can reattach.
+    ExpiredInFlight,
 }
 
 const READER: ScriptedAcquire = ScriptedAcquire {
@@ -158,8 +179,11 @@ const LONG: ScriptedAcquire =
     ScriptedAcquire { wait_secs: 600, lease_secs: 250, hold: 140 * SECOND, ..WRITER };
 
 impl Script {
-    /// The scripts that last minutes or end the cluster, and therefore run only on request.
-    pub const LONG: [Self; 9] = [
+    /// The scripts that last minutes, end the cluster or need an idle one, and therefore run only on request.
+    pub const LONG: [Self; 12] = [
+        Self::FailedSuccession,
+        Self::SlowQuorum,
+        Self::ExpiredInFlight,
         Self::SlowFailover,
         Self::BusySuccessor,
         Self::PausedSuccessor,
@@ -208,6 +232,10 @@ impl Script {
                     | Self::WrongSettings
                     | Self::UnfitReplacement
                     | Self::UnreadyLearner
+                    | Self::FailedSuccession
+                    | Self::SlowQuorum
+                    | Self::StaleDns
+                    | Self::ExpiredInFlight
             )
         {
             (plan.durable, plan.loses_quorum, plan.has_state_dir) = (true, false, false);
@@ -216,7 +244,8 @@ impl Script {
             (plan.clients, plan.workers) = (2, 0);
         }
         plan.durable &= !matches!(self, Self::JointMajorityLost | Self::LeftoverInit);
-        plan.uses_names |= matches!(self, Self::SlowDns | Self::DeadName | Self::RepointedName);
+        plan.uses_names |=
+            matches!(self, Self::SlowDns | Self::DeadName | Self::RepointedName | Self::StaleDns);
         if matches!(self, Self::SlowLink | Self::FullDisk) {
             plan.log_memory = Some(degraded::LOG_MEMORY);
         } else if self == Self::SmallVolume {
@@ -232,10 +261,13 @@ impl Script {
                 | Self::AbortedResize
                 | Self::PartialMemberList
                 | Self::LeftoverInit
+                | Self::FailedSuccession
         ) {
             plan.nodes = 3;
-        } else if self == Self::OfflineRemoval {
+        } else if matches!(self, Self::OfflineRemoval | Self::OneReachableFollower | Self::LaggingNeighbour) {
             plan.nodes = 5;
+        } else if matches!(self, Self::NarrowLeader | Self::NoSuccessor | Self::StaleDns) {
+            plan.nodes = if seed.is_multiple_of(2) { 5 } else { 3 };
         }
     }
 }
@@ -306,6 +338,16 @@ impl World {
             Script::PausedSuccessor => self.slow_failover(leader, Stall::Process),
             Script::HungEngine => self.hung_engine(leader),
             Script::UnreadyLearner => self.unready_learner(),
+            Script::NarrowLeader => self.narrow_leader(leader),
+            Script::FailedSuccession => self.failed_succession(leader),
+            Script::NoSuccessor => self.no_successor(leader),
+            Script::SlowQuorum => self.slow_quorum(leader),
+            Script::OneReachableFollower => self.one_reachable_follower(leader),
+            Script::LaggingNeighbour => self.lagging_neighbour(leader),
+            Script::StaleDns => self.stale_dns(leader),
+            Script::IsolatedBehindBalancer => self.behind_balancer(leader, Self::isolated_behind_balancer),
+            Script::OutageBehindBalancer => self.behind_balancer(leader, Self::outage_behind_balancer),
+            Script::ExpiredInFlight => self.expired_in_flight(leader),
         }
     }
 

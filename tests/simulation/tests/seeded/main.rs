@@ -54,6 +54,13 @@ const fn script(bug: Bug) -> Option<Script> {
         Cluster(ClusterFault::FixesElectionTimeout) => Script::SlowFailover,
         Cluster(ClusterFault::BusyLeaderSkipsHeartbeats) => Script::BusySuccessor,
         Cluster(ClusterFault::SwitchesToUnreadyVoters) => Script::UnreadyLearner,
+        Cluster(ClusterFault::HeartbeatsCountAsProgress) => Script::NarrowLeader,
+        Cluster(ClusterFault::IgnoresPartialAppends) => Script::SlowQuorum,
+        Cluster(ClusterFault::CampaignsAfterYielding) => Script::FailedSuccession,
+        Cluster(ClusterFault::HeartbeatsWithoutQuorum) => Script::OneReachableFollower,
+        Cluster(ClusterFault::SuspendsReplication) => Script::LaggingNeighbour,
+        Cluster(ClusterFault::IsolatedLeaderNamesItself) => Script::IsolatedBehindBalancer,
+        Cluster(ClusterFault::IgnoresSourceAddress) => Script::StaleDns,
         // Neither script loses power.
         Cluster(
             ClusterFault::AcknowledgesBeforeSync | ClusterFault::VotesBeforeSync | ClusterFault::SkipsWalSync,

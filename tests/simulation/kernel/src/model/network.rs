@@ -98,7 +98,9 @@ impl Network {
             self.deliveries.pop_first();
             let Some(tcp) = self.connections.get_mut(&id) else { continue };
             let address = (tcp.info.server, tcp.info.port);
-            if tcp.deliver(from, now, &self.links, &mut self.rng, || self.listeners.contains_key(&address)) {
+            if tcp
+                .deliver(from, now, &mut self.links, &mut self.rng, || self.listeners.contains_key(&address))
+            {
                 let listener = self.listeners[&address];
                 self.sockets.entry(listener).and_modify(|socket| socket.backlog.push_back(id));
                 self.edges.push(listener);

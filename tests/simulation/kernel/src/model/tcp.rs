@@ -322,13 +322,18 @@ impl Tcp {
         &mut self,
         from: Side,
         now: u64,
-        links: &Links,
+        links: &mut Links,
         rng: &mut StdRng,
         is_listening: impl Fn() -> bool,
     ) -> bool {
         let mut is_established = false;
         while self[from].next_arrival().is_some_and(|time| time <= now) && self.can_deliver(from, links) {
-            if links.loses_packet(self.route(from), rng) {
+            let route = self.route(from);
+            let is_oversized = matches!(
+                self[from].in_flight.front(),
+                Some((_, Packet::Data(bytes))) if links.drops_oversized(route, bytes)
+            );
+            if is_oversized || links.loses_packet(route, rng) {
                 self[from].back_off(now);
                 break;
             }

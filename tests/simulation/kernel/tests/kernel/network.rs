@@ -67,6 +67,25 @@ fn a_lost_packet_is_retransmitted_with_backoff() {
 }
 
 #[test]
+fn an_oversized_packet_blocks_its_connection_until_the_limit_is_lifted() {
+    simulate(|| {
+        let (link, mut client, mut server) = connect();
+        kernel::set_max_packet(link.client, link.server, Some(100));
+        client.write_all(&[b's'; 100]).unwrap();
+        server.read_exact(&mut [0; 100]).unwrap();
+        assert!(kernel::take_oversized_packets().is_empty());
+        client.write_all(&[b'l'; 1000]).unwrap();
+        client.write_all(b"behind").unwrap();
+        drop(client);
+        sleep(7);
+        assert!(kernel::take_oversized_packets().iter().any(|payload| payload.starts_with(b"lll")));
+        kernel::set_max_packet(link.client, link.server, None);
+        let (text, error, time) = drain(&server);
+        assert_eq!((text.len(), error, time), (1006, None, 5));
+    });
+}
+
+#[test]
 fn connections_share_a_limited_bandwidth_fairly() {
     simulate(|| {
         let (from, to) = (host(2), host(1));

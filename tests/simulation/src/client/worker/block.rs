@@ -130,6 +130,21 @@ impl Worker {
         }
     }
 
+    /// Runs a block of this duration with the default options, which must succeed.
+    pub(in crate::client) async fn run_default_hold(self, key: &'static str, duration: Time) {
+        let lease = 30 * SECOND;
+        let params =
+            BlockParams { duration, min_hold_secs: 0, lease, cancels_after_end: None, leaks_handle: false };
+        let section = watch::Sender::new(None);
+        let result = self.broker.hold(key, |block| self.enter(block, None, &section, params)).await;
+        self.with(|ctx, _| {
+            ctx.default_holds -= 1;
+            if let Err(error) = result {
+                ctx.ledger.fail("Healthy holder", format!("a default hold of {key:?} failed: {error}"));
+            }
+        });
+    }
+
     /// Reports the grants at once, because the client may cancel the block before its first poll.
     fn enter<'a>(
         &'a self,

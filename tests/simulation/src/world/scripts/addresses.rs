@@ -9,7 +9,7 @@ use ticketing_cluster::StartMode;
 use ticketing_kernel::{self as kernel, ConnId};
 use tokio::time::sleep;
 
-use crate::address::{self, CLIENT_PORT, ip, name};
+use crate::address::{self, BALANCER, CLIENT_PORT, ip, name};
 use crate::machine::Machine;
 use crate::server::foreign;
 use crate::time::SECOND;
@@ -17,8 +17,6 @@ use crate::trace::note;
 use crate::world::faults::Crash;
 use crate::world::topology::set_mode;
 use crate::world::{Endpoint, Step, World};
-
-const BALANCER: &str = "balancer.test";
 
 impl World {
     /// Powers these machines off, and gives each the IP address of the next one. Their names follow them.

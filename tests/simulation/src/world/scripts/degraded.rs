@@ -27,11 +27,12 @@ const BULK_KEY: &str = concat!(
     "bulk-0123456789-0123456789-0123456789-0123456789-0123456789-",
     "0123456789-0123456789-0123456789-0123456789-0123456789-0123456789",
 );
-const BULK: ScriptedAcquire = ScriptedAcquire { key: BULK_KEY, limit: u16::MAX, hold: 0, ..READER };
+pub(super) const BULK: ScriptedAcquire =
+    ScriptedAcquire { key: BULK_KEY, limit: u16::MAX, hold: 0, ..READER };
 
 impl World {
     /// Writes about 60 kB of log per second, and calls `check` after each burst.
-    fn load(&mut self, lasts: Time, check: impl Fn(&Self)) -> Step {
+    pub(super) fn load(&mut self, lasts: Time, check: impl Fn(&Self)) -> Step {
         let end = kernel::now() + lasts;
         while kernel::now() < end {
             client::with(0, |_, client| (0..20).for_each(|_| client.start_scripted(BULK)));

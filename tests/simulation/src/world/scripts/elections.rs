@@ -42,7 +42,7 @@ pub(super) fn sweep(plan: &mut Plan, seed: u64) {
     (plan.durable, plan.loses_quorum, plan.has_state_dir, plan.log_memory) = (true, false, false, None);
 }
 
-fn grants() -> u64 {
+pub(super) fn grants() -> u64 {
     context::with(|ctx| ctx.ledger.count.granted)
 }
 
@@ -110,22 +110,27 @@ impl World {
     }
 
     /// The highest term of any running node.
-    fn term(&self) -> u64 {
+    pub(super) fn term(&self) -> u64 {
         self.members.iter().filter_map(|&slot| status(slot)).map(|status| status.term).fold(0, u64::max)
     }
 
-    fn request_grant(&self) {
+    pub(super) fn request_grant(&self) {
         let acquire = ScriptedAcquire { key: "slow", limit: u16::MAX, hold: 0, ..READER };
         client::with(self.plan.clients - 1, |_, client| client.start_scripted(acquire));
     }
 
-    /// Requires that the cluster grants locks, and holds no election.
+    /// Requires that the cluster grants locks, holds no election, and keeps its clients on the leader.
     fn expect_term(&mut self, term: u64, lasts: Time) -> Step {
         let (end, granted) = (kernel::now() + lasts, grants());
         while kernel::now() < end {
             self.request_grant();
             let pause = self.random.between(SECOND / 2, 3 * SECOND);
-            self.pass(pause)?;
+            let is_isolated = |&slot: &u8| {
+                server::cluster(slot)
+                    .is_some_and(|cluster| cluster.state().borrow().isolated_term == Some(term))
+            };
+            let was_isolated = self.wait(pause, |world| world.members.iter().any(is_isolated))?;
+            self.expect("the leader names itself", 0, |_| !was_isolated)?;
             self.expect("the term is unchanged", 0, |world| world.term() == term)?;
         }
         self.expect("locks are granted", 0, |_| grants() > granted)

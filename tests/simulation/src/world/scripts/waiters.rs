@@ -7,6 +7,7 @@ use crate::client::ScriptedAcquire;
 use crate::time::{MILLISECOND, SECOND, Time};
 use crate::world::faults::Crash;
 use crate::world::{Endpoint, Step, World, between};
+use crate::{context, server};
 
 impl World {
     pub(super) fn stale_extension(&mut self, leader: u8) -> Step {
@@ -45,6 +46,28 @@ impl World {
         self.cut(between(&[Endpoint::Client(1)], &followers), 13 * SECOND);
         self.acquire(1, ScriptedAcquire { lease_secs: 1, hold: 0, ..WRITER })?;
         self.pass(18 * SECOND)
+    }
+
+    /// A stalled quorum delays a short grant, whose response then waits for a renewal. Leadership moves meanwhile,
+    /// and the grant expires before the next leader serves.
+    pub(super) fn expired_in_flight(&mut self, leader: u8) -> Step {
+        self.acquire(0, ScriptedAcquire { lease_secs: 2, ..WRITER })?;
+        self.acquire(1, ScriptedAcquire { lease_secs: 1, ..WRITER })?;
+        self.pass(800 * MILLISECOND)?;
+        // The transfer waits for this client, whose lease expires meanwhile.
+        self.pause(Endpoint::Client(0), SECOND);
+        self.transfer(None);
+        self.expect("a successor is announced", SECOND, |_| {
+            server::cluster(leader).is_some_and(|cluster| cluster.state().borrow().gives_way)
+        })?;
+        let sync_time = self.random.between(650 * MILLISECOND, 750 * MILLISECOND);
+        for slot in self.members.clone() {
+            self.slow_disk(slot, sync_time, 20 * SECOND);
+            Endpoint::Node(slot).machine().host.set_sync_time(sync_time, sync_time);
+        }
+        self.expect("the grant expires in flight", 20 * SECOND, |_| {
+            context::with(|ctx| ctx.grants_expired_in_flight > 0)
+        })
     }
 
     fn isolate_with_client(&mut self, leader: u8, lasts: Time) {
