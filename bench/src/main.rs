@@ -168,6 +168,8 @@ enum Part {
     Network,
     /// Restart time by number of locks. Not run by default.
     Recovery,
+    /// The longest renewal while a million locks are granted, and while they expire. Not run by default.
+    Pauses,
     /// Three nodes with a slow follower, without DNS or with a frozen leader. Requires root. Not run by default.
     Degraded,
 }
@@ -189,6 +191,7 @@ impl Part {
             Self::Tenants => tenants::rounds(plan.rounds),
             Self::Idle | Self::Memory | Self::DiskUsage | Self::Network => 1,
             Self::Recovery => sizing::recovery::rounds(plan.rounds),
+            Self::Pauses => sizing::pauses::rounds(plan.rounds),
             Self::Degraded => degraded::STEPS,
             Self::Cluster => 2 * plan.rounds,
             Self::Durable => plan.rounds,
@@ -209,6 +212,7 @@ impl Part {
                 | Self::DiskUsage
                 | Self::Network
                 | Self::Recovery
+                | Self::Pauses
                 | Self::Degraded
         )
     }
@@ -243,6 +247,7 @@ impl Part {
             Self::DiskUsage => report.findings.extend(sizing::disk::measure(stage)?),
             Self::Network => report.findings.extend(sizing::network::measure(stage)?),
             Self::Recovery => report.findings.extend(sizing::recovery::measure(stage)?),
+            Self::Pauses => report.findings.extend(sizing::pauses::measure(stage)?),
             Self::Degraded => report.findings.extend(degraded::measure(stage)?),
             Self::Releases => {
                 let other =

@@ -4,4 +4,5 @@ pub(crate) mod disk;
 mod load;
 pub(crate) mod memory;
 pub(crate) mod network;
+pub(crate) mod pauses;
 pub(crate) mod recovery;

@@ -10,6 +10,7 @@ pub(crate) mod interceptor;
 mod late_commits;
 mod leadership;
 pub(crate) mod recorder;
+mod ticks;
 pub(crate) mod timings;
 
 use std::collections::{HashMap, VecDeque};
@@ -34,6 +35,7 @@ use crate::driver::grants::Grants;
 use crate::driver::interceptor::Interceptor;
 use crate::driver::leadership::Leadership;
 use crate::driver::recorder::Recorder;
+use crate::driver::ticks::TickPacer;
 use crate::driver::timings::{Timings, TimingsSnapshot};
 use crate::handover::Handover;
 use crate::status::{Leader, Status};
@@ -139,6 +141,7 @@ struct Work {
     served: Vec<Arc<Mailbox>>,
     wakers: Vec<Waker>,
     grants: Grants,
+    ticks: TickPacer,
     turns: u64,
     loggable_expirations: u64,
 }
@@ -168,7 +171,7 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
     /// Waits for work. Returns `false` if the inbox has closed.
     async fn wait(&mut self, work: &mut Work) -> bool {
         let idle = work.messages.is_empty() && work.undelivered.is_empty();
-        let until_due = match self.decider.next_deadline() {
+        let until_due = match work.ticks.deadline(&self.decider, self.waits_for_log()) {
             _ if !idle => Duration::ZERO,
             Some(deadline) => Duration::from_nanos(deadline.saturating_sub(self.clock.now())).min(MAX_SLEEP),
             None => Duration::MAX,
@@ -377,8 +380,9 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
             }
         }
 
-        if self.decider.next_deadline().is_some_and(|deadline| deadline <= now) {
+        if work.ticks.deadline(&self.decider, self.waits_for_log()).is_some_and(|deadline| deadline <= now) {
             self.handle(now, Input::Tick);
+            work.ticks.ticked(&self.decider, now);
         }
         self.write_places(now);
     }

@@ -186,6 +186,12 @@ impl Decider {
         Some((epoch, self.engine.seal()?))
     }
 
+    /// Returns whether the next [`Decider::seal`] returns a batch that no further decision can join.
+    #[must_use]
+    pub fn has_full_batch(&self) -> bool {
+        self.epoch.is_some() && self.engine.pipeline.has_full_batch()
+    }
+
     /// Recycles the buffers of a batch.
     pub fn recycle(&mut self, batch: Batch) {
         self.engine.recycle(batch);
@@ -227,6 +233,12 @@ impl Decider {
     #[must_use]
     pub fn next_deadline(&self) -> Option<Nanos> {
         self.engine.next_deadline()
+    }
+
+    /// Returns when the next waiter or observer times out, which is never before [`Decider::next_deadline`].
+    #[must_use]
+    pub fn next_timeout(&self) -> Option<Nanos> {
+        self.engine.next_timeout()
     }
 
     /// Returns whether [`Input::WritePlaces`] is needed; see [`Engine::wants_places_written`].

@@ -303,6 +303,11 @@ impl Engine {
         deadlines.into_iter().fold(None, earliest)
     }
 
+    /// Returns when the next waiter or observer times out.
+    pub(crate) fn next_timeout(&self) -> Option<Nanos> {
+        earliest(self.waiters.next_deadline(), self.observers.next_deadline())
+    }
+
     /// Returns the next token to be issued, or `u64::MAX` if tokens are exhausted.
     #[must_use]
     pub fn next_token(&self) -> u64 {

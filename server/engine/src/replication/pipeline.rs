@@ -264,6 +264,11 @@ impl Pipeline {
         is_needed.then(|| self.end())
     }
 
+    /// Whether a batch has reached the size limit, and has not been returned by [`Pipeline::seal`] yet.
+    pub(crate) fn has_full_batch(&self) -> bool {
+        !self.ready.is_empty()
+    }
+
     /// Seals the open batch if it has reached the size limit. The last decision must be complete,
     /// including its response.
     pub(crate) fn cut(&mut self) {

@@ -1,4 +1,4 @@
-//! Grants that wait for a commit during a quorum outage.
+//! Requests that wait for a commit, during a quorum outage or behind a mass expiry.
 
 use bytes::Bytes;
 use ticketing_engine::{Replica, Seq};
@@ -7,6 +7,9 @@ use super::*;
 use crate::driver::commit::Proposals;
 
 const MILLISECOND: Nanos = SECOND / 1000;
+
+/// Few enough to fall behind with a small table.
+const TIMERS_PER_TICK: u32 = 4;
 
 type Commitment = Box<dyn FnOnce(&mut Replica) + Send>;
 
@@ -98,6 +101,7 @@ impl Scenario {
         let (sender, mut driver) = driver(paused_clock());
         driver.commit = Commit::Log(Proposals::new(log));
         driver.engine.place_grace_secs = 3;
+        driver.engine.limits.timers_per_tick = TIMERS_PER_TICK;
         Fixture::spawn((sender, driver))
     }
 
@@ -139,6 +143,19 @@ impl Scenario {
         mailbox.submit(requests.outstanding());
         self.fixture.driver.send(Message::Requests(Arc::clone(&mailbox), requests)).await.unwrap();
         mailbox
+    }
+
+    /// Grants 100 other keys, whose leases all end at 1,200 ms.
+    async fn grant_short_leases(&mut self) {
+        let keys: Vec<_> = (0..100).map(|number| format!("short-{number}")).collect();
+        let acquires =
+            keys.iter().map(|name| Request::Acquire { wait: 0, lease: 1, owner: 9, key: key(name) });
+        self.fixture.send(&self.others, &acquires.collect::<Vec<_>>()).await;
+        while self.commit().await {}
+    }
+
+    fn held(&self) -> usize {
+        self.log.replica().unwrap().table().held()
     }
 
     async fn assert_head_claims_a_full_lease(&mut self) {
@@ -281,4 +298,33 @@ async fn a_grant_that_committed_before_the_outage_is_not_reserved() {
     scenario.begin_epoch(2).await;
     assert!(scenario.commit().await);
     assert_eq!(scenario.holder(), Some((2, 9000)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_renewal_does_not_wait_behind_a_mass_expiry() {
+    let mut scenario = Scenario::start().await;
+    scenario.grant_short_leases().await;
+    scenario.sleep_until(1300).await;
+    let mailbox = scenario.connect(Request::Renew { lease: 9, token: 1, key: key("k") }).await;
+    while scenario.fixture.responses(&mailbox).await.is_empty() {
+        assert!(scenario.commit().await);
+    }
+    // The two batches in flight, and the renewal's own.
+    assert_eq!(scenario.held(), 101 - 3 * TIMERS_PER_TICK as usize);
+    while scenario.commit().await {}
+    assert_eq!(scenario.held(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_times_out_behind_a_mass_expiry_that_cannot_commit() {
+    let mut scenario = Scenario::start().await;
+    scenario.grant_short_leases().await;
+    let mailbox = scenario.connect(Request::Acquire { wait: 2, lease: 1, owner: 4, key: key("k") }).await;
+    for millis in [300, 400] {
+        scenario.sleep_until(millis).await;
+        while scenario.commit().await {}
+    }
+    scenario.sleep_until(4300).await;
+    let timed_out = response(Response::TimedOut { owner: 4, key: key("k") });
+    assert_eq!(scenario.fixture.responses(&mailbox).await, timed_out);
 }
