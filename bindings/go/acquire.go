@@ -107,8 +107,12 @@ func runBlock[T Ticket | Tickets](h *holding, work func(context.Context, *T) err
 			// The exit does not signal a goroutine that is in a block of its own.
 			h.RequestStop()
 		}
-		if failed := h.exit(true); h.isHold {
-			err = h.holdOutcome(err, failed)
+		op := native.OpExit
+		if h.isHold && err != nil && h.lostCause() != nil {
+			op = native.OpExitCancelled
+		}
+		if failed := h.exit(op, true); h.isHold {
+			err = holdOutcome(err, failed)
 		} else if failed != nil && h.reportRelease {
 			err = errors.Join(err, failed)
 		} else if failed != nil {

@@ -37,16 +37,7 @@ func (b *Broker) HoldAll(ctx context.Context, keys []string, work func(context.C
 }
 
 // holdOutcome combines the errors of a hold's function and of its exit.
-func (h *holding) holdOutcome(workErr, exitErr error) error {
-	if workErr == nil && exitErr == nil {
-		return nil
-	}
-	var signal *Error
-	if !errors.Is(exitErr, ErrLost) && errors.As(h.lostCause(), &signal) {
-		// The signal of a close is ErrClosed, which from the acquire means that the work has not started.
-		notHeld := *signal
-		notHeld.Kind, exitErr = ErrNotHeld, &notHeld
-	}
+func holdOutcome(workErr, exitErr error) error {
 	switch {
 	case exitErr == nil || errors.Is(workErr, exitErr):
 		return workErr

@@ -72,14 +72,19 @@ func TestHoldWithoutALossReturnsTheResultOfWork(t *testing.T) {
 
 func TestHoldThatACloseCancelsIsNotHeld(t *testing.T) {
 	t.Parallel()
-	broker := ticketingtest.Start(t).Connect(t, ticketing.WithDrainTimeout(time.Hour))
-	err := broker.Hold(t.Context(), "key", func(ctx context.Context, _ *ticketing.Ticket) error {
-		go broker.Close()
-		<-ctx.Done()
-		return ctx.Err()
-	}, longLease)
-	expect(t, err, ticketing.ErrNotHeld)
-	expectLoss(t, err, ticketing.LossClosed)
+	for _, releases := range []bool{false, true} {
+		broker := ticketingtest.Start(t).Connect(t, ticketing.WithDrainTimeout(time.Hour))
+		err := broker.Hold(t.Context(), "key", func(ctx context.Context, ticket *ticketing.Ticket) error {
+			go broker.Close()
+			<-ctx.Done()
+			if releases {
+				expect(t, ticket.Release(), nil)
+			}
+			return ctx.Err()
+		}, longLease)
+		expect(t, err, ticketing.ErrNotHeld)
+		expectLoss(t, err, ticketing.LossClosed)
+	}
 }
 
 func TestHoldThatDoesNotStartLeavesNoLock(t *testing.T) {

@@ -28,10 +28,9 @@ type holding struct {
 
 	signalWait, lossWait, keepWait native.Wait
 
-	mu         sync.Mutex // keeps blocks equal to the count in the library
-	blocks     int
-	inDo       bool  // one of the blocks belongs to Do
-	releaseErr error // of a hold that its function has released
+	mu     sync.Mutex // keeps blocks equal to the count in the library
+	blocks int
+	inDo   bool // one of the blocks belongs to Do
 }
 
 // leak identifies the locks of a ticket that was garbage-collected.
@@ -114,17 +113,13 @@ func (h *holding) Release() error {
 	if h == nil {
 		return errNilTicket()
 	}
-	if h.isHold {
-		// The exit waits for the outcome, which can be the only sign of a loss.
-		h.mu.Lock()
-		defer h.mu.Unlock()
+	h.mu.Lock()
+	h.end()
+	if h.isHold && h.inDo {
+		// The exit needs the handle, because the outcome of this release can be the only sign of a loss.
+		return h.unlockAndRun(native.OpReleaseInBlock)
 	}
-	isFirst := h.end()
-	_, err := h.broker.run(context.Background(), &native.Request{Op: native.OpRelease, Ticket: h.handle})
-	if h.isHold && isFirst {
-		h.releaseErr = err
-	}
-	return err
+	return h.unlockAndRun(native.OpRelease)
 }
 
 func (h *holding) Enter() error {
@@ -144,10 +139,10 @@ func (h *holding) Exit() error {
 	if h == nil {
 		return errNilTicket()
 	}
-	return h.exit(false)
+	return h.exit(native.OpExit, false)
 }
 
-func (h *holding) exit(endsDo bool) error {
+func (h *holding) exit(op native.Op, endsDo bool) error {
 	h.mu.Lock()
 	if endsDo {
 		h.inDo = false
@@ -156,11 +151,17 @@ func (h *holding) exit(endsDo bool) error {
 		return invalid("Exit has no matching Enter: Do ends its own block")
 	}
 	h.blocks = max(h.blocks-1, 0)
-	if h.ended.Load() || h.blocks == 0 && !h.end() {
-		defer h.mu.Unlock()
-		return h.releaseErr
+	hasEnded := h.ended.Load() || h.blocks == 0 && !h.end()
+	if hasEnded && !(endsDo && h.isHold) {
+		h.mu.Unlock()
+		return nil
 	}
-	c, err := h.broker.start(context.Background(), &native.Request{Op: native.OpExit, Ticket: h.handle})
+	return h.unlockAndRun(op)
+}
+
+// unlockAndRun submits a release or an exit under h.mu, and waits for its result without it.
+func (h *holding) unlockAndRun(op native.Op) error {
+	c, err := h.broker.start(context.Background(), &native.Request{Op: op, Ticket: h.handle})
 	h.mu.Unlock()
 	if err == nil {
 		_, err = c.wait(context.Background())

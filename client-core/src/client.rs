@@ -19,7 +19,7 @@ use crate::lock::release::ExplicitRelease;
 use crate::lock::ticket::Ticket;
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::input::{Invalid, check_key};
-use crate::state::held_locks::Lock;
+use crate::state::acquisition::Lock;
 use crate::state::quota::QuotaClass;
 use crate::system::clock::nanos;
 use crate::telemetry::Subscription;
@@ -181,7 +181,7 @@ impl TicketBroker {
         grant: &G,
         lease: Duration,
     ) -> Result<Ticket, TicketError> {
-        let (mut tickets, _) = adopt(&self.0, vec![grant.clone().into()], lease).await?;
+        let Tickets(mut tickets) = adopt(&self.0, vec![grant.clone().into()], lease).await?;
         tickets.pop().ok_or_else(|| Invalid::KeyCount("grants", 0).into())
     }
 
@@ -195,8 +195,7 @@ impl TicketBroker {
         lease: Duration,
     ) -> Result<Tickets, TicketError> {
         let grants = grants.iter().cloned().map(Into::into).collect();
-        let (tickets, lease_secs) = adopt(&self.0, grants, lease).await?;
-        Ok(Tickets::new(tickets, Arc::clone(&self.0), lease_secs))
+        adopt(&self.0, grants, lease).await
     }
 
     /// Releases the lock if it is held under `token`, whichever client acquired it. Use this for a

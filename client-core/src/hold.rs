@@ -4,7 +4,7 @@ use std::future::Future;
 
 use crate::client::TicketBroker;
 use crate::config::options::HoldOptions;
-use crate::lock::block::{Block, Running};
+use crate::lock::block::{Block, BlockOwner};
 use crate::operation::error::TicketError;
 
 impl TicketBroker {
@@ -31,6 +31,7 @@ impl TicketBroker {
     /// - `NotHeld`, with a [reason](TicketError::loss_reason): the lock was lost, or a close cancelled the work. The
     ///   work has started, and may have committed.
     /// - `Unsupported`: the server does not renew leases. The work has not started.
+    /// - `InsufficientLease`: the grant arrived late, and could not be renewed. The work has not started.
     /// - The errors of [`acquire`](Self::acquire). The work has not started.
     ///
     /// A release that fails for another reason is logged as a warning.
@@ -52,7 +53,7 @@ impl TicketBroker {
         options: HoldOptions,
         work: impl FnOnce(Block) -> F,
     ) -> Result<F::Output, TicketError> {
-        Running::start(&self.0, key, options, HoldOptions::WAIT).await?.run(work).await
+        BlockOwner::start(&self.0, key, options, HoldOptions::WAIT).await?.run(work).await
     }
 
     /// Like [`hold`](Self::hold), but returns `None` without waiting if the lock is held.
@@ -78,7 +79,7 @@ impl TicketBroker {
         options: HoldOptions,
         work: impl FnOnce(Block) -> F,
     ) -> Result<Option<F::Output>, TicketError> {
-        let Some(running) = Running::try_start(&self.0, key, options).await? else { return Ok(None) };
+        let Some(running) = BlockOwner::try_start(&self.0, key, options).await? else { return Ok(None) };
         running.run(work).await.map(Some)
     }
 
@@ -92,6 +93,6 @@ impl TicketBroker {
         options: HoldOptions,
         work: impl FnOnce(Block) -> F,
     ) -> Result<F::Output, TicketError> {
-        Running::start_all(&self.0, keys, options).await?.run(work).await
+        BlockOwner::start_all(&self.0, keys, options).await?.run(work).await
     }
 }

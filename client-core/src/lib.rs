@@ -88,13 +88,13 @@ pub use client::TicketBroker;
 #[doc(hidden)]
 pub use compat::Token;
 pub use compat::{ExtendedGrant, Grant, embed};
+#[doc(hidden)]
+pub use config::options::RenewalPlan;
 pub use config::options::{AcquireOptions, CampaignOptions, HoldOptions, Secret, TlsOptions};
 pub use election::elector::{Elector, Term};
 pub use election::leadership::Leadership;
 pub use election::observe::Watch;
 pub use lease::monitor::Kept;
-#[doc(hidden)]
-pub use lease::renewal::RenewalPlan;
 pub use lock::acquire::Acquire;
 pub use lock::block::Block;
 pub use lock::grant::PortableGrant;

@@ -2,14 +2,14 @@
 
 use std::cell::Cell;
 use std::ffi::{c_int, c_void};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use ticketing::bridge::{Call, catch_panic, fork_generation};
 
 use crate::cancellation::ignore_cancellation;
 use crate::event::Event;
 use crate::failure::{Failure, caught, guarded};
-use crate::handles::{CALLS, CallHandle, TicketHandle};
+use crate::handles::{CALLS, CallHandle, CallSlot, TicketHandle};
 use crate::raw::Out;
 use crate::request::Request;
 use crate::sized::Structs;
@@ -82,15 +82,16 @@ impl Request {
             let out = Out::optional(call);
             let done = done.ok_or_else(|| Failure::null("done"))?;
             let request = self.prepare()?;
-            let slot = Arc::new(OnceLock::new());
+            let slot = Arc::new(CallSlot::default());
             let (id, user_data) = (CALLS.insert(Arc::clone(&slot)), user_data.expose_provenance());
             let created = |call: &Call| {
-                let _ = slot.set(call.clone());
+                slot.set(call.clone());
                 out.set(CallHandle { id });
             };
             let callback = move |call: Call| {
                 ignore_cancellation();
-                let (status, event) = match finish(id, &call) {
+                drop(CALLS.take(id));
+                let (status, event) = match caught(|| Event::of(call.claim()?)) {
                     Ok(event) => (TICKETING_OK, event),
                     Err(failure) => (failure.record(), Event::default()),
                 };
@@ -107,12 +108,6 @@ impl Request {
             })
         })
     }
-}
-
-/// Frees the handle of a completed call, and takes its result.
-pub(crate) fn finish(id: u64, call: &Call) -> Result<Event, Failure> {
-    drop(CALLS.take(id));
-    caught(|| Event::of(call.claim()?))
 }
 
 /// Runs a request on the calling thread, fills *event with its outcome and returns event->status.

@@ -111,10 +111,10 @@ unsafe fn write_all(
 
 /// Call this after writing the grants, or a failure would lose the tokens.
 fn detach(ticket: TicketHandle) -> Result<(), Failure> {
-    if TICKETS.get(ticket.id)?.is_hold() {
-        return Err(Failure::invalid("cannot detach the ticket of a hold, whose exit must report a loss"));
-    }
-    Ok(TICKETS.take(ticket.id)?.take_grants().map(drop)?)
+    let block = TICKETS.get(ticket.id)?;
+    // A hold rejects this, and its handle must stay valid.
+    let block = if block.needs_outcome() { block } else { TICKETS.take(ticket.id)? };
+    Ok(block.take_grants().map(drop)?)
 }
 
 /// Fills *grant with the details of a held lock, including its token and remaining lease. Returns

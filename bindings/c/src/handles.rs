@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::c_int;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::ThreadId;
 
 use ticketing::bridge::{self, Block, Call, Client, ErrorInfo, Table, fork_generation};
@@ -73,9 +73,23 @@ pub(crate) static TICKETS: Registry<Arc<Block>> = Registry::new("ticket");
 pub(crate) static ELECTORS: Registry<Arc<Elector>> = Registry::new("elector");
 pub(crate) static QUEUES: Registry<Arc<Queue>> = Registry::new("queue");
 /// A call is registered before it is submitted, because it may complete immediately.
-pub(crate) static CALLS: Registry<Arc<OnceLock<Call>>> = Registry::new("call");
+pub(crate) static CALLS: Registry<Arc<CallSlot>> = Registry::new("call");
 /// Also the uncertain acquires.
 pub(crate) static DETAILS: Registry<Failure> = Registry::new("error");
+
+/// The call behind a handle. The renewal of a late grant replaces its acquire.
+#[derive(Default)]
+pub(crate) struct CallSlot(Mutex<Option<Call>>);
+
+impl CallSlot {
+    pub(crate) fn get(&self) -> Option<Call> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn set(&self, call: Call) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(call);
+    }
+}
 
 pub(crate) struct Elector {
     pub(crate) core: bridge::Elector,
@@ -132,7 +146,7 @@ impl TicketHandle {
 
 impl CallHandle {
     pub(crate) fn get(self) -> Result<Call, Failure> {
-        CALLS.get(self.id)?.get().cloned().ok_or_else(|| CALLS.missing(self.id))
+        CALLS.get(self.id)?.get().ok_or_else(|| CALLS.missing(self.id))
     }
 }
 

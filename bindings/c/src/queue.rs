@@ -1,14 +1,14 @@
 //! Completion queues.
 
 use std::ffi::c_int;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
-use ticketing::bridge::{self, Level, seconds};
+use ticketing::bridge::{self, Call, Level, Output, seconds};
 
-use crate::dispatch::{check_may_block, finish};
+use crate::dispatch::check_may_block;
 use crate::event::Event;
 use crate::failure::{Failure, caught, guarded};
-use crate::handles::{CALLS, CallHandle, DETAILS, DetailsHandle, QUEUES, Queue, QueueHandle};
+use crate::handles::{CALLS, CallHandle, CallSlot, DETAILS, DetailsHandle, QUEUES, Queue, QueueHandle};
 use crate::raw::Out;
 use crate::request::Request;
 use crate::sized::Structs;
@@ -29,12 +29,21 @@ const LEVELS: [(c_int, Level); 4] = [
 ];
 
 impl Queue {
-    /// Returns `None` for a call that a concurrent `ticketing_queue_free` has cancelled.
+    /// Returns `None` for a call that a concurrent `ticketing_queue_free` has cancelled, or that continues.
     fn convert(&self, event: bridge::Event) -> Option<Event> {
         match event {
             bridge::Event::Completed { tag: id, call } => {
-                let tag = self.tags().remove(&id)?;
-                Some(Event { tag, ..finish(id, &call).unwrap_or_else(Event::failed) })
+                let tag = *self.tags().get(&id)?;
+                let output = caught(|| Ok(call.claim()?));
+                if let Ok(Output::Acquired(handle)) = &output
+                    && let Some(renewal) = handle.renew_late_grant()
+                {
+                    CALLS.get(id).ok()?.set(renewal.submit_to(&self.events, id));
+                    return None;
+                }
+                self.tags().remove(&id);
+                drop(CALLS.take(id));
+                Some(Event { tag, ..caught(|| Event::of(output?)).unwrap_or_else(Event::failed) })
             }
             bridge::Event::Log { level, message } => {
                 let (log_level, _) = LEVELS.into_iter().find(|&(_, known)| known == level)?;
@@ -104,10 +113,11 @@ pub unsafe extern "C" fn ticketing_submit(
     let (call_out, details_out) = (Out::optional(call), Out::optional(details));
     let submit = || {
         let (queue, request) = (QUEUES.get(queue.id)?, Structs::new(request, "request")?.read(0)?);
-        let (prepared, slot) = (request.prepare()?, Arc::new(OnceLock::new()));
+        let (prepared, slot) = (request.prepare()?, Arc::new(CallSlot::default()));
         let id = CALLS.insert(Arc::clone(&slot));
         queue.tags().insert(id, request.tag);
-        let call = slot.get_or_init(|| prepared.submit_to(&queue.events, id));
+        let call = prepared.submit_to(&queue.events, id);
+        slot.set(call.clone());
         call_out.set(CallHandle { id });
         // A concurrent `ticketing_queue_free` may have missed the call.
         if queue.events.is_closed() {
@@ -173,7 +183,7 @@ pub extern "C" fn ticketing_queue_free(queue: QueueHandle) -> c_int {
         queue.events.close();
         let tags = std::mem::take(&mut *queue.tags());
         for slot in tags.into_keys().filter_map(|id| CALLS.take(id).ok()) {
-            slot.get().inspect(|call| call.cancel());
+            slot.get().inspect(Call::cancel);
         }
     })
 }

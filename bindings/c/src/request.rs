@@ -4,7 +4,7 @@ use std::ffi::{c_char, c_int};
 use std::mem::offset_of;
 use std::sync::Arc;
 
-use ticketing::bridge::{self, Block, Client, ErrorInfo};
+use ticketing::bridge::{self, Block, Client, Ending, ErrorInfo};
 use ticketing_protocol::limits::MAX_KEY_BYTES;
 
 use crate::event::Event;
@@ -78,6 +78,12 @@ pub const TICKETING_OP_ELECTOR_NEXT: c_int = 26;
 /// follows TICKETING_OK. With TICKETING_BUSY, the call is unaffected, because its signal may be near.
 /// Only for ticketing_execute.
 pub const TICKETING_OP_WITHDRAW: c_int = 27;
+/// Like TICKETING_OP_RELEASE, for a block that continues. The handle stays valid until the block's
+/// exit, and the exit of a hold repeats any loss that this release has revealed.
+pub const TICKETING_OP_RELEASE_IN_BLOCK: c_int = 28;
+/// Like TICKETING_OP_EXIT, for a block that failed because of its own stop request or loss. The status
+/// is TICKETING_NOT_HELD even if the lock is then released normally.
+pub const TICKETING_OP_EXIT_CANCELLED: c_int = 29;
 
 const MAX_CONTEXT_BYTES: usize = 4096;
 
@@ -163,9 +169,11 @@ impl Request {
             }
             TICKETING_OP_RELEASE => TICKETS.take(ticket.id)?.release(),
             TICKETING_OP_RELEASE_TOKEN => client()?.release(key()?, self.token),
-            TICKETING_OP_EXIT => {
+            TICKETING_OP_RELEASE_IN_BLOCK => TICKETS.get(ticket.id)?.release(),
+            TICKETING_OP_EXIT | TICKETING_OP_EXIT_CANCELLED => {
                 let handle = TICKETS.get(ticket.id)?;
-                let exit = handle.exit();
+                let is_cancelled = self.operation == TICKETING_OP_EXIT_CANCELLED;
+                let exit = handle.end(if is_cancelled { Ending::Cancelled } else { Ending::Returned });
                 // An enclosing block still needs the ticket.
                 if !handle.is_owned() {
                     drop(TICKETS.take(ticket.id));
@@ -203,7 +211,7 @@ impl Request {
         let mut event = Event::default();
         // A ticket that fails the check or cannot be entered releases its locks, unless a block is running.
         let free = |_: &Failure| {
-            if TICKETS.get(self.ticket.id).is_ok_and(|ticket| !ticket.is_owned()) {
+            if TICKETS.get(self.ticket.id).is_ok_and(|ticket| !ticket.is_owned() && !ticket.needs_outcome()) {
                 drop(TICKETS.take(self.ticket.id));
             }
         };

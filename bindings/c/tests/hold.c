@@ -134,6 +134,36 @@ static void withdrawn_wait_has_no_event(void)
     OK(ticketing_queue_free(other));
 }
 
+/* The notice is 2 s, and less than twice that is left when the program takes the event. */
+static void late_grant_is_renewed_before_its_event(void)
+{
+    ticketing_request request = TICKETING_REQUEST_INIT;
+    ticketing_event event = TICKETING_EVENT_INIT;
+    ticketing_grant grant = TICKETING_GRANT_INIT;
+    ticketing_acquire_options options = hold_options;
+    struct timespec stall = { 6, 100000000 };
+    ticketing_queue queue;
+    size_t count = 0;
+    OK(ticketing_queue_open(&queue));
+    options.lease = 10;
+    request.operation = TICKETING_OP_ACQUIRE;
+    request.broker = broker;
+    request.key = "late";
+    request.key_len = 4;
+    request.options = &options;
+    request.tag = 7;
+    OK(ticketing_submit(queue, &request, NULL, NULL));
+    CHECK(nanosleep(&stall, NULL) == 0);
+    while (count == 0) {
+        OK(ticketing_queue_take(queue, 30, &event, 1, &count));
+    }
+    CHECK(event.tag == 7 && event.status == TICKETING_OK);
+    OK(ticketing_ticket_info(event.ticket, &grant));
+    CHECK(grant.remaining > 4);
+    OK(ticketing_ticket_exit(event.ticket));
+    OK(ticketing_queue_free(queue));
+}
+
 int main(int argc, char **argv)
 {
     CHECK(argc == 2);
@@ -144,6 +174,7 @@ int main(int argc, char **argv)
     every_end_releases();
     detach_is_rejected();
     withdrawn_wait_has_no_event();
+    late_grant_is_renewed_before_its_event();
     OK(ticketing_broker_free(broker));
     return 0;
 }

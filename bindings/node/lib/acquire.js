@@ -176,8 +176,19 @@ class HoldCall extends AcquireCall {
   async hold(params, section, upTo) {
     // A plain promise is faster than an `Acquire`.
     const number = await new Promise(this.executor(() => this.start(params)));
-    const result = this.bridge.claim(number, true, upTo);
+    let result;
+    while (!(result = this.bridge.claim(number, this, upTo))) await new Promise(this.executor(() => this.awaitRenewal()));
     return await (result.code ? this.rejectWith(result) : Holding.run(this.convert(result), section, upTo));
+  }
+
+  /** The grant has waited for a blocked event loop. Its renewal can be cancelled like the acquire. */
+  awaitRenewal() {
+    this.settled = false;
+    try {
+      this.subscribe(this.signal);
+    } catch (error) {
+      this.cancel(error);
+    }
   }
 
   resumeHold() {

@@ -150,11 +150,17 @@ class Bridge {
     handle.isTracked = true;
   }
 
-  /** @type {(number: number, isHold?: boolean, upTo?: number) => any} Takes a call's result, and begins a `hold`. */
-  claim(number, isHold = false, upTo) {
-    const result = this.core.claim(number, isHold, upTo);
-    if (result && !Array.isArray(result) && !('code' in result)) return new Handle(number, result, isHold);
-    this.#freeNumbers.push(number);
+  /**
+   * Takes a call's result, and begins the block of a `hold`. If its grant needs a renewal first, there is no result, and
+   * the call completes again.
+   *
+   * @type {(number: number, hold?: Caller, upTo?: number) => any}
+   */
+  claim(number, hold, upTo) {
+    const result = this.core.claim(number, hold !== undefined, upTo);
+    if (result && !Array.isArray(result) && !('code' in result)) return new Handle(number, result, hold !== undefined);
+    if (hold && !result) this.#register(number, hold);
+    else this.#freeNumbers.push(number);
     return result;
   }
 

@@ -99,7 +99,8 @@ impl Core {
     }
 
     /// Takes the result of a completed call: a ticket, a queue position, a key's status, a
-    /// failure, or nothing. With `begins`, it also [begins](Core::begin) the block of a ticket.
+    /// failure, or nothing. With `begins`, it also [begins](Core::begin) the block of a ticket, or else
+    /// returns nothing and renews a late grant, in a call with the same number.
     #[napi(catch_unwind)]
     pub fn claim(&mut self, number: u32, begins: bool, keep: Option<f64>) -> Claimed {
         let result = match self.slots.replace(number, Slot::Empty) {
@@ -108,6 +109,10 @@ impl Core {
         };
         match result {
             Ok(Output::Acquired(handle)) => {
+                if let Some(renewal) = begins.then(|| handle.renew_late_grant()).flatten() {
+                    self.submit(number, |_, _| Ok(renewal));
+                    return Either5::E(());
+                }
                 let &LockInfo { token, owner, share, .. } = handle.first();
                 let domain = handle.domain().map(|domain| domain.to_string());
                 self.slots.replace(number, Slot::Held(handle.into()));

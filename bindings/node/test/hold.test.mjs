@@ -127,3 +127,20 @@ test('a blocked event loop does not cost a lease for each waiting hold', async (
   await assert.rejects(expired, { code: 'insufficient_lease' });
   assert.deepEqual(await Promise.all(others), ['sold', 'sold']);
 });
+
+test('a grant that has waited for a blocked event loop is renewed first, unless the call is aborted', async (t) => {
+  const broker = await start(t);
+  const controller = new AbortController();
+  const renewed = broker.hold('renewed', { lease: 10 }, (ticket) => ticket.remaining());
+  const aborted = broker.hold('aborted', { lease: 10, signal: controller.signal }, () => assert.fail('the callback ran'));
+  // This call submits the others, and completes in the same batch, after they have started their renewals.
+  const last = broker.acquireAll(['last']);
+  // The notice is 2 s, and less than twice that is left afterwards.
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 6100);
+  const marker = await last;
+  controller.abort();
+  await assert.rejects(aborted, { name: 'AbortError' });
+  assert.ok((await renewed) > 4);
+  await marker.release();
+  await (await broker.acquire('aborted')).release();
+});

@@ -15,7 +15,8 @@ use crate::request::Request;
 /// How often the main thread runs signal handlers while it is blocked.
 const SIGNAL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The block that a claim begins, if any: its `keep`, and the queue and tag of its signals.
+/// The block that a claim begins, if any: its `keep`, and the queue and tag of its signals. If the grant of a `hold` is
+/// too late for that, the claim returns the `Request` that renews it, which the caller runs like the acquire.
 type Begin<'py> = Option<(Option<f64>, Option<Bound<'py, Queue>>, u64)>;
 
 #[pymethods]
@@ -103,6 +104,9 @@ impl Call {
 
 fn convert(py: Python<'_>, output: Output, begin: Begin<'_>) -> PyResult<Py<PyAny>> {
     if let Output::Acquired(handle) = output {
+        if let Some(renewal) = begin.as_ref().and_then(|_| handle.renew_late_grant()) {
+            return Request::from(renewal).into_py_any(py);
+        }
         let block = Block::from(handle);
         if let Some((keep, queue, tag)) = begin {
             let signals = queue.as_ref().map(|queue| (&queue.get().0, tag));

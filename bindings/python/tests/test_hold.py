@@ -103,6 +103,42 @@ def test_detach_is_rejected(broker: TicketBroker, keys: Any) -> None:
     assert is_free(broker, "a")
 
 
+async def test_grant_that_waited_for_the_loop_is_renewed_first(broker: TicketBroker) -> None:
+    async def hold(key: str, stop: ticketing.StopEvent | None) -> float:
+        async with broker.hold(key, lease=10, stop=stop) as ticket:
+            return ticket.remaining()
+
+    await broker.wait_ready(TIMEOUT)
+    holds = asyncio.gather(hold("a", None), hold("b", ticketing.StopEvent()))
+    await asyncio.sleep(0)
+    # The notice is 2 s, and less than twice that is left afterwards.
+    time.sleep(6.1)
+    assert min(await holds) > 4
+
+
+@pytest.mark.parametrize("stops_first", [False, True])
+async def test_loss_in_a_generator_that_outlives_its_task_is_logged(
+    broker: TicketBroker, key: str, caplog: pytest.LogCaptureFixture, stops_first: bool
+) -> None:
+    async def rows() -> AsyncIterator[Ticket]:
+        async with broker.hold(key) as ticket:
+            yield ticket
+
+    generator = rows()
+    ticket = await asyncio.ensure_future(anext(generator))
+    if stops_first:
+        ticket._handle.request_stop()
+        await broker.status(key)
+    assert "cannot be cancelled" not in caplog.text
+    await broker.release(key, ticket.token)
+    with pytest.raises(TicketNotHeld):
+        await ticket.renew(30)
+    await eventually_async(lambda: "cannot be cancelled" in caplog.text)
+    with pytest.raises(TicketNotHeld):
+        await anext(generator)
+    assert not loop_mailbox(asyncio.get_running_loop()).pending
+
+
 async def test_decorated_functions_fail_after_a_loss(broker: TicketBroker, key: str) -> None:
     def lose(ticket: Ticket) -> None:
         broker.release_sync(key, ticket.token)

@@ -108,7 +108,7 @@ async def test_block_is_cancelled_when_any_lock_is_lost(broker: ticketing.Ticket
     for attempt in (block, broker.lock(keys, lease=LEASE, keep=HOUR)(work)):
         with pytest.raises(ticketing.TicketNotHeld, match="its block was cancelled") as error:
             await attempt()
-        assert all(repr(name) in str(error.value) for name in keys)
+        assert [name for name in keys if name in str(error.value)] == [keys[1]] == [error.value.key]
         await asyncio.to_thread(eventually, lambda: all(is_free(broker, name) for name in keys))
     assert events == ["cancelled"] * 2
 

@@ -192,9 +192,13 @@ impl Tickets {
         Pending::submit(self.handle.end(Ending::Returned))
     }
 
-    /// `enter` without the monitor, which most blocks never need.
-    fn start_block(&self) -> Result<(), TicketError> {
-        Ok(self.handle.begin(None, None)?)
+    /// `enter` without the monitor, which most blocks never need. If it returns the renewal of a late grant, wait for
+    /// that and call this again.
+    fn start_block(&self) -> Result<Option<Arc<Pending>>, TicketError> {
+        if let Some(renewal) = self.handle.renew_late_grant() {
+            return Ok(Some(Arc::new(Pending::submit(renewal))));
+        }
+        Ok(self.handle.begin(None, None).map(|()| None)?)
     }
 
     fn monitor(&self) -> Result<Kept, TicketError> {

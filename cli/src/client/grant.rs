@@ -6,9 +6,10 @@ use std::io::{self, IsTerminal as _};
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressFinish};
+use ticketing::embed::Locks;
 use ticketing::{Acquire, AcquireOptions, ErrorKind, Ticket, TicketBroker, TicketError};
 
-use crate::client::held_locks::{HeldLocks, format_keys};
+use crate::client::held_locks::format_keys;
 use crate::client::wait::Wait;
 use crate::output;
 use crate::output::exit::Exit;
@@ -63,18 +64,18 @@ pub(crate) async fn wait_for_all(
     limit: u16,
     is_hold: bool,
     wait: &Wait,
-) -> Result<HeldLocks, Failure> {
+) -> Result<Locks, Failure> {
     if let [first, rest @ ..] = keys
         && rest.iter().all(|key| key == first)
     {
-        return wait_for(broker, first, options, limit, is_hold, wait).await.map(HeldLocks::One);
+        return wait_for(broker, first, options, limit, is_hold, wait).await.map(Locks::from);
     }
     let names = format_keys(keys);
     let attempt = async |deadline| {
         let options = AcquireOptions { wait: wait.left(), ..options };
         let request =
             broker.acquire_all_with(keys, options).with_hold_rules(is_hold).resolve().deadline(deadline);
-        with_progress(request, async || format!("waiting for {names}")).await.map(HeldLocks::Several)
+        with_progress(request, async || format!("waiting for {names}")).await.map(Locks::from)
     };
     queue(broker, wait, keys, attempt).await
 }

@@ -2,6 +2,7 @@
 
 use std::env;
 use std::ffi::OsString;
+use std::time::Duration;
 
 use ticketing::{Builder, TicketBroker};
 
@@ -28,7 +29,8 @@ impl Connection {
         })?;
         let ignored = self.ignored_variables.iter().filter(|ignored| !ignored.flag.starts_with("tls"));
         ignored.for_each(|ignored| output::note(&ignored.to_string()));
-        Ok(builder.program_name(program).threadless().build()?)
+        // No block outlives the command, and the exit must not wait for a minimum hold.
+        Ok(builder.drain_timeout(Duration::ZERO).program_name(program).threadless().build()?)
     }
 
     /// The flags that were given, each with the variable that it overrides and its value.

@@ -7,6 +7,7 @@ use std::process::Command;
 use ticketing::{LossReason, TicketBroker};
 
 use crate::args::{Connection, Lock};
+use crate::client::held_locks::Describe as _;
 use crate::client::wait::Wait;
 use crate::output::exit::Exit;
 use crate::output::failure::Failure;
@@ -137,10 +138,10 @@ async fn finish(
     lease: CommandLease,
     is_hold: bool,
 ) -> Result<i32, Failure> {
-    let (names, single) = (lease.held().names(), lease.held().single());
+    let single = lease.held().one().map(|ticket| (ticket.key().to_owned(), ticket.token()));
     let failure = match outcome {
         Ok(CommandOutcome::Exited(code)) if is_hold => {
-            let Err(reason) = lease.finish_hold().await else { return Ok(code) };
+            let Err((reason, names)) = lease.finish_hold().await else { return Ok(code) };
             let message = format!("command exited with {code}, but {names} was lost: {reason}");
             Failure::new(Exit::Lost, message).with_loss_reason(reason)
         }
@@ -150,12 +151,14 @@ async fn finish(
         }
         Ok(CommandOutcome::Lost) => {
             let reason = lease.loss().unwrap_or_else(|| lease.diagnose());
+            let names = lease.held().lost_names(reason);
             // Work that the command started elsewhere may still be stopping, and the server may be unreachable.
             lease.let_expire();
             Failure::new(Exit::Lost, format!("command terminated: {}", describe_loss(reason, &names)))
                 .with_loss_reason(reason)
         }
         Ok(CommandOutcome::Alive) => {
+            let names = lease.held().names();
             lease.let_expire();
             let what = "cannot kill the command; it may still be running";
             Failure::new(Exit::Lost, format!("{what}; {names} stays locked until the lease expires"))

@@ -6,12 +6,13 @@ use std::convert::Infallible;
 use std::future;
 use std::time::{Duration, Instant};
 
+use ticketing::embed::Locks;
 use ticketing::{Kept, Leadership, LossReason, TicketBroker, TicketError};
 use tokio::time::{sleep, timeout};
 
 use crate::args::grace::Grace;
 use crate::client::grant;
-use crate::client::held_locks::HeldLocks;
+use crate::client::held_locks::{Describe as _, format_keys};
 use crate::client::wait::Wait;
 use crate::output;
 use crate::output::exit::Exit;
@@ -21,11 +22,8 @@ use crate::supervise::lease_plan::{BRIDGE_LEASE, LeasePlan, ShortLease};
 /// A renewal that grants less by more than this was shortened by the server. The rest is the client's drift margin.
 const MAX_RENEWAL_SHORTFALL: Duration = Duration::from_millis(1500);
 
-/// The shortest renewal confirms a grant without prolonging its lease.
-const CONFIRMATION_LEASE: Duration = Duration::from_secs(1);
-
-/// Confirms a grant before its release. After the shortest renewal, the history would report an expiry as a release.
-const RELEASE_CONFIRMATION_LEASE: Duration = Duration::from_secs(2);
+/// The server's history takes the shortest renewal as the end of the work.
+const END_OF_WORK_LEASE: Duration = Duration::from_secs(1);
 
 /// How long a finished command waits to report its end during a minimum hold.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -37,7 +35,7 @@ const BRIDGE_INTERVAL: Duration = Duration::from_millis(250);
 /// Held locks and the schedule of their lease.
 #[derive(Debug)]
 pub(crate) struct CommandLease {
-    held: HeldLocks,
+    held: Locks,
     plan: LeasePlan,
     /// The client's auto-renewal. Without it, the command gets the lease of the acquire.
     kept: Option<Kept>,
@@ -65,7 +63,7 @@ impl CommandLease {
             match acquire(Some(short)).await {
                 Ok(held) => {
                     if let Some(lease) = Self::with_short_lease(held, plan, short).await? {
-                        return Ok(lease);
+                        return lease.enter();
                     }
                 }
                 // A server without extensions does not report how much of the lease the wait left.
@@ -74,12 +72,19 @@ impl CommandLease {
             }
         }
         let mut lease = Self::new(acquire(None).await?, plan);
+        lease.held.renew_late_grant().await?;
         if plan.is_hold || plan.keep.is_some() {
-            lease.kept = Some(lease.held.keep(plan.renewal())?);
-        } else {
-            lease.section = Some(lease.held.enter()?);
+            lease.kept = Some(lease.held.keep_with(plan.renewal())?);
         }
-        Ok(lease)
+        lease.enter()
+    }
+
+    /// The client decides the outcome of a `hold`, and the command is its block.
+    fn enter(mut self) -> Result<Self, Failure> {
+        if self.plan.is_hold || self.kept.is_none() {
+            self.section = Some(self.held.enter()?);
+        }
+        Ok(self)
     }
 
     pub(crate) fn of_leader(leadership: Leadership, plan: LeasePlan) -> Self {
@@ -91,7 +96,7 @@ impl CommandLease {
     /// command may run, releases the locks and returns `None`. Nothing has run yet, so the caller can acquire
     /// them again with the full lease.
     async fn with_short_lease(
-        held: HeldLocks,
+        held: Locks,
         plan: LeasePlan,
         short: ShortLease,
     ) -> Result<Option<Self>, TicketError> {
@@ -99,7 +104,7 @@ impl CommandLease {
         let renewed = held.renew(short.first_renewal).await;
         let granted = held.remaining() + requested.elapsed();
         let mut lease = Self::new(held, plan);
-        match renewed.and_then(|()| lease.held.keep(plan.renewal())) {
+        match renewed.and_then(|()| lease.held.keep_with(plan.renewal())) {
             // `--max-hold` limits renewals, but not the first lease.
             Ok(_) if granted + MAX_RENEWAL_SHORTFALL < short.first_renewal => {}
             Ok(kept) if kept.warning().is_some() && plan.keep.is_none() => {}
@@ -116,7 +121,7 @@ impl CommandLease {
         Ok(None)
     }
 
-    fn new(held: HeldLocks, plan: LeasePlan) -> Self {
+    fn new(held: Locks, plan: LeasePlan) -> Self {
         Self {
             held,
             plan,
@@ -128,7 +133,7 @@ impl CommandLease {
         }
     }
 
-    pub(crate) const fn held(&self) -> &HeldLocks {
+    pub(crate) const fn held(&self) -> &Locks {
         &self.held
     }
 
@@ -218,7 +223,7 @@ impl CommandLease {
 
     /// Leaves the locks held until their leases expire.
     pub(crate) fn let_expire(self) {
-        self.held.detach();
+        drop(self.held.into_grants());
     }
 
     /// Releases the locks after all processes of the command have exited, unless they are lost or within
@@ -226,12 +231,15 @@ impl CommandLease {
     pub(crate) async fn finish(self) {
         if let Some(reason) = self.loss() {
             let state = if self.held.remaining().is_zero() { "not held" } else { "about to expire" };
-            output::note(&format!("{} {state} when the command exited: {reason}", self.held.names()));
+            output::note(&format!(
+                "{} {state} when the command exited: {reason}",
+                self.held.lost_names(reason)
+            ));
             return self.let_expire();
         }
-        if self.started.elapsed() < self.plan.min_hold && self.held.remaining() > CONFIRMATION_LEASE {
+        if self.started.elapsed() < self.plan.min_hold && self.held.remaining() > END_OF_WORK_LEASE {
             // Without this, the server's history would record a crash.
-            let _ = timeout(REPORT_TIMEOUT, self.held.renew(CONFIRMATION_LEASE)).await;
+            let _ = timeout(REPORT_TIMEOUT, self.held.renew(END_OF_WORK_LEASE)).await;
         }
         // If the minimum hold has passed meanwhile, auto-renewal may have requested the full lease.
         if self.started.elapsed() < self.plan.min_hold {
@@ -241,32 +249,22 @@ impl CommandLease {
         }
     }
 
-    /// Like [`finish`](Self::finish), but returns a loss, including one that only the server knows of.
-    pub(crate) async fn finish_hold(self) -> Result<(), LossReason> {
+    /// Like [`finish`](Self::finish), but returns a loss and its keys, including one that only the server knows of.
+    pub(crate) async fn finish_hold(self) -> Result<(), (LossReason, String)> {
+        // The command's grace period can start before the client's notice.
         if let Some(reason) = self.loss() {
+            let names = self.held.lost_names(reason);
             self.let_expire();
-            return Err(reason);
+            return Err((reason, names));
         }
-        // The retry of a release cannot distinguish its own success from an earlier loss.
-        let is_deferred = self.started.elapsed() < self.plan.min_hold;
-        let lease = if is_deferred { CONFIRMATION_LEASE } else { RELEASE_CONFIRMATION_LEASE };
-        let confirmed = self.held.renew(lease.min(self.plan.lease)).await;
-        let is_lost = confirmed.as_ref().is_err_and(TicketError::is_not_held);
-        // If the minimum hold has passed meanwhile, auto-renewal may have requested the full lease.
-        let response = if is_lost || self.started.elapsed() < self.plan.min_hold {
-            self.let_expire();
-            confirmed
-        } else {
-            self.held.release().await
+        let warn = |error: &TicketError| {
+            output::note(&format!("warning: the command ran within its lease, but {}", chain(error)));
         };
-        match response {
-            Ok(()) => {}
-            Err(error) if error.is_not_held() => return Err(LossReason::NotHeld),
-            Err(error) => {
-                output::note(&format!("warning: the command ran within its lease, but {}", chain(&error)));
-            }
-        }
-        Ok(())
+        let min_hold = self.plan.min_hold.saturating_sub(self.started.elapsed());
+        self.held.exit_hold(min_hold, warn).await.map_err(|error| {
+            let keys = std::iter::once(&error).chain(error.others()).filter_map(TicketError::key);
+            (error.loss_reason().unwrap_or(LossReason::NotHeld), format_keys(keys))
+        })
     }
 }
 

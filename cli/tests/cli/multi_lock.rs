@@ -112,6 +112,6 @@ fn locks_are_renewed_and_lost_together() {
     // Losing one lock terminates the command, and the other one expires.
     ticketing(&server).run_with(["release", "b", "--token", &token]).expect(0);
     let run = running.finish().expect(106);
-    assert!(run.stderr.contains(r#"lost "a" and "b""#) && run.stderr.contains("no longer held"), "{run:?}");
+    assert!(run.stderr.contains(r#"lost "b";"#) && run.stderr.contains("no longer held"), "{run:?}");
     ticketing(&server).run_with(["lock", "a", "b", "--wait", "20", "--", "true"]).expect(0);
 }

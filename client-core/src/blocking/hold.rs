@@ -3,7 +3,7 @@
 use super::client::TicketBroker;
 use super::monitor::Kept;
 use crate::config::options::HoldOptions;
-use crate::lock::block::Running;
+use crate::lock::block::BlockOwner;
 use crate::lock::grant::PortableGrant;
 use crate::operation::error::TicketError;
 use crate::system::threads::block_on;
@@ -66,7 +66,7 @@ impl TicketBroker {
         options: HoldOptions,
         work: impl FnOnce(Block) -> T,
     ) -> Result<T, TicketError> {
-        run(block_on(Running::start(&self.0.broker().0, key, options, HoldOptions::WAIT))?, work)
+        run(block_on(BlockOwner::start(&self.0.broker().0, key, options, HoldOptions::WAIT))?, work)
     }
 
     /// Like [`hold`](Self::hold), but returns `None` without waiting if the lock is held.
@@ -87,7 +87,7 @@ impl TicketBroker {
         options: HoldOptions,
         work: impl FnOnce(Block) -> T,
     ) -> Result<Option<T>, TicketError> {
-        let running = block_on(Running::try_start(&self.0.broker().0, key, options))?;
+        let running = block_on(BlockOwner::try_start(&self.0.broker().0, key, options))?;
         running.map(|running| run(running, work)).transpose()
     }
 
@@ -101,11 +101,11 @@ impl TicketBroker {
         options: HoldOptions,
         work: impl FnOnce(Block) -> T,
     ) -> Result<T, TicketError> {
-        run(block_on(Running::start_all(&self.0.broker().0, keys, options))?, work)
+        run(block_on(BlockOwner::start_all(&self.0.broker().0, keys, options))?, work)
     }
 }
 
-fn run<T>(running: Running, work: impl FnOnce(Block) -> T) -> Result<T, TicketError> {
+fn run<T>(running: BlockOwner, work: impl FnOnce(Block) -> T) -> Result<T, TicketError> {
     let result = work(Block(running.block.clone()));
     block_on(running.finish()).map(|()| result)
 }

@@ -179,8 +179,9 @@ impl AcquireArgs {
 
     pub(super) fn check_policy(self) -> Result<AcquirePolicy, ErrorInfo> {
         let deadline = self.deadline.map(|deadline| seconds("deadline", deadline)).transpose()?;
-        let renewal_secs = if self.hold { hold_renewal_secs(seconds("lease", self.lease)?) } else { 0 };
-        Ok(AcquirePolicy { resolve: self.resolve, deadline, is_hold: self.hold, renewal_secs })
+        let max_renewal_secs =
+            if self.hold { Some(hold_renewal_secs(seconds("lease", self.lease)?)) } else { None };
+        Ok(AcquirePolicy { resolve: self.resolve, deadline, is_hold: self.hold, max_renewal_secs })
     }
 
     /// Returns the options and the minimum hold.

@@ -5,25 +5,24 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use futures_util::FutureExt as _;
 
-use super::error::{ErrorCode, ErrorInfo};
-use super::handle::{Handle, Monitor, describe};
+use super::error::ErrorInfo;
+use super::handle::{Handle, Monitor, affected, describe};
 use super::queue::{self, Queue};
 use super::request::{Operation, Request};
-use crate::operation::error::Cause;
+use crate::lock::ticket::start_error;
+use crate::state::lifecycle::{EndKind, Lifecycle, Loss, NotEnded, Signal, StartError, Watcher};
 use crate::types::message::Message;
-use crate::{ErrorKind, Kept, LossReason, TicketError};
+use crate::{ErrorKind, Kept, LossReason};
 
-/// The locks of a [`Handle`], with the state of the user's code that holds them. A binding needs no other object for a
+/// The locks of a [`Handle`], as the user's code that holds them sees them. A binding needs no other object for a
 /// ticket: the signals also work before [`begin`](Self::begin), and stay readable after [`end`](Self::end).
 #[derive(Debug)]
 pub struct Block {
     handle: Handle,
-    /// Created on first use. Without it, a block that ends just before its expiry still releases the lock.
-    section: OnceLock<Monitor>,
-    /// Supersedes `section`, because auto-renewal can start after a loss of the unrenewed lease.
-    renewal: OnceLock<Monitor>,
-    /// A failed lease check releases the locks, so later ones repeat its error instead of `NotHeld`.
-    expiry: OnceLock<ErrorInfo>,
+    /// Created on first use, so that methods can return references. They are views, without state of their own.
+    block_signal: OnceLock<Monitor>,
+    /// Supersedes the other, because auto-renewal can start after a loss of the unrenewed lease.
+    keep_signal: OnceLock<Monitor>,
 }
 
 /// How the user's code has ended.
@@ -40,10 +39,7 @@ pub enum Ending {
 
 impl From<Handle> for Block {
     fn from(handle: Handle) -> Self {
-        // A term is already running, and its signal must stay readable after the resignation.
-        let section = handle.is_elected().then(|| handle.monitor().ok()).flatten();
-        let section = section.map_or_else(OnceLock::new, OnceLock::from);
-        Self { handle, section, renewal: OnceLock::new(), expiry: OnceLock::new() }
+        Self { handle, block_signal: OnceLock::new(), keep_signal: OnceLock::new() }
     }
 }
 
@@ -64,12 +60,9 @@ impl Block {
     /// [undo the acquire](Handle::abandon).
     pub fn begin(&self, keep: Option<f64>, signals: Option<(&Queue, u64)>) -> Result<(), ErrorInfo> {
         self.unless_expired(Handle::enter)?;
-        self.require_outcome();
         keep.map(|up_to| self.auto_renew(up_to)).transpose()?;
         if let Some((queue, tag)) = signals {
             self.signal()?.subscribe(queue, tag);
-        } else if self.is_hold() {
-            self.signal()?;
         }
         Ok(())
     }
@@ -87,19 +80,19 @@ impl Block {
     /// # Errors
     /// Those of that method.
     pub fn auto_renew(&self, up_to: f64) -> Result<&Monitor, ErrorInfo> {
-        self.keep(up_to).map(|monitor| self.renewal.get_or_init(|| monitor))
+        self.keep(up_to).map(|monitor| self.keep_signal.get_or_init(|| monitor))
     }
 
     /// Whether auto-renewal has started, even if it has ended since.
     #[must_use]
     pub fn is_auto_renewed(&self) -> bool {
-        self.renewal.get().is_some() || self.needs_outcome() || self.is_elected()
+        self.keep_signal.get().is_some() || self.needs_outcome() || self.is_elected()
     }
 
     /// The [warning](Monitor::warning) about the time limit of the auto-renewal.
     #[must_use]
     pub fn warning(&self) -> Option<&str> {
-        self.renewal.get()?.warning()
+        self.keep_signal.get()?.warning()
     }
 
     /// The monitor of stop requests and losses. Its checks read the clock.
@@ -107,8 +100,15 @@ impl Block {
     /// # Errors
     /// On first use, those of [`Handle::monitor`].
     pub fn signal(&self) -> Result<&Monitor, ErrorInfo> {
-        let create = || self.monitor().map(|monitor| self.section.get_or_init(|| monitor));
-        self.existing_signal().map_or_else(create, Ok)
+        if let Some(monitor) = self.keep_signal.get().or_else(|| self.block_signal.get()) {
+            return Ok(monitor);
+        }
+        let holder = self.holder()?;
+        // A signal that was in use before the end stays readable.
+        if !holder.acquisition.update(Lifecycle::watch) {
+            return Err(self.not_ended(NotEnded::NotOwned));
+        }
+        Ok(self.block_signal.get_or_init(|| self.monitor_of(Kept::new(holder.clone(), Watcher::BLOCK))))
     }
 
     /// The [loss](Monitor::loss) that the [signal](Self::signal) reports, or the error of its first use.
@@ -139,28 +139,23 @@ impl Block {
     /// A loss that the signal has missed, because only the release has revealed it.
     #[must_use]
     pub fn revealed_loss(&self) -> Option<LossReason> {
-        self.exit_loss().get().copied().or_else(|| *self.early_release()?.get()?)
+        Some(self.read(Lifecycle::revealed_loss)??.reason)
     }
 
     /// Ends the block, like [`Handle::exit`]. Call it once, also if the block has released its locks itself: a
     /// `hold` then reports the outcome of that release, which can be the only sign of a loss.
     pub fn end(&self, ending: Ending) -> Request {
         let cancellation = (ending == Ending::Cancelled)
-            .then(|| self.cancellation(describe(self.locks()), self.loss_reason()));
-        let request = self.unless_released(self.exit());
-        // The signal reports a release to its waiters, which must stay final.
-        if ending == Ending::Returned && self.existing_signal().is_some() {
-            return request;
+            .then(|| self.cancellation(describe(self.locks()), self.final_loss()));
+        let request =
+            match self.end_locks(if ending == Ending::Returned { EndKind::Exit } else { EndKind::Fail }) {
+                Err(NotEnded::NotOwned) => self.outcome_of_early_release(),
+                end => self.exit_request(end),
+            };
+        match cancellation {
+            Some(cancellation) => request.map(|outcome| outcome.and(Err(cancellation))),
+            None => request,
         }
-        let handle = self.handle.clone();
-        request.map(move |outcome| {
-            if let Err(error) = &outcome
-                && error.code() == ErrorCode::Kind(ErrorKind::NotHeld)
-            {
-                let _ = handle.exit_loss().set(error.loss_reason().unwrap_or(LossReason::NotHeld));
-            }
-            outcome.and_then(|output| cancellation.map_or(Ok(output), Err))
-        })
     }
 
     /// Returns the outcome of a [cancelled](Ending::Cancelled) block whose threads can delay its [end](Self::end).
@@ -168,63 +163,65 @@ impl Block {
     /// starts the message, and quotes the keys as the language does.
     #[must_use]
     pub fn cancel(&self, name: String) -> ErrorInfo {
-        self.cancellation(name, self.loss_reason().inspect(|_| self.let_expire()))
+        self.cancellation(name, self.final_loss().inspect(|_| self.let_expire()))
     }
 
     /// Returns the outcome of a `hold` whose call returns before its [end](Self::end); see [`Handle::confirm`].
     pub fn outcome(&self) -> Request {
-        self.unless_released(self.handle.confirm())
+        if self.is_owned() { self.confirm() } else { self.outcome_of_early_release() }
     }
 
     /// It is `NotHeld` after a stop request too, because `Closed` would mean that the block never ran.
-    fn cancellation(&self, name: String, loss: Option<LossReason>) -> ErrorInfo {
-        let (reason, lock) = (loss.unwrap_or(LossReason::Closed), self.first());
-        let message =
-            Message::from(name + " was lost, and its block was cancelled: ").append(&reason.message());
+    fn cancellation(&self, name: String, loss: Option<Loss>) -> ErrorInfo {
+        let (locks, reason) = (
+            affected(self.locks(), self.holder().ok().zip(loss)),
+            loss.map_or(LossReason::Closed, |loss| loss.reason),
+        );
+        let name = if locks.len() == self.locks().len() { name } else { describe(&locks) };
+        let event = if loss.is_some() {
+            " was lost, and its block was cancelled: "
+        } else {
+            ": its block was cancelled: "
+        };
+        let lock = locks.first().unwrap_or(self.first());
         let lock = (Arc::clone(&lock.key), lock.token, (!self.is_set()).then_some(lock.owner));
+        let message = Message::from(name + event).append(&reason.message());
         ErrorInfo::of_ticket(ErrorKind::NotHeld, message, lock, Some(reason))
     }
 
-    fn existing_signal(&self) -> Option<&Monitor> {
-        self.renewal.get().or_else(|| self.section.get())
+    /// What the loss-only signal reports.
+    fn final_loss(&self) -> Option<Loss> {
+        let Ok(monitor) = self.signal() else { return self.read(Lifecycle::outcome)? };
+        if let Signal::Lost(loss) = monitor.kept.get()?.loss_only().signal()? { Some(loss) } else { None }
     }
 
-    fn loss_reason(&self) -> Option<LossReason> {
-        self.loss(true)?.loss_reason()
-    }
-
+    /// A failed lease check releases the locks, so later ones repeat its error instead of `NotHeld`.
     fn unless_expired(&self, check: fn(&Handle) -> Result<(), ErrorInfo>) -> Result<(), ErrorInfo> {
-        if let Some(error) = self.expiry.get() {
-            return Err(error.clone());
-        }
-        check(self).inspect_err(|error| {
-            if error.code() == ErrorCode::Kind(ErrorKind::InsufficientLease) {
-                let _ = self.expiry.set(error.clone());
+        let result = check(self);
+        match self.local() {
+            Ok(locks)
+                if !self.is_owned() && locks.holder().update(|it, now| it.has_expired_unused(now.time)) =>
+            {
+                let lock = locks.holder().acquisition.read(|lifecycle| lifecycle.earliest().0);
+                Err(start_error(locks.tickets(), StartError::InsufficientLease { lock, left: 0, wanted: 0 })
+                    .into())
             }
-        })
+            _ => result,
+        }
     }
 
-    fn unless_released(&self, request: Request) -> Request {
-        let error = match request.validate() {
-            Ok(request) => return request,
-            Err(error) => error,
+    /// The outcome of a block whose locks have already ended. Only a `hold` has one.
+    fn outcome_of_early_release(&self) -> Request {
+        let has_outcome = |it: &Lifecycle| it.needs_outcome() && it.end_kind() != Some(EndKind::LetExpire);
+        let Some(holder) = self.holder().ok().filter(|holder| holder.acquisition.read(has_outcome)) else {
+            return self.not_ended(NotEnded::NotOwned).into();
         };
-        let kept = self.existing_signal().filter(|_| self.handle.is_hold()).and_then(|it| it.kept.get());
-        let Some(kept) = kept.filter(|_| error.is_released()).map(Kept::loss_only) else {
-            return error.into();
-        };
-        let (release, lock) = (self.handle.early_release(), self.handle.first().clone());
-        let mut outcome = Box::pin(async move {
-            let revealed = if let Some(release) = release { *release.wait().await } else { None };
-            let lost = |reason| Cause::Lost(reason).for_token(&lock.key, lock.token);
-            revealed.or_else(|| kept.loss_reason()).map(lost).map_or(Ok::<_, TicketError>(()), Err)
-        });
-        // A known outcome must not depend on the client thread, which may have exited since.
-        match (&mut outcome).now_or_never() {
-            Some(Ok(())) => Request::done(),
-            Some(Err(error)) => ErrorInfo::from(error).into(),
-            None => Request::new(|| Ok((Arc::clone(self.handle.core()), Operation::Confirm(outcome)))),
+        if holder.acquisition.read(Lifecycle::has_ended) {
+            // A known outcome must not depend on the client thread, which may have exited since.
+            let outcome = holder.report(holder.acquisition.read(Lifecycle::outcome));
+            return outcome.map_or_else(|error| ErrorInfo::from(error).into(), |()| Request::done());
         }
+        self.request(Operation::Outcome(holder.clone(), holder.clone().final_outcome().boxed()))
     }
 }
 

@@ -161,11 +161,6 @@ impl ErrorInfo {
         Self(Arc::new(Details { unresolved, ..details }))
     }
 
-    /// Whether the error of a handle only means that its locks were released or detached.
-    pub(super) fn is_released(&self) -> bool {
-        self.code() == ErrorCode::Kind(ErrorKind::NotHeld) && self.loss_reason().is_none()
-    }
-
     pub(super) fn unresolved(&self) -> Option<&Unresolved> {
         self.0.unresolved.as_ref()
     }

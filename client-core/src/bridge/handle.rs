@@ -1,14 +1,16 @@
 //! Held locks, shared between threads, and their loss notification.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
-
-use tokio::sync::SetOnce;
 
 use super::args::seconds;
 use super::error::{Core, ErrorInfo};
+use crate::lease::holder::Holder;
+use crate::lease::renewal::IfKept;
+use crate::lock::end::PendingEnd;
 use crate::lock::locks::Locks;
+use crate::lock::ticket::{check_leases, enter};
+use crate::state::lifecycle::{EndKind, Lifecycle, Loss, Nesting, NotEnded, Signal};
 use crate::system::fork::ForkGuard;
 use crate::types::message::Message;
 use crate::{Domain, ErrorKind, Kept, LossReason, PortableGrant, Share, Ticket, TicketError};
@@ -18,48 +20,19 @@ use crate::{Domain, ErrorKind, Kept, LossReason, PortableGrant, Share, Ticket, T
 /// Clones share the locks, which are released only once: afterwards, operations fail with `NotHeld`. Dropping
 /// the last clone is equivalent to [`discard`](Handle::discard).
 #[derive(Clone, Debug)]
-pub struct Handle(Arc<Shared>);
+pub struct Handle(Arc<Inner>);
 
+/// It never changes. Everything except `locks` is also readable in a forked child.
 #[derive(Debug)]
-struct Shared {
+struct Inner {
     first: LockInfo,
     /// Every lock of a set. Empty for a single lock, which saves an allocation.
     set: Box<[LockInfo]>,
-    is_adopted: bool,
-    is_elected: bool,
+    origin: Origin,
     is_hold: bool,
-    /// The loss for which the locks were left to expire.
-    loss: OnceLock<LossReason>,
-    /// The loss that the end of a block has revealed.
-    exit_loss: OnceLock<LossReason>,
-    /// Whether the [block](super::Block) of a `hold` has begun, whose end must report any loss.
-    needs_outcome: AtomicBool,
-    /// Set if that block has released the locks itself.
-    early_release: OnceLock<Arc<ReleaseOutcome>>,
-    /// The number of running blocks.
-    blocks: AtomicUsize,
     domain: Option<Domain>,
-    /// Boxed, so that the host language's thread only moves a pointer to release them.
-    locks: ForkGuard<Mutex<Option<Box<Locks>>>>,
+    locks: ForkGuard<Locks>,
     core: Core,
-}
-
-/// The loss that a release has revealed, if any.
-pub(super) type ReleaseOutcome = SetOnce<Option<LossReason>>;
-
-/// Completes the outcome of an early release, even if that is cancelled.
-pub(super) struct EarlyRelease(Arc<ReleaseOutcome>);
-
-impl EarlyRelease {
-    pub(super) fn finish(self, result: &Result<(), TicketError>) {
-        let _ = self.0.set(result.as_ref().err().and_then(TicketError::loss_reason));
-    }
-}
-
-impl Drop for EarlyRelease {
-    fn drop(&mut self) {
-        let _ = self.0.set(None);
-    }
 }
 
 /// The identity of a lock. It stays readable after the release.
@@ -81,7 +54,7 @@ pub struct LockInfo {
 }
 
 /// How a handle obtained its locks.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
     Acquired { min_hold: Duration },
     Adopted,
@@ -93,7 +66,8 @@ impl Handle {
         if let Origin::Acquired { min_hold } = origin
             && !min_hold.is_zero()
         {
-            set_min_hold(&locks, min_hold);
+            // This fails only after a close, which the lease check reports.
+            let _ = locks.tickets().iter().try_for_each(|ticket| ticket.set_min_hold(min_hold));
         }
         let info = |ticket: &Ticket| LockInfo {
             key: ticket.shared_key(),
@@ -103,23 +77,17 @@ impl Handle {
             slot: ticket.slot(),
             share: ticket.share(),
         };
-        Self(Arc::new(Shared {
-            first: locks.tickets().first().map(info).unwrap_or_default(),
+        Self(Arc::new(Inner {
+            first: info(locks.first()),
             set: if locks.one().is_some() {
                 Box::default()
             } else {
                 locks.tickets().iter().map(info).collect()
             },
-            is_adopted: matches!(origin, Origin::Adopted),
-            is_elected: matches!(origin, Origin::Elected),
-            is_hold: locks.tickets().iter().any(Ticket::is_hold),
-            loss: OnceLock::new(),
-            exit_loss: OnceLock::new(),
-            needs_outcome: AtomicBool::new(false),
-            early_release: OnceLock::new(),
-            blocks: AtomicUsize::new(0),
+            origin,
+            is_hold: locks.first().params.is_hold,
             domain: locks.domain(),
-            locks: ForkGuard::new(Mutex::new(Some(Box::new(locks)))),
+            locks: ForkGuard::new(locks),
             core,
         }))
     }
@@ -157,22 +125,21 @@ impl Handle {
     /// Whether this process is still responsible for the release.
     #[must_use]
     pub fn is_owned(&self) -> bool {
-        self.slot().is_ok_and(|locks| locks.is_some())
+        self.read(Lifecycle::is_owned) == Some(true)
     }
 
     /// A lower bound on the shortest remaining lease, in seconds. 0 unless the locks are
     /// [owned](Self::is_owned).
     #[must_use]
     pub fn remaining(&self) -> f64 {
-        let remaining = self.slot().ok().and_then(|locks| locks.as_deref().map(Locks::remaining));
-        remaining.unwrap_or_default().as_secs_f64()
+        self.owned().map(Locks::remaining).unwrap_or_default().as_secs_f64()
     }
 
     /// Returns the locks as plain data, without detaching them.
     #[must_use]
     pub fn to_grants(&self) -> Vec<PortableGrant> {
-        let remaining = self.with(|locks| locks.tickets().iter().map(Ticket::remaining).collect::<Vec<_>>());
-        let remaining = remaining.unwrap_or_default().into_iter().chain(std::iter::repeat(Duration::ZERO));
+        let remaining = self.owned().map(Locks::tickets).unwrap_or_default().iter().map(Ticket::remaining);
+        let remaining = remaining.chain(std::iter::repeat(Duration::ZERO));
         let grant = |(lock, remaining): (&LockInfo, _)| {
             let LockInfo { token, owner, share, .. } = *lock;
             PortableGrant { key: lock.key.to_string(), token, owner, domain: self.domain(), remaining, share }
@@ -186,20 +153,24 @@ impl Handle {
     /// `InsufficientLease` or `Closed`, after which the locks are released unless a block is running.
     /// `NotHeld` or `Forked` unless they are [owned](Self::is_owned).
     pub fn check(&self) -> Result<(), ErrorInfo> {
-        self.require(Ticket::check_lease)
+        self.require(check_leases)
     }
 
     /// Hands the locks to the user's code, which starts the renewal of a leadership.
     pub(super) fn deliver(&self) -> Result<(), ErrorInfo> {
         self.check()?;
-        if self.0.is_elected { self.require(|ticket| ticket.start_leading().map(drop)) } else { Ok(()) }
+        if !self.is_elected() {
+            return Ok(());
+        }
+        self.require(|tickets| tickets.iter().try_for_each(|ticket| ticket.start_leading().map(drop)))
     }
 
     /// Signals every monitor that is not [loss-only](Monitor::loss_only), because the block was cancelled. The
     /// locks stay held and renewed until its exit.
     pub fn request_stop(&self) {
-        // Without the locks, the monitors have already fired.
-        let _ = self.with(|locks| locks.monitor().request_stop());
+        if let Ok(holder) = self.holder() {
+            holder.acquisition.update(Lifecycle::request_stop);
+        }
     }
 
     /// Starts a block that holds the locks; see [`Ticket::enter`]. End it with [`exit`](Self::exit).
@@ -207,18 +178,16 @@ impl Handle {
     /// auto-renewal, which [`keep`](Self::keep) can limit.
     ///
     /// # Errors
-    /// As for [`check`](Self::check), but any unexpired lease passes.
+    /// As for [`check`](Self::check), but any unexpired lease passes. The first block of a `hold` needs its loss notice,
+    /// so call [`renew_late_grant`](Self::renew_late_grant) first.
     pub fn enter(&self) -> Result<(), ErrorInfo> {
-        let is_first = self.0.blocks.fetch_add(1, Ordering::AcqRel) == 0;
-        self.require(Ticket::start_section)
-            .inspect_err(|_| _ = self.0.blocks.fetch_sub(1, Ordering::AcqRel))?;
-        if is_first && self.is_hold() { self.with(|locks| drop(locks.start_hold())) } else { Ok(()) }
+        self.require(|tickets| enter(tickets, Nesting::Counted))
     }
 
     /// Whether a block has been entered and has not exited.
     #[must_use]
     pub fn has_block(&self) -> bool {
-        self.0.blocks.load(Ordering::Acquire) > 0
+        self.read(Lifecycle::has_block) == Some(true)
     }
 
     /// Returns the loss notification for a block. It works with and without auto-renewal.
@@ -226,7 +195,7 @@ impl Handle {
     /// # Errors
     /// `NotHeld` or `Forked` unless the locks are [owned](Self::is_owned).
     pub fn monitor(&self) -> Result<Monitor, ErrorInfo> {
-        Ok(self.monitor_of(self.with(Locks::monitor)?))
+        Ok(self.monitor_of(self.owned()?.holder().monitor()))
     }
 
     /// Starts auto-renewal; see [`Ticket::keep`].
@@ -235,7 +204,7 @@ impl Handle {
     /// Those of that method and of [`monitor`](Self::monitor).
     pub fn keep(&self, up_to: f64) -> Result<Monitor, ErrorInfo> {
         let up_to = seconds("up_to", up_to)?;
-        Ok(self.monitor_of(self.with(|locks| locks.keep(up_to))??))
+        Ok(self.monitor_of(self.owned()?.keep(up_to)?))
     }
 
     /// Like [`keep`](Self::keep), but replaces a default auto-renewal that an adapter has started. The monitor
@@ -245,7 +214,8 @@ impl Handle {
     /// Those of `keep`. The previous renewal then continues.
     pub fn replace_keep(&self, up_to: f64) -> Result<Monitor, ErrorInfo> {
         let up_to = seconds("up_to", up_to)?;
-        let kept = self.slot()?.as_mut().ok_or_else(|| self.not_owned())?.replace_keep(up_to)?;
+        let holder = self.owned()?.holder();
+        let kept = holder.keep(up_to.into(), IfKept::Replace).map_err(|cause| holder.error(cause, 0))?;
         Ok(self.monitor_of(kept))
     }
 
@@ -253,21 +223,16 @@ impl Handle {
     ///
     /// # Errors
     /// `NotHeld` or `Forked` unless the locks are [owned](Self::is_owned). `InvalidInput` once the block of a
-    /// `hold` has [begun](super::Block::begin).
+    /// `hold` has started.
     pub fn take_grants(&self) -> Result<Vec<PortableGrant>, ErrorInfo> {
-        if self.needs_outcome() && self.is_owned() {
-            let problem =
-                Message::new(": cannot detach the ticket of a hold, which must report a loss; use `acquire`");
-            return Err(error(self.locks(), ErrorKind::InvalidInput, &problem, None));
-        }
-        self.take().map(|(locks, _)| locks.into_grants())
+        let locks = self.local()?;
+        drop(locks.holder().end_with(Lifecycle::detach).map_err(|why| self.not_ended(why))?);
+        Ok(locks.tickets().iter().map(Ticket::detached_grant).collect())
     }
 
     /// Like the last [`exit`](Self::exit), but in the background. Does nothing unless the locks are owned.
     pub fn discard(&self) {
-        if let Some(locks) = self.take_if_owned() {
-            locks.end_monitors(None);
-        }
+        drop(self.end_locks(EndKind::Discard));
     }
 
     /// Ends a block with a minimum hold of any length: the locks stay held and auto-renewed for `delay` more
@@ -277,23 +242,20 @@ impl Handle {
     /// # Errors
     /// `InvalidInput`. `NotHeld` or `Forked` unless the locks are [owned](Self::is_owned).
     pub fn exit_after(&self, delay: f64) -> Result<(), ErrorInfo> {
-        let delay = seconds("delay", delay)?;
-        let shared = &self.0.core.get().ok_or_else(ErrorInfo::forked)?.broker().0.0;
-        let Some(locks) = self.end_block()? else { return Ok(()) };
+        let (delay, holder) = (seconds("delay", delay)?, self.holder()?.clone());
+        match holder.acquisition.update(Lifecycle::linger) {
+            Ok(()) => {}
+            Err(NotEnded::Nested) => return Ok(()),
+            Err(why) => return Err(self.not_ended(why)),
+        }
         // The work has ended, so an expiry during the delay is not a loss.
-        locks.tickets().iter().for_each(|ticket| ticket.lease().state.record_release());
-        // A close never releases a running section. This fails only if the monitor fires anyway.
-        let _ = locks.tickets().iter().try_for_each(Ticket::start_section);
-        let (clock, monitor, core) = (Arc::clone(shared), locks.monitor(), Arc::clone(&self.0.core));
-        shared.spawn(async move {
-            if clock.within(Some(delay), monitor.lost()).await.is_some() {
-                drop(locks.into_grants());
-            } else {
-                locks.end_monitors(None);
-                drop(locks);
-            }
-            // Until here, the hold keeps the client alive like a handle.
-            drop(core);
+        holder.acquisition.record_release(holder.shared.moment());
+        let handle = self.clone();
+        Arc::clone(&holder.shared).spawn(async move {
+            let is_signalled = holder.shared.within(Some(delay), holder.monitor().lost()).await.is_some();
+            drop(holder.end_with(|lifecycle, now| lifecycle.end_lingering(now, is_signalled)));
+            // Until here, it keeps the client alive.
+            drop(handle);
         });
         Ok(())
     }
@@ -301,119 +263,97 @@ impl Handle {
     /// Stops auto-renewal and lets the leases expire. For a block that has ended while work that it started
     /// may still be running. The monitors report a loss.
     pub fn let_expire(&self) {
-        // The mutex is held until the reason is stored, because the signal makes the block exit.
-        if let Ok(mut slot) = self.slot()
-            && let Some(locks) = slot.take()
-        {
-            locks.end_monitors(Some(LossReason::LeaseExpiring));
-            let loss = locks.tickets().iter().find_map(|ticket| ticket.lease().state.declared_loss());
-            let _ = self.0.loss.set(loss.unwrap_or(LossReason::LeaseExpiring));
-            drop(slot);
-            drop(locks.into_grants());
-        }
+        drop(self.end_locks(EndKind::LetExpire));
     }
 
     /// Undoes the acquire or adoption, because the work never starts. A minimum hold does not apply.
     pub fn abandon(&self) {
-        if self.0.is_adopted {
-            self.let_expire();
-        } else if let Some(locks) = self.take_if_owned() {
-            set_min_hold(&locks, Duration::ZERO);
-        }
+        let kind = if self.0.origin == Origin::Adopted { EndKind::LetExpire } else { EndKind::Abandon };
+        drop(self.end_locks(kind));
     }
 
     pub(super) fn core(&self) -> &Core {
         &self.0.core
     }
 
-    pub(super) fn with<T>(&self, read: impl FnOnce(&Locks) -> T) -> Result<T, ErrorInfo> {
-        self.slot()?.as_deref().map(read).ok_or_else(|| self.not_owned())
-    }
-
     /// The client's clock, and the earliest expiry on it.
     pub(super) fn expiry(&self) -> Option<(fn() -> u64, u64)> {
-        let expiry = self.with(|locks| locks.tickets().iter().map(Ticket::expiry).min()).ok()??;
-        Some((self.0.core.get()?.broker().0.0.config.environment.now, expiry))
+        let Holder { shared, acquisition } = self.holder().ok()?;
+        Some((shared.config.environment.now, acquisition.read(|lifecycle| lifecycle.earliest().1)))
     }
 
     pub(super) fn is_elected(&self) -> bool {
-        self.0.is_elected
+        self.0.origin == Origin::Elected
     }
 
-    pub(super) fn exit_loss(&self) -> &OnceLock<LossReason> {
-        &self.0.exit_loss
-    }
-
-    /// Whether the block of a `hold` has [begun](super::Block::begin), so that its end must report any loss.
+    /// Whether the block of a `hold` has started, so that its end must report any loss.
     #[must_use]
     pub fn needs_outcome(&self) -> bool {
-        self.0.needs_outcome.load(Ordering::Acquire)
+        // In a forked child, the outcome is an error.
+        self.is_hold() && self.read(Lifecycle::needs_outcome) != Some(false)
     }
 
-    pub(super) fn require_outcome(&self) {
-        self.0.needs_outcome.store(self.is_hold(), Ordering::Release);
+    /// The locks, unless this is a forked child.
+    pub(super) fn local(&self) -> Result<&Locks, ErrorInfo> {
+        self.0.locks.get().ok_or_else(ErrorInfo::forked)
     }
 
-    pub(super) fn early_release(&self) -> Option<Arc<ReleaseOutcome>> {
-        self.0.early_release.get().cloned()
+    pub(super) fn holder(&self) -> Result<&Holder, ErrorInfo> {
+        self.local().map(Locks::holder)
     }
 
-    /// Takes the locks. Within the block of a `hold`, the caller must report the outcome of their release.
-    pub(super) fn take(&self) -> Result<(Box<Locks>, Option<EarlyRelease>), ErrorInfo> {
-        // Held to the end, so that a block that finds no locks finds their release.
-        let mut slot = self.slot()?;
-        let locks = slot.take().ok_or_else(|| self.not_owned())?;
-        let release = || EarlyRelease(Arc::clone(self.0.early_release.get_or_init(Arc::default)));
-        Ok((locks, self.needs_outcome().then(release)))
+    /// `None` in a forked child.
+    pub(super) fn read<T>(&self, query: impl FnOnce(&Lifecycle) -> T) -> Option<T> {
+        Some(self.0.locks.get()?.holder().acquisition.read(query))
     }
 
-    /// Ends one block, and returns the locks unless another is still running.
-    pub(super) fn end_block(&self) -> Result<Option<Box<Locks>>, ErrorInfo> {
-        let mut slot = self.slot()?;
-        let blocks = self.0.blocks.fetch_update(Ordering::AcqRel, Ordering::Acquire, |it| it.checked_sub(1));
-        if slot.is_some() && blocks.is_ok_and(|blocks| blocks > 1) {
-            return Ok(None);
+    pub(super) fn owned(&self) -> Result<&Locks, ErrorInfo> {
+        if self.is_owned() { self.local() } else { Err(self.not_ended(NotEnded::NotOwned)) }
+    }
+
+    pub(super) fn end_locks(&self, kind: EndKind) -> Result<PendingEnd, NotEnded> {
+        self.holder().map_err(|_| NotEnded::NotOwned)?.end(kind)
+    }
+
+    pub(super) fn not_ended(&self, why: NotEnded) -> ErrorInfo {
+        if why == NotEnded::NeedsOutcome {
+            let problem = ": cannot detach the ticket of a hold, which must report a loss; use `acquire`";
+            return error(self.locks(), ErrorKind::InvalidInput, &Message::new(problem), None);
         }
-        slot.take().map(Some).ok_or_else(|| self.not_owned())
+        let left_to_expire =
+            |it: &Lifecycle| it.outcome().filter(|_| it.end_kind() == Some(EndKind::LetExpire));
+        let (suffix, loss) = match self.read(left_to_expire) {
+            None => return ErrorInfo::forked(),
+            Some(None) => (Message::new(": the ticket was already released or detached"), None),
+            Some(Some(loss)) if loss.reason == LossReason::LeaseExpiring => {
+                (Message::new(" was lost: its lease was left to expire"), Some(loss))
+            }
+            Some(Some(loss)) => (Message::new(" was lost: ").append(&loss.reason.message()), Some(loss)),
+        };
+        let locks = affected(self.locks(), self.holder().ok().zip(loss));
+        error(&locks, ErrorKind::NotHeld, &suffix, loss.map(|loss| loss.reason))
     }
 
-    fn take_if_owned(&self) -> Option<Box<Locks>> {
-        self.slot().ok()?.take()
-    }
-
-    fn slot(&self) -> Result<MutexGuard<'_, Option<Box<Locks>>>, ErrorInfo> {
-        Ok(self.0.locks.get().ok_or_else(ErrorInfo::forked)?.lock().unwrap_or_else(PoisonError::into_inner))
-    }
-
-    fn require(&self, check: fn(&Ticket) -> Result<(), TicketError>) -> Result<(), ErrorInfo> {
-        let (was_running, result) = self.with(|locks| {
-            (locks.tickets().iter().any(Ticket::is_entered), locks.tickets().iter().try_for_each(check))
-        })?;
-        if result.is_err() && !was_running {
+    /// Undoes the acquire if `check` fails before any block has started.
+    fn require(&self, check: fn(&[Ticket]) -> Result<(), TicketError>) -> Result<(), ErrorInfo> {
+        let Err(error) = check(self.local()?.tickets()) else { return Ok(()) };
+        self.owned()?;
+        if !self.has_block() {
             self.abandon();
         }
-        Ok(result?)
+        Err(error.into())
     }
 
-    fn not_owned(&self) -> ErrorInfo {
-        let loss = self.0.loss.get().copied();
-        let suffix = match loss {
-            None => Message::new(": the ticket was already released or detached"),
-            Some(LossReason::LeaseExpiring) => Message::new(" was lost: its lease was left to expire"),
-            Some(reason) => Message::new(" was lost: ").append(&reason.message()),
-        };
-        error(self.locks(), ErrorKind::NotHeld, &suffix, loss)
-    }
-
-    fn monitor_of(&self, kept: Kept) -> Monitor {
+    pub(super) fn monitor_of(&self, kept: Kept) -> Monitor {
         let (info, core) = (self.locks().into(), Arc::clone(&self.0.core));
         Monitor { kept: Arc::new(ForkGuard::new(kept)), info, core }
     }
 }
 
-fn set_min_hold(locks: &Locks, duration: Duration) {
-    // This fails only after a close, which the lease check reports.
-    let _ = locks.tickets().iter().try_for_each(|ticket| ticket.set_min_hold(duration));
+/// The locks that a message names: those that the loss affects, if there is one.
+pub(super) fn affected(locks: &[LockInfo], loss: Option<(&Holder, Loss)>) -> Vec<LockInfo> {
+    let Some((holder, loss)) = loss else { return locks.to_vec() };
+    holder.affected(loss).into_iter().filter_map(|lock| locks.get(lock).cloned()).collect()
 }
 
 /// The name of the locks in a message.
@@ -449,14 +389,22 @@ impl Monitor {
     #[must_use]
     pub fn loss(&self) -> Option<ErrorInfo> {
         let Some(kept) = self.kept.get() else { return Some(ErrorInfo::forked()) };
-        let reason = kept.loss_reason()?;
-        let kind = if reason == LossReason::Closed { ErrorKind::Closed } else { ErrorKind::NotHeld };
-        let suffix = match reason == LossReason::Closed {
-            true if kept.shared().is_closing() => Message::new(" was lost: the client was closed"),
-            true => Message::new(": a stop was requested"),
-            false => Message::new(" was lost: ").append(&reason.message()),
+        let (suffix, loss) = match kept.signal()? {
+            Signal::Released => return None,
+            Signal::Lost(loss) if loss.reason != LossReason::Closed => {
+                (Message::new(" was lost: ").append(&loss.reason.message()), Some(loss))
+            }
+            Signal::Lost(_) if kept.shared().is_closing() => {
+                (Message::new(" was lost: the client was closed"), None)
+            }
+            Signal::Stop if kept.shared().is_closing() => {
+                (Message::new(": a stop was requested, because the client was closed"), None)
+            }
+            Signal::Lost(_) | Signal::Stop => (Message::new(": a stop was requested"), None),
         };
-        Some(error(&self.info, kind, &suffix, Some(reason)))
+        let (kind, reason) =
+            loss.map_or((ErrorKind::Closed, LossReason::Closed), |it| (ErrorKind::NotHeld, it.reason));
+        Some(error(&affected(&self.info, Some(&kept.holder).zip(loss)), kind, &suffix, Some(reason)))
     }
 
     /// Returns a monitor that ignores stop requests; see [`Kept::loss_only`].

@@ -14,20 +14,27 @@ use super::handle::{Handle, Monitor, Origin};
 use super::queue::Queue;
 use super::requeue::Requeue;
 use crate::config::options::AcquirePolicy;
+use crate::lease::holder::Holder;
+use crate::lock::end::PendingEnd;
 use crate::lock::locks::Locks;
+use crate::lock::ticket::start_error;
 use crate::operation::error::Cause;
 use crate::operation::input::{check_key, check_limit};
 use crate::runtime::{Here, WakePolicy};
+use crate::state::lifecycle::{EndKind, Lifecycle, NotEnded};
 use crate::system::threads::block_on;
 use crate::telemetry::with_context;
 use crate::{AcquireOptions, LossReason, Placement, Ticket, TicketBroker, TicketError, Verdict};
 
 /// An operation that has not started. Invalid arguments are reported as its result, like any other failure.
 #[must_use = "a request does nothing until it is run or submitted"]
-pub struct Request(
-    /// `Err` if the outcome is already known.
-    Result<(Core, Operation), Outcome>,
-);
+pub struct Request(Work);
+
+enum Work {
+    Pending(Core, Operation),
+    /// The outcome is known without the client thread.
+    Finished(Outcome),
+}
 
 /// The frequent operations are plain data, so that the client thread allocates their futures.
 pub(super) enum Operation {
@@ -40,9 +47,9 @@ pub(super) enum Operation {
     },
     /// The keys, the options, the policy and the minimum hold time.
     AcquireAll(Box<(Vec<String>, AcquireOptions, AcquirePolicy, Duration)>),
-    Release(Box<Locks>),
-    Exit(Box<Locks>),
-    Confirm(BoxFuture<'static, Result<(), TicketError>>),
+    End(PendingEnd),
+    /// The outcome of a `hold` whose locks end separately.
+    Outcome(Holder, BoxFuture<'static, Result<(), TicketError>>),
     Close,
     Lost(Monitor),
     /// With a limit, first changes that of the acquire.
@@ -87,12 +94,13 @@ impl Operation {
                 let acquire = broker.acquire_with(&key, options).limit(limit).with_policy(policy);
                 let core = Arc::clone(core);
                 let placement = call.map(|_| (key, acquire.placement()));
-                let future = match requeue(options, policy, placement.as_ref().map(|it| &it.1)) {
-                    None => acquire.map(move |result| finish(acquired(result, core, min_hold))).boxed(),
-                    requeue => acquire
-                        .then(|result| Requeue::if_stalled(requeue, result.map(Locks::from)))
-                        .map(move |result| finish(acquired(result, core, min_hold)))
-                        .boxed(),
+                let future = if policy.is_hold {
+                    let requeue = requeue(options, policy, placement.as_ref().map(|it| &it.1));
+                    let acquire =
+                        acquire.then(|result| Requeue::prepare_grant(requeue, result.map(Locks::from)));
+                    acquire.map(move |result| finish(acquired(result, core, min_hold))).boxed()
+                } else {
+                    acquire.map(move |result| finish(acquired(result, core, min_hold))).boxed()
                 };
                 return (future, placement);
             }
@@ -100,12 +108,11 @@ impl Operation {
                 let (keys, options, policy, min_hold) = *args;
                 let (core, requeue) = (Arc::clone(core), requeue(options, policy, None));
                 let acquire = broker.acquire_all_with(keys, options).with_policy(policy);
-                let acquire = acquire.then(|result| Requeue::if_stalled(requeue, result.map(Locks::from)));
+                let acquire = acquire.then(|result| Requeue::prepare_grant(requeue, result.map(Locks::from)));
                 acquire.map(move |result| finish(acquired(result, core, min_hold))).boxed()
             }
-            Self::Release(locks) => locks.release().map(|result| finish(done(result))).boxed(),
-            Self::Exit(locks) => locks.exit().map(|result| finish(done(result))).boxed(),
-            Self::Confirm(confirmation) => confirmation.map(|result| finish(done(result))).boxed(),
+            Self::End(end) => end.run().map(|result| finish(done(result))).boxed(),
+            Self::Outcome(_, outcome) => outcome.map(|result| finish(done(result))).boxed(),
             Self::Close => {
                 // Started here, so that it continues after a cancellation.
                 broker.start_close();
@@ -180,7 +187,7 @@ fn no_position() -> ErrorInfo {
 impl From<ErrorInfo> for Request {
     /// Creates a request that fails, for an argument that a binding cannot convert.
     fn from(error: ErrorInfo) -> Self {
-        Self(Err(Err(error)))
+        Self(Work::Finished(Err(error)))
     }
 }
 
@@ -190,19 +197,21 @@ impl Request {
             request.0.get().ok_or_else(ErrorInfo::forked)?.check_thread().map_err(TicketError::from)?;
             Ok(request)
         });
-        Self(checked.map_err(Err))
+        checked.map_or_else(Self::from, |(core, operation)| Self(Work::Pending(core, operation)))
     }
 
     /// Creates a request that has nothing to do.
     pub(super) const fn done() -> Self {
-        Self(Err(Ok(Output::Done)))
+        Self(Work::Finished(Ok(Output::Done)))
     }
 
     /// Converts the outcome, unless the call is cancelled or the client thread exits first.
     pub(super) fn map(self, convert: impl FnOnce(Outcome) -> Outcome + Send + 'static) -> Self {
         Self(match self.0 {
-            Ok((core, operation)) => Ok((core, Operation::Map(Box::new(operation), Box::new(convert)))),
-            Err(outcome) => Err(convert(outcome)),
+            Work::Pending(core, operation) => {
+                Work::Pending(core, Operation::Map(Box::new(operation), Box::new(convert)))
+            }
+            Work::Finished(outcome) => Work::Finished(convert(outcome)),
         })
     }
 
@@ -210,11 +219,11 @@ impl Request {
     /// acquire and its grant. Other requests ignore it.
     pub fn with_context(self, context: &str) -> Self {
         Self(match self.0 {
-            Ok((
+            Work::Pending(
                 core,
                 operation @ (Operation::Acquire { .. } | Operation::AcquireAll(_) | Operation::Other(_)),
-            )) => Ok((core, Operation::WithContext(context.into(), Box::new(operation)))),
-            other => other,
+            ) => Work::Pending(core, Operation::WithContext(context.into(), Box::new(operation))),
+            other @ (Work::Pending(..) | Work::Finished(_)) => other,
         })
     }
 
@@ -223,7 +232,7 @@ impl Request {
     /// # Errors
     /// The error that the request would complete with.
     pub fn validate(self) -> Result<Self, ErrorInfo> {
-        if let Err(Err(error)) = self.0 { Err(error) } else { Ok(self) }
+        if let Work::Finished(Err(error)) = self.0 { Err(error) } else { Ok(self) }
     }
 
     /// Runs the request on the calling thread and [claims](Call::claim) its result. This is the fastest way
@@ -239,18 +248,18 @@ impl Request {
         match self.0 {
             // A position's acquire may not have started yet. And C's `exit` destroys that storage, which futures
             // need, before it runs `atexit` handlers, where many programs release their locks.
-            Ok((_, ref operation))
+            Work::Pending(_, ref operation)
                 if matches!(operation, Operation::Position(..)) || STORAGE.try_with(|_| ()).is_err() =>
             {
                 let call = self.submit();
                 let _ = call.wait(None);
                 call.claim()
             }
-            Ok((core, operation)) => {
+            Work::Pending(core, operation) => {
                 let embedded = core.get().ok_or_else(ErrorInfo::forked)?;
                 claim(block_on(operation.start(&core, embedded.broker(), None, |outcome| outcome).0))
             }
-            Err(outcome) => outcome,
+            Work::Finished(outcome) => outcome,
         }
     }
 
@@ -276,7 +285,7 @@ impl Request {
         created: impl FnOnce(&Call),
         callback: impl FnOnce(Call) + Send + 'static,
     ) -> Result<(), ErrorInfo> {
-        let (core, operation) = self.0.map_err(|outcome| outcome.err().unwrap_or_else(ErrorInfo::closed))?;
+        let Work::Pending(core, operation) = self.validate()?.0 else { return Err(ErrorInfo::closed()) };
         let embedded = core.get().ok_or_else(ErrorInfo::forked)?;
         let call = Call::new(Some(Arc::clone(&core)), Target::Callback(Box::new(callback)));
         created(&call);
@@ -302,12 +311,12 @@ impl Request {
 
     fn into_job(self, target: Target) -> (Call, Option<Job>) {
         match self.0 {
-            Ok((core, operation)) => {
+            Work::Pending(core, operation) => {
                 let call = Call::new(Some(core), target);
                 let job = Job::new(&call, operation).unless_parked(&call);
                 (call, job)
             }
-            Err(outcome) => {
+            Work::Finished(outcome) => {
                 let call = Call::new(None, target);
                 call.clone().complete(outcome);
                 (call, None)
@@ -322,7 +331,8 @@ fn target(queue: &Queue, tag: u64) -> Target {
 
 impl fmt::Debug for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Request").field("outcome", &self.0.as_ref().err()).finish_non_exhaustive()
+        let outcome = if let Work::Finished(outcome) = &self.0 { Some(outcome) } else { None };
+        f.debug_struct("Request").field("outcome", &outcome).finish_non_exhaustive()
     }
 }
 
@@ -425,7 +435,7 @@ enum IfClosed {
     Fail,
     Succeed,
     /// A `hold` has outlasted the drain timeout.
-    Lose,
+    Lose(Holder),
     Report(Box<Monitor>),
 }
 
@@ -434,13 +444,12 @@ impl IfClosed {
         match operation {
             Operation::Close => Self::Succeed,
             Operation::Lost(monitor) => Self::Report(Box::new(monitor.clone())),
-            Operation::Exit(locks) if locks.first().is_hold() => Self::Lose,
-            Operation::Confirm(_) => Self::Lose,
+            Operation::End(end) if end.holder.acquisition.rules.is_hold => Self::Lose(end.holder.clone()),
+            Operation::Outcome(holder, _) => Self::Lose(holder.clone()),
             Operation::Map(operation, _) => Self::of(operation),
             Operation::Acquire { .. }
             | Operation::AcquireAll(_)
-            | Operation::Release(_)
-            | Operation::Exit(_)
+            | Operation::End(_)
             | Operation::Position(..)
             | Operation::Other(_)
             | Operation::WithContext(..) => Self::Fail,
@@ -464,7 +473,10 @@ impl Drop for Completion {
             _ if thread::panicking() => Err(ErrorInfo::panicked()),
             IfClosed::Fail => Err(ErrorInfo::closed()),
             IfClosed::Succeed => Ok(Output::Done),
-            IfClosed::Lose => Err(TicketError::from(Cause::Lost(LossReason::Closed)).into()),
+            IfClosed::Lose(holder) => {
+                let known = holder.report(holder.acquisition.read(Lifecycle::outcome));
+                done(known.and(Err(holder.error(Cause::Lost(LossReason::Closed), 0))))
+            }
             IfClosed::Report(monitor) => Ok(monitor.loss().map_or(Output::Done, Output::Lost)),
         });
     }
@@ -475,43 +487,58 @@ impl Handle {
     pub fn renew(&self, lease: f64) -> Request {
         Request::new(|| {
             let lease = seconds("lease", lease)?;
-            let renewal = self.with(|locks| locks.renew(lease))?;
+            let renewal = self.owned()?.renew(lease);
             Ok((Arc::clone(self.core()), Operation::other(|_, _| renewal.map(done))))
         })
+    }
+
+    /// Returns the renewal that must precede the block of a `hold`, if any. Call it before [`enter`](Self::enter).
+    ///
+    /// The program may have stalled since the grant arrived. With less than twice the loss notice left, a block could be
+    /// lost without that notice, so the grant is renewed once. Treat the request like the acquire: its result is
+    /// [`Output::Acquired`] with the same locks, or `InsufficientLease`, and cancelling it releases them.
+    #[must_use]
+    pub fn renew_late_grant(&self) -> Option<Request> {
+        let (renewal, handle) = (self.holder().ok()?.renew_late_grant()?, self.clone());
+        Some(self.request(Operation::other(|_, _| async move {
+            let Err(error) = renewal.await else { return Ok(Output::Acquired(handle)) };
+            handle.abandon();
+            Err(start_error(handle.local()?.tickets(), error).into())
+        })))
     }
 
     /// Releases the locks; see [`Ticket::release`]. The handle stops owning them
     /// immediately, and dropping the request releases them in the background.
     pub fn release(&self) -> Request {
-        Request::new(|| {
-            let operation = match self.take()? {
-                (locks, Some(early)) => {
-                    Operation::Confirm(locks.exit().inspect(|it| early.finish(it)).boxed())
-                }
-                // A `hold` never reports success after a loss, however it ends.
-                (locks, None) if self.is_hold() => Operation::Exit(locks),
-                (locks, None) => Operation::Release(locks),
-            };
-            Ok((Arc::clone(self.core()), operation))
-        })
+        self.exit_request(self.end_locks(EndKind::Release))
     }
 
     /// Ends a block. Like [`release`](Self::release), except that lost locks are left to expire; see
     /// [`Ticket::exit`]. While another block is running, it only [confirms](Self::confirm) a `hold`.
     pub fn exit(&self) -> Request {
-        match self.end_block().transpose() {
-            Some(locks) => Request::new(|| Ok((Arc::clone(self.core()), Operation::Exit(locks?)))),
-            None if self.is_hold() => self.confirm(),
-            None => Request::done(),
-        }
+        self.exit_request(self.end_locks(EndKind::Exit))
     }
 
     /// Returns the outcome of a `hold` whose call ends before its [exit](Self::exit), because other work still uses
     /// the locks. It fails if, and only if, they were lost.
     pub fn confirm(&self) -> Request {
-        Request::new(|| {
-            Ok((Arc::clone(self.core()), Operation::Confirm(self.with(Locks::confirm_hold)?.boxed())))
+        let holder = self.owned().map(Locks::holder);
+        holder.map_or_else(Request::from, |it| {
+            self.request(Operation::Outcome(it.clone(), it.clone().confirm().boxed()))
         })
+    }
+
+    pub(super) fn exit_request(&self, end: Result<PendingEnd, NotEnded>) -> Request {
+        match end {
+            Ok(end) => self.request(Operation::End(end)),
+            Err(NotEnded::Nested) if self.is_hold() => self.confirm(),
+            Err(NotEnded::Nested) => Request::done(),
+            Err(why @ (NotEnded::NotOwned | NotEnded::NeedsOutcome)) => self.not_ended(why).into(),
+        }
+    }
+
+    pub(super) fn request(&self, operation: Operation) -> Request {
+        Request::new(|| Ok((Arc::clone(self.core()), operation)))
     }
 }
 

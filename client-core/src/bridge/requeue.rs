@@ -13,6 +13,7 @@ use crate::broker::{Phase, Shared};
 use crate::config::options::AcquirePolicy;
 use crate::lock::locks::Locks;
 use crate::lock::placement::SentTo;
+use crate::lock::ticket::start_error;
 use crate::operation::error::Cause;
 use crate::state::quota::QuotaClass;
 use crate::system::clock::{SECOND, nanos};
@@ -28,15 +29,21 @@ pub(super) struct Requeue {
 }
 
 impl Requeue {
-    /// Returns the result of an acquire, or replaces a grant that the program cannot receive.
-    pub(super) fn if_stalled(
+    /// Returns the result of an acquire. Replaces a grant that the program cannot receive, and renews a late one.
+    pub(super) fn prepare_grant(
         this: Option<Self>,
         result: Result<Locks, TicketError>,
     ) -> impl Future<Output = Result<Locks, TicketError>> {
-        match (this, result) {
-            (Some(this), Ok(locks)) if this.sink.is_stalled() => Either::Left(this.run(locks).boxed()),
-            (_, result) => Either::Right(future::ready(result)),
+        let Ok(locks) = result else { return Either::Right(future::ready(result)) };
+        if let Some(this) = this.filter(|this| this.sink.is_stalled()) {
+            return Either::Left(this.run(locks).boxed());
         }
+        let Some(renewal) = locks.holder().renew_late_grant() else {
+            return Either::Right(future::ready(Ok(locks)));
+        };
+        let renewed =
+            async move { renewal.await.map_err(|error| start_error(locks.tickets(), error)).map(|()| locks) };
+        Either::Left(renewed.boxed())
     }
 
     async fn run(self, mut locks: Locks) -> Result<Locks, TicketError> {

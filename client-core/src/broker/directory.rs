@@ -3,6 +3,7 @@
 //! Changes are rare and take a mutex. Each change publishes a precomputed [`Route`], which requests
 //! only read.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ticketing_protocol::Extensions;
@@ -98,6 +99,8 @@ struct State {
 pub(crate) struct Directory {
     state: Mutex<State>,
     route: watch::Sender<Route>,
+    /// Whether the route has no leader because of the client's credential. Every check of a lease reads it.
+    pub(super) is_credential_rejected: AtomicBool,
     hinted: Notify,
     pub(super) held: Arc<HeldLocks>,
 }
@@ -121,7 +124,13 @@ impl Directory {
             error: None,
         };
         let route = watch::Sender::new(state.route());
-        Self { state: Mutex::new(state), route, hinted: Notify::new(), held: Arc::default() }
+        Self {
+            state: Mutex::new(state),
+            route,
+            is_credential_rejected: false.into(),
+            hinted: Notify::new(),
+            held: Arc::default(),
+        }
     }
 
     /// The current route. The guard holds a read lock, so drop it promptly.
@@ -348,6 +357,9 @@ impl Directory {
         if let Some(handle) = route.handles.first() {
             self.held.set_service(handle.server_info.service());
         }
+        let is_rejected =
+            !route.leads && route.error.as_ref().is_some_and(|it| it.what.is_credential_rejection());
+        self.is_credential_rejected.store(is_rejected, Ordering::Relaxed);
         self.route.send_replace(route);
         let all = &state.connections;
         let updates = all

@@ -17,6 +17,7 @@ use super::rotation::Rotation;
 use super::timers::Timers;
 use crate::connection::{Config, SessionHandle};
 use crate::state::held_locks::HeldLocks;
+use crate::state::lifecycle::Moment;
 use crate::state::quota::{QuotaClass, Quotas};
 use crate::state::watches::Watches;
 use crate::system::background::BackgroundThread;
@@ -102,6 +103,12 @@ impl Shared {
         (self.config.environment.now)()
     }
 
+    /// The input for an event of a held lock.
+    pub(crate) fn moment(&self) -> Moment {
+        let is_credential_rejected = self.directory.is_credential_rejected.load(Ordering::Relaxed);
+        Moment { time: self.now(), is_closing: self.is_closing(), is_credential_rejected }
+    }
+
     /// The time remaining until `until`.
     pub(crate) fn left(&self, until: u64) -> Duration {
         Duration::from_nanos(until.saturating_sub(self.now()))
@@ -151,7 +158,7 @@ impl Shared {
 
     /// The number of releases that have not completed.
     pub(super) fn pending_releases(&self) -> usize {
-        [QuotaClass::Late, QuotaClass::Release, QuotaClass::Dropped]
+        [QuotaClass::Late, QuotaClass::Release, QuotaClass::Dropped, QuotaClass::Ending]
             .map(|it| self.quotas.pending(it))
             .iter()
             .sum()

@@ -14,9 +14,11 @@ use super::supervise::supervise;
 use super::watchdog::{expire_notices, probe_while_leaderless};
 use crate::config::address::Address;
 use crate::session::Urgency;
-use crate::state::held_locks::Hold;
+use crate::state::acquisition::Acquisition;
+use crate::state::lifecycle::ReleaseStep;
 use crate::state::quota::QuotaClass;
 use crate::types::connection_error::{At, ConnectionError};
+use crate::types::loss_reason::LossReason;
 
 /// How long to wait for in-flight releases. This keeps the rest of a close under 5 s, including closing
 /// the sessions. A lock whose release is unconfirmed by then expires with its lease.
@@ -88,21 +90,37 @@ async fn run_until_stopped(
 /// Releases the locks of idle tickets, and gives running critical sections and ending minimum holds time to release
 /// their own.
 async fn release_held_locks(shared: &Shared) {
-    let (started, now) = (Instant::now(), shared.now());
-    shared.held.start_deferred();
-    let idle = shared.held.close(|hold| !hold.is_running).into_iter();
-    shared.quotas.release_all(idle.filter(|hold| hold.not_before <= now).map(|hold| hold.lock));
+    let (started, now) = (Instant::now(), shared.moment());
+    for idle in shared.held.close(now, |acquisition| acquisition.update(|lifecycle| lifecycle.close(now))) {
+        let is_due = |lock| idle.read(|lifecycle| lifecycle.release_step(lock, now.time)) == ReleaseStep::Now;
+        let due = idle.locks.iter().enumerate().filter(|&(index, _)| is_due(index));
+        shared.quotas.release_all(due.map(|(_, lock)| lock.clone()));
+    }
     let is_held = || !shared.held.is_empty() || shared.quotas.pending(QuotaClass::Deferred) > 0;
     while is_held() && started.elapsed() < shared.config.drain_timeout {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    for Hold { lock, .. } in shared.held.close(|_| true) {
+    for lock in stop_waiting(shared).iter().flat_map(|running| &running.locks) {
         tracing::warn!(
             key = &*lock.key,
             token = lock.token,
             "client closed during a critical section; lock stays held until its lease expires"
         );
     }
+}
+
+/// Leaves the remaining leases to expire, and returns the locks whose blocks are still running.
+fn stop_waiting(shared: &Shared) -> Vec<Arc<Acquisition>> {
+    let now = shared.moment();
+    shared.held.close(now, |acquisition: &Acquisition| {
+        let is_running = acquisition.update(|lifecycle| lifecycle.drain_timeout(now));
+        acquisition
+            .recorder
+            .get()
+            .filter(|_| is_running)
+            .inspect(|recorder| recorder.lost(LossReason::Closed));
+        is_running
+    })
 }
 
 /// Waits for in-flight requests to complete.
@@ -145,8 +163,10 @@ struct Done(Arc<Shared>);
 
 impl Drop for Done {
     fn drop(&mut self) {
+        // First, because a holder that still waited for a loss would spin once delays return immediately.
+        self.0.announce_close();
+        stop_waiting(&self.0);
         self.0.close(Phase::Done);
         self.0.timers.stop();
-        self.0.held.start_deferred();
     }
 }

@@ -48,8 +48,8 @@ pub(crate) struct AcquirePolicy {
     pub(crate) deadline: Option<Duration>,
     /// The acquire starts a [`hold`](crate::TicketBroker::hold), which implies `resolve`.
     pub(crate) is_hold: bool,
-    /// The longest renewal of a `hold`; see [`hold_renewal_secs`](crate::operation::input::hold_renewal_secs).
-    pub(crate) renewal_secs: u8,
+    /// The longest auto-renewal, which only a `hold` limits.
+    pub(crate) max_renewal_secs: Option<u8>,
 }
 
 /// Options for a [`hold`](crate::TicketBroker::hold_with).
@@ -314,5 +314,23 @@ impl fmt::Debug for TlsOptions {
             .field("cert_file", &self.cert_file)
             .field("key_file", &self.key_file)
             .finish()
+    }
+}
+
+/// The schedule of an auto-renewal. Durations count from its start. For the CLI, whose command has its own
+/// grace period and may start under a short lease. Not part of the stable API.
+#[derive(Clone, Copy, Debug)]
+pub struct RenewalPlan {
+    /// The time limit, as in [`Ticket::keep`](crate::Ticket::keep).
+    pub up_to: Duration,
+    /// The minimum lease time that remains at the limit.
+    pub margin: Duration,
+    /// A time, and the lease in seconds that replaces the ticket's own from then on, if it is longer.
+    pub later_lease: Option<(Duration, u8)>,
+}
+
+impl From<Duration> for RenewalPlan {
+    fn from(up_to: Duration) -> Self {
+        Self { up_to, margin: Duration::ZERO, later_lease: None }
     }
 }

@@ -8,7 +8,7 @@ use ticketing_protocol::RejectCode;
 use tokio::sync::oneshot;
 
 use crate::session::{Kind, Outcome, Reply, Request, UnansweredReason};
-use crate::state::held_locks::Lock;
+use crate::state::acquisition::Lock;
 use crate::state::quota::Permit;
 use crate::types::connection_error::ConnectionError;
 use crate::types::key_status::KeyStatus;
@@ -19,7 +19,7 @@ use crate::types::share::Share;
 pub(crate) enum Response {
     /// The lock is held until `ends_at`. Dropping this response unread releases it.
     Granted {
-        hold: GrantGuard,
+        grant: GrantGuard,
         ends_at: u64,
     },
     TimedOut,
@@ -203,8 +203,8 @@ impl Caller {
             }
         }
         if let Some(permit) = self.permit.take() {
-            let hold = GrantGuard { key: Arc::clone(&request.key), token, share, permit: Some(permit) };
-            self.send(Response::Granted { hold, ends_at });
+            let grant = GrantGuard { key: Arc::clone(&request.key), token, share, permit: Some(permit) };
+            self.send(Response::Granted { grant, ends_at });
         }
     }
 }

@@ -142,8 +142,8 @@ impl Candidate {
             let error = match campaign(&self.broker_ref, name, &self.value, self.options).await {
                 Ok(ticket) => {
                     attempts.last_error = None;
-                    self.state().term = Some((ticket.token(), ticket.monitor()));
-                    shared.spawn(log_overrun(Arc::clone(&self.name), ticket.monitor()));
+                    self.state().term = Some((ticket.token(), ticket.holder().monitor()));
+                    shared.spawn(log_overrun(Arc::clone(&self.name), ticket.holder().monitor()));
                     return Ok(ticket);
                 }
                 Err(error) => error,

@@ -9,15 +9,15 @@ use ticketing_protocol::Extensions;
 use crate::broker::{BrokerRef, Shared};
 use crate::config::options::{AcquireOptions, AcquirePolicy, CampaignOptions};
 use crate::connection::Response;
+use crate::lease::holder::Lease;
 use crate::lease::monitor::Kept;
-use crate::lease::timing::{Lease, loss_notice};
 use crate::lock::acquire::Acquire;
 use crate::lock::record::record;
 use crate::lock::ticket::Ticket;
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::input::{AcquireParams, Invalid, check_value, whole_secs};
 use crate::operation::retry::{NoResponse, Retry};
-use crate::state::held_locks::Lock;
+use crate::state::lifecycle::loss_notice;
 use crate::state::quota::{QuotaClass, RELEASE_TIMEOUT};
 use crate::system::clock::nanos;
 use crate::telemetry::Mode;
@@ -46,7 +46,7 @@ pub struct Leadership {
 impl Leadership {
     pub(crate) fn enter(ticket: Ticket) -> Result<Self, TicketError> {
         let kept = ticket.start_leading()?;
-        ticket.start_section().map(|()| Self { ticket, kept })
+        ticket.enter().map(|_| Self { ticket, kept })
     }
 
     /// The fencing token. It is greater than that of every earlier leader.
@@ -190,25 +190,25 @@ async fn queue_until_elected(
 
 /// Declares the value. Releases the lock if that fails, or leaves too little of the lease.
 async fn publish(ticket: Ticket, value: &str) -> Result<Ticket, TicketError> {
-    let lease = ticket.lease();
+    let lease = ticket.lease.clone();
     let cause = match declare(&lease, value).await {
         Ok(()) if ticket.check_lease().is_ok() => return Ok(ticket),
-        _ if lease.shared.is_closing() => Cause::Closed,
+        _ if lease.holder.shared.is_closing() => Cause::Closed,
         Ok(()) => Cause::NotHeld,
         Err(cause) => cause,
     };
     // If this fails too, the lease expires.
     let _ = ticket.release().await;
-    Err(cause.for_token(&lease.key, lease.token))
+    Err(lease.error(cause))
 }
 
 /// A value is write-once for each token, so the request can be retried in any order.
-async fn declare(Lease { shared, key, token, .. }: &Lease, value: &str) -> Result<(), Cause> {
+async fn declare(lease: &Lease, value: &str) -> Result<(), Cause> {
+    let shared = &lease.holder.shared;
     // The number of tickets bounds these requests.
     let permit = shared.quotas.admit_unbounded(QuotaClass::Renewal);
     let until = shared.now().saturating_add(RELEASE_TIMEOUT);
-    let lock = Lock { key: Arc::clone(key), token: *token };
-    match Retry::declaration(shared, lock, value.into(), permit, until).await {
+    match Retry::declaration(shared, lease.lock.clone(), value.into(), permit, until).await {
         Ok(Response::Declared) => Ok(()),
         Ok(Response::NotHeld) => Err(Cause::NotHeld),
         Ok(Response::Rejected(code)) => Err(code.into()),

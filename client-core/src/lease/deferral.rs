@@ -8,19 +8,19 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use crate::broker::Shared;
-use crate::lease::timing::CLOCK_CHECK_INTERVAL;
-use crate::state::lease_state::{DeferredJob, LeaseState};
+use crate::lease::holder::{CLOCK_CHECK_INTERVAL, Holder};
+use crate::state::acquisition::DeferredJob;
 use crate::system::clock::SECOND;
 
 /// How long before it is due a job starts: two [intervals](CLOCK_CHECK_INTERVAL) between sweeps.
 const ADVANCE: u64 = 2 * SECOND;
 
 /// Runs `job` before the time `due`, or as soon as anything happens to the lease.
-pub(crate) fn defer(shared: &Arc<Shared>, lease: &LeaseState, (now, due): (u64, u64), job: DeferredJob) {
-    if due <= now.saturating_add(ADVANCE) || shared.is_closing() {
+pub(crate) fn defer(Holder { shared, acquisition }: &Holder, due: u64, job: DeferredJob) {
+    if due <= shared.now().saturating_add(ADVANCE) || shared.is_closing() {
         return job();
     }
-    if let Err(job) = lease.defer(due, job) {
+    if let Err(job) = acquisition.defer(due, job) {
         return job();
     }
     // A sweep clears the flag before it scans, so either it finds the job or this starts another.

@@ -1,18 +1,21 @@
-//! Auto-renewal, which continues until the lock is released or lost.
+//! The renewal loop. The [state machine](crate::state::lifecycle) schedules the renewals, and this paces their retries.
 
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use futures_util::future::{TryFutureExt as _, join_all, try_join_all};
 use ticketing_protocol::Extensions;
 
 use crate::broker::{Phase, Shared};
+use crate::config::options::RenewalPlan;
 use crate::lease::deferral::defer;
-use crate::lease::monitor::{Kept, MonitorGuard};
-use crate::lease::timing::{CLOCK_CHECK_INTERVAL, Lease, MAX_DRIFT_MARGIN, loss_notice, usable};
+use crate::lease::holder::{Holder, Lease};
+use crate::lease::monitor::Kept;
+use crate::lease::timing::{MAX_DRIFT_MARGIN, usable};
 use crate::operation::error::Cause;
-use crate::operation::input::{AcquireParams, Invalid, secs};
+use crate::operation::input::{Invalid, secs};
+use crate::state::lifecycle::{Lifecycle, Nesting, RenewalStep, StartError, Watcher};
 use crate::system::clock::nanos;
+use crate::system::threads::yield_now;
 use crate::types::loss_reason::LossReason;
 
 /// Delay between renewal attempts, or a tenth of the lease if that is shorter.
@@ -21,163 +24,97 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Delay after an attempt that reached no leader. The lock may be lost soon, so there must be no long gap.
 const UNCONFIRMED_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// The time for a first renewal that starts close to the expiry, or half of the remaining lease if that is shorter.
-const MAX_GRACE: Duration = Duration::from_secs(1);
-
 /// The most by which the server's expiry exceeds the client's estimate: 0.5% of the longest wait and lease.
 const MAX_UNCERTAINTY_SECS: u8 = 3;
 
-/// The schedule of an auto-renewal. Durations count from its start. For the CLI, whose command has its own
-/// grace period and may start under a short lease. Not part of the stable API.
-#[derive(Clone, Copy, Debug)]
-pub struct RenewalPlan {
-    /// The time limit, as in [`Ticket::keep`](crate::Ticket::keep).
-    pub up_to: Duration,
-    /// The minimum lease time that remains at the limit.
-    pub margin: Duration,
-    /// A time, and the lease in seconds that replaces the ticket's own from then on, if it is longer.
-    pub later_lease: Option<(Duration, u8)>,
+/// What `keep` does if it was already called.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum IfKept {
+    Fail,
+    /// The first time limit stands.
+    Join,
+    Replace,
 }
 
-impl From<Duration> for RenewalPlan {
-    fn from(up_to: Duration) -> Self {
-        Self { up_to, margin: Duration::ZERO, later_lease: None }
-    }
-}
-
-/// The monitors of a ticket or a set of tickets.
-#[derive(Debug, Default)]
-pub(crate) struct Monitors {
-    pub(crate) renewal: OnceLock<MonitorGuard>,
-    /// Separate from the other, so that `keep` can follow a loss of the unrenewed lease.
-    section: OnceLock<MonitorGuard>,
-}
-
-impl Monitors {
-    /// Returns the monitor of the critical section.
-    pub(crate) fn section(&self, shared: &Arc<Shared>, leases: &[Lease], lease_secs: u8) -> Kept {
-        self.section.get_or_init(|| MonitorGuard::new(shared, leases, lease_secs, None)).0.clone()
-    }
-
-    /// Stops auto-renewal, and reports a loss or, with `None`, a release.
-    pub(crate) fn end(&self, outcome: Option<LossReason>) {
-        self.renewal.get().into_iter().chain(self.section.get()).for_each(|monitor| monitor.end(outcome));
-    }
-
-    /// Renews `leases` so that they are not lost before the time limit. Losing one stops renewal of all.
-    pub(crate) fn keep(
-        &self,
-        shared: &Arc<Shared>,
-        leases: Vec<Lease>,
-        lease_secs: u8,
-        plan: RenewalPlan,
-    ) -> Result<Kept, Cause> {
-        if shared.is_closing() {
+impl Holder {
+    /// Renews the leases so that they are not lost before the time limit. Losing one stops the renewal of all.
+    pub(crate) fn keep(&self, plan: RenewalPlan, if_kept: IfKept) -> Result<Kept, Cause> {
+        if self.shared.is_closing() {
             return Err(Cause::Closed);
         }
-        let warning = check_server(shared, lease_secs, plan.up_to)?;
-        self.start_renewal(shared, leases, lease_secs, plan, warning)
+        let warning = check_server(&self.shared, self.acquisition.rules.renewal_secs, plan.up_to)?;
+        let kept = self.keep_unchecked(plan, if_kept)?;
+        let (Some(warning), Some(first)) = (warning, self.acquisition.locks.first()) else { return Ok(kept) };
+        tracing::warn!(key = &*first.key, "{warning}");
+        Ok(kept.with_warning(warning))
     }
 
     /// Like [`keep`](Self::keep), without checking the client or the server.
-    pub(crate) fn start_renewal(
-        &self,
-        shared: &Arc<Shared>,
-        leases: Vec<Lease>,
-        lease_secs: u8,
-        plan: RenewalPlan,
-        warning: Option<String>,
-    ) -> Result<Kept, Cause> {
-        let monitor = MonitorGuard::new(shared, &leases, lease_secs, warning);
-        let kept = monitor.0.clone();
-        if let Err(unused) = self.renewal.set(monitor) {
-            unused.discard();
-            let misuse = "`keep` was already called on this ticket; the first time limit stands";
-            return Err(Cause::Invalid(Invalid::named(misuse)));
+    pub(crate) fn keep_unchecked(&self, plan: RenewalPlan, if_kept: IfKept) -> Result<Kept, Cause> {
+        let misuse = "`keep` was already called on this ticket; the first time limit stands";
+        let (watcher, starts_loop) = self.update(|lifecycle, now| match if_kept {
+            IfKept::Fail if lifecycle.is_kept() => Err(Cause::Invalid(Invalid::named(misuse))),
+            IfKept::Join if lifecycle.is_kept() => Ok((Watcher::BLOCK, false)),
+            IfKept::Fail | IfKept::Join | IfKept::Replace => Ok(lifecycle.keep(plan, now.time)),
+        })?;
+        if starts_loop {
+            self.start_renewal_loop();
         }
-        if let (Some(warning), Some(first)) = (kept.warning(), leases.first()) {
-            tracing::warn!(key = &*first.key, "{warning}");
-        }
-        leases.iter().for_each(|lease| lease.state.set_kept());
-        renew(shared, leases, lease_secs, Some(plan), &kept);
-        Ok(kept)
+        Ok(Kept::new(self.clone(), watcher))
     }
 
-    /// Renews the leases of a `hold` until its section ends, or until [`keep`](Self::keep) supersedes this.
-    pub(crate) fn start_hold(
-        &self,
-        shared: &Arc<Shared>,
-        leases: Vec<Lease>,
-        params: &AcquireParams,
-    ) -> Kept {
-        let kept = self.section(shared, &leases, params.lease_secs);
-        if self.renewal.get().is_none() {
-            renew(shared, leases, params.renewed_lease_secs(), None, &kept);
+    /// Starts a block. The first block of a `hold` starts the auto-renewal.
+    pub(crate) fn enter(&self, nesting: Nesting) -> Result<(), StartError> {
+        if self.update(|lifecycle, now| lifecycle.enter(now, nesting))? {
+            self.start_renewal_loop();
         }
-        kept
+        Ok(())
+    }
+
+    /// Returns the renewal that must precede the block, if any; see [`Lifecycle::renew_late_grant`].
+    pub(crate) fn renew_late_grant(&self) -> Option<impl Future<Output = Result<(), StartError>> + use<>> {
+        let is_due = self.acquisition.rules.is_hold && self.update(Lifecycle::renew_late_grant);
+        is_due.then(|| Box::pin(try_join_all(self.leases().map(renew_before_block)).map_ok(drop)))
+    }
+
+    /// Renews the leases in the background, until they are lost or their end starts.
+    fn start_renewal_loop(&self) {
+        let holder = self.clone();
+        let start = move || {
+            if holder.acquisition.read(Lifecycle::is_protected) {
+                holder.clone().shared.spawn(async move {
+                    tokio::select! {
+                        biased;
+                        () = holder.wait_for(|it| (!it.is_protected()).then_some(())) => {}
+                        _ = join_all(holder.leases().map(renewal_loop)) => {}
+                    }
+                });
+            }
+        };
+        defer(self, self.acquisition.read(Lifecycle::first_renewal_time), Box::new(start));
     }
 }
 
-/// Renews the leases until `monitor` reports a loss or the release. A `hold` has no `plan`.
-fn renew(
-    shared: &Arc<Shared>,
-    leases: Vec<Lease>,
-    lease_secs: u8,
-    plan: Option<RenewalPlan>,
-    monitor: &Kept,
-) {
-    let Some(first) = leases.first().map(|lease| Arc::clone(&lease.state)) else { return };
-    let RenewalPlan { up_to, margin, later_lease } = plan.unwrap_or_else(|| Duration::MAX.into());
-    let (started, is_hold) = (shared.now(), plan.is_none());
-    let until = started.saturating_add(nanos(up_to.saturating_add(margin.max(loss_notice(lease_secs)))));
-    let lease_at = move |now: u64| match later_lease {
-        // A shorter lease could be renewed only after the monitor has reported its loss.
-        Some((after, secs)) if now.saturating_sub(started) >= nanos(after) => secs.max(lease_secs),
-        _ => lease_secs,
-    };
-    let mut due = u64::MAX;
-    for lease in &leases {
-        let expiry = lease.state.expiry();
-        lease.state.set_obstacle(if expiry < until {
-            LossReason::RenewalUnconfirmed
-        } else {
-            LossReason::TimeLimit
-        });
-        if !up_to.is_zero() {
-            let grace = (expiry.saturating_sub(started) / 2).min(nanos(MAX_GRACE));
-            lease.state.set_grace(started.saturating_add(grace));
+impl Lease {
+    /// Renews a lock that no code uses yet, for as long as the future is polled. Returns when it is no longer held.
+    pub(crate) async fn renew_while_polled(&self) {
+        let holder = &self.holder;
+        holder.update(|lifecycle, now| lifecycle.set_renewal(Duration::MAX.into(), now.time));
+        let expired = async {
+            while !self.left().is_zero() {
+                holder.pause_towards(self.expiry()).await;
+                yield_now().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            // Shutdown releases the lock. Delays return immediately after that, so the other branches would spin.
+            () = holder.shared.reached(Phase::Draining) => std::future::pending().await,
+            () = holder.wait_for(|it| (!it.is_protected()).then_some(())) => {}
+            () = expired => {}
+            () = renewal_loop(self.clone()) => {}
         }
-        due = due.min(expiry.saturating_sub(nanos(renewal_threshold(lease_at(u64::MAX)))));
     }
-    // A holder that is finishing after a stop request still needs its lock.
-    let monitor = monitor.loss_only();
-    let start = move || {
-        if monitor.has_ended() {
-            return;
-        }
-        let client = monitor.clone();
-        client.shared().spawn(async move {
-            let mut renewals = FuturesUnordered::new();
-            for lease in &leases {
-                let is_current = move || !(is_hold && lease.state.is_kept());
-                let report = move |obstacle| _ = is_current().then(|| lease.state.set_obstacle(obstacle));
-                let until = move || if is_current() { until } else { 0 };
-                renewals.push(renew_until(lease, lease_at, until, report));
-            }
-            tokio::select! {
-                biased;
-                _ = monitor.lost() => {}
-                // The lock is no longer held. Declare the loss now, so that it keeps this reason.
-                _ = renewals.next() => { let _ = monitor.loss_reason(); }
-            }
-        });
-    };
-    defer(shared, &first, (started, due), Box::new(start));
-}
-
-/// The remaining time at which a lease is renewed.
-fn renewal_threshold(lease_secs: u8) -> Duration {
-    Duration::from_secs(lease_secs.into()) / 3 * 2
 }
 
 /// Fails if `up_to` needs renewals and the server does not support them, so that the caller does not start
@@ -200,45 +137,36 @@ fn check_server(shared: &Shared, lease_secs: u8, up_to: Duration) -> Result<Opti
     }))
 }
 
-/// Renews the lease for as long as the future is polled. Returns when the lock is no longer held.
-pub(crate) async fn hold(lease: Lease, lease_secs: u8) {
-    tokio::select! {
-        biased;
-        // Shutdown releases the lock. Delays return immediately after that, so the other branches would
-        // spin.
-        () = lease.shared.reached(Phase::Draining) => std::future::pending().await,
-        () = lease.state.near_expiry(&lease.shared, Duration::ZERO) => {}
-        () = renew_until(&lease, |_| lease_secs, || u64::MAX, drop) => {}
+async fn renew_before_block(lease: Lease) -> Result<(), StartError> {
+    match lease.renew_unbounded(lease.holder.acquisition.rules.renewal_secs).await {
+        Ok(()) => Ok(()),
+        Err(_) if lease.holder.shared.is_closing() => Err(StartError::Closed),
+        Err(error) if error.is_not_held() => Err(StartError::Lost(lease.index, LossReason::NotHeld)),
+        Err(error) => Err(StartError::Lost(lease.index, error.renewal_obstacle())),
     }
 }
 
-/// Renews the lease whenever a third of it has elapsed, until its expiry reaches `until`. `lease_at` returns
-/// the lease in seconds for a time. Reports what currently prevents an extension. Returns if the lock is no
-/// longer held.
-async fn renew_until(
-    lease: &Lease,
-    lease_at: impl Fn(u64) -> u8,
-    until: impl Fn() -> u64,
-    report: impl Fn(LossReason),
-) {
+async fn renewal_loop(lease: Lease) {
+    let (holder, shared) = (&lease.holder, &lease.holder.shared);
     let mut extra_secs = 0;
-    while lease.state.expiry() < until() {
-        let lease_secs = lease_at(lease.shared.now());
-        let duration = Duration::from_secs(lease_secs.into());
-        let early = lease.left().saturating_sub(renewal_threshold(lease_secs));
-        if !early.is_zero() {
-            lease.shared.pause(early.min(CLOCK_CHECK_INTERVAL)).await;
-            continue;
-        }
-        let needed_secs = until().saturating_sub(lease.shared.now()).div_ceil(usable(1));
+    loop {
+        let (lease_secs, until) = match holder.observe(|it| it.renewal_step(lease.index, shared.now())) {
+            RenewalStep::Stop => return,
+            RenewalStep::WaitUntil(time) => {
+                holder.pause_towards(time).await;
+                continue;
+            }
+            RenewalStep::Renew { lease_secs, until } => (lease_secs, until),
+        };
+        let needed_secs = until.saturating_sub(shared.now()).div_ceil(usable(1));
         let secs = u8::try_from(needed_secs).unwrap_or(u8::MAX).saturating_add(extra_secs);
-        let secs = secs.clamp(1, lease_secs);
-        let previous_expiry = lease.state.expiry();
+        let secs = secs.min(lease_secs).max(1);
+        let previous_expiry = lease.expiry();
         // Near its maximum hold time, the server grants less than was requested.
-        let requested_expiry = lease.shared.now().saturating_add(usable(secs));
+        let requested_expiry = shared.now().saturating_add(usable(secs));
         let min_expiry = previous_expiry.max(requested_expiry.saturating_sub(nanos(MAX_DRIFT_MARGIN)));
         let obstacle = match lease.renew_unbounded(secs).await {
-            Ok(()) if lease.state.expiry() <= min_expiry => LossReason::RenewalRejected,
+            Ok(()) if lease.expiry() <= min_expiry => LossReason::RenewalRejected,
             Ok(()) => LossReason::RenewalUnconfirmed,
             Err(error) if error.is_not_held() => return,
             Err(error) => {
@@ -250,13 +178,9 @@ async fn renew_until(
         let is_rejected = obstacle != LossReason::RenewalUnconfirmed;
         // The server also declines a renewal that ends before its own, slightly later, expiry.
         extra_secs = if is_rejected { MAX_UNCERTAINTY_SECS } else { 0 };
-        report(obstacle);
-        if !is_rejected && lease.state.expiry() == previous_expiry {
-            lease.shared.pause(UNCONFIRMED_RETRY_DELAY).await;
-        } else if lease.state.expiry() < until() {
-            lease.shared.pause((duration / 10).min(MAX_RETRY_DELAY)).await;
-        }
+        holder.acquisition.update(|lifecycle| lifecycle.set_obstacle(lease.index, obstacle));
+        let has_no_response = !is_rejected && lease.expiry() == previous_expiry;
+        let retry_delay = (Duration::from_secs(lease_secs.into()) / 10).min(MAX_RETRY_DELAY);
+        shared.pause(if has_no_response { UNCONFIRMED_RETRY_DELAY } else { retry_delay }).await;
     }
-    report(LossReason::TimeLimit);
-    std::future::pending::<()>().await;
 }

@@ -7,24 +7,24 @@ use futures_util::future::join_all;
 use ticketing_protocol::limits::LEASE_SECS;
 
 use crate::broker::{BrokerRef, Phase};
-use crate::lease::timing::Lease;
+use crate::lease::holder::Lease;
 use crate::lock::grant::PortableGrant;
+use crate::lock::multi_lock::Tickets;
 use crate::lock::record::record;
 use crate::lock::ticket::Ticket;
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::input::{AcquireParams, Invalid, MULTI_LOCK_KEYS, check_key, check_lease};
-use crate::state::held_locks::Lock;
-use crate::state::lease_state::LeaseState;
+use crate::state::acquisition::Lock;
 use crate::state::quota::RELEASE_TIMEOUT;
 use crate::telemetry::Mode;
 
 /// Confirms each grant with the server, then takes ownership of all. After an error or a cancellation, every
-/// lock is still detached. The tickets are in key order.
+/// lock is still detached.
 pub(crate) async fn adopt(
     broker_ref: &Arc<BrokerRef>,
     mut grants: Vec<PortableGrant>,
     lease: Duration,
-) -> Result<(Vec<Ticket>, u8), TicketError> {
+) -> Result<Tickets, TicketError> {
     let lease_secs = check_lease(lease)?;
     grants.sort_by(|a, b| (&a.key, a.token).cmp(&(&b.key, b.token)));
     grants.dedup_by(|a, b| (&a.key, a.token) == (&b.key, b.token));
@@ -35,19 +35,20 @@ pub(crate) async fn adopt(
 
     let mut wait = broker_ref.0.subscribers.start_wait(Mode::Adopted, grants.iter().map(|it| &*it.key));
     let result = take_over(broker_ref, grants, lease_secs).await;
-    record(&mut wait, result.as_deref());
-    Ok((result?, lease_secs))
+    record(&mut wait, result.as_ref().map(Tickets::each));
+    result
 }
 
 async fn take_over(
     broker_ref: &Arc<BrokerRef>,
     grants: Vec<PortableGrant>,
     lease_secs: u8,
-) -> Result<Vec<Ticket>, TicketError> {
+) -> Result<Tickets, TicketError> {
     let shared = &broker_ref.0;
     let until = shared.now().saturating_add(RELEASE_TIMEOUT);
     let session = Arc::clone(shared).session(until, Phase::Open, |route| route.pick(0).cloned()).await;
     let domain = session.map_err(Cause::from)?.server_info.domain;
+    let params = AcquireParams { lease_secs, ..AcquireParams::NONE };
     let mut leases = Vec::with_capacity(grants.len());
     for grant in &grants {
         let key = grant.key.as_str().into();
@@ -56,16 +57,16 @@ async fn take_over(
             return Err(Cause::ForeignGrant { expected, found: domain.into() }.for_token(&key, grant.token));
         }
         // `remaining` is stale by an unknown amount, so the lease counts as expired until it is renewed.
-        leases.push(Lease { shared: Arc::clone(shared), key, token: grant.token, state: LeaseState::new(1) });
+        leases.push(Lease::new(shared, Lock { key, token: grant.token }, params.rules(), 0, 1));
     }
     TicketError::merge(join_all(leases.iter().map(|lease| confirm(lease, lease_secs))).await)?;
 
-    let params = AcquireParams { lease_secs, ..AcquireParams::NONE };
-    let own = |(Lease { key, token, state, .. }, grant): (Lease, PortableGrant)| {
-        let lease = (Lock { key, token }, grant.share, state, shared.now());
-        Ticket::register(lease, Arc::clone(broker_ref), grant.owner, domain, params).ok_or(Cause::Closed)
+    let own = |(lease, grant): (Lease, PortableGrant)| {
+        let lease = Lease::new(shared, lease.lock.clone(), params.rules(), shared.now(), lease.expiry());
+        Ticket::register(lease, grant.share, Arc::clone(broker_ref), grant.owner, domain, params)
     };
-    Ok(leases.into_iter().zip(grants).map(own).collect::<Result<_, _>>()?)
+    let tickets = leases.into_iter().zip(grants).map(own).collect::<Option<_>>();
+    Ok(tickets.and_then(Tickets::join).ok_or(Cause::Closed)?)
 }
 
 /// Renews the lease in order to learn its expiry.

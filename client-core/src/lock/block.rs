@@ -13,22 +13,16 @@ use crate::lock::acquire::Acquire;
 use crate::lock::locks::Locks;
 use crate::lock::multi_lock::AcquireAll;
 use crate::lock::ticket::Ticket;
-use crate::operation::error::TicketError;
+use crate::operation::error::{Cause, TicketError};
 use crate::operation::input::{Invalid, hold_renewal_secs, lease_for_min_hold};
-use crate::types::loss_reason::LossReason;
+use crate::state::lifecycle::EndKind;
 
 /// The locks of a running [`hold`](crate::TicketBroker::hold).
 ///
 /// Cheap to clone. The locks stay held and auto-renewed while any clone exists, so give one to each task or thread
 /// that does protected work. If the call returns or is cancelled first, those clones get a stop request.
 #[derive(Clone, Debug)]
-pub struct Block(Arc<Inner>);
-
-#[derive(Debug)]
-struct Inner {
-    locks: Locks,
-    monitor: Kept,
-}
+pub struct Block(Arc<Locks>);
 
 impl Block {
     /// The fencing token. For several locks, use [`tickets`](Self::tickets).
@@ -39,29 +33,29 @@ impl Block {
 
     /// The underlying lock, or the first of several.
     pub fn ticket(&self) -> &Ticket {
-        self.0.locks.first()
+        self.0.first()
     }
 
     /// The underlying locks, in bytewise key order.
     pub fn tickets(&self) -> &[Ticket] {
-        self.0.locks.tickets()
+        self.0.tickets()
     }
 
     /// Returns a handle with which other tasks can wait for a stop request or a loss.
     #[must_use]
     pub fn monitor(&self) -> Kept {
-        self.0.monitor.clone()
+        self.0.holder().monitor()
     }
 
     /// Whether a stop was requested or the lock is lost. Work on a thread checks this between steps.
     #[must_use]
     pub fn should_stop(&self) -> bool {
-        self.0.monitor.should_stop()
+        self.monitor().should_stop()
     }
 }
 
 /// The caller's side of a block. Dropping it, as a cancellation or a panic does, signals the clones.
-pub(crate) struct Running {
+pub(crate) struct BlockOwner {
     /// Declared first, so that the signal precedes the release.
     stop: StopOnDrop,
     pub(crate) block: Block,
@@ -71,13 +65,11 @@ struct StopOnDrop(Kept);
 
 impl Drop for StopOnDrop {
     fn drop(&mut self) {
-        if !self.0.has_ended() {
-            self.0.request_stop();
-        }
+        self.0.request_stop();
     }
 }
 
-impl Running {
+impl BlockOwner {
     /// Acquires one lock, and starts its block. `wait` is the default.
     pub(crate) async fn start(
         client: &Arc<BrokerRef>,
@@ -87,7 +79,7 @@ impl Running {
     ) -> Result<Self, TicketError> {
         let (request, policy) = check(options, wait)?;
         let acquire = Acquire::new(Arc::clone(client), key, &request).limit(options.limit);
-        Self::enter(acquire.with_policy(policy).await?.into(), options)
+        Self::enter(acquire.with_policy(policy).await?.into(), options).await
     }
 
     /// Like [`start`](Self::start) with no wait by default. Returns `None` if the lock is held.
@@ -112,19 +104,19 @@ impl Running {
             return Err(Invalid::shared_multi_lock().into());
         }
         let acquire = AcquireAll::new(Arc::clone(client), keys, request).with_policy(policy);
-        Self::enter(acquire.await?.into(), options)
+        Self::enter(acquire.await?.into(), options).await
     }
 
-    fn enter(locks: Locks, options: HoldOptions) -> Result<Self, TicketError> {
-        locks.tickets().iter().try_for_each(Ticket::start_section)?;
+    async fn enter(locks: Locks, options: HoldOptions) -> Result<Self, TicketError> {
+        locks.renew_late_grant().await?;
+        let monitor = locks.enter()?;
         if let Some(up_to) = options.keep {
             locks.keep(up_to)?;
         }
         if !options.hold_at_least.is_zero() {
             locks.tickets().iter().try_for_each(|ticket| ticket.set_min_hold(options.hold_at_least))?;
         }
-        let monitor = locks.start_hold();
-        Ok(Self { stop: StopOnDrop(monitor.clone()), block: Block(Arc::new(Inner { locks, monitor })) })
+        Ok(Self { stop: StopOnDrop(monitor), block: Block(Arc::new(locks)) })
     }
 
     /// Runs the work until it completes or is signalled, and ends the block.
@@ -147,7 +139,7 @@ impl Running {
             })
             .await
         };
-        let output = output.ok_or_else(|| self.block.ticket().lost(LossReason::Closed));
+        let output = output.ok_or_else(|| self.block.ticket().lease.error(Cause::Stopped));
         self.finish().await.and(output)
     }
 
@@ -155,17 +147,20 @@ impl Running {
     pub(crate) async fn finish(self) -> Result<(), TicketError> {
         let Self { stop, block } = self;
         let block = match Arc::try_unwrap(block.0) {
-            Ok(Inner { locks, .. }) => return locks.exit().await,
+            Ok(locks) => return locks.first().end(EndKind::Exit).await,
             Err(shared) => Block(shared),
         };
         drop(stop);
-        block.0.locks.confirm_hold().await
+        Box::pin(block.0.holder().clone().confirm()).await
     }
 }
 
 fn check(options: HoldOptions, wait: Duration) -> Result<(AcquireOptions, AcquirePolicy), Invalid> {
     let lease = lease_for_min_hold(options.lease, options.hold_at_least)?;
     let request = AcquireOptions { wait: options.wait.unwrap_or(wait), lease, min_remaining: None };
-    let renewal_secs = hold_renewal_secs(options.lease);
-    Ok((request, AcquirePolicy { resolve: true, deadline: options.deadline, is_hold: true, renewal_secs }))
+    let max_renewal_secs = Some(hold_renewal_secs(options.lease));
+    Ok((
+        request,
+        AcquirePolicy { resolve: true, deadline: options.deadline, is_hold: true, max_renewal_secs },
+    ))
 }

@@ -3,16 +3,18 @@
 use std::future::Future;
 use std::time::Duration;
 
-use futures_util::future::{Either, FutureExt as _, join_all};
+use futures_util::future::Either;
 use ticketing_protocol::handshake::Domain;
 
+use crate::config::options::RenewalPlan;
+use crate::lease::holder::Holder;
 use crate::lease::monitor::Kept;
-use crate::lease::renewal::Monitors;
 use crate::lock::grant::PortableGrant;
 use crate::lock::multi_lock::Tickets;
-use crate::lock::ticket::Ticket;
-use crate::operation::error::TicketError;
-use crate::types::loss_reason::LossReason;
+use crate::lock::ticket::{Ticket, check_leases, enter, start_error};
+use crate::operation::error::{Cause, TicketError};
+use crate::state::lifecycle::{EndKind, Nesting};
+use crate::system::clock::nanos;
 
 /// The result of an acquire: one lock, or several that were acquired together.
 ///
@@ -35,23 +37,23 @@ use crate::types::loss_reason::LossReason;
 /// # Ok::<(), TicketError>(())
 /// ```
 #[derive(Debug)]
-pub struct Locks(Held);
+pub struct Locks(OneOrAll);
 
 #[derive(Debug)]
-enum Held {
+enum OneOrAll {
     One(Ticket),
     All(Tickets),
 }
 
 impl From<Ticket> for Locks {
     fn from(ticket: Ticket) -> Self {
-        Self(Held::One(ticket))
+        Self(OneOrAll::One(ticket))
     }
 }
 
 impl From<Tickets> for Locks {
     fn from(tickets: Tickets) -> Self {
-        Self(Held::All(tickets))
+        Self(OneOrAll::All(tickets))
     }
 }
 
@@ -60,31 +62,30 @@ impl Locks {
     #[must_use]
     pub const fn one(&self) -> Option<&Ticket> {
         match &self.0 {
-            Held::One(ticket) => Some(ticket),
-            Held::All(_) => None,
+            OneOrAll::One(ticket) => Some(ticket),
+            OneOrAll::All(_) => None,
         }
     }
 
     /// The ticket of each lock, in acquisition order.
     pub fn tickets(&self) -> &[Ticket] {
         match &self.0 {
-            Held::One(ticket) => std::slice::from_ref(ticket),
-            Held::All(tickets) => tickets.each(),
+            OneOrAll::One(ticket) => std::slice::from_ref(ticket),
+            OneOrAll::All(tickets) => tickets.each(),
         }
     }
 
     pub(crate) fn first(&self) -> &Ticket {
         match &self.0 {
-            Held::One(ticket) => ticket,
-            #[expect(clippy::indexing_slicing, reason = "a multi-lock acquire rejects an empty list")]
-            Held::All(tickets) => &tickets.each()[0],
+            OneOrAll::One(ticket) => ticket,
+            OneOrAll::All(tickets) => tickets.first(),
         }
     }
 
     /// The fencing domain, within which tokens are comparable, if the server reported one.
     #[must_use]
     pub fn domain(&self) -> Option<Domain> {
-        self.tickets().first().and_then(Ticket::domain)
+        self.first().domain()
     }
 
     /// A lower bound on the time left on the lease that expires first.
@@ -98,7 +99,7 @@ impl Locks {
     /// # Errors
     /// `InsufficientLease`, or `Closed` if the client was closed after the grant.
     pub fn check_lease(&self) -> Result<(), TicketError> {
-        self.tickets().iter().try_for_each(Ticket::check_lease)
+        check_leases(self.tickets())
     }
 
     /// See [`Ticket::renew`] and [`Tickets::renew`].
@@ -107,8 +108,8 @@ impl Locks {
     /// The same as those methods.
     pub fn renew(&self, lease: Duration) -> impl Future<Output = Result<(), TicketError>> + Send + use<> {
         match &self.0 {
-            Held::One(ticket) => Either::Left(ticket.renew(lease)),
-            Held::All(tickets) => Either::Right(tickets.renew(lease)),
+            OneOrAll::One(ticket) => Either::Left(ticket.renew(lease)),
+            OneOrAll::All(tickets) => Either::Right(tickets.renew(lease)),
         }
     }
 
@@ -117,77 +118,59 @@ impl Locks {
     /// # Errors
     /// The same as those methods.
     pub fn keep(&self, up_to: Duration) -> Result<Kept, TicketError> {
-        match &self.0 {
-            Held::One(ticket) => ticket.keep(up_to),
-            Held::All(tickets) => tickets.keep(up_to),
-        }
+        self.keep_with(up_to.into())
     }
 
     /// See [`Ticket::release`] and [`Tickets::release`].
     ///
     /// # Errors
     /// The same as those methods.
-    pub fn release(self) -> impl Future<Output = Result<(), TicketError>> + Send {
-        match self.0 {
-            Held::One(ticket) => Either::Left(ticket.release()),
-            // Boxed so that the single-lock future stays small.
-            Held::All(tickets) => Either::Right(Box::pin(tickets.release())),
-        }
+    pub async fn release(self) -> Result<(), TicketError> {
+        self.first().end(EndKind::Release).await
     }
 
-    pub(crate) fn exit(self) -> impl Future<Output = Result<(), TicketError>> + Send {
-        match self.0 {
-            Held::One(ticket) => Either::Left(ticket.exit()),
-            Held::All(tickets) => Either::Right(Box::pin(tickets.exit())),
-        }
-    }
-
-    /// Like [`keep`](Self::keep), but replaces a running auto-renewal, which continues if that fails.
-    pub(crate) fn replace_keep(&mut self, up_to: Duration) -> Result<Kept, TicketError> {
-        let Some(previous) = self.monitors_mut().renewal.take() else { return self.keep(up_to) };
-        let kept = self.keep(up_to);
-        match kept {
-            Ok(_) => previous.discard(),
-            Err(_) => self.monitors_mut().renewal = previous.into(),
-        }
-        kept
-    }
-
-    fn monitors_mut(&mut self) -> &mut Monitors {
-        match &mut self.0 {
-            Held::One(ticket) => &mut ticket.monitors,
-            Held::All(tickets) => &mut tickets.monitors,
-        }
-    }
-
-    /// Stops auto-renewal, and reports a loss or, with `None`, a release.
-    pub(crate) fn end_monitors(&self, outcome: Option<LossReason>) {
+    /// See [`Ticket::keep_with`]. For the CLI; not part of the stable API.
+    #[doc(hidden)]
+    pub fn keep_with(&self, plan: RenewalPlan) -> Result<Kept, TicketError> {
         match &self.0 {
-            Held::One(ticket) => ticket.monitors.end(outcome),
-            Held::All(tickets) => tickets.monitors.end(outcome),
+            OneOrAll::One(ticket) => ticket.keep_with(plan),
+            OneOrAll::All(tickets) => tickets.keep_with(plan),
         }
     }
 
-    /// The outcome of a `hold` that ends while other work still uses its locks.
-    pub(crate) fn confirm_hold(&self) -> impl Future<Output = Result<(), TicketError>> + Send + use<> {
-        if let Some(reason) = self.monitor().loss_only().loss_reason() {
-            return Either::Left(std::future::ready(Err(self.first().lost(reason))));
-        }
-        Either::Right(join_all(self.tickets().iter().map(Ticket::confirm_hold)).map(TicketError::merge))
+    /// See [`Ticket::enter`]. For the CLI; not part of the stable API.
+    #[doc(hidden)]
+    pub fn enter(&self) -> Result<Kept, TicketError> {
+        enter(self.tickets(), Nesting::Joined).map(|()| self.holder().monitor())
     }
 
-    pub(crate) fn start_hold(&self) -> Kept {
-        match &self.0 {
-            Held::One(ticket) => ticket.start_hold(),
-            Held::All(tickets) => tickets.start_hold(&self.first().params),
-        }
+    /// Renews the grant of a `hold` if too little of its lease is left for a block. For the CLI; not part of the
+    /// stable API.
+    #[doc(hidden)]
+    pub async fn renew_late_grant(&self) -> Result<(), TicketError> {
+        let Some(renewal) = self.holder().renew_late_grant() else { return Ok(()) };
+        renewal.await.map_err(|error| start_error(self.tickets(), error))
     }
 
-    pub(crate) fn monitor(&self) -> Kept {
-        match &self.0 {
-            Held::One(ticket) => ticket.monitor(),
-            Held::All(tickets) => tickets.monitor(),
-        }
+    /// Ends a `hold` whose minimum hold lasts for another `min_hold`. `on_unconfirmed` receives each failure that is
+    /// not a loss. For the CLI; not part of the stable API.
+    #[doc(hidden)]
+    pub async fn exit_hold(
+        self,
+        min_hold: Duration,
+        on_unconfirmed: fn(&TicketError),
+    ) -> Result<(), TicketError> {
+        let end = self.holder().end_with(|lifecycle, now| {
+            for lock in 0..self.tickets().len() {
+                lifecycle.set_min_hold(lock, now.time.saturating_add(nanos(min_hold)));
+            }
+            lifecycle.end(EndKind::Exit, now)
+        });
+        end.map_err(|_| self.holder().error(Cause::NotHeld, 0))?.run_with(true, on_unconfirmed).await
+    }
+
+    pub(crate) fn holder(&self) -> &Holder {
+        self.first().holder()
     }
 
     /// See [`Ticket::into_grant`] and [`Tickets::into_grants`]. Grants are in the order of
@@ -195,8 +178,8 @@ impl Locks {
     #[must_use]
     pub fn into_grants(self) -> Vec<PortableGrant> {
         match self.0 {
-            Held::One(ticket) => vec![ticket.into_grant()],
-            Held::All(tickets) => tickets.into_grants(),
+            OneOrAll::One(ticket) => vec![ticket.into_grant()],
+            OneOrAll::All(tickets) => tickets.into_grants(),
         }
     }
 }

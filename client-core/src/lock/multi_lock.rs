@@ -11,23 +11,26 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{FutureExt as _, join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use ticketing_protocol::Key;
 use ticketing_protocol::handshake::Domain;
 
 use crate::broker::BrokerRef;
-use crate::config::options::{AcquireOptions, AcquirePolicy};
+use crate::config::options::{AcquireOptions, AcquirePolicy, RenewalPlan};
+use crate::lease::holder::{Holder, Lease};
 use crate::lease::monitor::Kept;
-use crate::lease::renewal::{self, Monitors, RenewalPlan};
+use crate::lease::renewal::IfKept;
 use crate::lock::acquire::Acquire;
 use crate::lock::grant::PortableGrant;
 use crate::lock::record::record;
-use crate::lock::ticket::Ticket;
+use crate::lock::ticket::{Ticket, check_leases, enter};
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::input::{
     AcquireParams, Invalid, MAX_KEY_LIST, MULTI_LOCK_KEYS, check_lease, check_min_hold,
 };
+use crate::state::acquisition::Acquisition;
+use crate::state::lifecycle::{EndKind, Lifecycle, Nesting};
 use crate::system::clock::{SECOND, nanos};
 use crate::telemetry::Mode;
 
@@ -75,14 +78,10 @@ type AcquireAllFuture = Pin<Box<dyn Future<Output = Result<Tickets, TicketError>
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[must_use = "dropping the tickets releases the locks immediately"]
-pub struct Tickets {
-    /// Declared first, so that the tickets know of a loss when they are dropped.
-    pub(crate) monitors: Monitors,
-    /// In acquisition order.
-    tickets: Vec<Ticket>,
-    broker_ref: Arc<BrokerRef>,
-    lease_secs: u8,
-}
+pub struct Tickets(
+    /// In acquisition order. There is at least one.
+    pub(crate) Vec<Ticket>,
+);
 
 impl AcquireAll {
     pub(crate) fn new<K: AsRef<str>>(
@@ -212,7 +211,7 @@ async fn acquire(
         let outcome = tokio::select! {
             biased;
             outcome = &mut next => outcome,
-            lost = first_lost(&tickets, lease_secs) => Err(too_late(lost)),
+            lost = first_lost(&tickets) => Err(too_late(lost)),
         };
         match outcome {
             Ok(ticket) => tickets.push(ticket),
@@ -224,8 +223,7 @@ async fn acquire(
         previous = Some(next);
     }
     if let (Some((_fresh, earlier)), Some(last)) = (tickets.split_last(), previous) {
-        let leases: Vec<_> = earlier.iter().map(Ticket::lease).collect();
-        let renewals = join_all(leases.iter().map(|lease| lease.renew_unbounded(lease_secs)));
+        let renewals = join_all(earlier.iter().map(|ticket| ticket.lease.renew_unbounded(lease_secs)));
         let renewed =
             broker_ref.0.within(deadline(), renewals).await.ok_or_else(|| last.deadline_after_grant())?;
         for (ticket, renewed) in earlier.iter().zip(renewed) {
@@ -235,18 +233,14 @@ async fn acquire(
             }
         }
     }
-    let tickets = Tickets::new(tickets, broker_ref, lease_secs);
-    tickets.each().iter().try_for_each(Ticket::check_lease)?;
-    Ok(tickets)
+    let tickets = Tickets::join(tickets).ok_or(Cause::Closed)?;
+    check_leases(tickets.each()).map(|()| tickets)
 }
 
 /// Renews the held locks for as long as the future is polled. Returns the first one that is lost anyway.
-async fn first_lost(tickets: &[Ticket], lease_secs: u8) -> &Ticket {
-    let hold = |ticket| async move {
-        renewal::hold(Ticket::lease(ticket), lease_secs).await;
-        ticket
-    };
-    match tickets.iter().map(hold).collect::<FuturesUnordered<_>>().next().await {
+async fn first_lost(tickets: &[Ticket]) -> &Ticket {
+    let renewals = tickets.iter().map(|ticket| ticket.lease.renew_while_polled().map(move |()| ticket));
+    match renewals.collect::<FuturesUnordered<_>>().next().await {
         Some(ticket) => ticket,
         None => std::future::pending().await,
     }
@@ -269,36 +263,39 @@ fn verify_in_background(broker_ref: &Arc<BrokerRef>, error: &mut TicketError) {
 }
 
 impl Tickets {
-    pub(crate) fn new(mut tickets: Vec<Ticket>, broker_ref: Arc<BrokerRef>, lease_secs: u8) -> Self {
+    /// Gives single locks one common state. `None` if the client is closed, or there are no tickets.
+    pub(crate) fn join(mut tickets: Vec<Ticket>) -> Option<Self> {
+        let Holder { shared, acquisition: last } = tickets.last()?.holder().clone();
+        let locks = tickets.iter().map(|ticket| ticket.lease.lock.clone()).collect();
+        // A lock that is already lost gets its reason below.
+        let expiries = tickets.iter().map(|ticket| ticket.lease.expiry().max(1));
         // The work starts after the last grant, and so does its minimum hold.
-        let granted_at = tickets.iter().map(|ticket| ticket.granted_at).max().unwrap_or_default();
-        tickets.iter_mut().for_each(|ticket| ticket.granted_at = granted_at);
-        Self { monitors: Monitors::default(), tickets, broker_ref, lease_secs }
+        let acquisition = Acquisition::new(locks, last.rules, last.read(Lifecycle::granted_at), expiries);
+        // Before the single locks leave the registry, so that no revocation is missed.
+        shared.held.register(&acquisition)?;
+        let holder = Holder { shared, acquisition };
+        for (ticket, lease) in tickets.iter_mut().zip(holder.leases()) {
+            let Lease { holder: single, .. } = std::mem::replace(&mut ticket.lease, lease);
+            drop(single.end(EndKind::Detach));
+            if let Some(loss) = single.acquisition.read(Lifecycle::loss) {
+                holder.acquisition.update(|lifecycle| lifecycle.lose(ticket.lease.index, loss.reason));
+            }
+        }
+        Some(Self(tickets))
     }
 
-    pub(crate) fn monitor(&self) -> Kept {
-        let leases: Vec<_> = self.tickets.iter().map(Ticket::lease).collect();
-        self.monitors.section(&self.broker_ref.0, &leases, self.lease_secs)
-    }
-
-    pub(crate) fn start_hold(&self, params: &AcquireParams) -> Kept {
-        let leases = self.tickets.iter().map(Ticket::lease).collect();
-        self.monitors.start_hold(&self.broker_ref.0, leases, params)
-    }
-
-    /// Stops the monitors and returns the tickets.
-    fn into_tickets(self) -> impl Iterator<Item = Ticket> {
-        self.monitors.end(None);
-        self.tickets.into_iter()
+    #[expect(clippy::indexing_slicing, reason = "`join` rejects an empty list")]
+    pub(crate) fn first(&self) -> &Ticket {
+        &self.0[0]
     }
 
     pub(crate) fn each(&self) -> &[Ticket] {
-        &self.tickets
+        &self.0
     }
 
     /// Returns the key and fencing token of each lock, in acquisition order (bytewise by key).
     pub fn tokens(&self) -> impl Iterator<Item = (&str, u64)> {
-        self.tickets.iter().map(|ticket| (ticket.key(), ticket.token()))
+        self.0.iter().map(|ticket| (ticket.key(), ticket.token()))
     }
 
     /// Returns the fencing token for `key`, or `None` if it is not in the set.
@@ -310,13 +307,13 @@ impl Tickets {
     /// Returns the fencing domain in which the tokens are comparable, if the server reported one.
     #[must_use]
     pub fn domain(&self) -> Option<Domain> {
-        self.tickets.first().and_then(Ticket::domain)
+        self.first().domain()
     }
 
     /// Returns the shortest [remaining](Ticket::remaining) time of all leases.
     #[must_use]
     pub fn remaining(&self) -> Duration {
-        self.tickets.iter().map(Ticket::remaining).min().unwrap_or_default()
+        self.0.iter().map(Ticket::remaining).min().unwrap_or_default()
     }
 
     /// Renews all leases concurrently for `lease` from now (1 s to 250 s). See [`Ticket::renew`].
@@ -326,7 +323,7 @@ impl Tickets {
     /// errors.
     pub fn renew(&self, lease: Duration) -> impl Future<Output = Result<(), TicketError>> + Send + use<> {
         let checked = check_lease(lease);
-        let renewals: Vec<_> = self.tickets.iter().map(|ticket| ticket.renew(lease)).collect();
+        let renewals: Vec<_> = self.0.iter().map(|ticket| ticket.renew(lease)).collect();
         async move {
             checked?;
             TicketError::merge(join_all(renewals).await)
@@ -365,10 +362,7 @@ impl Tickets {
     /// Like [`keep`](Self::keep). Not part of the stable API.
     #[doc(hidden)]
     pub fn keep_with(&self, plan: RenewalPlan) -> Result<Kept, TicketError> {
-        let leases = self.tickets.iter().map(Ticket::lease).collect();
-        let hold = self.tickets.first().filter(|ticket| ticket.is_hold());
-        let lease_secs = hold.map_or(self.lease_secs, |ticket| ticket.params.renewed_lease_secs());
-        Ok(self.monitors.keep(&self.broker_ref.0, leases, lease_secs, plan)?)
+        Ok(self.first().holder().keep(plan, IfKept::Fail)?)
     }
 
     /// Marks the start of the critical section. The returned handle reports when any lock is lost.
@@ -376,7 +370,7 @@ impl Tickets {
     /// # Errors
     /// See [`Ticket::enter`].
     pub fn enter(&self) -> Result<Kept, TicketError> {
-        self.tickets.iter().try_for_each(Ticket::start_section).map(|()| self.monitor())
+        enter(&self.0, Nesting::Joined).map(|()| self.first().holder().monitor())
     }
 
     /// Ends the critical section and releases all locks. After a loss of any lock, all leases are left to
@@ -385,7 +379,7 @@ impl Tickets {
     /// # Errors
     /// See [`Ticket::exit`] and [`release`](Tickets::release).
     pub async fn exit(self) -> Result<(), TicketError> {
-        TicketError::merge(join_all(self.into_tickets().map(Ticket::exit)).await)
+        self.first().end(EndKind::Exit).await
     }
 
     /// Keeps all locks held until `duration` after the last grant, even if they are released earlier.
@@ -394,7 +388,7 @@ impl Tickets {
     /// See [`Ticket::hold_at_least`].
     pub async fn hold_at_least(&self, duration: Duration) -> Result<(), TicketError> {
         check_min_hold(duration)?;
-        TicketError::merge(join_all(self.tickets.iter().map(|ticket| ticket.hold_at_least(duration))).await)
+        TicketError::merge(join_all(self.0.iter().map(|ticket| ticket.hold_at_least(duration))).await)
     }
 
     /// Releases all locks concurrently, and reports those that were no longer held.
@@ -423,19 +417,19 @@ impl Tickets {
     /// See [`Ticket::release`]. If several releases fail, a `NotHeld` error takes precedence and
     /// [`others`](TicketError::others) has the rest. Locks without an error were released.
     pub async fn release(self) -> Result<(), TicketError> {
-        TicketError::merge(join_all(self.into_tickets().map(Ticket::release)).await)
+        self.first().end(EndKind::Release).await
     }
 
     /// Detaches the locks as plain data, in the order of [`tokens`](Tickets::tokens). The locks stay held
     /// until they are released explicitly or their leases expire.
     #[must_use]
     pub fn into_grants(self) -> Vec<PortableGrant> {
-        self.into_tickets().map(Ticket::into_grant).collect()
+        self.0.into_iter().map(Ticket::into_grant).collect()
     }
 }
 
 impl fmt::Debug for Tickets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Tickets").field(&self.tickets).finish()
+        f.debug_tuple("Tickets").field(&self.0).finish()
     }
 }

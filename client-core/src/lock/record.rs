@@ -4,7 +4,7 @@ use crate::lock::ticket::Ticket;
 use crate::operation::error::TicketError;
 use crate::telemetry::WaitRecorder;
 
-/// Ends the wait. After a grant, the leases of the tickets report the rest.
+/// Ends the wait. After a grant, the tickets report the rest.
 #[inline]
 pub(crate) fn record(wait: &mut WaitRecorder, result: Result<&[Ticket], &TicketError>) {
     match result {
@@ -16,7 +16,9 @@ pub(crate) fn record(wait: &mut WaitRecorder, result: Result<&[Ticket], &TicketE
 
 #[cold]
 fn start_hold(wait: &mut WaitRecorder, tickets: &[Ticket]) {
-    if let Some(hold) = tickets.first().and_then(|first| wait.acquired(first.token())) {
-        tickets.iter().for_each(|ticket| ticket.lease().state.set_recorder(&hold));
+    if let Some(first) = tickets.first()
+        && let Some(recorder) = wait.acquired(first.token())
+    {
+        let _ = first.holder().acquisition.recorder.set(recorder);
     }
 }

@@ -14,11 +14,12 @@ use tokio::sync::mpsc;
 
 use crate::broker::{Phase, Shared};
 use crate::connection::Response;
-use crate::lease::timing::Lease;
+use crate::lease::holder::Lease;
 use crate::lock::orphan::resolve;
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::retry::{NoResponse, Retry};
-use crate::state::held_locks::Lock;
+use crate::state::acquisition::Lock;
+use crate::state::lifecycle::END_OF_WORK_SECS;
 use crate::state::quota::{Background, Compensation, Permit, QuotaClass, Release};
 use crate::system::clock::{MILLISECOND, SECOND};
 
@@ -93,21 +94,18 @@ impl Drop for ExplicitRelease {
 }
 
 /// Releases a lock in the background at the end of its minimum hold. Its lease covers that time, so if the
-/// client closes first, the lease simply expires. With `delays_close`, a close waits instead, if its drain timeout allows.
-/// Otherwise it briefly tries to report the end of the work under the `unreported` lease, so that the server does not
-/// record a crash.
-pub(crate) fn release_at(
-    shared: &Arc<Shared>,
-    lock: Lock,
-    at: u64,
-    delays_close: bool,
-    unreported: Option<Lease>,
-) {
+/// client closes first, the lease simply expires. For a `hold` whose lease is longer, a close waits instead, if its
+/// drain timeout allows. Otherwise it briefly tries to report the end of the work, so that the server does not record
+/// a crash.
+pub(crate) fn release_at(lease: Lease, at: u64) {
+    let is_hold = lease.holder.acquisition.rules.is_hold;
+    let delays_close = is_hold && lease.expiry() > at.saturating_add(SECOND);
+    let (shared, lock) = (Arc::clone(&lease.holder.shared), lease.lock.clone());
     let Some(permit) = shared.quotas.admit(QuotaClass::Deferred) else {
         let (key, token) = (&*lock.key, lock.token);
         return tracing::warn!(key, token, "too many minimum holds; lock stays held until its lease expires");
     };
-    let client = Arc::clone(shared);
+    let client = Arc::clone(&shared);
     shared.spawn(async move {
         let is_closing = tokio::select! {
             biased;
@@ -118,12 +116,11 @@ pub(crate) fn release_at(
         if !is_closing || waits && pause_until(&client, at).await {
             client.quotas.release_in_background(lock);
         } else {
-            // In the last second of the lease, the report would prolong it.
-            let outlasts_report = |lease: &Lease| lease.state.expiry() > client.now().saturating_add(SECOND);
-            if let Some(lease) = unreported.filter(outlasts_report) {
+            // A `hold` has already reported its end. In the last second of the lease, the report would prolong it.
+            if !is_hold && lease.expiry() > client.now().saturating_add(SECOND) {
                 tokio::select! {
                     biased;
-                    _ = lease.confirm(client.quotas.admit_unbounded(QuotaClass::Renewal)) => {}
+                    _ = lease.confirm(client.quotas.admit_unbounded(QuotaClass::Renewal), END_OF_WORK_SECS) => {}
                     _ = pause_until(&client, client.now().saturating_add(REPORT_TIMEOUT)) => {}
                 }
             }

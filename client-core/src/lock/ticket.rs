@@ -1,7 +1,5 @@
 //! A handle to a held lock.
 
-mod hold;
-
 use std::fmt;
 use std::future::Future;
 use std::sync::{Arc, OnceLock};
@@ -11,20 +9,17 @@ use ticketing_protocol::handshake::Domain;
 use tracing::Instrument as _;
 
 use crate::broker::BrokerRef;
+use crate::config::options::RenewalPlan;
 use crate::connection::GrantGuard;
+use crate::lease::holder::{Holder, Lease};
 use crate::lease::monitor::Kept;
-use crate::lease::renewal::{Monitors, RenewalPlan};
-use crate::lease::timing::{Lease, loss_notice};
+use crate::lease::renewal::IfKept;
 use crate::lock::claimed_shares::ClaimedShare;
 use crate::lock::grant::PortableGrant;
-use crate::lock::release::{ExplicitRelease, release_at};
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::input::{AcquireParams, check_lease, check_min_hold};
-use crate::state::held_locks::{Entry, Hold, Lock};
-use crate::state::lease_state::LeaseState;
-use crate::state::quota::QuotaClass;
-use crate::system::clock::{SECOND, nanos};
-use crate::types::loss_reason::LossReason;
+use crate::state::lifecycle::{EndKind, Lifecycle, Nesting, StartError};
+use crate::system::clock::nanos;
 use crate::types::share::Share;
 
 /// A handle to a held lock.
@@ -63,22 +58,16 @@ use crate::types::share::Share;
 /// ```
 #[must_use = "dropping a ticket releases the lock immediately"]
 pub struct Ticket {
-    key: Arc<str>,
-    token: u64,
+    /// The tickets of a multi-lock acquire share one holder.
+    pub(crate) lease: Lease,
     /// Boxed, so that an exclusive ticket stays small.
     share: Option<Box<HeldShare>>,
-    /// The lock's entry in the client's registry. `None` once the ticket no longer owns the lock.
-    entry: Option<Entry>,
     /// Keeps the client's tasks alive until `drop` has queued the release.
     broker_ref: Arc<BrokerRef>,
     owner: u64,
     domain: Option<Domain>,
-    lease: Arc<LeaseState>,
-    /// The start of a minimum hold.
-    pub(crate) granted_at: u64,
     /// The parameters of the acquire.
     pub(crate) params: AcquireParams,
-    pub(crate) monitors: Monitors,
 }
 
 struct HeldShare {
@@ -90,7 +79,7 @@ impl Ticket {
     /// Accepts a grant. Releases it instead if too little of the lease remains, it is already revoked, or the
     /// client is closed.
     pub(crate) fn accept(
-        hold: GrantGuard,
+        grant: GrantGuard,
         broker_ref: Arc<BrokerRef>,
         owner: u64,
         domain: Option<Domain>,
@@ -98,168 +87,108 @@ impl Ticket {
         params: AcquireParams,
     ) -> Result<Self, Cause> {
         let now = broker_ref.0.now();
-        check_remaining(Duration::from_nanos(ends_at.saturating_sub(now)), params.min_remaining)?;
-        let lease = (hold.lock(), hold.share, LeaseState::new(ends_at), now);
-        let ticket = Self::register(lease, broker_ref, owner, domain, params).ok_or(Cause::Closed)?;
-        hold.take();
-        if ticket.lease.expiry() == 0 { Err(Cause::RevokedOnArrival) } else { Ok(ticket) }
+        let left = ends_at.saturating_sub(now);
+        if left == 0 || left < params.min_remaining {
+            return Err(insufficient_lease(left, params.min_remaining));
+        }
+        let lease = Lease::new(&broker_ref.0, grant.lock(), params.rules(), now, ends_at);
+        let ticket =
+            Self::register(lease, grant.share, broker_ref, owner, domain, params).ok_or(Cause::Closed)?;
+        grant.take();
+        if ticket.lease.holder.acquisition.read(|it| it.earliest().1) == 0 {
+            Err(Cause::RevokedOnArrival)
+        } else {
+            Ok(ticket)
+        }
     }
 
-    /// Takes ownership of a lock, given its share, its lease and the time of its grant. `None` if the client is
-    /// closed.
+    /// Takes ownership of a lock. `None` if the client is closed.
     pub(crate) fn register(
-        (Lock { key, token }, share, lease, granted_at): (Lock, Option<Share>, Arc<LeaseState>, u64),
+        lease: Lease,
+        share: Option<Share>,
         broker_ref: Arc<BrokerRef>,
         owner: u64,
         domain: Option<Domain>,
         params: AcquireParams,
     ) -> Option<Self> {
-        let entry = Some(broker_ref.0.held.register(Lock { key: Arc::clone(&key), token }, &lease)?);
-        Some(Self {
-            key,
-            token,
-            share: share.map(|share| Box::new(HeldShare { share, claimed: OnceLock::new() })),
-            entry,
-            broker_ref,
-            owner,
-            domain,
-            lease,
-            granted_at,
-            params,
-            monitors: Monitors::default(),
-        })
+        broker_ref.0.held.register(&lease.holder.acquisition)?;
+        let share = share.map(|share| Box::new(HeldShare { share, claimed: OnceLock::new() }));
+        Some(Self { lease, share, broker_ref, owner, domain, params })
     }
 
-    /// Takes ownership of the lock, to release or detach it. `None` if shutdown already took it.
-    fn take(&mut self) -> Option<Hold> {
-        self.monitors.end(None);
-        self.entry.take().and_then(|entry| self.broker_ref.0.held.take(&entry))
-    }
-
-    /// Returns the lock if it can be released now, and otherwise schedules its release.
-    fn unless_deferred(&self, Hold { lock, not_before, .. }: Hold) -> Option<Lock> {
-        if not_before == 0 || not_before <= self.broker_ref.0.now() || self.lease.expiry() == 0 {
-            return Some(lock);
-        }
-        let delays_close = self.is_hold() && self.lease.expiry() > not_before.saturating_add(SECOND);
-        // A `hold` has already reported its end.
-        let unreported = (!self.is_hold()).then(|| self.lease());
-        release_at(&self.broker_ref.0, lock, not_before, delays_close, unreported);
-        None
-    }
-
-    /// The loss that forbids a release at the end of the critical section: work that the section started may
-    /// still be using the time that the notification promised.
-    fn pending_loss(&self) -> Option<LossReason> {
-        if !self.is_entered() {
-            return None;
-        }
-        self.monitors.end(None);
-        // After a manual renewal, the lock would stay held for much longer than that.
-        let is_renewed = || self.remaining() > loss_notice(self.params.lease_secs);
-        self.lease.declared_loss().filter(|&reason| reason != LossReason::LeaseExpiring || !is_renewed())
-    }
-
-    fn update(&self, change: impl FnOnce(&mut Hold)) -> Result<(), TicketError> {
-        let updated = self.entry.as_ref().and_then(|entry| self.broker_ref.0.held.update(entry, change));
-        updated.ok_or_else(|| self.error(Cause::Closed))
-    }
-
-    fn error(&self, cause: Cause) -> TicketError {
-        cause.for_token(&self.key, self.token)
-    }
-
-    /// Whether shutdown has released the lock.
-    fn is_closed(&self) -> bool {
-        self.broker_ref.0.held.is_closed() && !self.is_entered()
-    }
-
-    pub(crate) fn is_entered(&self) -> bool {
-        self.lease.is_entered()
+    pub(crate) const fn holder(&self) -> &Holder {
+        &self.lease.holder
     }
 
     /// See [`embed::check_lease`](crate::embed::check_lease).
     pub(crate) fn check_lease(&self) -> Result<(), TicketError> {
-        self.check_remaining(self.params.min_remaining)
-    }
-
-    fn check_remaining(&self, min_remaining: u64) -> Result<(), TicketError> {
-        // Read first, because a concurrent close makes it zero.
-        let left = self.remaining();
-        let checked = if self.broker_ref.0.is_closing() {
-            Err(Cause::Closed)
-        } else {
-            check_remaining(left, min_remaining)
-        };
-        checked.map_err(|cause| cause.for_acquire(&self.key, self.owner))
-    }
-
-    /// [`enter`](Self::enter) without the monitor, which most sections never need.
-    pub(crate) fn start_section(&self) -> Result<(), TicketError> {
-        self.check_remaining(0)?;
-        self.update(|hold| hold.is_running = true)?;
-        self.lease.enter();
-        Ok(())
-    }
-
-    pub(crate) fn monitor(&self) -> Kept {
-        self.monitors.section(&self.broker_ref.0, &[self.lease()], self.params.lease_secs)
+        check_leases(std::slice::from_ref(self))
     }
 
     /// Sets a minimum hold, counted from the grant, that the lease is known to cover.
     pub(crate) fn set_min_hold(&self, duration: Duration) -> Result<(), TicketError> {
-        self.update(|hold| hold.not_before = self.granted_at.saturating_add(nanos(duration)))
+        let set = |it: &mut Lifecycle| {
+            it.set_min_hold(self.lease.index, it.granted_at().saturating_add(nanos(duration)))
+        };
+        if self.holder().acquisition.update(set) { Ok(()) } else { Err(self.lease.error(Cause::Closed)) }
     }
 
     /// Auto-renews the lease of an elected leader, to which the server's maximum hold time does not apply. Call
     /// this when the user's code receives the grant, so that the lease of a hung candidate expires.
     pub(crate) fn start_leading(&self) -> Result<Kept, TicketError> {
-        if self.lease.is_stop_requested() {
-            return Err(self.error(Cause::Closed));
+        if self.holder().acquisition.read(Lifecycle::is_stop_requested) {
+            return Err(self.lease.error(Cause::Closed));
         }
-        let (shared, lease_secs) = (&self.broker_ref.0, self.params.lease_secs);
-        let kept =
-            self.monitors.start_renewal(shared, vec![self.lease()], lease_secs, Duration::MAX.into(), None);
-        kept.map_err(|cause| self.error(cause))
+        self.holder()
+            .keep_unchecked(Duration::MAX.into(), IfKept::Fail)
+            .map_err(|cause| self.lease.error(cause))
+    }
+
+    /// Ends all locks of the acquire.
+    pub(crate) async fn end(&self, kind: EndKind) -> Result<(), TicketError> {
+        self.holder().end(kind).map_err(|_| self.lease.error(Cause::NotHeld))?.run().await
+    }
+
+    /// The lock as plain data, once it is detached.
+    pub(crate) fn detached_grant(&self) -> PortableGrant {
+        let is_taken = self.holder().acquisition.read(Lifecycle::is_taken_by_close);
+        self.grant_with(if is_taken { Duration::ZERO } else { self.remaining() })
     }
 
     pub(crate) fn broker_ref(&self) -> Arc<BrokerRef> {
         Arc::clone(&self.broker_ref)
     }
 
-    pub(crate) fn expiry(&self) -> u64 {
-        self.lease.expiry()
-    }
-
     pub(crate) fn shared_key(&self) -> Arc<str> {
-        Arc::clone(&self.key)
+        Arc::clone(&self.lease.lock.key)
     }
 
     /// Lets a guard find the share from this ticket's fencing claim.
     pub(crate) fn register_share(&self) {
         if let Some(held) = &self.share {
-            held.claimed
-                .get_or_init(|| ClaimedShare::register(&self.key, self.token, self.domain, held.share));
+            held.claimed.get_or_init(|| {
+                ClaimedShare::register(&self.lease.lock.key, self.token(), self.domain, held.share)
+            });
         }
     }
 
     /// The lock key.
     #[must_use]
     pub fn key(&self) -> &str {
-        &self.key
+        &self.lease.lock.key
     }
 
     /// The fencing token. It is greater than that of every earlier grant in the [domain](Ticket::domain), for
     /// any key.
     #[must_use]
     pub fn token(&self) -> u64 {
-        self.token
+        self.lease.lock.token
     }
 
     /// The number to fence with: the [generation](Share::generation) of a share, and otherwise the token.
     #[must_use]
     pub fn generation(&self) -> u64 {
-        self.share().map_or(self.token, |share| share.generation)
+        self.share().map_or(self.token(), |share| share.generation)
     }
 
     /// The [slot](Share::slot) of a share, and otherwise 0.
@@ -293,7 +222,7 @@ impl Ticket {
     /// suspend (Linux).
     #[must_use]
     pub fn remaining(&self) -> Duration {
-        if self.is_closed() { Duration::ZERO } else { self.broker_ref.0.left(self.lease.expiry()) }
+        self.lease.left()
     }
 
     /// Renews the lease for `lease` from now (1 s to 250 s). The token does not change.
@@ -327,8 +256,8 @@ impl Ticket {
     /// - `InvalidInput`, `ClientCapacity`, `Closed`, `Auth`, `Tls`, `WrongDomain`.
     pub fn renew(&self, lease: Duration) -> impl Future<Output = Result<(), TicketError>> + Send + use<> {
         let checked = check_lease(lease).map_err(TicketError::from);
-        let held = self.lease();
-        let span = tracing::debug_span!("renew", key = &*self.key, token = self.token);
+        let held = self.lease.clone();
+        let span = tracing::debug_span!("renew", key = self.key(), token = self.token());
         async move { held.renew(checked?).await }.instrument(span)
     }
 
@@ -352,13 +281,9 @@ impl Ticket {
     /// Like [`keep`](Self::keep). Not part of the stable API.
     #[doc(hidden)]
     pub fn keep_with(&self, plan: RenewalPlan) -> Result<Kept, TicketError> {
-        let kept = self.monitors.keep(
-            &self.broker_ref.0,
-            vec![self.lease()],
-            self.params.renewed_lease_secs(),
-            plan,
-        );
-        kept.map_err(|cause| self.error(cause))
+        // Code that calls this for each ticket of a set must not fail, although the first call covers them all.
+        let if_kept = if self.holder().acquisition.locks.len() > 1 { IfKept::Join } else { IfKept::Fail };
+        self.holder().keep(plan, if_kept).map_err(|cause| self.lease.error(cause))
     }
 
     /// Marks the start of the critical section, which lasts until [`exit`](Ticket::exit) or until the ticket
@@ -393,7 +318,7 @@ impl Ticket {
     /// # Errors
     /// `InsufficientLease` if the lease has expired, or `Closed`. Do not start the work.
     pub fn enter(&self) -> Result<Kept, TicketError> {
-        self.start_section().map(|()| self.monitor())
+        enter(std::slice::from_ref(self), Nesting::Joined).map(|()| self.holder().monitor())
     }
 
     /// Ends the critical section and [releases](Ticket::release) the lock.
@@ -405,23 +330,8 @@ impl Ticket {
     /// # Errors
     /// `NotHeld`, with the [reason](TicketError::loss_reason), if the lost lease expired before the section
     /// ended. Otherwise the errors of [`release`](Ticket::release).
-    pub async fn exit(mut self) -> Result<(), TicketError> {
-        if self.is_hold() {
-            return self.exit_hold().await;
-        }
-        let Some(reason) = self.pending_loss() else { return self.release().await };
-        drop(self.take());
-        if self.remaining().is_zero() {
-            return Err(self.error(Cause::Lost(reason)));
-        }
-        let (key, token, reason) = (&*self.key, self.token, reason.as_str());
-        tracing::warn!(
-            key,
-            token,
-            reason,
-            "lock was lost; the critical section ended before its lease expired"
-        );
-        Ok(())
+    pub async fn exit(self) -> Result<(), TicketError> {
+        self.end(EndKind::Exit).await
     }
 
     /// Keeps the lock held until `duration` (at most 250 s) after its grant, even if it is released earlier.
@@ -435,17 +345,12 @@ impl Ticket {
     /// `InvalidInput`, `Closed`, or the errors of [`renew`](Ticket::renew).
     pub async fn hold_at_least(&self, duration: Duration) -> Result<(), TicketError> {
         let needs_renewal = check_min_hold(duration)? > self.params.lease_secs;
-        let left = self.broker_ref.0.left(self.granted_at.saturating_add(nanos(duration)));
+        let granted_at = self.holder().acquisition.read(Lifecycle::granted_at);
+        let left = self.broker_ref.0.left(granted_at.saturating_add(nanos(duration)));
         if needs_renewal && left > self.remaining() {
             self.renew(left).await?;
         }
         self.set_min_hold(duration)
-    }
-
-    /// Returns a handle for renewing the lease.
-    pub(crate) fn lease(&self) -> Lease {
-        let (shared, key) = (Arc::clone(&self.broker_ref.0), Arc::clone(&self.key));
-        Lease { shared, key, token: self.token, state: Arc::clone(&self.lease) }
     }
 
     /// Releases the lock, and reports whether it was still held.
@@ -460,27 +365,16 @@ impl Ticket {
     /// - `Closed`: nothing was sent, because [`close`](crate::TicketBroker::close) releases the lock itself.
     /// - `Auth`, `Tls`, `WrongDomain`: nothing was sent. The lock stays held until its lease expires.
     /// - `ClientCapacity`: nothing was sent. The lock is released in the background.
-    pub async fn release(mut self) -> Result<(), TicketError> {
-        let shared = &self.broker_ref.0;
-        let Some(permit) = shared.quotas.admit(QuotaClass::Release) else {
-            return Err(self.error(Cause::ClientCapacity(shared.quotas.max_pending())));
-        };
-        let hold = self.take().ok_or_else(|| self.error(Cause::Closed))?;
-        let Some(lock) = self.unless_deferred(hold) else { return Ok(()) };
-        let span = tracing::debug_span!("release", key = &*self.key, token = self.token);
-        let result = ExplicitRelease::new(&self.broker_ref.0, permit, lock).instrument(span).await;
-        if result.as_ref().is_err_and(TicketError::is_not_held) {
-            self.lease.record(|hold| hold.was_lost(LossReason::NotHeld));
-        }
-        result
+    pub async fn release(self) -> Result<(), TicketError> {
+        self.end(EndKind::Release).await
     }
 
     /// Detaches the lock as plain data. The lock stays held, even after the client is closed, until it is
     /// released explicitly or its lease expires. Any client can [adopt](crate::TicketBroker::adopt) it.
     #[must_use]
-    pub fn into_grant(mut self) -> PortableGrant {
-        let remaining = self.take().map_or(Duration::ZERO, |_| self.broker_ref.0.left(self.lease.expiry()));
-        self.grant_with(remaining)
+    pub fn into_grant(self) -> PortableGrant {
+        drop(self.holder().end(EndKind::Detach));
+        self.detached_grant()
     }
 
     /// Returns the lock as plain data, without detaching it.
@@ -490,33 +384,48 @@ impl Ticket {
     }
 
     fn grant_with(&self, remaining: Duration) -> PortableGrant {
-        let (&Self { token, owner, domain, .. }, share) = (self, self.share());
+        let (&Self { owner, domain, .. }, token, share) = (self, self.token(), self.share());
         PortableGrant { key: self.key().to_owned(), token, owner, domain, remaining, share }
     }
 }
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        if self.entry.is_none() {
-            return;
-        }
-        self.monitors = Monitors::default();
-        let is_lost = self.pending_loss().is_some();
-        // A shutdown that is waiting for this section must not finish before the release is queued.
-        let _permit = self.is_entered().then(|| self.broker_ref.0.quotas.admit_unbounded(QuotaClass::Late));
-        if let Some(lock) = self.take().filter(|_| !is_lost).and_then(|hold| self.unless_deferred(hold)) {
-            self.broker_ref.0.quotas.release_in_background(lock);
+        if self.holder().acquisition.read(Lifecycle::is_owned) {
+            drop(self.holder().end(EndKind::Drop));
         }
     }
 }
 
-/// Checks that `left` is nonzero and at least `min_remaining` nanoseconds.
-fn check_remaining(left: Duration, min_remaining: u64) -> Result<(), Cause> {
-    let wanted = Duration::from_nanos(min_remaining);
-    if left.is_zero() || left < wanted {
-        return Err(Cause::InsufficientLease { left, wanted });
+/// Rechecks that the tickets of one acquire have the lease time that it required.
+pub(crate) fn check_leases(tickets: &[Ticket]) -> Result<(), TicketError> {
+    let check = |first: &Ticket| first.holder().update(|it, now| it.check(now, first.params.min_remaining));
+    tickets.first().map_or(Ok(()), check).map_err(|error| start_error(tickets, error))
+}
+
+/// Starts a block under the tickets of one acquire.
+pub(crate) fn enter(tickets: &[Ticket], nesting: Nesting) -> Result<(), TicketError> {
+    tickets
+        .first()
+        .map_or(Ok(()), |first| first.holder().enter(nesting))
+        .map_err(|error| start_error(tickets, error))
+}
+
+/// No work has started, so this is an error of the acquire.
+pub(crate) fn start_error(tickets: &[Ticket], error: StartError) -> TicketError {
+    let (cause, lock) = match error {
+        StartError::Closed => (Cause::Closed, 0),
+        StartError::Lost(lock, reason) => (Cause::LostUnused(reason), lock),
+        StartError::InsufficientLease { lock, left, wanted } => (insufficient_lease(left, wanted), lock),
+    };
+    match tickets.get(lock).or(tickets.first()) {
+        Some(ticket) => cause.for_acquire(&ticket.lease.lock.key, ticket.owner),
+        None => cause.into(),
     }
-    Ok(())
+}
+
+const fn insufficient_lease(left: u64, wanted: u64) -> Cause {
+    Cause::InsufficientLease { left: Duration::from_nanos(left), wanted: Duration::from_nanos(wanted) }
 }
 
 impl fmt::Debug for Ticket {

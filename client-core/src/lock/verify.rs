@@ -8,13 +8,11 @@ use tracing::Instrument as _;
 
 use crate::broker::{NoSession, Phase, Route, Shared};
 use crate::connection::{Caller, Command, GrantGuard, Response};
-use crate::lease::timing::Lease;
+use crate::lease::holder::{Holder, Lease};
 use crate::lock::ticket::Ticket;
 use crate::operation::error::{Cause, IndeterminateAcquire, TicketError};
 use crate::operation::input::{AcquireParams, Invalid};
 use crate::session::{Kind, Request, UnansweredReason};
-use crate::state::held_locks::Lock;
-use crate::state::lease_state::LeaseState;
 use crate::state::quota::QuotaClass;
 use crate::system::clock::nanos;
 use crate::telemetry::Mode;
@@ -53,10 +51,10 @@ impl TicketError {
         let verdict = unresolved.verify(timeout).await?;
         // The wait was already reported, as indeterminate.
         if let Verdict::Held(ticket) = &verdict {
-            let lease = ticket.lease();
+            let Holder { shared, acquisition } = ticket.holder();
             let mut wait =
-                lease.shared.subscribers.start_wait(Mode::of_limit(unresolved.params.limit), [ticket.key()]);
-            wait.start_hold(ticket.token()).inspect(|hold| lease.state.set_recorder(hold));
+                shared.subscribers.start_wait(Mode::of_limit(unresolved.params.limit), [ticket.key()]);
+            drop(wait.start_hold(ticket.token()).map(|recorder| acquisition.recorder.set(recorder)));
         }
         Ok(verdict)
     }
@@ -119,11 +117,11 @@ impl IndeterminateAcquire {
                 continue;
             }
             match response.await {
-                Ok(Response::Granted { hold, ends_at }) => {
-                    let ends_at = self.refresh(shared, &hold, ends_at).await;
+                Ok(Response::Granted { grant, ends_at }) => {
+                    let ends_at = self.refresh(shared, &grant, ends_at).await;
                     let domain = handle.server_info.domain;
                     let broker_ref = Arc::clone(&broker_ref);
-                    let ticket = Ticket::accept(hold, broker_ref, self.owner, domain, ends_at, self.params)?;
+                    let ticket = Ticket::accept(grant, broker_ref, self.owner, domain, ends_at, self.params)?;
                     return Ok(Verdict::Held(ticket));
                 }
                 Ok(Response::Busy) if self.claim.is_verified() => {
@@ -160,17 +158,16 @@ impl IndeterminateAcquire {
     /// Returns the expiry of a verified grant. A deposed leader may have acknowledged a wait extension after
     /// its successor made the grant, so `ends_at` is measured from the original acquire. After a long wait that
     /// is in the past, and only a renewal shows how much of the lease remains.
-    async fn refresh(&self, shared: &Arc<Shared>, hold: &GrantGuard, ends_at: u64) -> u64 {
+    async fn refresh(&self, shared: &Arc<Shared>, grant: &GrantGuard, ends_at: u64) -> u64 {
         let is_aged = shared.left(ends_at) < Duration::from_secs(self.params.lease_secs.into()) / 3 * 2
             || nanos(shared.left(ends_at)) < self.params.min_remaining;
         if !(self.params.is_extended() || self.params.resolve && is_aged) {
             return ends_at;
         }
-        let Lock { key, token } = hold.lock();
-        let lease = Lease { shared: Arc::clone(shared), key, token, state: LeaseState::new(ends_at) };
+        let lease = Lease::new(shared, grant.lock(), self.params.rules(), 0, ends_at);
         // After an error the previous expiry stands, and the lease check decides.
         let _ = lease.renew_unbounded(self.params.lease_secs).await;
-        lease.state.expiry()
+        lease.expiry()
     }
 
     fn still_unknown(&self, why: Option<Arc<At<ConnectionError>>>) -> Cause {

@@ -124,12 +124,16 @@ pub(crate) enum Cause {
         }
     )]
     InsufficientLease { left: Duration, wanted: Duration },
+    #[error("the grant was lost before its block could start: {0}")]
+    LostUnused(LossReason),
     #[error("the event loop was blocked from the grant to the end of the wait; the lock was released unused")]
     ReaderStalled,
     #[error("not held under this token: the lease expired or the lock was already released")]
     NotHeld,
     #[error("{}", lost(*.0))]
     Lost(LossReason),
+    #[error("its block was cancelled: {}", LossReason::Closed)]
+    Stopped,
     #[error("the grant belongs to fencing domain {expected}, but the server has {found}")]
     ForeignGrant { expected: Domain, found: DomainText },
     #[error("release not confirmed within 5 s; at worst the lock is held until its lease expires")]
@@ -201,7 +205,12 @@ pub(crate) enum Cause {
 }
 
 fn lost(reason: LossReason) -> Message {
-    Message::new("lost before the critical section ended: ").append(&reason.message())
+    let start = Message::new("lost before the critical section ended: ");
+    // A stop request is not a loss, so that leaves one cause.
+    if reason == LossReason::Closed {
+        return start.template("the client was closed, and its `drain_timeout` has elapsed");
+    }
+    start.append(&reason.message())
 }
 
 fn at_capacity(limit: usize) -> Message {
@@ -236,10 +245,11 @@ impl Cause {
             | Self::RenewalUnconfirmed(_)
             | Self::DeclarationUnconfirmed(_) => ErrorKind::NotConnected,
             Self::Indeterminate { .. } => ErrorKind::Indeterminate,
-            Self::InsufficientLease { .. } | Self::RevokedOnArrival | Self::ReaderStalled => {
-                ErrorKind::InsufficientLease
-            }
-            Self::NotHeld | Self::Lost(_) => ErrorKind::NotHeld,
+            Self::InsufficientLease { .. }
+            | Self::LostUnused(_)
+            | Self::RevokedOnArrival
+            | Self::ReaderStalled => ErrorKind::InsufficientLease,
+            Self::NotHeld | Self::Lost(_) | Self::Stopped => ErrorKind::NotHeld,
             Self::ForeignGrant { .. } => ErrorKind::WrongDomain,
             Self::ReleaseUnconfirmed { .. } | Self::ReleasedOrExpired => ErrorKind::ReleaseUnconfirmed,
             Self::Refused(error) => error.what.configuration().unwrap_or(ErrorKind::NotConnected),
@@ -343,7 +353,13 @@ impl TicketError {
     /// [`Ticket::exit`](crate::Ticket::exit).
     #[must_use]
     pub const fn loss_reason(&self) -> Option<LossReason> {
-        if let Cause::Lost(reason) = self.0.cause { Some(reason) } else { None }
+        if let Cause::Lost(reason) = self.0.cause {
+            Some(reason)
+        } else if matches!(self.0.cause, Cause::Stopped) {
+            Some(LossReason::Closed)
+        } else {
+            None
+        }
     }
 
     /// Returns the requested key, if it was valid.
@@ -425,7 +441,7 @@ impl TicketError {
             start.append(message)
         } else if let Cause::ClientCapacity(limit) = self.0.cause {
             start.append(&at_capacity(limit))
-        } else if let Some(reason) = self.loss_reason() {
+        } else if let Cause::Lost(reason) = self.0.cause {
             start.append(&lost(reason))
         } else {
             start.text(&self.0.cause)

@@ -11,6 +11,7 @@ use ticketing_protocol::{Extensions, InvalidKey, Key, Value};
 use crate::config::address::BadAddress;
 use crate::config::options::{AcquireOptions, HoldOptions};
 use crate::session::USABLE_LEASE_PER_MILLE;
+use crate::state::lifecycle::Rules;
 use crate::system::clock::nanos;
 use crate::types::error_kind::ErrorKind;
 use crate::types::message::Message;
@@ -106,8 +107,8 @@ pub(crate) struct AcquireParams {
     pub(crate) resolve: bool,
     /// See [`TicketBroker::hold`](crate::TicketBroker::hold).
     pub(crate) is_hold: bool,
-    /// The longest renewal of a `hold`, or 0 for no limit.
-    pub(crate) renewal_secs: u8,
+    /// See [`hold_renewal_secs`].
+    pub(crate) max_renewal_secs: Option<u8>,
 }
 
 impl AcquireParams {
@@ -120,7 +121,7 @@ impl AcquireParams {
         min_remaining: 0,
         resolve: false,
         is_hold: false,
-        renewal_secs: 0,
+        max_renewal_secs: None,
     };
 
     pub(crate) fn check(options: &AcquireOptions) -> Result<Self, Invalid> {
@@ -148,9 +149,14 @@ impl AcquireParams {
         self.wait_secs > u32::from(MAX_WAIT_SECS)
     }
 
-    /// The lease of each auto-renewal.
-    pub(crate) fn renewed_lease_secs(&self) -> u8 {
-        if self.renewal_secs == 0 { self.lease_secs } else { self.lease_secs.min(self.renewal_secs) }
+    /// What the state machine of the grant needs to know.
+    pub(crate) fn rules(&self) -> Rules {
+        let &Self { is_hold, lease_secs, max_renewal_secs, .. } = self;
+        Rules {
+            is_hold,
+            lease_secs,
+            renewal_secs: max_renewal_secs.map_or(lease_secs, |max| lease_secs.min(max)),
+        }
     }
 
     pub(crate) fn is_extended(&self) -> bool {

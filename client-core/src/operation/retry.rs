@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use crate::broker::{NoSession, Phase, Probing, Route, Shared};
 use crate::connection::{Caller, Command, Response, SessionHandle, Unanswered};
 use crate::session::{Kind, Request, UnansweredReason};
-use crate::state::held_locks::Lock;
+use crate::state::acquisition::Lock;
 use crate::state::quota::{Permit, QuotaClass};
 use crate::types::connection_error::{At, ConnectionError};
 

@@ -6,13 +6,14 @@
 //! 50 ns per acquire-release cycle. Threads contend only when a ticket moves between them.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use slab::Slab;
 use ticketing_protocol::handshake::Domain;
 
-use crate::state::lease_state::LeaseState;
+use crate::state::acquisition::Acquisition;
+use crate::state::lifecycle::Moment;
 use crate::types::loss_reason::LossReason;
 
 /// With more threads than this, threads share shards.
@@ -50,7 +51,6 @@ impl ServiceId {
 /// The locks held by one client.
 #[derive(Debug, Default)]
 pub(crate) struct HeldLocks {
-    closed: AtomicBool,
     /// The latest revoked tokens, because a notice can overtake its grant.
     revoked: Mutex<VecDeque<u64>>,
     /// The greatest revoked token. Tokens increase, so a new grant almost never needs to search `revoked`.
@@ -63,66 +63,38 @@ pub(crate) struct HeldLocks {
 /// Aligned to avoid false sharing.
 #[derive(Debug, Default)]
 #[repr(align(128))]
-struct Shard(Mutex<Locks>);
+struct Shard(Mutex<Entries>);
 
 #[derive(Debug, Default)]
-struct Locks {
-    holds: Slab<Hold>,
-    /// Shutdown has started, so no lock is added and no section starts.
+struct Entries {
+    acquisitions: Slab<Arc<Acquisition>>,
+    /// Shutdown has started, so nothing is added, and the index of a removed entry is not reused.
     is_closed: bool,
 }
 
-/// A registered lock, with the conditions that delay its release.
-#[derive(Debug)]
-pub(crate) struct Hold {
-    pub(crate) lock: Lock,
-    lease: Arc<LeaseState>,
-    /// The end of the minimum hold, or 0.
-    pub(crate) not_before: u64,
-    /// Whether a critical section is running under the lock.
-    pub(crate) is_running: bool,
-}
-
-/// The key and token needed to release a lock.
-#[derive(Debug)]
-pub(crate) struct Lock {
-    pub(crate) key: Arc<str>,
-    pub(crate) token: u64,
-}
-
-/// A lock's position in the registry. The caller that removes the lock is responsible for releasing it.
-#[derive(Debug)]
-pub(crate) struct Entry {
-    shard: usize,
-    index: usize,
-}
-
 impl HeldLocks {
-    /// Registers a lock, and ends its lease if it is already revoked. Returns `None` after shutdown has started.
-    pub(crate) fn register(&self, lock: Lock, lease: &Arc<LeaseState>) -> Option<Entry> {
-        let (shard, token) = (SHARD.with(|shard| *shard), lock.token);
-        let hold = Hold { lock, lease: Arc::clone(lease), not_before: 0, is_running: false };
-        let index = {
-            let mut locks = self.shards.get(shard)?.lock();
-            (!locks.is_closed).then(|| locks.holds.insert(hold))?
-        };
-        // `revoke` records a token before it scans the shards, so either it finds this lock or this finds it.
-        if token <= self.max_revoked.load(Ordering::Acquire) && self.revoked().contains(&token) {
-            lease.end(LossReason::Revoked);
+    /// Registers locks, and loses those that are already revoked. Returns `None` after shutdown has started.
+    pub(crate) fn register(&self, acquisition: &Arc<Acquisition>) -> Option<()> {
+        let shard = SHARD.with(|shard| *shard);
+        {
+            let mut entries = self.shards.get(shard)?.lock();
+            let index = (!entries.is_closed).then(|| entries.acquisitions.insert(Arc::clone(acquisition)))?;
+            acquisition.entry.set((shard, index)).ok()?;
         }
-        Some(Entry { shard, index })
+        // `revoke` records a token before it scans the shards, so either it finds this lock or this finds it.
+        let is_revoked =
+            |token| token <= self.max_revoked.load(Ordering::Acquire) && self.revoked().contains(&token);
+        lose(acquisition, LossReason::Revoked, is_revoked);
+        Some(())
     }
 
-    /// Changes the release conditions of a lock. Returns `None` if shutdown has taken it.
-    pub(crate) fn update(&self, entry: &Entry, change: impl FnOnce(&mut Hold)) -> Option<()> {
-        self.shards.get(entry.shard)?.lock().holds.get_mut(entry.index).map(change)
-    }
-
-    /// Removes a lock for release. Returns `None` if shutdown has taken it.
-    pub(crate) fn take(&self, entry: &Entry) -> Option<Hold> {
-        let hold = self.shards.get(entry.shard)?.lock().holds.try_remove(entry.index)?;
-        hold.lease.record_release();
-        Some(hold)
+    /// Removes locks whose end has started, unless shutdown already has. Call it once.
+    pub(crate) fn remove(&self, acquisition: &Acquisition, now: Moment) {
+        let remove =
+            |&(shard, index): &(usize, usize)| self.shards.get(shard)?.lock().acquisitions.try_remove(index);
+        if acquisition.entry.get().and_then(remove).is_some() {
+            acquisition.record_release(now);
+        }
     }
 
     /// Ends the leases of the locks with these tokens. Revocations are rare, so this scans the registry instead
@@ -138,7 +110,7 @@ impl HeldLocks {
         }
         drop(recent);
         tokens.sort_unstable();
-        self.end(LossReason::Revoked, |hold| tokens.binary_search(&hold.lock.token).is_ok());
+        self.lose_all(LossReason::Revoked, |token| tokens.binary_search(&token).is_ok());
     }
 
     /// Records the service that receives requests. If it succeeds another, all locks are lost: it can grant them again.
@@ -150,7 +122,7 @@ impl HeldLocks {
         }
         self.service.store(service.0, Ordering::Release);
         if previous != ServiceId::UNKNOWN {
-            self.end(LossReason::NotHeld, |_| true);
+            self.lose_all(LossReason::NotHeld, |_| true);
         }
     }
 
@@ -161,73 +133,55 @@ impl HeldLocks {
 
     /// Whether any lease lasts beyond `now`.
     pub(crate) fn has_lease(&self, now: u64) -> bool {
-        self.shards.iter().any(|shard| shard.lock().holds.iter().any(|(_, hold)| hold.lease.expiry() > now))
+        self.any(|acquisition| {
+            acquisition.read(|it| (0..acquisition.locks.len()).any(|lock| it.expiry(lock) > now))
+        })
     }
 
     /// Whether a ticket of this client has `key`.
     pub(crate) fn has_key(&self, key: &str) -> bool {
-        self.shards.iter().any(|shard| shard.lock().holds.iter().any(|(_, hold)| &*hold.lock.key == key))
+        self.any(|acquisition| acquisition.locks.iter().any(|lock| &*lock.key == key))
     }
 
     /// Starts the deferred jobs that are needed by `until`, and returns whether others remain.
     pub(crate) fn start_due(&self, until: u64) -> bool {
         let mut has_more = false;
-        let is_due = |hold: &Hold| {
-            let due = hold.lease.due();
-            has_more |= due.is_some_and(|due| due > until);
-            due.is_some_and(|due| due <= until)
-        };
-        self.leases(is_due).iter().for_each(|lease| lease.start_deferred());
+        for acquisition in self.matching(|_| true) {
+            has_more |= acquisition.start_due(until);
+        }
         has_more
     }
 
-    /// Starts all deferred jobs, and prevents the deferral of others for the same leases.
-    pub(crate) fn start_deferred(&self) {
-        self.leases(|_| true).iter().for_each(|lease| lease.start_deferred());
-    }
-
-    fn end(&self, reason: LossReason, matches: impl Fn(&Hold) -> bool) {
-        self.leases(matches).iter().for_each(|lease| lease.end(reason));
-    }
-
-    /// Returns a copy, so that the caller wakes the holders outside the mutexes.
-    fn leases(&self, mut matches: impl FnMut(&Hold) -> bool) -> Vec<Arc<LeaseState>> {
-        let mut leases = Vec::new();
-        for shard in &self.shards {
-            let locks = shard.lock();
-            let matching = locks.holds.iter().filter(|(_, hold)| matches(hold));
-            leases.extend(matching.map(|(_, hold)| Arc::clone(&hold.lease)));
-        }
-        leases
-    }
-
-    /// Closes the registry and removes the locks that match. Their tickets no longer own them.
-    pub(crate) fn close(&self, matches: impl Fn(&Hold) -> bool) -> Vec<Hold> {
-        self.closed.store(true, Ordering::Release);
-        let mut taken = Vec::new();
-        for shard in &self.shards {
-            let mut locks = shard.lock();
-            locks.is_closed = true;
-            let indices = locks.holds.iter().filter(|(_, hold)| matches(hold)).map(|(index, _)| index);
-            let indices: Vec<usize> = indices.collect();
-            taken.extend(indices.into_iter().filter_map(|index| locks.holds.try_remove(index)));
-        }
-        for Hold { lease, is_running, .. } in &taken {
-            if *is_running {
-                lease.record(|hold| hold.lost(LossReason::Closed));
-            }
-            lease.record_release();
-        }
+    /// Closes the registry, and removes and returns the locks for which `takes` returns `true`.
+    pub(crate) fn close(&self, now: Moment, takes: impl Fn(&Acquisition) -> bool) -> Vec<Arc<Acquisition>> {
+        self.shards.iter().for_each(|shard| shard.lock().is_closed = true);
+        let mut taken = self.matching(|_| true);
+        taken.retain(|acquisition| takes(acquisition));
+        taken.iter().for_each(|acquisition| self.remove(acquisition, now));
         taken
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.shards.iter().all(|shard| shard.lock().holds.is_empty())
+        !self.any(|_| true)
     }
 
-    /// Whether shutdown has taken the locks that have no running section.
-    pub(crate) fn is_closed(&self) -> bool {
-        self.closed.load(Ordering::Acquire)
+    fn lose_all(&self, reason: LossReason, is_lost: impl Fn(u64) -> bool) {
+        let affected = self.matching(|acquisition| acquisition.locks.iter().any(|lock| is_lost(lock.token)));
+        affected.iter().for_each(|acquisition| lose(acquisition, reason, &is_lost));
+    }
+
+    fn any(&self, matches: impl Fn(&Acquisition) -> bool) -> bool {
+        self.shards.iter().any(|shard| shard.lock().acquisitions.iter().any(|(_, it)| matches(it)))
+    }
+
+    /// Returns a copy, so that the caller wakes the holders outside the mutexes.
+    fn matching(&self, matches: impl Fn(&Acquisition) -> bool) -> Vec<Arc<Acquisition>> {
+        let mut matching = Vec::new();
+        for shard in &self.shards {
+            matching
+                .extend(shard.lock().acquisitions.iter().map(|(_, it)| it).filter(|it| matches(it)).cloned());
+        }
+        matching
     }
 
     fn revoked(&self) -> MutexGuard<'_, VecDeque<u64>> {
@@ -235,8 +189,17 @@ impl HeldLocks {
     }
 }
 
+/// Loses the locks whose tokens match.
+fn lose(acquisition: &Acquisition, reason: LossReason, is_lost: impl Fn(u64) -> bool) {
+    let lost: Vec<_> = (0..).zip(&acquisition.locks).filter(|(_, lock)| is_lost(lock.token)).collect();
+    // In one update, so that no report of the loss misses one of them.
+    if !lost.is_empty() {
+        acquisition.update(|lifecycle| lost.iter().for_each(|&(index, _)| lifecycle.lose(index, reason)));
+    }
+}
+
 impl Shard {
-    fn lock(&self) -> MutexGuard<'_, Locks> {
+    fn lock(&self) -> MutexGuard<'_, Entries> {
         // No critical section can panic midway through an update.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -247,9 +210,14 @@ mod tests {
     use std::thread;
 
     use super::*;
+    use crate::state::acquisition::Lock;
+    use crate::state::lifecycle::{EndKind, EndStep, Rules};
 
-    fn register(held: &HeldLocks, token: u64) -> Option<Entry> {
-        held.register(Lock { key: "k".into(), token }, &LeaseState::new(1))
+    const NOW: Moment = Moment { time: 0, is_closing: false, is_credential_rejected: false };
+
+    fn register(held: &HeldLocks, token: u64) -> Option<Arc<Acquisition>> {
+        let acquisition = Acquisition::new(vec![Lock { key: "k".into(), token }], Rules::default(), 0, [1]);
+        held.register(&acquisition).map(|()| acquisition)
     }
 
     #[test]
@@ -257,44 +225,42 @@ mod tests {
         let (held, count) = (HeldLocks::default(), MAX_RECENT_REVOCATIONS as u64);
         held.revoke((1..=count + 1).collect());
         for (token, is_revoked) in [(1, false), (2, true), (count + 1, true), (count + 2, false)] {
-            let hold = held.take(&register(&held, token).unwrap()).unwrap();
-            assert_eq!(hold.lease.expiry() == 0, is_revoked, "token {token}");
+            assert_eq!(
+                register(&held, token).unwrap().read(|it| it.expiry(0)) == 0,
+                is_revoked,
+                "token {token}"
+            );
         }
     }
 
-    /// Threads register and remove locks concurrently with shutdown.
+    /// Threads register and release locks concurrently with shutdown.
     #[test]
     fn each_lock_is_taken_exactly_once() {
         const EACH: u64 = 2000;
         for _ in 0..20 {
-            let held = HeldLocks::default();
-            let (registered, mut taken) = (AtomicUsize::new(0), Vec::new());
+            let (held, registered, mut taken) = (&HeldLocks::default(), &AtomicUsize::new(0), Vec::new());
+            let release_own = |thread: u64| {
+                let tokens = thread * EACH..(thread + 1) * EACH;
+                let count = |_: &_| _ = registered.fetch_add(1, Ordering::Relaxed);
+                let mut own: Vec<_> =
+                    tokens.map_while(|token| register(held, token)).inspect(count).collect();
+                own.retain(|it| it.update(|it| it.end(EndKind::Release, NOW)) == Ok(EndStep::Release));
+                own.iter().for_each(|it| held.remove(it, NOW));
+                own
+            };
             thread::scope(|scope| {
-                let threads: Vec<_> = (0..4)
-                    .map(|thread| {
-                        let (held, registered) = (&held, &registered);
-                        scope.spawn(move || {
-                            let mut entries = Vec::new();
-                            for token in thread * EACH..(thread + 1) * EACH {
-                                let Some(entry) = register(held, token) else { break };
-                                registered.fetch_add(1, Ordering::Relaxed);
-                                entries.push(entry);
-                            }
-                            entries.into_iter().filter_map(|entry| held.take(&entry)).collect::<Vec<_>>()
-                        })
-                    })
-                    .collect();
+                let threads: Vec<_> = (0..4).map(|thread| scope.spawn(move || release_own(thread))).collect();
                 while registered.load(Ordering::Relaxed) < 100 {
                     thread::yield_now();
                 }
-                taken = held.close(|_| true);
+                taken = held.close(NOW, |it| it.update(|it| it.close(NOW)));
                 taken.extend(threads.into_iter().flat_map(|thread| thread.join().unwrap()));
             });
-            let mut tokens: Vec<u64> = taken.iter().map(|hold| hold.lock.token).collect();
+            let mut tokens: Vec<u64> = taken.iter().map(|it| it.locks[0].token).collect();
             tokens.sort_unstable();
             tokens.dedup();
-            assert_eq!((tokens.len(), taken.len()), (registered.into_inner(), tokens.len()));
-            assert!(held.is_closed() && register(&held, 0).is_none() && held.close(|_| true).is_empty());
+            assert_eq!((tokens.len(), taken.len()), (registered.load(Ordering::Relaxed), tokens.len()));
+            assert!(held.is_empty() && register(held, 0).is_none());
         }
     }
 }

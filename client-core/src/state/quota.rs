@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::mpsc;
 
-use crate::state::held_locks::Lock;
+use crate::state::acquisition::Lock;
 use crate::system::clock::SECOND;
 
 /// Maximum number of dropped tickets awaiting release and, separately, of deferred releases.
@@ -32,13 +32,15 @@ pub(crate) enum QuotaClass {
     Dropped,
     /// A release that waits for the end of a minimum hold.
     Deferred,
+    /// A lock whose end is decided, but not complete. The number of tickets bounds these.
+    Ending,
 }
 
 /// A client's request limits and current usage.
 #[derive(Debug)]
 pub(crate) struct Quotas {
     max_pending: usize,
-    pending: [AtomicUsize; 6],
+    pending: [AtomicUsize; 7],
     compensations: mpsc::UnboundedSender<Compensation>,
     now: fn() -> u64,
 }
@@ -102,7 +104,7 @@ impl Quotas {
             QuotaClass::Acquire => {
                 (self.pending(QuotaClass::Acquire) + self.pending(QuotaClass::Late), self.max_pending)
             }
-            QuotaClass::Late | QuotaClass::Release | QuotaClass::Renewal => {
+            QuotaClass::Late | QuotaClass::Release | QuotaClass::Renewal | QuotaClass::Ending => {
                 (self.pending(class), self.max_pending)
             }
             QuotaClass::Dropped | QuotaClass::Deferred => (self.pending(class), MAX_DROPPED),
@@ -122,7 +124,7 @@ impl Quotas {
     }
 
     const fn count(&self, class: QuotaClass) -> &AtomicUsize {
-        let [acquires, late, releases, renewals, dropped, deferred] = &self.pending;
+        let [acquires, late, releases, renewals, dropped, deferred, ending] = &self.pending;
         match class {
             QuotaClass::Acquire => acquires,
             QuotaClass::Late => late,
@@ -130,6 +132,7 @@ impl Quotas {
             QuotaClass::Renewal => renewals,
             QuotaClass::Dropped => dropped,
             QuotaClass::Deferred => deferred,
+            QuotaClass::Ending => ending,
         }
     }
 

@@ -169,7 +169,7 @@ impl Drop for WaitRecorder {
     }
 }
 
-/// Measures the hold of one grant. The leases of a set share it, so it reports each event only once.
+/// Measures the hold of one acquire, and reports each event only once.
 #[derive(Debug)]
 pub(crate) struct HoldRecorder {
     stopwatch: Stopwatch,
@@ -196,10 +196,6 @@ impl HoldRecorder {
         if !self.has_ended.swap(true, Ordering::AcqRel) {
             self.stopwatch.publish(Event::Release);
         }
-    }
-
-    pub(crate) fn now(&self) -> u64 {
-        self.stopwatch.now()
     }
 }
 

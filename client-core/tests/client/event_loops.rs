@@ -5,7 +5,7 @@ use ticketing::{ErrorKind, LossReason};
 use tokio::time::sleep;
 
 use crate::common::lock_server::{Behaviour, LockServer};
-use crate::common::simulated::{assert_took, builder, connect, timed};
+use crate::common::simulated::{assert_took, builder, connect, delayed, timed};
 use crate::common::{millis, secs, soon, wait_until};
 
 const KEY: &str = "sale";
@@ -169,5 +169,58 @@ async fn a_cancelled_hold_reports_its_loss_or_else_the_stop_request() {
                 "a lost lease is left to expire"
             );
         }
+    }
+}
+
+/// The loop stalls for any part of a 1 s lease, at a round trip of 300 ms. The loss notice is 200 ms.
+#[tokio::test(start_paused = true)]
+async fn a_block_starts_with_twice_its_notice_or_not_at_all() {
+    for stall in (0..800).step_by(50) {
+        let server = LockServer::simulated(Behaviour::default());
+        let distant = builder().address(delayed(&server.address, millis(150))).only_configured(true);
+        let client = Client::simulated(distant).unwrap();
+        let call = hold(&client, 5.0, 1.0).submit_to(&Queue::new(), 0);
+        call.completed().await;
+        sleep(millis(stall)).await;
+        let handle = match outcome(&call).await {
+            Ok(Output::Acquired(handle)) => handle,
+            other => {
+                assert!(stall > 690, "{stall} ms: {other:?}");
+                assert_eq!(other.unwrap_err(), ErrorCode::Kind(ErrorKind::InsufficientLease));
+                continue;
+            }
+        };
+        let renewal = handle.renew_late_grant();
+        assert_eq!(renewal.is_some(), stall > 290, "{stall} ms");
+        let block =
+            if let Some(renewal) = renewal { granted(&renewal.submit()).await } else { handle.into() };
+        assert!(block.remaining() >= 0.4 && block.renew_late_grant().is_none(), "{stall} ms");
+        block.begin(None, None).unwrap();
+        sleep(secs(3)).await;
+        // With less than the notice and a round trip left, the first auto-renewal is too late.
+        assert_eq!(block.should_stop(), (190..290).contains(&stall), "{stall} ms");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_grant_that_starts_no_block_is_released_despite_its_minimum_hold() {
+    for case in ["not renewed", "cancelled", "lost"] {
+        let (server, client, _) = start();
+        let mut args = AcquireArgs::HOLD;
+        args.hold_at_least = 30.0;
+        let block = granted(&client.acquire(KEY.into(), args).submit()).await;
+        sleep(secs(28)).await;
+        let too_late = ErrorCode::Kind(ErrorKind::InsufficientLease);
+        match case {
+            "not renewed" => assert_eq!(block.begin(None, None).unwrap_err().code(), too_late),
+            "cancelled" => block.renew_late_grant().unwrap().submit().cancel(),
+            _ => {
+                outcome(&client.release(KEY.into(), block.first().token).submit()).await.unwrap();
+                assert_eq!(outcome(&block.renew_late_grant().unwrap().submit()).await.unwrap_err(), too_late);
+            }
+        }
+        drop(block);
+        sleep(millis(100)).await;
+        assert!(server.is_clean(), "{case}");
     }
 }

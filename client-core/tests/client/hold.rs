@@ -7,7 +7,7 @@ use ticketing_protocol::Key;
 use ticketing_protocol::frame::Response;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use tokio::time::{advance, sleep, timeout};
+use tokio::time::{Instant, advance, sleep, timeout};
 
 use crate::common::lock_server::{Behaviour, LockServer};
 use crate::common::scripted::{Intro, Request, Scripted};
@@ -253,4 +253,40 @@ async fn keep_does_not_renew_the_lease_that_a_minimum_hold_has_raised() {
     };
     broker.hold_with(KEY, options, work).await.unwrap();
     broker.hold_all(["a", "b"], options, work).await.unwrap();
+}
+
+/// A fresh grant has 695 ms left, which is more than twice the notice of 200 ms.
+#[tokio::test(start_paused = true)]
+async fn a_fresh_grant_of_the_shortest_lease_starts_without_a_round_trip() {
+    let server = LockServer::simulated(Behaviour::default());
+    let broker =
+        builder().address(delayed(&server.address, millis(150))).only_configured(true).build().unwrap();
+    broker.wait_ready(secs(5)).await.unwrap();
+    let called = Instant::now();
+    let work = async |_| {
+        assert_took(called.elapsed(), millis(300));
+        sleep(secs(10)).await;
+    };
+    broker.hold_with(KEY, HoldOptions::default().with_lease(secs(1)), work).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_block_that_a_close_cancels_is_not_reported_as_lost() {
+    let server = LockServer::simulated(Behaviour::default());
+    let broker = connect([&server.address]);
+    let error = broker.hold(KEY, |_| broker.close()).await.unwrap_err();
+    assert_eq!((error.kind(), error.loss_reason()), (ErrorKind::NotHeld, Some(LossReason::Closed)));
+    assert!(error.to_string().contains("cancelled") && !error.to_string().contains("lost"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn keep_on_each_ticket_of_a_set_limits_the_block() {
+    let server = LockServer::simulated(Behaviour::default());
+    let broker = connect([&server.address]);
+    let work = async |block: Block| {
+        block.tickets().iter().for_each(|ticket| drop(ticket.keep(secs(60)).unwrap()));
+        pending::<()>().await;
+    };
+    let (outcome, _) = timed(broker.hold_all(["a", "b"], HoldOptions::default(), work)).await;
+    assert_eq!(outcome.unwrap_err().loss_reason(), Some(LossReason::TimeLimit));
 }

@@ -27,6 +27,7 @@ mod overload;
 mod recovery;
 mod renewals;
 mod sections;
+mod sequences;
 mod shares;
 mod telemetry;
 mod timeouts;

@@ -2,4 +2,5 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test")]
 
 mod docs;
+mod layers;
 mod packages;

@@ -68,6 +68,9 @@ const (
 	OpElectorOpen  Op = C.TICKETING_OP_ELECTOR_OPEN
 	OpElectorStart Op = C.TICKETING_OP_ELECTOR_START
 	OpElectorNext  Op = C.TICKETING_OP_ELECTOR_NEXT
+
+	OpReleaseInBlock Op = C.TICKETING_OP_RELEASE_IN_BLOCK
+	OpExitCancelled  Op = C.TICKETING_OP_EXIT_CANCELLED
 )
 
 // Acquires reports whether the operation has an acquire record.

@@ -1,11 +1,11 @@
-//! The operations that return their result directly. Only those that drain a queue block.
+//! The operations that return their result directly. Only those that drain a queue or renew a late grant block.
 
 use std::sync::LazyLock;
 use std::time::Duration;
 
 use ticketing::bridge::{
     AcquireArgs, Call, Client, Config, Elector, ErrorCode, ErrorInfo, Event, Handle, Level, Output, Queue,
-    Subscription, Table, Watch, check_schedule,
+    Request, Subscription, Table, Watch, check_schedule,
 };
 use ticketing::{LossReason, PortableGrant, key_for};
 
@@ -80,7 +80,7 @@ pub(crate) fn run(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
             let handle = handle(args, Table::get)?;
             if !handle.has_block() {
                 handle.check()?;
-                handle.enter()?;
+                enter(&handle)?;
             }
             reply
         }
@@ -98,7 +98,13 @@ pub(crate) fn run(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
         "keep" => handle(args, Table::get)?.keep(args.get("up_to")?).map(|_| reply)?,
         "replace_keep" => handle(args, Table::get)?.replace_keep(args.get("up_to")?).map(|_| reply)?,
         "exit_after" => handle(args, Table::remove)?.exit_after(args.get("delay")?).map(|()| reply)?,
-        "detach" => reply.put(handle(args, Table::remove)?.take_grants()?),
+        "detach" => {
+            // A `hold` rejects this, and must stay usable.
+            let take = |table: &Table<Handle>, id| {
+                table.remove_if(id, |it| !it.needs_outcome()).or_else(|| table.get(id))
+            };
+            reply.put(handle(args, take)?.take_grants()?)
+        }
         "abandon" => {
             HANDLES.remove(args.get("handle")?).inspect(Handle::abandon);
             reply
@@ -151,7 +157,7 @@ fn claim(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
     Ok(match CALLS.remove(args.get("call")?).ok_or_else(cancelled)?.claim()? {
         Output::Acquired(handle) => {
             if args.get("starts_block")? {
-                handle.enter()?;
+                enter(&handle)?;
             }
             let (grants, is_hold) = (handle.to_grants(), handle.is_hold());
             reply.put(HANDLES.insert(handle)).put(grants).put(is_hold)
@@ -162,6 +168,11 @@ fn claim(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
         Output::Done | Output::NotAcquired => reply,
         _ => return Err(malformed("output")),
     })
+}
+
+fn enter(handle: &Handle) -> Result<()> {
+    handle.renew_late_grant().map(Request::run).transpose()?;
+    handle.enter()
 }
 
 fn check_held(handle: &Handle) -> Result<()> {

@@ -2,7 +2,8 @@
 
 use ticketing::PortableGrant;
 use ticketing::bridge::{
-    AcquireArgs, CampaignArgs, Client, Elector, ErrorInfo, OptionSource, Request, Table, seconds,
+    AcquireArgs, Block, CampaignArgs, Client, Elector, Ending, ErrorInfo, OptionSource, Request, Table,
+    seconds,
 };
 
 use crate::codec::{Args, Decode, Result, malformed};
@@ -37,7 +38,9 @@ pub(crate) fn read(args: &mut Args<'_>) -> Result<Request> {
         }
         "renew" => handle(args, Table::get)?.renew(args.get("lease")?),
         "release" => handle(args, Table::remove)?.release(),
-        "exit" => handle(args, Table::remove)?.exit(),
+        // The exit needs the handle, because the outcome of this release can be the only sign of a loss.
+        "release_in_block" => handle(args, Table::get)?.release(),
+        "exit" => Block::from(handle(args, Table::remove)?).end(Ending::Returned),
         "lost" => handle(args, Table::get)?.monitor()?.lost(),
         "loss_only" => handle(args, Table::get)?.monitor()?.loss_only().lost(),
         "next_term" => args.get::<Elector>("elector")?.next(),

@@ -138,6 +138,7 @@ class TicketBroker:
         The other arguments are those of `lock`.
 
         A loss or a stop request, such as `close`, cancels an async block. A thread must check `ticket.should_stop()`.
+        So must an async generator whose consumer resumes it from other tasks, because only the entering task is cancelled.
 
         Entering raises the errors of `acquire`, and `TicketUnsupported` if the server has no renewal. Exiting raises
         `TicketNotHeld`, with a `loss_reason`, if the lock was lost or a stop request ended an async block. The work may
@@ -169,7 +170,10 @@ class TicketBroker:
         keep: Seconds | None = None,
         stop: StopEvent | None = None,
     ) -> TryLock:
-        """Like `hold`, but skips the work if `key` is not available within `wait`. See `TryLock`.
+        """Like `hold`, but reports a skip instead of raising if `key` is not available within `wait`.
+
+        A decorated function then does not run. The body of a `with` always runs, so it must check `attempt.skipped`.
+        See `TryLock`.
 
         With `hold_at_least`, a job that several hosts schedule runs once. An outage is raised, and is not a skip.
         """
@@ -416,7 +420,10 @@ class TicketBroker:
         keep: Seconds | None = None,
         stop: StopEvent | None = None,
     ) -> TryLock:
-        """Like `lock` with `resolve=True`, but skips the work if `key` is not available within `wait`. See `TryLock`.
+        """Like `lock` with `resolve=True`, but reports a skip instead of raising if `key` is not available within `wait`.
+
+        A decorated function then does not run. The body of a `with` always runs, so it must check `attempt.skipped`.
+        See `TryLock`.
 
         Only contention for this lock is a skip. An outage, or the timeout of a nested lock, is raised.
         """

@@ -8,11 +8,35 @@ import weakref
 from typing import Any
 
 from ._holding import TicketBase
+from ._keys import describe_keys
+from ._log import logger
 from ._mailbox import Mailbox
 from ._workers import collect_orphaned_block
 
 #: The bounds of the interval at which a task is cancelled again after a loss.
 MIN_REPEAT_SECS, MAX_REPEAT_SECS = 0.1, 1.6
+
+
+class _UncancelledBlock:
+    """Warns of a loss in a block that has outlived its task, such as a generator that other tasks resume."""
+
+    __slots__ = ("_mailbox", "_tag", "_ticket")
+
+    def __init__(self, ticket: TicketBase, mailbox: Mailbox, tag: int) -> None:
+        self._ticket = weakref.ref(ticket, lambda _: mailbox.pending.pop(tag, None))
+        self._mailbox, self._tag = mailbox, tag
+
+    def done(self) -> bool:
+        return False
+
+    def set_result(self, result: None, /) -> None:
+        if (ticket := self._ticket()) is None or not ticket._handle.is_owned():
+            return
+        if reason := ticket.loss_only.loss_reason:
+            message = "%s was lost (%s), but its block cannot be cancelled, because the task that entered it has ended; %s"
+            logger.warning(message, describe_keys(ticket._keys()), reason, "check `ticket.should_stop()` between steps")
+        else:
+            self._mailbox.pending[self._tag] = self
 
 
 class Canceller:
@@ -45,7 +69,8 @@ class Canceller:
     def __call__(self, task: asyncio.Task[Any]) -> None:
         # The task's exception refers to its frames, and so to a generator that contains the block.
         self.finish()
-        if self._is_entry_task:
+        if self._is_entry_task and (ticket := self._ticket()) is not None:
+            _UncancelledBlock(ticket, self._mailbox, self._tag).set_result(None)
             collect_orphaned_block(self._ticket, task)
 
     def done(self) -> bool:

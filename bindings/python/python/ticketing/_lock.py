@@ -114,18 +114,24 @@ class LockBase(Generic[H]):
             loop = asyncio.get_running_loop()
             mailbox = loop_mailbox(loop)
             is_renewed = "hold" in self._options or self._is_term or self._keep is not None
-            future, call, tag = mailbox.start(loop, observed(self._request, ()) if subscribers else self._request())
-            try:
-                # The signals of an auto-renewed block arrive under the tag of its acquire.
-                begin = self._keep, mailbox.queue if is_renewed else None, tag
-                if stop is None:
-                    await future
-                    handle = call.claim(begin)
-                else:
-                    handle = await stop._wait(call, future, begin)
-            except BaseException:
-                mailbox.withdraw(call, tag)
-                raise
+            result: Any = observed(self._request, ()) if subscribers else self._request()
+            while True:
+                future, call, tag = mailbox.start(loop, result)
+                try:
+                    # The signals of an auto-renewed block arrive under the tag of its acquire.
+                    begin = self._keep, mailbox.queue if is_renewed else None, tag
+                    if stop is None:
+                        await future
+                        result = call.claim(begin)
+                    else:
+                        result = await stop._wait(call, future, begin)
+                except BaseException:
+                    mailbox.withdraw(call, tag)
+                    raise
+                # A grant that has waited for a blocked loop yields a second request, which renews it.
+                if type(result) is not Request:
+                    break
+            handle = result
             ticket = self._result_type(handle, self._raise_on_release_error, True)
             ticket._own_workers()
             if stop is not None:
@@ -170,6 +176,9 @@ class LockBase(Generic[H]):
             reject_open_transaction()
         acquire = run_sync if self._stop is None else self._stop._run_sync
         handle = acquire(self._request, begin=(self._keep, None, 0))
+        if type(renewal := handle) is Request:
+            # The grant has waited for the interpreter or the hub.
+            handle = acquire(lambda: renewal, begin=(self._keep, None, 0))
         try:
             ticket = self._result_type(handle, self._raise_on_release_error, True)
             if self._stop is not None:

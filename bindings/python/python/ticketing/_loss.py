@@ -176,7 +176,7 @@ class LossCallback:
             if not isinstance(error, Exception) and running_loop() is not None:
                 # Let it stop the loop, as it would from any other callback. On a thread it is only logged.
                 raise
-            logger.exception("lock %r was lost, and its on_lost callback failed", self._handle.key())
+            logger.exception("lock %r: its on_lost callback failed", self._handle.key())
 
 
 def call_before_release(callbacks: Sequence[LossCallback]) -> None:

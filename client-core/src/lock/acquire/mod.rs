@@ -261,8 +261,8 @@ impl Acquire {
     /// Applies [`resolve`](Self::resolve) and [`deadline`](Self::deadline) if they are set.
     #[inline]
     pub(crate) fn with_policy(mut self, policy: AcquirePolicy) -> Self {
-        let AcquirePolicy { resolve, deadline, is_hold, renewal_secs } = policy;
-        self.params = AcquireParams { resolve: resolve || is_hold, is_hold, renewal_secs, ..self.params };
+        let AcquirePolicy { resolve, deadline, is_hold, max_renewal_secs } = policy;
+        self.params = AcquireParams { resolve: resolve || is_hold, is_hold, max_renewal_secs, ..self.params };
         match deadline {
             Some(after) => self.deadline(after),
             None => self,
@@ -338,10 +338,10 @@ impl Acquire {
         Some(match response {
             // Dropping the response drops the guard, which releases the lock.
             Response::Granted { .. } if closing() => Err(Cause::Closed),
-            Response::Granted { hold, ends_at } => {
+            Response::Granted { grant, ends_at } => {
                 let domain = self.handle.as_ref().and_then(|handle| handle.server_info.domain);
                 let broker_ref = Arc::clone(&self.broker_ref);
-                let ticket = Ticket::accept(hold, broker_ref, self.owner, domain, ends_at, self.params);
+                let ticket = Ticket::accept(grant, broker_ref, self.owner, domain, ends_at, self.params);
                 if self.is_service_superseded() {
                     let wanted = Duration::from_nanos(self.params.min_remaining);
                     return Some(Err(Cause::InsufficientLease { left: Duration::ZERO, wanted }));

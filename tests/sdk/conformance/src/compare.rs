@@ -63,6 +63,9 @@ impl Detail {
         for text in self.says.iter().filter(|text| !message.contains(text.as_str())) {
             mismatches.push(format!("message: {message:?} does not contain {text:?}"));
         }
+        for text in self.omits.iter().filter(|text| message.contains(text.as_str())) {
+            mismatches.push(format!("message: {message:?} contains {text:?}"));
+        }
         if !self.matches_json(owners, reply.json.as_deref()) {
             let expected: Vec<_> = self.grant.iter().chain(self.grants.iter().flatten()).collect();
             let shape = if self.grant.is_some() { "an object" } else { "an array" };

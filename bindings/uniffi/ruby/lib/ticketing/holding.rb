@@ -139,8 +139,12 @@ module Ticketing
     end
     alias over? ended? # :nodoc:
 
+    # Yields after the renewal of a late grant, because the call may have been cancelled meanwhile.
     def start_block(is_hold) # :nodoc:
-      Native.call { @native.start_block }
+      while (renewal = Native.call { @native.start_block })
+        Native.request { renewal }
+        yield if block_given?
+      end
       @early_releases = [] if is_hold
       RunningBlocks.add(self)
     end

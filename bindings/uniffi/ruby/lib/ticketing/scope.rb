@@ -16,7 +16,7 @@ module Ticketing
         acquire.join
         Native.uninterruptible { ticket = acquire.take }
         cancellation&.check
-        ticket.start_block(preset) if block
+        ticket.start_block(preset) { cancellation&.check } if block
         ticket.keep(keep) if keep
         delivered = true
         block ? block.call(ticket) : ticket

@@ -9,6 +9,7 @@ use rustix::io::Errno;
 use rustix::process::{Pid, Signal, getpgrp, getpid, kill_current_process_group, kill_process};
 
 use crate::args::LossSignal;
+use crate::client::held_locks::Describe as _;
 use crate::output;
 use crate::output::exit::{self, Exit};
 use crate::output::failure::Failure;

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use process_wrap::tokio::{ChildWrapper, CommandWrap, JobObject, KillOnDrop};
 use tokio::time::timeout;
 
+use crate::client::held_locks::Describe as _;
 use crate::output;
 use crate::output::exit::Exit;
 use crate::output::failure::Failure;

@@ -122,6 +122,9 @@ pub(crate) struct Detail {
     /// Substrings that the error message, including its causes, must contain.
     #[serde(default)]
     pub(crate) says: Vec<String>,
+    /// Substrings that it must not contain.
+    #[serde(default)]
+    pub(crate) omits: Vec<String>,
     /// Required for `lost`.
     pub(crate) reason: Option<LossReason>,
     /// The result of `key_for`.
@@ -177,6 +180,7 @@ impl Detail {
             tokens: None,
             others: None,
             says: Vec::new(),
+            omits: Vec::new(),
             reason: None,
             key: None,
             grant: None,

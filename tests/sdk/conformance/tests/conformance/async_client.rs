@@ -132,6 +132,8 @@ impl runner::Session for Session {
                     });
                 });
             }
+            // A `Block` only lends its tickets.
+            "release" if self.holds.contains_key(&of(call)) => reply.inexpressible(),
             "release" => match self.take(call) {
                 Held::One(ticket) => report("released", ticket.release(), reply),
                 Held::All(tickets) => report("released", tickets.release(), reply),

@@ -92,6 +92,8 @@ impl runner::Session for Session {
                     reply.place(limit.map_or_else(|| placement.place(), |it| placement.set_limit(it)));
                 });
             }
+            // A `Block` only lends its tickets.
+            "release" if self.holds.contains_key(&of(call)) => reply.inexpressible(),
             "release" => {
                 let held = self.take(call);
                 thread::spawn(move || {

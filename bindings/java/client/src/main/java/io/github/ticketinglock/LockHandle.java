@@ -224,19 +224,19 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
     /**
      * Releases the locks, even after a loss. Errors for further locks of a set are suppressed exceptions.
      *
+     * <p>In a {@linkplain TicketBroker#hold hold}, this ends the locks as the end of the block would, and the rest of
+     * the block runs without them. If it reports a loss, so does the hold.
+     *
      * @throws TicketException {@code NOT_HELD} if a lease had expired or the handle was already released, or
-     *     {@code RELEASE_UNCONFIRMED} after 5 s without a response. {@code INVALID_INPUT} in a
-     *     {@linkplain TicketBroker#hold hold}.
+     *     {@code RELEASE_UNCONFIRMED} after 5 s without a response
      */
     public void release() {
-        context.run("release", disown()).join();
+        releaseCall().join();
     }
 
     /** The asynchronous form of {@link #release}. */
     public CompletableFuture<@Nullable Void> releaseAsync() {
-        return isHold
-                ? CompletableFuture.failedFuture(endedEarly())
-                : context.run("release", disown()).submit();
+        return releaseCall().submit();
     }
 
     /**
@@ -351,7 +351,17 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
     }
 
     List<Grant> detachAll() {
-        return Native.call("detach", disown()).list(Grant::read);
+        List<Grant> detached = Native.call("detach", identity()).list(Grant::read);
+        handle.disown();
+        return detached;
+    }
+
+    private Call<@Nullable Void> releaseCall() {
+        if (isHold) {
+            return context.run("release_in_block", identity());
+        }
+        handle.disown();
+        return context.run("release", identity());
     }
 
     private CompletableFuture<@Nullable Void> exitAsync() {
@@ -397,23 +407,8 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
                 : error;
     }
 
-    /** A block could discard the loss that its own release reveals, and its hold would then succeed. */
-    private TicketException endedEarly() {
-        String message = "cannot release or detach the lock of a hold: return from its block instead";
-        return new TicketException(
-                TicketException.Kind.INVALID_INPUT, message, grants.get(0).key());
-    }
-
     /** The key is for error messages, because the library forgets a handle at its release. */
     private Object[] identity() {
         return new Object[] {handle, grants().get(0).key()};
-    }
-
-    private Object[] disown() {
-        if (isHold) {
-            throw endedEarly();
-        }
-        handle.disown();
-        return identity();
     }
 }

@@ -111,7 +111,7 @@ public final class TicketBroker implements AutoCloseable {
      * hold time, but at least for its first lease. The thread is never interrupted: long work polls
      * {@link Ticket#shouldStop}.
      *
-     * <p>The lock is not reentrant, and the block cannot release or detach it. The block's own exception passes through,
+     * <p>The lock is not reentrant, and the block cannot detach it. The block's own exception passes through,
      * after a {@linkplain Ticket#requestStop stop request}. A failed release is only logged, unless it reveals a loss.
      *
      * <p>Inside a Spring transaction, or with a bound {@code EntityManager} that is in use, the lock cannot prevent lost

@@ -2,7 +2,6 @@ package io.github.ticketinglock;
 
 import static io.github.ticketinglock.Support.LONG;
 import static io.github.ticketinglock.Support.assertFails;
-import static io.github.ticketinglock.Support.failure;
 import static io.github.ticketinglock.Support.isFree;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
@@ -57,20 +56,32 @@ class HoldTest {
     }
 
     @Test
-    void theBlockCannotEndItsHold(TicketBroker broker) throws Exception {
+    void theBlockCannotCloseOrDetachItsTicket(TicketBroker broker) throws Exception {
         boolean wasFree = broker.hold("k", ticket -> {
             ticket.close();
             ticket.abandon();
             ticket.closeAfter(Duration.ofNanos(1));
-            assertFails(Kind.INVALID_INPUT, ticket::release);
             assertFails(Kind.INVALID_INPUT, ticket::detach);
-            assertEquals(
-                    Kind.INVALID_INPUT,
-                    failure(TicketException.class, ticket.releaseAsync()).kind());
             return isFree(broker, "k");
         });
         assertFalse(wasFree);
         assertTrue(isFree(broker, "k"));
+    }
+
+    @Test
+    void theBlockCanReleaseItsLockButNotHideALoss(TicketBroker broker) throws Exception {
+        boolean wasFree = broker.hold("k", ticket -> {
+            ticket.release();
+            assertFails(Kind.NOT_HELD, ticket::release);
+            assertFails(Kind.NOT_HELD, ticket::detach);
+            return ticket.shouldStop() && isFree(broker, "k");
+        });
+        assertTrue(wasFree);
+        Locks.Block<Object, RuntimeException> ignoring = ticket -> {
+            broker.release("k", ticket.token());
+            return ticket.releaseAsync().isDone();
+        };
+        assertFails(Kind.NOT_HELD, () -> broker.hold("k", ignoring));
     }
 
     @Test

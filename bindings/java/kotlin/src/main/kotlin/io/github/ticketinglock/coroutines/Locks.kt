@@ -37,7 +37,7 @@ private val logger = System.getLogger("io.github.ticketinglock")
 
 /**
  * Runs [block] under the lock [key], and returns its result unless the lock was lost. The lock is released once the
- * block and its children have completed. It is not reentrant, and the block cannot release or detach it.
+ * block and its children have completed. It is not reentrant, and the block cannot detach it.
  *
  * By default, the call waits up to 60 s, and the lease is 30 s. The call always resolves an acquire that gets no
  * response. The lease is renewed while the block runs, so a block that hangs keeps the lock, up to the option `keep` or

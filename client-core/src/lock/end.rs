@@ -1,0 +1,210 @@
+//! Sends the confirmations and releases that the [state machine](crate::state::lifecycle) chooses at the end of a lock.
+
+use std::future::ready;
+
+use futures_util::future::{Either, FutureExt as _, join_all};
+use tracing::Instrument as _;
+
+use crate::lease::holder::{Holder, Lease};
+use crate::lock::release::{ExplicitRelease, release_at};
+use crate::operation::error::{Cause, TicketError};
+use crate::state::acquisition::Lock;
+use crate::state::lifecycle::{EndKind, EndStep, Lifecycle, Moment, NotEnded, ReleaseStep, Signal, Watcher};
+use crate::state::quota::{Permit, QuotaClass};
+use crate::types::connection_error::chain;
+use crate::types::loss_reason::LossReason;
+
+/// An end that has been decided. If it is dropped instead of run, any release continues in the background.
+pub(crate) struct PendingEnd {
+    pub(crate) holder: Holder,
+    step: EndStep,
+    /// Makes a close wait for the release, after the locks have left the registry.
+    _permit: Permit,
+}
+
+impl Holder {
+    /// See [`Lifecycle::end`].
+    pub(crate) fn end(&self, kind: EndKind) -> Result<PendingEnd, NotEnded> {
+        self.end_with(|lifecycle, now| lifecycle.end(kind, now))
+    }
+
+    pub(crate) fn end_with(
+        &self,
+        event: impl FnOnce(&mut Lifecycle, Moment) -> Result<EndStep, NotEnded>,
+    ) -> Result<PendingEnd, NotEnded> {
+        let (permit, now) = (self.shared.quotas.admit_unbounded(QuotaClass::Ending), self.shared.moment());
+        let step = self.acquisition.update(|lifecycle| event(lifecycle, now))?;
+        // A close waits for a confirmation as it does for a block.
+        if step != EndStep::Confirm {
+            self.shared.held.remove(&self.acquisition, now);
+        }
+        Ok(PendingEnd { holder: self.clone(), step, _permit: permit })
+    }
+
+    /// The outcome of a `hold` whose call returns while other work still uses the locks.
+    pub(crate) fn confirm(self) -> impl Future<Output = Result<(), TicketError>> {
+        // Before the first poll, because the other work may end the locks meanwhile.
+        let signal = self.observe(|lifecycle| lifecycle.signal(Watcher::BLOCK.loss_only()));
+        async move {
+            if let Some(Signal::Lost(loss)) = signal {
+                return self.report(Some(loss));
+            }
+            self.outcome(self.confirm_each().await, log_unconfirmed)
+        }
+    }
+
+    /// The outcome of a `hold` whose block has released the locks itself. It waits for that release.
+    pub(crate) async fn final_outcome(self) -> Result<(), TicketError> {
+        self.report(self.wait_for(|lifecycle| lifecycle.has_ended().then(|| lifecycle.outcome())).await)
+    }
+
+    async fn confirm_each(&self) -> Vec<TicketError> {
+        let confirm = async |lease: Lease| {
+            let secs = self.update(|lifecycle, now| lifecycle.confirmation_secs(lease.index, now.time));
+            // The number of tickets bounds these requests.
+            let permit = self.shared.quotas.admit_unbounded(QuotaClass::Release);
+            self.failure(lease.index, lease.confirm(permit, secs).await)
+        };
+        join_all(self.leases().map(confirm)).await.into_iter().flatten().collect()
+    }
+
+    /// Records a loss that a confirmation or a release has revealed.
+    fn failure(&self, lock: usize, result: Result<(), TicketError>) -> Option<TicketError> {
+        let error = result.err()?;
+        if !error.is_not_held() {
+            return Some(error);
+        }
+        self.acquisition.update(|lifecycle| lifecycle.reveal_loss(lock));
+        self.acquisition.recorder.get().inspect(|recorder| recorder.was_lost(LossReason::NotHeld));
+        Some(if self.acquisition.rules.is_hold {
+            self.error(Cause::Lost(LossReason::NotHeld), lock)
+        } else {
+            error
+        })
+    }
+
+    /// A `hold` fails only for a loss. Any other failure does not undo a block that ran within its lease.
+    fn outcome(
+        &self,
+        mut failures: Vec<TicketError>,
+        on_unconfirmed: fn(&TicketError),
+    ) -> Result<(), TicketError> {
+        if failures.is_empty() {
+            return Ok(());
+        }
+        if self.acquisition.rules.is_hold {
+            failures.extract_if(.., |error| !error.is_not_held()).for_each(|error| on_unconfirmed(&error));
+        }
+        TicketError::merge(failures.into_iter().map(Err))
+    }
+
+    /// Returns whether the lock must be released now. Schedules its release if a minimum hold delays it.
+    fn is_release_due(&self, index: usize, lock: &Lock) -> bool {
+        match self.acquisition.read(|lifecycle| lifecycle.release_step(index, self.shared.now())) {
+            ReleaseStep::Now => return true,
+            ReleaseStep::At(time) => {
+                release_at(Lease { holder: self.clone(), index, lock: lock.clone() }, time);
+            }
+            ReleaseStep::Never => {}
+        }
+        false
+    }
+
+    /// Starts the release of one lock. It continues in the background if the future is dropped.
+    fn release(&self, index: usize, lock: &Lock) -> impl Future<Output = Option<TicketError>> {
+        let quotas = &self.shared.quotas;
+        // The outcome of a `hold` must not depend on a quota.
+        let unbounded =
+            || self.acquisition.rules.is_hold.then(|| quotas.admit_unbounded(QuotaClass::Release));
+        let admit = || unbounded().or_else(|| quotas.admit(QuotaClass::Release));
+        let release = match self.is_release_due(index, lock).then(admit) {
+            None => Either::Left(ready(Ok(()))),
+            Some(None) => {
+                quotas.release_in_background(lock.clone());
+                Either::Left(ready(Err(self.error(Cause::ClientCapacity(quotas.max_pending()), index))))
+            }
+            Some(Some(permit)) => {
+                let span = tracing::debug_span!("release", key = &*lock.key, token = lock.token);
+                Either::Right(ExplicitRelease::new(&self.shared, permit, lock.clone()).instrument(span))
+            }
+        };
+        release.map(move |result| self.failure(index, result))
+    }
+}
+
+impl PendingEnd {
+    pub(crate) fn run(self) -> impl Future<Output = Result<(), TicketError>> {
+        self.run_with(false, log_unconfirmed)
+    }
+
+    /// After an unanswered confirmation, the release continues in the background, unless the caller `always_waits`
+    /// because its process is about to exit. `on_unconfirmed` receives the failures of a `hold` that are not losses.
+    pub(crate) async fn run_with(
+        mut self,
+        always_waits: bool,
+        on_unconfirmed: fn(&TicketError),
+    ) -> Result<(), TicketError> {
+        let mut failures = Vec::new();
+        if self.step == EndStep::Confirm {
+            failures = Box::pin(self.holder.confirm_each()).await;
+            self.end_confirmation();
+        }
+        let (holder, locks) = (&self.holder, self.holder.acquisition.locks.as_slice());
+        match self.step {
+            EndStep::Release if always_waits || failures.iter().all(TicketError::is_not_held) => {
+                // From here on, each release continues by itself if this future is dropped.
+                self.step = EndStep::Expire;
+                if let [lock] = locks {
+                    failures.extend(holder.release(0, lock).await);
+                } else {
+                    let releases = locks.iter().enumerate().map(|(index, lock)| holder.release(index, lock));
+                    failures.extend(join_all(releases).await.into_iter().flatten());
+                }
+            }
+            EndStep::Confirm | EndStep::Release | EndStep::Expire => {}
+            EndStep::ExpireAndWarn(loss) => {
+                for lock in holder.affected(loss).into_iter().filter_map(|lock| locks.get(lock)) {
+                    let (key, token, reason) = (&*lock.key, lock.token, loss.reason.as_str());
+                    tracing::warn!(
+                        key,
+                        token,
+                        reason,
+                        "lock was lost; the critical section ended before its lease expired"
+                    );
+                }
+            }
+            EndStep::ExpireAndFail(loss) => return holder.report(Some(loss)),
+            EndStep::Closed => {
+                failures.extend((0..locks.len()).map(|lock| holder.error(Cause::Closed, lock)));
+            }
+        }
+        holder.outcome(failures, on_unconfirmed)
+    }
+
+    fn end_confirmation(&mut self) {
+        let Holder { shared, acquisition } = &self.holder;
+        shared.held.remove(acquisition, shared.moment());
+        self.step = acquisition.read(Lifecycle::confirmed);
+    }
+}
+
+impl Drop for PendingEnd {
+    fn drop(&mut self) {
+        if self.step == EndStep::Confirm {
+            self.end_confirmation();
+        }
+        let holder = &self.holder;
+        if self.step == EndStep::Release {
+            for (index, lock) in holder.acquisition.locks.iter().enumerate() {
+                if holder.is_release_due(index, lock) {
+                    holder.shared.quotas.release_in_background(lock.clone());
+                }
+            }
+        }
+        holder.acquisition.update(Lifecycle::finish);
+    }
+}
+
+fn log_unconfirmed(error: &TicketError) {
+    tracing::warn!(error = chain(error), "end of a hold is unconfirmed; its block ran within the lease");
+}

@@ -1,0 +1,138 @@
+//! The locks of one acquire, shared between threads. It applies events to their [`Lifecycle`], and wakes the waiters.
+
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
+
+use crate::state::lifecycle::{Lifecycle, Loss, Moment, Rules};
+use crate::telemetry::HoldRecorder;
+
+/// A renewal, a stop signal and a loss signal. A holder that waits repeatedly must not grow the list.
+const MAX_DEFERRED: usize = 3;
+
+/// Work that is not needed while a lease is long and undisturbed.
+pub(crate) type DeferredJob = Box<dyn FnOnce() + Send>;
+
+/// The key and token needed to release a lock.
+#[derive(Clone, Debug)]
+pub(crate) struct Lock {
+    pub(crate) key: Arc<str>,
+    pub(crate) token: u64,
+}
+
+pub(crate) struct Acquisition {
+    /// In key order. There is at least one.
+    pub(crate) locks: Vec<Lock>,
+    pub(crate) rules: Rules,
+    /// The shard and the index of its entry in the client's registry.
+    pub(super) entry: OnceLock<(usize, usize)>,
+    /// Set if the client had a subscriber when the acquire started.
+    pub(crate) recorder: OnceLock<Arc<HoldRecorder>>,
+    state: Mutex<State>,
+    changed: Notify,
+}
+
+struct State {
+    lifecycle: Lifecycle,
+    /// `None` once the jobs have started. No other is deferred after that.
+    deferred: Option<Deferred>,
+}
+
+#[derive(Default)]
+struct Deferred {
+    jobs: [Option<DeferredJob>; MAX_DEFERRED],
+    /// The earliest time at which one of them is needed.
+    due: Option<u64>,
+}
+
+impl Acquisition {
+    pub(crate) fn new(
+        locks: Vec<Lock>,
+        rules: Rules,
+        granted_at: u64,
+        expiries: impl IntoIterator<Item = u64>,
+    ) -> Arc<Self> {
+        let lifecycle = Lifecycle::new(rules, granted_at, expiries);
+        let state = Mutex::new(State { lifecycle, deferred: Some(Deferred::default()) });
+        let (entry, recorder, changed) = Default::default();
+        Arc::new(Self { locks, rules, entry, recorder, state, changed })
+    }
+
+    pub(crate) fn read<T>(&self, query: impl FnOnce(&Lifecycle) -> T) -> T {
+        query(&self.state().lifecycle)
+    }
+
+    /// Applies an event. Any progress starts the deferred jobs, so deferral delays no signal.
+    pub(crate) fn update<T>(&self, event: impl FnOnce(&mut Lifecycle) -> T) -> T {
+        let mut state = self.state();
+        let before = state.lifecycle.progress();
+        let result = event(&mut state.lifecycle);
+        if state.lifecycle.progress() != before {
+            let (loss, deferred) = (state.lifecycle.loss(), state.deferred.take());
+            drop(state);
+            self.announce(loss, deferred);
+        }
+        result
+    }
+
+    /// Completes on the next progress, even if that precedes the first poll.
+    pub(crate) fn changed(&self) -> Notified<'_> {
+        self.changed.notified()
+    }
+
+    /// Stores a job that is needed at `due`, or returns it if it must start now.
+    pub(crate) fn defer(&self, due: u64, job: DeferredJob) -> Result<(), DeferredJob> {
+        let Some(deferred) = &mut self.state().deferred else { return Err(job) };
+        let Some(free) = deferred.jobs.iter_mut().find(|job| job.is_none()) else { return Err(job) };
+        (*free, deferred.due) = (Some(job), Some(deferred.due.map_or(due, |earlier| earlier.min(due))));
+        Ok(())
+    }
+
+    /// Starts the deferred jobs if one is needed by `until`. Returns whether any remain.
+    pub(crate) fn start_due(&self, until: u64) -> bool {
+        let mut state = self.state();
+        let due = state.deferred.as_ref().and_then(|deferred| deferred.due);
+        let deferred = state.deferred.take_if(|_| due.is_some_and(|due| due <= until));
+        drop(state);
+        start(deferred);
+        due.is_some_and(|due| due > until)
+    }
+
+    /// Reports the end of the hold to telemetry. Without a signal, an expiry is first noticed here.
+    #[inline]
+    pub(crate) fn record_release(&self, now: Moment) {
+        if let Some(recorder) = self.recorder.get() {
+            let expired =
+                |it: &Lifecycle| (it.earliest().1 <= now.time).then(|| it.expected_loss_reason(now));
+            self.read(expired).into_iter().for_each(|reason| recorder.lost(reason));
+            recorder.end();
+        }
+    }
+
+    fn announce(&self, loss: Option<Loss>, deferred: Option<Deferred>) {
+        if let (Some(recorder), Some(Loss { reason, lock: Some(_), .. })) = (self.recorder.get(), loss) {
+            recorder.lost(reason);
+        }
+        self.changed.notify_waiters();
+        start(deferred);
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        // No event can panic midway through an update.
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn start(deferred: Option<Deferred>) {
+    if let Some(Deferred { jobs, .. }) = deferred {
+        jobs.into_iter().flatten().for_each(|job| job());
+    }
+}
+
+impl fmt::Debug for Acquisition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Acquisition").field("locks", &self.locks).finish_non_exhaustive()
+    }
+}

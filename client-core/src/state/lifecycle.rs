@@ -1,0 +1,729 @@
+//! The state machine of a held lock, from its grant to its outcome. `ARCHITECTURE.md` has its diagram.
+//!
+//! A lock protects work only if three decisions agree: when the work is told to stop, whether the lock is then
+//! released or left to expire, and what the caller is told. This file makes them for every language. It has no
+//! clock and no I/O: an event receives the time, and returns what the caller must send.
+//!
+//! One [`Lifecycle`] covers all locks of an acquire, because they are lost and released together. A lock is identified
+//! by its index in key order. Times are nanoseconds on the client's clock.
+
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use crate::config::options::RenewalPlan;
+use crate::system::clock::{MILLISECOND, SECOND, nanos};
+use crate::types::loss_reason::LossReason;
+
+/// A loss is signalled this long before the lease may expire, or a fifth of the lease if that is shorter.
+const MAX_LOSS_NOTICE: Duration = Duration::from_secs(2);
+
+/// The time for a first renewal that starts close to the expiry, or half of the remaining lease if that is shorter.
+const MAX_GRACE: u64 = SECOND;
+
+/// A `hold` that ran for this long confirms its grant before the release. A release whose response is lost cannot
+/// reveal an earlier loss, because its retry finds the lock not held either way. A shorter block saves the round trip.
+const CONFIRM_AFTER: u64 = 100 * MILLISECOND;
+
+/// The server's history takes a renewal of this length as the end of the work, and reports a later expiry as a release.
+pub(crate) const END_OF_WORK_SECS: u8 = 1;
+
+/// The shortest renewal that does not mean the end of the work. It confirms a grant without prolonging its lease.
+const CONFIRMATION_SECS: u8 = 2;
+
+/// How long before its expiry a lease of this length is reported as lost.
+pub(crate) fn loss_notice(lease_secs: u8) -> Duration {
+    (Duration::from_secs(lease_secs.into()) / 5).min(MAX_LOSS_NOTICE)
+}
+
+/// A lease is renewed when this much is left, which is after a third of it.
+fn renewal_threshold(lease_secs: u8) -> u64 {
+    u64::from(lease_secs) * SECOND / 3 * 2
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Lifecycle {
+    rules: Rules,
+    stage: Stage,
+    leases: Vec<LeaseState>,
+    /// The time of the last grant.
+    granted_at: u64,
+    renewal: Option<Renewal>,
+    /// The number of `keep` calls that took effect.
+    keeps: u32,
+    /// Whether a late grant has had its one renewal.
+    is_grant_renewed: bool,
+    /// Whether any code can receive a signal. Until then, the approach of the expiry is not a loss.
+    is_watched: bool,
+    stop: Stop,
+    /// The first loss. It is final, unless it becomes the `expiry_warning`.
+    loss: Option<Loss>,
+    /// The loss of an unrenewed lease, after `keep` has started to renew that lease.
+    expiry_warning: Option<Loss>,
+    /// Whether the client's shutdown has released the locks, or has stopped waiting for their block.
+    is_taken_by_close: bool,
+}
+
+/// What the acquire has fixed.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Rules {
+    /// A `hold` is renewed from the start of its block, and its end fails if, and only if, it was lost.
+    pub(crate) is_hold: bool,
+    pub(crate) lease_secs: u8,
+    /// The lease of each auto-renewal.
+    pub(crate) renewal_secs: u8,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Stage {
+    /// No block has started, so a close releases the locks.
+    #[default]
+    Granted,
+    /// The number of blocks that have started and not exited.
+    Running(usize),
+    /// The last block has ended, but the locks stay held and renewed for a delay.
+    Lingering,
+    /// A confirmation or a release is in flight, and can still reveal a loss.
+    Ending(End),
+    Ended(End),
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Stop {
+    #[default]
+    None,
+    /// No code has seen the request yet. If a loss comes first, the stop signal reports that instead.
+    Requested,
+    Signalled,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct End {
+    kind: EndKind,
+    was_running: bool,
+    /// The loss that the caller must learn of.
+    outcome: Option<Loss>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct LeaseState {
+    /// The holder's estimate. Renewals only extend it. 0 means not held and is final, so that a delayed response
+    /// cannot revive the lock.
+    expiry: u64,
+    /// Why the last renewal did not extend the lease, or why the lock is not held.
+    obstacle: LossReason,
+    /// The end of the minimum hold, or 0.
+    not_before: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Renewal {
+    /// The expiry that reaches the time limit.
+    until: u64,
+    /// No loss is predicted before this time, so that a late first renewal gets its attempt.
+    grace_until: u64,
+    /// A time, and a longer lease that applies from then on.
+    later_lease: Option<(u64, u8)>,
+}
+
+/// The client's state at an event.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Moment {
+    pub(crate) time: u64,
+    pub(crate) is_closing: bool,
+    /// Whether the client has no leader because a server rejects its credential. A renewal then waits for a session
+    /// instead of failing, so nothing else shows that cause.
+    pub(crate) is_credential_rejected: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Loss {
+    pub(crate) reason: LossReason,
+    /// The lock whose lease has failed. `None` if the client or the holder gave up the locks.
+    pub(crate) lock: Option<usize>,
+    /// Whether a stop request came first, and is therefore what the stop signal reports.
+    follows_stop: bool,
+}
+
+/// Selects one of the signals.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Watcher {
+    /// The number of the `keep` call that returned the signal, or `None` for that of a block.
+    keep: Option<u32>,
+    is_loss_only: bool,
+}
+
+impl Watcher {
+    pub(crate) const BLOCK: Self = Self { keep: None, is_loss_only: false };
+
+    /// The signal that ignores stop requests.
+    pub(crate) const fn loss_only(self) -> Self {
+        Self { is_loss_only: true, ..self }
+    }
+}
+
+/// Why a signal has fired. It never changes afterwards, unless `keep` is replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Signal {
+    Stop,
+    Lost(Loss),
+    Released,
+}
+
+/// Why a block must not start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StartError {
+    /// This lock of a `hold` is lost, or its late grant was not renewed.
+    Lost(usize, LossReason),
+    /// The client is closing, or the locks have ended.
+    Closed,
+    InsufficientLease {
+        lock: usize,
+        left: u64,
+        wanted: u64,
+    },
+}
+
+/// How a block relates to one that is already running.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Nesting {
+    /// Each block has its own exit, and only the last one ends the locks.
+    Counted,
+    /// It joins that block, because a Rust ticket has only one exit.
+    Joined,
+}
+
+/// What the renewal loop of one lock does next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RenewalStep {
+    WaitUntil(u64),
+    /// Request up to `lease_secs`, but only as much as is needed to last `until`.
+    Renew {
+        lease_secs: u8,
+        until: u64,
+    },
+    Stop,
+}
+
+/// How the holder gives up its locks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum EndKind {
+    /// A block has returned.
+    Exit,
+    /// A block has raised an error.
+    Fail,
+    /// An explicit release. Except in a `hold`, it is also sent after a loss.
+    Release,
+    /// Like the last exit, but no caller waits for the outcome.
+    Discard,
+    /// The ticket was dropped. Its block may have been cancelled while its threads are still working.
+    Drop,
+    /// The work never starts, so a minimum hold does not apply.
+    Abandon,
+    /// The locks stay held for another owner.
+    Detach,
+    /// The locks stay held, because work that cannot be tracked may still be running.
+    LetExpire,
+}
+
+/// What the caller of [`Lifecycle::end`] does next. It calls [`Lifecycle::finish`] afterwards.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum EndStep {
+    /// Check that the server still has each grant, and continue with [`Lifecycle::confirmed`].
+    Confirm,
+    /// Release each lock as [`Lifecycle::release_step`] says.
+    Release,
+    /// Send nothing, and succeed.
+    Expire,
+    /// Send nothing, and log the loss: the block has ended within its lease.
+    ExpireAndWarn(Loss),
+    /// Send nothing, and fail with the loss.
+    ExpireAndFail(Loss),
+    /// Send nothing, and fail because the client is closed.
+    Closed,
+}
+
+/// Why the locks have not ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NotEnded {
+    /// One block has ended, and another is still running.
+    Nested,
+    /// They were already released or detached.
+    NotOwned,
+    /// The end of a `hold` must report any loss, so its locks cannot be detached.
+    NeedsOutcome,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ReleaseStep {
+    Now,
+    /// At the end of the minimum hold.
+    At(u64),
+    Never,
+}
+
+// The grant and the start of a block.
+impl Lifecycle {
+    pub(crate) fn new(rules: Rules, granted_at: u64, expiries: impl IntoIterator<Item = u64>) -> Self {
+        let lease = |expiry| LeaseState { expiry, obstacle: LossReason::RenewalUnconfirmed, not_before: 0 };
+        Self { rules, leases: expiries.into_iter().map(lease).collect(), granted_at, ..Self::default() }
+    }
+
+    /// Checks that the client is open, and that each lease is unexpired and has `wanted` left.
+    pub(crate) fn check(&self, now: Moment, wanted: u64) -> Result<(), StartError> {
+        let (lock, expiry) = self.earliest();
+        let left = expiry.saturating_sub(now.time);
+        if now.is_closing || self.is_taken_by_close || !self.is_owned() {
+            Err(StartError::Closed)
+        } else if let Some(loss) = self.loss.filter(|_| self.rules.is_hold && self.stage == Stage::Granted) {
+            Err(StartError::Lost(loss.lock.unwrap_or(lock), loss.reason))
+        } else if left == 0 || left < wanted {
+            Err(StartError::InsufficientLease { lock, left, wanted })
+        } else {
+            Ok(())
+        }
+    }
+
+    /// A grant can be late, for example after a stall of the event loop. A block that started then would be lost
+    /// without its notice. So a `hold` with less than twice the notice left is renewed first, but only once.
+    /// Returns whether that renewal is due.
+    pub(crate) fn renew_late_grant(&mut self, now: Moment) -> bool {
+        let is_late = matches!(
+            self.check(now, 2 * self.notice()),
+            Err(StartError::InsufficientLease { left: 1.., .. })
+        );
+        let is_due = is_late && self.rules.is_hold && self.stage == Stage::Granted && !self.is_grant_renewed;
+        self.is_grant_renewed |= is_due;
+        is_due
+    }
+
+    /// Starts a block. Returns whether the caller must start the renewal loop.
+    pub(crate) fn enter(&mut self, now: Moment, nesting: Nesting) -> Result<bool, StartError> {
+        let starts_hold = self.rules.is_hold && self.stage == Stage::Granted;
+        self.check(now, if starts_hold { self.notice() } else { 0 })?;
+        let blocks = match self.stage {
+            Stage::Running(blocks) => blocks + usize::from(nesting == Nesting::Counted),
+            Stage::Granted | Stage::Lingering | Stage::Ending(_) | Stage::Ended(_) => 1,
+        };
+        self.stage = Stage::Running(blocks);
+        self.is_watched |= starts_hold;
+        Ok(starts_hold && self.renewal.is_none() && self.set_renewal(Duration::MAX.into(), now.time))
+    }
+
+    /// Delays the release of a lock until `time`. Returns `false` if it is too late for that.
+    pub(crate) fn set_min_hold(&mut self, lock: usize, time: u64) -> bool {
+        self.leases.get_mut(lock).map(|lease| lease.not_before = time).is_some() && !self.is_taken_by_close
+    }
+}
+
+// Renewal.
+impl Lifecycle {
+    /// Starts auto-renewal, or changes its time limit. Returns the signal of this call, and whether the caller must
+    /// start the renewal loop. The signal of an earlier call reports a release.
+    pub(crate) fn keep(&mut self, plan: RenewalPlan, now: u64) -> (Watcher, bool) {
+        // The holder may respond to the loss of an unrenewed lease by renewing it. Its block's signal stays fired.
+        if let Some(loss) = self.loss.take_if(|loss| loss.reason == LossReason::LeaseExpiring) {
+            self.expiry_warning = Some(loss);
+        }
+        self.keeps = if self.loss.is_some() { self.keeps.max(1) } else { self.keeps.saturating_add(1) };
+        self.is_watched = true;
+        (Watcher { keep: Some(self.keeps), is_loss_only: false }, self.set_renewal(plan, now))
+    }
+
+    /// Sets the schedule of the renewal loop, and returns whether it is the first.
+    pub(crate) fn set_renewal(&mut self, plan: RenewalPlan, now: u64) -> bool {
+        let after = |delay| now.saturating_add(nanos(delay));
+        let margin = plan.margin.max(loss_notice(self.rules.renewal_secs));
+        let grace = (self.earliest().1.saturating_sub(now) / 2).min(MAX_GRACE);
+        let renewal = Renewal {
+            until: after(plan.up_to.saturating_add(margin)),
+            grace_until: if plan.up_to.is_zero() { 0 } else { now.saturating_add(grace) },
+            later_lease: plan.later_lease.map(|(delay, secs)| (after(delay), secs)),
+        };
+        self.renewal.replace(renewal).is_none()
+    }
+
+    /// Renewal continues after a stop request, because the holder may be finishing.
+    pub(crate) fn renewal_step(&self, lock: usize, now: u64) -> RenewalStep {
+        let renewal = self.renewal.filter(|_| self.is_protected());
+        let Some((renewal, lease)) = renewal.zip(self.leases.get(lock)) else { return RenewalStep::Stop };
+        let lease_secs = match renewal.later_lease {
+            // A shorter lease could be renewed only after its loss was signalled.
+            Some((from, secs)) if now >= from => secs.max(self.rules.renewal_secs),
+            _ => self.rules.renewal_secs,
+        };
+        let due = lease.expiry.saturating_sub(renewal_threshold(lease_secs));
+        if lease.expiry >= renewal.until {
+            RenewalStep::WaitUntil(u64::MAX)
+        } else if now < due {
+            RenewalStep::WaitUntil(due)
+        } else {
+            RenewalStep::Renew { lease_secs, until: renewal.until }
+        }
+    }
+
+    /// A time before which no lock needs a renewal.
+    pub(crate) fn first_renewal_time(&self) -> u64 {
+        let later_secs = self.renewal.and_then(|renewal| renewal.later_lease).map_or(0, |(_, secs)| secs);
+        self.earliest().1.saturating_sub(renewal_threshold(later_secs.max(self.rules.renewal_secs)))
+    }
+
+    pub(crate) fn renewed(&mut self, lock: usize, expiry: u64) {
+        if let Some(lease) = self.held_lease(lock) {
+            lease.expiry = lease.expiry.max(expiry);
+        }
+    }
+
+    /// Records why a lock will be lost unless a later renewal succeeds.
+    pub(crate) fn set_obstacle(&mut self, lock: usize, obstacle: LossReason) {
+        if let Some(lease) = self.held_lease(lock) {
+            lease.obstacle = obstacle;
+        }
+    }
+
+    fn held_lease(&mut self, lock: usize) -> Option<&mut LeaseState> {
+        self.leases.get_mut(lock).filter(|lease| lease.expiry != 0)
+    }
+}
+
+// Stop requests and losses.
+impl Lifecycle {
+    /// Enables the signals, unless it is too late for that. Returns whether they are enabled.
+    pub(crate) fn watch(&mut self) -> bool {
+        self.is_watched |= self.is_active();
+        self.is_watched
+    }
+
+    /// Fires the signals whose conditions hold. A loss is derived from the time and not from a task, so it is also
+    /// reported if the client's tasks were paused with the rest of the process.
+    pub(crate) fn observe(&mut self, now: Moment) {
+        let Some(loss_time) = self.loss_time() else { return };
+        if now.is_closing && self.stage == Stage::Granted {
+            self.declare(LossReason::Closed, None);
+        } else if loss_time <= now.time {
+            self.declare(self.expected_loss_reason(now), Some(self.earliest().0));
+        } else if self.is_taken_by_close {
+            self.declare(LossReason::Closed, None);
+        } else if now.is_closing || self.stop == Stop::Requested {
+            self.stop = Stop::Signalled;
+        }
+    }
+
+    /// Asks the work to finish. The locks stay held and renewed.
+    pub(crate) fn request_stop(&mut self) {
+        if self.is_active() {
+            (self.stop, self.is_watched) = (self.stop.max(Stop::Requested), true);
+        }
+    }
+
+    /// The server no longer has this grant.
+    pub(crate) fn lose(&mut self, lock: usize, reason: LossReason) {
+        if let Some(lease) = self.held_lease(lock) {
+            (lease.expiry, lease.obstacle) = (0, reason);
+            self.declare(reason, Some(lock));
+        }
+    }
+
+    /// The client has started to close. Returns whether it takes the locks, to release them. A running block gets a
+    /// stop request instead.
+    pub(crate) fn close(&mut self, now: Moment) -> bool {
+        self.observe(now);
+        self.is_taken_by_close |= self.stage == Stage::Granted;
+        self.is_taken_by_close
+    }
+
+    /// The closing client waits no longer, and leaves the leases to expire. Returns whether a block is still running.
+    pub(crate) fn drain_timeout(&mut self, now: Moment) -> bool {
+        self.is_taken_by_close |= self.stage != Stage::Granted;
+        self.observe(now);
+        matches!(self.stage, Stage::Running(_) | Stage::Lingering)
+    }
+
+    /// `None` until the signal fires. Call [`observe`](Self::observe) first.
+    pub(crate) fn signal(&self, watcher: Watcher) -> Option<Signal> {
+        let loss = match watcher.keep {
+            None => self.expiry_warning.or(self.loss),
+            Some(keep) if keep == self.keeps => self.loss,
+            Some(_) => return Some(Signal::Released),
+        };
+        match loss {
+            Some(loss) if watcher.is_loss_only || !loss.follows_stop => Some(Signal::Lost(loss)),
+            _ if self.stop == Stop::Signalled && !watcher.is_loss_only => Some(Signal::Stop),
+            _ => (!self.is_active()).then_some(Signal::Released),
+        }
+    }
+
+    /// When [`observe`](Self::observe) will declare a loss, unless a renewal succeeds first.
+    pub(crate) fn loss_time(&self) -> Option<u64> {
+        let (expiry, grace_until) =
+            (self.earliest().1, self.renewal.map_or(0, |renewal| renewal.grace_until));
+        let time = expiry.saturating_sub(self.notice()).max(grace_until).min(expiry);
+        (self.is_watched && self.is_protected()).then_some(time)
+    }
+
+    /// The reason of that loss.
+    pub(crate) fn expected_loss_reason(&self, now: Moment) -> LossReason {
+        let Some(lease) = self.leases.get(self.earliest().0) else { return LossReason::NotHeld };
+        match (self.renewal, lease.obstacle) {
+            (_, reason) if lease.expiry == 0 => reason,
+            (None, _) => LossReason::LeaseExpiring,
+            (Some(renewal), _) if lease.expiry >= renewal.until => LossReason::TimeLimit,
+            (_, LossReason::RenewalUnconfirmed) if now.is_credential_rejected => {
+                LossReason::CredentialRejected
+            }
+            (_, obstacle) => obstacle,
+        }
+    }
+
+    /// Whether the report of a loss names a lock. A set is renewed as a whole, but the server can end a single grant.
+    pub(crate) fn is_affected(&self, loss: Loss, lock: usize) -> bool {
+        let is_gone = self.leases.get(lock).is_some_and(|lease| lease.expiry == 0) || loss.lock == Some(lock);
+        is_gone || !matches!(loss.reason, LossReason::NotHeld | LossReason::Revoked)
+    }
+
+    fn declare(&mut self, reason: LossReason, lock: Option<usize>) {
+        if self.is_protected() {
+            self.loss = Some(self.new_loss(reason, lock));
+        }
+    }
+
+    const fn new_loss(&self, reason: LossReason, lock: Option<usize>) -> Loss {
+        Loss { reason, lock, follows_stop: matches!(self.stop, Stop::Signalled) }
+    }
+}
+
+// The end: release or expiry, and the outcome.
+impl Lifecycle {
+    /// Ends a block, or the ownership of the locks. It succeeds once, and all signals have fired by then.
+    pub(crate) fn end(&mut self, kind: EndKind, now: Moment) -> Result<EndStep, NotEnded> {
+        self.leave(matches!(kind, EndKind::Exit | EndKind::Fail))?;
+        self.observe(now);
+        if kind == EndKind::LetExpire {
+            self.declare(LossReason::LeaseExpiring, None);
+        }
+        let (step, was_running) = (self.end_step(kind, now.time), self.stage != Stage::Granted);
+        if was_running && matches!(kind, EndKind::Drop | EndKind::Abandon) {
+            self.declare(LossReason::Closed, None);
+        }
+        if kind == EndKind::Abandon || kind == EndKind::Drop && self.rules.is_hold && !was_running {
+            self.leases.iter_mut().for_each(|lease| lease.not_before = 0);
+        }
+        let outcome = if let EndStep::ExpireAndFail(loss) = step { Some(loss) } else { None };
+        self.stage = Stage::Ending(End { kind, was_running, outcome });
+        Ok(step)
+    }
+
+    /// The choice between release and expiry. The first row that matches applies.
+    fn end_step(&self, kind: EndKind, now: u64) -> EndStep {
+        let (is_hold, has_expired) = (self.rules.is_hold, self.earliest().1 <= now);
+        let has_caller = matches!(kind, EndKind::Exit | EndKind::Fail | EndKind::Release);
+        let given_up =
+            |reason| self.loss.filter(|loss| loss.lock.is_some()).unwrap_or(self.new_loss(reason, None));
+        match self.loss_that_forbids_release(now) {
+            _ if kind == EndKind::Detach => EndStep::Expire,
+            _ if kind == EndKind::LetExpire => EndStep::ExpireAndFail(given_up(LossReason::LeaseExpiring)),
+            Some(loss) if is_hold => EndStep::ExpireAndFail(loss),
+            Some(loss) if kind != EndKind::Release && has_expired => EndStep::ExpireAndFail(loss),
+            Some(loss) if kind != EndKind::Release => EndStep::ExpireAndWarn(loss),
+            _ if self.is_taken_by_close && is_hold => EndStep::ExpireAndFail(given_up(LossReason::Closed)),
+            _ if self.is_taken_by_close => EndStep::Closed,
+            _ if is_hold && has_caller && self.needs_confirmation(now) => EndStep::Confirm,
+            _ => EndStep::Release,
+        }
+    }
+
+    /// Like [`EndKind::Detach`], for a ticket that the code in a block can reach.
+    pub(crate) fn detach(&mut self, now: Moment) -> Result<EndStep, NotEnded> {
+        if self.is_owned() && self.needs_outcome() {
+            Err(NotEnded::NeedsOutcome)
+        } else {
+            self.end(EndKind::Detach, now)
+        }
+    }
+
+    /// Ends a block, but not the locks. Only [`end_lingering`](Self::end_lingering) ends them afterwards.
+    pub(crate) fn linger(&mut self) -> Result<(), NotEnded> {
+        self.leave(true)?;
+        (self.stage, self.is_watched) = (Stage::Lingering, true);
+        Ok(())
+    }
+
+    /// Releases the locks after the delay. After a signal, they expire instead, because the delay is a minimum.
+    pub(crate) fn end_lingering(&mut self, now: Moment, is_signalled: bool) -> Result<EndStep, NotEnded> {
+        if self.stage == Stage::Lingering {
+            self.stage = Stage::Running(1);
+        }
+        self.end(if is_signalled { EndKind::Detach } else { EndKind::Discard }, now)
+    }
+
+    /// The renewal that checks a grant at the end of a `hold`, in seconds.
+    pub(crate) fn confirmation_secs(&self, lock: usize, now: u64) -> u8 {
+        let is_deferred = self.leases.get(lock).is_some_and(|lease| lease.not_before > now);
+        if is_deferred && !self.is_active() {
+            END_OF_WORK_SECS
+        } else {
+            CONFIRMATION_SECS.min(self.rules.lease_secs)
+        }
+    }
+
+    /// The step after [`EndStep::Confirm`].
+    pub(crate) const fn confirmed(&self) -> EndStep {
+        if self.is_taken_by_close { EndStep::Expire } else { EndStep::Release }
+    }
+
+    pub(crate) fn release_step(&self, lock: usize, now: u64) -> ReleaseStep {
+        // Only the response to a release can report a loss that is not in the outcome yet.
+        let is_reported = self.rules.is_hold && self.outcome().is_some();
+        match self.leases.get(lock) {
+            Some(lease) if lease.expiry == 0 && is_reported => ReleaseStep::Never,
+            Some(lease) if lease.expiry != 0 && lease.not_before > now => ReleaseStep::At(lease.not_before),
+            _ => ReleaseStep::Now,
+        }
+    }
+
+    /// The confirmation or the release has found a lock not held. The signals stay as they are, because they have fired.
+    pub(crate) fn reveal_loss(&mut self, lock: usize) {
+        let loss = self.new_loss(LossReason::NotHeld, Some(lock));
+        if let Stage::Ending(end) = &mut self.stage {
+            end.outcome.get_or_insert(loss);
+        }
+    }
+
+    /// Makes the outcome final.
+    pub(crate) const fn finish(&mut self) {
+        if let Stage::Ending(end) = self.stage {
+            self.stage = Stage::Ended(end);
+        }
+    }
+
+    /// The loss for which the end has failed so far.
+    pub(crate) fn outcome(&self) -> Option<Loss> {
+        self.end_record()?.outcome
+    }
+
+    /// The outcome, as a ticket shows it after its end. If a signal has reported a normal return as a release, that
+    /// stands. The failure of a plain release is only the result of that call.
+    pub(crate) fn revealed_loss(&self) -> Option<Loss> {
+        let End { kind, outcome, .. } = self.end_record()?;
+        let is_shown = kind == EndKind::Fail
+            || kind == EndKind::Exit && !self.is_watched
+            || kind == EndKind::Release && self.rules.is_hold;
+        outcome.filter(|_| is_shown)
+    }
+
+    fn leave(&mut self, is_block_exit: bool) -> Result<(), NotEnded> {
+        match &mut self.stage {
+            Stage::Running(blocks @ 2..) if is_block_exit => {
+                *blocks -= 1;
+                Err(NotEnded::Nested)
+            }
+            Stage::Granted | Stage::Running(_) => Ok(()),
+            Stage::Lingering | Stage::Ending(_) | Stage::Ended(_) => Err(NotEnded::NotOwned),
+        }
+    }
+
+    /// A block that was told of a loss was promised the rest of the lease, which work that it started may still use.
+    fn loss_that_forbids_release(&self, now: u64) -> Option<Loss> {
+        let loss = self.loss.filter(|loss| loss.lock.is_some()).or(self.expiry_warning)?;
+        // After a renewal in response to the signal, the lock would stay held for much longer than was promised.
+        let is_renewed =
+            loss.reason == LossReason::LeaseExpiring && self.earliest().1.saturating_sub(now) > self.notice();
+        (self.stage != Stage::Granted && self.is_watched && !is_renewed).then_some(loss)
+    }
+
+    /// A deferred release always needs one, because it is sent too late to reveal a loss.
+    fn needs_confirmation(&self, now: u64) -> bool {
+        now.saturating_sub(self.granted_at) >= CONFIRM_AFTER
+            || self.leases.iter().any(|lease| lease.not_before > now)
+    }
+}
+
+// Queries.
+impl Lifecycle {
+    /// Whether the holder can still use and end the locks.
+    pub(crate) const fn is_owned(&self) -> bool {
+        matches!(self.stage, Stage::Granted | Stage::Running(_))
+    }
+
+    /// Whether the end has not started.
+    pub(crate) const fn is_active(&self) -> bool {
+        self.end_record().is_none()
+    }
+
+    /// Whether the locks are neither lost nor ended.
+    pub(crate) const fn is_protected(&self) -> bool {
+        self.is_active() && self.loss.is_none()
+    }
+
+    pub(crate) const fn has_block(&self) -> bool {
+        matches!(self.stage, Stage::Running(_))
+    }
+
+    /// Whether the block of a `hold` has started, so that its end must report any loss.
+    pub(crate) fn needs_outcome(&self) -> bool {
+        self.rules.is_hold && self.end_record().map_or(self.stage != Stage::Granted, |end| end.was_running)
+    }
+
+    /// Whether the outcome is final.
+    pub(crate) const fn has_ended(&self) -> bool {
+        matches!(self.stage, Stage::Ended(_))
+    }
+
+    pub(crate) fn end_kind(&self) -> Option<EndKind> {
+        self.end_record().map(|end| end.kind)
+    }
+
+    /// Whether the locks were given up before any block, and a lease has expired.
+    pub(crate) fn has_expired_unused(&self, now: u64) -> bool {
+        let is_unused =
+            |end: End| !end.was_running && matches!(end.kind, EndKind::Abandon | EndKind::LetExpire);
+        self.end_record().is_some_and(is_unused) && self.earliest().1 <= now
+    }
+
+    pub(crate) const fn is_kept(&self) -> bool {
+        self.keeps > 0
+    }
+
+    pub(crate) const fn is_stop_requested(&self) -> bool {
+        !matches!(self.stop, Stop::None)
+    }
+
+    pub(crate) const fn is_taken_by_close(&self) -> bool {
+        self.is_taken_by_close
+    }
+
+    pub(crate) const fn granted_at(&self) -> u64 {
+        self.granted_at
+    }
+
+    /// The holder's estimate of the expiry. 0 if the server no longer has the grant, or a close has released it.
+    pub(crate) fn expiry(&self, lock: usize) -> u64 {
+        let is_released = self.is_taken_by_close && self.stage == Stage::Granted;
+        self.leases.get(lock).filter(|_| !is_released).map_or(0, |lease| lease.expiry)
+    }
+
+    /// The lock that expires first, and its expiry.
+    pub(crate) fn earliest(&self) -> (usize, u64) {
+        let expiries = self.leases.iter().map(|lease| lease.expiry).enumerate();
+        expiries.min_by_key(|&(_, expiry)| expiry).unwrap_or_default()
+    }
+
+    pub(crate) const fn loss(&self) -> Option<Loss> {
+        self.loss
+    }
+
+    /// Everything that a task can be waiting for. The tasks are woken when it changes.
+    pub(crate) const fn progress(&self) -> impl PartialEq + use<> {
+        let replaced_keeps = self.keeps.saturating_sub(1);
+        (self.loss, self.stop, self.is_active(), self.has_ended(), replaced_keeps)
+    }
+
+    const fn end_record(&self) -> Option<End> {
+        if let Stage::Ending(end) | Stage::Ended(end) = self.stage { Some(end) } else { None }
+    }
+
+    fn notice(&self) -> u64 {
+        nanos(loss_notice(self.rules.lease_secs))
+    }
+}

@@ -1,0 +1,275 @@
+//! Applies every short sequence of events, and checks the guarantees after each.
+
+use super::*;
+
+const LEASE: u64 = 10 * SECOND;
+const NOTICE: u64 = 2 * SECOND;
+const LENGTH: usize = 4;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Event {
+    Enter,
+    Watch,
+    Keep,
+    RenewLateGrant,
+    Renewed,
+    SetMinHold,
+    /// Three of these reach the notice, and four the expiry.
+    Wait,
+    WaitForNotice,
+    RequestStop,
+    Revoke,
+    Close,
+    DrainTimeout,
+    Linger,
+    RevealLoss,
+    End(EndKind),
+}
+
+const EVENTS: [Event; 21] = {
+    use Event::*;
+    [
+        Enter,
+        Watch,
+        Keep,
+        RenewLateGrant,
+        Renewed,
+        SetMinHold,
+        Wait,
+        WaitForNotice,
+        RequestStop,
+        Revoke,
+        Close,
+        DrainTimeout,
+        Linger,
+        RevealLoss,
+        End(EndKind::Exit),
+        End(EndKind::Release),
+        End(EndKind::Discard),
+        End(EndKind::Drop),
+        End(EndKind::Abandon),
+        End(EndKind::Detach),
+        End(EndKind::LetExpire),
+    ]
+};
+
+/// Two locks, and what an outside observer knows about them.
+#[derive(Clone)]
+struct World {
+    machine: Lifecycle,
+    now: Moment,
+    events: Vec<Event>,
+    blocks: usize,
+    has_started: bool,
+    has_ended: bool,
+    is_taken: bool,
+    loops: usize,
+    late_renewals: usize,
+    min_hold: u64,
+    /// The signal of the latest `keep`, or else of the block.
+    watcher: Watcher,
+    /// What the block's stop and loss signals have reported.
+    signals: [Option<Signal>; 2],
+}
+
+impl World {
+    fn new(is_hold: bool) -> Self {
+        Self {
+            machine: Lifecycle::new(Rules { is_hold, lease_secs: 10, renewal_secs: 10 }, 0, [LEASE; 2]),
+            now: Moment { time: 0, is_closing: false, is_credential_rejected: false },
+            events: Vec::new(),
+            blocks: 0,
+            has_started: false,
+            has_ended: false,
+            is_taken: false,
+            loops: 0,
+            late_renewals: 0,
+            min_hold: 0,
+            watcher: Watcher::BLOCK,
+            signals: [None; 2],
+        }
+    }
+
+    #[track_caller]
+    fn require(&self, holds: bool, guarantee: &str) {
+        assert!(holds, "{guarantee}: {:?} leads to {:#?}", self.events, self.machine);
+    }
+
+    fn left(&self) -> u64 {
+        self.machine.earliest().1.saturating_sub(self.now.time)
+    }
+
+    fn apply(&mut self, event: Event) {
+        self.events.push(event);
+        let (now, is_hold) = (self.now, self.machine.rules.is_hold);
+        match event {
+            Event::Enter => {
+                let Ok(starts_loop) = self.machine.enter(now, Nesting::Counted) else { return };
+                let min_left = if is_hold && !self.has_started { NOTICE } else { 1 };
+                self.require(
+                    self.left() >= min_left && !now.is_closing && !self.has_ended,
+                    "a block starts in time",
+                );
+                self.require(
+                    !is_hold || self.has_started || self.machine.is_protected(),
+                    "a lost hold does not start",
+                );
+                (self.blocks, self.has_started) = (self.blocks + 1, true);
+                self.loops += usize::from(starts_loop);
+            }
+            Event::Watch => {
+                self.machine.watch();
+                self.machine.observe(now);
+            }
+            Event::Keep if self.machine.is_owned() && !now.is_closing => {
+                let (watcher, starts_loop) = self.machine.keep(Duration::from_secs(5).into(), now.time);
+                (self.watcher, self.loops) = (watcher, self.loops + usize::from(starts_loop));
+            }
+            Event::RenewLateGrant => {
+                let is_renewed = self.machine.renew_late_grant(now);
+                let is_unused =
+                    is_hold && !self.has_started && self.machine.is_protected() && !now.is_closing;
+                let is_due = is_unused && self.late_renewals == 0 && (1..2 * NOTICE).contains(&self.left());
+                self.require(is_renewed == is_due, "only the late grant of a hold is renewed, and only once");
+                self.late_renewals += usize::from(is_renewed);
+            }
+            Event::Renewed => (0..2).for_each(|lock| self.machine.renewed(lock, now.time + LEASE)),
+            Event::SetMinHold if !self.has_ended => {
+                self.min_hold = 5 * SECOND;
+                (0..2).for_each(|lock| _ = self.machine.set_min_hold(lock, self.min_hold));
+            }
+            Event::Wait => self.now.time += 3 * SECOND,
+            Event::WaitForNotice => self.now.time += self.left().saturating_sub(NOTICE / 2),
+            Event::RequestStop => self.machine.request_stop(),
+            Event::Revoke => self.machine.lose(1, LossReason::Revoked),
+            Event::Close if !now.is_closing => {
+                self.now.is_closing = true;
+                self.is_taken = self.machine.close(self.now);
+                self.require(
+                    self.is_taken != (self.has_started || self.has_ended),
+                    "a close releases only idle locks",
+                );
+            }
+            Event::DrainTimeout if now.is_closing => self.is_taken |= self.machine.drain_timeout(now),
+            Event::Linger => match self.machine.linger() {
+                Ok(()) => (self.blocks, self.has_started) = (0, true),
+                Err(why) => self.blocks -= usize::from(why == NotEnded::Nested),
+            },
+            Event::RevealLoss if self.has_ended => {
+                self.machine.reveal_loss(1);
+                self.require(self.machine.outcome().is_some(), "a revealed loss is the outcome");
+            }
+            Event::End(kind) => self.end(kind),
+            Event::Keep | Event::SetMinHold | Event::Close | Event::DrainTimeout | Event::RevealLoss => {}
+        }
+    }
+
+    fn end(&mut self, kind: EndKind) {
+        let was_owned = self.machine.is_owned();
+        let result = self.machine.end(kind, self.now);
+        self.require(was_owned == (result != Err(NotEnded::NotOwned)), "owned locks can end");
+        let is_nested = was_owned && kind == EndKind::Exit && self.blocks > 1;
+        self.require(is_nested == (result == Err(NotEnded::Nested)), "only the last exit ends the locks");
+        self.blocks -= usize::from(is_nested);
+        let Ok(step) = result else { return };
+        self.require(!self.has_ended, "the locks end once");
+        self.has_ended = true;
+
+        let (is_hold, releases) =
+            (self.machine.rules.is_hold, matches!(step, EndStep::Confirm | EndStep::Release));
+        let signal = self.machine.signal(Watcher::BLOCK.loss_only()).filter(|_| self.machine.is_watched);
+        let loss = if let Some(Signal::Lost(loss)) = signal { loss.lock.map(|_| loss.reason) } else { None };
+        let has_recovered = loss == Some(LossReason::LeaseExpiring) && self.left() > NOTICE;
+        let is_lost = self.has_started && loss.is_some() && !has_recovered;
+        let stays_held = matches!(kind, EndKind::Detach | EndKind::LetExpire) || self.is_taken;
+        // A ticket that recovers from its warning can be lost again, which only the signal of `keep` shows.
+        if !(has_recovered && self.machine.is_kept()) {
+            let must_expire = is_lost && (is_hold || kind != EndKind::Release);
+            self.require(
+                releases != (stays_held || must_expire),
+                "the locks expire after a loss, and only then",
+            );
+        }
+        if is_hold && self.has_started && matches!(kind, EndKind::Exit | EndKind::Release) {
+            let fails = matches!(step, EndStep::ExpireAndFail(_));
+            self.require(fails == (is_lost || self.is_taken), "a hold fails if, and only if, it was lost");
+            let is_deferred = self.min_hold > self.now.time;
+            self.require(
+                fails || !is_deferred || step == EndStep::Confirm,
+                "a deferred release is confirmed",
+            );
+        }
+        let is_unused = kind == EndKind::Abandon || kind == EndKind::Drop && is_hold && !self.has_started;
+        let is_early =
+            self.machine.release_step(0, self.now.time) == ReleaseStep::Now && self.now.time < self.min_hold;
+        self.require(!is_early || is_unused, "a minimum hold delays the release");
+    }
+
+    /// Observes a copy, because an observation is an event too.
+    fn check(&mut self) {
+        self.require(self.loops <= 1, "there is one renewal loop");
+        let mut seen = self.machine.clone();
+        seen.observe(self.now);
+        let is_renewed = seen.renewal_step(0, self.now.time) != RenewalStep::Stop;
+        self.require(
+            is_renewed == (self.loops == 1 && seen.is_protected()),
+            "renewal ends with a loss or the end",
+        );
+        self.require(
+            !seen.needs_outcome() || self.blocks == 0 || self.loops == 1,
+            "the block of a hold is renewed",
+        );
+        if !seen.is_watched {
+            return;
+        }
+        let (stop, loss) = (seen.signal(self.watcher), seen.signal(self.watcher.loss_only()));
+        self.require(loss.is_none() || stop.is_some(), "a loss is also a stop");
+        self.require(loss != Some(Signal::Stop), "a stop is not a loss");
+        self.require(stop.is_some() || !self.now.is_closing, "a close is a stop");
+        let is_over = self.left() == 0 || self.has_ended || self.is_taken;
+        self.require(loss.is_some() || !is_over, "no signal outlasts the lock");
+        let has_grace = seen.renewal.is_some_and(|renewal| self.now.time < renewal.grace_until);
+        self.require(loss.is_some() || self.left() > NOTICE || has_grace, "a loss has its notice");
+        if let Some(Signal::Lost(loss)) = loss {
+            let named = [0, 1].map(|lock| seen.is_affected(loss, lock));
+            self.require(
+                named == [loss.reason != LossReason::Revoked, true],
+                "a revocation names only its lock",
+            );
+        }
+        let signals =
+            [Watcher::BLOCK, Watcher::BLOCK.loss_only()].map(|watcher| self.machine.signal(watcher));
+        let is_final = |(before, after): (&Option<Signal>, _)| before.is_none() || *before == after;
+        self.require(self.signals.iter().zip(signals).all(is_final), "a signal is final");
+        self.signals = signals;
+    }
+
+    fn explore(&self, length: usize) {
+        for event in EVENTS {
+            let mut next = self.clone();
+            next.apply(event);
+            next.check();
+            if length > 1 {
+                next.explore(length - 1);
+            }
+        }
+    }
+}
+
+fn explore(is_hold: bool, first: &[Event]) {
+    let mut world = World::new(is_hold);
+    first.iter().for_each(|&event| world.apply(event));
+    world.explore(LENGTH);
+}
+
+#[test]
+fn every_short_sequence_of_a_ticket_keeps_the_guarantees() {
+    explore(false, &[]);
+    explore(false, &[Event::Enter, Event::Watch]);
+}
+
+#[test]
+fn every_short_sequence_of_a_hold_keeps_the_guarantees() {
+    explore(true, &[]);
+    explore(true, &[Event::Enter]);
+}
