@@ -68,6 +68,8 @@ struct Session {
     /// Dropping a sender lets the function of that term return.
     terms: Shared<oneshot::Sender<()>>,
     holds: HashMap<u64, Hold>,
+    /// The latest client closes without waiting for blocks.
+    skips_drain: bool,
     watches: HashMap<u64, Arc<tokio::sync::Mutex<Watch>>>,
     /// The handle of `keep`, which replaces that of a block.
     kept: Shared<Kept>,
@@ -80,10 +82,13 @@ impl runner::Session for Session {
     fn call(&mut self, call: &Value, reply: Reply) {
         match text(call, "call") {
             "broker" => {
+                self.skips_drain = call["drain_timeout"] == "0";
                 let broker = builder!(TicketBroker, call).build();
                 let keep = |broker| drop(self.brokers.insert(text(call, "broker").into(), broker));
                 reply.outcome("done", broker.map(keep));
             }
+            // A close cancels the future of a block, so that no block can outlast the drain timeout.
+            _ if call["hold"] == true && self.skips_drain => reply.inexpressible(),
             _ if call["hold"] == true => self.hold(call.clone(), reply),
             "exit" if let Some((_, hold)) = self.holds.remove(&of(call)) => {
                 report("released", async { hold.await.unwrap() }, reply);
