@@ -34,15 +34,11 @@ use crate::types::key_status::{KeyStatus, Leader};
 /// # let server = ticketing_test_support::Server::start(&[]);
 /// # let address = server.addr().to_string();
 /// # tokio::runtime::Runtime::new()?.block_on(async {
-/// use std::time::Duration;
 /// use ticketing::{ErrorKind, TicketBroker};
 ///
 /// let broker = TicketBroker::connect([address])?;
-/// match broker.acquire("seat:12", Duration::from_secs(30), Duration::from_secs(10)).await {
-///     Ok(ticket) => {
-///         // The critical section, guarded by ticket.token().
-///         ticket.release().await?;
-///     }
+/// match broker.hold("seat:12", async |block| println!("write with the token {}", block.token())).await {
+///     Ok(()) => {}
 ///     Err(error) if error.kind() == ErrorKind::Timeout => println!("timed out waiting for the lock"),
 ///     Err(error) => return Err(error),
 /// }
@@ -55,6 +51,8 @@ use crate::types::key_status::{KeyStatus, Leader};
 pub struct TicketBroker(pub(crate) Arc<BrokerRef>);
 
 impl TicketBroker {
+    /// Unlike [`hold_guard`](Self::hold_guard), this does not renew the lease by default. Prefer that call.
+    ///
     /// Waits up to `wait` (at most 24 hours; 0 is a try-lock) in the queue of `key`, then holds the lock for
     /// at most `lease` (1 s to 250 s).
     ///
@@ -73,6 +71,8 @@ impl TicketBroker {
         self.acquire_with(key, AcquireOptions { wait, lease, min_remaining: None })
     }
 
+    /// Unlike [`try_hold`](Self::try_hold), this does not renew the lease by default. Prefer that call.
+    ///
     /// Tries to acquire the lock without queueing. Returns `Timeout` if it is held.
     ///
     /// # Errors
@@ -81,6 +81,8 @@ impl TicketBroker {
         self.acquire(key, Duration::ZERO, lease)
     }
 
+    /// Unlike [`hold_guard_with`](Self::hold_guard_with), this does not renew the lease by default. Prefer that call.
+    ///
     /// Acquires a lock with the given options.
     ///
     /// # Errors
@@ -89,8 +91,10 @@ impl TicketBroker {
         Acquire::new(Arc::clone(&self.0), key, &options)
     }
 
-    /// Acquires 1 to 32 locks, all or nothing. Waits up to `wait` in total, then holds each lock for at most
-    /// `lease`. Duplicate keys are ignored.
+    /// Unlike [`hold_guard_all`](Self::hold_guard_all), this does not renew the lease by default. Prefer that call.
+    ///
+    /// Acquires 1 to 256 locks, all or nothing. Waits up to `wait` in total, then holds each lock for at most
+    /// `lease`. Duplicate keys are ignored. Each key costs a round trip and a commit.
     ///
     /// The locks are acquired sequentially in bytewise key order, regardless of the order of `keys`, so
     /// multi-lock acquires cannot deadlock with each other. Locks already held are
@@ -132,6 +136,8 @@ impl TicketBroker {
         self.acquire_all_with(keys, AcquireOptions { wait, lease, min_remaining: None })
     }
 
+    /// Unlike [`hold_guard_all`](Self::hold_guard_all), this does not renew the lease by default. Prefer that call.
+    ///
     /// Acquires several locks with the given options. `min_remaining` applies to every lock at the time of
     /// the last grant.
     ///
@@ -185,7 +191,7 @@ impl TicketBroker {
         tickets.pop().ok_or_else(|| Invalid::KeyCount("grants", 0).into())
     }
 
-    /// Takes over 1 to 32 detached locks, all or nothing.
+    /// Takes over 1 to 256 detached locks, all or nothing.
     ///
     /// # Errors
     /// See [`adopt`](TicketBroker::adopt).

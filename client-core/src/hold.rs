@@ -4,7 +4,7 @@ use std::future::Future;
 
 use crate::client::TicketBroker;
 use crate::config::options::HoldOptions;
-use crate::lock::block::{Block, BlockOwner};
+use crate::lock::block::{Block, HoldGuard};
 use crate::operation::error::TicketError;
 
 impl TicketBroker {
@@ -53,7 +53,7 @@ impl TicketBroker {
         options: HoldOptions,
         work: impl FnOnce(Block) -> F,
     ) -> Result<F::Output, TicketError> {
-        BlockOwner::start(&self.0, key, options, HoldOptions::WAIT).await?.run(work).await
+        self.hold_guard_with(key, options).await?.run(work).await
     }
 
     /// Like [`hold`](Self::hold), but returns `None` without waiting if the lock is held.
@@ -79,11 +79,11 @@ impl TicketBroker {
         options: HoldOptions,
         work: impl FnOnce(Block) -> F,
     ) -> Result<Option<F::Output>, TicketError> {
-        let Some(running) = BlockOwner::try_start(&self.0, key, options).await? else { return Ok(None) };
+        let Some(running) = HoldGuard::try_start(&self.0, key, options).await? else { return Ok(None) };
         running.run(work).await.map(Some)
     }
 
-    /// Like [`hold_with`](Self::hold_with), for 1 to 32 exclusive locks.
+    /// Like [`hold_with`](Self::hold_with), for 1 to 256 exclusive locks. Each key costs a round trip and a commit.
     ///
     /// # Errors
     /// See [`hold`](Self::hold) and [`acquire_all`](Self::acquire_all).
@@ -93,6 +93,50 @@ impl TicketBroker {
         options: HoldOptions,
         work: impl FnOnce(Block) -> F,
     ) -> Result<F::Output, TicketError> {
-        BlockOwner::start_all(&self.0, keys, options).await?.run(work).await
+        self.hold_guard_all(keys, options).await?.run(work).await
+    }
+
+    /// Like [`hold`](Self::hold), for code that locks in one function and unlocks in another. The lock is renewed
+    /// until the guard is released or dropped, which any task or thread may do.
+    ///
+    /// A loss or a [close](Self::close) cancels nothing, so long work checks [`Block::should_stop`] or waits on
+    /// [`Block::monitor`]. A close waits for the guard until the drain timeout, and then lets the lease expire.
+    ///
+    /// ```
+    /// # let server = ticketing_test_support::Server::start(&[]);
+    /// # let address = server.addr().to_string();
+    /// # tokio::runtime::Runtime::new()?.block_on(async {
+    /// # let broker = ticketing::TicketBroker::connect([address])?;
+    /// let guard = broker.hold_guard("upload:7").await?;
+    /// println!("write with the token {}", guard.token());
+    /// guard.release().await
+    /// # })?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// Those of [`hold`](Self::hold) after which the work has not started.
+    pub async fn hold_guard(&self, key: &str) -> Result<HoldGuard, TicketError> {
+        self.hold_guard_with(key, HoldOptions::default()).await
+    }
+
+    /// Like [`hold_guard`](Self::hold_guard), with options. A wait of 0 tries once.
+    ///
+    /// # Errors
+    /// See [`hold_guard`](Self::hold_guard). `Timeout` if the lock stays held.
+    pub async fn hold_guard_with(&self, key: &str, options: HoldOptions) -> Result<HoldGuard, TicketError> {
+        HoldGuard::start(&self.0, key, options, HoldOptions::WAIT).await
+    }
+
+    /// Like [`hold_guard_with`](Self::hold_guard_with), for the locks of [`hold_all`](Self::hold_all).
+    ///
+    /// # Errors
+    /// See [`hold_guard`](Self::hold_guard) and [`acquire_all`](Self::acquire_all).
+    pub async fn hold_guard_all<K: AsRef<str>>(
+        &self,
+        keys: impl IntoIterator<Item = K>,
+        options: HoldOptions,
+    ) -> Result<HoldGuard, TicketError> {
+        HoldGuard::start_all(&self.0, keys, options).await
     }
 }

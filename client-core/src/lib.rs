@@ -17,6 +17,7 @@
 //! * [`TicketBroker`] is the client. It connects to all servers in the background, reconnects automatically,
 //!   and multiplexes concurrent requests.
 //! * [`hold`](TicketBroker::hold) runs a [`Block`] under a renewed lock, and fails if the lock was lost.
+//!   [`hold_guard`](TicketBroker::hold_guard) does the same without a closure.
 //! * [`Acquire`] waits for a lock; drop it to leave the queue. [`Placement`] queries its queue position.
 //!   [`Acquire::shared`] and [`Acquire::limit`] request a read lock or a semaphore permit.
 //! * [`Ticket`] is a held lock with its fencing token. Dropping it releases the lock.
@@ -96,7 +97,7 @@ pub use election::leadership::Leadership;
 pub use election::observe::Watch;
 pub use lease::monitor::Kept;
 pub use lock::acquire::Acquire;
-pub use lock::block::Block;
+pub use lock::block::{Block, HoldGuard};
 pub use lock::grant::PortableGrant;
 pub use lock::multi_lock::{AcquireAll, Tickets};
 pub use lock::placement::{Place, Placement};

@@ -12,10 +12,10 @@ use crate::request::{
     TICKETING_OP_SET_LIMIT, TICKETING_OP_VERIFY,
 };
 
+/// Prefer TICKETING_HOLD_OPTIONS_INIT: other options neither renew the lease nor make a loss an error.
+///
 /// Acquires a lock, blocking in the key's FIFO queue. options may be NULL for the defaults. Pass
 /// the ticket to ticketing_release, ticketing_ticket_detach or ticketing_ticket_free.
-///
-/// Prefer TICKETING_HOLD_OPTIONS_INIT, which auto-renews the lease and makes a loss an error.
 ///
 /// Locks are not reentrant: the holder queues like any other client.
 ///
@@ -36,6 +36,8 @@ pub unsafe extern "C" fn ticketing_acquire(
     Request { broker, key, key_len, options, ..Request::new(TICKETING_OP_ACQUIRE) }.run_for_ticket(ticket)
 }
 
+/// Does not renew the lease. Prefer ticketing_acquire with TICKETING_HOLD_OPTIONS_INIT and a wait of 0.
+///
 /// Like ticketing_acquire, but never queues. Returns TICKETING_TIMEOUT if the lock is held. To try
 /// for a share, call ticketing_acquire with a wait of 0.
 #[unsafe(no_mangle)]
@@ -67,11 +69,12 @@ pub unsafe extern "C" fn ticketing_acquire_start(
         .start(done, user_data, call)
 }
 
-/// Acquires 1 to 32 distinct locks, all or none, under one ticket. Duplicate keys are ignored.
+/// Acquires 1 to 256 distinct locks, all or none, under one ticket. Duplicate keys are ignored.
 /// key_lens holds the key lengths, or is NULL if the keys are NUL-terminated. options may be NULL;
 /// its wait applies to the whole call. The locks are exclusive, so shared and limit are invalid.
 ///
 /// Keys are acquired sequentially in byte order, so calls with overlapping keys cannot deadlock.
+/// Each key costs a round trip and a commit.
 /// Earlier leases are renewed while later keys are pending. If one acquire fails, the other locks
 /// are released and ticketing_last_error reports the failed key.
 ///
@@ -143,7 +146,7 @@ unsafe fn run_for_position(request: &Request, place: *mut u32, waiters: *mut u32
 }
 
 /// Takes over a detached lock, whichever client or language acquired it. json is a grant, or an
-/// array of 1 to 32 grants, as ticketing_grant_to_json writes it. The server confirms each grant by
+/// array of 1 to 256 grants, as ticketing_grant_to_json writes it. The server confirms each grant by
 /// renewing it for lease seconds from now; the token stays the same. Hand a grant to only one process.
 ///
 /// On failure, the lock is still detached. The statuses are those of ticketing_renew, and:

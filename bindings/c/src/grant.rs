@@ -171,7 +171,7 @@ pub unsafe extern "C" fn ticketing_grant_to_json(
     guarded(|| write_string((buffer, size, length), || Structs::new(grant, "grant")?.read(0)?.to_json()))
 }
 
-/// Like ticketing_grant_to_json, but writes an array of count grants (1 to 32).
+/// Like ticketing_grant_to_json, but writes an array of count grants (1 to 256).
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_grants_to_json(
     grants: *const Grant,
@@ -182,7 +182,7 @@ pub unsafe extern "C" fn ticketing_grants_to_json(
 ) -> c_int {
     let list = || {
         if !MULTI_LOCK_KEYS.contains(&count) {
-            return Err(Failure::invalid(format!("invalid count {count}: expected 1 to 32 grants")));
+            return Err(Failure::invalid(format!("invalid count {count}: expected 1 to 256 grants")));
         }
         let grants = Structs::new(grants, "grants")?;
         let objects = (0..count).map(|index| grants.read(index)?.to_json());

@@ -5,7 +5,7 @@
 use std::ffi::{CStr, OsString, c_char};
 use std::{env, slice};
 
-use ticketing::bridge::MAX_KEY_LIST;
+use ticketing::bridge::{ErrorInfo, MAX_KEY_LIST};
 use ticketing_protocol::limits::MAX_KEY_BYTES;
 
 use crate::failure::Failure;
@@ -74,6 +74,14 @@ pub(crate) unsafe fn string(
     })
 }
 
+/// Reads a key like a [`string`].
+pub(crate) unsafe fn key(from: *const c_char, len: Option<usize>, name: &str) -> Result<String, Failure> {
+    // SAFETY: guaranteed by the caller.
+    unsafe { string(from, len, MAX_KEY_BYTES, name) }.map_err(|failure| {
+        if from.is_null() { failure } else { ErrorInfo::invalid_key(failure.error.message()).into() }
+    })
+}
+
 /// Reads keys that have explicit lengths or, if `lens` is NULL, are NUL-terminated.
 pub(crate) unsafe fn keys(
     from: *const *const c_char,
@@ -84,7 +92,7 @@ pub(crate) unsafe fn keys(
         // SAFETY: the caller guarantees `count` lengths, and as many valid keys.
         unsafe {
             let len = (!lens.is_null()).then(|| lens.add(index).read_unaligned());
-            string(key, len, MAX_KEY_BYTES, &format!("keys[{index}]"))
+            self::key(key, len, &format!("keys[{index}]"))
         }
     };
     // SAFETY: the caller guarantees `count` pointers.

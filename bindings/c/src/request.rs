@@ -5,7 +5,6 @@ use std::mem::offset_of;
 use std::sync::Arc;
 
 use ticketing::bridge::{self, Block, Client, Ending, ErrorInfo};
-use ticketing_protocol::limits::MAX_KEY_BYTES;
 
 use crate::event::Event;
 use crate::failure::Failure;
@@ -140,7 +139,7 @@ impl Request {
     }
 
     unsafe fn key(&self) -> Result<String, Failure> {
-        raw::string(self.key, Some(self.key_len), MAX_KEY_BYTES, "key")
+        raw::key(self.key, Some(self.key_len), "key")
     }
 
     unsafe fn value(&self) -> Result<String, Failure> {

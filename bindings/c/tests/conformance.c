@@ -9,7 +9,7 @@
 #include "call.h"
 #include "replies.h"
 
-enum { MAX_CALLS = 4096, MAX_LIST = 256 };
+enum { MAX_CALLS = 4096, MAX_LIST = 512 };
 
 static call calls[MAX_CALLS];
 static enum { CALLBACKS, BLOCKING, QUEUE } form;

@@ -1,7 +1,7 @@
 /* Multi-lock acquire. Usage: multi_lock ADDRESS... */
 #include "check.h"
 
-enum { MAX_KEYS = 32 };
+enum { MAX_KEYS = 256 };
 
 static ticketing_broker broker;
 
@@ -27,19 +27,19 @@ static void wait_until_free(const char *key)
 /* The maximum number of keys is acquired in byte order, whatever the argument order. */
 static void max_keys_in_byte_order(void)
 {
-    char names[MAX_KEYS][8];
+    char names[MAX_KEYS][16];
     const char *keys[MAX_KEYS];
     ticketing_grant grants[MAX_KEYS + 1] = { TICKETING_GRANT_INIT }, grant = TICKETING_GRANT_INIT;
     ticketing_ticket ticket;
     size_t count, i;
     for (i = 0; i < MAX_KEYS; i++) {
-        sprintf(names[i], "all:%02d", MAX_KEYS - 1 - (int)i);
+        sprintf(names[i], "all:%03d", MAX_KEYS - 1 - (int)i);
         keys[i] = names[i];
     }
     OK(ticketing_acquire_all(broker, keys, NULL, MAX_KEYS, NULL, &ticket));
-    CHECK(!is_free("all:00") && !is_free("all:31"));
+    CHECK(!is_free("all:000") && !is_free("all:255"));
     EXPECT(TICKETING_INVALID_INPUT, ticketing_ticket_info(ticket, &grant));
-    CHECK(strstr(ticketing_last_message(), "32 locks") != NULL);
+    CHECK(strstr(ticketing_last_message(), "256 locks") != NULL);
     EXPECT(TICKETING_INVALID_INPUT, ticketing_ticket_detach(ticket, &grant));
     EXPECT(TICKETING_BUFFER_TOO_SMALL, ticketing_ticket_info_all(ticket, grants, MAX_KEYS - 1, &count));
     CHECK(count == MAX_KEYS && grants[0].token == 0);
@@ -57,7 +57,7 @@ static void max_keys_in_byte_order(void)
     }
     OK(ticketing_release(ticket));
     EXPECT(TICKETING_STALE_HANDLE, ticketing_release(ticket));
-    CHECK(is_free("all:00") && is_free("all:31"));
+    CHECK(is_free("all:000") && is_free("all:255"));
 }
 
 /* The functions for a single lock accept a set of one. */

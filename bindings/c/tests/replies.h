@@ -4,7 +4,7 @@
 
 #include "call.h"
 
-enum { MAX_KEYS = 32 };
+enum { MAX_KEYS = 256 };
 
 static pthread_mutex_t stdout_lock = PTHREAD_MUTEX_INITIALIZER;
 

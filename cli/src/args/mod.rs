@@ -371,7 +371,7 @@ Environment of the command:
                          concurrent holders have in common; otherwise the token
   TICKETING_SHARE_SLOT   a number below --limit that no concurrent holder has
 
-Each lock (up to 32) has its own token. Keys and tokens are also numbered in
+Each lock (up to 256) has its own token. Keys and tokens are also numbered in
 command-line order: TICKETING_KEY_1, TICKETING_TOKEN_1, TICKETING_KEY_2, and so
 on. With multiple locks, only TICKETING_DOMAIN and the numbered variables are set.
 Such invocations cannot deadlock, regardless of the order of their keys.
@@ -403,7 +403,7 @@ Examples:
   Run a cron job once, on hosts whose clocks differ by less than a minute:
     ticketing lock nightly --quiet --wait 0 --hold-at-least 1m --lease 4m -- ./nightly.sh";
 
-/// Acquire a lock and leave it held.
+/// Acquire a lock and leave it held. Unlike `hold`, this does not renew it.
 ///
 /// The lock is not tied to a process: it is held until `ticketing release` or until
 /// its lease expires. `ticketing renew` extends the lease. Prefer `ticketing hold`

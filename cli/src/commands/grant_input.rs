@@ -7,7 +7,7 @@ use ticketing::PortableGrant;
 use crate::output::exit::Exit;
 use crate::output::failure::Failure;
 
-/// Far more than the JSON of 32 grants.
+/// Far more than the JSON of 256 grants.
 const MAX_INPUT_BYTES: u64 = 1 << 20;
 
 /// Returns the grants, and whether they were given as a JSON array.

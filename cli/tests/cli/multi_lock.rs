@@ -89,9 +89,9 @@ fn partial_acquire_runs_nothing_and_releases_everything() {
 #[test]
 fn invalid_key_sets_are_usage_errors() {
     let server = Server::start(&[]);
-    let many: Vec<_> = (0..33).map(|number| number.to_string()).collect();
+    let many: Vec<_> = (0..257).map(|number| number.to_string()).collect();
     let many: Vec<&str> = many.iter().map(String::as_str).collect();
-    for (keys, expected) in [(&["a", ""][..], "key 2"), (&many, "32")] {
+    for (keys, expected) in [(&["a", ""][..], "key 2"), (&many, "256")] {
         let args = ["lock"].iter().chain(keys).chain(&["--", "echo", "it runs"]);
         let run = ticketing(&server).run_with(args).expect(64);
         assert!(run.stdout.is_empty() && run.stderr.contains(expected), "{run:?}");

@@ -48,6 +48,8 @@ impl TicketBroker {
         Builder::from_env()?.build()
     }
 
+    /// Unlike [`hold_guard`](Self::hold_guard), this does not renew the lease by default. Prefer that call.
+    ///
     /// Waits up to `wait` in the queue of `key`, then holds the lock for at most `lease`.
     ///
     /// # Errors
@@ -56,6 +58,8 @@ impl TicketBroker {
         block_on(self.0.broker().acquire(key, wait, lease)).map(Ticket)
     }
 
+    /// Unlike [`try_hold`](Self::try_hold), this does not renew the lease by default. Prefer that call.
+    ///
     /// Tries to acquire the lock without queueing. Returns `Timeout` if it is held.
     ///
     /// # Errors
@@ -64,6 +68,8 @@ impl TicketBroker {
         block_on(self.0.broker().try_acquire(key, lease)).map(Ticket)
     }
 
+    /// Unlike [`hold_guard_with`](Self::hold_guard_with), this does not renew the lease by default. Prefer that call.
+    ///
     /// Acquires a lock with the given options.
     ///
     /// # Errors
@@ -72,6 +78,8 @@ impl TicketBroker {
         block_on(self.0.broker().acquire_with(key, options)).map(Ticket)
     }
 
+    /// Unlike [`hold_guard_with`](Self::hold_guard_with), this does not renew the lease by default. Prefer that call.
+    ///
     /// Prepares an acquire that can be shared, or observed from another thread.
     ///
     /// ```
@@ -88,7 +96,9 @@ impl TicketBroker {
         Acquire(self.0.broker().acquire_with(key, options))
     }
 
-    /// Acquires 1 to 32 locks, all or nothing, without deadlocks.
+    /// Unlike [`hold_guard_all`](Self::hold_guard_all), this does not renew the lease by default. Prefer that call.
+    ///
+    /// Acquires 1 to 256 locks, all or nothing, without deadlocks.
     ///
     /// ```
     /// # let server = ticketing_test_support::Server::start(&[]);
@@ -116,6 +126,8 @@ impl TicketBroker {
         block_on(self.0.broker().acquire_all(keys, wait, lease)).map(Tickets)
     }
 
+    /// Unlike [`hold_guard_all`](Self::hold_guard_all), this does not renew the lease by default. Prefer that call.
+    ///
     /// Acquires several locks with the given options.
     ///
     /// # Errors
@@ -128,6 +140,8 @@ impl TicketBroker {
         block_on(self.0.broker().acquire_all_with(keys, options)).map(Tickets)
     }
 
+    /// Unlike [`hold_guard_all`](Self::hold_guard_all), this does not renew the lease by default. Prefer that call.
+    ///
     /// Prepares a multi-lock acquire that can have a deadline or resolution.
     pub fn request_all<K: AsRef<str>>(
         &self,
@@ -149,7 +163,7 @@ impl TicketBroker {
         block_on(self.0.broker().adopt(grant, lease)).map(Ticket)
     }
 
-    /// Takes over 1 to 32 detached locks, all or nothing.
+    /// Takes over 1 to 256 detached locks, all or nothing.
     ///
     /// # Errors
     /// See [`TicketBroker::adopt`](crate::TicketBroker::adopt).

@@ -1,16 +1,18 @@
 //! The `hold` calls of the blocking client.
 
+use std::ops::Deref;
+
 use super::client::TicketBroker;
 use super::monitor::Kept;
 use crate::config::options::HoldOptions;
-use crate::lock::block::BlockOwner;
+use crate::lock::block;
 use crate::lock::grant::PortableGrant;
 use crate::operation::error::TicketError;
 use crate::system::threads::block_on;
 
 /// The locks of a running [`hold`](TicketBroker::hold). See the async [`Block`](crate::Block).
 #[derive(Clone, Debug)]
-pub struct Block(crate::lock::block::Block);
+pub struct Block(block::Block);
 
 impl Block {
     /// The fencing token. For several locks, use [`grants`](Self::grants).
@@ -35,6 +37,41 @@ impl Block {
     #[must_use]
     pub fn should_stop(&self) -> bool {
         self.0.should_stop()
+    }
+}
+
+/// A [`hold`](TicketBroker::hold) without a closure. See the async [`HoldGuard`](crate::HoldGuard).
+#[derive(Debug)]
+#[must_use = "dropping the guard releases the lock immediately"]
+pub struct HoldGuard {
+    block: Block,
+    inner: block::HoldGuard,
+}
+
+impl HoldGuard {
+    fn new(inner: block::HoldGuard) -> Self {
+        Self { block: Block(block::Block::clone(&inner)), inner }
+    }
+
+    /// Ends the hold, and releases its locks.
+    ///
+    /// # Errors
+    /// See the async [`release`](crate::HoldGuard::release).
+    pub fn release(self) -> Result<(), TicketError> {
+        self.run(drop)
+    }
+
+    fn run<T>(self, work: impl FnOnce(Block) -> T) -> Result<T, TicketError> {
+        let result = work(self.block);
+        block_on(self.inner.release()).map(|()| result)
+    }
+}
+
+impl Deref for HoldGuard {
+    type Target = Block;
+
+    fn deref(&self) -> &Block {
+        &self.block
     }
 }
 
@@ -66,7 +103,7 @@ impl TicketBroker {
         options: HoldOptions,
         work: impl FnOnce(Block) -> T,
     ) -> Result<T, TicketError> {
-        run(block_on(BlockOwner::start(&self.0.broker().0, key, options, HoldOptions::WAIT))?, work)
+        self.hold_guard_with(key, options)?.run(work)
     }
 
     /// Like [`hold`](Self::hold), but returns `None` without waiting if the lock is held.
@@ -87,11 +124,11 @@ impl TicketBroker {
         options: HoldOptions,
         work: impl FnOnce(Block) -> T,
     ) -> Result<Option<T>, TicketError> {
-        let running = block_on(BlockOwner::try_start(&self.0.broker().0, key, options))?;
-        running.map(|running| run(running, work)).transpose()
+        let running = block_on(block::HoldGuard::try_start(&self.0.broker().0, key, options))?;
+        running.map(|running| HoldGuard::new(running).run(work)).transpose()
     }
 
-    /// Like [`hold_with`](Self::hold_with), for 1 to 32 exclusive locks.
+    /// Like [`hold_with`](Self::hold_with), for 1 to 256 exclusive locks.
     ///
     /// # Errors
     /// See the async [`hold_all`](crate::TicketBroker::hold_all).
@@ -101,11 +138,35 @@ impl TicketBroker {
         options: HoldOptions,
         work: impl FnOnce(Block) -> T,
     ) -> Result<T, TicketError> {
-        run(block_on(BlockOwner::start_all(&self.0.broker().0, keys, options))?, work)
+        self.hold_guard_all(keys, options)?.run(work)
     }
-}
 
-fn run<T>(running: BlockOwner, work: impl FnOnce(Block) -> T) -> Result<T, TicketError> {
-    let result = work(Block(running.block.clone()));
-    block_on(running.finish()).map(|()| result)
+    /// Like [`hold`](Self::hold), for code that locks in one function and unlocks in another. The lock is renewed
+    /// until the guard is released or dropped, which any thread may do.
+    ///
+    /// # Errors
+    /// See the async [`hold_guard`](crate::TicketBroker::hold_guard).
+    pub fn hold_guard(&self, key: &str) -> Result<HoldGuard, TicketError> {
+        self.hold_guard_with(key, HoldOptions::default())
+    }
+
+    /// Like [`hold_guard`](Self::hold_guard), with options. A wait of 0 tries once.
+    ///
+    /// # Errors
+    /// See the async [`hold_guard_with`](crate::TicketBroker::hold_guard_with).
+    pub fn hold_guard_with(&self, key: &str, options: HoldOptions) -> Result<HoldGuard, TicketError> {
+        block_on(self.0.broker().hold_guard_with(key, options)).map(HoldGuard::new)
+    }
+
+    /// Like [`hold_guard_with`](Self::hold_guard_with), for the locks of [`hold_all`](Self::hold_all).
+    ///
+    /// # Errors
+    /// See the async [`hold_guard_all`](crate::TicketBroker::hold_guard_all).
+    pub fn hold_guard_all<K: AsRef<str>>(
+        &self,
+        keys: impl IntoIterator<Item = K>,
+        options: HoldOptions,
+    ) -> Result<HoldGuard, TicketError> {
+        block_on(self.0.broker().hold_guard_all(keys, options)).map(HoldGuard::new)
+    }
 }

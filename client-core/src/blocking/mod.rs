@@ -27,6 +27,6 @@ pub use self::acquire::{Acquire, AcquireAll, Placement, Verdict};
 pub use self::client::{Builder, TicketBroker};
 pub use self::election::{Leadership, Watch};
 pub use self::elector::{Elector, Term};
-pub use self::hold::Block;
+pub use self::hold::{Block, HoldGuard};
 pub use self::monitor::Kept;
 pub use self::ticket::{Ticket, Tickets};

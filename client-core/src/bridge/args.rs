@@ -296,7 +296,8 @@ mod tests {
         let args = AcquireArgs { lease: 251.0, ..AcquireArgs::default() };
         assert_eq!(
             spelled(args.validate("k").unwrap_err()),
-            "invalid <lease> of 251 s: must be 1 s to 250 s; use <keep> to hold a lock for longer"
+            "invalid <lease> of 251 s: must be 1 s to 250 s; use <keep> to hold a lock for longer, \
+             which <hold> does by default"
         );
         let config = Config { expect_domain: Some("`keep` invalid up_to".into()), ..Config::default() };
         assert_eq!(

@@ -115,6 +115,12 @@ impl ErrorInfo {
         Self::new(ErrorCode::Kind(ErrorKind::InvalidInput), message)
     }
 
+    /// Creates the `InvalidInput` error for a key that a binding rejects itself. It adds the remedy to the problem.
+    #[must_use]
+    pub fn invalid_key(problem: &str) -> Self {
+        Self::of_invalid(Invalid::key(problem))
+    }
+
     pub(super) fn of_invalid(invalid: Invalid) -> Self {
         TicketError::from(invalid).into()
     }

@@ -184,6 +184,21 @@ impl Handle {
         self.require(|tickets| enter(tickets, Nesting::Counted))
     }
 
+    /// Keeps the locks and their client alive without a clone of this handle, until the locks end or are lost. Call
+    /// it after the start of a `hold` that has no scope, so that garbage collection cannot release it under its work.
+    pub fn retain(&self) {
+        let Ok(holder) = self.holder() else { return };
+        let (handle, loss) = (self.clone(), holder.monitor().loss_only());
+        loss.clone().before_signal(Box::new(move || {
+            if !loss.has_ended() {
+                loss.clone().shared().spawn(async move {
+                    loss.lost().await;
+                    drop(handle);
+                });
+            }
+        }));
+    }
+
     /// Whether a block has been entered and has not exited.
     #[must_use]
     pub fn has_block(&self) -> bool {

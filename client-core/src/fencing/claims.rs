@@ -7,7 +7,7 @@ use ticketing_protocol::limits::{MAX_KEY_BYTES, UNLIMITED_HOLDERS};
 
 use super::dialect::Dialect;
 use super::rejection::InvalidInput;
-use crate::lock::block::Block;
+use crate::lock::block::{Block, HoldGuard};
 use crate::lock::claimed_shares;
 use crate::{Leadership, PortableGrant, Share, Term, Ticket, Tickets, key_for};
 
@@ -173,6 +173,12 @@ impl<'a, T: Into<Claim<'a>>> From<T> for Claims {
 impl From<&Block> for Claims {
     fn from(block: &Block) -> Self {
         block.tickets().iter().collect()
+    }
+}
+
+impl From<&HoldGuard> for Claims {
+    fn from(guard: &HoldGuard) -> Self {
+        Self::from(&**guard)
     }
 }
 

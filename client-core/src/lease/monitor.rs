@@ -11,8 +11,8 @@ use crate::state::acquisition::DeferredJob;
 use crate::state::lifecycle::{Lifecycle, Signal, Watcher};
 use crate::types::loss_reason::LossReason;
 
-/// A handle that reports the loss of a lock. See [`Ticket::keep`](crate::Ticket::keep) and
-/// [`Ticket::enter`](crate::Ticket::enter).
+/// A handle that reports the loss of a lock. See [`Block::monitor`](crate::Block::monitor),
+/// [`Ticket::keep`](crate::Ticket::keep) and [`Ticket::enter`](crate::Ticket::enter).
 ///
 /// It also reports a stop request, as [`LossReason::Closed`]. A running section then still holds its lock and
 /// may finish; [`loss_only`](Kept::loss_only) reports a loss during that time.
@@ -24,17 +24,16 @@ use crate::types::loss_reason::LossReason;
 /// # let address = server.addr().to_string();
 /// # tokio::runtime::Runtime::new()?.block_on(async {
 /// # async fn write_report(_token: u64) {}
-/// use std::time::Duration;
 /// use ticketing::TicketBroker;
 ///
 /// let broker = TicketBroker::connect([address])?;
-/// let ticket = broker.acquire("report", Duration::ZERO, Duration::from_secs(30)).await?;
-/// let kept = ticket.keep(Duration::from_secs(6 * 3600))?;
+/// let guard = broker.hold_guard("report").await?;
+/// let kept = guard.monitor();
 /// tokio::select! {
-///     () = write_report(ticket.token()) => println!("done"),
+///     () = write_report(guard.token()) => println!("done"),
 ///     _ = kept.lost() => println!("stopped: the lease is about to expire"),
 /// }
-/// ticket.release().await?;
+/// guard.release().await?;
 /// # Ok::<(), ticketing::TicketError>(())
 /// # })?;
 /// # Ok::<(), Box<dyn std::error::Error>>(())

@@ -1,6 +1,7 @@
 //! The block of a [`hold`](crate::TicketBroker::hold) in Rust.
 
 use std::future::{Future, poll_fn};
+use std::ops::Deref;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
@@ -54,13 +55,27 @@ impl Block {
     }
 }
 
-/// The caller's side of a block. Dropping it, as a cancellation or a panic does, signals the clones.
-pub(crate) struct BlockOwner {
+/// A [`hold`](crate::TicketBroker::hold) without a closure. See [`hold_guard`](crate::TicketBroker::hold_guard).
+///
+/// It dereferences to its [`Block`], which has the token and the signals. Dropping it, as a cancellation or a panic
+/// does, requests a stop and releases the locks in the background. Only [`release`](Self::release) reports a loss.
+#[derive(Debug)]
+#[must_use = "dropping the guard releases the lock immediately"]
+pub struct HoldGuard {
     /// Declared first, so that the signal precedes the release.
     stop: StopOnDrop,
-    pub(crate) block: Block,
+    block: Block,
 }
 
+impl Deref for HoldGuard {
+    type Target = Block;
+
+    fn deref(&self) -> &Block {
+        &self.block
+    }
+}
+
+#[derive(Debug)]
 struct StopOnDrop(Kept);
 
 impl Drop for StopOnDrop {
@@ -69,7 +84,7 @@ impl Drop for StopOnDrop {
     }
 }
 
-impl BlockOwner {
+impl HoldGuard {
     /// Acquires one lock, and starts its block. `wait` is the default.
     pub(crate) async fn start(
         client: &Arc<BrokerRef>,
@@ -140,11 +155,16 @@ impl BlockOwner {
             .await
         };
         let output = output.ok_or_else(|| self.block.ticket().lease.error(Cause::Stopped));
-        self.finish().await.and(output)
+        self.release().await.and(output)
     }
 
-    /// Releases the locks, or leaves that to the last clone. Fails if they were lost.
-    pub(crate) async fn finish(self) -> Result<(), TicketError> {
+    /// Ends the hold, and releases its locks. If clones of the [`Block`] exist, they get a stop request, and the last
+    /// of them releases the locks. If the future is dropped, the release continues in the background.
+    ///
+    /// # Errors
+    /// `NotHeld`, with a [reason](TicketError::loss_reason), if a lock was lost. A release that fails for another
+    /// reason is logged as a warning.
+    pub async fn release(self) -> Result<(), TicketError> {
         let Self { stop, block } = self;
         let block = match Arc::try_unwrap(block.0) {
             Ok(locks) => return locks.first().end(EndKind::Exit).await,

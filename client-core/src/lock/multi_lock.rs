@@ -161,7 +161,8 @@ fn sorted_keys<K: AsRef<str>>(keys: impl IntoIterator<Item = K>) -> Result<BTree
     // Strings compare bytewise.
     let mut sorted = BTreeSet::new();
     for (number, key) in (1..).zip(keys) {
-        let key = Key::new(key.as_ref()).map_err(|invalid| Invalid::KeyAt(number, invalid))?;
+        let key = Key::new(key.as_ref())
+            .map_err(|invalid| Invalid::key(format!("key {number} of the multi-lock acquire: {invalid}")))?;
         sorted.insert(key.as_str().into());
         // The iterator may be unbounded.
         if sorted.len() > *MULTI_LOCK_KEYS.end() {

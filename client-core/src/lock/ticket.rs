@@ -22,7 +22,7 @@ use crate::state::lifecycle::{EndKind, Lifecycle, Nesting, StartError};
 use crate::system::clock::nanos;
 use crate::types::share::Share;
 
-/// A handle to a held lock.
+/// A handle to a held lock. Unlike a [`HoldGuard`](crate::HoldGuard), it is not renewed by default.
 ///
 /// [`release`](Ticket::release) releases the lock and reports whether it was still held. Dropping the ticket
 /// starts a best-effort background release with a 5 s timeout; if that fails, the lease expires. Up to 16,384

@@ -25,12 +25,10 @@ use crate::types::message::Message;
 ///
 /// ```
 /// # tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-/// use std::time::Duration;
 /// use ticketing::{ErrorKind, TicketBroker};
 ///
 /// let broker = TicketBroker::connect(["127.0.0.1:5225"])?;
-/// let second = Duration::from_secs(1);
-/// let error = broker.acquire("two words", second, second).await.unwrap_err();
+/// let error = broker.hold("two words", async |_| ()).await.unwrap_err();
 /// assert_eq!(error.kind(), ErrorKind::InvalidInput);
 /// # broker.close().await;
 /// # Ok::<(), Box<dyn std::error::Error>>(())

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use ticketing_protocol::limits::{LEASE_SECS, MAX_WAIT_SECS, UNLIMITED_HOLDERS};
-use ticketing_protocol::{Extensions, InvalidKey, Key, Value};
+use ticketing_protocol::{Extensions, Key, Value};
 
 use crate::config::address::BadAddress;
 use crate::config::options::{AcquireOptions, HoldOptions};
@@ -19,8 +19,6 @@ use crate::types::message::Message;
 /// An invalid argument or API misuse.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Invalid {
-    #[error("{0}")]
-    Key(InvalidKey),
     /// An error that names options, which a binding spells in its own way.
     #[error("{0}")]
     Named(Message),
@@ -57,8 +55,6 @@ pub(crate) enum Invalid {
     KeyCount(&'static str, usize),
     #[error("invalid keys: the list has more than {MAX_KEY_LIST} elements")]
     KeyList,
-    #[error("key {0} of the multi-lock acquire: {1}")]
-    KeyAt(usize, InvalidKey),
     #[error("invalid grant: {0}")]
     Grant(String),
 }
@@ -74,6 +70,10 @@ impl Invalid {
         Self::Named(Message::new("invalid ").name(name).text(problem))
     }
 
+    pub(crate) fn key(problem: impl Display) -> Self {
+        Self::Named(Message::from(problem.to_string()).template("; `key_for` maps any name to a valid key"))
+    }
+
     pub(crate) fn shared_multi_lock() -> Self {
         Self::named("a multi-lock acquire is exclusive: omit `shared` and `limit`")
     }
@@ -84,7 +84,7 @@ impl Invalid {
 }
 
 /// The number of distinct keys that a multi-lock acquire accepts.
-pub const MULTI_LOCK_KEYS: RangeInclusive<usize> = 1..=32;
+pub const MULTI_LOCK_KEYS: RangeInclusive<usize> = 1..=256;
 
 /// The length limit of a key list, including duplicates.
 pub const MAX_KEY_LIST: usize = 4096;
@@ -172,7 +172,7 @@ pub(crate) fn check_limit(limit: i64, min: u16) -> Result<u16, Invalid> {
 
 /// Validates the key and the value of a campaign.
 pub(crate) fn check_value(key: &str, value: &str) -> Result<(), Invalid> {
-    let value = Value::new(Key::new(key).map_err(Invalid::Key)?, value);
+    let value = Value::new(Key::new(key).map_err(Invalid::key)?, value);
     value.map(drop).map_err(|problem| Invalid::option("value", format!(": {problem}")))
 }
 
@@ -185,7 +185,7 @@ pub(crate) fn check_lease(lease: Duration) -> Result<u8, Invalid> {
         Invalid::Named(message.template(if lease.is_zero() {
             ""
         } else {
-            "; use `keep` to hold a lock for longer"
+            "; use `keep` to hold a lock for longer, which `hold` does by default"
         }))
     })
 }
@@ -211,7 +211,7 @@ pub(crate) fn check_min_hold(hold: Duration) -> Result<u8, Invalid> {
 }
 
 pub(crate) fn check_key(key: &str) -> Result<(), Invalid> {
-    Key::new(key).map(drop).map_err(Invalid::Key)
+    Key::new(key).map(drop).map_err(Invalid::key)
 }
 
 /// Rounds up to whole seconds. `None` if they do not fit.
@@ -269,7 +269,8 @@ mod tests {
         let message = params(1.0, 250.000_000_1).unwrap_err().to_string();
         assert_eq!(
             message,
-            "invalid lease of 250.0000001 s: must be 1 s to 250 s; use keep to hold a lock for longer"
+            "invalid lease of 250.0000001 s: must be 1 s to 250 s; use keep to hold a lock for longer, \
+             which hold does by default"
         );
         let longest = AcquireOptions { wait: Duration::MAX, ..AcquireOptions::default() };
         assert!(names(AcquireParams::check(&longest), "wait"));
@@ -295,7 +296,7 @@ mod tests {
         for (key, rule) in [("", "empty"), ("a b", "0x20"), ("a\n", "0x0a"), (&"k".repeat(129), "129 bytes")]
         {
             let text = check_key(key).unwrap_err().to_string();
-            assert!(text.contains(rule), "{text}");
+            assert!(text.contains(rule) && text.contains("key_for"), "{text}");
         }
     }
 }

@@ -47,7 +47,7 @@ loss_reasons! {
     Closed = "closed", "the client was closed, or a stop was requested";
     /// The lease is about to expire, and is not auto-renewed.
     LeaseExpiring = "lease_expiring",
-        "the lease is expiring and is not auto-renewed; use `keep` or a longer lease";
+        "the lease is expiring and is not auto-renewed; use `hold`, or use `keep` or a longer lease";
     /// An operator released the lock by force, and another client may already hold it. A holder that misses
     /// the server's notice gets [`NotHeld`](Self::NotHeld) at its next renewal instead.
     Revoked = "revoked", "an operator released the lock by force";

@@ -290,3 +290,32 @@ async fn keep_on_each_ticket_of_a_set_limits_the_block() {
     let (outcome, _) = timed(broker.hold_all(["a", "b"], HoldOptions::default(), work)).await;
     assert_eq!(outcome.unwrap_err().loss_reason(), Some(LossReason::TimeLimit));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_guard_outlives_its_client_handle_and_signals_when_it_is_dropped() {
+    let server = LockServer::simulated(Behaviour::default());
+    let guard = connect([&server.address]).hold_guard(KEY).await.unwrap();
+    let monitor = guard.monitor();
+    sleep(secs(100)).await;
+    assert!(!monitor.should_stop() && server.counts().held == 1);
+    drop(guard);
+    assert_eq!(monitor.loss_reason(), Some(LossReason::Closed));
+    wait_until("the release", || server.counts().released == 1).await;
+}
+
+/// The call outlasts the lease, and each renewal is still in flight when the next grant arrives.
+#[tokio::test(start_paused = true)]
+async fn the_largest_set_keeps_its_first_lock_with_the_shortest_lease() {
+    for (one_way_ms, wait) in [(5, 60), (5, 0), (50, 60)] {
+        let server = LockServer::simulated(Behaviour::default());
+        let broker = builder().address(delayed(&server.address, millis(one_way_ms))).only_configured(true);
+        let broker = broker.build().unwrap();
+        let options = HoldOptions::default().with_lease(secs(1)).with_wait(secs(wait));
+        let work = async |_| {
+            sleep(secs(2)).await;
+            server.counts().held
+        };
+        let held = broker.hold_all((0..256).map(|key| key.to_string()), options, work).await.unwrap();
+        assert_eq!((held, server.counts().released), (256, 256));
+    }
+}

@@ -59,14 +59,16 @@ block docs/sdks/rust.md rust,no_run "fn start_scheduler" | sed 's|/\* … \*/|st
     }
     elector.stop().await;
     assert!(broker.leader("scheduler").await?.is_none());' | run timeout 600
-block client-core/reference.md rust,no_run "fn enter" | called_by '
-    let _held = take("held").await?;
-    assert!(enter(&broker, "held").await?.is_none());
-    assert!(enter(&broker, "free").await?.is_some());' | run
-block client-core/reference.md rust,no_run "fn nightly" | called_by '
-    nightly(take("report").await?).await?;
-    take("report").await?.release().await?;' | run | grep -x "done"
-block client-core/reference.md rust,no_run "fn move_money" | sed 's|/\* … \*/|println!("{from_token} {to_token}")|' | called_by '
+block docs/sdks/rust.md rust,no_run "fn begin_upload" | called_by '
+    let guard = begin_upload(&broker).await?;
+    assert!(take("upload:7").await.is_err());
+    finish_upload(guard).await?;
+    take("upload:7").await?.release().await?;' | run
+block client-core/reference.md rust,no_run "fn nightly" | sed 's|/\* … \*/|println!("done")|' | called_by '
+    nightly(&broker).await?;
+    let _held = take("report").await?;
+    assert!(nightly(&broker).await.unwrap_err().is_timeout());' | run | grep -x "done"
+block client-core/reference.md rust,no_run "fn move_money" | sed 's|/\* .* \*/|println!("{} {}", accounts[0].token(), accounts[1].token())|' | called_by '
     move_money(&broker, "b", "a").await?;
     let _both_are_free = (take("a").await?, take("b").await?);' | run | grep -xE '[0-9]+ [0-9]+'
 block client-core/reference.md rust,no_run "fn limited_build" | sed 's|/\* … \*/|println!("slot {slot}")|' | called_by '

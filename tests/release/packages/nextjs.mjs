@@ -1,4 +1,5 @@
-// Builds a Next.js application in the current directory, and acquires a lock in a route: `node nextjs.mjs PACKAGE`
+// Builds a Next.js application in the current directory, and acquires a lock in each kind of server code:
+// `node nextjs.mjs PACKAGE`
 //
 // The directory must have Next.js and the packed client, and TICKETING_SERVERS must name a server.
 
@@ -25,6 +26,30 @@ writeFileSync(
    export const POST = () => broker.hold('stock', () => new Response('sold'));`,
 );
 
+// Next.js bundles these differently from a route handler.
+writeFileSync('app/layout.js', 'export default ({ children }) => <html><body>{children}</body></html>;');
+writeFileSync(
+  'app/actions.js',
+  `'use server';
+   import { redirect } from 'next/navigation';
+   import { fromEnv } from '${name}';
+   export const buy = async () => redirect(await fromEnv().hold('stock', () => '/sold'));`,
+);
+writeFileSync(
+  'app/page.js',
+  `import { fromEnv } from '${name}';
+   import { buy } from './actions';
+   export const dynamic = 'force-dynamic';
+   export default async () => <form action={buy}>{await fromEnv().hold('stock', () => 'in stock')}</form>;`,
+);
+mkdirSync('pages', { recursive: true });
+writeFileSync(
+  'pages/stock.js',
+  `import { fromEnv } from '${name}';
+   export const getServerSideProps = () => fromEnv().hold('stock', () => ({ props: { text: 'in stock' } }));
+   export default ({ text }) => text;`,
+);
+
 async function assertSells(t, ...args) {
   // The standalone server treats port 0 as unset.
   const probe = createServer().listen(0, '127.0.0.1');
@@ -33,12 +58,20 @@ async function assertSells(t, ...args) {
   await once(probe.close(), 'close');
   const server = spawn(process.execPath, args, { env: { ...process.env, HOSTNAME: '127.0.0.1', PORT: port }, stdio: 'inherit' });
   t.after(() => server.kill('SIGKILL'));
+  const origin = `http://127.0.0.1:${port}`;
   let response;
   while (!response && server.exitCode === null) {
     await sleep(100, undefined, { signal: t.signal });
-    response = await fetch(`http://127.0.0.1:${port}/buy`, { method: 'POST' }).catch(() => {});
+    response = await fetch(`${origin}/buy`, { method: 'POST' }).catch(() => {});
   }
   assert.equal(await response?.text(), 'sold');
+
+  const pages = await Promise.all(['/', '/stock'].map(async (page) => (await fetch(origin + page)).text()));
+  for (const page of pages) assert.match(page, /in stock/);
+  const body = new FormData();
+  body.set(pages[0].match(/type="hidden" name="(.*?)"/)[1], '');
+  const { headers } = await fetch(origin, { method: 'POST', body, headers: { origin }, redirect: 'manual' });
+  assert.equal(headers.get('location'), '/sold');
 }
 
 for (const [bundler, config] of [

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use serde_json::Value;
 
 use super::releases::LATEST;
 use crate::python::{self, Venv};
@@ -122,9 +123,20 @@ fn overlay(tree: &Path, exceptions: &[Exception]) -> Result<()> {
             }?;
         } else {
             ensure!(source.contains(test), "{EXCEPTIONS}: {file} has no test {test:?}");
+            if file.starts_with("tests/sdk/conformance") {
+                fs::write(tree.join(file), without_scenario(&source, test)?)?;
+            }
         }
     }
     Ok(())
+}
+
+/// The conformance runners play every scenario that they find.
+fn without_scenario(source: &str, name: &str) -> Result<String> {
+    let mut file: Value = serde_json::from_str(source)?;
+    let scenarios = file.get_mut("scenarios").and_then(Value::as_array_mut).context("not a scenario file")?;
+    scenarios.retain(|scenario| scenario.get("name").is_none_or(|it| it != name));
+    Ok(file.to_string())
 }
 
 /// Runs a command in the same directory of the copy.

@@ -175,7 +175,12 @@ fn stop_when_ready(close: impl FnOnce() + Send + 'static) {
 }
 
 fn blocks(broker: &blocking::TicketBroker) {
-    report_outcome("result", if is_hold() { hold(broker) } else { block(broker) });
+    let run = match env::args().nth(1).unwrap().as_str() {
+        "blocking-hold" => hold,
+        "unscoped" => unscoped,
+        _ => block,
+    };
+    report_outcome("result", run(broker));
     let broker = if is_case(&["subtask", "cancel"]) { connect_blocking() } else { broker.clone() };
     report_outcome("again", broker.hold(&(var("KEY") + ".again"), drop));
 }
@@ -188,6 +193,16 @@ fn hold(broker: &blocking::TicketBroker) -> Result<()> {
         }
         function(move || blocking_worker(block.monitor())(), || broker.close())
     })?
+}
+
+fn unscoped(broker: &blocking::TicketBroker) -> Result<()> {
+    let guard = broker.hold_guard_with(&var("KEY"), HoldOptions::default().with_lease(lease()))?;
+    if is_case(&["cancel"]) {
+        let client = broker.clone();
+        stop_when_ready(move || client.close());
+    }
+    function(blocking_worker(guard.monitor()), || broker.close())?;
+    Ok(guard.release()?)
 }
 
 fn block(broker: &blocking::TicketBroker) -> Result<()> {

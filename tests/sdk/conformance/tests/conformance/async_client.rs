@@ -88,7 +88,9 @@ impl runner::Session for Session {
                 reply.outcome("done", broker.map(keep));
             }
             // A close cancels the future of a block, so that no block can outlast the drain timeout.
-            _ if call["hold"] == true && self.skips_drain => reply.inexpressible(),
+            _ if call["hold"] == true && call["unscoped"] != true && self.skips_drain => {
+                reply.inexpressible()
+            }
             _ if call["hold"] == true => self.hold(call.clone(), reply),
             "exit" if let Some((_, hold)) = self.holds.remove(&of(call)) => {
                 report("released", async { hold.await.unwrap() }, reply);
@@ -243,6 +245,17 @@ impl Session {
                 async { _ = exited.await }
             };
             let outcome = match key(&call) {
+                key if call["unscoped"] == true => {
+                    async {
+                        let guard = match key {
+                            Some(key) => broker.hold_guard_with(&key, options).await?,
+                            None => broker.hold_guard_all(keys(&call), options).await?,
+                        };
+                        work(Block::clone(&guard)).await;
+                        tokio::spawn(guard.release()).await.unwrap().map(Some)
+                    }
+                    .await
+                }
                 Some(key) if call["try"] == true => broker.try_hold_with(&key, options, work).await,
                 Some(key) => broker.hold_with(&key, options, work).await.map(Some),
                 None => broker.hold_all(keys(&call), options, work).await.map(Some),

@@ -245,6 +245,16 @@ impl Session {
                 let _ = exited.recv();
             };
             let outcome = match key(&call) {
+                key if call["unscoped"] == true => {
+                    let guard = match key {
+                        Some(key) => broker.hold_guard_with(&key, options),
+                        None => broker.hold_guard_all(keys(&call), options),
+                    };
+                    guard.and_then(|guard| {
+                        work(Block::clone(&guard));
+                        thread::spawn(|| guard.release()).join().unwrap().map(Some)
+                    })
+                }
                 Some(key) if call["try"] == true => broker.try_hold_with(&key, options, work),
                 Some(key) => broker.hold_with(&key, options, work).map(Some),
                 None => broker.hold_all(keys(&call), options, work).map(Some),

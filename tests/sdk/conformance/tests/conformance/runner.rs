@@ -189,6 +189,7 @@ pub(crate) fn hold_options(call: &Value) -> HoldOptions {
     let options = given("wait").fold(HoldOptions::default(), HoldOptions::with_wait);
     let options = given("keep").fold(options, HoldOptions::with_keep);
     let options = given("hold_at_least").fold(options, HoldOptions::with_hold_at_least);
+    let options = options.with_limit(call["limit"].as_u64().map_or(1, |limit| limit.try_into().unwrap()));
     given("lease").fold(options, HoldOptions::with_lease)
 }
 
@@ -368,6 +369,14 @@ impl Reply {
     /// Reports the start of the block of a `hold`.
     pub(crate) fn holding(&self, locks: &[PortableGrant]) {
         match locks {
+            [lock @ PortableGrant { share: Some(share), .. }] => {
+                self.ticket(
+                    (lock.token, share.generation, share.slot),
+                    lock.owner,
+                    lock.domain,
+                    lock.remaining,
+                );
+            }
             [lock] => self.elected(lock.token, lock),
             _ => {
                 self.tickets(
