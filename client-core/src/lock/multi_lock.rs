@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use futures_util::future::{FutureExt as _, join_all};
+use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use ticketing_protocol::Key;
 use ticketing_protocol::handshake::Domain;
@@ -188,7 +188,7 @@ async fn acquire(
     policy: AcquirePolicy,
 ) -> Result<Tickets, TicketError> {
     let lease_secs = params.lease_secs;
-    let too_late = |ticket: &Ticket| {
+    let too_late = |key: &Arc<str>, owner: u64| {
         let wanted = options.min_remaining.unwrap_or_default();
         // A close releases the locks, and its release can overtake a renewal.
         let is_closing = broker_ref.0.is_closing();
@@ -197,13 +197,15 @@ async fn acquire(
         } else {
             Cause::InsufficientLease { left: Duration::ZERO, wanted }
         };
-        cause.for_acquire(&ticket.key().into(), ticket.owner())
+        cause.for_acquire(key, owner)
     };
     let until = broker_ref.0.now().saturating_add(u64::from(params.wait_secs) * SECOND);
     let cancel_at = policy.deadline.map(|after| broker_ref.0.now().saturating_add(nanos(after)));
     let deadline = || cancel_at.map(|at| broker_ref.0.left(at));
     let mut tickets = Vec::with_capacity(keys.len());
     let mut previous = None;
+    // These outlive each step. Otherwise every grant would cancel the renewals in flight, and none might complete.
+    let mut renewals = FuturesUnordered::new();
     for key in keys {
         let options = AcquireOptions { wait: broker_ref.0.left(until), ..options };
         let mut next = Acquire::with_params(Arc::clone(&broker_ref), &key, AcquireParams::check(&options))
@@ -212,10 +214,17 @@ async fn acquire(
         let outcome = tokio::select! {
             biased;
             outcome = &mut next => outcome,
-            lost = first_lost(&tickets) => Err(too_late(lost)),
+            Some(lost) = renewals.next() => Err(lost),
         };
         match outcome {
-            Ok(ticket) => tickets.push(ticket),
+            Ok(ticket) => {
+                let (lease, owner) = (ticket.lease.clone(), ticket.owner());
+                renewals.push(async move {
+                    lease.renew_while_polled().await;
+                    too_late(&key, owner)
+                });
+                tickets.push(ticket);
+            }
             Err(mut error) => {
                 verify_in_background(&broker_ref, &mut error);
                 return Err(error);
@@ -223,6 +232,7 @@ async fn acquire(
         }
         previous = Some(next);
     }
+    drop(renewals);
     if let (Some((_fresh, earlier)), Some(last)) = (tickets.split_last(), previous) {
         let renewals = join_all(earlier.iter().map(|ticket| ticket.lease.renew_unbounded(lease_secs)));
         let renewed =
@@ -230,21 +240,12 @@ async fn acquire(
         for (ticket, renewed) in earlier.iter().zip(renewed) {
             // After any other error the previous expiry stands, and the lease check below decides.
             if renewed.is_err_and(|error| error.is_not_held()) {
-                return Err(too_late(ticket));
+                return Err(too_late(&ticket.shared_key(), ticket.owner()));
             }
         }
     }
     let tickets = Tickets::join(tickets).ok_or(Cause::Closed)?;
     check_leases(tickets.each()).map(|()| tickets)
-}
-
-/// Renews the held locks for as long as the future is polled. Returns the first one that is lost anyway.
-async fn first_lost(tickets: &[Ticket]) -> &Ticket {
-    let renewals = tickets.iter().map(|ticket| ticket.lease.renew_while_polled().map(move |()| ticket));
-    match renewals.collect::<FuturesUnordered<_>>().next().await {
-        Some(ticket) => ticket,
-        None => std::future::pending().await,
-    }
 }
 
 /// If the failed acquire is indeterminate, verifies it in the background and releases any grant.
