@@ -355,8 +355,8 @@ impl TicketBroker {
     /// `Closed`. To let a lock outlive the client, [detach](Ticket::into_grant) it first.
     ///
     /// A [running section](Ticket::enter) is notified instead, and has 5 s to end while its auto-renewal
-    /// continues. Otherwise its lease is left to expire, as is that of a lock within its
-    /// [minimum hold](Ticket::hold_at_least). To give an elector's function longer, [stop](Elector::stop) it first.
+    /// continues. Otherwise its lease is left to expire. The release of a lock within its
+    /// [minimum hold](Ticket::hold_at_least) is deferred. To give an elector's function longer, [stop](Elector::stop) it first.
     ///
     /// The rest takes at most 5 s, or 2 s if no server responds. A lock whose release is unconfirmed by then
     /// is left to expire. Shutdown continues if the future is dropped, and `close` is idempotent.

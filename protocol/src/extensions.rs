@@ -29,15 +29,17 @@ impl Extensions {
     pub const REVOCATIONS: Self = Self(0b10_0001);
     /// Extension 7 (member lists) and extension 1, which it requires.
     pub const MEMBERS: Self = Self(0b100_0001);
+    /// Extension 8 (deferred release) and extensions 1 and 4, which it requires.
+    pub const DEFERRALS: Self = Self(0b1000_1001);
     /// Extensions 1 to 3. For every extension, use [`CURRENT`](Self::CURRENT).
     pub const ALL: Self = Self(7);
     /// Extensions 1 to 6, which [`Responses`](crate::Responses) decodes.
     pub const SUPPORTED: Self = Self(0b11_1111);
     /// Every extension that the types in [`frame`](crate::frame) support. The set grows in later releases.
-    pub const CURRENT: Self = Self(0b111_1111);
+    pub const CURRENT: Self = Self(0b1111_1111);
 
     /// Each extension with its prerequisites, in numerical order. Extension N is bit N - 1.
-    const EACH: [Self; 7] = [
+    const EACH: [Self; 8] = [
         Self::FIRST,
         Self::PLACES,
         Self::RENEWALS,
@@ -45,6 +47,7 @@ impl Extensions {
         Self::ELECTIONS,
         Self::REVOCATIONS,
         Self::MEMBERS,
+        Self::DEFERRALS,
     ];
 
     /// Returns the union of the two sets.
@@ -68,14 +71,19 @@ impl Extensions {
     /// Builds a set from announced extension numbers (ASCII digits), ignoring those whose prerequisite is
     /// missing.
     pub(crate) fn announced(numbers: impl Iterator<Item = u8>) -> Self {
-        let known = numbers.filter(|number| (b'1'..=b'7').contains(number));
+        let known = numbers.filter(|number| (b'1'..=b'8').contains(number));
         let announced = Self(known.fold(0, |bits, number| bits | (1 << (number - b'1'))));
         Self::EACH.into_iter().filter(|&extension| announced.has(extension)).fold(Self::NONE, Self::union)
     }
 
+    /// Returns the total length of the [`fields`](Self::fields).
+    pub(crate) fn field_bytes(self) -> usize {
+        self.fields().map(str::len).sum()
+    }
+
     /// Returns the handshake fields that announce this set.
     pub(crate) fn fields(self) -> impl Iterator<Item = &'static str> {
-        let fields = [";ext=1", ";ext=2", ";ext=3", ";ext=4", ";ext=5", ";ext=6", ";ext=7"]
+        let fields = [";ext=1", ";ext=2", ";ext=3", ";ext=4", ";ext=5", ";ext=6", ";ext=7", ";ext=8"]
             .into_iter()
             .zip(Self::EACH);
         fields.filter_map(move |(field, extension)| self.has(extension).then_some(field))

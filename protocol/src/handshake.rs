@@ -147,16 +147,13 @@ impl<'a> Greeting<'a> {
         }
         if let Some(address) = self.own_address {
             let room = MAX_GREETING_BYTES.saturating_sub(line.len() + ";self=".len() + 1 + self.nonce.len());
-            // Leader discovery needs the address more than the member list.
-            if extensions.has(Extensions::MEMBERS)
-                && (room + 1..=room + ";ext=7".len()).contains(&address.len())
-            {
-                return self.encode_offering(
-                    extensions.common(Extensions::SUPPORTED),
-                    run,
-                    wants_introductions,
-                    out,
-                );
+            // Leader discovery needs the address more than deferred releases, or than the member list.
+            for essential in [Extensions::SUPPORTED.union(Extensions::MEMBERS), Extensions::SUPPORTED] {
+                let fewer = extensions.common(essential);
+                if (room + 1..=room + extensions.field_bytes() - fewer.field_bytes()).contains(&address.len())
+                {
+                    return self.encode_offering(fewer, run, wants_introductions, out);
+                }
             }
             if (1..=room).contains(&address.len()) && address.bytes().all(is_value_byte) {
                 line += &format!(";self={address}");
@@ -384,8 +381,7 @@ const fn is_value_byte(byte: u8) -> bool {
 #[must_use]
 pub fn max_response_bytes(received: &[u8]) -> usize {
     let requested = announced(received.split(|&byte| byte == b';').skip(1));
-    let bytes = |extensions: Extensions| extensions.fields().map(str::len).sum::<usize>();
-    MAX_RESPONSE_BYTES + bytes(requested) - bytes(requested.common(Extensions::ALL))
+    MAX_RESPONSE_BYTES + requested.field_bytes() - requested.common(Extensions::ALL).field_bytes()
 }
 
 /// The client's reply to the greeting.

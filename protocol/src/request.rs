@@ -3,7 +3,7 @@
 use crate::direction::{Direction, Sealed};
 use crate::error::{DecodeError, Malformed};
 use crate::extensions::Extensions;
-use crate::fields::{end, end_with_value, key, key_and_value, one_number, u16_at, u64_at};
+use crate::fields::{end, end_with_value, key, key_and_value, one_number, two_numbers, u16_at, u64_at};
 use crate::key::Key;
 use crate::limits::LEASE_SECS;
 use crate::value::Value;
@@ -113,6 +113,15 @@ pub enum Request<'a> {
         /// The lock's name.
         key: Key<'a>,
     },
+    /// `H` (extension 8): release the lock after a delay, regardless of its lease.
+    DeferRelease {
+        /// The fencing token of the grant.
+        token: u64,
+        /// Milliseconds from the receipt of the request.
+        delay_ms: u64,
+        /// The lock's name.
+        key: Key<'a>,
+    },
 }
 
 impl Request<'_> {
@@ -155,6 +164,10 @@ impl Request<'_> {
                 out.extend_from_slice(&token.to_be_bytes());
                 end_with_value(out, key, Some(value));
             }
+            Self::DeferRelease { token, delay_ms, key } => {
+                two_numbers(out, b'H', token, delay_ms);
+                end(out, key.as_str());
+            }
             Self::Observe { wait, id, seen, key } => {
                 out.extend_from_slice(&[b'O', wait]);
                 out.extend_from_slice(&id.to_be_bytes());
@@ -182,6 +195,7 @@ impl Direction for Request<'_> {
             b'X' if extensions.has(Extensions::SHARES) => Some(11),
             b'D' if extensions.has(Extensions::ELECTIONS) => Some(8),
             b'O' if extensions.has(Extensions::ELECTIONS) => Some(17),
+            b'H' if extensions.has(Extensions::DEFERRALS) => Some(16),
             _ => None,
         }
     }
@@ -224,6 +238,11 @@ impl Direction for Request<'_> {
                 wait: header[0],
                 id: u64_at(header, 1),
                 seen: u64_at(header, 9),
+                key: key(text)?,
+            },
+            b'H' => Request::DeferRelease {
+                token: u64_at(header, 0),
+                delay_ms: u64_at(header, 8),
                 key: key(text)?,
             },
             _ => return Err(Malformed::BadOp(op).into()),

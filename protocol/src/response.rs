@@ -191,6 +191,15 @@ pub enum Response<'a> {
         /// `host:port` at which the member serves clients: 1 to 181 bytes without LF.
         address: &'a str,
     },
+    /// `H` (extension 8): the deferred release is committed.
+    ReleaseDeferred {
+        /// Token of the request.
+        token: u64,
+        /// Milliseconds from the receipt of the request to the release. The server can cap the requested delay.
+        delay_ms: u64,
+        /// The lock's name.
+        key: Key<'a>,
+    },
 }
 
 /// The cause in an `F` frame. A client treats an unknown code like `B`.
@@ -284,6 +293,10 @@ impl Response<'_> {
                 out.extend_from_slice(&[position, count]);
                 end(out, address);
             }
+            Self::ReleaseDeferred { token, delay_ms, key } => {
+                two_numbers(out, b'H', token, delay_ms);
+                end(out, key.as_str());
+            }
             Self::Revoked { token } => {
                 out.push(b'Z');
                 out.extend_from_slice(&token.to_be_bytes());
@@ -315,6 +328,7 @@ impl Direction for Response<'_> {
             b'O' if extensions.has(Extensions::ELECTIONS) => Some(24),
             b'Z' if extensions.has(Extensions::REVOCATIONS) => Some(8),
             b'Y' if extensions.has(Extensions::MEMBERS) => Some(10),
+            b'H' if extensions.has(Extensions::DEFERRALS) => Some(16),
             _ => None,
         }
     }
@@ -381,6 +395,11 @@ impl Direction for Response<'_> {
                     value: value.map_err(|_| Malformed::BadText('O'))?,
                 }
             }
+            b'H' => Response::ReleaseDeferred {
+                token: u64_at(header, 0),
+                delay_ms: u64_at(header, 8),
+                key: key(text)?,
+            },
             b'Z' if text.is_empty() => Response::Revoked { token: u64_at(header, 0) },
             b'Y' if !text.is_empty() => Response::Member {
                 index: u64_at(header, 0),

@@ -20,6 +20,7 @@ pub(crate) fn engine(config: &ValidSettings) -> Result<ticketing_engine::Config,
         next_token: config.token_floor + 1,
         renews: is_in_memory,
         extended_records: is_in_memory,
+        long_deferrals: is_in_memory,
     })
 }
 

@@ -61,7 +61,8 @@ const fn offered(config: &ValidSettings) -> Extensions {
     // Elections require renewals, and include them.
     let elections = if config.max_hold_secs > 0 { Extensions::ELECTIONS } else { Extensions::NONE };
     let members = if config.cluster.is_some() { Extensions::MEMBERS } else { Extensions::NONE };
-    Extensions::SHARES.union(Extensions::REVOCATIONS).union(places).union(elections).union(members)
+    let always = Extensions::SHARES.union(Extensions::REVOCATIONS).union(Extensions::DEFERRALS);
+    always.union(places).union(elections).union(members)
 }
 
 impl Shared {

@@ -58,7 +58,7 @@ macro_rules! lease_methods {
             block_on(self.0.exit())
         }
 
-        /// Delays the release of each lock until `duration` (at most 250 s) after the grant.
+        /// Delays the release of each lock until `duration` after the grant.
         ///
         /// # Errors
         #[doc = concat!("See [`crate::", stringify!($inner), "::hold_at_least`].")]

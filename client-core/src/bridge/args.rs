@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ticketing_protocol::limits::{LEASE_SECS, UNLIMITED_HOLDERS};
+use ticketing_protocol::limits::UNLIMITED_HOLDERS;
 
 use super::error::ErrorInfo;
 use super::options::{OptionSource, OptionType, options};
@@ -125,7 +125,7 @@ options! {
         lease: f64 = if hold { HoldOptions::LEASE } else { AcquireOptions::DEFAULT.lease }.as_secs_f64(), Seconds;
         /// The lease time that must remain when the grant is claimed. 0 accepts any unexpired lease.
         min_remaining: f64 = 0.0, Seconds;
-        /// The [minimum hold](crate::Ticket::hold_at_least), or 0. A shorter `lease` is raised to it.
+        /// The [minimum hold](crate::Ticket::hold_at_least), or 0. A shorter `lease` is raised to it, up to 250 s.
         hold_at_least: f64 = 0.0, Seconds;
         /// The maximum number of holders; see [`Acquire::limit`](crate::Acquire::limit). `None` means 1, unless
         /// the lock is `shared`.
@@ -242,7 +242,7 @@ pub fn seconds(name: &str, secs: f64) -> Result<Duration, ErrorInfo> {
 pub fn check_schedule(name: &str, min_hold: f64, interval: f64) -> Result<(), ErrorInfo> {
     let (min_hold, interval) = (seconds(name, min_hold)?, seconds("interval", interval)?);
     let problem = if check_min_hold(min_hold).is_err() {
-        format!("must be at most {} s", LEASE_SECS.end())
+        "must be at most the server's --max-hold".to_owned()
     } else if min_hold >= interval {
         format!("must be below the schedule's interval of {}, or firings are skipped", secs(&interval))
     } else {
@@ -264,10 +264,10 @@ mod tests {
     #[test]
     fn a_minimum_hold_must_end_before_the_next_firing() {
         check_schedule("hold", 59.9, 60.0).unwrap();
+        check_schedule("hold", 82_800.0, 86_400.0).unwrap();
         for (hold, interval, words) in [
             (60.0, 60.0, "invalid hold 60 s: must be below the schedule's interval of 60 s"),
             (2.0, 1.0, "such as 0.5 s"),
-            (251.0, 3600.0, "invalid hold 251 s: must be at most 250 s"),
             (-1.0, 60.0, "invalid hold -1"),
             (1.0, f64::NAN, "invalid interval"),
         ] {
@@ -282,7 +282,7 @@ mod tests {
         assert!(valid.validate("k").is_ok() && valid.validate("a b").is_err());
         for args in [
             AcquireArgs { lease: 251.0, ..valid },
-            AcquireArgs { hold_at_least: 251.0, ..valid },
+            AcquireArgs { hold_at_least: 1e10, ..valid },
             AcquireArgs { limit: Some(0), ..valid },
             AcquireArgs { deadline: Some(-1.0), ..valid },
         ] {

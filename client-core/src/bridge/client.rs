@@ -95,7 +95,7 @@ impl Client {
             Ok(Operation::other(move |core, broker| {
                 let core = Arc::clone(core);
                 let acquire = unbounded::acquire(broker.clone(), key, options, limit, policy);
-                acquire.map(move |result| acquired(result, core, min_hold))
+                acquire.then(move |result| acquired(result, core, min_hold))
             }))
         })
     }

@@ -11,6 +11,7 @@ use crate::lock::end::PendingEnd;
 use crate::lock::locks::Locks;
 use crate::lock::ticket::{check_leases, enter};
 use crate::state::lifecycle::{EndKind, Lifecycle, Loss, Nesting, NotEnded, Signal};
+use crate::system::clock::nanos;
 use crate::system::fork::ForkGuard;
 use crate::types::message::Message;
 use crate::{Domain, ErrorKind, Kept, LossReason, PortableGrant, Share, Ticket, TicketError};
@@ -250,8 +251,8 @@ impl Handle {
         drop(self.end_locks(EndKind::Discard));
     }
 
-    /// Ends a block with a minimum hold of any length: the locks stay held and auto-renewed for `delay` more
-    /// seconds, and are then released in the background. After a stop request or a loss, they expire instead.
+    /// Ends a block, and defers the release by `delay` seconds, in the background. After a loss, the leases expire
+    /// instead. If the server cannot defer it, the locks stay auto-renewed for that time, or until a stop request.
     /// Does nothing else while another block is running.
     ///
     /// # Errors
@@ -265,10 +266,10 @@ impl Handle {
         }
         // The work has ended, so an expiry during the delay is not a loss.
         holder.acquisition.record_release(holder.shared.moment());
-        let handle = self.clone();
-        Arc::clone(&holder.shared).spawn(async move {
-            let is_signalled = holder.shared.within(Some(delay), holder.monitor().lost()).await.is_some();
-            drop(holder.end_with(|lifecycle, now| lifecycle.end_lingering(now, is_signalled)));
+        let (handle, shared) = (self.clone(), Arc::clone(&holder.shared));
+        let end = holder.end_lingering_at(shared.now().saturating_add(nanos(delay)));
+        shared.spawn(async move {
+            end.await;
             // Until here, it keeps the client alive.
             drop(handle);
         });

@@ -98,9 +98,9 @@ impl Operation {
                     let requeue = requeue(options, policy, placement.as_ref().map(|it| &it.1));
                     let acquire =
                         acquire.then(|result| Requeue::prepare_grant(requeue, result.map(Locks::from)));
-                    acquire.map(move |result| finish(acquired(result, core, min_hold))).boxed()
+                    acquire.then(move |result| acquired(result, core, min_hold)).map(finish).boxed()
                 } else {
-                    acquire.map(move |result| finish(acquired(result, core, min_hold))).boxed()
+                    acquire.then(move |result| acquired(result, core, min_hold)).map(finish).boxed()
                 };
                 return (future, placement);
             }
@@ -109,7 +109,7 @@ impl Operation {
                 let (core, requeue) = (Arc::clone(core), requeue(options, policy, None));
                 let acquire = broker.acquire_all_with(keys, options).with_policy(policy);
                 let acquire = acquire.then(|result| Requeue::prepare_grant(requeue, result.map(Locks::from)));
-                acquire.map(move |result| finish(acquired(result, core, min_hold))).boxed()
+                acquire.then(move |result| acquired(result, core, min_hold)).map(finish).boxed()
             }
             Self::End(end) => end.run().map(|result| finish(done(result))).boxed(),
             Self::Outcome(_, outcome) => outcome.map(|result| finish(done(result))).boxed(),
@@ -142,13 +142,17 @@ impl Operation {
     }
 }
 
-pub(super) fn acquired(
+pub(super) async fn acquired(
     result: Result<impl Into<Locks>, TicketError>,
     core: Core,
     min_hold: Duration,
 ) -> Outcome {
-    let locks = result.map_err(|error| ErrorInfo::of_acquire(error, &core, min_hold))?;
-    Ok(Output::Acquired(Handle::new(core, locks.into(), Origin::Acquired { min_hold })))
+    let locks = result.map_err(|error| ErrorInfo::of_acquire(error, &core, min_hold))?.into();
+    if !min_hold.is_zero() {
+        // Boxed, so that the future of every other acquire stays small.
+        Box::pin(locks.first().lease.check_min_hold_support(min_hold)).await?;
+    }
+    Ok(Output::Acquired(Handle::new(core, locks, Origin::Acquired { min_hold })))
 }
 
 pub(super) fn elected(ticket: Ticket, core: Core) -> Output {
@@ -591,7 +595,7 @@ impl ErrorInfo {
                         Ok(Verdict::Held(ticket)) => Ok(ticket),
                         Err(error) => Err(error),
                     };
-                    acquired(result, core, unresolved.min_hold)
+                    acquired(result, core, unresolved.min_hold).await
                 }
             };
             Ok((core, Operation::other(verify)))

@@ -101,6 +101,8 @@ pub(crate) struct Directory {
     route: watch::Sender<Route>,
     /// Whether the route has no leader because of the client's credential. Every check of a lease reads it.
     pub(super) is_credential_rejected: AtomicBool,
+    /// Whether the last usable server has offered deferred releases. It keeps its value during an outage.
+    pub(super) has_deferrals: AtomicBool,
     hinted: Notify,
     pub(super) held: Arc<HeldLocks>,
 }
@@ -128,6 +130,7 @@ impl Directory {
             state: Mutex::new(state),
             route,
             is_credential_rejected: false.into(),
+            has_deferrals: false.into(),
             hinted: Notify::new(),
             held: Arc::default(),
         }
@@ -360,6 +363,10 @@ impl Directory {
         let is_rejected =
             !route.leads && route.error.as_ref().is_some_and(|it| it.what.is_credential_rejection());
         self.is_credential_rejected.store(is_rejected, Ordering::Relaxed);
+        if let Some(session) = route.pick(0) {
+            self.has_deferrals
+                .store(session.server_info.extensions.has(Extensions::DEFERRALS), Ordering::Relaxed);
+        }
         self.route.send_replace(route);
         let all = &state.connections;
         let updates = all

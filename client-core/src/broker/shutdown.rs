@@ -87,14 +87,20 @@ async fn run_until_stopped(
     while tasks.join_next().await.is_some() {}
 }
 
-/// Releases the locks of idle tickets, and gives running critical sections and ending minimum holds time to release
+/// Releases the locks of idle tickets, and gives running critical sections and emulated minimum holds time to release
 /// their own.
 async fn release_held_locks(shared: &Shared) {
     let (started, now) = (Instant::now(), shared.moment());
     for idle in shared.held.close(now, |acquisition| acquisition.update(|lifecycle| lifecycle.close(now))) {
-        let is_due = |lock| idle.read(|lifecycle| lifecycle.release_step(lock, now.time)) == ReleaseStep::Now;
-        let due = idle.locks.iter().enumerate().filter(|&(index, _)| is_due(index));
-        shared.quotas.release_all(due.map(|(_, lock)| lock.clone()));
+        for (index, lock) in idle.locks.iter().enumerate() {
+            match idle.read(|lifecycle| lifecycle.release_step(index, now.time)) {
+                ReleaseStep::Now => shared.quotas.release_unbounded(lock.clone(), None),
+                ReleaseStep::At(time) if shared.has_deferrals() => {
+                    shared.quotas.release_unbounded(lock.clone(), Some(time))
+                }
+                ReleaseStep::At(_) | ReleaseStep::Never => {}
+            }
+        }
     }
     let is_held = || !shared.held.is_empty() || shared.quotas.pending(QuotaClass::Deferred) > 0;
     while is_held() && started.elapsed() < shared.config.drain_timeout {

@@ -112,7 +112,7 @@ impl HoldOptions {
         self
     }
 
-    /// Sets a [minimum hold](crate::Ticket::hold_at_least) of at most 250 s. A shorter lease is raised to it.
+    /// Sets a [minimum hold](crate::Ticket::hold_at_least). A shorter lease is raised to it, up to 250 s.
     pub const fn with_hold_at_least(mut self, duration: Duration) -> Self {
         self.hold_at_least = duration;
         self

@@ -35,6 +35,8 @@ pub(crate) enum Response {
     /// The server declined the renewal.
     NotRenewed,
     Released,
+    /// With the delay in milliseconds.
+    ReleaseDeferred(u64),
     NotHeld,
     Declared,
     Observed(KeyStatus),
@@ -220,6 +222,7 @@ impl Reply for Caller {
             Outcome::NotRenewed => self.end(Response::NotRenewed),
             Outcome::Released => self.end(Response::Released),
             Outcome::NotHeld => self.end(Response::NotHeld),
+            Outcome::ReleaseDeferred(delay_ms) => self.end(Response::ReleaseDeferred(delay_ms)),
             Outcome::Declared => self.end(Response::Declared),
             Outcome::Observed(status) => self.end(Response::Observed(status)),
             Outcome::Rejected(code) => self.end(Response::Rejected(code)),

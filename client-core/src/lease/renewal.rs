@@ -138,7 +138,7 @@ fn check_server(shared: &Shared, lease_secs: u8, up_to: Duration) -> Result<Opti
 }
 
 async fn renew_before_block(lease: Lease) -> Result<(), StartError> {
-    match lease.renew_unbounded(lease.holder.acquisition.rules.renewal_secs).await {
+    match lease.renew_once(lease.holder.acquisition.rules.renewal_secs).await {
         Ok(()) => Ok(()),
         Err(_) if lease.holder.shared.is_closing() => Err(StartError::Closed),
         Err(error) if error.is_not_held() => Err(StartError::Lost(lease.index, LossReason::NotHeld)),

@@ -47,6 +47,12 @@ impl Lease {
         self.renew_with(self.holder.shared.quotas.admit_unbounded(QuotaClass::Renewal), lease_secs).await
     }
 
+    /// Like [`renew_unbounded`](Self::renew_unbounded), but accepts any extension, so that it takes at most 5 s.
+    pub(super) async fn renew_once(&self, lease_secs: u8) -> Result<(), TicketError> {
+        let permit = self.holder.shared.quotas.admit_unbounded(QuotaClass::Renewal);
+        self.request(permit, lease_secs).await.map_err(|cause| self.error(cause))
+    }
+
     /// Checks that the server still has the grant, with a renewal that is too short to prolong the lease.
     pub(crate) async fn confirm(&self, permit: Permit, lease_secs: u8) -> Result<(), TicketError> {
         match self.request(permit, lease_secs).await {

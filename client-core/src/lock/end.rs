@@ -6,10 +6,12 @@ use futures_util::future::{Either, FutureExt as _, join_all};
 use tracing::Instrument as _;
 
 use crate::lease::holder::{Holder, Lease};
-use crate::lock::release::{ExplicitRelease, release_at};
+use crate::lock::release::ExplicitRelease;
 use crate::operation::error::{Cause, TicketError};
 use crate::state::acquisition::Lock;
-use crate::state::lifecycle::{EndKind, EndStep, Lifecycle, Moment, NotEnded, ReleaseStep, Signal, Watcher};
+use crate::state::lifecycle::{
+    CONFIRMATION_SECS, EndKind, EndStep, Lifecycle, Moment, NotEnded, ReleaseStep, Signal, Watcher,
+};
 use crate::state::quota::{Permit, QuotaClass};
 use crate::types::connection_error::chain;
 use crate::types::loss_reason::LossReason;
@@ -60,7 +62,7 @@ impl Holder {
 
     async fn confirm_each(&self) -> Vec<TicketError> {
         let confirm = async |lease: Lease| {
-            let secs = self.update(|lifecycle, now| lifecycle.confirmation_secs(lease.index, now.time));
+            let secs = CONFIRMATION_SECS.min(self.acquisition.rules.lease_secs);
             // The number of tickets bounds these requests.
             let permit = self.shared.quotas.admit_unbounded(QuotaClass::Release);
             self.failure(lease.index, lease.confirm(permit, secs).await)
@@ -98,16 +100,8 @@ impl Holder {
         TicketError::merge(failures.into_iter().map(Err))
     }
 
-    /// Returns whether the lock must be released now. Schedules its release if a minimum hold delays it.
-    fn is_release_due(&self, index: usize, lock: &Lock) -> bool {
-        match self.acquisition.read(|lifecycle| lifecycle.release_step(index, self.shared.now())) {
-            ReleaseStep::Now => return true,
-            ReleaseStep::At(time) => {
-                release_at(Lease { holder: self.clone(), index, lock: lock.clone() }, time);
-            }
-            ReleaseStep::Never => {}
-        }
-        false
+    fn release_step(&self, lock: usize) -> ReleaseStep {
+        self.acquisition.read(|lifecycle| lifecycle.release_step(lock, self.shared.now()))
     }
 
     /// Starts the release of one lock. It continues in the background if the future is dropped.
@@ -117,16 +111,22 @@ impl Holder {
         let unbounded =
             || self.acquisition.rules.is_hold.then(|| quotas.admit_unbounded(QuotaClass::Release));
         let admit = || unbounded().or_else(|| quotas.admit(QuotaClass::Release));
-        let release = match self.is_release_due(index, lock).then(admit) {
-            None => Either::Left(ready(Ok(()))),
-            Some(None) => {
-                quotas.release_in_background(lock.clone());
-                Either::Left(ready(Err(self.error(Cause::ClientCapacity(quotas.max_pending()), index))))
-            }
-            Some(Some(permit)) => {
+        let release = match self.release_step(index) {
+            ReleaseStep::Now if let Some(permit) = admit() => {
                 let span = tracing::debug_span!("release", key = &*lock.key, token = lock.token);
                 Either::Right(ExplicitRelease::new(&self.shared, permit, lock.clone()).instrument(span))
             }
+            ReleaseStep::Now => {
+                quotas.release_in_background(lock.clone());
+                Either::Left(
+                    ready(Err(self.error(Cause::ClientCapacity(quotas.max_pending()), index))).boxed(),
+                )
+            }
+            ReleaseStep::At(time) => {
+                let lease = Lease { holder: self.clone(), index, lock: lock.clone() };
+                Either::Left(lease.defer_release(time, self.acquisition.rules.is_hold).boxed())
+            }
+            ReleaseStep::Never => Either::Left(ready(Ok(())).boxed()),
         };
         release.map(move |result| self.failure(index, result))
     }
@@ -154,6 +154,8 @@ impl PendingEnd {
             EndStep::Release if always_waits || failures.iter().all(TicketError::is_not_held) => {
                 // From here on, each release continues by itself if this future is dropped.
                 self.step = EndStep::Expire;
+                // The release reports an outage itself, if it has not ended.
+                failures.retain(TicketError::is_not_held);
                 if let [lock] = locks {
                     failures.extend(holder.release(0, lock).await);
                 } else {
@@ -195,9 +197,11 @@ impl Drop for PendingEnd {
         }
         let holder = &self.holder;
         if self.step == EndStep::Release {
-            for (index, lock) in holder.acquisition.locks.iter().enumerate() {
-                if holder.is_release_due(index, lock) {
-                    holder.shared.quotas.release_in_background(lock.clone());
+            for lease in holder.leases() {
+                match holder.release_step(lease.index) {
+                    ReleaseStep::Now => holder.shared.quotas.release_in_background(lease.lock),
+                    ReleaseStep::At(time) => drop(lease.defer_release(time, false)),
+                    ReleaseStep::Never => {}
                 }
             }
         }

@@ -142,7 +142,7 @@ impl Placement {
                         | Response::NotHeld,
                     )
                     | Ok(Response::Elsewhere | Response::Unknown | Response::Stalled(_))
-                    | Ok(Response::Declared | Response::Observed(_))
+                    | Ok(Response::Declared | Response::ReleaseDeferred(_) | Response::Observed(_))
                     | Err(_) => None,
                 },
             };

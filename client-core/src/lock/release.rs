@@ -7,6 +7,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use ticketing_protocol::RejectCode;
@@ -14,17 +15,11 @@ use tokio::sync::mpsc;
 
 use crate::broker::{Phase, Shared};
 use crate::connection::Response;
-use crate::lease::holder::Lease;
 use crate::lock::orphan::resolve;
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::retry::{NoResponse, Retry};
 use crate::state::acquisition::Lock;
-use crate::state::lifecycle::END_OF_WORK_SECS;
-use crate::state::quota::{Background, Compensation, Permit, QuotaClass, Release};
-use crate::system::clock::{MILLISECOND, SECOND};
-
-/// How long a close waits to report the end of the work during a minimum hold.
-const REPORT_TIMEOUT: u64 = 250 * MILLISECOND;
+use crate::state::quota::{Background, Compensation, Permit, Release};
 
 /// Maximum number of background releases in flight.
 const MAX_BACKGROUND_RELEASES: usize = 512;
@@ -32,13 +27,23 @@ const MAX_BACKGROUND_RELEASES: usize = 512;
 /// One release, including its retries.
 pub(crate) struct ReleaseJob {
     token: u64,
+    deferred_to: Option<u64>,
     retry: Retry,
 }
 
 impl ReleaseJob {
-    fn new(shared: &Arc<Shared>, release: Release) -> Self {
-        let Release { lock, permit, until } = release;
-        Self { token: lock.token, retry: Retry::release(shared, lock, permit, until) }
+    pub(super) fn new(shared: &Arc<Shared>, release: Release) -> Self {
+        let (token, Release { lock, deferred_to, permit, until }) = (release.lock.token, release);
+        let retry = match deferred_to {
+            None => Retry::release(shared, lock, permit, until),
+            Some(time) => Retry::deferred_release(shared, lock, time, permit, until),
+        };
+        Self { token, deferred_to, retry }
+    }
+
+    /// The rest of the minimum hold.
+    fn delay(&self) -> Duration {
+        self.deferred_to.map_or(Duration::ZERO, |time| self.retry.shared.left(time))
     }
 }
 
@@ -48,12 +53,29 @@ impl Future for ReleaseJob {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let cause = match ready!(Pin::new(&mut self.retry).poll(cx)) {
             Ok(Response::Released) => return Poll::Ready(Ok(())),
+            Ok(Response::ReleaseDeferred(delay_ms)) => {
+                // The tolerance covers the rounding and the clock drift after a retry.
+                if self.delay().saturating_sub(Duration::from_millis(delay_ms)) > Duration::from_secs(1) {
+                    let (key, release_in_secs) = (&*self.retry.key, delay_ms / 1000);
+                    tracing::warn!(
+                        key,
+                        release_in_secs,
+                        "minimum hold exceeds the server's --max-hold, and was capped"
+                    );
+                }
+                return Poll::Ready(Ok(()));
+            }
+            Ok(Response::Rejected(RejectCode::UPGRADE_UNFINISHED)) | Err(NoResponse::Unsupported) => {
+                Cause::DeferralUnsupported
+            }
             // An earlier attempt whose response was lost may have released the lock.
-            Ok(Response::NotHeld) if self.retry.has_lost_a_response() => Cause::ReleasedOrExpired,
+            Ok(Response::NotHeld) if self.retry.has_lost_a_response() && self.delay().is_zero() => {
+                Cause::ReleasedOrExpired
+            }
             Ok(Response::NotHeld) => Cause::NotHeld,
             Ok(Response::Rejected(RejectCode::FORBIDDEN)) => Cause::Forbidden,
-            // No other response is valid for a release, and every server supports releases.
-            Ok(_) | Err(NoResponse::Unsupported) => Cause::ReleaseUnconfirmed { why: None, sent: true },
+            // No other response is valid for a release.
+            Ok(_) => Cause::ReleaseUnconfirmed { why: None, sent: true },
             Err(NoResponse::Closed) => Cause::Closed,
             Err(NoResponse::Refused(error)) => Cause::Refused(error),
             Err(NoResponse::Timeout { why, sent }) => Cause::ReleaseUnconfirmed { why, sent },
@@ -90,56 +112,6 @@ impl Drop for ExplicitRelease {
             let lock = Lock { key: Arc::clone(&job.retry.key), token: job.token };
             quotas.compensate(Compensation::InFlight(lock, Box::pin(in_background(job))));
         }
-    }
-}
-
-/// Releases a lock in the background at the end of its minimum hold. Its lease covers that time, so if the
-/// client closes first, the lease simply expires. For a `hold` whose lease is longer, a close waits instead, if its
-/// drain timeout allows. Otherwise it briefly tries to report the end of the work, so that the server does not record
-/// a crash.
-pub(crate) fn release_at(lease: Lease, at: u64) {
-    let is_hold = lease.holder.acquisition.rules.is_hold;
-    let delays_close = is_hold && lease.expiry() > at.saturating_add(SECOND);
-    let (shared, lock) = (Arc::clone(&lease.holder.shared), lease.lock.clone());
-    let Some(permit) = shared.quotas.admit(QuotaClass::Deferred) else {
-        let (key, token) = (&*lock.key, lock.token);
-        return tracing::warn!(key, token, "too many minimum holds; lock stays held until its lease expires");
-    };
-    let client = Arc::clone(&shared);
-    shared.spawn(async move {
-        let is_closing = tokio::select! {
-            biased;
-            () = client.reached(Phase::Draining) => true,
-            () = client.pause(client.left(at)) => false,
-        };
-        let waits = is_closing && delays_close && client.left(at) <= client.config.drain_timeout;
-        if !is_closing || waits && pause_until(&client, at).await {
-            client.quotas.release_in_background(lock);
-        } else {
-            // A `hold` has already reported its end. In the last second of the lease, the report would prolong it.
-            if !is_hold && lease.expiry() > client.now().saturating_add(SECOND) {
-                tokio::select! {
-                    biased;
-                    _ = lease.confirm(client.quotas.admit_unbounded(QuotaClass::Renewal), END_OF_WORK_SECS) => {}
-                    _ = pause_until(&client, client.now().saturating_add(REPORT_TIMEOUT)) => {}
-                }
-            }
-            tracing::info!(
-                key = &*lock.key,
-                token = lock.token,
-                "client closed during a minimum hold; lock stays held until its lease expires"
-            );
-        }
-        drop(permit);
-    });
-}
-
-/// Returns `false` if the client stops sending first.
-async fn pause_until(shared: &Shared, at: u64) -> bool {
-    tokio::select! {
-        biased;
-        () = shared.reached(Phase::Stopping) => false,
-        () = shared.pause(shared.left(at)) => true,
     }
 }
 

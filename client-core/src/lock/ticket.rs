@@ -17,7 +17,7 @@ use crate::lease::renewal::IfKept;
 use crate::lock::claimed_shares::ClaimedShare;
 use crate::lock::grant::PortableGrant;
 use crate::operation::error::{Cause, TicketError};
-use crate::operation::input::{AcquireParams, check_lease, check_min_hold};
+use crate::operation::input::{AcquireParams, MAX_LEASE, check_lease, check_min_hold};
 use crate::state::lifecycle::{EndKind, Lifecycle, Nesting, StartError};
 use crate::system::clock::nanos;
 use crate::types::share::Share;
@@ -125,7 +125,7 @@ impl Ticket {
         check_leases(std::slice::from_ref(self))
     }
 
-    /// Sets a minimum hold, counted from the grant, that the lease is known to cover.
+    /// Sets a minimum hold, counted from the grant, that the server or the lease is known to cover.
     pub(crate) fn set_min_hold(&self, duration: Duration) -> Result<(), TicketError> {
         let set = |it: &mut Lifecycle| {
             it.set_min_hold(self.lease.index, it.granted_at().saturating_add(nanos(duration)))
@@ -334,19 +334,23 @@ impl Ticket {
         self.end(EndKind::Exit).await
     }
 
-    /// Keeps the lock held until `duration` (at most 250 s) after its grant, even if it is released earlier.
-    /// This stops a host with a late clock from repeating a short scheduled job.
+    /// Keeps the lock held until `duration` after its grant, even if it is released earlier. This stops another host
+    /// from repeating a short scheduled job. A shorter lease is renewed here, for up to 250 s.
     ///
-    /// An earlier release returns immediately and takes effect at the end of the minimum hold. If the client
-    /// is closed before that, the lock stays held until its lease expires, so a process that exits should use
-    /// a lease close to `duration`. A shorter lease is renewed here.
+    /// An earlier release is deferred: the server frees the lock at the end of the minimum hold, also if this process
+    /// has exited. It caps a minimum above both 250 s and its `--max-hold`, and the client then logs a warning. A lock
+    /// that is never released expires with its lease.
     ///
     /// # Errors
-    /// `InvalidInput`, `Closed`, or the errors of [`renew`](Ticket::renew).
+    /// `Unsupported` if `duration` exceeds 250 s and the servers are not yet upgraded. `InvalidInput`, `Closed`, or the
+    /// errors of [`renew`](Ticket::renew).
     pub async fn hold_at_least(&self, duration: Duration) -> Result<(), TicketError> {
-        let needs_renewal = check_min_hold(duration)? > self.params.lease_secs;
+        check_min_hold(duration)?;
+        self.lease.check_min_hold_support(duration).await?;
+        let covered = duration.min(MAX_LEASE);
+        let needs_renewal = covered > Duration::from_secs(self.params.lease_secs.into());
         let granted_at = self.holder().acquisition.read(Lifecycle::granted_at);
-        let left = self.broker_ref.0.left(granted_at.saturating_add(nanos(duration)));
+        let left = self.broker_ref.0.left(granted_at.saturating_add(nanos(covered)));
         if needs_renewal && left > self.remaining() {
             self.renew(left).await?;
         }

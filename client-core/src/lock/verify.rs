@@ -148,7 +148,12 @@ impl IndeterminateAcquire {
                 | Ok(Response::TimedOut | Response::Place { .. } | Response::Released | Response::NotHeld)
                 | Ok(Response::Moved(_) | Response::Renewed { .. } | Response::NotRenewed)
                 | Ok(Response::Elsewhere | Response::Unknown | Response::Stalled(_))
-                | Ok(Response::Declared | Response::Observed(_) | Response::Rejected(_))
+                | Ok(
+                    Response::Declared
+                    | Response::ReleaseDeferred(_)
+                    | Response::Observed(_)
+                    | Response::Rejected(_),
+                )
                 | Err(_) => shared.pause(RETRY_DELAY).await,
             }
         }

@@ -186,6 +186,13 @@ pub(crate) enum Cause {
     )]
     RenewalUnsupported,
     #[error(
+        "server does not support a minimum hold above 250 s (protocol extension 8 and feature level 6): upgrade it, \
+         and in a cluster run `ticketing-server finish-upgrade`"
+    )]
+    DeferralUnsupported,
+    #[error("no server confirmed within 5 s that it supports a minimum hold above 250 s")]
+    DeferralSupportUnknown(#[source] Option<Arc<At<ConnectionError>>>),
+    #[error(
         "server does not support shared locks, semaphores or waits above 255 s (protocol extension 4): \
          upgrade it"
     )]
@@ -240,6 +247,7 @@ impl Cause {
             Self::NotConnected(_)
             | Self::DeadlineUnanswered
             | Self::WaitUnanswered
+            | Self::DeferralSupportUnknown(_)
             | Self::RenewalUnconfirmed(_)
             | Self::DeclarationUnconfirmed(_) => ErrorKind::NotConnected,
             Self::Indeterminate { .. } => ErrorKind::Indeterminate,
@@ -259,6 +267,7 @@ impl Cause {
             Self::Closed | Self::ThreadFailed => ErrorKind::Closed,
             Self::Unsupported
             | Self::RenewalUnsupported
+            | Self::DeferralUnsupported
             | Self::SharesUnsupported
             | Self::ElectionsUnsupported
             | Self::UpgradeUnfinished => ErrorKind::Unsupported,

@@ -89,6 +89,8 @@ pub const MULTI_LOCK_KEYS: RangeInclusive<usize> = 1..=256;
 /// The length limit of a key list, including duplicates.
 pub const MAX_KEY_LIST: usize = 4096;
 
+pub(crate) const MAX_LEASE: Duration = Duration::from_secs(*LEASE_SECS.end() as u64);
+
 /// The longest wait. One frame carries at most [`MAX_WAIT_SECS`].
 const MAX_LONG_WAIT_SECS: u32 = 24 * 3600;
 
@@ -190,23 +192,23 @@ pub(crate) fn check_lease(lease: Duration) -> Result<u8, Invalid> {
     })
 }
 
-/// The longest renewal of a `hold`, given its lease before a minimum hold has raised it. A lease cannot be
-/// shortened, so renewing the raised one would make an exited process hold the lock past the job's next firing.
+/// The longest renewal of a `hold`, given its lease before a minimum hold has raised it. Renewing the raised one
+/// would make a crashed process hold the lock past the job's next firing.
 pub(crate) fn hold_renewal_secs(lease: Duration) -> u8 {
     whole_secs(lease.max(HoldOptions::LEASE)).unwrap_or(u8::MAX)
 }
 
-/// Raises a lease to the minimum hold. A lease of 0 stays invalid.
+/// Raises a lease to the minimum hold, as far as a lease can last. A lease of 0 stays invalid.
 pub(crate) fn lease_for_min_hold(lease: Duration, min_hold: Duration) -> Result<Duration, Invalid> {
     check_min_hold(min_hold)?;
-    Ok(if lease.is_zero() { lease } else { lease.max(min_hold) })
+    Ok(if lease.is_zero() { lease } else { lease.max(min_hold.min(MAX_LEASE)) })
 }
 
-/// Validates a minimum hold, and returns the lease in seconds that covers it.
-pub(crate) fn check_min_hold(hold: Duration) -> Result<u8, Invalid> {
-    whole_secs::<u8>(hold).filter(|secs| secs <= LEASE_SECS.end()).ok_or_else(|| {
-        let (secs, max) = (hold.as_secs_f64(), LEASE_SECS.end());
-        Invalid::option("hold_at_least", format!(" of {secs} s: must be at most {max} s, the longest lease"))
+/// Rejects a minimum hold that no server's maximum hold time can reach.
+pub(crate) fn check_min_hold(hold: Duration) -> Result<(), Invalid> {
+    whole_secs::<u32>(hold).map(drop).ok_or_else(|| {
+        let secs = hold.as_secs_f64();
+        Invalid::option("hold_at_least", format!(" of {secs} s: must be at most the server's --max-hold"))
     })
 }
 

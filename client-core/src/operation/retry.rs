@@ -100,6 +100,18 @@ impl Retry {
         Self::new(shared, key, Kind::Release { token }, permit, until)
     }
 
+    /// Releases a lock at the time `release_at`.
+    pub(crate) fn deferred_release(
+        shared: &Arc<Shared>,
+        lock: Lock,
+        release_at: u64,
+        permit: Permit,
+        until: u64,
+    ) -> Self {
+        let Lock { key, token } = lock;
+        Self::new(shared, key, Kind::DeferRelease { token, release_at }, permit, until)
+    }
+
     fn new(shared: &Arc<Shared>, key: Arc<str>, kind: Kind, permit: Permit, until: u64) -> Self {
         let shared = Arc::clone(shared);
         Self {
@@ -132,7 +144,9 @@ impl Retry {
 
     /// Returns the last client phase in which the request may be sent, and the extensions that it requires.
     const fn requirements(&self) -> (Phase, Extensions) {
-        if self.is_release() {
+        if let Kind::DeferRelease { .. } = self.kind {
+            (Phase::Draining, Extensions::DEFERRALS)
+        } else if self.is_release() {
             (Phase::Draining, Extensions::NONE)
         } else if self.value.is_some() {
             (Phase::Open, Extensions::ELECTIONS)
@@ -146,7 +160,7 @@ impl Retry {
     }
 
     const fn is_release(&self) -> bool {
-        matches!(self.kind, Kind::Release { .. })
+        matches!(self.kind, Kind::Release { .. } | Kind::DeferRelease { .. })
     }
 
     /// Sends the request, or waits for a session.

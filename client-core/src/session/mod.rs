@@ -88,7 +88,10 @@ impl<R: Reply> Session<R> {
     pub(crate) fn submit(&mut self, now: u64, request: Request, mut reply: R) {
         let state = &mut self.state;
         let rejected = state.closing
-            && !matches!(request.kind, Kind::Release { .. } | Kind::Renew { .. } | Kind::Verify { .. });
+            && !matches!(
+                request.kind,
+                Kind::Release { .. } | Kind::DeferRelease { .. } | Kind::Renew { .. } | Kind::Verify { .. }
+            );
         if request.until <= now
             || rejected
             || state.keepalive.is_elsewhere()
@@ -332,7 +335,7 @@ impl<R: Reply> Session<R> {
         for index in self.state.requests.indices() {
             let Some(slot) = self.state.requests.get(index) else { continue };
             match (slot.request.kind, slot.state) {
-                (Kind::Release { .. } | Kind::Renew { .. }, _) => {}
+                (Kind::Release { .. } | Kind::DeferRelease { .. } | Kind::Renew { .. }, _) => {}
                 (_, State::Queued) => self.state.unsent(index),
                 (_, State::Sent(_)) => self.state.cancel(index),
             }

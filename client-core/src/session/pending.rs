@@ -137,6 +137,7 @@ impl<R> PendingRequests<R> {
             | Kind::Place { .. }
             | Kind::Renew { .. }
             | Kind::Release { .. }
+            | Kind::DeferRelease { .. }
             | Kind::Declare { .. }
             | Kind::Observe { .. } => false,
         }

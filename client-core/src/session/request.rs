@@ -84,6 +84,13 @@ pub(crate) enum Kind {
         /// The fencing token of the grant.
         token: u64,
     },
+    /// Release the lock at a later time.
+    DeferRelease {
+        /// The fencing token of the grant.
+        token: u64,
+        /// The wire carries the time remaining until then, so that a retry does not postpone it.
+        release_at: u64,
+    },
     /// Publish the request's value.
     Declare {
         /// The fencing token of the grant.
@@ -112,6 +119,7 @@ impl Kind {
             Self::Place { .. } => b'P',
             Self::Renew { .. } => b'K',
             Self::Release { .. } => b'R',
+            Self::DeferRelease { .. } => b'H',
             Self::Declare { .. } => b'D',
             Self::Observe { .. } => b'O',
         }
@@ -119,7 +127,10 @@ impl Kind {
 
     /// Whether the request names a grant by its token, which makes it safe to send twice.
     pub(crate) const fn has_token(self) -> bool {
-        matches!(self, Self::Renew { .. } | Self::Release { .. } | Self::Declare { .. })
+        matches!(
+            self,
+            Self::Renew { .. } | Self::Release { .. } | Self::DeferRelease { .. } | Self::Declare { .. }
+        )
     }
 
     /// The owner and the limit of an acquire or attach whose wait can be extended.
@@ -161,9 +172,10 @@ impl Request {
             | Kind::Observe { id: owner, .. } => CorrelationKey::Owner(owner),
             Kind::Extend { owner, .. } => CorrelationKey::Extend(owner),
             Kind::Place { owner } => CorrelationKey::Place(owner),
-            Kind::Renew { token, .. } | Kind::Release { token } | Kind::Declare { token } => {
-                CorrelationKey::Token(token)
-            }
+            Kind::Renew { token, .. }
+            | Kind::Release { token }
+            | Kind::DeferRelease { token, .. }
+            | Kind::Declare { token } => CorrelationKey::Token(token),
         }
     }
 
@@ -177,6 +189,7 @@ impl Request {
             | Kind::Place { .. }
             | Kind::Renew { .. }
             | Kind::Release { .. }
+            | Kind::DeferRelease { .. }
             | Kind::Declare { .. }
             | Kind::Observe { .. } => 0,
         };
@@ -204,6 +217,10 @@ impl Request {
             Kind::Verify { owner, .. } => frame::Request::Verify { owner, key },
             Kind::Place { owner } => frame::Request::Place { owner, key },
             Kind::Release { token } => frame::Request::Release { token, key },
+            Kind::DeferRelease { token, release_at } => {
+                let delay_ms = release_at.saturating_sub(now).div_ceil(MILLISECOND);
+                frame::Request::DeferRelease { token, delay_ms, key }
+            }
             Kind::Declare { token } => {
                 frame::Request::Declare { token, key, value: Value::new(key, self.value.as_deref()?).ok()? }
             }
@@ -221,6 +238,7 @@ impl Request {
             | Kind::Extend { .. }
             | Kind::Place { .. }
             | Kind::Release { .. }
+            | Kind::DeferRelease { .. }
             | Kind::Declare { .. }
             | Kind::Observe { .. } => (sent_at, 0),
         };
@@ -261,6 +279,8 @@ pub(crate) enum Outcome {
     NotRenewed,
     /// Released.
     Released,
+    /// The server releases the lock this many milliseconds after it has received the request.
+    ReleaseDeferred(u64),
     /// Not held under that token.
     NotHeld,
     /// The value is committed.

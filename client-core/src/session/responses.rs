@@ -58,6 +58,12 @@ impl<R: Reply> SessionState<R> {
                     Outcome::Released
                 })
             }
+            Response::ReleaseDeferred { token, delay_ms, key } => {
+                let defers = |kind| matches!(kind, Kind::DeferRelease { .. });
+                self.complete(CorrelationKey::Token(token), key.as_str(), "H", defers, |_, _| {
+                    Outcome::ReleaseDeferred(delay_ms)
+                })
+            }
             Response::NotHeld { token, key } => self.complete(
                 CorrelationKey::Token(token),
                 key.as_str(),
@@ -107,7 +113,7 @@ impl<R: Reply> SessionState<R> {
             Response::Rejected { op, code, id, key } => {
                 self.after_rejection = code == RejectCode::NOT_LEADER;
                 let correlation_key = match op {
-                    b'D' | b'K' | b'R' => CorrelationKey::Token(id),
+                    b'D' | b'H' | b'K' | b'R' => CorrelationKey::Token(id),
                     b'P' => CorrelationKey::Place(id),
                     b'X' => CorrelationKey::Extend(id),
                     _ => CorrelationKey::Owner(id),

@@ -26,11 +26,8 @@ const MAX_GRACE: u64 = SECOND;
 /// reveal an earlier loss, because its retry finds the lock not held either way. A shorter block saves the round trip.
 const CONFIRM_AFTER: u64 = 100 * MILLISECOND;
 
-/// The server's history takes a renewal of this length as the end of the work, and reports a later expiry as a release.
-pub(crate) const END_OF_WORK_SECS: u8 = 1;
-
-/// The shortest renewal that does not mean the end of the work. It confirms a grant without prolonging its lease.
-const CONFIRMATION_SECS: u8 = 2;
+/// The renewal that confirms a grant without prolonging its lease. The server takes one of 1 s as the end of the work.
+pub(crate) const CONFIRMATION_SECS: u8 = 2;
 
 /// How long before its expiry a lease of this length is reported as lost.
 pub(crate) fn loss_notice(lease_secs: u8) -> Duration {
@@ -82,7 +79,7 @@ enum Stage {
     Granted,
     /// The number of blocks that have started and not exited.
     Running(usize),
-    /// The last block has ended, but the locks stay held and renewed for a delay.
+    /// The last block has ended, but the locks are renewed until their release is deferred or due.
     Lingering,
     /// A confirmation or a release is in flight, and can still reveal a loss.
     Ending(End),
@@ -549,22 +546,12 @@ impl Lifecycle {
         Ok(())
     }
 
-    /// Releases the locks after the delay. After a signal, they expire instead, because the delay is a minimum.
-    pub(crate) fn end_lingering(&mut self, now: Moment, is_signalled: bool) -> Result<EndStep, NotEnded> {
+    /// Ends the lingering. Unless the client `must_release` the locks now, the server ends them.
+    pub(crate) fn end_lingering(&mut self, now: Moment, must_release: bool) -> Result<EndStep, NotEnded> {
         if self.stage == Stage::Lingering {
             self.stage = Stage::Running(1);
         }
-        self.end(if is_signalled { EndKind::Detach } else { EndKind::Discard }, now)
-    }
-
-    /// The renewal that checks a grant at the end of a `hold`, in seconds.
-    pub(crate) fn confirmation_secs(&self, lock: usize, now: u64) -> u8 {
-        let is_deferred = self.leases.get(lock).is_some_and(|lease| lease.not_before > now);
-        if is_deferred && !self.is_active() {
-            END_OF_WORK_SECS
-        } else {
-            CONFIRMATION_SECS.min(self.rules.lease_secs)
-        }
+        self.end(if must_release { EndKind::Discard } else { EndKind::Detach }, now)
     }
 
     /// The step after [`EndStep::Confirm`].
@@ -632,10 +619,10 @@ impl Lifecycle {
         (self.stage != Stage::Granted && self.is_watched && !is_renewed).then_some(loss)
     }
 
-    /// A deferred release always needs one, because it is sent too late to reveal a loss.
+    /// A deferred release needs none: its retry still finds the grant, unless that was lost.
     fn needs_confirmation(&self, now: u64) -> bool {
         now.saturating_sub(self.granted_at) >= CONFIRM_AFTER
-            || self.leases.iter().any(|lease| lease.not_before > now)
+            && self.leases.iter().any(|lease| lease.not_before <= now)
     }
 }
 

@@ -30,7 +30,7 @@ pub(crate) enum QuotaClass {
     Renewal,
     /// The release of a dropped ticket.
     Dropped,
-    /// A release that waits for the end of a minimum hold.
+    /// A minimum hold that the server has not taken over.
     Deferred,
     /// A lock whose end is decided, but not complete. The number of tickets bounds these.
     Ending,
@@ -54,6 +54,8 @@ pub(crate) struct Permit {
 /// A release request.
 pub(crate) struct Release {
     pub(crate) lock: Lock,
+    /// The end of the minimum hold, at which the server is to release the lock.
+    pub(crate) deferred_to: Option<u64>,
     pub(crate) permit: Permit,
     pub(crate) until: u64,
 }
@@ -80,7 +82,7 @@ pub(crate) type Background = Pin<Box<dyn Future<Output = ()> + Send>>;
 impl Release {
     pub(crate) fn new(permit: Permit, lock: Lock) -> Self {
         let until = (permit.quotas.now)().saturating_add(RELEASE_TIMEOUT);
-        Self { lock, permit, until }
+        Self { lock, deferred_to: None, permit, until }
     }
 }
 
@@ -148,12 +150,10 @@ impl Quotas {
         }
     }
 
-    /// Releases the locks of all tickets. No limit applies: the number of tickets bounds the work.
-    pub(crate) fn release_all(self: &Arc<Self>, locks: impl IntoIterator<Item = Lock>) {
-        for lock in locks {
-            let permit = self.admit_unbounded(QuotaClass::Dropped);
-            self.compensate(Compensation::New(Release::new(permit, lock)));
-        }
+    /// Releases the lock of a ticket during a close. No limit applies: the number of tickets bounds the work.
+    pub(crate) fn release_unbounded(self: &Arc<Self>, lock: Lock, deferred_to: Option<u64>) {
+        let permit = self.admit_unbounded(QuotaClass::Dropped);
+        self.compensate(Compensation::New(Release { deferred_to, ..Release::new(permit, lock) }));
     }
 
     /// Verifies a cancelled acquire in the background, and releases any grant. It takes the place of that

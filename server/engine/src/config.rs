@@ -77,6 +77,8 @@ pub struct Config {
     pub renews: bool,
     /// The initial value of [`Input::ExtendedRecords`](crate::Input::ExtendedRecords).
     pub extended_records: bool,
+    /// The initial value of [`Input::LongDeferrals`](crate::Input::LongDeferrals).
+    pub long_deferrals: bool,
 }
 
 impl Default for Config {
@@ -89,6 +91,7 @@ impl Default for Config {
             max_hold_secs: 86_400,
             renews: true,
             extended_records: false,
+            long_deferrals: false,
         }
     }
 }

@@ -125,6 +125,8 @@ faults! {
     IgnoresShareKey,
     /// A late renewal extends the grant that has taken over the slot.
     RenewsBySlot,
+    /// A new leader ends a long deferral with its current lease.
+    RestoreShortensDeferrals,
     /// A new share's generation is the token of the oldest current share.
     GenerationFollowsOldest,
     /// An attach by the holder of a share adds a second share.

@@ -172,6 +172,18 @@ pub enum Request<'a> {
         /// When the frame arrived.
         received: Nanos,
     },
+    /// Releases a grant after a delay, which replaces its lease. A repetition changes nothing. Requires
+    /// [`Input::Renewals`], and above 250 s also [`Input::LongDeferrals`].
+    DeferRelease {
+        /// The fencing token of the grant.
+        token: u64,
+        /// Milliseconds from `received`.
+        delay_ms: u64,
+        /// The lock's name.
+        key: &'a [u8],
+        /// When the frame arrived.
+        received: Nanos,
+    },
     /// Stands for a request that the client has no right to send, so that its response keeps its order.
     Denied {
         /// The kind of the request.
@@ -206,6 +218,8 @@ pub enum Operation {
     Attach,
     /// [`Request::Renew`].
     Renew,
+    /// [`Request::DeferRelease`].
+    DeferRelease,
 }
 
 /// An event for the engine to process.
@@ -263,6 +277,9 @@ pub enum Input<'a> {
     /// Enables or disables [`Request::AcquireWithLimit`] and [`Request::Declare`]. They may be
     /// enabled only if every node can decode log records 12 to 14 and version 3 snapshots.
     ExtendedRecords(bool),
+    /// Enables or disables deferred releases that outlast the longest lease. They may be enabled only if every
+    /// node would continue them as the leader.
+    LongDeferrals(bool),
     /// Replicates the queue entries of waiters that can reattach and were already waiting at the
     /// previous `WritePlaces`. If the leader sends this every 50 ms, each entry is replicated
     /// within 100 ms, and waits shorter than 50 ms are never replicated. One input replicates [a
@@ -284,7 +301,7 @@ pub enum Input<'a> {
 /// Why a request was rejected without effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rejection {
-    /// The request needs [`Input::ExtendedRecords`], which is disabled.
+    /// The request needs a feature that is disabled, such as [`Input::ExtendedRecords`].
     Unsupported,
     /// The request is invalid, or contradicts the state of the grant.
     Conflict,
@@ -335,7 +352,7 @@ pub enum Answer<'a> {
         /// The lock's name.
         key: &'a [u8],
     },
-    /// The request was denied, or exceeds a quota.
+    /// The request was denied, exceeds a quota, or is an unsupported deferral.
     Rejected {
         /// The kind of the request.
         operation: Operation,
@@ -401,6 +418,15 @@ pub enum Answer<'a> {
     Released {
         /// Token of the release.
         token: u64,
+        /// The lock's name.
+        key: &'a [u8],
+    },
+    /// The release is deferred.
+    ReleaseDeferred {
+        /// Token of the grant.
+        token: u64,
+        /// Milliseconds from the receipt of the request to the release, rounded down.
+        delay_ms: u64,
         /// The lock's name.
         key: &'a [u8],
     },
@@ -567,8 +593,8 @@ pub enum Effect<'a> {
         /// The hold time so far, in seconds, rounded up.
         held_secs: u32,
     },
-    /// Adds a queue entry for a held key, or with an empty key a
-    /// [reservation](crate::QueueEntryRef::reserved_token).
+    /// Adds a queue entry for a held key, a [reservation](crate::QueueEntryRef::reserved_token), or a
+    /// [deferral marker](crate::QueueEntryRef::deferral).
     Wait {
         /// The lock's name.
         key: &'a [u8],

@@ -372,7 +372,11 @@ fn outcomes(page: &mut Page, shared: &Shared, report: &Report) {
         "Releases of a token that does not hold its key.",
         engine.not_held,
     );
-    page.total("ticketing_expirations_total", "Leases that expired.", engine.expired);
+    page.total(
+        "ticketing_expirations_total",
+        "Leases that expired before their work had finished.",
+        engine.expired,
+    );
     page.total(
         "ticketing_lost_grants_total",
         "Grants that could not be delivered, and were released or granted again.",

@@ -249,6 +249,7 @@ fn required_right(operation: Operation) -> Right {
         | Operation::Extend
         | Operation::Declare
         | Operation::Release
+        | Operation::DeferRelease
         | Operation::Place
         | Operation::Verify
         | Operation::Attach
@@ -264,7 +265,7 @@ fn skips_check(operation: Operation) -> bool {
         Operation::Extend => fault!(SkipsCheckOfExtend),
         Operation::Declare => fault!(SkipsCheckOfDeclare),
         Operation::Observe => fault!(SkipsCheckOfObserve),
-        Operation::Release => fault!(SkipsCheckOfRelease),
+        Operation::Release | Operation::DeferRelease => fault!(SkipsCheckOfRelease),
         Operation::Place => fault!(SkipsCheckOfPlace),
         Operation::Verify => fault!(SkipsCheckOfVerify),
         Operation::Attach => fault!(SkipsCheckOfAttach),

@@ -236,6 +236,7 @@ impl ResponseWriter<'_> {
                 | Answer::AcquireRejected { .. }
                 | Answer::Extended { .. }
                 | Answer::Declared { .. }
+                | Answer::ReleaseDeferred { .. }
                 | Answer::DeclareRejected { .. }
                 | Answer::Observed { .. }
                 | Answer::ObserveRejected { .. }
@@ -263,6 +264,7 @@ impl ResponseWriter<'_> {
             | Answer::VerifiedBusy { .. }
             | Answer::Extended { .. }
             | Answer::Declared { .. }
+            | Answer::ReleaseDeferred { .. }
             | Answer::DeclareRejected { .. }
             | Answer::NotLeader
             | Answer::CloseUnknown => &mut contents.outstanding.others,

@@ -25,11 +25,12 @@ struct Item {
 }
 
 /// Larger fields are stored as a payload, so that they do not enlarge every request: the value of a
-/// declaration, and the token that an observer has seen.
+/// declaration, the token that an observer has seen, and the delay of a release.
 #[derive(Clone, Copy, Debug)]
 enum Op {
     Acquire { wait_secs: u8, lease_secs: u8, owner: u64 },
     Release { token: u64 },
+    DeferRelease { token: u64 },
     Cancel { owner: u64 },
     Place { owner: u64 },
     Verify { owner: u64 },
@@ -46,7 +47,7 @@ impl Op {
     const fn payload_bytes(self) -> u8 {
         if let Self::Declare { value_bytes: bytes, .. } | Self::Denied { payload_bytes: bytes, .. } = self {
             bytes
-        } else if let Self::Observe { .. } = self {
+        } else if let Self::Observe { .. } | Self::DeferRelease { .. } = self {
             8
         } else {
             0
@@ -59,6 +60,7 @@ impl Op {
         Some(match self {
             Self::Acquire { owner, .. } => (Operation::Acquire, owner),
             Self::Release { token } => (Operation::Release, token),
+            Self::DeferRelease { token } => (Operation::DeferRelease, token),
             Self::Cancel { .. } => return None,
             Self::Place { owner } => (Operation::Place, owner),
             Self::Verify { owner } => (Operation::Verify, owner),
@@ -94,7 +96,8 @@ impl Outstanding {
             | Operation::Verify
             | Operation::Renew
             | Operation::Extend
-            | Operation::Declare => &mut self.others,
+            | Operation::Declare
+            | Operation::DeferRelease => &mut self.others,
         }
     }
 }
@@ -127,6 +130,10 @@ impl Requests {
             frame::Request::Observe { wait, id, seen, key } => {
                 self.texts.extend_from_slice(&seen.to_ne_bytes());
                 (Op::Observe { wait_secs: wait, id }, key)
+            }
+            frame::Request::DeferRelease { token, delay_ms, key } => {
+                self.texts.extend_from_slice(&delay_ms.to_ne_bytes());
+                (Op::DeferRelease { token }, key)
             }
             // The decoder rejects the ops of extensions that this server does not offer.
             _ => return,
@@ -199,7 +206,8 @@ impl Requests {
                 | Op::Verify { .. }
                 | Op::Renew { .. }
                 | Op::Extend { .. }
-                | Op::Declare { .. } => {
+                | Op::Declare { .. }
+                | Op::DeferRelease { .. } => {
                     outstanding.others += 1;
                 }
                 Op::Denied { operation, .. } => *outstanding.of(operation) += 1,
@@ -231,6 +239,10 @@ impl Requests {
                 Request::Acquire { wait_secs, lease_secs, owner, key, received, keeps_place }
             }
             Op::Release { token } => Request::Release { token, key },
+            Op::DeferRelease { token } => {
+                let delay_ms = u64::from_ne_bytes(payload.try_into().unwrap_or_default());
+                Request::DeferRelease { token, delay_ms, key, received }
+            }
             Op::Cancel { owner } => Request::Cancel { owner, key },
             Op::Place { owner } => Request::Place { owner, key },
             Op::Verify { owner } => Request::Verify { owner, key },

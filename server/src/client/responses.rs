@@ -35,6 +35,9 @@ pub(crate) fn frame_of<'a>(
             Response::Busy { owner, key: parse_key(key)? }
         }
         Answer::Released { token, key } => Response::Released { token, key: parse_key(key)? },
+        Answer::ReleaseDeferred { token, delay_ms, key } => {
+            Response::ReleaseDeferred { token, delay_ms, key: parse_key(key)? }
+        }
         Answer::NotHeld { token, key } => Response::NotHeld { token, key: parse_key(key)? },
         Answer::Place { owner, place, waiters, key } => {
             Response::Place { owner, place, waiters, key: parse_key(key)? }
@@ -88,7 +91,7 @@ const fn without_code(
         Operation::Acquire | Operation::AcquireWithLimit | Operation::Observe => {
             Ok(Response::Busy { owner: id, key })
         }
-        Operation::Release | Operation::Renew | Operation::Declare => {
+        Operation::Release | Operation::Renew | Operation::Declare | Operation::DeferRelease => {
             Ok(Response::NotHeld { token: id, key })
         }
         Operation::Attach => Ok(Response::Unknown { owner: id, key }),
@@ -110,6 +113,7 @@ const fn op_of(operation: Operation) -> u8 {
         Operation::Declare => b'D',
         Operation::Observe => b'O',
         Operation::Release => b'R',
+        Operation::DeferRelease => b'H',
         Operation::Place => b'P',
         Operation::Verify => b'V',
         Operation::Attach => b'W',

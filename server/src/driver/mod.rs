@@ -225,6 +225,7 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
                 self.change_epoch(now, &state);
                 self.handle(now, Input::Renewals(state.reads_places()));
                 self.handle(now, Input::ExtendedRecords(state.allows_shares()));
+                self.handle(now, Input::LongDeferrals(state.allows_long_deferrals()));
                 (self.places.may_write, self.places.at_once) = (state.reads_places(), state.gives_way);
                 self.publish_status(&state);
                 self.handover.set_active(state.gives_way);

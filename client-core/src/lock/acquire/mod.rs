@@ -395,6 +395,7 @@ impl Acquire {
             | Response::Released
             | Response::NotHeld
             | Response::Declared
+            | Response::ReleaseDeferred(_)
             | Response::Observed(_)
             | Response::Stalled(_)
             | Response::Place { .. } => Err(self.runtime_shutdown()),

@@ -160,6 +160,7 @@ impl Rig {
                     share.limit
                 )
             }
+            Outcome::ReleaseDeferred(delay_ms) => format!("deferred {delay_ms}"),
             Outcome::Declared => "declared".to_owned(),
             Outcome::Observed(status) => {
                 let leader = status.leader.as_ref().map(|leader| (leader.token, &leader.value));

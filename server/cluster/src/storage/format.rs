@@ -6,6 +6,7 @@
 //! | baseline | 1 | 2 |
 //! | shares | 3 | 4 |
 //! | plans | 5 | 6 |
+//! | long deferrals | 7 | 8 |
 
 use openraft::EntryPayload;
 use ticketing_engine::record;
@@ -25,7 +26,7 @@ pub(super) struct Format {
 
 impl Format {
     /// The highest number that this release supports.
-    pub(super) const MAX: u32 = 6;
+    pub(super) const MAX: u32 = 8;
 
     /// Returns `None` for the format of a newer release.
     pub(super) fn from_number(number: u32) -> Option<Self> {
@@ -33,9 +34,10 @@ impl Format {
             ..=2 => Features::Baseline,
             3 | 4 => Features::Shares,
             5 | 6 => Features::Plans,
+            7 | 8 => Features::LongDeferrals,
             _ => return None,
         };
-        Some(Self { has_wal: matches!(number, 2 | 4 | 6), features })
+        Some(Self { has_wal: matches!(number, 2 | 4 | 6 | 8), features })
     }
 
     pub(super) fn number(self) -> u32 {
@@ -52,12 +54,15 @@ pub(crate) enum Features {
     Shares,
     /// [`FeatureLevels::PLANS`].
     Plans,
+    /// [`FeatureLevels::LONG_DEFERRALS`].
+    LongDeferrals,
 }
 
 impl Features {
     pub(super) const fn of_level(level: u8) -> Self {
         match level {
-            FeatureLevels::PLANS.. => Self::Plans,
+            FeatureLevels::LONG_DEFERRALS.. => Self::LongDeferrals,
+            FeatureLevels::PLANS => Self::Plans,
             FeatureLevels::SHARES => Self::Shares,
             _ => Self::Baseline,
         }

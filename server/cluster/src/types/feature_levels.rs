@@ -13,12 +13,15 @@ use crate::types::cluster_state::{ClusterState, NodeId};
 /// | 3 | the level itself is replicated | a log entry |
 /// | 4 | shares, long waits and declared values | a log entry |
 /// | 5 | membership plans | a log entry |
+/// | 6 | deferred releases above 250 s | a log entry |
 #[derive(Clone, Debug, Default)]
 pub struct FeatureLevels(BTreeMap<NodeId, u8>);
 
 impl FeatureLevels {
     /// The highest level that this build supports.
-    pub const MAX: u8 = 5;
+    pub const MAX: u8 = 6;
+    /// The level of deferred releases that outlast the longest lease.
+    pub const LONG_DEFERRALS: u8 = 6;
     /// The level of membership plans.
     pub const PLANS: u8 = 5;
     /// The level of shares, long waits and declared values.
@@ -59,5 +62,11 @@ impl ClusterState {
     #[must_use]
     pub const fn allows_shares(&self) -> bool {
         self.records >= FeatureLevels::SHARES
+    }
+
+    /// Whether every member would continue a deferred release beyond its first lease.
+    #[must_use]
+    pub const fn allows_long_deferrals(&self) -> bool {
+        self.records >= FeatureLevels::LONG_DEFERRALS
     }
 }

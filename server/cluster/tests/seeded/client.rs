@@ -138,6 +138,7 @@ impl Client {
                 | Answer::Renewed { .. }
                 | Answer::Extended { .. }
                 | Answer::Declared { .. }
+                | Answer::ReleaseDeferred { .. }
                 | Answer::DeclareRejected { .. }
                 | Answer::Observed { .. }
                 | Answer::ObserveRejected { .. }

@@ -145,6 +145,7 @@ impl Keyed for Answer<'_> {
             | Self::Rejected { key, .. }
             | Self::Extended { key, .. }
             | Self::Declared { key, .. }
+            | Self::ReleaseDeferred { key, .. }
             | Self::DeclareRejected { key, .. }
             | Self::Observed { key, .. }
             | Self::ObserveRejected { key, .. }
@@ -177,6 +178,7 @@ impl Keyed for Answer<'_> {
             Self::AcquireRejected { owner, reason, .. } => Answer::AcquireRejected { owner, reason, key },
             Self::Rejected { operation, reason, id, .. } => Answer::Rejected { operation, reason, id, key },
             Self::Extended { owner, place, waiters, .. } => Answer::Extended { owner, place, waiters, key },
+            Self::ReleaseDeferred { token, delay_ms, .. } => Answer::ReleaseDeferred { token, delay_ms, key },
             Self::Declared { token, .. } => Answer::Declared { token, key },
             Self::DeclareRejected { token, reason, .. } => Answer::DeclareRejected { token, reason, key },
             Self::Observed { id, token, holders, waiters, .. } => {

@@ -82,6 +82,8 @@ impl Engine {
         }
         let is_unused = |&id: &GrantId| self.locks.grant(id).is_some_and(|grant| !grant.verified);
         ensure(self.reservations.keys().all(is_unused), "no client relies on a reserved grant")?;
+        let is_finished = |id| self.locks.grant(id).is_some_and(|it| it.verified && it.timing.is_finished());
+        ensure(self.deferrals.grants().all(is_finished), "each deferral belongs to a finished grant")?;
         ensure(running == self.leases.len(), "each lease timer belongs to a current grant")
     }
 

@@ -319,6 +319,7 @@ mod tests {
                     | Answer::AcquireRejected { .. }
                     | Answer::Extended { .. }
                     | Answer::Declared { .. }
+                    | Answer::ReleaseDeferred { .. }
                     | Answer::DeclareRejected { .. }
                     | Answer::Observed { .. }
                     | Answer::ObserveRejected { .. }

@@ -20,8 +20,10 @@ pub struct HeldKey<'a> {
     pub connection: Option<ConnId>,
     /// The hold time in seconds.
     pub held_secs: u32,
-    /// The remaining lease, or `None` if the grant has not committed yet.
+    /// The remaining lease or deferral, or `None` if the grant has not committed yet.
     pub left: Option<Nanos>,
+    /// Whether the holder has finished its work, so that only a minimum hold keeps the grant.
+    pub is_finished: bool,
     /// The length of the queue.
     pub waiters: u32,
     /// The number of holders.
@@ -43,8 +45,10 @@ pub struct Holding {
     pub connection: Option<ConnId>,
     /// The hold time in seconds.
     pub held_secs: u32,
-    /// The remaining lease, or `None` if the grant has not committed yet.
+    /// The remaining lease or deferral, or `None` if the grant has not committed yet.
     pub left: Option<Nanos>,
+    /// Whether the holder has finished its work, so that only a minimum hold keeps the grant.
+    pub is_finished: bool,
     /// `None` if the grant is exclusive.
     pub share: Option<Share>,
 }
@@ -83,10 +87,9 @@ impl Engine {
         std::mem::take(&mut self.pipeline.expirations.count)
     }
 
-    /// Adds an expiring lease to the sample, unless its holder had finished.
+    /// Adds an expiring lease to the sample.
     pub(crate) fn sample_expired(&mut self, now: Nanos, id: GrantId) {
-        if self.locks.grant(id).is_some_and(|grant| !grant.timing.is_finished())
-            && let Some(lock) = self.locks.lock_of(id).and_then(|lock| self.locks.get(lock))
+        if let Some(lock) = self.locks.lock_of(id).and_then(|lock| self.locks.get(lock))
             && let Some(Holding { owner, token, connection, held_secs, .. }) = self.holding(now, id)
         {
             let describe = || ExpiredLease { key: (&*lock.key).into(), owner, token, connection, held_secs };
@@ -184,7 +187,7 @@ impl Engine {
 
     fn view(&self, now: Nanos, id: u32) -> Option<HeldKey<'_>> {
         let lock = self.locks.get(id)?;
-        let Holding { owner, token, connection, held_secs, left, .. } =
+        let Holding { owner, token, connection, held_secs, left, is_finished, .. } =
             self.holding(now, self.locks.grants_of(id).next()?)?;
         Some(HeldKey {
             key: &lock.key,
@@ -193,6 +196,7 @@ impl Engine {
             connection,
             held_secs,
             left,
+            is_finished,
             waiters: lock.waiters(),
             holders: lock.holder_count(),
             limit: lock.shared().map_or(1, |shared| shared.occupancy.limit()),
@@ -203,7 +207,9 @@ impl Engine {
     fn holding(&self, now: Nanos, id: GrantId) -> Option<Holding> {
         let grant = self.locks.grant(id)?;
         let ends = grant.lease.and_then(|timer| self.leases.get(timer)).map(|(deadline, _)| deadline);
+        let ends = self.deferrals.get(id).map(|deferral| deferral.release_at).or(ends);
         Some(Holding {
+            is_finished: grant.timing.is_finished(),
             owner: grant.owner,
             token: grant.token,
             connection: known(grant.connection),

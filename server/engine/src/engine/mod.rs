@@ -18,6 +18,7 @@ use crate::collections::hash::Seed;
 use crate::config::{Config, EngineLimits};
 use crate::replication::pipeline::{Batch, Pipeline, if_rejected, if_unknown};
 use crate::state::connections::Connections;
+use crate::state::deferrals::Deferrals;
 use crate::state::grant::GrantId;
 use crate::state::hold_events::Recording;
 use crate::state::locks::Locks;
@@ -77,7 +78,7 @@ pub struct Stats {
     /// Grants revoked because their connection ended before the response was sent. They also count
     /// as released.
     pub given_back: u64,
-    /// Leases that expired.
+    /// Leases that expired before their work had finished. The end of a minimum hold counts as a release.
     pub expired: u64,
     /// Acquires that timed out, including zero-wait attempts on a held key.
     pub timed_out: u64,
@@ -139,6 +140,7 @@ pub struct Engine {
     pub(crate) leases: Timers<GrantId>,
     /// The entry number of each grant's [reservation](crate::engine::reservation).
     pub(crate) reservations: BTreeMap<GrantId, u64>,
+    pub(crate) deferrals: Deferrals,
     pub(crate) waiters: Waiters,
     /// The generation and lock ID of each shared key whose first waiter fits. Ordering by
     /// generation makes the output independent of how lock IDs are allocated.
@@ -153,6 +155,7 @@ pub struct Engine {
     pub(crate) max_hold_secs: u32,
     pub(crate) renews: bool,
     pub(crate) extended_records: bool,
+    pub(crate) long_deferrals: bool,
     pub(crate) tombstones: Tombstones,
     /// `None` unless quotas are set.
     pub(crate) tenants: Option<Box<Tenants>>,
@@ -176,6 +179,7 @@ impl Engine {
             locks: Locks::new(seed),
             leases: Timers::new(),
             reservations: BTreeMap::new(),
+            deferrals: Deferrals::default(),
             waiters: Waiters::new(seed),
             admissible: BTreeSet::new(),
             observers: Observers::default(),
@@ -186,6 +190,7 @@ impl Engine {
             max_hold_secs: config.max_hold_secs,
             renews: config.renews,
             extended_records: config.extended_records,
+            long_deferrals: config.long_deferrals,
             tombstones: Tombstones::new(seed),
             tenants: None,
             pipeline: Pipeline::new(seed),
@@ -213,6 +218,7 @@ impl Engine {
             Input::Unknown(seq) => self.lost(seq, if_unknown),
             Input::Renewals(enabled) => self.renews = enabled,
             Input::ExtendedRecords(enabled) => self.extended_records = enabled,
+            Input::LongDeferrals(enabled) => self.long_deferrals = enabled,
             Input::WritePlaces => self.write_places(now),
             Input::WriteAllPlaces => self.write_all_places(now),
             Input::Drain => self.start_draining(),
@@ -296,6 +302,7 @@ impl Engine {
         let deadlines = [
             waiters.next_deadline(),
             leases.next_deadline(),
+            self.deferrals.next().map(|(_, time)| time),
             connections.next_deadline(),
             tombstones.next_deadline(),
             observers.next_deadline(),

@@ -7,6 +7,7 @@
 //! | Grant: key, owner, token, share, value, lease | Replicated. The lease runs from its proposal. |
 //! | Grant: `held_since` | Derived. Each table counts the hold time, and renewals log it. |
 //! | Grant: `verified`, `is_unclaimed`; `reservations` | Replicated as a [reservation](crate::engine::reservation). A grant without one counts as in use. |
+//! | `deferrals` | Replicated as a [lease and a marker](crate::requests::defer), which round the time up to a second. |
 //! | Grant: `claims` | Lost. Each leader allows one more claim at the hold limit, or restarts a hold that no client has received. |
 //! | Grant: `connection` | Lost. It is only reported, and the next renewal sets it. |
 //! | Grant: `timing`; waiter: `earlier_wait_secs` | Lost. They are only reported. |
@@ -20,7 +21,7 @@
 //! | `connections` | Lost. Waiters and reserved grants get a new grace period to find the leader. |
 //! | `observers` | Lost. Clients repeat the request with the last token that they have seen. |
 //! | `pipeline` | Lost. No response that depends on an uncommitted batch has been sent. |
-//! | `renews`, `extended_records` | Derived from the feature level, by the caller. |
+//! | `renews`, `extended_records`, `long_deferrals` | Derived from the feature level, by the caller. |
 //! | `limits`, `place_grace_secs`, `max_hold_secs`, `seed`, `mode`, `stats`, `recording`, `expired` | Local to each node. |
 
 use std::collections::BTreeMap;
@@ -29,11 +30,12 @@ use std::hint::black_box;
 use crate::config::Config;
 use crate::engine::Engine;
 use crate::replication::table::{LockRef, QueueEntryRef, Table};
+use crate::state::deferrals::Deferral;
 use crate::state::grant::{Grant, GrantId, Holder};
 use crate::state::lease::seconds;
 use crate::state::locks::Lock;
 use crate::state::waiters::NewWaiter;
-use crate::types::{ConnId, Effect, Nanos, Share};
+use crate::types::{ConnId, Effect, Nanos, SECOND, Share};
 
 /// The cache misses of this many keys overlap. One after another, they would dominate the time for a large table.
 const PREFETCH_KEYS: usize = 32;
@@ -91,6 +93,7 @@ impl Engine {
         }
         engine.restore_waiters(now, table);
         engine.restore_reservations(now, table);
+        engine.restore_deferrals(table);
         if engine.connections.get(ConnId::FORMER).is_some() {
             // Limits do not apply to queue entries that were already admitted.
             engine.connections.entry(ConnId::FORMER).has_attached = true;
@@ -115,7 +118,7 @@ impl Engine {
 
     /// Restores the replicated waiters, ahead of any that arrive at this leader.
     fn restore_waiters(&mut self, now: Nanos, table: &Table) {
-        let mut places = table.places().filter(|it| it.reserved_token().is_none()).collect::<Vec<_>>();
+        let mut places = table.places().filter(QueueEntryRef::is_waiter).collect::<Vec<_>>();
         if fault!(NewLeaderReversesQueues) {
             places.reverse();
         }
@@ -159,6 +162,27 @@ impl Engine {
             }
         }
         self.backlog_at = now;
+    }
+
+    /// Continues the deferred releases, each from the end of its restored lease.
+    fn restore_deferrals(&mut self, table: &Table) {
+        let markers =
+            table.places().filter_map(|it| it.deferral().map(|(token, secs)| (token, (it.place, secs))));
+        let mut markers: BTreeMap<u64, (u64, u64)> = markers.collect();
+        let Some(last) = markers.values().map(|&(marker, _)| marker).max() else { return };
+        self.waiters.skip_entry_number(last);
+        for held in table.locks().chain(table.shares().map(|(held, _)| held)) {
+            if let Some((marker, further_secs)) = markers.remove(&held.token)
+                && let Some(id) = self.locks.find_grant(held.key, held.token)
+                && let Some(grant) = self.locks.grant_mut(id)
+            {
+                grant.timing.set_finished(true);
+                let further_secs = if fault!(RestoreShortensDeferrals) { 0 } else { further_secs };
+                let delay = further_secs.saturating_add(held.lease_secs.into()).saturating_mul(SECOND);
+                self.deferrals.insert(id, Deferral { release_at: held.since.saturating_add(delay), marker });
+            }
+        }
+        markers.into_values().for_each(|(place, _)| self.pipeline.stage(Effect::Leave { place }));
     }
 
     /// Marks the restored grants that have a reservation as unclaimed.

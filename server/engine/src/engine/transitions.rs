@@ -16,6 +16,7 @@ use crate::engine::{Engine, Mode, Restart};
 use crate::quotas::Resource;
 use crate::replication::pipeline::{CommitDependency, PendingAnswer, if_rejected};
 use crate::state::connections::ConnState;
+use crate::state::deferrals::Deferrals;
 use crate::state::grant::{Grant, GrantId};
 use crate::state::hold_events::HoldChange;
 use crate::state::locks::{Lock, Locks};
@@ -88,14 +89,16 @@ impl Engine {
                 if let Some(connection) = self.connections.pop_due(now) {
                     self.closed(now, connection);
                 }
+            } else if let Some((id, _)) = self.deferrals.next().filter(|&(_, time)| time == deadline) {
+                self.expire(now, id);
             } else if self.leases.next_deadline() == Some(deadline) {
                 let due = self.leases.pop_due(now);
                 if let Some((id, grant)) = due.and_then(|id| Some((id, self.locks.grant_mut(id)?))) {
                     grant.lease = None;
-                    self.stats.expired += 1;
-                    self.sample_expired(now, id);
-                    self.record(now, id, HoldChange::Expired, None);
-                    self.end_grant(now, id, true);
+                    match self.deferrals.get(id).filter(|deferral| deferral.release_at > now) {
+                        Some(deferral) => self.log_deferral(now, id, deferral.release_at),
+                        None => self.expire(now, id),
+                    }
                 }
             } else if let Some(old) = self.tombstones.pop_due(deadline) {
                 if let Some(tenants) = &mut self.tenants {
@@ -106,6 +109,18 @@ impl Engine {
                 self.complete_observer(id);
             }
         }
+    }
+
+    /// Ends a grant whose lease or deferral has elapsed. If its holder had finished, that is not a failure.
+    fn expire(&mut self, now: Nanos, id: GrantId) {
+        if self.locks.grant(id).is_some_and(|grant| grant.timing.is_finished()) {
+            self.stats.released += 1;
+        } else {
+            self.stats.expired += 1;
+            self.sample_expired(now, id);
+        }
+        self.record(now, id, HoldChange::Expired, None);
+        self.end_grant(now, id, self.deferrals.get(id).is_none());
     }
 
     /// Revokes a grant whose response was never sent, so that the next waiter gets the key.
@@ -302,6 +317,7 @@ impl Engine {
         self.connections.end_graces();
         self.admissible.clear();
         self.reservations.clear();
+        self.deferrals = Deferrals::default();
         self.locks = Locks::new(self.seed);
         self.leases = ticketing_timers::Timers::new();
         self.waiters = Waiters::new(self.seed);

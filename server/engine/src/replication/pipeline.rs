@@ -635,6 +635,7 @@ pub(crate) fn if_rejected(original: PendingAnswer) -> Answer<'static> {
         | Answer::Busy { .. }
         | Answer::AcquireRejected { .. }
         | Answer::Declared { .. }
+        | Answer::ReleaseDeferred { .. }
         | Answer::DeclareRejected { .. }
         | Answer::ObserveRejected { .. }
         | Answer::Rejected { .. }

@@ -21,7 +21,8 @@
 //! | 14 | declare | token (8), length of the value (1), value |
 //!
 //! Kinds 2, 3 and 10 also apply to shares. Kind 11 is unassigned. Kind 8 with an empty key is a
-//! [reservation](crate::QueueEntryRef::reserved_token).
+//! [reservation](crate::QueueEntryRef::reserved_token), and with a space in its key a
+//! [deferral marker](crate::QueueEntryRef::deferral).
 //!
 //! ```
 //! use ticketing_engine::{Effect, record};

@@ -78,6 +78,7 @@ impl Engine {
     pub(crate) fn end_grant(&mut self, now: Nanos, id: GrantId, expired: bool) {
         let Some(lock) = self.locks.lock_of(id) else { return };
         self.end_reservation(id);
+        self.end_deferral(id);
         if !id.is_exclusive() && self.locks.get(lock).is_some_and(|lock| lock.holder_count() > 1) {
             self.remove_grant(lock, id, expired);
             return self.update_admissible(lock);

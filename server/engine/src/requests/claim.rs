@@ -69,9 +69,9 @@ impl Engine {
         self.answer(connection, Answer::Claimed { token, owner, ends_ms, share, key }, dependency);
     }
 
-    /// `None`: the claim would extend the hold beyond the limit.
+    /// `None`: the claim would extend the hold beyond the limit, or would replace a deferred release.
     fn terms(&self, now: Nanos, id: GrantId, lease_secs: u8) -> Option<Terms> {
-        let grant = self.locks.grant(id)?;
+        let grant = self.locks.grant(id).filter(|_| self.deferrals.get(id).is_none())?;
         let is_in_use = grant.verified || !grant.is_unclaimed;
         if !is_in_use && grant.claims == Claims::None {
             // No client has received this grant, so the hold starts now.

@@ -6,6 +6,7 @@ use crate::engine::{Engine, Mode, Restart};
 use crate::quotas::Resource;
 use crate::replication::pipeline::CommitDependency;
 use crate::requests::admission::Admitted;
+use crate::requests::defer::DeferredRelease;
 use crate::requests::election::Observation;
 use crate::requests::extend::Extension;
 use crate::requests::renew::Renewal;
@@ -33,11 +34,15 @@ impl Engine {
             | Request::Verify { .. }
             | Request::Renew { .. }
             | Request::Declare { .. }
+            | Request::DeferRelease { .. }
                 if self.mode == Mode::Retired =>
             {
                 self.answer(connection, Answer::NotLeader, CommitDependency::Independent);
             }
             Request::Release { token, key } => self.release(now, connection, token, key),
+            Request::DeferRelease { token, delay_ms, key, received } => {
+                self.defer_release(now, connection, DeferredRelease { token, delay_ms, received }, key);
+            }
             Request::Renew { lease_secs, token, key, received } => {
                 self.renew(now, connection, Renewal { token, lease_secs, received }, key);
             }

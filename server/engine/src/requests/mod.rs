@@ -3,6 +3,7 @@
 mod admission;
 mod claim;
 mod decide;
+mod defer;
 mod election;
 mod extend;
 mod reject;

@@ -17,7 +17,11 @@ impl Engine {
             Operation::Acquire | Operation::AcquireWithLimit => Answer::Busy { owner: id, key },
             Operation::Attach => Answer::Elsewhere { owner: id, key },
             Operation::Observe => Answer::ObserveRejected { id, key },
-            Operation::Release | Operation::Verify | Operation::Renew | Operation::Declare => {
+            Operation::Release
+            | Operation::Verify
+            | Operation::Renew
+            | Operation::Declare
+            | Operation::DeferRelease => {
                 return self.answer(connection, Answer::NotLeader, CommitDependency::Independent);
             }
         };

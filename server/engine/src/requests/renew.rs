@@ -21,7 +21,8 @@ impl Engine {
     /// sides.
     pub(crate) fn renew(&mut self, now: Nanos, connection: ConnId, renewal: Renewal, key: &[u8]) {
         let Renewal { token, lease_secs, received } = renewal;
-        let mut found = self.locks.find_grant(key, token);
+        // For its holder, a deferred release has ended the grant. A delayed renewal must not change its time.
+        let mut found = self.locks.find_grant(key, token).filter(|&id| self.deferrals.get(id).is_none());
         if fault!(RenewsBySlot) && found.is_none() {
             found = self.locks.find(key).and_then(|lock| self.locks.grants_of(lock).last());
         }
@@ -44,8 +45,9 @@ impl Engine {
         // An uncommitted grant has no lease timer yet.
         let timer = grant.lease.and_then(|timer| Some((timer, self.leases.get(timer)?.0)));
         let ends_at = now.saturating_add(u64::from(secs) * SECOND);
-        // Clients send the shortest renewal when their work has ended and they may leave the lease to expire.
-        // If it would extend the lease, it may just as well come from a holder that is still working.
+        // Clients without deferred releases send the shortest renewal when their work has ended and they may
+        // leave the lease to expire. If it would extend the lease, it may just as well come from a holder that is
+        // still working.
         let is_redundant = grant.lease_secs > 1 && timer.is_some_and(|(_, deadline)| deadline >= ends_at);
         grant.timing.set_finished(lease_secs == 1 && is_redundant);
         // Only a grace period outlasts a restart of the whole lease, and no client knows about that time.

@@ -105,7 +105,8 @@ impl HoldRecord {
         }
     }
 
-    /// Returns whether the holder has reported the end of its work, by a one-second renewal that it did not need.
+    /// Returns whether the holder has reported the end of its work, by a deferred release or by a one-second renewal
+    /// that it did not need.
     #[must_use]
     pub const fn is_finished(&self) -> bool {
         self.timing.is_finished()

@@ -1,6 +1,7 @@
 //! The leader's speculative state: locks, grants, queues and connections.
 
 pub(crate) mod connections;
+pub(crate) mod deferrals;
 pub(crate) mod expirations;
 pub(crate) mod grant;
 pub(crate) mod hold_events;

@@ -322,6 +322,7 @@ impl Queues {
             | Answer::Claimed { .. }
             | Answer::Extended { .. }
             | Answer::Declared { .. }
+            | Answer::ReleaseDeferred { .. }
             | Answer::DeclareRejected { .. }
             | Answer::Observed { .. }
             | Answer::ObserveRejected { .. }

@@ -108,6 +108,7 @@ impl Usage {
                 Operation::Verify => true,
                 Operation::Extend
                 | Operation::Declare
+                | Operation::DeferRelease
                 | Operation::Release
                 | Operation::Place
                 | Operation::Attach

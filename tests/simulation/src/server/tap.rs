@@ -185,6 +185,7 @@ impl Node {
             | Input::Unknown(_)
             | Input::Renewals(_)
             | Input::ExtendedRecords(_)
+            | Input::LongDeferrals(_)
             | Input::WritePlaces
             | Input::WriteAllPlaces => {}
         }
@@ -228,6 +229,7 @@ impl Node {
             Request::Acquire { .. }
             | Request::AcquireWithLimit { .. }
             | Request::Declare { .. }
+            | Request::DeferRelease { .. }
             | Request::Observe { .. }
             | Request::Denied { .. }
             | Request::Release { .. }

@@ -57,7 +57,8 @@ impl OpenRequests {
             Request::Cancel { .. }
             | Request::Place { .. }
             | Request::Renew { .. }
-            | Request::Declare { .. } => {}
+            | Request::Declare { .. }
+            | Request::DeferRelease { .. } => {}
             _ => ctx.ledger.fail("Framing", format!("connection {}: unknown request {frame:?}", self.conn)),
         }
     }

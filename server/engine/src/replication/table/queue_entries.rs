@@ -28,7 +28,11 @@ const TIMES: u64 = 1 << TIME_BITS;
 /// The remaining bits hold the offset of the entry number.
 const NUMBERS: u64 = 1 << (u64::BITS - TIME_BITS);
 
-/// A replicated queue entry: one waiter for a held key, or a [reservation](Self::reserved_token).
+/// No lock has a key with a space.
+const DEFERRAL_PREFIX: &str = "deferred ";
+
+/// A replicated queue entry: one waiter for a held key, a [reservation](Self::reserved_token), or a
+/// [deferral marker](Self::deferral).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueEntryRef<'a> {
     /// The lock's name.
@@ -94,6 +98,24 @@ impl QueueEntryRef<'_> {
     #[must_use]
     pub const fn reserved_token(&self) -> Option<u64> {
         if self.key.is_empty() { Some(self.owner) } else { None }
+    }
+
+    /// If this entry marks a deferred release, returns the token of the grant, and the seconds from the end of its
+    /// lease to its release. A marker has a key such as `deferred 3600`, and the token in place of an owner.
+    #[must_use]
+    pub fn deferral(&self) -> Option<(u64, u64)> {
+        let digits = str::from_utf8(self.key.strip_prefix(DEFERRAL_PREFIX.as_bytes())?).ok()?;
+        Some((self.owner, digits.parse().ok()?))
+    }
+
+    pub(crate) fn deferral_key(further_secs: u64) -> String {
+        format!("{DEFERRAL_PREFIX}{further_secs}")
+    }
+
+    /// Returns whether this entry is a waiter, and neither a reservation nor a deferral marker.
+    #[must_use]
+    pub fn is_waiter(&self) -> bool {
+        self.reserved_token().is_none() && self.deferral().is_none()
     }
 
     /// Returns this entry's contribution to the table digest.

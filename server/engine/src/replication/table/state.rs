@@ -262,8 +262,7 @@ impl Table {
         self.tombstones.check()?;
         self.places.check()?;
         ensure(
-            self.places()
-                .all(|place| place.reserved_token().is_some() || self.current_token(place.key).is_some()),
+            self.places().all(|place| !place.is_waiter() || self.current_token(place.key).is_some()),
             "each queue entry is for a held key",
         )?;
         for LockRef { key, token, .. } in self.locks() {

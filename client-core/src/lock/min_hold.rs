@@ -1,0 +1,153 @@
+//! The minimum hold. A lock that ends before its minimum sends one deferred release, and the server frees it on time.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{FutureExt as _, join_all};
+use ticketing_protocol::RejectCode;
+use tokio::sync::oneshot;
+
+use crate::broker::Phase;
+use crate::connection::Response;
+use crate::lease::holder::{Holder, Lease};
+use crate::lock::compat;
+use crate::lock::release::ReleaseJob;
+use crate::operation::error::{Cause, TicketError};
+use crate::operation::input::MAX_LEASE;
+use crate::operation::retry::{NoResponse, Retry};
+use crate::state::acquisition::Lock;
+use crate::state::lifecycle::{Lifecycle, ReleaseStep};
+use crate::state::quota::{Compensation, QuotaClass, RELEASE_TIMEOUT, Release};
+use crate::system::clock::nanos;
+
+/// The pause after a deferred release that has failed without a response.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+impl Lease {
+    /// Fails unless the server can enforce a minimum that no lease covers, so that no work starts without it. The
+    /// greeting cannot show that, because a cluster's feature level rises while its sessions are open.
+    pub(crate) async fn check_min_hold_support(&self, min_hold: Duration) -> Result<(), TicketError> {
+        if min_hold <= MAX_LEASE {
+            return Ok(());
+        }
+        let shared = &self.holder.shared;
+        // No grant has token 0, so the request changes nothing.
+        let probe = Lock { token: 0, ..self.lock.clone() };
+        let permit = shared.quotas.admit_unbounded(QuotaClass::Renewal);
+        let until = shared.now().saturating_add(RELEASE_TIMEOUT);
+        let release_at = until.saturating_add(nanos(min_hold));
+        Err(self.error(match Retry::deferred_release(shared, probe, release_at, permit, until).await {
+            Ok(Response::NotHeld) => return Ok(()),
+            Ok(Response::Rejected(RejectCode::FORBIDDEN)) => Cause::Forbidden,
+            Ok(_) | Err(NoResponse::Unsupported) => Cause::DeferralUnsupported,
+            Err(NoResponse::Closed) => Cause::Closed,
+            Err(NoResponse::Refused(error)) => Cause::Refused(error),
+            Err(NoResponse::Timeout { why, .. }) => Cause::DeferralSupportUnknown(why),
+        }))
+    }
+
+    /// Starts a release that takes effect at the time `at`. It continues if the future of its outcome is dropped.
+    /// `needs_outcome` says whether that outcome must reveal a loss also on a server without deferred releases.
+    pub(super) fn defer_release(
+        self,
+        at: u64,
+        needs_outcome: bool,
+    ) -> impl Future<Output = Result<(), TicketError>> {
+        let (sender, outcome) = oneshot::channel();
+        let (shared, lease) = (Arc::clone(&self.holder.shared), self.clone());
+        // A close waits for this permit, and the number of tickets bounds it.
+        let (permit, request) =
+            (shared.quotas.admit_unbounded(QuotaClass::Deferred), self.request_deferral(at));
+        let job = async move {
+            let mut result = request.await;
+            if result.as_ref().is_err_and(TicketError::is_unsupported) {
+                result = if needs_outcome { compat::confirm_end(&lease).await } else { Ok(()) };
+                if !result.as_ref().is_err_and(TicketError::is_not_held) {
+                    compat::warn_if_long(&lease.holder, at);
+                    compat::release_at(lease, at);
+                }
+            } else if result.as_ref().is_err_and(TicketError::is_release_unconfirmed) {
+                lease.repeat_in_background(at);
+            }
+            drop(permit);
+            if let Err(unreported) = sender.send(result) {
+                log_failure(unreported);
+            }
+        };
+        shared.quotas.compensate(Compensation::InFlight(self.lock.clone(), Box::pin(job)));
+        outcome.map(move |outcome| outcome.unwrap_or_else(|_| Err(self.error(Cause::Closed))))
+    }
+
+    /// One deferred release, whose 5 s deadline starts now.
+    fn request_deferral(&self, at: u64) -> impl Future<Output = Result<(), TicketError>> + use<> {
+        let shared = &self.holder.shared;
+        let release = Release::new(shared.quotas.admit_unbounded(QuotaClass::Release), self.lock.clone());
+        let job = shared
+            .has_deferrals()
+            .then(|| ReleaseJob::new(shared, Release { deferred_to: Some(at), ..release }));
+        async move { job.ok_or(Cause::DeferralUnsupported)?.await }
+    }
+
+    /// Without a deferral, the lock would end with its lease, which can be a day early. So the client requests another
+    /// one after an outage, for as long as the lease and the minimum last.
+    fn repeat_in_background(self, at: u64) {
+        let shared = Arc::clone(&self.holder.shared);
+        let Some(permit) = shared.quotas.admit(QuotaClass::Deferred) else { return };
+        shared.spawn(async move {
+            tokio::select! {
+                biased;
+                () = self.holder.shared.reached(Phase::Draining) => {}
+                _ = self.repeat(at, self.request_deferral(at)) => {}
+            }
+            drop(permit);
+        });
+    }
+
+    async fn repeat(
+        &self,
+        at: u64,
+        first: impl Future<Output = Result<(), TicketError>>,
+    ) -> Result<(), TicketError> {
+        let (shared, mut result) = (&self.holder.shared, first.await);
+        while result.as_ref().is_err_and(TicketError::is_release_unconfirmed)
+            && shared.now() < at.min(self.expiry())
+            && !shared.is_closing()
+        {
+            shared.pause(RETRY_DELAY).await;
+            result = self.request_deferral(at).await;
+        }
+        result
+    }
+}
+
+impl Holder {
+    /// Ends [lingering](Lifecycle::linger) locks, which are renewed until the server has deferred their release to `at`.
+    pub(crate) fn end_lingering_at(self, at: u64) -> impl Future<Output = ()> {
+        // After a loss, the work was promised the rest of the lease, which a deferral could shorten.
+        let is_protected = self.observe(Lifecycle::is_protected);
+        let defer = |lease: Lease| {
+            let step = self.acquisition.read(|lifecycle| lifecycle.release_step(lease.index, at));
+            let at = if let ReleaseStep::At(later) = step { later } else { at };
+            let first = lease.request_deferral(at);
+            async move { lease.repeat(at, first).await }
+        };
+        // Created before the first poll, so that a close waits for them.
+        let deferrals = join_all(self.leases().filter(|_| is_protected).map(defer));
+        async move {
+            let result = TicketError::merge(deferrals.await);
+            let must_release = if result.as_ref().is_err_and(TicketError::is_unsupported) {
+                compat::linger(&self, at).await
+            } else {
+                log_failure(result);
+                false
+            };
+            drop(self.end_with(|lifecycle, now| lifecycle.end_lingering(now, must_release)));
+        }
+    }
+}
+
+fn log_failure(result: Result<(), TicketError>) {
+    if let Some(error) = result.err().filter(|error| !error.is_not_held()) {
+        tracing::warn!(%error, "deferred release is unconfirmed; the minimum hold may end with the lease");
+    }
+}
