@@ -80,7 +80,7 @@ final class ClientCloser implements MergedBeanDefinitionPostProcessor, PriorityO
     @Override
     public void stop(Runnable onStopped) {
         isRunning = false;
-        if (anExecutorDrainsLater()) {
+        if (!environment.getProperty("ticketing.stop-before-destroy", Boolean.class, true) || anExecutorDrainsLater()) {
             onStopped.run();
             return;
         }
@@ -88,11 +88,13 @@ final class ClientCloser implements MergedBeanDefinitionPostProcessor, PriorityO
                 .thenRun(onStopped);
     }
 
-    /** Such a pool is still running after its phase. With virtual threads there is no pool, only the property. */
+    /** Such a pool is still running after its phase. For virtual threads and Quartz, only a property shows it. */
     private boolean anExecutorDrainsLater() {
         return executors.stream().anyMatch(ExecutorConfigurationSupport::isRunning)
-                || Stream.of("execution", "scheduling")
-                        .map(kind -> "spring.task." + kind + ".shutdown.await-termination")
+                || Stream.of(
+                                "spring.task.execution.shutdown.await-termination",
+                                "spring.task.scheduling.shutdown.await-termination",
+                                "spring.quartz.wait-for-jobs-to-complete-on-shutdown")
                         .anyMatch(name -> environment.getProperty(name, Boolean.class, false));
     }
 

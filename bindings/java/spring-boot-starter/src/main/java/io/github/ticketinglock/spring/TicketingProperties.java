@@ -26,6 +26,8 @@ import org.springframework.util.Assert;
  * @param enabled Whether to configure anything. If false, Locked methods run without a lock.
  * @param metrics Whether to record metrics, if there is a MeterRegistry.
  * @param tracing Whether to record spans, if there is a Tracer.
+ * @param stopBeforeDestroy Whether running blocks get a stop request before beans are destroyed. Set it to false if a
+ *     scheduler that the starter does not detect waits for its jobs in a destroy method.
  * @param servers Addresses of all cluster nodes, as host:port.
  * @param clientSecret Client secret.
  * @param clientSecretFile File with the client secret, reread on reconnect. Used unless client-secret is set.
@@ -45,6 +47,7 @@ record TicketingProperties(
         @DefaultValue("true") boolean enabled,
         @DefaultValue("true") boolean metrics,
         @DefaultValue("true") boolean tracing,
+        @DefaultValue("true") boolean stopBeforeDestroy,
         @DefaultValue List<String> servers,
         @DefaultValue("") String clientSecret,
         @Nullable Path clientSecretFile,
