@@ -1,22 +1,23 @@
 package io.github.ticketinglock;
 
-import io.github.ticketinglock.AcquireOptions.Mode;
+import io.github.ticketinglock.ThreadHold.Owner;
+import io.github.ticketinglock.internal.StrictLocks;
 import java.time.Duration;
-import java.util.EnumMap;
-import java.util.Map;
 import java.util.Optional;
-import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.Lock;
 import org.jspecify.annotations.Nullable;
 
 /**
- * A reentrant {@link Lock} that a thread owns. All views of one key from one client are the same lock. Threads wait in
- * the server's FIFO queue, through failovers and outages. Below feature level 4, they queue again every 255 s.
+ * Unlike {@link TicketBroker#hold}, this is a reentrant {@link Lock} that a thread owns, for code that locks and
+ * unlocks in separate methods. All views of one key from one client are the same lock. Threads wait in the server's
+ * FIFO queue, through failovers and outages. Below feature level 4, they queue again every 255 s.
  *
  * <p>Unlike a local lock, this one can be lost. Re-entry then throws the {@linkplain LockHandle#checkHeld loss}, and
- * the thread must still unlock its earlier holds. Acquire errors other than a timeout are also thrown.
+ * the thread must still unlock its earlier holds. Acquire errors other than a timeout are also thrown. A loss is
+ * logged within about a second. So is a thread that ends without unlocking: its ticket then signals a loss, and the lease
+ * is left to expire. A pooled thread does not end with its task, so always unlock in a {@code finally} block.
  *
  * <p>A view with {@linkplain AcquireOptions#withShared shared} options is a read lock. There are no upgrades: a thread
  * that holds a share gets an {@link IllegalMonitorStateException} from a view that allows fewer holders. Read,
@@ -24,7 +25,12 @@ import org.jspecify.annotations.Nullable;
  *
  * <p>Every acquire {@linkplain AcquireOptions#withResolve resolves} an indeterminate outcome, and a {@code BUSY}
  * response is thrown. Re-entry also throws after a stop request. The lock is auto-renewed for up to one day, unless its
- * options or a call of {@code ticket().keep} set another time.
+ * options or a call of {@code ticket().keep} set another time. Unlike in Redisson, setting a lease does not disable
+ * renewal: for a fixed lease, add {@code withKeep(Duration.ZERO)}.
+ *
+ * <p>With {@link AcquireOptions#withKeep} in the options of {@code getLock}, a lock can be left to expire. After
+ * that limit, the thread's next lock call is a new acquire with a new token, and not a re-entry. A late unlock throws
+ * {@code NOT_HELD} for the 1,024 most recent such locks, and {@link IllegalMonitorStateException} for older ones.
  */
 public final class FencedLock implements Lock {
     static final Duration DEFAULT_KEEP = Duration.ofDays(1);
@@ -35,21 +41,20 @@ public final class FencedLock implements Lock {
     /** The time for the response to the single attempt that precedes such a short wait. */
     private static final Duration ATTEMPT_TIMEOUT = Duration.ofMillis(500);
 
-    private static final Map<Owner, Hold> HOLDS = new ConcurrentHashMap<>();
+    static {
+        StrictLocks.register(lock -> ((FencedLock) lock).strict());
+    }
 
     private final TicketBroker broker;
     private final String key;
     private final AcquireOptions options;
+    private final boolean mayExpire;
 
-    private record Owner(TicketBroker broker, String key, Thread thread) {}
-
-    /** Only the owning thread accesses the counts, which are positive. */
-    private record Hold(Ticket ticket, Map<Mode, Long> counts) {}
-
-    FencedLock(TicketBroker broker, String key, AcquireOptions options) {
+    FencedLock(TicketBroker broker, String key, AcquireOptions options, boolean mayExpire) {
         this.broker = broker;
         this.key = key;
         this.options = options;
+        this.mayExpire = mayExpire;
     }
 
     @Override
@@ -114,7 +119,7 @@ public final class FencedLock implements Lock {
      */
     @Override
     public void unlock() {
-        Hold hold = hold();
+        ThreadHold hold = hold();
         if (!hold.counts.containsKey(options.mode())) {
             throw new IllegalMonitorStateException(
                     "this thread holds the lock \"%s\" as %s, not as %s: unlock the view that locked it"
@@ -122,7 +127,7 @@ public final class FencedLock implements Lock {
         }
         hold.counts.compute(options.mode(), (mode, count) -> count > 1 ? count - 1 : null);
         if (hold.counts.isEmpty()) {
-            HOLDS.remove(owner());
+            hold.unregister();
             hold.ticket.close(true);
         }
     }
@@ -144,7 +149,7 @@ public final class FencedLock implements Lock {
 
     /** Returns how often this thread must call {@link #unlock}. A loss does not change the number. */
     public long getHoldCount() {
-        Hold hold = HOLDS.get(owner());
+        ThreadHold hold = ThreadHold.latest(owner());
         return hold == null ? 0 : hold.counts.getOrDefault(options.mode(), 0L);
     }
 
@@ -155,10 +160,19 @@ public final class FencedLock implements Lock {
      * true can lock again, and an unlock after false throws {@link IllegalMonitorStateException}.
      */
     public boolean isHeldByCurrentThread() {
-        if (getHoldCount() > 0 && ticket().lossReason() != null) {
-            HOLDS.remove(owner()).ticket.close();
+        ThreadHold hold = ThreadHold.latest(owner());
+        if (hold != null && hold.counts.containsKey(options.mode()) && hold.ticket.lossReason() != null) {
+            hold.unregister();
+            hold.ticket.close();
+            // An expired hold can precede this one.
+            return isHeldByCurrentThread();
         }
         return getHoldCount() > 0;
+    }
+
+    /** Returns a view whose locks must be unlocked, so that re-entry also fails after the time limit. */
+    FencedLock strict() {
+        return new FencedLock(broker, key, options, false);
     }
 
     private Call<Optional<Ticket>> attempt(@Nullable Duration deadline) {
@@ -175,27 +189,34 @@ public final class FencedLock implements Lock {
     }
 
     private void addHold(Ticket ticket) {
-        if (options.keep() == null) {
-            ticket.keepByDefault(DEFAULT_KEEP);
-        }
-        HOLDS.put(owner(), new Hold(ticket, new EnumMap<>(Map.of(options.mode(), 1L))));
+        Duration keep = options.keep();
+        boolean isRenewed = keep == null ? ticket.keepByDefault(DEFAULT_KEEP) : !keep.isZero();
+        new ThreadHold(owner(), ticket, isRenewed, mayExpire ? keep : null).register(options.mode());
     }
 
     private boolean reenter() {
-        Hold hold = HOLDS.get(owner());
-        if (hold != null) {
-            hold.ticket.checkHeld();
-            if (!options.isSatisfiedBy(hold.ticket.grants().get(0).limit())) {
-                throw new IllegalMonitorStateException(
-                        "cannot upgrade the shared lock \"" + key + "\" that this thread holds: unlock it first");
-            }
-            hold.counts.merge(options.mode(), 1L, Long::sum);
+        ThreadHold hold = ThreadHold.active(owner());
+        if (hold == null) {
+            return false;
         }
-        return hold != null;
+        try {
+            hold.ticket.checkHeld();
+        } catch (TicketException lost) {
+            if (hold.retireIfExpired()) {
+                return false;
+            }
+            throw lost;
+        }
+        if (!options.isSatisfiedBy(hold.ticket.grants().get(0).limit())) {
+            throw new IllegalMonitorStateException(
+                    "cannot upgrade the shared lock \"" + key + "\" that this thread holds: unlock it first");
+        }
+        hold.counts.merge(options.mode(), 1L, Long::sum);
+        return true;
     }
 
-    private Hold hold() {
-        Hold hold = HOLDS.get(owner());
+    private ThreadHold hold() {
+        ThreadHold hold = ThreadHold.latest(owner());
         if (hold == null) {
             throw new IllegalMonitorStateException("this thread does not hold the lock \"" + key + "\"");
         }

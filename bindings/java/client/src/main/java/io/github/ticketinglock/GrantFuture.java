@@ -27,8 +27,8 @@ import org.jspecify.annotations.Nullable;
  * unused ticket is garbage-collected. Poll with {@link #isDone}: {@code state()} does not receive the lock, and reports
  * {@code RUNNING} until the future is used in another way or fails.
  *
- * <p>These rules infer the caller's intent, and exist for compatibility. Prefer {@link Locks#withLockAsync}, which does
- * not need them. Otherwise call {@link LockHandle#enter} before the work, and close the ticket on every path.
+ * <p>These rules infer the caller's intent, and exist for compatibility. Prefer {@link TicketBroker#holdAsync}, which
+ * does not need them. Otherwise call {@link LockHandle#enter} before the work, and close the ticket on every path.
  */
 public class GrantFuture<T> extends CompatAsyncStages<T> {
     /** Null unless the lock is auto-renewed. Any other lock expires without help. */

@@ -326,8 +326,8 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
         Native.call("keep", identity(), upTo);
     }
 
-    /** Starts an auto-renewal that the caller did not request, if the server supports it. */
-    void keepByDefault(Duration upTo) {
+    /** Starts an auto-renewal that the caller did not request, and returns whether the server supports it. */
+    boolean keepByDefault(Duration upTo) {
         try {
             keep(upTo);
             isRenewedByDefault = true;
@@ -337,6 +337,7 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
                 throw error;
             }
         }
+        return isRenewedByDefault;
     }
 
     /** Signals a loss and stops auto-renewal. Returns false if the locks were already released or detached. */

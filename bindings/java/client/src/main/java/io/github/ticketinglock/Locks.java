@@ -12,11 +12,10 @@ import java.util.concurrent.ConcurrentHashMap;
 import org.jspecify.annotations.Nullable;
 
 /**
- * Runs a callback while a lock is held. The lock is not reentrant. Closing the ticket in the callback has no effect.
- * As in {@link LockHandle#close}, a loss or a failed release is logged when the callback has ended. If the callback
- * fails, its ticket gets a {@linkplain Ticket#requestStop stop request} before the release.
- *
- * <p>Prefer {@link TicketBroker#hold}, which renews the lease and throws after a loss.
+ * Does not renew by default; prefer {@link TicketBroker#hold}, which also fails after a loss. Runs a callback while a
+ * lock is held. The lock is not reentrant. Closing the ticket in the callback has no effect. As in
+ * {@link LockHandle#close}, a loss or a failed release is logged when the callback has ended. If the callback fails,
+ * its ticket gets a {@linkplain Ticket#requestStop stop request} before the release.
  */
 public final class Locks {
     // As members of TicketBroker, these methods would shadow the Kotlin SDK's suspending extensions of the same names.
@@ -76,16 +75,20 @@ public final class Locks {
         }
     }
 
-    /** Runs a block with the {@linkplain AcquireOptions#defaults default options}. */
+    /**
+     * Does not renew by default; prefer {@link TicketBroker#hold}, which also fails after a loss. Runs a block with the
+     * {@linkplain AcquireOptions#defaults default options}.
+     */
     public static <T extends @Nullable Object, E extends Exception> T withLock(
             TicketBroker broker, String key, Block<T, E> block) throws E, InterruptedException {
         return withLock(broker, key, AcquireOptions.defaults(), block);
     }
 
     /**
-     * Waits for the lock, runs the block on this thread, releases the lock, and returns the block's result.
-     * The lock does not cover a future, stream or publisher that the block returns. Such a result causes a stop request
-     * and a warning: use {@link #withLockAsync}, or consume it in the block.
+     * Does not renew by default; prefer {@link TicketBroker#hold}, which also fails after a loss. Waits for the lock,
+     * runs the block on this thread, releases the lock, and returns the block's result. The lock does not cover a
+     * future, stream or publisher that the block returns. Such a result causes a stop request and a warning: use
+     * {@link TicketBroker#holdAsync}, or consume it in the block.
      *
      * @throws TicketException if the {@linkplain TicketBroker#acquire(String, AcquireOptions) acquire} failed
      */
@@ -97,7 +100,10 @@ public final class Locks {
         }
     }
 
-    /** Like {@code withLock}, but skips the block instead of queueing. The timeout of a nested lock is still thrown. */
+    /**
+     * Does not renew by default; prefer {@link TicketBroker#tryHold}, which also fails after a loss. Like
+     * {@code withLock}, but skips the block instead of queueing. The timeout of a nested lock is still thrown.
+     */
     public static <T extends @Nullable Object, E extends Exception> Attempt<T> tryWithLock(
             TicketBroker broker, String key, AcquireOptions options, Block<T, E> block) throws E {
         requireNonNull(block, "block");
@@ -107,8 +113,9 @@ public final class Locks {
     }
 
     /**
-     * Holds the lock until the block's stage completes, and completes after the release. The block must return
-     * promptly, because it normally starts on the client's {@linkplain TicketBroker.Builder#executor executor}.
+     * Does not renew by default; prefer {@link TicketBroker#holdAsync}, which also fails after a loss. Holds the lock
+     * until the block's stage completes, and completes after the release. The block must return promptly, because it
+     * normally starts on the client's {@linkplain TicketBroker.Builder#executor executor}.
      *
      * <p>Cancelling the result, also with {@code orTimeout}, leaves the queue. Once the block has started, it only
      * {@linkplain Ticket#requestStop requests a stop}. If the block's own stage fails, times out or is cancelled, the
@@ -121,13 +128,7 @@ public final class Locks {
         requireNonNull(block, "block");
         CompletableFuture<Ticket> acquire =
                 requireNonNull(broker, "broker").acquireCall(key, options).submit();
-        CompletableFuture<T> result = new CompletableFuture<>();
-        result.whenComplete((value, error) -> acquire.cancel(false));
-        acquire.thenAccept(ticket -> start(ticket, block, result)).exceptionally(error -> {
-            result.completeExceptionally(error);
-            return null;
-        });
-        return result;
+        return new AsyncBlock<Ticket, T>(block::run, () -> {}).runAfter(acquire);
     }
 
     static <T extends @Nullable Object, E extends Exception> Attempt<T> attempt(
@@ -170,44 +171,8 @@ public final class Locks {
 
     private static void warnOnce(String block, String key) {
         if (WARNED.add(block)) {
-            String message = "lock is released before the returned future or stream completes; use Locks.withLockAsync";
+            String message = "lock is released before the returned future or stream completes; use holdAsync";
             Log.warn(message + " block=" + block + " key=" + key, null);
-        }
-    }
-
-    private static <T extends @Nullable Object> void start(
-            Ticket ticket, Block<? extends CompletionStage<T>, ?> block, CompletableFuture<T> result) {
-        if (result.isDone()) {
-            ticket.abandon();
-            return;
-        }
-        LockHandle.Scope scope = enter(ticket);
-        result.whenComplete((value, error) -> ticket.requestStop());
-        CompletionStage<T> work;
-        try {
-            work = requireNonNull(block.run(ticket), "the block returned null instead of a stage");
-        } catch (Exception | Error error) {
-            work = CompletableFuture.failedFuture(error);
-        }
-        work.whenComplete((value, error) -> {
-            if (error != null) {
-                ticket.requestStop();
-            }
-            scope.closeAsync().handle((released, failure) -> {
-                if (failure != null) {
-                    LockHandle.logFailedRelease(failure);
-                }
-                return error == null ? result.complete(value) : result.completeExceptionally(error);
-            });
-        });
-    }
-
-    private static LockHandle.Scope enter(Ticket ticket) {
-        try {
-            return ticket.enterScope();
-        } catch (TicketException error) {
-            ticket.abandon();
-            throw error;
         }
     }
 }

@@ -26,11 +26,15 @@ final class Threads {
         return (TicketException) new TicketException(Kind.CLIENT_CAPACITY, message, null).initCause(cause);
     }
 
-    /** Sleeps for 100 ms. Clears an interrupt, which a callback may have left on one of the SDK's threads. */
     static void pause() {
+        pause(100);
+    }
+
+    /** Clears an interrupt, which a callback may have left on one of the SDK's threads. */
+    static void pause(long millis) {
         Thread.interrupted();
         try {
-            Thread.sleep(100);
+            Thread.sleep(millis);
         } catch (InterruptedException interrupted) {
             // These threads end by their own conditions.
         }

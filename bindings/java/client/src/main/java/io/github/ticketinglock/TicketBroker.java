@@ -11,9 +11,11 @@ import java.util.Collection;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.Executor;
 import java.util.function.Consumer;
+import java.util.function.Function;
 import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 
@@ -53,6 +55,7 @@ public final class TicketBroker implements AutoCloseable {
             Call.READER.ensureRunning();
             DeliveryPool.RESULTS.standby.ensureRunning();
             DeliveryPool.SIGNALS.standby.ensureRunning();
+            ThreadHold.SWEEPER.ensureRunning();
             client = new NativeRef(id, free);
         } catch (RuntimeException | Error error) {
             free.run();
@@ -123,6 +126,7 @@ public final class TicketBroker implements AutoCloseable {
      *     renewal, or another {@linkplain Kind acquire error}.
      * @throws IllegalStateException if the block returns a pending future, a stream or a publisher, whose work the lock
      *     would not cover. That work may be running, so the ticket signals a loss and the lease is left to expire.
+     *     Use {@link #holdAsync} for a future.
      * @throws InterruptedException if the thread is interrupted before the block starts
      */
     public <T extends @Nullable Object, E extends Exception> T hold(
@@ -145,7 +149,10 @@ public final class TicketBroker implements AutoCloseable {
         }
     }
 
-    /** Like {@link #hold}, for the locks of {@link #acquireAll}. The loss of any of them fails the call. */
+    /**
+     * Like {@link #hold}, for 1 to 256 keys, all or nothing and without deadlock. Each key costs a round trip and a
+     * commit. Duplicate keys are dropped. The loss of any lock fails the call.
+     */
     public <T extends @Nullable Object, E extends Exception> T holdAll(
             Collection<String> keys, Locks.MultiBlock<T, E> block, AcquireOptions... options)
             throws E, InterruptedException {
@@ -155,13 +162,48 @@ public final class TicketBroker implements AutoCloseable {
         }
     }
 
-    /** Acquires a lock with the {@linkplain AcquireOptions#defaults default options}. */
+    /**
+     * The asynchronous form of {@link #hold}, with its defaults, renewal and errors. The lock is held until the stage
+     * that the block returns has completed, on any thread. The result completes after the release, and fails with
+     * {@code NOT_HELD} if the lock was lost. With a wait of zero, it fails with {@code TIMEOUT} if the key is held.
+     *
+     * <p>The block must return promptly, because it normally starts on the client's
+     * {@linkplain Builder#executor executor}. Its stage is never cancelled: long work uses {@link Ticket#shouldStop} or
+     * {@link Ticket#onLoss}. A stage that never completes keeps the lock, like a block that hangs.
+     *
+     * <p>Cancelling the result, also with {@code orTimeout}, leaves the queue. Once the block has started, it only
+     * {@linkplain Ticket#requestStop requests a stop}. If the block's own stage fails, times out or is cancelled, the
+     * lock is released right after a stop request. So put {@code orTimeout} on the result, and not on that stage.
+     *
+     * <p>If the value of the stage is itself a pending future, a stream or a publisher, the result fails with
+     * {@link IllegalStateException}, and the lease is left to expire.
+     */
+    public <T extends @Nullable Object> CompletableFuture<T> holdAsync(
+            String key, Locks.Block<? extends CompletionStage<T>, ?> block, AcquireOptions... options) {
+        requireNonNull(block, "block");
+        return this.<Ticket, T>startHold(preset -> acquireCall(key, preset), block::run, options);
+    }
+
+    /** Like the single-key form, for the keys of {@link #holdAll}. */
+    public <T extends @Nullable Object> CompletableFuture<T> holdAsync(
+            Collection<String> keys,
+            Locks.MultiBlock<? extends CompletionStage<T>, ?> block,
+            AcquireOptions... options) {
+        requireNonNull(block, "block");
+        return this.<Tickets, T>startHold(preset -> acquireAllCall(keys, preset), block::run, options);
+    }
+
+    /**
+     * Does not renew by default; prefer {@link #hold}, which also fails after a loss. Acquires a lock with the
+     * {@linkplain AcquireOptions#defaults default options}.
+     */
     public Ticket acquire(String key) throws InterruptedException {
         return acquire(key, AcquireOptions.defaults());
     }
 
     /**
-     * Waits in the key's queue until the lock is granted.
+     * Does not renew by default; prefer {@link #hold}, which also fails after a loss. Waits in the key's queue until
+     * the lock is granted.
      *
      * @throws TicketException {@code TIMEOUT} if the wait elapsed, or another {@linkplain Kind acquire error}
      */
@@ -170,8 +212,8 @@ public final class TicketBroker implements AutoCloseable {
     }
 
     /**
-     * The asynchronous form of {@link #acquire(String, AcquireOptions)}. Prefer {@link Locks#withLockAsync}, which
-     * releases the lock on every path.
+     * Does not renew by default; prefer {@link #holdAsync}, which also fails after a loss. The asynchronous form of
+     * {@link #acquire(String, AcquireOptions)}.
      */
     public AcquireFuture acquireAsync(String key, AcquireOptions options) {
         Call<Ticket> call = acquireCall(key, options);
@@ -179,41 +221,62 @@ public final class TicketBroker implements AutoCloseable {
                 new AcquireFuture(limit -> positionCall(key, call.id(), limit).submit()), false);
     }
 
-    /** Acquires a lock without queueing, or returns empty if it would have to wait. Ignores the options' wait. */
+    /**
+     * Does not renew by default; prefer {@link #tryHold}, which also fails after a loss. Acquires a lock without
+     * queueing, or returns empty if it would have to wait. Ignores the options' wait.
+     */
     public Optional<Ticket> tryAcquire(String key, AcquireOptions options) {
         return attemptCall(key, options).join();
     }
 
-    /** The asynchronous form of {@link #tryAcquire}. */
+    /**
+     * Does not renew by default; prefer {@link #holdAsync}, which also fails after a loss. The asynchronous form of
+     * {@link #tryAcquire}.
+     */
     public CompletableFuture<Optional<Ticket>> tryAcquireAsync(String key, AcquireOptions options) {
         return attemptCall(key, options).submitGrant(new GrantFuture<>(), false);
     }
 
-    /** Acquires 1 to 32 locks, all or nothing and without deadlock. Duplicate keys are dropped. */
+    /**
+     * Does not renew by default; prefer {@link #holdAll}, which also fails after a loss. Acquires 1 to 256 locks, all
+     * or nothing and without deadlock. Each key costs a round trip and a commit. Duplicate keys are dropped.
+     */
     public Tickets acquireAll(Collection<String> keys, AcquireOptions options) throws InterruptedException {
         return acquireAllCall(keys, options).await();
     }
 
-    /** The asynchronous form of {@link #acquireAll}. */
+    /**
+     * Does not renew by default; prefer {@link #holdAsync(Collection, Locks.MultiBlock, AcquireOptions...) holdAsync},
+     * which also fails after a loss. The asynchronous form of {@link #acquireAll}.
+     */
     public CompletableFuture<Tickets> acquireAllAsync(Collection<String> keys, AcquireOptions options) {
         return acquireAllCall(keys, options).submitGrant(new GrantFuture<>(), false);
     }
 
-    /** Returns a {@code Lock} for the key that is auto-renewed for up to one day. This does not acquire it. */
+    /**
+     * Unlike {@link #hold}, returns a reentrant {@code Lock} that one thread locks and unlocks in separate calls. Its
+     * lease of 60 s is auto-renewed for up to one day. This does not acquire it.
+     */
     public FencedLock getLock(String key) {
-        return getLock(key, AcquireOptions.defaults().withKeep(FencedLock.DEFAULT_KEEP));
+        return getLock(key, AcquireOptions.defaults().withKeep(FencedLock.DEFAULT_KEEP))
+                .strict();
     }
 
     /**
-     * Returns a {@code Lock} for the key that uses these options, except for their wait. A deadline applies only to
-     * {@link FencedLock#tryLock()}. Without {@link AcquireOptions#withKeep}, the lock is auto-renewed for up to one day
-     * if the server supports that.
+     * Unlike {@link #hold}, returns a reentrant {@code Lock} that one thread locks and unlocks in separate calls. It
+     * uses these options, except for their wait. A deadline applies only to {@link FencedLock#tryLock()}. Without
+     * {@link AcquireOptions#withKeep}, the lock is auto-renewed for up to one day if the server supports that, even if
+     * the options set a lease.
      */
     public FencedLock getLock(String key, AcquireOptions options) {
-        return new FencedLock(this, requireNonNull(key, "key"), requireNonNull(options, "options"));
+        requireNonNull(key, "key");
+        return new FencedLock(this, key, requireNonNull(options, "options"), options.keep() != null);
     }
 
-    /** Returns a {@code ReadWriteLock} for the key that is auto-renewed for up to one day. */
+    /**
+     * Unlike {@link #hold}, returns a reentrant {@code ReadWriteLock} that one thread locks and unlocks in separate
+     * calls. It is auto-renewed for up to one day.
+     */
     public FencedReadWriteLock getReadWriteLock(String key) {
         return getReadWriteLock(key, AcquireOptions.defaults());
     }
@@ -397,6 +460,18 @@ public final class TicketBroker implements AutoCloseable {
     private TrackedBlock beginHold(Object block) {
         SpringHolds.check(requireNonNull(block, "block").getClass());
         return new TrackedBlock(this);
+    }
+
+    private <H extends LockHandle, T extends @Nullable Object> CompletableFuture<T> startHold(
+            Function<AcquireOptions, Call<H>> call, AsyncBlock.Work<H, T> work, AcquireOptions[] options) {
+        CompletableFuture<H> acquire;
+        try {
+            acquire = call.apply(AcquireOptions.forHold(false, options)).submit();
+        } catch (TicketException error) {
+            return CompletableFuture.failedFuture(error);
+        }
+        TrackedBlock tracked = new TrackedBlock(this);
+        return new AsyncBlock<H, T>(locks -> work.start(tracked.start(locks)), tracked::close).runAfter(acquire);
     }
 
     /** An acquire whose result is empty if the wait elapses. */

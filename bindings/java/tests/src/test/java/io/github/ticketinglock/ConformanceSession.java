@@ -164,19 +164,34 @@ class ConformanceSession implements AutoCloseable {
         CompletableFuture<Map<String, Object>> outcome = new CompletableFuture<>();
         holds.put(text(call, "id"), new Hold(exit, outcome));
         AcquireOptions options = options(call);
-        onThread(() -> {
-                    if (call.has("keys")) {
-                        holdAll(broker, texts(call, "keys"), options, block);
-                    } else if (!text(call, "try").equals("true")) {
-                        hold(broker, text(call, "key"), options, block);
-                    } else if (!tryHold(broker, text(call, "key"), options, block)) {
-                        return outcome("skipped");
-                    }
-                    return outcome("released");
-                })
+        boolean isAsync = text(call, "unscoped").equals("true");
+        (isAsync ? holdAsync(broker, call, options, block) : holdOnThread(broker, call, options, block))
                 .exceptionally(error -> failure(call, error))
                 .thenAccept(outcome::complete);
         return started.applyToEither(outcome, it -> it);
+    }
+
+    private CompletableFuture<Map<String, Object>> holdAsync(
+            TicketBroker broker, JsonObject call, AcquireOptions options, Block block) {
+        CompletableFuture<Void> result = call.has("keys")
+                ? broker.holdAsync(texts(call, "keys"), block::start, options)
+                : broker.holdAsync(text(call, "key"), block::start, options);
+        pending.put(text(call, "id"), result);
+        return result.thenApply(as("released"));
+    }
+
+    private CompletableFuture<Map<String, Object>> holdOnThread(
+            TicketBroker broker, JsonObject call, AcquireOptions options, Block block) {
+        return onThread(() -> {
+            if (call.has("keys")) {
+                holdAll(broker, texts(call, "keys"), options, block);
+            } else if (!text(call, "try").equals("true")) {
+                hold(broker, text(call, "key"), options, block);
+            } else if (!tryHold(broker, text(call, "key"), options, block)) {
+                return outcome("skipped");
+            }
+            return outcome("released");
+        });
     }
 
     void hold(TicketBroker broker, String key, AcquireOptions options, Block block) throws Exception {

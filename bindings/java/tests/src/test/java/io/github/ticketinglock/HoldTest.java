@@ -2,7 +2,9 @@ package io.github.ticketinglock;
 
 import static io.github.ticketinglock.Support.LONG;
 import static io.github.ticketinglock.Support.assertFails;
+import static io.github.ticketinglock.Support.failure;
 import static io.github.ticketinglock.Support.isFree;
+import static java.util.concurrent.CompletableFuture.completedFuture;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertSame;
@@ -51,8 +53,7 @@ class HoldTest {
             assertEquals(LossReason.LEASE_EXPIRING, signal.get().get().lossReason());
             broker.release("k", token.get());
         }
-        assertEquals(
-                7, broker.hold("k", it -> CompletableFuture.completedFuture(7)).get());
+        assertEquals(7, broker.hold("k", it -> completedFuture(7)).get());
     }
 
     @Test
@@ -109,6 +110,55 @@ class HoldTest {
         assertEquals(
                 LossReason.CLOSED,
                 assertFails(Kind.NOT_HELD, () -> broker.hold("k", block)).lossReason());
+    }
+
+    @Test
+    void anAsyncHoldReportsEveryOutcomeThroughItsFuture(TicketBroker broker) throws Exception {
+        assertEquals(
+                2,
+                broker.holdAsync(
+                                List.of("j", "k"),
+                                it -> completedFuture(it.grants().size()))
+                        .get());
+        Locks.Block<CompletableFuture<Object>, RuntimeException> losing = ticket -> {
+            broker.release("k", ticket.token());
+            return completedFuture(7);
+        };
+        assertEquals(
+                LossReason.NOT_HELD,
+                failure(TicketException.class, broker.holdAsync("k", losing)).lossReason());
+        failure(IOException.class, broker.holdAsync("k", ticket -> {
+            losing.run(ticket);
+            throw new IOException();
+        }));
+        assertEquals(
+                Kind.INVALID_INPUT,
+                failure(TicketException.class, broker.holdAsync("k", losing, LONG.withResolve(false)))
+                        .kind());
+        String message =
+                failure(TicketException.class, broker.holdAsync("a b", losing)).getMessage();
+        assertTrue(message.contains("keyFor"), message);
+        failure(
+                IllegalStateException.class,
+                broker.holdAsync("k", it -> completedFuture(new CompletableFuture<>()), LONG));
+        assertFalse(isFree(broker, "k"));
+    }
+
+    @Test
+    void anAsyncHoldIsNotCollected(TicketBroker broker) throws Exception {
+        CompletableFuture<WeakReference<Ticket>> started = new CompletableFuture<>();
+        broker.holdAsync("k", ticket -> {
+            started.complete(new WeakReference<>(ticket));
+            return new CompletableFuture<>();
+        });
+        WeakReference<Ticket> running = started.get();
+        WeakReference<Ticket> ended = broker.holdAsync("ended", it -> completedFuture(new WeakReference<>(it)))
+                .get();
+        Support.until("a collection", () -> {
+            System.gc();
+            return ended.get() == null;
+        });
+        running.get().release();
     }
 
     @Test

@@ -98,6 +98,7 @@ public final class DeferredResults {
         return new IllegalStateException("the block of hold returned a "
                 + pending.getClass().getName()
                 + ", whose work the lock would not cover: wait for it, or consume it, in the block."
+                + " For a future, the block of holdAsync can return it or chain it with thenCompose."
                 + " The lease is left to expire");
     }
 }

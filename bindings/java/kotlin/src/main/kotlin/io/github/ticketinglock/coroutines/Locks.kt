@@ -56,7 +56,10 @@ public suspend fun <T> TicketBroker.hold(
     block: suspend CoroutineScope.(Ticket) -> T,
 ): T = runUnder(acquireAsync(key, options.forHold()).awaitOrAbandon { it }, block, Form.HOLD)
 
-/** Like the single-key form, for 1 to 32 locks. The loss of any of them cancels the block. */
+/**
+ * Like the single-key form, for 1 to 256 keys. Each key costs a round trip and a commit. The loss of any lock cancels
+ * the block.
+ */
 public suspend fun <T> TicketBroker.hold(
     keys: Collection<String>,
     options: AcquireOptions = AcquireOptions.defaults(),
@@ -86,8 +89,9 @@ private fun AcquireOptions.forHold(isTry: Boolean = false): AcquireOptions =
     HoldPreset.apply(this, isTry) as AcquireOptions
 
 /**
- * Waits in the queue of [key], runs [block], and releases the lock once the block and its children have completed. The
- * lock is not reentrant. Closing the ticket in the block has no effect; [LockHandle.release] releases it early.
+ * Does not renew by default; prefer [hold]. Waits in the queue of [key], runs [block], and releases the lock once the
+ * block and its children have completed. The lock is not reentrant. Closing the ticket in the block has no effect;
+ * [LockHandle.release] releases it early.
  *
  * Cancellation while waiting leaves the queue. If the lock is lost, the block is cancelled and the lease is left to
  * expire. A failed release does not undo the work, so it is only logged. Cancellation or failure of the block also
@@ -102,14 +106,20 @@ public suspend fun <T> TicketBroker.withLock(
     block: suspend CoroutineScope.(Ticket) -> T,
 ): T = acquireAsync(key, options).withLock(block)
 
-/** Like the single-key form, for 1 to 32 locks. The loss of any of them cancels the block. */
+/**
+ * Does not renew by default; prefer [hold]. Like the single-key form, for 1 to 256 keys. Each key costs a round trip
+ * and a commit. The loss of any lock cancels the block.
+ */
 public suspend fun <T> TicketBroker.withLock(
     keys: Collection<String>,
     options: AcquireOptions = AcquireOptions.defaults(),
     block: suspend CoroutineScope.(Tickets) -> T,
 ): T = acquireAllAsync(keys, options).withLock(block)
 
-/** Like [withLock], but never queues, and returns null if it would have to wait. */
+/**
+ * Does not renew by default; prefer [tryHold]. Like [withLock], but never queues, and returns null if it would have to
+ * wait.
+ */
 public suspend fun <T> TicketBroker.tryWithLock(
     key: String,
     options: AcquireOptions = AcquireOptions.defaults(),

@@ -16,7 +16,7 @@ import org.springframework.util.ClassUtils;
 /** Recognizes results whose work runs after the method has returned, and therefore after the release. */
 final class LazyResults {
     static final String RETURNS_EARLY =
-            "the method returns before its work ends: use Locks.withLockAsync, or withLock in Kotlin";
+            "the method returns before its work ends: use TicketBroker.holdAsync, or hold in Kotlin";
 
     private static final boolean HAS_WEB =
             ClassUtils.isPresent("org.springframework.http.HttpEntity", Locked.class.getClassLoader());

@@ -9,6 +9,7 @@ import io.github.ticketinglock.TicketBroker;
 import io.github.ticketinglock.TicketException;
 import io.github.ticketinglock.TicketException.Kind;
 import io.github.ticketinglock.internal.GuardListener;
+import io.github.ticketinglock.internal.StrictLocks;
 import io.github.ticketinglock.internal.TrackedBlock;
 import java.lang.System.Logger.Level;
 import java.util.ArrayList;
@@ -59,8 +60,8 @@ final class LockedCall implements GuardListener {
         this.broker = broker;
         this.key = key;
         this.waiters = waiters;
-        lock = broker.getLock(key, method.options());
-        isReentry = Holds.count(broker, key) > 0;
+        lock = (FencedLock) StrictLocks.apply(broker.getLock(key, method.options()));
+        isReentry = Holds.count(broker, key) > 0 && lock.ticket().lossReason() == null;
     }
 
     /** Returns this thread's innermost call. */

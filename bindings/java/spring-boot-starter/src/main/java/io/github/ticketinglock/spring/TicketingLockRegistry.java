@@ -6,6 +6,7 @@ import io.github.ticketinglock.AcquireOptions;
 import io.github.ticketinglock.FencedLock;
 import io.github.ticketinglock.Ticket;
 import io.github.ticketinglock.TicketBroker;
+import io.github.ticketinglock.internal.StrictLocks;
 import io.github.ticketinglock.internal.TrackedBlock;
 import java.time.Duration;
 import java.util.Collections;
@@ -50,7 +51,7 @@ public final class TicketingLockRegistry implements ExpirableLockRegistry<Fenced
     }
 
     /**
-     * Returns the lock with this name, without acquiring it.
+     * Returns the lock with this name, without acquiring it. It needs an unlock even after its time limit.
      *
      * @throws IllegalArgumentException unless the name is a string, because {@code toString} can differ between
      *     processes
@@ -58,7 +59,7 @@ public final class TicketingLockRegistry implements ExpirableLockRegistry<Fenced
     @Override
     public FencedLock obtain(Object name) {
         Assert.isInstanceOf(String.class, name, "the lock key must be a string");
-        return broker.getLock(TicketBroker.keyFor(keyPrefix + name), options);
+        return (FencedLock) StrictLocks.apply(broker.getLock(TicketBroker.keyFor(keyPrefix + name), options));
     }
 
     /** If the work fails, it gets a {@linkplain Ticket#requestStop stop request} before the release. */

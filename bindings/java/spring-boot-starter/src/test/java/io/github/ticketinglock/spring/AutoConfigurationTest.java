@@ -187,7 +187,7 @@ class AutoConfigurationTest {
     }
 
     @ParameterizedTest
-    @CsvSource({"locked", "hold", "tryHold", "holdAll", "withLock", "registry"})
+    @CsvSource({"locked", "hold", "tryHold", "holdAll", "holdAsync", "withLock", "registry"})
     void aBlockStopsBeforeAnyBeanIsDestroyed(String form, TestServer server) {
         List<String> events = new CopyOnWriteArrayList<>();
         Function<LockHandle, Object> work = locks -> {
@@ -209,6 +209,8 @@ class AutoConfigurationTest {
                         case "hold" -> broker.hold("a", work::apply);
                         case "tryHold" -> broker.tryHold("a", work::apply);
                         case "holdAll" -> broker.holdAll(List.of("a", "b"), work::apply);
+                        case "holdAsync" ->
+                            broker.holdAsync("a", it -> CompletableFuture.supplyAsync(() -> work.apply(it)));
                         case "withLock" -> Locks.withLock(broker, "a", work::apply);
                         default ->
                             registry.executeLocked(
@@ -251,7 +253,14 @@ class AutoConfigurationTest {
     }
 
     @ParameterizedTest
-    @CsvSource({"pool", "scheduler", "execution", "scheduling"})
+    @CsvSource({
+        "pool",
+        "scheduler",
+        "spring.task.execution.shutdown.await-termination=true",
+        "spring.task.scheduling.shutdown.await-termination=true",
+        "spring.quartz.wait-for-jobs-to-complete-on-shutdown=true",
+        "ticketing.stop-before-destroy=false"
+    })
     void aJobOfAnExecutorThatAwaitsTerminationGetsNoStopRequest(String kind, TestServer server) throws Exception {
         ApplicationContextRunner runner = runner(server);
         Executor executor = switch (kind) {
@@ -263,9 +272,9 @@ class AutoConfigurationTest {
             pool.setWaitForTasksToCompleteOnShutdown(true);
             pool.setAwaitTerminationSeconds(250);
         } else {
-            // Spring Boot does this for virtual threads, which Java 17 lacks.
+            // Spring Boot does this for virtual threads, which Java 17 lacks. Quartz also waits in its destroy method.
             ((SimpleAsyncTaskExecutor) executor).setTaskTerminationTimeout(250_000);
-            runner = runner.withPropertyValues("spring.task." + kind + ".shutdown.await-termination=true");
+            runner = runner.withPropertyValues(kind);
         }
         CompletableFuture<LockHandle> started = new CompletableFuture<>();
         CompletableFuture<Boolean> wasStopped = new CompletableFuture<>();

@@ -3,6 +3,7 @@ package io.github.ticketinglock.spring;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatIOException;
 import static org.assertj.core.api.Assertions.assertThatIllegalArgumentException;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.awaitility.Awaitility.await;
 
 import io.github.ticketinglock.AcquireFuture;
@@ -61,6 +62,17 @@ class LockRegistryTest {
         assertThatIOException().isThrownBy(() -> registry.executeLocked("a", work));
         assertThatIOException().isThrownBy(() -> registry.executeLocked("a", Duration.ofSeconds(60), work));
         assertThat(signals).hasSize(2).allMatch(it -> it.join().lossReason() == TicketException.LossReason.CLOSED);
+    }
+
+    /** Otherwise a leader's heartbeat would acquire and release the lock, and its term would continue without it. */
+    @Test
+    void reentryFailsAfterTheTimeLimit(TicketBroker broker) {
+        AcquireOptions fixed = LONG.withLease(Duration.ofSeconds(2)).withKeep(Duration.ZERO);
+        var lock = new TicketingLockRegistry(broker, "", fixed).obtain("a");
+        lock.lock();
+        lock.ticket().lossOnly().join();
+        assertThatThrownBy(lock::tryLock).isInstanceOf(TicketException.class);
+        assertThat(lock.isHeldByCurrentThread()).isFalse();
     }
 
     @Test

@@ -315,11 +315,11 @@ class LockedTest {
         @Locked("a")
         private void hidden() {}
 
-        @Fails("withLockAsync")
+        @Fails("holdAsync")
         @Locked("a")
         abstract CompletableFuture<?> future();
 
-        @Fails("withLockAsync")
+        @Fails("holdAsync")
         @Locked("a")
         abstract Mono<?> reactive();
 
