@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import warnings
 from collections.abc import Callable
 from typing import Any
 
@@ -111,4 +113,36 @@ def test_each_wrong_guard_names_the_others(database: Database) -> None:
                             await guard(connection, FakeTicket(1))
         await engine.dispose()
 
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("action", ["always", "error"])
+@pytest.mark.parametrize("name", ["guard", "guard_async", "guard_postgres", "guard_postgres_async"])
+def test_rejection_in_a_savepoint_warns(database: Database, name: str, action: Any) -> None:
+    async def main() -> None:
+        async with contextlib.AsyncExitStack() as stack:
+            db: Any
+            if is_async := name.endswith("async"):
+                db = await stack.enter_async_context(await psycopg.AsyncConnection.connect(database.url))
+            else:
+                db = database.connect()
+
+            async def fetch(sql: str, values: Any) -> Any:
+                return await (await db.execute(sql, values)).fetchall()
+
+            execute = fetch if is_async else lambda sql, values: db.execute(sql, values).fetchall()
+            target, options = (execute, {"placeholder": "%s"}) if "postgres" in name else (db, {})
+            with warnings.catch_warnings(record=True) as caught, pytest.raises(psycopg.errors.InFailedSqlTransaction):
+                warnings.simplefilter(action)
+                async with contextlib.AsyncExitStack() as nested:
+                    for _ in range(2):
+                        await nested.enter_async_context(db.transaction()) if is_async else nested.enter_context(db.transaction())
+                    with pytest.raises(fencing.StaleToken if action == "always" else ticketing.TicketWarning):
+                        await getattr(fencing, name)(target, FakeTicket(1), **options)
+                    await db.execute("UPDATE seats SET buyer = 'too late'")
+            if action == "always":
+                assert [(it.filename, "savepoint" in str(it.message)) for it in caught] == [(__file__, True)]
+
+    with database.connect() as newer:
+        fencing.guard(newer, FakeTicket(9))
     asyncio.run(main())

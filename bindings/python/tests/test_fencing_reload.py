@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import pickle
 import warnings
 from collections.abc import Iterator
+from dataclasses import dataclass
 from types import SimpleNamespace
 from typing import Any
 
@@ -17,6 +19,10 @@ from sqlalchemy.orm import (
     DeclarativeBase,
     Mapped,
     Session,
+    composite,
+    defer,
+    joinedload,
+    load_only,
     mapped_column,
     query_expression,
     registry,
@@ -81,6 +87,22 @@ class Document(Base):
         return [self.plain, self.array[0], self.tracked["nested"], self.pickled.nested]
 
 
+@dataclass
+class Price:
+    cents: int | None
+
+
+class Order(Base):
+    __tablename__ = "orders"
+    id: Mapped[int] = mapped_column(primary_key=True)
+    cents: Mapped[int | None] = mapped_column()
+    price: Mapped[Price] = composite("cents")
+    receipt: Mapped[Any] = mapped_column(JSON(none_as_null=True), nullable=True)
+    note: Mapped[int | None] = mapped_column(deferred=True)
+    item_id: Mapped[int | None] = mapped_column(ForeignKey("item.id"))
+    item: Mapped[Item | None] = relationship()
+
+
 @pytest.fixture
 def session(database: Database) -> Iterator[Session]:
     engine = create_engine(database.sqlalchemy, **({"isolation_level": "READ COMMITTED"} if database.name == "mysql" else {}))
@@ -101,6 +123,56 @@ def test_only_loaded_columns_are_reloaded(session: Session, database: Database) 
         guard(session, TICKET)
     assert inspect(item).unloaded == {"weight", "parts"}
     assert (item.pieces, item.score, lamp.pieces, lamp.watts, part.price) == (4, 3, 4, 60, 2)
+
+
+STATES = ["created", "read", "merged", "pickled", "loaded", "expired", "partly expired", "deferred", "load_only"]
+
+
+def order_in(state: str, session: Session, **values: Any) -> Order:
+    """Returns a committed order whose attributes are in that state."""
+    order = Order(id=1, **values)
+    session.add(order)
+    session.commit()
+    if state == "read":
+        _ = order.cents, order.price, order.receipt, order.note, order.item_id
+    elif state.endswith("expired"):
+        session.expire(order, ["id", "cents", "item_id"] if state == "partly expired" else None)
+    elif state != "created":
+        session.expunge_all()
+        if state == "merged":
+            order = session.merge(order, load=False)
+        elif state == "pickled":
+            session.add(order := pickle.loads(pickle.dumps(order)))
+        else:
+            options = {"loaded": [], "deferred": [defer(Order.item_id)], "load_only": [load_only(Order.id)]}[state]
+            order = session.get_one(Order, 1, options=[*options, *([joinedload(Order.item)] if values else [])])
+    session.commit()
+    return order
+
+
+@pytest.mark.parametrize("state", STATES)
+def test_column_is_current_in_every_state(session: Session, database: Database, state: str) -> None:
+    order = order_in(state, session)
+    database.run("UPDATE orders SET cents = 3, receipt = '[4]', note = 5, item_id = 2")
+    guard(session, TICKET)
+    assert not session.dirty
+    if state in ("expired", "deferred", "load_only"):
+        assert "item_id" in inspect(order).unloaded
+    assert (order.price, order.cents, order.receipt, order.note, order.item and order.item.id) == (Price(3), 3, [4], 5, 2)
+
+
+@pytest.mark.parametrize("bare", ["sqlite"], indirect=True)
+@pytest.mark.parametrize(("old", "new"), [(1, 1), (1, 2), (1, None), (None, 1), (None, None)])
+@pytest.mark.parametrize("state", ["created", "loaded", "partly expired", "deferred", "load_only", "refreshed"])
+def test_reference_warns_if_it_is_stale(session: Session, database: Database, state: str, old: int | None, new: int | None) -> None:
+    order = order_in("loaded" if state == "refreshed" else state, session, item=old and session.get_one(Item, old))
+    database.run(f"UPDATE orders SET item_id = {new or 'NULL'}")
+    if state == "refreshed":
+        session.refresh(order, ["item_id"])
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        guard(session, TICKET)
+    assert ["Order.item" in str(it.message) for it in caught] == [True] * (old != new)
 
 
 def test_pending_changes_are_neither_flushed_nor_dropped(session: Session, database: Database) -> None:

@@ -5,7 +5,7 @@ higher than all earlier ones, and the database rejects a token lower than one it
 
 >>> import ticketing, ticketing.fencing
 >>> def sell(connection, broker: "ticketing.TicketBroker", buyer: str) -> None:
-...     with broker.lock("seat:12", wait=30, lease=10) as ticket, connection:
+...     with broker.hold("seat:12") as ticket, connection:
 ...         ticketing.fencing.guard(connection, ticket)
 ...         connection.execute("UPDATE seats SET buyer = ? WHERE id = 12", (buyer,))
 

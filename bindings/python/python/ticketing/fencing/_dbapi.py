@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from ._check import ABORT, TABLE, Check, Claims, unsupported
 from ._errors import FencingError
+from ._postgres import abort, abort_async
 
 if TYPE_CHECKING:
     import psycopg
@@ -94,7 +95,7 @@ async def guard_async(connection: psycopg.AsyncConnection[Any], ticket: Claims, 
     is_blocking = hasattr(connection, "__enter__") and not hasattr(connection, "__aenter__")
     if is_blocking or not (hasattr(connection, "cursor") and hasattr(connection, "info")):
         raise unsupported(connection, "a psycopg AsyncConnection")
-    from psycopg import Error, ProgrammingError
+    from psycopg import ProgrammingError
 
     check = Check(*_DRIVERS["psycopg"], ticket, table, _in_transaction(connection, "psycopg"))
     try:
@@ -111,8 +112,7 @@ async def guard_async(connection: psycopg.AsyncConnection[Any], ticket: Claims, 
         try:
             await connection.rollback()
         except ProgrammingError:
-            with suppress(Error):
-                await connection.execute(ABORT)
+            await abort_async(lambda sql: connection.execute(sql.encode()), not _has_failed(connection))
         raise
 
 
@@ -165,10 +165,14 @@ def _in_psycopg2_block(connection: Any) -> bool:
     return True
 
 
+def _has_failed(connection: Any) -> bool:
+    in_error = 3  # A libpq transaction status.
+    return bool(connection.info.transaction_status == in_error)
+
+
 def _resume_psycopg2_block(connection: Any) -> None:
     """Lets a block that has caught a rejection guard again, for example with the next ticket of a loop."""
-    in_error = 3  # A libpq transaction status.
-    if connection.info.transaction_status == in_error:
+    if _has_failed(connection):
         with suppress(connection.Error), connection.cursor() as cursor:
             cursor.execute(f"ROLLBACK TO {_REJECTED}")
             # The savepoint proves that the transaction is empty. Its snapshot predates the new ticket.
@@ -191,12 +195,11 @@ def _roll_back(connection: Any, driver: str) -> None:
             connection.execute("ROLLBACK")
             connection.execute("BEGIN")
         return
-    from psycopg import Error, ProgrammingError
+    from psycopg import ProgrammingError
 
     try:
         connection.rollback()
     except ProgrammingError:
         # Inside a `transaction()` block, which rolls back when the exception leaves it. Abort the
         # transaction so that no write succeeds if the application catches the exception in the block.
-        with suppress(Error):
-            connection.execute(ABORT)
+        abort(connection.execute, not _has_failed(connection), stacklevel=4)

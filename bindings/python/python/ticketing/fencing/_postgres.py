@@ -3,12 +3,24 @@
 from __future__ import annotations
 
 import inspect
+import warnings
 from asyncio import CancelledError
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Any, Literal, cast
 
+from .._errors import TicketWarning
 from ._check import ABORT, TABLE, Check, Claims
+from ._errors import FencingError
+
+#: Fails within a savepoint.
+_SAVEPOINT_PROBE = "SELECT pg_export_snapshot()"
+
+#: Without the key, so that each call site warns once.
+_NESTED_GUARD = (
+    "a guard was rejected in a savepoint, so the outer transaction can still commit: "
+    "call the guard in the outermost transaction"
+)
 
 
 def guard_postgres(
@@ -26,15 +38,15 @@ def guard_postgres(
     Raises the errors of `guard`, including `NoTransaction` if the statements do not share a transaction. An error
     aborts the transaction, so it cannot commit even if the error is caught. That requires an `execute` that works and
     uses the transaction. Guard in the outermost transaction, because a rollback to a savepoint undoes the abort.
+    A rejection in a savepoint emits a `TicketWarning`.
     """
     _check_callable(execute)
     try:
         check = Check("postgresql", placeholder, ticket, table, None)
         for statement in check:
             check.record(_rows(execute(statement.sql, statement.values)))
-    except Exception:
-        with suppress(Exception):
-            _rows(execute(ABORT, ()))
+    except Exception as error:
+        abort(lambda sql: _rows(execute(sql, ())), isinstance(error, FencingError), stacklevel=3)
         raise
 
 
@@ -54,11 +66,33 @@ async def guard_postgres_async(
             if not inspect.isawaitable(result):
                 raise TypeError("execute returned no awaitable: use guard_postgres with a blocking library")
             check.record(_rows(await result))
-    except (Exception, CancelledError):
+    except (Exception, CancelledError) as error:
         # The caller can catch its own timeout, and a cancellation does not always fail the statement.
-        with suppress(Exception):
-            await execute(ABORT, ())
+        await abort_async(lambda sql: execute(sql, ()), isinstance(error, FencingError))
         raise
+
+
+def abort(execute: Callable[[str], object], can_probe: bool, stacklevel: int) -> None:
+    """Aborts the transaction, and warns if only a savepoint is affected. After a driver error, any probe would fail."""
+    try:
+        if can_probe:
+            execute(_SAVEPOINT_PROBE)
+    except Exception:
+        warnings.warn(_NESTED_GUARD, TicketWarning, stacklevel=stacklevel)
+    finally:
+        with suppress(Exception):
+            execute(ABORT)
+
+
+async def abort_async(execute: Callable[[str], Awaitable[object]], can_probe: bool) -> None:
+    try:
+        if can_probe:
+            await execute(_SAVEPOINT_PROBE)
+    except Exception:
+        warnings.warn(_NESTED_GUARD, TicketWarning, stacklevel=3)
+    finally:
+        with suppress(Exception):
+            await execute(ABORT)
 
 
 def _check_callable(execute: object) -> None:

@@ -17,7 +17,7 @@ from weakref import WeakSet
 
 from sqlalchemy import Column, event, inspect, select, tuple_
 from sqlalchemy.exc import InvalidRequestError
-from sqlalchemy.orm import MANYTOONE, InstanceState, Mapper, Session, SessionTransaction
+from sqlalchemy.orm import MANYTOONE, InstanceState, Mapper, RelationshipProperty, Session, SessionTransaction
 from sqlalchemy.orm.attributes import set_committed_value
 
 from .._log import logger
@@ -95,7 +95,7 @@ def _reload(session: Session, states: Iterable[InstanceState[Any]], has_old_snap
             yield f"a {name} with an identity token"
         elif mixes_schemas(session):
             yield f"a {name} after a query whose schema_translate_map differs from the connection's"
-        elif columns := tuple(it.key for it in state.mapper.column_attrs if it.key in loaded):
+        elif columns := _columns_to_read(state):
             groups[state.mapper, columns].append(state)
     if groups and has_old_snapshot:
         yield "the transaction's REPEATABLE READ snapshot"
@@ -108,7 +108,46 @@ def _reload(session: Session, states: Iterable[InstanceState[Any]], has_old_snap
             wanted = key[0].in_([it[0] for it in batch]) if len(key) == 1 else tuple_(*key).in_(list(batch))
             rows = {tuple(row[: len(key)]): row[len(key) :] for row in session.execute(query.where(wanted))}
             for identity, state in batch.items():
-                yield from _refresh(session, state, columns, dict(zip(columns, rows.get(identity, ()))))
+                stored = dict(zip(columns, rows.get(identity, ())))
+                yield from _refresh(session, state, [it for it in columns if _is_cached(state, it)], stored)
+                for reference in _loaded_references(state):
+                    if not _is_current(state, reference, stored):
+                        yield f"the loaded relationship {state.class_.__name__}.{reference.key}"
+
+
+def _is_cached(state: InstanceState[Any], key: str) -> bool:
+    """Whether reading a column skips the database. One that a created object never set is not loaded, but reads `None`."""
+    if key in state.dict:
+        return True
+    attribute = state.mapper.column_attrs[key]
+    has_loader = attribute.deferred or key in state.expired_attributes or key in state.callables
+    return not has_loader and isinstance(attribute.columns[0], Column)
+
+
+def _loaded_references(state: InstanceState[Any]) -> list[RelationshipProperty[Any]]:
+    return [it for it in state.mapper.relationships if it.direction is MANYTOONE and it.key in state.dict]
+
+
+def _columns_to_read(state: InstanceState[Any]) -> tuple[str, ...]:
+    foreign_keys = {column for it in _loaded_references(state) for column in it.local_columns}
+    attributes = state.mapper.column_attrs
+    return tuple(it.key for it in attributes if _is_cached(state, it.key) or not foreign_keys.isdisjoint(it.columns))
+
+
+def _is_current(state: InstanceState[Any], reference: RelationshipProperty[Any], stored: Mapping[str, Any]) -> bool:
+    """Compares the row with the referenced object, because the cached foreign key can be missing, or newer than that."""
+    row, pairs = _by_column(state.mapper, stored), reference.local_remote_pairs or ()
+    if (referenced := state.dict[reference.key]) is None:
+        return any(local in row and row[local] is None for local, _ in pairs)
+    target: InstanceState[Any] = inspect(referenced)
+    # The identity is known even if the object has expired.
+    key = (target.mapper.get_property_by_column(it).key for it in target.mapper.primary_key)
+    known = _by_column(target.mapper, {**target.dict, **dict(zip(key, target.identity or ()))})
+    return all(local in row and remote in known and row[local] == known[remote] for local, remote in pairs)
+
+
+def _by_column(mapper: Mapper[Any], values: Mapping[str, Any]) -> dict[object, Any]:
+    return {column: values[it.key] for it in mapper.column_attrs if it.key in values for column in it.columns}
 
 
 def _refresh(

@@ -36,9 +36,10 @@ def guard(session: Session | scoped_session[Any] | Connection, ticket: Claims, *
     A `scoped_session`, such as Flask-SQLAlchemy's `db.session`, stands for its current session.
     Raises the same errors, and rolls back the session on a `FencingError`.
 
-    The first guard with a token reloads the loaded columns of the session's unmodified objects, so compute new values
+    The first guard with a token reloads the cached columns of the session's unmodified objects, so compute new values
     after it. It flushes and expires nothing. Data that it cannot reload safely causes a `TicketWarning`: for example
     a modified object, an outdated version counter, a JSON value that differs from its row, or a loaded collection.
+    An object that you add or merge after the guard is not reloaded, so query it again instead.
     To reload nothing, pass `session.connection()`. If you use `schema_translate_map`, import this module before the
     first query, so that it detects the sessions that mix schemas.
     """
