@@ -89,6 +89,8 @@ class Session:
         self.tickets: dict[int, Held] = {}
         #: For each running block: the function that ends it, and its completion.
         self.blocks: dict[int, tuple[Callable[[], None], asyncio.Future[None]]] = {}
+        #: For each unscoped hold that has not exited: the event that cancels its blocking acquire.
+        self.unscoped: dict[int, ticketing.StopEvent] = {}
         self.kept: dict[int, ticketing.Kept] = {}
         self.errors: dict[int, ticketing.TicketIndeterminate] = {}
         self.watches: dict[int, ticketing.Watch] = {}
@@ -130,7 +132,7 @@ class Session:
             return broker.acquire_all(call["keys"], **acquire_options(call))
         return broker.acquire(key(call), **acquire_options(call))
 
-    def create_block(self, call: Line) -> ticketing.Lock | ticketing.Locks | ticketing.Campaign | ticketing.TryLock:
+    def create_block(self, call: Line) -> ticketing.Lock | ticketing.Locks | ticketing.Campaign | ticketing.TryLock[Any]:
         broker = self.brokers[call["broker"]]
         if call["call"] == "campaign":
             return broker.campaign(
@@ -139,7 +141,9 @@ class Session:
         keys: str | list[str] = call["keys"] if call["call"] == "acquire_all" else key(call)
         if call.get("hold"):
             given = options(call, "wait", "lease", "min_remaining", "hold_at_least", "deadline", "keep") | share_options(call)
-            return broker.try_hold(key(call), **given) if call.get("try") else broker.hold(keys, **given)
+            if self.threads is not None:
+                given["stop"] = self.unscoped.get(call["id"])
+            return broker.try_hold(keys, **given) if call.get("try") else broker.hold(keys, **given)
         return broker.lock(keys, raise_on_release_error=True, **acquire_options(call))
 
     async def start_block(self, call: Line, reply: Reply) -> None:
@@ -251,6 +255,15 @@ class Session:
         if kind == "broker":
             self.build(call)
             reply.send("done")
+        elif call.get("unscoped"):
+            self.unscoped[reply.number] = ticketing.StopEvent()
+            self.store_ticket(await self.invoke(self.create_block(call), "acquire"), reply)
+        elif kind == "exit" and self.unscoped.pop(call["of"], None):
+            await self.invoke(self.tickets[call["of"]], "release")
+            reply.send("released")
+        elif kind == "cancel" and self.threads is not None and call["of"] in self.unscoped:
+            self.unscoped[call["of"]].set()
+            reply.send("done")
         elif is_block(call) and kind != "term":
             await self.start_block(call, reply)
         elif kind == "elector":
@@ -345,9 +358,11 @@ class Session:
             end()
         for term in self.terms.values():
             term.set()
+        leftovers = [ticket for number, ticket in self.tickets.items() if number in self.unscoped]
+        releases = [asyncio.create_task(self.invoke(ticket, "release")) for ticket in leftovers]
         for broker in self.brokers.values():
             await self.invoke(broker, "close")
-        await asyncio.gather(*(block for _, block in self.blocks.values()), return_exceptions=True)
+        await asyncio.gather(*releases, *(block for _, block in self.blocks.values()), return_exceptions=True)
 
 
 async def wait_through_cancellation(event: asyncio.Event) -> None:
@@ -357,7 +372,7 @@ async def wait_through_cancellation(event: asyncio.Event) -> None:
             await event.wait()
 
 
-def ticket_of(result: Held | ticketing.Attempt) -> Held | None:
+def ticket_of(result: Held | ticketing.Attempt[Held]) -> Held | None:
     """Returns `None` for a skipped attempt."""
     if isinstance(result, ticketing.Attempt):
         return None if result.skipped else result.ticket

@@ -319,7 +319,7 @@ def test_misuse_names_the_call(broker: TicketBroker, key: str) -> None:
     with pytest.warns(ticketing.TicketWarning, match=r"broker\.try_hold\("):
         broker.try_hold(key)
     with pytest.raises(TypeError, match="wait"):
-        broker.try_hold(key, wait=None)  # type: ignore[arg-type]
+        broker.try_hold(key, wait=None)  # type: ignore[call-overload]
 
 
 @pytest.fixture
@@ -351,3 +351,20 @@ def test_from_env_names_an_invalid_variable(environ: dict[str, str], variables: 
     environ.update(variables)
     with pytest.raises(ticketing.TicketInvalidInput, match="TICKETING_SERVERS"):
         ticketing.from_env()
+
+
+async def test_try_hold_takes_all_keys_or_none(broker: TicketBroker) -> None:
+    @broker.try_hold(key for key in "ba")
+    def job(tickets: Tickets) -> list[str]:
+        return list(tickets.tokens)
+
+    async with broker.hold("b"), broker.try_hold(["a", "b"]) as attempt:
+        assert attempt.skipped and await asyncio.to_thread(job) is SKIPPED
+        with pytest.raises(TicketNotHeld, match="locks 'a', 'b' was not acquired"):
+            _ = attempt.ticket
+        eventually(lambda: is_free(broker, "a"))
+    async with broker.try_hold(["a", "b"]) as attempt:
+        assert list(assert_type(attempt.ticket, Tickets).tokens) == ["a", "b"]
+    assert await asyncio.to_thread(job) == ["a", "b"]
+    with pytest.raises(ticketing.TicketInvalidInput, match="key_for"):
+        broker.try_hold(["a", "b c"])

@@ -228,7 +228,7 @@ async def test_acquire_without_await_suggests_a_fix(broker: ticketing.TicketBrok
         with acquire():
             pytest.fail("ran without the lock")
 
-    lock = r"broker.lock\(\['a', 'b'\]\)" if several else r"broker.lock\('a'\)"
+    lock = r"broker.hold\(\['a', 'b'\]\)" if several else r"broker.hold\('a'\)"
     with pytest.raises(TypeError, match=f"use `async with {lock}:`, or `async with await broker.acquire"):
         async with acquire():
             pytest.fail("ran without the lock")
@@ -263,7 +263,7 @@ broker.close_sync()
     done = python(script, server.address)
     assert (done.returncode, done.stdout) == (0, "the job\n")
     line = 5 if "asyncio" in statement else 6
-    assert re.search(rf"^<string>:{line}: TicketWarning: lock 'nightly' .*with broker.lock\('nightly'\)", done.stderr)
+    assert re.search(rf"^<string>:{line}: TicketWarning: lock 'nightly' .*with broker.hold\('nightly'\)", done.stderr)
     assert len(done.stderr.splitlines()) <= 2, done.stderr
 
 

@@ -15,7 +15,7 @@ import ticketing
 from support import TIMEOUT, Server, eventually, is_free, join, on_threads, python, stdout_of
 
 #: Maximum number of keys per call.
-MAX_KEYS = 32
+MAX_KEYS = 256
 #: A short lease makes a loss show quickly. This one tolerates a renewal that is almost a second late.
 LEASE = 2
 HOUR = 3600
@@ -189,7 +189,7 @@ def test_string_is_one_key_and_other_iterables_are_several(broker: ticketing.Tic
 
     for _ in range(2):
         assert list(tokens()) == sorted(keys)
-    with pytest.warns(ticketing.TicketWarning, match=r"was never acquired: use `with broker.lock\(\['a', 'b'\]\):`"):
+    with pytest.warns(ticketing.TicketWarning, match=r"was never acquired: use `with broker.hold\(\['a', 'b'\]\):`"):
         broker.lock(("a", "b"))
 
 

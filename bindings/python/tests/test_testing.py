@@ -90,10 +90,14 @@ def test_that_is_killed(ticketing_server):
 
 def test_leaked_lock_is_free_in_the_next_test(tmp_path: Path) -> None:
     test = """
+import ticketing
 left = []
-def test_that_leaves_a_lock(ticketing_broker):
+def test_that_leaves_a_lock(ticketing_broker, ticketing_server):
+    with ticketing.connect(ticketing_server.address, drain_timeout=0) as broker:
+        broker.hold("unscoped").acquire_sync()
     left.append(ticketing_broker.acquire_sync("seat:12"))
 def test_that_wants_it(ticketing_broker):
+    ticketing_broker.try_acquire_sync("unscoped").release_sync()
     ticketing_broker.try_acquire_sync("seat:12").release_sync()
 """
     done = run_pytest(tmp_path, test_locks=test)

@@ -105,7 +105,7 @@ class AcquireBase(Coroutine[Any, Any, H], Generic[H]):
             else:
                 block, alternative = "async with", f"async with await broker.{name}(…):"
             raise TypeError(
-                f"{name}() is not a context manager: use `{block} broker.lock({self._args[0]!r}):`, or `{alternative}`"
+                f"{name}() is not a context manager: use `{block} broker.hold({self._args[0]!r}):`, or `{alternative}`"
             )
 
         __aenter__ = __enter__ = _reject_with
@@ -137,7 +137,7 @@ class AcquireBase(Coroutine[Any, Any, H], Generic[H]):
 
 
 class Acquire(AcquireBase[Ticket]):
-    """An acquire request. Await it, or run it as a task, to get a `Ticket`.
+    """An acquire request. Unlike `hold`, it does not renew. Await it, or run it as a task, to get a `Ticket`.
 
     >>> import asyncio
     >>> async def queue(broker: "TicketBroker") -> "Ticket":
@@ -191,7 +191,7 @@ class Acquire(AcquireBase[Ticket]):
 
 
 class AcquireAll(AcquireBase[Tickets]):
-    """An acquire request for multiple locks. Await it, or run it as a task, to get `Tickets`.
+    """An acquire request for multiple locks. Unlike `hold`, it does not renew. Await it to get `Tickets`.
 
     >>> import asyncio
     >>> async def transfer(broker: "TicketBroker") -> None:

@@ -18,13 +18,13 @@ from ._errors import TicketClosed
 from ._grant import Grant, grant_json
 from ._keys import StringLike, is_key_list, to_key, to_keys
 from ._lock import Lock, Locks
-from ._process import clients, current_process
+from ._process import clients, current_process, has_unscoped_hold
 from ._settings import to_bytes, to_path, to_tls
 from ._stop import StopEvent
 from ._telemetry import FLUSH_SECS, unsubscribe
 from ._ticket import Ticket, Tickets
 from ._ticketing import Client, to_secs
-from ._try_lock import SkippableLock, TryLock
+from ._try_lock import SkippableLock, SkippableLocks, TryLock
 from ._types import ConnectionStatus, KeyStatus, Leader, Options, Seconds, TlsOptions
 from ._workers import try_track_anyio_workers
 
@@ -135,7 +135,16 @@ class TicketBroker:
         It waits for 60 s unless `wait` is set, and resolves an acquire that gets no response. The lease is 30 s unless
         `lease` is set, and is auto-renewed while the block runs. A block that hangs therefore keeps the lock, up to `keep`
         or the server's `--max-hold`. `keep` never shortens the first lease, so a short limit also needs a short `lease`.
-        The other arguments are those of `lock`.
+        To lock and unlock separately, call `Lock.acquire` or `Lock.acquire_sync` on the result.
+
+        - `key`: 1 to 128 bytes of UTF-8 without a space, CR or LF (see `key_for`), or a list of 1 to 256 keys. A list
+          is acquired in byte order, all or nothing, and each key costs a round trip and a commit.
+        - `wait`: 0 to 24 h, where 0 is a single attempt. `lease` is 1 to 250 s. Both are rounded up to whole seconds.
+        - `shared`, `limit`: a read lock, or one of `limit` permits (1 to 65,535). Each needs a single key.
+        - `min_remaining`: rejects a grant with less of its lease left.
+        - `hold_at_least`: the lock stays held for this long after the grant (at most 250 s), even if the block ends earlier.
+        - `deadline`: an exact limit on the acquire, also if the server does not respond.
+        - `stop`: a `StopEvent` that cancels the wait, or signals the running block.
 
         A loss or a stop request, such as `close`, cancels an async block. A thread must check `ticket.should_stop()`.
         So must an async generator whose consumer resumes it from other tasks, because only the entering task is cancelled.
@@ -143,7 +152,7 @@ class TicketBroker:
         Entering raises the errors of `acquire`, and `TicketUnsupported` if the server has no renewal. Exiting raises
         `TicketNotHeld`, with a `loss_reason`, if the lock was lost or a stop request ended an async block. The work may
         then have committed. An exception from the block takes precedence, and any other failed release is logged.
-        Inside Django's `atomic()`, a blocking `hold` raises `TicketInvalidInput`: its release would precede the commit.
+        Inside Django's `atomic()`, a blocking `hold` block raises `TicketInvalidInput`: its release would precede the commit.
 
         >>> async def sell(broker: "TicketBroker") -> None:
         ...     async with broker.hold("seat:12") as ticket:
@@ -157,9 +166,23 @@ class TicketBroker:
             return Locks(self._client, list(cast("Iterable[str]", key)), options, keep, True, stop)
         return Lock(self._client, key, options, keep, True, stop)
 
+    @overload
+    def try_hold(  # type: ignore[overload-overlap]
+        self, key: str | StringLike, *, wait: Seconds = ..., lease: Seconds | None = ..., shared: bool = ...,
+        limit: int | None = ..., hold_at_least: Seconds | None = ..., deadline: Seconds | None = ...,
+        keep: Seconds | None = ..., stop: StopEvent | None = ...,
+    ) -> TryLock[Ticket]: ...  # fmt: skip
+
+    @overload
+    def try_hold(
+        self, key: Iterable[str | StringLike], *, wait: Seconds = ..., lease: Seconds | None = ...,
+        hold_at_least: Seconds | None = ..., deadline: Seconds | None = ..., keep: Seconds | None = ...,
+        stop: StopEvent | None = ...,
+    ) -> TryLock[Tickets]: ...  # fmt: skip
+
     def try_hold(
         self,
-        key: str | StringLike,
+        key: str | StringLike | Iterable[str | StringLike],
         *,
         wait: Seconds = 0,
         lease: Seconds | None = None,
@@ -169,15 +192,17 @@ class TicketBroker:
         deadline: Seconds | None = None,
         keep: Seconds | None = None,
         stop: StopEvent | None = None,
-    ) -> TryLock:
+    ) -> TryLock[Ticket] | TryLock[Tickets]:
         """Like `hold`, but reports a skip instead of raising if `key` is not available within `wait`.
 
         A decorated function then does not run. The body of a `with` always runs, so it must check `attempt.skipped`.
-        See `TryLock`.
+        See `TryLock`. A list of keys is skipped unless all of them are available.
 
         With `hold_at_least`, a job that several hosts schedule runs once. An outage is raised, and is not a skip.
         """
         options = _try_hold_options(locals()) | {"hold": True}
+        if is_key_list(key):
+            return TryLock(SkippableLocks(self._client, list(cast("Iterable[str]", key)), options, keep, True, stop))
         return TryLock(SkippableLock(self._client, key, options, keep, True, stop))
 
     def acquire(
@@ -194,7 +219,9 @@ class TicketBroker:
         deadline: Seconds | None = None,
         raise_on_release_error: bool = False,
     ) -> Acquire:
-        """Waits in the queue of `key` for up to `wait`, then holds the lock for at most `lease`.
+        """Unlike `hold`, this neither renews nor resolves by default. Prefer `await hold(key).acquire()`.
+
+        Waits in the queue of `key` for up to `wait`, then holds the lock for at most `lease`.
 
         `wait` is 0 to 24 h, where 0 is a single attempt that never queues. `lease` is
         1 to 250 s. Fractions of a second are rounded up. A grant with less than
@@ -254,7 +281,10 @@ class TicketBroker:
         deadline: Seconds | None = None,
         raise_on_release_error: bool = False,
     ) -> Ticket:
-        """Blocking variant of `acquire`. Blocks only the calling thread."""
+        """Unlike `hold`, this neither renews nor resolves by default. Prefer `hold(key).acquire_sync()`.
+
+        Blocking variant of `acquire`. Blocks only the calling thread.
+        """
         options = _acquire_options(locals())
         handle = run_sync(self._client.acquire, to_key(key), options)
         return Ticket(handle, raise_on_release_error)
@@ -271,7 +301,10 @@ class TicketBroker:
         deadline: Seconds | None = None,
         raise_on_release_error: bool = False,
     ) -> Acquire:
-        """Makes a single attempt without queueing. Raises `TicketTimeout` if the lock is not available."""
+        """Unlike `hold`, this neither renews nor resolves by default. Prefer `await hold(key, wait=0).acquire()`.
+
+        Makes a single attempt without queueing. Raises `TicketTimeout` if the lock is not available.
+        """
         options = _acquire_options(locals()) | {"wait": 0}
         return Acquire(self._client.acquire, (to_key(key), options), raise_on_release_error)
 
@@ -287,7 +320,10 @@ class TicketBroker:
         deadline: Seconds | None = None,
         raise_on_release_error: bool = False,
     ) -> Ticket:
-        """Blocking variant of `try_acquire`."""
+        """Unlike `hold`, this neither renews nor resolves by default. Prefer `hold(key, wait=0).acquire_sync()`.
+
+        Blocking variant of `try_acquire`.
+        """
         options = _acquire_options(locals()) | {"wait": 0}
         return Ticket(run_sync(self._client.acquire, to_key(key), options), raise_on_release_error)
 
@@ -303,7 +339,9 @@ class TicketBroker:
         deadline: Seconds | None = None,
         raise_on_release_error: bool = False,
     ) -> AcquireAll:
-        """Acquires 1 to 32 locks, all or nothing. Duplicate keys are dropped.
+        """Unlike `hold`, this neither renews nor resolves by default. Prefer `await hold(keys).acquire()`.
+
+        Acquires 1 to 256 locks, all or nothing. Each key costs a round trip and a commit. Duplicate keys are dropped.
 
         Locks are acquired in the byte order of their keys, so calls that list the same
         keys in different orders cannot deadlock. `wait` is the total for all locks. Locks
@@ -311,7 +349,7 @@ class TicketBroker:
         released if the call fails or is cancelled.
 
         Await the result: `both = await broker.acquire_all(["account:7", "account:12"])`.
-        `Tickets` is used like a `Ticket`. For a block, pass multiple keys to `lock`.
+        `Tickets` is used like a `Ticket`. For a block, pass multiple keys to `hold`.
 
         Raises the same errors as `acquire`, for the lock that was not acquired. After
         `TicketIndeterminate`, that lock is also released in the background.
@@ -331,7 +369,10 @@ class TicketBroker:
         deadline: Seconds | None = None,
         raise_on_release_error: bool = False,
     ) -> Tickets:
-        """Blocking variant of `acquire_all`."""
+        """Unlike `hold`, this neither renews nor resolves by default. Prefer `hold(keys).acquire_sync()`.
+
+        Blocking variant of `acquire_all`.
+        """
         options = _acquire_options(locals())
         handle = run_sync(self._client.acquire_all, to_keys(keys), options)
         return Tickets(handle, raise_on_release_error)
@@ -386,9 +427,9 @@ class TicketBroker:
         keep: Seconds | None = None,
         stop: StopEvent | None = None,
     ) -> Lock | Locks:
-        """Returns a context manager and decorator for one or more locks. See `Lock` and `Locks`.
+        """Unlike `hold`, this does not renew, resolve or raise after a loss by default. Prefer `hold`.
 
-        Unlike `hold`, it does not renew, resolve or raise after a loss by default.
+        Returns a context manager and decorator for one or more locks. See `Lock` and `Locks`.
         A string or string-like object, such as a Django lazy string, is one key. Any other collection or
         iterator is a list of keys.
         With `keep`, the lease is auto-renewed while the block runs, for at most that duration.
@@ -420,7 +461,9 @@ class TicketBroker:
         keep: Seconds | None = None,
         stop: StopEvent | None = None,
     ) -> TryLock:
-        """Like `lock` with `resolve=True`, but reports a skip instead of raising if `key` is not available within `wait`.
+        """Unlike `hold`, this neither renews nor raises after a loss by default. Prefer `try_hold`.
+
+        Like `lock` with `resolve=True`, but reports a skip instead of raising if `key` is not available within `wait`.
 
         A decorated function then does not run. The body of a `with` always runs, so it must check `attempt.skipped`.
         See `TryLock`.
@@ -575,11 +618,12 @@ class TicketBroker:
         """Closes the client gracefully. Closing is idempotent.
 
         New acquires are rejected. Pending ones fail with `TicketClosed`, or with
-        `TicketIndeterminate` if their outcome is unknown. A ticket outside a block is
+        `TicketIndeterminate` if their outcome is unknown. A ticket of `acquire` outside a block is
         released, which invalidates it. Detached locks stay held.
 
         Running blocks and terms get a stop request (see `Ticket.should_stop`), and are renewed for up to
         `drain_timeout`. One that is still running then gets a loss, and its lease expires.
+        An unscoped hold counts as a running block until its release.
         """
         self._closed = True
         await run(self._client.close)
@@ -613,7 +657,7 @@ class TicketBroker:
         raise TypeError("a TicketBroker cannot be pickled; create one in each process")
 
     def __del__(self, _warn: Any = warnings.warn) -> None:
-        if not self._closed and self._client.is_started():
+        if not self._closed and self._client.is_started() and not has_unscoped_hold(self._client):
             _warn(f"{self!r} was never closed", ResourceWarning, source=self, stacklevel=2)
 
 

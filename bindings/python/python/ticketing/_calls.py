@@ -23,7 +23,9 @@ from ._ticketing import Call, Queue, Request
 Begin = tuple[float | None, Queue | None, int] | None
 
 
-async def run(create: Callable[..., Request], *args: Any, on_submit: Callable[[Call], object] | None = None) -> Any:
+async def run(
+    create: Callable[..., Request], *args: Any, on_submit: Callable[[Call], object] | None = None, begin: Begin = None
+) -> Any:
     """Runs a request on the running loop, and returns its result."""
     loop = asyncio.get_running_loop()
     mailbox = loop_mailbox(loop)
@@ -32,7 +34,7 @@ async def run(create: Callable[..., Request], *args: Any, on_submit: Callable[[C
         if on_submit is not None:
             on_submit(call)
         await future
-        return call.claim(None)
+        return call.claim(begin)
     except BaseException:
         mailbox.withdraw(call, tag)
         raise

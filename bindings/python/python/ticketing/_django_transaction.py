@@ -44,7 +44,7 @@ def open_transaction() -> str | None:
 
 
 def reject_open_transaction() -> None:
-    """Called before a `hold`. The other calls only warn, because programs already use them inside transactions."""
+    """Called before a `hold` block. Other calls warn at the release, which can follow the commit."""
     if alias := open_transaction():
         raise TicketInvalidInput(f"a hold would release its lock before the transaction on {alias!r} commits: {_REMEDY}")
 

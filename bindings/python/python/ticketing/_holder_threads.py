@@ -22,7 +22,7 @@ _limiters: weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, dict[int, Any]] 
 
 
 def record_block(handle: Handle) -> None:
-    """Called when a sync block starts."""
+    """Called when a sync block or an unscoped hold starts."""
     if (held := _held.get()) is not None:
         held -= {it for it in held.copy() if not it.is_owned()}
         held.add(handle)

@@ -24,7 +24,7 @@ from ._loop import call_without_self_cancellation, loop_mailbox, running_loop
 from ._loss import Kept, LossCallback, StopSource, call_before_release
 from ._misuse import warn_discarded
 from ._process import current_process
-from ._ticketing import Handle, Request
+from ._ticketing import Client, Handle, Request
 from ._types import Seconds
 from ._workers import WorkerOwner, after_all
 
@@ -39,7 +39,7 @@ class TicketBase(WorkerOwner, StopSource):
 
     __slots__ = (
         "_block_depth", "_block_thread", "_is_in_task", "_kept", "_on_lost", "_open_blocks", "_origin", "_other_threads",
-        "_raise_on_release_error",
+        "_raise_on_release_error", "_unscoped",
     )  # fmt: skip
 
     #: While a pytest fixture is active, the latest handle of each key and slot.
@@ -68,8 +68,21 @@ class TicketBase(WorkerOwner, StopSource):
         #: The number of `with ticket` blocks on all threads. It stays exact if a generator exits on another thread.
         self._open_blocks = 0
         self._has_outer_exited = False
+        #: Only an unscoped hold has this flag. The first `with ticket` acquires it, and takes over the release.
+        self._unscoped: threading.Lock | None = None
         if TicketBase._recorded is not None:
             TicketBase._recorded.update(((key, handle.slot()), handle) for key, _ in handle.tokens())
+
+    def _retain(self, client: Client) -> None:
+        """Makes this an unscoped hold, which the garbage collector must not end."""
+        self._unscoped, self._origin = threading.Lock(), None
+        retained = current_process().unscoped
+        try:
+            retained[self] = client
+            on_completion(lambda: retained.pop(self, None), self._handle.lost, True)
+        except BaseException:
+            retained.pop(self, None)
+            raise
 
     def _use(self) -> None:
         """Raises if this is the first use of a task result and its lease has expired."""
@@ -78,7 +91,7 @@ class TicketBase(WorkerOwner, StopSource):
         self._is_in_task, self._origin = False, None
 
     def _keys(self) -> str | list[str]:
-        """Returns the key or keys, in the form that `broker.lock` accepts."""
+        """Returns the key or keys, in the form that `broker.hold` accepts."""
         return [key for key, _ in self._handle.tokens()] if self._handle.is_set() else self._handle.key()
 
     def _signal_end(self) -> None:
@@ -101,12 +114,12 @@ class TicketBase(WorkerOwner, StopSource):
         return self._handle.remaining()
 
     async def renew(self, lease: Seconds) -> None:
-        """Extends the lease to `lease` seconds from now (1 to 250). The token does not change.
+        """Extends the lease to `lease` seconds from now (1 to 250). A `hold` does this automatically.
 
-        `remaining` reports the result. A renewal never shortens the lease. It grants less
-        than requested if the lock reaches the server's maximum hold time (`--max-hold`, one
+        The token does not change, and `remaining` reports the result. A renewal never shortens the lease.
+        It grants less than requested if the lock reaches the server's maximum hold time (`--max-hold`, one
         day by default). The client retries for up to 5 s on every usable connection. For
-        work of unknown duration, use `keep`.
+        work of unknown duration, use `broker.hold`.
 
         If the renewal fails, the previous expiry stands. Raises:
 
@@ -131,8 +144,9 @@ class TicketBase(WorkerOwner, StopSource):
     def keep(self, up_to: Seconds, on_lost: Callable[[], object] | None = None) -> Kept:
         """Auto-renews the lease until the ticket is released, detached or dropped, for at most `up_to` seconds.
 
+        Prefer `broker.hold`, which renews from the start and raises after a loss.
         Renewal runs outside the interpreter, so a busy program keeps its lock and a dead
-        one loses it. For a block, use `broker.hold`.
+        one loses it.
 
         If the lock is lost anyway, the returned `Kept` reports it while there is still time
         to stop. `on_lost` is passed to the method of that name.
@@ -155,7 +169,7 @@ class TicketBase(WorkerOwner, StopSource):
         return self.kept
 
     def on_lost(self, callback: Callable[[], object]) -> None:
-        """Calls `callback` once when `is_lost` becomes true, unless the ticket is released or dropped by then.
+        """Calls `callback` once when `is_lost` becomes true, unless the lock is released by then.
 
         It runs on the current event loop if that loop is still running, and otherwise on its
         own thread, so callbacks can run concurrently. Exceptions from it are logged. A failed block and
@@ -168,7 +182,9 @@ class TicketBase(WorkerOwner, StopSource):
         if self._handle.is_owned():
             registered = LossCallback(callback, self._handle)
             self._on_lost += (registered,)
-            on_completion(functools.partial(_notify_lost, weakref.ref(registered)), self._handle.lost, self._is_loss_only)
+            # An unscoped hold reports its loss even if the program has dropped the ticket.
+            reference = weakref.ref(registered) if self._unscoped is None else lambda: registered
+            on_completion(functools.partial(_notify_lost, reference), self._handle.lost, self._is_loss_only)
 
     @property
     def kept(self) -> Kept:
@@ -177,7 +193,7 @@ class TicketBase(WorkerOwner, StopSource):
         Raises `TicketInvalidInput` if the lock is not auto-renewed.
         """
         if not self._handle.is_auto_renewed():
-            message = f"{describe_keys(self._keys())} is not auto-renewed: call `keep`, or use `broker.lock(…, keep=…)`"
+            message = f"{describe_keys(self._keys())} is not auto-renewed: use `broker.hold`, or call `keep`"
             raise TicketInvalidInput(message, key=self._handle.key(), token=self._handle.token())
         kept = None if self._kept is None else self._kept()
         if kept is None:
@@ -193,7 +209,11 @@ class TicketBase(WorkerOwner, StopSource):
         returns immediately and the lock is released when that time has elapsed.
 
         Raises `TicketNotHeld` if the lease had expired (another client may have acquired
-        the lock since), and `TicketReleaseUnconfirmed` if no response arrived.
+        the lock since), and `TicketReleaseUnconfirmed` if no response arrived. A second release
+        raises `TicketNotHeld`.
+
+        The ticket of a `hold` ends as its block would: any loss raises `TicketNotHeld` with a `loss_reason`, and an
+        unconfirmed release is only logged. Any thread, task or event loop may release it.
         """
         await run(self._handle.release)
 
@@ -209,6 +229,9 @@ class TicketBase(WorkerOwner, StopSource):
 
     def __enter__(self: H) -> H:
         self._handle.begin()
+        if self._unscoped is not None and self._unscoped.acquire(blocking=False):
+            # Leaves the block that the acquire began. The request is not run, because this block's exit has the outcome.
+            self._handle.end()
         self._is_in_task = False
         if not self._block_depth:
             self._block_thread = threading.get_ident()
@@ -347,7 +370,7 @@ class TicketBase(WorkerOwner, StopSource):
 
     def __del__(self, _warn: Any = warnings.warn) -> None:
         try:
-            if not self._handle.is_owned():
+            if not self._handle.is_owned() or self._unscoped is not None:
                 return
         except AttributeError:
             # The constructor was called with invalid arguments.
@@ -366,7 +389,7 @@ def _check_callback(callback: object) -> None:
         raise TypeError(f"on_lost must be a synchronous callable, not {callback!r}; in a coroutine, await `lost()`")
 
 
-def _notify_lost(reference: weakref.ref[LossCallback]) -> None:
+def _notify_lost(reference: Callable[[], LossCallback | None]) -> None:
     """Runs after a loss or the release. The close at interpreter exit does not count as a loss."""
     if current_process().is_exiting or (callback := reference()) is None:
         return

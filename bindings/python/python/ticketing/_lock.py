@@ -14,15 +14,16 @@ from ._canceller import Canceller
 from ._compat import call_site, guess_ticket_index, is_discarded
 from ._django_transaction import reject_open_transaction
 from ._errors import TicketError
+from ._holder_threads import record_block
 from ._holding import TicketBase
 from ._inherited import enter_block
 from ._keys import describe_keys, to_key
 from ._loop import loop_mailbox
-from ._misuse import LOCK_USAGE, is_generator_function, result_checker, warn_discarded, warn_in_loop, warn_of_template
+from ._misuse import HOLD_USAGE, is_generator_function, result_checker, warn_discarded, warn_in_loop, warn_of_template
 from ._stop import StopEvent
 from ._telemetry import observed, subscribers
 from ._ticket import Ticket, Tickets
-from ._ticketing import Client, Request, check_acquire, to_secs
+from ._ticketing import Client, Handle, Request, check_acquire, to_secs
 from ._types import Options, Seconds
 
 if TYPE_CHECKING:
@@ -94,7 +95,7 @@ class LockBase(Generic[H]):
         raise NotImplementedError
 
     def _usage(self) -> str:
-        return "campaign({!r}, value)" if self._is_term else "hold({!r})" if "hold" in self._options else LOCK_USAGE
+        return "campaign({!r}, value)" if self._is_term else HOLD_USAGE
 
     def _mark_in_use(self) -> None:
         """The acquire counts as use, because two concurrent blocks would release each other's ticket."""
@@ -102,7 +103,7 @@ class LockBase(Generic[H]):
         try:
             self._permit.pop()
         except IndexError:
-            remedy = f"call {self._usage().format(self._keys)} again for a new one"
+            remedy = f"call {self._usage().format(self._keys)} for each block"
             raise RuntimeError(f"{self!r} is already in use; {remedy}") from None
 
     async def __aenter__(self) -> H:
@@ -171,14 +172,18 @@ class LockBase(Generic[H]):
             except TicketError as failure:
                 ticket._report_release_failure(failure, None)
 
-    def _acquire_sync(self) -> H:
-        if "hold" in self._options and "django.db" in sys.modules:
-            reject_open_transaction()
+    def _begin_sync(self) -> Handle:
         acquire = run_sync if self._stop is None else self._stop._run_sync
         handle = acquire(self._request, begin=(self._keep, None, 0))
         if type(renewal := handle) is Request:
             # The grant has waited for the interpreter or the hub.
             handle = acquire(lambda: renewal, begin=(self._keep, None, 0))
+        return handle  # type: ignore[no-any-return]
+
+    def _acquire_sync(self) -> H:
+        if "hold" in self._options and "django.db" in sys.modules:
+            reject_open_transaction()
+        handle = self._begin_sync()
         try:
             ticket = self._result_type(handle, self._raise_on_release_error, True)
             if self._stop is not None:
@@ -265,13 +270,86 @@ class LockBase(Generic[H]):
         return f"<{type(self).__name__} key={self._keys!r}>"
 
 
-class Lock(LockBase[Ticket]):
+class HoldBase(LockBase[H]):
+    """Base class of `Lock` and `Locks`, which also have an unscoped form."""
+
+    __slots__ = ()
+
+    async def acquire(self) -> H:
+        """Starts an unscoped hold, for a program that locks in one function and unlocks in another.
+
+        It has the options and errors of `TicketBroker.hold`, so with `wait=0` a held key raises `TicketTimeout`.
+        Each call returns a new ticket, which is auto-renewed until its `release`. Any thread, task or event loop may
+        call that, and it raises `TicketNotHeld` after a loss. A `with ticket:` also releases on exit.
+        In a forked child, both raise `TicketForked`, and the parent keeps the lock.
+
+        No task is cancelled: check `ticket.should_stop()`, or use `ticket.on_lost`. `release` does not wait for
+        threads or executor jobs, so finish the work first.
+
+        Garbage collection does not end the hold, and neither does the end of its thread, task or loop. If it is never
+        released, it lasts until `keep` or the server's `--max-hold`. `close` and the interpreter's exit request a stop,
+        wait for `drain_timeout`, and then leave the lease to expire.
+
+        A cancelled call holds nothing. However, a separate task or thread can complete after you stop waiting for it,
+        as with `asyncio.gather`, `shield` or `to_thread`, and you must then release its result. To avoid that, await
+        this call directly, with `deadline` for a time limit and a list for several keys.
+
+        Raises `TypeError` on the result of `TicketBroker.lock`.
+
+        >>> async def start_import(broker: "TicketBroker") -> "Ticket":
+        ...     return await broker.hold("import", keep=3600).acquire()
+        >>> async def finish_import(ticket: "Ticket") -> None:
+        ...     await ticket.release()
+        """
+        self._require_hold("acquire")
+        acquire = run if self._stop is None else self._stop._run
+        handle = await acquire(self._request, begin=(self._keep, None, 0))
+        if type(renewal := handle) is Request:
+            # The grant has waited for a blocked loop.
+            handle = await acquire(lambda: renewal, begin=(self._keep, None, 0))
+        return self._unscoped_ticket(handle)
+
+    def acquire_sync(self) -> H:
+        """Blocking variant of `acquire`.
+
+        Unlike a block, it may start inside Django's `atomic()`. A `release_sync` before the commit emits a `TicketWarning`.
+        """
+        self._require_hold("acquire_sync")
+        warn_in_loop("`acquire_sync`", "await `acquire`")
+        return self._unscoped_ticket(self._begin_sync())
+
+    def _require_hold(self, method: str) -> None:
+        self._origin = None
+        if "hold" not in self._options:
+            raise TypeError(f"lock() has no unscoped form: use `broker.hold({self._keys!r}).{method}()`")
+
+    def _unscoped_ticket(self, handle: Handle) -> H:
+        try:
+            ticket = self._result_type(handle, self._raise_on_release_error)
+            if self._stop is not None:
+                self._stop._add_block(ticket)
+            record_block(handle)
+            ticket._retain(self._client)
+        except BaseException:
+            handle.abandon()
+            raise
+        return ticket
+
+    def _validate(self) -> None:
+        """Rejects invalid keys and options before the first acquire."""
+        self._origin = None
+        for key in self._keys if self._result_type is Tickets else [self._keys]:
+            # A lazy string cannot be evaluated at import time.
+            check_acquire(key if type(key) is str else "lazy", self._options)
+
+
+class Lock(HoldBase[Ticket]):
     """Holds a lock around a block or a function. Returned by `TicketBroker.hold` and `TicketBroker.lock`.
 
-    A `hold` behaves as if `keep` were always set, and raises after a detected loss.
+    Prefer `hold`, which auto-renews and raises after a loss. To lock and unlock separately, call its `acquire`.
 
     >>> async def sell(broker: "TicketBroker") -> None:
-    ...     async with broker.lock("seat:12", lease=10) as ticket:
+    ...     async with broker.hold("seat:12") as ticket:
     ...         print("write with the token", ticket.token)
 
     Without an event loop, use `with`. In a coroutine, `with` blocks the loop and emits
@@ -279,7 +357,7 @@ class Lock(LockBase[Ticket]):
     ticket as the first argument, so that the function can fence its writes:
 
     >>> def nightly(broker: "TicketBroker") -> None:
-    ...     @broker.lock("nightly-report", wait=0)
+    ...     @broker.hold("nightly-report", wait=0)
     ...     def report(ticket: "Ticket", title: str) -> None:
     ...         print(title, "with the token", ticket.token)
     ...
@@ -300,13 +378,14 @@ class Lock(LockBase[Ticket]):
 
     Acquiring raises the same errors as `TicketBroker.acquire`. The lock is released on
     block exit, and the block's result or exception is preserved. An exception first causes a stop request,
-    for work that the block has started. A failed release (the lease had expired, or no response arrived)
-    is logged as a warning. With `raise_on_release_error=True` it is raised, unless the block itself raised.
+    for work that the block has started. Unless the block itself raised, a `hold` raises `TicketNotHeld` after a loss.
+    A `lock` only logs a failed release (the lease had expired, or no response arrived), unless it has
+    `raise_on_release_error=True`.
 
     Check `ticket.should_stop()` between steps. It reports a stop request, after which the work
     may finish, and a loss, after which it must end. `ticket.loss_only` distinguishes them.
 
-    With `keep`, the lease is auto-renewed while the block runs, as by `Ticket.keep`. Either signal
+    In a `hold`, or a `lock` with `keep`, the lease is auto-renewed while the block runs. Either signal
     then also cancels the task of an `async with` block or a decorated `async def`, as
     `asyncio.timeout` does, and the block raises `TicketNotHeld`. A stop request cancels the task once. A loss
     cancels it every 0.1 to 1.6 s until the block ends, also in cleanup code. A `lock` block that ends normally
@@ -322,7 +401,7 @@ class Lock(LockBase[Ticket]):
     running, they get a stop request, and the lock is released when the last one returns.
 
     >>> async def report(broker: "TicketBroker", pages: list[str]) -> None:
-    ...     async with broker.lock("report", keep=6 * 3600) as ticket:
+    ...     async with broker.hold("report", keep=6 * 3600) as ticket:
     ...         for page in pages:
     ...             print("write the page with the token", ticket.token)
     ...             await asyncio.sleep(1)
@@ -335,22 +414,16 @@ class Lock(LockBase[Ticket]):
         key = self._keys
         return self._client.acquire(key if type(key) is str else to_key(key), self._options)
 
-    def _validate(self) -> None:
-        """Rejects invalid options before the first acquire."""
-        self._origin = None
-        # A lazy string cannot be evaluated at import time.
-        check_acquire(self._keys if type(self._keys) is str else "lazy", self._options)
 
-
-class Locks(LockBase[Tickets]):
+class Locks(HoldBase[Tickets]):
     """Holds multiple locks around a block or a function. Returned by `hold` and `lock` for multiple keys.
 
     Behaves like `Lock`, with `Tickets` instead of a `Ticket`. The locks are acquired all
-    or nothing, as by `TicketBroker.acquire_all`. With `keep`, the block is cancelled as
+    or nothing, as by `TicketBroker.acquire_all`. An auto-renewed async block is cancelled as
     soon as one lock is lost, and all leases are left to expire.
 
     >>> async def transfer(broker: "TicketBroker") -> None:
-    ...     async with broker.lock(["account:7", "account:12"], keep=3600) as both:
+    ...     async with broker.hold(["account:7", "account:12"]) as both:
     ...         print("write with the tokens", both.tokens["account:7"], both.tokens["account:12"])
     """
 

@@ -17,7 +17,7 @@ from ._keys import describe_keys
 from ._loop import running_loop
 
 #: The call that a warning recommends, as a format string for the keys.
-LOCK_USAGE = "lock({!r})"
+HOLD_USAGE = "hold({!r})"
 
 _GENERATORS = types.GeneratorType, types.AsyncGeneratorType
 #: The public base classes of what `contextmanager` and `asynccontextmanager` create.
@@ -66,7 +66,7 @@ def warn_of_template(keys: object, parameters: Container[str]) -> None:
             warnings.warn(message, TicketWarning, stacklevel=3)
 
 
-def warn_discarded(keys: object, consequence: str, usage: str = LOCK_USAGE) -> None:
+def warn_discarded(keys: object, consequence: str, usage: str = HOLD_USAGE) -> None:
     """Called from a finalizer."""
     remedy = f"use `with broker.{usage.format(keys)}:` (`async with` in a coroutine) around the critical section"
     warnings.warn(f"{describe_keys(keys)} {consequence}: {remedy}", TicketWarning, stacklevel=3)

@@ -29,6 +29,9 @@ class Process:
         self.log = LogForwarder()
         #: By event loop or greenlet hub. Each mailbox is used on one thread only, so it needs no mutex.
         self.mailboxes: weakref.WeakKeyDictionary[object, Mailbox] = weakref.WeakKeyDictionary()
+        #: The ticket and client of each unscoped hold, until its release or loss. Retaining only the core's locks would
+        #: hide them from a `StopEvent` and from the exit hook, which have weak references.
+        self.unscoped: dict[object, Client] = {}
         self.is_exiting = False
         self._callbacks: Mailbox | None = None
         self._mutex = threading.Lock()
@@ -61,6 +64,12 @@ def current_process() -> Process:
         elif (multiprocessing := sys.modules.get("multiprocessing")) and multiprocessing.parent_process():
             at_worker_exit(_exit_worker)
     return processes[generation]
+
+
+def has_unscoped_hold(client: Client) -> bool:
+    """Called from a finalizer, so it must not create the state."""
+    process = processes.get(fork_generation())
+    return process is not None and client in process.unscoped.copy().values()
 
 
 @atexit.register

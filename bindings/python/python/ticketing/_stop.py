@@ -10,7 +10,7 @@ import weakref
 from collections.abc import Callable, Generator
 from typing import Any
 
-from ._calls import Begin, submit_sync, wait
+from ._calls import Begin, run, submit_sync, wait
 from ._holding import TicketBase
 from ._interruptible import interruptibly
 from ._ticketing import Call, Request
@@ -24,7 +24,7 @@ class StopEvent(threading.Event):
     its lock until it ends. An async `hold` that this cancels raises `TicketNotHeld`, with the reason `closed`.
 
     >>> def export(broker: "TicketBroker", shutdown: "StopEvent") -> None:
-    ...     with broker.lock("export", keep=3600, stop=shutdown) as ticket:
+    ...     with broker.hold("export", stop=shutdown) as ticket:
     ...         while not ticket.wait_for_stop_sync(timeout=1):
     ...             print("write a batch with the token", ticket.token)
     """
@@ -54,6 +54,12 @@ class StopEvent(threading.Event):
         with contextlib.suppress(concurrent.futures.CancelledError), self._cancelling(call):
             await future
             return call.claim(begin)
+        raise asyncio.CancelledError
+
+    async def _run(self, create: Callable[[], Request], *, begin: Begin) -> Any:
+        if not self.is_set():
+            with contextlib.suppress(concurrent.futures.CancelledError), contextlib.ExitStack() as stack:
+                return await run(create, on_submit=lambda call: stack.enter_context(self._cancelling(call)), begin=begin)
         raise asyncio.CancelledError
 
     def _run_sync(self, create: Callable[[], Request], *, begin: Begin) -> Any:

@@ -7,25 +7,25 @@ from ._holding import TicketBase
 
 
 class Ticket(TicketBase):
-    """A held lock, returned by `TicketBroker.acquire`.
+    """A held lock, from `TicketBroker.hold` or a lower-level call.
 
-    Call `release`, which raises if the lock was no longer held, or use the ticket in
-    `async with` or `with`. A block's result or exception is preserved even if the
-    release on exit fails; the failure is logged as a warning. If the acquire set
-    `raise_on_release_error=True`, it is raised instead, unless the block itself raised.
+    Outside a block, call `release`, which raises if the lock was no longer held, or use the
+    ticket in `async with` or `with`. The exit of a `hold` raises after a loss. Other tickets
+    log a failed release as a warning, unless the acquire set `raise_on_release_error=True`.
+    An exception from the block always takes precedence.
 
     In a block, stop the work when `should_stop` returns `True`. Closing the client never
     releases the lock of a running block.
 
-    A dropped ticket is released in the background with a `ResourceWarning`, or with a
-    `TicketWarning` if the statement that acquired it discards it.
+    Dropping the ticket of an unscoped hold has no effect. Any other dropped ticket is released in the
+    background with a `ResourceWarning`, or with a `TicketWarning` if the statement that acquired it discards it.
 
     Holding a ticket does not make a write safe, because a process can pause past its
     lease. Store the `token` with the protected data, and reject writes with a lower
     token in the same transaction.
 
     >>> async def sell(broker: "TicketBroker") -> None:
-    ...     async with await broker.acquire("seat:12") as ticket:
+    ...     async with broker.hold("seat:12") as ticket:
     ...         print("write with the token", ticket.token)
     """
 
@@ -85,7 +85,7 @@ class Ticket(TicketBase):
 
 
 class Tickets(TicketBase):
-    """Multiple held locks, returned by `TicketBroker.acquire_all` or by `lock` with multiple keys.
+    """Multiple held locks, from `TicketBroker.hold` with a list of keys, or a lower-level call.
 
     Use it like a `Ticket`: in `async with` or `with`, or with `release`, which releases
     all locks and reports those that were no longer held: its error describes one lock, and lists
@@ -96,7 +96,7 @@ class Tickets(TicketBase):
     tokens, and write only if neither stored token is higher.
 
     >>> async def transfer(broker: "TicketBroker") -> None:
-    ...     async with broker.lock(["account:7", "account:12"]) as both:
+    ...     async with broker.hold(["account:7", "account:12"]) as both:
     ...         print("write with the tokens", both.tokens["account:7"], both.tokens["account:12"])
     """
 

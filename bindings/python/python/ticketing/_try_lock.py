@@ -9,13 +9,22 @@ import inspect
 import threading
 import warnings
 from collections.abc import Callable, Coroutine, Generator
-from typing import Any, Concatenate, Final, ParamSpec, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, TypeVar, overload
 
 from ._compat import call_site, is_discarded
 from ._errors import TicketNotHeld, TicketTimeout, TicketWarning
-from ._lock import Lock
+from ._keys import describe_keys
+from ._lock import HoldBase, Lock, Locks
 from ._misuse import warn_discarded
-from ._ticket import Ticket
+from ._ticket import Ticket, Tickets
+
+if TYPE_CHECKING:
+    import typing_extensions
+
+    # The default keeps a plain `Attempt` or `TryLock` annotation valid. At run time it requires Python 3.13.
+    H = typing_extensions.TypeVar("H", bound=Ticket | Tickets, default=Ticket)
+else:
+    H = TypeVar("H")
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -34,14 +43,14 @@ class Skipped(enum.Enum):
 SKIPPED: Final = Skipped.SKIPPED
 
 
-class Attempt:
+class Attempt(Generic[H]):
     """The outcome of entering a `try_hold` or `try_lock` block. It is true if the lock was acquired."""
 
-    __slots__ = ("_is_checked", "_key", "_ticket")
+    __slots__ = ("_is_checked", "_keys", "_ticket")
 
-    def __init__(self, key: str) -> None:
-        self._key = key
-        self._ticket: Ticket | None = None
+    def __init__(self, keys: str | list[str]) -> None:
+        self._keys = keys
+        self._ticket: H | None = None
         self._is_checked = False
 
     @property
@@ -51,11 +60,12 @@ class Attempt:
         return self._ticket is None
 
     @property
-    def ticket(self) -> Ticket:
-        """The held lock. Raises `TicketNotHeld` if the attempt was skipped."""
+    def ticket(self) -> H:
+        """The `Ticket`, or the `Tickets` for a list of keys. Raises `TicketNotHeld` if the attempt was skipped."""
         self._is_checked = True
         if self._ticket is None:
-            raise TicketNotHeld(f"lock {self._key!r} was not acquired: check `skipped` first", key=self._key)
+            key = self._keys if isinstance(self._keys, str) else min(self._keys)
+            raise TicketNotHeld(f"{describe_keys(self._keys)} was not acquired: check `skipped` first", key=key)
         return self._ticket
 
     def __bool__(self) -> bool:
@@ -66,25 +76,33 @@ class _Contended(Exception):
     """Never leaves this module, so it cannot be confused with the timeout of a nested lock."""
 
 
-class SkippableLock(Lock):
+class _Skippable(HoldBase[H]):
     """The lock inside a `TryLock`."""
 
     __slots__ = ()
 
-    def _acquire_sync(self) -> Ticket:
+    def _acquire_sync(self) -> H:
         try:
             return super()._acquire_sync()
         except TicketTimeout:
             raise _Contended from None
 
-    async def __aenter__(self) -> Ticket:
+    async def __aenter__(self) -> H:
         try:
             return await super().__aenter__()
         except TicketTimeout:
             raise _Contended from None
 
 
-class TryLock:
+class SkippableLock(_Skippable[Ticket], Lock):
+    __slots__ = ()
+
+
+class SkippableLocks(_Skippable[Tickets], Locks):
+    __slots__ = ()
+
+
+class TryLock(Generic[H]):
     """Like `Lock`, but reports contention as a result. Returned by `TicketBroker.try_hold` and `try_lock`.
 
     A decorated function does not run, and returns `SKIPPED`. Python cannot skip the body of a
@@ -99,27 +117,27 @@ class TryLock:
 
     __slots__ = ("_attempt", "_in_use", "_lock", "_name", "_origin")
 
-    def __init__(self, lock: Lock) -> None:
+    def __init__(self, lock: HoldBase[H]) -> None:
         # For `__del__`, if the validation fails.
         self._origin = None
         lock._validate()
         self._lock = lock
         self._name = "try_hold" if "hold" in lock._options else "try_lock"
         self._origin = call_site()
-        self._attempt: Attempt | None = None
+        self._attempt: Attempt[H] | None = None
         #: Also held by a skipped block, whose exit would otherwise release the ticket of a concurrent one.
         self._in_use = threading.Lock()
 
     def __del__(self) -> None:
         if is_discarded(self._origin):
-            warn_discarded(self._lock._keys, "was never acquired", self._name + "({!r}) as attempt")
+            warn_discarded(self._lock._keys, "was never acquired", "try_hold({!r}) as attempt")
 
     def __bool__(self) -> bool:
         self._origin = None
-        remedy = f"use `with broker.{self._name}(…) as attempt:`, and test `attempt`"
+        remedy = "use `with broker.try_hold(…) as attempt:`, and test `attempt`"
         raise TypeError(f"{self._name}() alone acquires nothing: {remedy}")
 
-    def __enter__(self) -> Attempt:
+    def __enter__(self) -> Attempt[H]:
         with self._entering() as attempt:
             attempt._ticket = self._lock.__enter__()
         return attempt
@@ -130,7 +148,7 @@ class TryLock:
         finally:
             self._finish(error)
 
-    async def __aenter__(self) -> Attempt:
+    async def __aenter__(self) -> Attempt[H]:
         with self._entering() as attempt:
             attempt._ticket = await self._lock.__aenter__()
         return attempt
@@ -142,11 +160,12 @@ class TryLock:
             self._finish(error)
 
     @contextlib.contextmanager
-    def _entering(self) -> Generator[Attempt, None, None]:
+    def _entering(self) -> Generator[Attempt[H], None, None]:
         self._origin = None
-        attempt = Attempt(str(self._lock._keys))
+        keys = self._lock._keys
+        attempt: Attempt[H] = Attempt([str(key) for key in keys] if self._lock._result_type is Tickets else str(keys))
         if not self._in_use.acquire(False):
-            raise RuntimeError(f"{self._name}({attempt._key!r}) is already in use; call it again for a new one")
+            raise RuntimeError(f"{self._name}({attempt._keys!r}) is already in use; call it again for a new one")
         try:
             with contextlib.suppress(_Contended):
                 yield attempt
@@ -160,25 +179,25 @@ class TryLock:
         self._in_use.release()
         if error is None and attempt is not None and not attempt._is_checked:
             remedy = "add `as attempt`, and check `attempt.skipped`"
-            message = f"the block of {self._name}({attempt._key!r}) also runs without the lock: {remedy}"
+            message = f"the block of {self._name}({attempt._keys!r}) also runs without the lock: {remedy}"
             warnings.warn(message, TicketWarning, stacklevel=3)
 
     @overload
     def __call__(
-        self, function: Callable[Concatenate[Ticket, P], Coroutine[Any, Any, R]], /
+        self, function: Callable[Concatenate[H, P], Coroutine[Any, Any, R]], /
     ) -> Callable[P, Coroutine[Any, Any, R | Skipped]]: ...
 
     @overload
-    def __call__(self, function: Callable[Concatenate[Ticket, P], R], /) -> Callable[P, R | Skipped]: ...  # type: ignore[overload-overlap]
+    def __call__(self, function: Callable[Concatenate[H, P], R], /) -> Callable[P, R | Skipped]: ...  # type: ignore[overload-overlap]
 
     @overload
     def __call__(
-        self, method: Callable[Concatenate[S, Ticket, P], Coroutine[Any, Any, R]], /
+        self, method: Callable[Concatenate[S, H, P], Coroutine[Any, Any, R]], /
     ) -> Callable[Concatenate[S, P], Coroutine[Any, Any, R | Skipped]]: ...
 
     @overload
     def __call__(
-        self, method: Callable[Concatenate[S, Ticket, P], R], /
+        self, method: Callable[Concatenate[S, H, P], R], /
     ) -> Callable[Concatenate[S, P], R | Skipped]: ...
 
     def __call__(self, function: Callable[..., Any], /) -> Callable[..., Any]:

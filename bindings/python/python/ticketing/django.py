@@ -39,7 +39,7 @@ class LockedCommand(BaseCommand):
     """Holds a lock while the command runs. It also works as a mixin, before another command class.
 
     Raises `CommandError` if the lock is not acquired, with `returncode` 75 if another process holds
-    it. The options after `lock_key` are those of `TicketBroker.lock`.
+    it. The options after `lock_key` are those of `TicketBroker.hold`.
     """
 
     #: The client. Required.

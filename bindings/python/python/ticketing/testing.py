@@ -6,7 +6,7 @@ which need no import. Use this module with other test frameworks:
 >>> import ticketing
 >>> from ticketing.testing import Server
 >>> with Server() as server, ticketing.connect(server.address) as broker:
-...     with broker.lock("seat:12") as ticket:
+...     with broker.hold("seat:12") as ticket:
 ...         print(ticket.key)
 seat:12
 """
@@ -115,7 +115,7 @@ class InProcessServer:
 
     >>> import ticketing
     >>> with InProcessServer() as server, ticketing.connect(server.address) as broker:
-    ...     with broker.lock("seat:12") as ticket:
+    ...     with broker.hold("seat:12") as ticket:
     ...         print(ticket.key)
     seat:12
     """
@@ -153,7 +153,8 @@ def releasing_leftovers(address: str) -> Generator[None, None, None]:
         # The test may have stopped the server.
         with TicketBroker(address) as broker, contextlib.suppress(TicketError):
             for (key, _), handle in list(handles.items()):
-                if not handle.remaining():
+                # A hold that was never released is lost when its client closes, but still has its lease.
+                if not handle.remaining() or handle.needs_outcome() and handle.loss_reason(True, False):
                     with contextlib.suppress(TicketNotHeld):
                         broker.release_sync(key, dict(handle.tokens())[key])
 

@@ -341,6 +341,8 @@ def test_every_release_inside_a_transaction_warns(server: Server, tmp_path: Path
                 broker.lock(["a", "b"])(lambda tickets: None),
                 broker.try_lock("key")(lambda ticket: None),
                 lambda: broker.acquire_sync("key").release_sync(),
+                lambda: broker.hold("key").acquire_sync().release_sync(),
+                lambda: broker.hold(["a", "b"]).acquire_sync().release_sync(),
                 lambda: export("acme"),
             ]
             if has_tooz := sys.version_info >= (3, 11):
@@ -358,6 +360,9 @@ def test_every_release_inside_a_transaction_warns(server: Server, tmp_path: Path
                 pass
             with transaction.atomic():
                 transaction.on_commit(broker.acquire_sync("key").release_sync)
+                transaction.on_commit(broker.hold("a").acquire_sync().release_sync)
+                unscoped = broker.hold("b").acquire_sync()
+            unscoped.release_sync()
             TestCase.setUpClass()
             for section in sections:
                 section()

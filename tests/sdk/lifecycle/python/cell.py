@@ -35,7 +35,7 @@ def open_client() -> ticketing.TicketBroker:
 
 
 def create_block(broker: ticketing.TicketBroker, stop: ticketing.StopEvent | None = None) -> ticketing.Lock:
-    if sys.argv[1] == "hold":
+    if sys.argv[1] in ("hold", "unscoped"):
         return broker.hold(KEY, lease=LEASE, stop=stop)
     return broker.lock(KEY, lease=LEASE, keep=3600, stop=stop)
 

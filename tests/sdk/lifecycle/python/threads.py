@@ -5,7 +5,8 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 
 import ticketing
 from cell import CASE, HAS_BACKGROUND_WORKER, IS_TERM, KEY, LEASE, Host, create_block, is_go, open_client, report
@@ -38,9 +39,26 @@ def run(host: Host, ticket: ticketing.Ticket, end: Callable[[], None]) -> None:
     ticket.wait_for_stop_sync()
 
 
+@contextmanager
+def unscoped(lock: ticketing.Lock) -> Iterator[ticketing.Ticket]:
+    ticket = lock.acquire_sync()
+    if CASE in ("failure", "exit"):
+        # Only a `with` sees the exception, and can signal it to the background worker.
+        with ticket:
+            yield ticket
+        return
+    try:
+        yield ticket
+    finally:
+        # A forked child passes here on its exit, and cannot release its parent's lock.
+        with suppress(ticketing.TicketForked):
+            ticket.release_sync()
+
+
 def run_block(host: Host, stop: ticketing.StopEvent) -> None:
     try:
-        with create_block(host.broker, stop) as ticket:
+        lock = create_block(host.broker, stop)
+        with unscoped(lock) if sys.argv[1] == "unscoped" else lock as ticket:
             run(host, ticket, host.broker.close_sync)
         report("result ok")
     except Exception as error:

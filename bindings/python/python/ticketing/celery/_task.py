@@ -100,7 +100,7 @@ def locked(
     If an outage or a leader change fails the acquire, `wait` and `retry` send the task again, and `skip` raises.
     If the worker's client is misconfigured or closed, every mode logs an error and sends the task again.
 
-    The other options are those of `TicketBroker.lock`. An invalid one raises `TicketInvalidInput`
+    The other options are those of `TicketBroker.hold`. An invalid one raises `TicketInvalidInput`
     or `TypeError` at import time.
     """
     check_broker("broker", broker)
