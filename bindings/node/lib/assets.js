@@ -5,7 +5,7 @@
 // build, so each platform package has a module that exports the addon's URL. `scripts/pack.mjs` adds the cases.
 
 /**
- * Returns the URL of the bundler's copy of the addon, if there is one.
+ * Returns the URL at which a bundle can find the addon, if there is one.
  *
  * @param {string} platform
  * @returns {URL | undefined}

@@ -124,7 +124,8 @@ function load() {
         `cannot load the native addon package ${name}-${suffix}. ` +
         'It is an optional dependency: install without --omit=optional, on the platform that runs the program. ' +
         "With tarballs, install the platform's tarball too. " +
-        `If you use a bundler, copy ${file} next to the bundle`;
+        `In Next.js, set serverExternalPackages: ['${name}'] in next.config.js. ` +
+        `With another bundler, copy ${file} next to the bundle`;
       throw new Error(message, { cause: error });
     }
   }

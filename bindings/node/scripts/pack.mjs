@@ -21,6 +21,15 @@ manifest.name = process.env.TICKETING_PACKAGE_NAME || manifest.name;
 manifest.peerDependencies['ticketing-server'] = '*';
 manifest.peerDependenciesMeta['ticketing-server'] = { optional: true };
 
+// See lib/assets.js. In a Next.js page or Server Action, the bundler's copy has a web URL. The fallback is the installed
+// file, in an expression that a file tracer follows but a bundler does not rewrite.
+const urlModule = (file) => `import { dirname, join } from 'node:path';
+import { fileURLToPath, pathToFileURL } from 'node:url';
+
+const copy = new URL('./${file}', import.meta.url);
+export const url = copy.protocol === 'file:' ? copy : pathToFileURL(join(dirname(fileURLToPath(import.meta.url)), '${file}'));
+`;
+
 packAll({
   root,
   manifest,
@@ -28,7 +37,7 @@ packAll({
   prebuilt,
   local: () => path.join(root, `ticketing.${platform()}.node`),
   contents: (suffix, addon) => ({ [`ticketing.${suffix}.node`]: addon }),
-  generatedFor: (suffix) => ({ 'url.mjs': `export const url = new URL('./ticketing.${suffix}.node', import.meta.url);\n` }),
+  generatedFor: (suffix) => ({ 'url.mjs': urlModule(`ticketing.${suffix}.node`) }),
   generated(platforms) {
     const cases = platforms.map((suffix) => `case '${suffix}': return require('${manifest.name}-${suffix}/url.mjs').url;`);
     const template = readFileSync(path.join(root, 'lib/assets.js'), 'utf8');

@@ -89,7 +89,7 @@ test('the packed package installs without a compiler and works from ESM and Comm
   // Without the platform package, the error names it.
   await rm(path.join(directory, 'node_modules', `ticketing-${platform()}`), { recursive: true });
   const output = run(process.execPath, ['-e', "try { require('ticketing') } catch (error) { console.log(error.message) }"]);
-  assert.match(output, new RegExp(`ticketing-${platform()}.*optional`));
+  assert.match(output, new RegExp(`ticketing-${platform()}.*optional.*serverExternalPackages`));
 });
 
 test('the client and server packages run a test without a compiler', { skip }, async (t) => {
