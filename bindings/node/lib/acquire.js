@@ -170,7 +170,7 @@ class AcquireCall extends Call {
   }
 }
 
-/** @internal The acquire of a `hold`, which claims its grant immediately before the callback runs. */
+/** @internal The acquire of a `hold`, which claims its grant immediately before the callback runs, if there is one. */
 class HoldCall extends AcquireCall {
   /** @type {(params: AcquireParams, section: any, upTo?: number) => Promise<any>} */
   async hold(params, section, upTo) {

@@ -22,6 +22,7 @@ const { emitCoreWarnings, warn } = require('./warnings.js');
 const active = new Set();
 
 // The same for a client with watched tickets, whose blocks can be unreachable although their timers and listeners still run.
+// This also retains unscoped holds. The core's `retain` would keep renewing them after their worker thread has exited.
 const holding = new Set();
 
 // Shared by all clients: a per-client registry could be collected along with its tickets, and would never fire.
@@ -164,7 +165,7 @@ class Bridge {
     return result;
   }
 
-  /** @type {(ticket: object, handle: Handle, upTo?: number) => Monitor} Starts the block of a callback. */
+  /** @type {(ticket: object, handle: Handle, upTo?: number) => Monitor} Starts the block of a callback or an unscoped hold. */
   begin(ticket, handle, upTo) {
     report(handle.isHold ? handle.problem : this.core.begin(handle.number, upTo), handle);
     if (!handle.isTracked) handle.ticket = ticket;
@@ -220,7 +221,7 @@ class Bridge {
 
   /** @type {(handle: Handle) => void} Releases the lock of a garbage-collected ticket, unless it has a block. */
   collected(handle) {
-    if (handle.hasCallback || handle.hasScope) return this.#holdUntilLost(handle);
+    if (handle.hasCallback || handle.hasScope || handle.isUnscoped) return this.#holdUntilLost(handle);
     const { name, keys, context, monitors = [] } = handle;
     const loss = { code: 'not_held', message: `${name} was lost: released because the ticket was garbage-collected`, ...context };
     for (const monitor of monitors) monitor.end(loss);
@@ -229,7 +230,7 @@ class Bridge {
     if (!wasHeld) return;
     const message =
       `${name} was released before its lease expired because the ticket was garbage-collected. ` +
-      `Use \`await broker.withLock(${JSON.stringify(keys)}, async () => { … })\`, or keep a reference to the ` +
+      `Use \`await broker.hold(${JSON.stringify(keys)}, async () => { … })\`, or keep a reference to the ` +
       'ticket and call `release()`. To hold the lock until its lease expires, call `detach()`';
     warn('TICKETING_TICKET_DROPPED', message);
   }

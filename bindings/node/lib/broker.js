@@ -1,8 +1,8 @@
 'use strict';
 
 /**
- * A list of 1 to 32 distinct keys: an array, a set or any other iterable. Duplicates are dropped. A string is a single
- * key.
+ * A list of 1 to 256 distinct keys: an array, a set or any other iterable. Duplicates are dropped. A string is a single
+ * key. Each key costs a round trip and a commit.
  *
  * @typedef {Iterable<string> & object} Keys
  */
@@ -43,7 +43,7 @@ const { TicketTimeout } = require('./errors.js');
 const { Holding } = require('./holding.js');
 const input = require('./input.js');
 const native = require('./native.js');
-const { acquireParams, checkCallback, holdParams, splitKeep } = require('./params.js');
+const { acquireParams, checkCallback, holdParams, isUnscoped, splitKeep } = require('./params.js');
 const { Ticket } = require('./ticket.js');
 const { Tickets } = require('./tickets.js');
 
@@ -117,7 +117,7 @@ class TicketBroker {
    * - `TicketUnsupported`: the server does not renew leases. `fn` did not run.
    * - the errors of `acquire`. `fn` did not run.
    *
-   * A release that fails without a loss emits a process warning.
+   * A release that fails without a loss emits a process warning. To lock and unlock separately, omit `fn`.
    *
    * @template T
    * @overload
@@ -145,6 +145,55 @@ class TicketBroker {
    * @returns {Promise<T>}
    */
   /**
+   * Starts an unscoped hold, for code that locks and unlocks separately. The lock is acquired and renewed as for a
+   * callback, until `Ticket.release` or the end of an `await using` scope. Both reject with `TicketNotHeld` if the lock
+   * was lost. Stop the work when `Ticket.signal` aborts.
+   *
+   * ```js
+   * const ticket = await broker.hold('seat:12');
+   * try {
+   *   // … write to the database, with ticket.token …
+   * } finally {
+   *   await ticket.release();
+   * }
+   * ```
+   *
+   * **Always release the ticket.** Even if it is garbage-collected, the lock is renewed until `keep` or the server's
+   * `--max-hold`, and `close` waits `drainTimeout` for it. It does not keep the process alive, and cannot be detached.
+   *
+   * Rejects like `acquire`, and with `TicketUnsupported` if the server does not renew leases. An explicit `undefined`
+   * after the key is a `TypeError`, because it may be a missing callback.
+   *
+   * @overload
+   * @param {string} key
+   * @returns {Promise<Ticket>}
+   */
+  /**
+   * Starts an unscoped hold with `options`: the lock is renewed until the ticket's release, which reports a loss. With a
+   * `wait` of 0, a held lock rejects with `TicketTimeout`. The option `signal` cancels only the wait. Use it instead of
+   * `Promise.race`, after which nothing would release a late grant.
+   *
+   * @overload
+   * @param {string} key
+   * @param {HoldOptions} options
+   * @returns {Promise<Ticket>}
+   */
+  /**
+   * Starts an unscoped hold of multiple locks, which are acquired like `acquireAll`.
+   *
+   * @overload
+   * @param {Keys} keys
+   * @returns {Promise<Tickets>}
+   */
+  /**
+   * Starts an unscoped hold of multiple locks with `options`.
+   *
+   * @overload
+   * @param {Keys} keys
+   * @param {HoldOptions} options
+   * @returns {Promise<Tickets>}
+   */
+  /**
    * Runs `fn` under multiple locks that are acquired with `options`.
    *
    * @template T
@@ -156,13 +205,14 @@ class TicketBroker {
    */
   /**
    * @param {any} key
-   * @param {any} options
-   * @param {any} [section]
+   * @param {any[]} args
    */
-  async hold(key, options, section) {
-    const given = section === undefined ? undefined : options;
-    const critical = section === undefined ? options : section;
-    checkCallback(critical);
+  async hold(key, ...args) {
+    const hasCallback = !isUnscoped(args);
+    const hasOptions = !hasCallback || args[1] !== undefined;
+    const given = hasOptions ? args[0] : undefined;
+    const critical = hasOptions ? args[1] : args[0];
+    if (hasCallback) checkCallback(critical);
     const isMultiLock = typeof key === 'object' && key !== null;
     const params = holdParams(isMultiLock ? input.keys(key, MAX_KEY_LIST) : input.text('key', key), given);
     const upTo = input.optionalSeconds('keep', given?.keep);
@@ -219,6 +269,9 @@ class TicketBroker {
   }
 
   /**
+   * Unlike `hold`, does not renew the lease or resolve an acquire that gets no response, by default. Prefer `hold`
+   * without a callback, unless you need a fixed lease, `detach` or the queue position.
+   *
    * Waits in the queue of `key`, then holds the lock for at most the lease. Locks are not reentrant: a holder that
    * acquires the same key again queues like any other client.
    *
@@ -236,7 +289,7 @@ class TicketBroker {
    * release the lock while the job runs. A `TicketWarning` then names the key.
    *
    * **Await the acquire directly.** The lease keeps running while a ticket sits in a stored promise or in
-   * `Promise.all`. In that case check `remaining()` before you start, as `withLock` does.
+   * `Promise.all`. In that case check `remaining()` before you start, as `hold` does.
    *
    * **Await a release** before you acquire the same key again. Requests use several connections and can be reordered.
    *
@@ -246,6 +299,7 @@ class TicketBroker {
    * @returns {Acquire}
    */
   /**
+   * Unlike `hold`, does not renew by default.
    * Overload that takes `wait` and `lease` as positional arguments.
    *
    * @overload
@@ -264,7 +318,9 @@ class TicketBroker {
   }
 
   /**
-   * Acquires 1 to 32 distinct locks, all or nothing. Duplicate keys are dropped.
+   * Unlike `hold` with a list of keys, does not renew the leases or resolve an acquire that gets no response, by default.
+   *
+   * Acquires 1 to 256 distinct locks, all or nothing. Duplicate keys are dropped. Each key costs a round trip and a commit.
    *
    * Locks are acquired in the byte order of their keys, so calls that list them in different orders cannot deadlock.
    * `wait` applies to the whole call. Locks that are already held are renewed while the call waits for the next one,
@@ -285,6 +341,7 @@ class TicketBroker {
    * @returns {AcquireAll}
    */
   /**
+   * Unlike `hold`, does not renew by default.
    * Overload that takes `wait` and `lease` as positional arguments.
    *
    * @overload
@@ -303,6 +360,8 @@ class TicketBroker {
   }
 
   /**
+   * Unlike `hold` with a `wait` of 0, does not renew the lease or resolve an acquire that gets no response, by default.
+   *
    * Tries once to acquire the lock, without queueing. Rejects with `TicketTimeout` if the lock is held.
    *
    * @overload
@@ -311,6 +370,7 @@ class TicketBroker {
    * @returns {Acquire}
    */
   /**
+   * Unlike `hold`, does not renew by default.
    * Overload that takes `lease` as a positional argument.
    *
    * @overload
@@ -334,6 +394,9 @@ class TicketBroker {
   }
 
   /**
+   * Unlike `hold`, has the defaults of `acquire`: it does not renew the lease, does not resolve an acquire that gets no
+   * response, and only warns of a loss. Prefer `hold`.
+   *
    * Acquires the lock, runs `fn`, and releases the lock however `fn` exits. Settles with the result or error of `fn`.
    *
    * `signal` aborts when `fn` must stop: the lease is about to expire, the lock is lost, or the client is closing. If
@@ -344,8 +407,7 @@ class TicketBroker {
    * The release can fail, usually because the lease expired while `fn` was running, in which case another client may
    * have held the lock. That emits a process warning. With `throwOnReleaseError` it throws instead, unless `fn` threw.
    *
-   * Unlike `hold`, it has the defaults of `acquire`: it does not renew the lease, does not resolve an acquire that gets
-   * no response, and only warns of a loss. If `fn` returns a generator or an Observable, `signal` also aborts.
+   * If `fn` returns a generator or an Observable, `signal` also aborts.
    *
    * @template T
    * @overload
@@ -354,6 +416,7 @@ class TicketBroker {
    * @returns {Promise<T>}
    */
   /**
+   * Unlike `hold`, does not renew by default.
    * Runs `fn` under a lock that is acquired with `options`. With `keep`, the lease is auto-renewed like `Ticket.keep`.
    *
    * @template T
@@ -364,6 +427,7 @@ class TicketBroker {
    * @returns {Promise<T>}
    */
   /**
+   * Unlike `hold`, does not renew by default.
    * Runs `fn` under multiple locks, which are acquired like `acquireAll`.
    *
    * @template T
@@ -373,6 +437,7 @@ class TicketBroker {
    * @returns {Promise<T>}
    */
   /**
+   * Unlike `hold`, does not renew by default.
    * Runs `fn` under multiple locks that are acquired with `options`.
    *
    * @template T
@@ -397,6 +462,8 @@ class TicketBroker {
   }
 
   /**
+   * Unlike `hold` and `tryHold`, does not renew the lease by default, and only warns of a loss. Prefer `tryHold`.
+   *
    * Like `withLock`, but skips `fn` if the lock is held. Every other error rejects, including an outage and a
    * `TicketTimeout` that `fn` throws. Unlike `tryHold`, it can mistake a short outage during a `wait` for a held lock.
    *
@@ -407,6 +474,7 @@ class TicketBroker {
    * @returns {Promise<Attempt<T>>}
    */
   /**
+   * Unlike `hold`, does not renew by default.
    * Tries to acquire the lock with `options`, in which `wait` defaults to 0.
    *
    * @template T
@@ -417,6 +485,7 @@ class TicketBroker {
    * @returns {Promise<Attempt<T>>}
    */
   /**
+   * Unlike `hold`, does not renew by default.
    * Skips `fn` if any of multiple locks is held.
    *
    * @template T
@@ -426,6 +495,7 @@ class TicketBroker {
    * @returns {Promise<Attempt<T>>}
    */
   /**
+   * Unlike `hold`, does not renew by default.
    * Tries to acquire multiple locks with `options`.
    *
    * @template T
@@ -449,7 +519,7 @@ class TicketBroker {
    * or error of `fn`. `value` is what observers see, such as an address: one non-empty line, with at most 160 bytes
    * together with `name`.
    *
-   * The lease is auto-renewed while `fn` runs. `signal` aborts as in `withLock`, and also before every resignation. After
+   * The lease is auto-renewed while `fn` runs. `signal` aborts as in `hold`, and also before every resignation. After
    * a loss, an `elector` rejoins automatically. Fence the leader's writes with the ticket.
    *
    * Rejects like `acquire`, and with `TicketUnsupported` if the servers do not support elections.
@@ -639,6 +709,9 @@ class TicketBroker {
    * A running `hold`, `withLock`, `await using` or `using` block, or an elector's function, is notified through its signal
    * and has `drainTimeout` to finish; after that, its lease is left to expire. Every other ticket is released, which takes at
    * most 5 s, or 2 s if no server responds. First detach any lock that must outlive the client.
+   *
+   * An unscoped hold is a running block until its release. One that is never released delays this call by `drainTimeout`,
+   * and then blocks its key until the lease expires.
    *
    * The call leaves no socket, thread or handle open. After `process.exit` without it, locks can stay held until their
    * leases expire.

@@ -20,14 +20,16 @@ class Handle {
     this.keys = '';
     /** @type {import('./monitor.js').Monitor[] | undefined} */
     this.monitors = undefined;
-    // The running blocks: a `withLock` callback, and a `using` scope.
+    // The running blocks: a callback, and a `using` scope.
     this.hasCallback = false;
     this.hasScope = false;
+    /** Whether this is a `hold` without a callback, whose block runs until the release. */
+    this.isUnscoped = false;
     /** Whether the lock is the leadership of an election. */
     this.isTerm = false;
     /** Whether the garbage collector reports the ticket. */
     this.isTracked = false;
-    /** @type {object | undefined} The ticket of a callback, until its first signal. Tracking each would be slower. */
+    /** @type {object | undefined} The ticket of a `hold`, until its first signal. Tracking each would be slower. */
     this.ticket = undefined;
   }
 

@@ -53,13 +53,13 @@ class Holding {
   }
 
   /**
-   * Runs the critical section, then releases the lock.
+   * Runs the critical section, then releases the lock. Without a section, returns the ticket as an unscoped hold.
    *
    * @internal
    * @template {Holding} H
    * @template T
    * @param {H} ticket
-   * @param {(ticket: H, signal: AbortSignal) => T | PromiseLike<T>} section
+   * @param {((ticket: H, signal: AbortSignal) => T | PromiseLike<T>) | undefined} section
    * @param {number | undefined} [upTo] The auto-renewal limit, in seconds.
    */
   static async run(ticket, section, upTo) {
@@ -72,6 +72,10 @@ class Holding {
       // A failed lease check has already released the lock.
       await bridge.release(handle, true).catch(() => {});
       throw error;
+    }
+    if (!section) {
+      handle.isUnscoped = true;
+      return ticket;
     }
     handle.hasCallback = true;
     let result;
@@ -198,6 +202,8 @@ class Holding {
   }
 
   /**
+   * Unlike `hold`, which renews automatically, `acquire` and `adopt` need this call.
+   *
    * Auto-renews the lease whenever a third of it has elapsed, for at most `upTo` seconds from now, until the ticket is
    * released, detached or disposed of. Renewal continues while the event loop is blocked. The returned object reports
    * the loss of the lock, or of any one of multiple locks.
@@ -230,26 +236,38 @@ class Holding {
    * If the release fails for multiple locks, the error describes one and lists the rest in `others`. All unlisted locks
    * were released.
    *
+   * The release of an unscoped hold ends its block: it rejects with `TicketNotHeld` and a `reason` after any loss, and
+   * only warns if no response arrived. It does not abort `signal`; to stop work that is still running, call `stepDown` first.
+   *
+   * A second release rejects with `TicketNotHeld`.
+   *
    * @returns {Promise<void>}
    */
   release() {
     if (this.#consumed) return Promise.reject(this.#notHeld());
     this.#consume();
-    return this.#bridge.release(this.#handle, false);
+    return this.#bridge.release(this.#handle, this.#handle.isUnscoped);
   }
 
   /**
-   * Ends an `await using` block, like the end of a `withLock` callback. Has no effect if the ticket was released or
-   * detached. A failed release does not undo the work, so it only emits a warning, unless `throwOnReleaseError` was set.
+   * Ends an `await using` block. Has no effect if the ticket was released or detached. An unscoped hold rejects with
+   * `TicketNotHeld` after a loss. For any other ticket, a failed release only emits a warning, unless
+   * `throwOnReleaseError` was set.
    *
    * If both the block and the release throw, the language combines the errors in a `SuppressedError`.
    */
   async [Symbol.asyncDispose]() {
-    await this.#exitBlock(this.#throwOnReleaseError);
+    await this.#exitBlock(this.#handle.isUnscoped || this.#throwOnReleaseError);
   }
 
-  /** Ends a `using` block. Releases the lock in the background, and warns only of a loss that a signal reported. */
+  /**
+   * Ends a `using` block. Releases the lock in the background, and warns of a loss that a signal reported, or of any loss
+   * of an unscoped hold. Prefer `await using`, which can reject.
+   *
+   * @returns {void}
+   */
   [Symbol.dispose]() {
+    if (this.#handle.isUnscoped) return void this.#exitBlock(false);
     if (this.#consumed || this.#handle.hasCallback) return;
     this.#consume();
     const lossReason = this.#monitors.loss?.signal.reason;

@@ -44,7 +44,7 @@
  *
  * @typedef {object} HoldDurations
  * @property {number | undefined} [wait] How long to wait for the lock, 0 to 86400. Default: 60, or 0 for `tryHold`.
- * @property {number | undefined} [lease] The lease TTL, 1 to 250. It bounds both the outage that the callback survives and
+ * @property {number | undefined} [lease] The lease TTL, 1 to 250. It bounds both the outage that the holder survives and
  *   how long a crashed holder keeps the lock. Default: 30.
  * @property {number | undefined} [keep] The maximum time to auto-renew the lease. It never shortens the first lease, so a
  *   short limit also needs a short `lease`. Default: the server's `--max-hold`.
@@ -131,6 +131,16 @@ function campaignParams(options, known = optionNames(CAMPAIGN)) {
   return encode(CAMPAIGN, input.options('options', options, known));
 }
 
+/**
+ * Whether the arguments after the key of `hold` omit the callback. Neither an undefined callback nor the promise of
+ * `hold(key, work())` counts, because nothing would release that lock.
+ *
+ * @param {any[]} args
+ */
+function isUnscoped(args) {
+  return args.length === 0 || (args.length === 1 && typeof args[0] === 'object' && typeof args[0]?.then !== 'function');
+}
+
 /** @param {unknown} fn */
 function checkCallback(fn) {
   if (typeof fn !== 'function') throw input.typeError('fn', 'a function', fn);
@@ -156,4 +166,4 @@ function checkBlock(options, fn) {
   if (failure) throw errorOf(failure);
 }
 
-module.exports = { ACQUIRE_OPTIONS, acquireParams, campaignParams, checkBlock, checkCallback, holdParams, splitKeep };
+module.exports = { ACQUIRE_OPTIONS, acquireParams, campaignParams, checkBlock, checkCallback, holdParams, isUnscoped, splitKeep };

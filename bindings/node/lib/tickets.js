@@ -21,9 +21,9 @@ const inspect = Symbol.for('nodejs.util.inspect.custom');
  * stored token is greater.
  *
  * ```js
- * const both = await broker.acquireAll(['account:7', 'account:12']);
- * // … write to the database, with both.tokens.get('account:7') and both.tokens.get('account:12') …
- * await both.release();
+ * await broker.hold(['account:7', 'account:12'], async ({ tokens }) => {
+ *   // … write to the database, with tokens.get('account:7') and tokens.get('account:12') …
+ * });
  * ```
  */
 class Tickets extends Holding {

@@ -209,6 +209,10 @@ async function startBlock(broker, call, { resolve, ...options }, section) {
   if (call.call === 'campaign') return broker.campaign(call.key, call.value, { wait, lease, deadline, signal, throwOnReleaseError: true }, section);
   const keys = call.keys ?? call.key;
   if (!call.hold) return broker.withLock(keys, { ...options, resolve, throwOnReleaseError: true }, section);
+  if (call.unscoped) {
+    const ticket = await broker.hold(keys, { ...options, keep: seconds(call.keep) });
+    return section(ticket).then(() => ticket.release());
+  }
   const result = await broker[call.try ? 'tryHold' : 'hold'](keys, { ...options, keep: seconds(call.keep) }, section);
   if (result?.skipped) throw SKIPPED;
 }

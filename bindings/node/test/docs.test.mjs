@@ -7,8 +7,9 @@ import { writeFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import path from 'node:path';
 import { test } from 'node:test';
+import { pathToFileURL } from 'node:url';
 
-import { Process, project, repository, startServer } from './support.mjs';
+import { Process, project, repository, start, startServer } from './support.mjs';
 
 const require = createRequire(import.meta.url);
 
@@ -58,6 +59,32 @@ test('the TypeScript examples compile and run', async (t) => {
     const { code, text } = await new Process(t, process.execPath, [path.join(directory, file.replace('.mts', '.mjs'))]).ended;
     assert.equal(code, 0, text);
     assert.match(text, /acquired, token \d+n/);
+  }
+});
+
+test('the adapter of the migration page locks, unlocks and reports a loss', async (t) => {
+  const file = path.join(await project(t), 'lock.mjs');
+  await writeFile(file, examples('docs/sdks/migration.md', 'js').find((source) => source.includes('function lock(')));
+  const { lock } = await import(pathToFileURL(file));
+  const broker = await start(t);
+  const unlock = await lock(broker, 'Acme Inc');
+  assert.equal(await lock(broker, 'Acme Inc', 0), null);
+  const next = lock(broker, 'Acme Inc');
+  await unlock();
+  const unlockNext = await next;
+  await unlock();
+  await broker.release(unlockNext.ticket.key, unlockNext.ticket.token);
+  await assert.rejects(unlockNext(), { code: 'not_held' });
+  await broker.close();
+  await assert.rejects(lock(broker, 'Acme Inc', 0), { code: 'closed' });
+});
+
+test('the documentation of each older call starts with its difference from hold', () => {
+  const types = readFileSync(new URL('../types/index.d.ts', import.meta.url), 'utf8');
+  for (const call of ['acquire', 'acquireAll', 'tryAcquire', 'withLock', 'tryWithLock']) {
+    const overloads = types.split('/**').filter((item) => new RegExp(`^ {4}${call}[<(]`, 'm').test(item));
+    assert.ok(overloads.length > 0, call);
+    for (const overload of overloads) assert.match(overload, /^[\s*]*Unlike `hold`/);
   }
 });
 

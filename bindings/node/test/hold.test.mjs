@@ -46,9 +46,12 @@ test('fromEnv reads process.env, and accepts the options that have no variable',
 test('hold rejects invalid arguments, and no other call accepts its preset', async (t) => {
   const broker = await start(t);
   const options = [{ resolve: false }, { throwOnReleaseError: false }, { hold: false }, { keep: '5' }, 5, null];
-  for (const args of [[], [function* () {}], [assert.fail, {}], ...options.map((one) => [one, assert.fail])]) {
+  for (const args of [[undefined], [{}, undefined], [null], [5], [Promise.resolve()], [function* () {}], [assert.fail, {}], ...options.map((one) => [one, assert.fail])]) {
     for (const call of ['hold', 'tryHold']) await assert.rejects(broker[call]('k', ...args), TypeError);
   }
+  for (const one of options) await assert.rejects(broker.hold('k', one), TypeError);
+  await assert.rejects(broker.tryHold('k'), TypeError);
+  await assert.rejects(broker.hold('a b'), { code: 'invalid_input', message: /keyFor/ });
   await assert.rejects(broker.acquire('k', { hold: true }), TypeError);
   await assert.rejects(broker.withLock('k', { hold: true }, assert.fail), TypeError);
   await assert.rejects(broker.hold('k', (ticket) => ticket.detach()), TicketInvalidInput);

@@ -11,7 +11,7 @@ import { busy, connect, failure, failures, program, start, until, warnings } fro
 const HOUR = 3600;
 
 /** The maximum number of keys in one call. */
-const MAX_KEYS = 32;
+const MAX_KEYS = 256;
 
 /** Returns keys in descending order. */
 function names(count) {
@@ -109,8 +109,8 @@ test('invalid arguments are rejected before anything is sent', async (t) => {
   // No server is listening, so a call that passed validation would fail with a different error.
   const broker = connect(t, '127.0.0.1:1');
   const wrong = [
-    [[], /keys: expected 1 to 32 distinct locks, got none/],
-    [names(MAX_KEYS + 1), /keys: expected 1 to 32 distinct locks, got more/],
+    [[], /keys: expected 1 to 256 distinct locks, got none/],
+    [names(MAX_KEYS + 1), /keys: expected 1 to 256 distinct locks, got more/],
     [endless, /invalid keys/],
     [new Array(5000).fill('a').concat('b'), /invalid keys/],
     [['a', ''], /key 2/],
@@ -165,7 +165,7 @@ test('a lock set is released on dispose, garbage collection and client close', a
     'closed',
   ]);
   const [dropped, ...more] = lines.filter((line) => line.includes('TICKETING_TICKET_DROPPED'));
-  assert.ok(dropped.includes('`await broker.withLock(["a","b"], async () => { … })`'), text);
+  assert.ok(dropped.includes('`await broker.hold(["a","b"], async () => { … })`'), text);
   assert.deepEqual(more, []);
   await (await connect(t, addr).acquireAll(['a', 'b'], 5)).release();
 });

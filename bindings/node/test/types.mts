@@ -176,3 +176,17 @@ export async function hold(options: import('ticketing').HoldOptions): Promise<bi
   const { value = 0 } = await broker.tryHold(['a', 'b'], { holdAtLeast: 30, keep: 60 }, ({ tokens }) => tokens.size);
   return broker.hold('k', options, async ({ token }, signal) => (signal.aborted ? BigInt(value) : token));
 }
+
+export async function unscoped(broker: TicketBroker, options: import('ticketing').HoldOptions): Promise<bigint | undefined> {
+  // @ts-expect-error: this may be a missing callback
+  broker.hold('k', undefined);
+  // @ts-expect-error: the callback is missing
+  broker.hold('k', options, undefined);
+  // @ts-expect-error: a promise is neither a callback nor options
+  broker.hold('k', Promise.resolve());
+  await using one = await broker.hold('k');
+  await using share = await broker.hold('s', { shared: true, wait: 0 });
+  await using list = await broker.hold(['a', 'b']);
+  await using set = await broker.hold(new Set(['c']), options);
+  return list.tokens.get(one.key) ?? set.tokens.get(share.key);
+}

@@ -39,7 +39,7 @@ export class TicketBroker {
      * - `TicketUnsupported`: the server does not renew leases. `fn` did not run.
      * - the errors of `acquire`. `fn` did not run.
      *
-     * A release that fails without a loss emits a process warning.
+     * A release that fails without a loss emits a process warning. To lock and unlock separately, omit `fn`.
      */
     hold<T>(key: string, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
     /**
@@ -50,6 +50,41 @@ export class TicketBroker {
      * Runs `fn` under multiple locks, which are acquired like `acquireAll`.
      */
     hold<T>(keys: Keys, fn: (tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
+    /**
+     * Starts an unscoped hold, for code that locks and unlocks separately. The lock is acquired and renewed as for a
+     * callback, until `Ticket.release` or the end of an `await using` scope. Both reject with `TicketNotHeld` if the lock
+     * was lost. Stop the work when `Ticket.signal` aborts.
+     *
+     * ```js
+     * const ticket = await broker.hold('seat:12');
+     * try {
+     *   // … write to the database, with ticket.token …
+     * } finally {
+     *   await ticket.release();
+     * }
+     * ```
+     *
+     * **Always release the ticket.** Even if it is garbage-collected, the lock is renewed until `keep` or the server's
+     * `--max-hold`, and `close` waits `drainTimeout` for it. It does not keep the process alive, and cannot be detached.
+     *
+     * Rejects like `acquire`, and with `TicketUnsupported` if the server does not renew leases. An explicit `undefined`
+     * after the key is a `TypeError`, because it may be a missing callback.
+     */
+    hold(key: string): Promise<Ticket>;
+    /**
+     * Starts an unscoped hold with `options`: the lock is renewed until the ticket's release, which reports a loss. With a
+     * `wait` of 0, a held lock rejects with `TicketTimeout`. The option `signal` cancels only the wait. Use it instead of
+     * `Promise.race`, after which nothing would release a late grant.
+     */
+    hold(key: string, options: HoldOptions): Promise<Ticket>;
+    /**
+     * Starts an unscoped hold of multiple locks, which are acquired like `acquireAll`.
+     */
+    hold(keys: Keys): Promise<Tickets>;
+    /**
+     * Starts an unscoped hold of multiple locks with `options`.
+     */
+    hold(keys: Keys, options: HoldOptions): Promise<Tickets>;
     /**
      * Runs `fn` under multiple locks that are acquired with `options`.
      */
@@ -73,6 +108,9 @@ export class TicketBroker {
      */
     tryHold<T>(keys: Keys, options: HoldOptions | undefined, fn: (tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>): Promise<Attempt<T>>;
     /**
+     * Unlike `hold`, does not renew the lease or resolve an acquire that gets no response, by default. Prefer `hold`
+     * without a callback, unless you need a fixed lease, `detach` or the queue position.
+     *
      * Waits in the queue of `key`, then holds the lock for at most the lease. Locks are not reentrant: a holder that
      * acquires the same key again queues like any other client.
      *
@@ -90,17 +128,20 @@ export class TicketBroker {
      * release the lock while the job runs. A `TicketWarning` then names the key.
      *
      * **Await the acquire directly.** The lease keeps running while a ticket sits in a stored promise or in
-     * `Promise.all`. In that case check `remaining()` before you start, as `withLock` does.
+     * `Promise.all`. In that case check `remaining()` before you start, as `hold` does.
      *
      * **Await a release** before you acquire the same key again. Requests use several connections and can be reordered.
      */
     acquire(key: string, options?: AcquireOptions | undefined): Acquire;
     /**
+     * Unlike `hold`, does not renew by default.
      * Overload that takes `wait` and `lease` as positional arguments.
      */
     acquire(key: string, wait?: number | undefined, lease?: number | undefined): Acquire;
     /**
-     * Acquires 1 to 32 distinct locks, all or nothing. Duplicate keys are dropped.
+     * Unlike `hold` with a list of keys, does not renew the leases or resolve an acquire that gets no response, by default.
+     *
+     * Acquires 1 to 256 distinct locks, all or nothing. Duplicate keys are dropped. Each key costs a round trip and a commit.
      *
      * Locks are acquired in the byte order of their keys, so calls that list them in different orders cannot deadlock.
      * `wait` applies to the whole call. Locks that are already held are renewed while the call waits for the next one,
@@ -117,18 +158,25 @@ export class TicketBroker {
      */
     acquireAll(keys: Keys, options?: AcquireOptions | undefined): AcquireAll;
     /**
+     * Unlike `hold`, does not renew by default.
      * Overload that takes `wait` and `lease` as positional arguments.
      */
     acquireAll(keys: Keys, wait?: number | undefined, lease?: number | undefined): AcquireAll;
     /**
+     * Unlike `hold` with a `wait` of 0, does not renew the lease or resolve an acquire that gets no response, by default.
+     *
      * Tries once to acquire the lock, without queueing. Rejects with `TicketTimeout` if the lock is held.
      */
     tryAcquire(key: string, options?: Omit<AcquireOptions, "wait"> | undefined): Acquire;
     /**
+     * Unlike `hold`, does not renew by default.
      * Overload that takes `lease` as a positional argument.
      */
     tryAcquire(key: string, lease?: number | undefined): Acquire;
     /**
+     * Unlike `hold`, has the defaults of `acquire`: it does not renew the lease, does not resolve an acquire that gets no
+     * response, and only warns of a loss. Prefer `hold`.
+     *
      * Acquires the lock, runs `fn`, and releases the lock however `fn` exits. Settles with the result or error of `fn`.
      *
      * `signal` aborts when `fn` must stop: the lease is about to expire, the lock is lost, or the client is closing. If
@@ -139,36 +187,43 @@ export class TicketBroker {
      * The release can fail, usually because the lease expired while `fn` was running, in which case another client may
      * have held the lock. That emits a process warning. With `throwOnReleaseError` it throws instead, unless `fn` threw.
      *
-     * Unlike `hold`, it has the defaults of `acquire`: it does not renew the lease, does not resolve an acquire that gets
-     * no response, and only warns of a loss. If `fn` returns a generator or an Observable, `signal` also aborts.
+     * If `fn` returns a generator or an Observable, `signal` also aborts.
      */
     withLock<T>(key: string, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
     /**
+     * Unlike `hold`, does not renew by default.
      * Runs `fn` under a lock that is acquired with `options`. With `keep`, the lease is auto-renewed like `Ticket.keep`.
      */
     withLock<T>(key: string, options: (AcquireOptions & Keeping) | undefined, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
     /**
+     * Unlike `hold`, does not renew by default.
      * Runs `fn` under multiple locks, which are acquired like `acquireAll`.
      */
     withLock<T>(keys: Keys, fn: (tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
     /**
+     * Unlike `hold`, does not renew by default.
      * Runs `fn` under multiple locks that are acquired with `options`.
      */
     withLock<T>(keys: Keys, options: (AcquireOptions & Keeping) | undefined, fn: (tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
     /**
+     * Unlike `hold` and `tryHold`, does not renew the lease by default, and only warns of a loss. Prefer `tryHold`.
+     *
      * Like `withLock`, but skips `fn` if the lock is held. Every other error rejects, including an outage and a
      * `TicketTimeout` that `fn` throws. Unlike `tryHold`, it can mistake a short outage during a `wait` for a held lock.
      */
     tryWithLock<T>(key: string, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<Attempt<T>>;
     /**
+     * Unlike `hold`, does not renew by default.
      * Tries to acquire the lock with `options`, in which `wait` defaults to 0.
      */
     tryWithLock<T>(key: string, options: (AcquireOptions & Keeping) | undefined, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<Attempt<T>>;
     /**
+     * Unlike `hold`, does not renew by default.
      * Skips `fn` if any of multiple locks is held.
      */
     tryWithLock<T>(keys: Keys, fn: (tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>): Promise<Attempt<T>>;
     /**
+     * Unlike `hold`, does not renew by default.
      * Tries to acquire multiple locks with `options`.
      */
     tryWithLock<T>(keys: Keys, options: (AcquireOptions & Keeping) | undefined, fn: (tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>): Promise<Attempt<T>>;
@@ -177,7 +232,7 @@ export class TicketBroker {
      * or error of `fn`. `value` is what observers see, such as an address: one non-empty line, with at most 160 bytes
      * together with `name`.
      *
-     * The lease is auto-renewed while `fn` runs. `signal` aborts as in `withLock`, and also before every resignation. After
+     * The lease is auto-renewed while `fn` runs. `signal` aborts as in `hold`, and also before every resignation. After
      * a loss, an `elector` rejoins automatically. Fence the leader's writes with the ticket.
      *
      * Rejects like `acquire`, and with `TicketUnsupported` if the servers do not support elections.
@@ -258,6 +313,9 @@ export class TicketBroker {
      * A running `hold`, `withLock`, `await using` or `using` block, or an elector's function, is notified through its signal
      * and has `drainTimeout` to finish; after that, its lease is left to expire. Every other ticket is released, which takes at
      * most 5 s, or 2 s if no server responds. First detach any lock that must outlive the client.
+     *
+     * An unscoped hold is a running block until its release. One that is never released delays this call by `drainTimeout`,
+     * and then blocks its key until the lease expires.
      *
      * The call leaves no socket, thread or handle open. After `process.exit` without it, locks can stay held until their
      * leases expire.
@@ -435,6 +493,8 @@ export class Ticket {
      */
     renew(lease: number): Promise<void>;
     /**
+     * Unlike `hold`, which renews automatically, `acquire` and `adopt` need this call.
+     *
      * Auto-renews the lease whenever a third of it has elapsed, for at most `upTo` seconds from now, until the ticket is
      * released, detached or disposed of. Renewal continues while the event loop is blocked. The returned object reports
      * the loss of the lock, or of any one of multiple locks.
@@ -458,16 +518,25 @@ export class Ticket {
      *
      * If the release fails for multiple locks, the error describes one and lists the rest in `others`. All unlisted locks
      * were released.
+     *
+     * The release of an unscoped hold ends its block: it rejects with `TicketNotHeld` and a `reason` after any loss, and
+     * only warns if no response arrived. It does not abort `signal`; to stop work that is still running, call `stepDown` first.
+     *
+     * A second release rejects with `TicketNotHeld`.
      */
     release(): Promise<void>;
     /**
-     * Ends an `await using` block, like the end of a `withLock` callback. Has no effect if the ticket was released or
-     * detached. A failed release does not undo the work, so it only emits a warning, unless `throwOnReleaseError` was set.
+     * Ends an `await using` block. Has no effect if the ticket was released or detached. An unscoped hold rejects with
+     * `TicketNotHeld` after a loss. For any other ticket, a failed release only emits a warning, unless
+     * `throwOnReleaseError` was set.
      *
      * If both the block and the release throw, the language combines the errors in a `SuppressedError`.
      */
     [Symbol.asyncDispose](): Promise<void>;
-    /** Ends a `using` block. Releases the lock in the background, and warns only of a loss that a signal reported. */
+    /**
+     * Ends a `using` block. Releases the lock in the background, and warns of a loss that a signal reported, or of any loss
+     * of an unscoped hold. Prefer `await using`, which can reject.
+     */
     [Symbol.dispose](): void;
 }
 
@@ -547,7 +616,7 @@ export type HoldDurations = {
      */
     wait?: number | undefined;
     /**
-     * The lease TTL, 1 to 250. It bounds both the outage that the callback survives and
+     * The lease TTL, 1 to 250. It bounds both the outage that the holder survives and
      * how long a crashed holder keeps the lock. Default: 30.
      */
     lease?: number | undefined;
@@ -618,8 +687,8 @@ export type AcquireOptions = {
 };
 
 /**
- * A list of 1 to 32 distinct keys: an array, a set or any other iterable. Duplicates are dropped. A string is a single
- * key.
+ * A list of 1 to 256 distinct keys: an array, a set or any other iterable. Duplicates are dropped. A string is a single
+ * key. Each key costs a round trip and a commit.
  */
 export type Keys = Iterable<string> & object;
 
@@ -630,9 +699,9 @@ export type Keys = Iterable<string> & object;
  * stored token is greater.
  *
  * ```js
- * const both = await broker.acquireAll(['account:7', 'account:12']);
- * // … write to the database, with both.tokens.get('account:7') and both.tokens.get('account:12') …
- * await both.release();
+ * await broker.hold(['account:7', 'account:12'], async ({ tokens }) => {
+ *   // … write to the database, with tokens.get('account:7') and tokens.get('account:12') …
+ * });
  * ```
  */
 export class Tickets {
@@ -694,6 +763,8 @@ export class Tickets {
      */
     renew(lease: number): Promise<void>;
     /**
+     * Unlike `hold`, which renews automatically, `acquire` and `adopt` need this call.
+     *
      * Auto-renews the lease whenever a third of it has elapsed, for at most `upTo` seconds from now, until the ticket is
      * released, detached or disposed of. Renewal continues while the event loop is blocked. The returned object reports
      * the loss of the lock, or of any one of multiple locks.
@@ -717,16 +788,25 @@ export class Tickets {
      *
      * If the release fails for multiple locks, the error describes one and lists the rest in `others`. All unlisted locks
      * were released.
+     *
+     * The release of an unscoped hold ends its block: it rejects with `TicketNotHeld` and a `reason` after any loss, and
+     * only warns if no response arrived. It does not abort `signal`; to stop work that is still running, call `stepDown` first.
+     *
+     * A second release rejects with `TicketNotHeld`.
      */
     release(): Promise<void>;
     /**
-     * Ends an `await using` block, like the end of a `withLock` callback. Has no effect if the ticket was released or
-     * detached. A failed release does not undo the work, so it only emits a warning, unless `throwOnReleaseError` was set.
+     * Ends an `await using` block. Has no effect if the ticket was released or detached. An unscoped hold rejects with
+     * `TicketNotHeld` after a loss. For any other ticket, a failed release only emits a warning, unless
+     * `throwOnReleaseError` was set.
      *
      * If both the block and the release throw, the language combines the errors in a `SuppressedError`.
      */
     [Symbol.asyncDispose](): Promise<void>;
-    /** Ends a `using` block. Releases the lock in the background, and warns only of a loss that a signal reported. */
+    /**
+     * Ends a `using` block. Releases the lock in the background, and warns of a loss that a signal reported, or of any loss
+     * of an unscoped hold. Prefer `await using`, which can reject.
+     */
     [Symbol.dispose](): void;
 }
 

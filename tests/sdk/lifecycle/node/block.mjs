@@ -8,7 +8,7 @@ import { TicketBroker, fromEnv } from '../../../../bindings/node/index.mjs';
 import { CASE, KEY, clientOptions, exitOnSigterm, go, isGo, lease, report, stepper, work } from './work.mjs';
 
 const STDIO = [0, 1, 2];
-const isHold = process.argv[2] === 'hold';
+const call = process.argv[2] ?? 'withLock';
 
 /** Node.js has no `fork`. */
 async function runChild() {
@@ -55,15 +55,32 @@ async function section(ticket) {
   await Promise.all([work(ticket, () => broker.close()), CASE === 'fork' && runChildren()]);
 }
 
+const calls = {
+  withLock: () => broker.withLock(KEY, { lease, keep: 3600, resolve: true }, section),
+  hold: () => broker.hold(KEY, { lease }, section),
+  async unscoped() {
+    const ticket = await broker.hold(KEY, { lease });
+    try {
+      await section(ticket);
+    } catch (error) {
+      // The ticket cannot see the failure.
+      ticket.stepDown();
+      throw error;
+    } finally {
+      await ticket.release();
+    }
+  },
+};
+
 function outcome(name, block) {
   return block.then(() => report(`${name} ok`), ({ message }) => report(`${name} error ${message}`));
 }
 
 if (CASE === 'stdio') for (const descriptor of STDIO) closeSync(descriptor);
 const drainTimeout = CASE === 'subtask' ? 2 : clientOptions.drainTimeout;
-const broker = isHold ? fromEnv({ drainTimeout }) : new TicketBroker({ ...clientOptions, drainTimeout });
+const broker = call === 'withLock' ? new TicketBroker({ ...clientOptions, drainTimeout }) : fromEnv({ drainTimeout });
 if (CASE === 'fork') await runChild();
 exitOnSigterm(broker);
-await outcome('result', isHold ? broker.hold(KEY, { lease }, section) : broker.withLock(KEY, { lease, keep: 3600, resolve: true }, section));
+await outcome('result', calls[call]());
 const next = CASE === 'subtask' ? fromEnv() : broker;
 await outcome('again', next.hold(`${KEY}.again`, () => {}));
