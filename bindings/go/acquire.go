@@ -10,34 +10,36 @@ import (
 	"github.com/ticketing-lock/ticketing/bindings/go/internal/native"
 )
 
-// Acquire waits in the key's FIFO queue and returns the lock. Release it with [Ticket.Release].
+// Acquire differs from [Broker.Hold] in that it returns the lock, and by default neither renews it nor resolves an
+// acquire that gets no response. Prefer Hold, or pass [AsHold] to lock and unlock separately.
+//
+// It waits in the key's FIFO queue. Release the lock with [Ticket.Release].
 // A key is 1 to 128 bytes of UTF-8 without a space, CR or LF; see [KeyFor]. Locks are not reentrant.
 //
 // ctx governs only the wait. If it is done first, the client leaves the queue, releases a grant that still arrives,
 // and returns ctx.Err(). If the [Wait] elapses first, the error is [ErrTimeout]. After any error except
 // [ErrIndeterminate], the lock is not held.
 //
-// A waiting goroutine occupies no thread. Unlike in [Broker.Hold], the lease is not renewed by default, and
-// [Broker.Close] releases the ticket even if a goroutine is still using it. If another goroutine may close the client,
-// as after an http.Server.Shutdown that timed out, use Hold or [Ticket.Enter].
+// A waiting goroutine occupies no thread. Without AsHold or [Ticket.Enter], [Broker.Close] releases the ticket even if
+// a goroutine is still using it, as after an http.Server.Shutdown that timed out.
 func (b *Broker) Acquire(ctx context.Context, key string, options ...AcquireOption) (*Ticket, error) {
 	return asTicket(b.acquire(ctx, context.Background(), &native.Request{Op: native.OpAcquire, Key: key}, options))
 }
 
-// TryAcquire is like [Broker.Acquire], but never queues. It fails with [ErrTimeout] if the lock is held.
+// TryAcquire differs from [Broker.TryHold] in that it returns the lock, and does not renew it by default; see [AsHold].
+// It is like [Broker.Acquire], but never queues. It fails with [ErrTimeout] if the lock is held.
 func (b *Broker) TryAcquire(ctx context.Context, key string, options ...AcquireOption) (*Ticket, error) {
 	return b.Acquire(ctx, key, append(slices.Clip(options), Wait(0))...)
 }
 
-// AcquireAll is like [Broker.Acquire] for 1 to 32 distinct keys. It acquires all of them or none, in an order that
-// cannot deadlock, and ignores duplicates. The [Wait] applies to the whole call. The locks are exclusive, so [Shared]
-// and [Limit] are invalid.
+// AcquireAll differs from [Broker.HoldAll] in that it returns the locks, and does not renew them by default; see
+// [AsHold]. It is like [Broker.Acquire], for the keys that HoldAll accepts.
 func (b *Broker) AcquireAll(ctx context.Context, keys []string, options ...AcquireOption) (*Tickets, error) {
 	return asTickets(b.acquire(ctx, context.Background(), &native.Request{Op: native.OpAcquireAll, Keys: keys}, options))
 }
 
-// Do acquires a lock like [Broker.Acquire], calls work, and releases the lock however work exits. Prefer
-// [Broker.Hold], which also renews the lease and always reports a loss.
+// Do differs from [Broker.Hold] in that it does not renew the lease by default, and can return nil after a loss.
+// Prefer Hold. Do acquires a lock like [Broker.Acquire], calls work, and releases the lock however work exits.
 //
 // The context passed to work is derived from ctx, and is also cancelled when the work must stop; see
 // [Ticket.Context]. The client never releases the lock while work runs, and cancels that context before the release.
@@ -51,7 +53,9 @@ func (b *Broker) Do(ctx context.Context, key string, work func(context.Context, 
 	return do(ctx, b, &native.Request{Op: native.OpAcquire, Key: key}, work, options)
 }
 
-// TryDo is like [Broker.Do], but never queues. It reports whether work ran. If the lock is held, it returns false and
+// TryDo differs from [Broker.TryHold] in that it does not renew the lease by default, and can succeed after a loss.
+//
+// It is like [Broker.Do], but never queues. It reports whether work ran. If the lock is held, it returns false and
 // no error, whereas an [ErrTimeout] that work returns, as from a nested lock, stays an error.
 func (b *Broker) TryDo(
 	ctx context.Context, key string, work func(context.Context, *Ticket) error, options ...AcquireOption,
@@ -75,7 +79,8 @@ func tryDo(
 	return ran, err
 }
 
-// DoAll is like [Broker.Do] for the locks of [Broker.AcquireAll].
+// DoAll differs from [Broker.HoldAll] in that it does not renew the leases by default, and can return nil after a loss.
+// It is like [Broker.Do], for the keys that HoldAll accepts.
 func (b *Broker) DoAll(ctx context.Context, keys []string, work func(context.Context, *Tickets) error, options ...AcquireOption) error {
 	return do(ctx, b, &native.Request{Op: native.OpAcquireAll, Keys: keys}, work, options)
 }
@@ -139,6 +144,7 @@ type acquisition struct {
 	hasKeep       bool
 	reportRelease bool
 	isHold        bool
+	isUnscoped    bool // a hold whose ticket the caller may drop
 }
 
 // newAcquisition applies the options, and stores those that the library reads in request.
@@ -157,7 +163,8 @@ func (b *Broker) newAcquisition(parent context.Context, request *native.Request,
 	if a.isHold && (a.reportRelease || a.options["resolve"] != nil) {
 		return nil, invalid("invalid option: Resolve and ReportReleaseErrors do not apply to a hold, which always resolves and reports a loss")
 	}
-	if !request.SetOptions(a.options) || request.Op.IsElection() && a.keep != 0 {
+	request.IsHold = a.isHold
+	if !request.SetOptions(a.options) || request.Op.IsElection() && (a.keep != 0 || a.isHold) {
 		return nil, invalid("invalid option: an election accepts only Wait, Lease, Deadline and ReportReleaseErrors")
 	}
 	return a, nil
@@ -191,7 +198,8 @@ func (a *acquisition) receive(ctx context.Context, c call, key string) (*holding
 	return newHolding(a, result, key), nil
 }
 
-// deliver runs just before the caller gets the grant, so that a grant that no code receives is never renewed.
+// deliver runs just before the caller gets the grant, so that a grant that no code receives is never renewed. The
+// exception is a hold, which the library renews from the grant on.
 func deliver(h *holding, err error) (*holding, error) {
 	if err != nil {
 		return nil, err
@@ -200,6 +208,10 @@ func deliver(h *holding, err error) (*holding, error) {
 	err = h.require(native.OpCheck)
 	if err == nil && (h.keep > 0 || h.isHold && h.hasKeep) {
 		err = h.Keep(h.keep)
+	}
+	if err == nil && h.isUnscoped {
+		// The wait keeps h reachable until the release or the loss.
+		err = h.watchLoss()
 	}
 	if err != nil {
 		h.end()

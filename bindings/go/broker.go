@@ -4,6 +4,9 @@
 // Create one [Broker] per process with [FromEnv], and run critical sections with [Broker.Hold]. All methods are safe
 // for concurrent use. Every error is an [*Error], the error of a context, or one that the caller's function returned.
 //
+// To lock and unlock in separate functions, use [AsHold]. For a comparison of the calls, see
+// https://github.com/ticketing-lock/ticketing/blob/main/docs/sdks/calls.md.
+//
 // With [testing/synctest], create the client outside the bubble. The fake clock then stands still only during a call,
 // and leases always use real time. Inside the bubble, a signal arrives when you check the ticket's context or the clock
 // advances. A client that is created inside stops the clock until it is closed, like any open network connection.
@@ -87,7 +90,7 @@ func errNotOpened() error { return invalid("the Broker is nil or zero: create it
 
 // Close fails the pending calls, releases the locks of all tickets, and waits up to 5 s for confirmation.
 //
-// It never releases the lock of a running block; see [Broker.Do] and [Ticket.Enter]. It cancels that context and
+// It never releases the lock of a running block; see [Broker.Hold] and [AsHold]. It cancels that context and
 // waits for the block to end, for 5 s or [WithDrainTimeout], while auto-renewal continues. After that, the block gets a
 // loss, and its lease is left to expire. The same applies to the function of an [Elector].
 //

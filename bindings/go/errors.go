@@ -101,7 +101,7 @@ func (e *Error) Is(target error) bool {
 }
 
 // Verify queries the leader for the outcome of an [ErrIndeterminate] acquire, for up to timeout. If the lock was granted,
-// it returns a ticket with the options of that acquire. After [Broker.Hold], its block has started; end it with [Ticket.Exit].
+// it returns a ticket with the options of that acquire. After [Broker.Hold], it is an unscoped hold; see [AsHold].
 //
 // [ErrNotAcquired] is final. After [ErrIndeterminate], the outcome is still unknown and Verify can be repeated.
 func (e *Error) Verify(ctx context.Context, timeout time.Duration) (*Ticket, error) {
@@ -110,7 +110,7 @@ func (e *Error) Verify(ctx context.Context, timeout time.Duration) (*Ticket, err
 	}
 	defer runtime.KeepAlive(e.details)
 	a := e.acquisition
-	a.parent = context.Background()
+	a.parent, a.isUnscoped = context.Background(), a.isHold
 	return asTicket(a.run(ctx, &native.Request{Op: native.OpVerify, Details: e.details.handle, Duration: timeout}))
 }
 

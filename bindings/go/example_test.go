@@ -52,6 +52,21 @@ func ExampleBroker_Hold() {
 	// Output: writing report
 }
 
+func ExampleAsHold() {
+	ctx, broker := connect()
+	defer broker.Close()
+
+	ticket, err := broker.Acquire(ctx, ticketing.KeyFor("monthly report"), ticketing.AsHold())
+	if err != nil {
+		log.Fatal(err)
+	}
+	// … work with ticket.Context(). Later, in any goroutine:
+	if err := ticket.Release(); err != nil {
+		log.Fatal("the lock was lost: ", err)
+	}
+	// Output:
+}
+
 func ExampleBroker_Do() {
 	ctx, broker := connect()
 	defer broker.Close()
@@ -73,7 +88,7 @@ func ExampleTicket_Context() {
 	ctx, broker := connect()
 	defer broker.Close()
 
-	ticket, err := broker.Acquire(ctx, "import", ticketing.Lease(3*time.Second))
+	ticket, err := broker.Acquire(ctx, "import", ticketing.AsHold(), ticketing.Lease(3*time.Second), ticketing.Keep(time.Second))
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -84,7 +99,7 @@ func ExampleTicket_Context() {
 	if errors.As(context.Cause(ticket.Context()), &loss) {
 		fmt.Println(loss.LossReason)
 	}
-	// Output: lease_expiring
+	// Output: time_limit
 }
 
 func ExampleHoldAtLeast() {
@@ -112,7 +127,7 @@ func ExampleBroker_AcquireAll() {
 	ctx, broker := connect()
 	defer broker.Close()
 
-	tickets, err := broker.AcquireAll(ctx, []string{"account:7", "account:12"})
+	tickets, err := broker.AcquireAll(ctx, []string{"account:7", "account:12"}, ticketing.AsHold())
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -129,7 +144,7 @@ func ExampleLimit() {
 	ctx, broker := connect()
 	defer broker.Close()
 
-	err := broker.Do(ctx, "builds", func(ctx context.Context, ticket *ticketing.Ticket) error {
+	err := broker.Hold(ctx, "builds", func(ctx context.Context, ticket *ticketing.Ticket) error {
 		fmt.Println("building in slot", ticket.Slot())
 		return nil
 	}, ticketing.Limit(4), ticketing.Wait(time.Hour)) // or ticketing.Shared()
@@ -199,7 +214,7 @@ func ExampleBroker_Enqueue() {
 	ctx, broker := connect()
 	defer broker.Close()
 
-	waiter, err := broker.Enqueue(ctx, "seat:12")
+	waiter, err := broker.Enqueue(ctx, "seat:12", ticketing.AsHold())
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -290,10 +305,10 @@ func ExampleTicket_LossContext() {
 	consume := func(context.Context) {}
 	flush := func(ctx context.Context) error { return ctx.Err() }
 
-	err := broker.Do(ctx, "orders", func(ctx context.Context, ticket *ticketing.Ticket) error {
+	err := broker.Hold(ctx, "orders", func(ctx context.Context, ticket *ticketing.Ticket) error {
 		consume(ctx)                       // until a stop request or a loss
 		return flush(ticket.LossContext()) // only a loss interrupts this
-	}, ticketing.Keep(time.Hour))
+	})
 	fmt.Println(err)
 	// Output: <nil>
 }

@@ -86,7 +86,7 @@ func (b *Broker) Adopt(ctx context.Context, grant Grant, lease time.Duration) (*
 	return asTicket(b.adopt(ctx, []Grant{grant}, lease))
 }
 
-// AdoptAll is like [Broker.Adopt] for 1 to 32 grants. It adopts all of them or none.
+// AdoptAll is like [Broker.Adopt] for 1 to 256 grants. It adopts all of them or none.
 func (b *Broker) AdoptAll(ctx context.Context, grants []Grant, lease time.Duration) (*Tickets, error) {
 	return asTickets(b.adopt(ctx, grants, lease))
 }

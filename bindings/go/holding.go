@@ -52,18 +52,20 @@ func newHolding(a *acquisition, result native.Result, key string) *holding {
 	}
 	if a.isHold {
 		h.blocks = 1 // The library has entered it.
+		// A hold is unreachable only if the caller never received it, or after a loss, when this just frees the handle.
+		h.cleanup = runtime.AddCleanup(h, native.Ticket.Abandon, h.handle)
+	} else {
+		h.cleanup = runtime.AddCleanup(h, leak.expire, leak{h.handle, len(h.locks)})
 	}
 	h.ctx, h.cancel = context.WithCancelCause(a.parent)
-	h.cleanup = runtime.AddCleanup(h, leak.expire, leak{h.handle, len(h.locks)})
 	return h
 }
 
-// expire does not release the locks, because work can still be running after its last use of the ticket. A hold
-// cannot be detached, so it stays auto-renewed like a ticket with Keep.
+// expire does not release the locks, because work can still be running after its last use of the ticket.
 func (l leak) expire() {
 	// No time remains if closing the client has released the locks.
 	if grants := l.handle.Grants(l.count, true); grants != nil && grants[0].Remaining > 0 {
-		logger().Warn("ticket was garbage-collected without a release; its lease is left to expire", "key", grants[0].Key)
+		logger().Warn("ticket was garbage-collected without a release; its lease is left to expire; use Hold or AsHold", "key", grants[0].Key)
 	}
 }
 
@@ -148,7 +150,7 @@ func (h *holding) exit(op native.Op, endsDo bool) error {
 		h.inDo = false
 	} else if h.inDo && h.blocks == 1 {
 		h.mu.Unlock()
-		return invalid("Exit has no matching Enter: Do ends its own block")
+		return invalid("Exit has no matching Enter: Hold or Do ends its own block")
 	}
 	h.blocks = max(h.blocks-1, 0)
 	hasEnded := h.ended.Load() || h.blocks == 0 && !h.end()
@@ -175,7 +177,7 @@ func (h *holding) detach() ([]Grant, error) {
 	}
 	// The library rejects this too, but only after end would have cancelled the contexts.
 	if h.isHold && !h.ended.Load() {
-		return nil, invalid("cannot detach the ticket of a hold, which must report a loss: use Acquire")
+		return nil, invalid("cannot detach the ticket of a hold, which must report a loss: use Acquire without AsHold")
 	}
 	h.end()
 	if grants := h.handle.Grants(len(h.locks), true); grants != nil {
@@ -215,7 +217,7 @@ func (h *holding) require(op native.Op) error {
 
 // end cancels the contexts before the handle is freed, and reports whether this is the first time.
 func (h *holding) end() bool {
-	if h.hasWork {
+	if h.hasWork || h.isHold {
 		// The monitor's result may still be in flight. The library also needs the loss for the exit.
 		h.pollSignals()
 	} else if h.ctx.Err() != nil {

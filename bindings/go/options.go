@@ -122,13 +122,13 @@ func set(name string, value any) AcquireOption {
 }
 
 // Wait sets the maximum time in the queue: 0 (try once) to 24 h, rounded up to whole seconds. The default is 30 s,
-// except for [Broker.Hold]. The deadline of the context can shorten the wait, but does not extend it.
+// or 60 s for a hold. The deadline of the context can shorten the wait, but does not extend it.
 func Wait(d time.Duration) AcquireOption {
 	return set("wait", d.Seconds())
 }
 
 // Deadline cancels the acquire exactly d after the call, with [ErrTimeout], or [ErrNotConnected] if it was never sent.
-// Unlike the deadline of the context, it does not limit the work of [Broker.Do]. [Wait] still applies.
+// Unlike the deadline of the context, it does not limit the work of [Broker.Hold]. [Wait] still applies.
 //
 // The deadline also limits [Resolve]. A late grant is released, or expires if no server is reachable.
 func Deadline(d time.Duration) AcquireOption {
@@ -141,8 +141,7 @@ func Resolve() AcquireOption {
 	return set("resolve", true)
 }
 
-// Lease sets the lease TTL: up to 250 s, rounded up to whole seconds. The default is 60 s, except for
-// [Broker.Hold].
+// Lease sets the lease TTL: up to 250 s, rounded up to whole seconds. The default is 60 s, or 30 s for a hold.
 func Lease(d time.Duration) AcquireOption {
 	return set("lease", d.Seconds())
 }
@@ -175,7 +174,7 @@ func HoldAtLeast(d time.Duration) AcquireOption {
 }
 
 // Keep auto-renews the lease for up to upTo; see [Ticket.Keep]. If that fails, the lock is released and the acquire
-// returns the error. The default, 0, disables auto-renewal. For [Broker.Hold], the default is no limit.
+// returns the error. The default, 0, disables auto-renewal. For a hold, the default is no limit.
 func Keep(upTo time.Duration) AcquireOption {
 	return func(a *acquisition) { a.keep, a.hasKeep = upTo, true }
 }

@@ -38,13 +38,15 @@ func (h *holding) LossContext() context.Context {
 	if h == nil {
 		return nilTicketContext()
 	}
-	s := h.lossSignal()
-	s.watch.Do(func() {
-		// This fails only after a release or a close, which end and pollLoss report.
-		_ = h.monitor(&h.lossWait, &native.Request{Op: native.OpWaitLossOnly})
-	})
+	// This fails only after a release or a close, which end and pollLoss report.
+	_ = h.watchLoss()
 	h.pollLoss()
 	return (*lossContext)(h)
+}
+
+func (h *holding) watchLoss() (err error) {
+	h.lossSignal().watch.Do(func() { err = h.monitor(&h.lossWait, &native.Request{Op: native.OpWaitLossOnly}) })
+	return err
 }
 
 func (h *holding) RequestStop() {

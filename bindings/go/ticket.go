@@ -15,7 +15,8 @@ import (
 //
 // A nil Ticket holds no lock: its methods return zero values, cancelled contexts or [ErrInvalidInput].
 //
-// An auto-renewed ticket is not collected, so it holds its lock until the time of [Keep] has elapsed.
+// An auto-renewed ticket is not collected, so it holds its lock until the time of [Keep] has elapsed. The same
+// applies to that of [AsHold].
 type Ticket struct{ holding *holding }
 
 // Key returns the key of the lock.
@@ -43,7 +44,7 @@ func (t *Ticket) Grant() Grant {
 
 // Detach converts the ticket to plain data and stops auto-renewal. The lock stays held, even after [Broker.Close],
 // until its lease expires or a client adopts or releases it. It fails with [ErrNotHeld] after a release or detach,
-// and with [ErrInvalidInput] in [Broker.Hold].
+// and with [ErrInvalidInput] for a hold.
 func (t *Ticket) Detach() (Grant, error) {
 	grants, err := t.held().detach()
 	if err != nil {
@@ -66,8 +67,8 @@ func (t *Ticket) Remaining() time.Duration { return t.held().Remaining() }
 // ([LossRevoked]) has no advance notice.
 //
 // After a loss, [context.Cause] returns an [*Error] that matches [ErrLost] and has a [LossReason]. After a release
-// or detach, the cause is [context.Canceled]. Only inside [Broker.Do] and [Broker.Campaign] is the context derived from
-// the caller's.
+// or detach, the cause is [context.Canceled]. The context is derived from the caller's only in a call that takes a
+// function, such as [Broker.Hold].
 //
 // Its Err and Done methods read the clock, so they never report an expired lock as held. A context derived from it is
 // cancelled by such a check, or else by a timer, which can run later than the work after a process pause.
@@ -110,9 +111,11 @@ func (t *Ticket) Keep(upTo time.Duration) error { return t.held().Keep(upTo) }
 //
 // [ErrNotHeld] means that the lock was already released, or that the lease had expired and another client may have
 // held the lock since. After [ErrReleaseUnconfirmed], the lock is at worst held until its lease expires.
+//
+// The first release of a hold fails only after a loss, with an error that matches [ErrLost]; see [AsHold].
 func (t *Ticket) Release() error { return t.held().Release() }
 
-// Enter starts a block, for a critical section that does not fit in the function of [Broker.Do]. The client never
+// Enter starts a block, which unlike [Broker.Hold] does not renew the lease. Prefer [AsHold]. The client never
 // releases the lock of a running block. Blocks can nest or overlap; end each one with [Ticket.Exit].
 //
 // After [ErrInsufficientLease] or [ErrClosed], do not start the work. The lock is then released, unless another block
@@ -120,8 +123,8 @@ func (t *Ticket) Release() error { return t.held().Release() }
 func (t *Ticket) Enter() error { return t.held().Enter() }
 
 // Exit ends a block. The last one releases the lock like [Ticket.Release], or lets the lease expire after a loss.
-// It returns nil if the ticket was already released or detached. Inside [Broker.Do], an Exit without an Enter fails
-// with [ErrInvalidInput].
+// It returns nil if the ticket was already released or detached. Inside [Broker.Hold] or [Broker.Do], an Exit without
+// an Enter fails with [ErrInvalidInput].
 func (t *Ticket) Exit() error { return t.held().Exit() }
 
 func (t *Ticket) held() *holding {

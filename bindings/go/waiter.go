@@ -22,8 +22,12 @@ type Position struct {
 	Waiters int // the length of the queue; 0 once the acquire is complete
 }
 
-// Enqueue starts [Broker.Acquire] without waiting for it, for a caller that shows its queue position or selects on
+// Enqueue differs from [Broker.Hold] in that it does not wait for the lock, and does not renew it by default.
+//
+// It starts [Broker.Acquire], for a caller that shows its queue position or selects on
 // several events. Unless it fails, always call [Waiter.Wait], even after cancelling ctx: the lock may be held by then.
+//
+// With [AsHold], the lease is renewed from the grant on. If ctx is done before the call of Wait, the lock is released.
 func (b *Broker) Enqueue(ctx context.Context, key string, options ...AcquireOption) (*Waiter, error) {
 	request := &native.Request{Op: native.OpAcquire, Key: key}
 	a, err := b.newAcquisition(context.Background(), request, options)
@@ -38,7 +42,17 @@ func (b *Broker) Enqueue(ctx context.Context, key string, options ...AcquireOpti
 	go func() {
 		defer close(w.done)
 		h, err := a.receive(ctx, c, key)
-		w.claim = sync.OnceValues(func() (*Ticket, error) { return asTicket(deliver(h, err)) })
+		take := func() bool { return true }
+		if err == nil && a.isHold {
+			// The lease is already being renewed, so it would not expire if the caller has left.
+			take = context.AfterFunc(ctx, h.handle.Abandon)
+		}
+		w.claim = sync.OnceValues(func() (*Ticket, error) {
+			if !take() {
+				return nil, ctx.Err()
+			}
+			return asTicket(deliver(h, err))
+		})
 	}()
 	return w, nil
 }

@@ -86,7 +86,7 @@ func TestForeignDomainIsRejected(t *testing.T) {
 
 func TestMultiLockFencesEveryKey(t *testing.T) {
 	broker := ticketingtest.Start(t).Connect(t)
-	keys := make([]string, 32)
+	keys := make([]string, 256)
 	for i := range keys {
 		keys[i] = "seat:" + strconv.Itoa(i)
 	}

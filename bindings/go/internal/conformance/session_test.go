@@ -24,7 +24,7 @@ type call struct {
 	Token, Secret, Value           string
 	Addresses, Keys                []string
 	Block, Shared, Resolve         bool
-	Hold, Try                      bool
+	Hold, Try, Unscoped            bool
 	Keep                           duration
 	DrainTimeout                   duration `json:"drain_timeout"`
 	Limit                          *int
@@ -333,6 +333,8 @@ func (t task) acquire() (held, error) {
 		options = append(options, ticketing.Shared())
 	}
 	switch {
+	case t.Unscoped:
+		return t.holdUnscoped(append(options, ticketing.AsHold()))
 	case t.Block:
 		return t.enter(options)
 	case t.Call == "acquire_all":
@@ -348,6 +350,22 @@ func (t task) acquire() (held, error) {
 	t.state.waiter = waiter
 	t.ctx.waiting()
 	return waiter.Wait()
+}
+
+// holdUnscoped acquires a hold that lasts until its exit or the end of the session.
+func (t task) holdUnscoped(options []ticketing.AcquireOption) (locks held, err error) {
+	if t.Call == "acquire_all" {
+		locks, err = t.broker.AcquireAll(t.ctx, t.Keys, options...)
+	} else {
+		locks, err = t.broker.Acquire(t.ctx, t.Key, options...)
+	}
+	if err == nil {
+		t.state.Lock()
+		defer t.state.Unlock()
+		t.state.exit = locks.Release
+		context.AfterFunc(t.session, func() { _ = locks.Release() })
+	}
+	return locks, err
 }
 
 func (t task) holdOptions() (options []ticketing.AcquireOption) {

@@ -51,6 +51,15 @@ func TestSnippetsComeFromTheExamples(t *testing.T) {
 	}
 }
 
+// The tests of the main package exercise the adapter.
+func TestMigrationSnippetIsTheTestedAdapter(t *testing.T) {
+	_, snippet, exists := strings.Cut(string(must(os.ReadFile(repository+"/docs/sdks/migration.md"))), "```go\n")
+	snippet, _, _ = strings.Cut(snippet, "```")
+	if !exists || !strings.Contains(string(must(os.ReadFile("../../migration_test.go"))), snippet) {
+		t.Errorf("migration_test.go does not contain the Go block of migration.md:\n%s", snippet)
+	}
+}
+
 // project is a new module with the quick start program, an empty home directory and an unbuilt clone.
 type project struct {
 	*testing.T

@@ -3,6 +3,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"os"
 	"os/exec"
 	"syscall"
@@ -27,6 +28,8 @@ func main() {
 		go block(ctx, broker, broker.Do, ticketing.Keep(time.Hour), ticketing.Resolve())
 	case "hold":
 		go block(ctx, broker, broker.Hold)
+	case "unscoped":
+		go block(ctx, broker, unscoped(broker))
 	case "term":
 		term(broker)
 	case "child":
@@ -44,8 +47,19 @@ func term(broker *ticketing.Broker) {
 	worker.OnCancel(func() { worker.Check(elector.Stop(context.Background())) })
 }
 
-// blockCall is Broker.Do or Broker.Hold.
+// blockCall has the signature of Broker.Hold.
 type blockCall func(context.Context, string, func(context.Context, *ticketing.Ticket) error, ...ticketing.AcquireOption) error
+
+func unscoped(broker *ticketing.Broker) blockCall {
+	return func(ctx context.Context, key string, work func(context.Context, *ticketing.Ticket) error, options ...ticketing.AcquireOption) error {
+		ticket, err := broker.Acquire(ctx, key, append(options, ticketing.AsHold())...)
+		if err != nil {
+			return err
+		}
+		worker.OnCancel(ticket.RequestStop)
+		return errors.Join(work(ticket.Context(), ticket), ticket.Release())
+	}
+}
 
 func block(process context.Context, broker *ticketing.Broker, call blockCall, options ...ticketing.AcquireOption) {
 	ctx, cancel := context.WithCancel(process)
