@@ -68,10 +68,10 @@ impl TicketBroker {
         self.acquire_with(key, options)
     }
 
-    /// Starts acquiring 1 to 32 exclusive locks, all or nothing. Duplicate keys are ignored.
+    /// Starts acquiring 1 to 256 exclusive locks, all or nothing. Duplicate keys are ignored.
     ///
     /// All clients acquire the locks sequentially in the same order, so calls that list the same keys in
-    /// different orders cannot deadlock.
+    /// different orders cannot deadlock. Each key costs a round trip and a commit.
     ///
     /// The options are the same as for `acquire`, with `wait` covering all locks together. Locks already
     /// acquired are renewed until the last one is granted. `min_remaining` applies to every lease at that
@@ -162,7 +162,7 @@ impl TicketBroker {
         Ok(Acquire(Pending::submit(self.0.adopt(grant.to_core()?, lease).validate()?)))
     }
 
-    /// Like `adopt`, for 1 to 32 grants, all or nothing.
+    /// Like `adopt`, for 1 to 256 grants, all or nothing.
     #[uniffi::method(default(lease = 60.0))]
     pub fn adopt_all(&self, grants: Vec<Grant>, lease: f64) -> Result<AcquireAll, TicketError> {
         let grants = grants.iter().map(Grant::to_core).collect::<Result<Vec<_>, _>>()?;

@@ -205,6 +205,10 @@ impl Tickets {
         Ok(Kept(self.handle.monitor()?))
     }
 
+    fn retain(&self) {
+        self.handle.retain();
+    }
+
     fn abandon(&self) {
         self.handle.abandon();
     }

@@ -155,11 +155,15 @@ class ConformanceTest < Minitest::Test
       thread = Thread.new do
         args = [target(call), call['value']].compact
         method, options = block_form(call)
-        broker.public_send(method, *args, **options, **acquire_options(call)) do |held|
+        work = lambda do |held|
           Thread.current[:entered] = true
           entered << held
           finish.pop
         end
+        options.merge!(acquire_options(call))
+        next broker.public_send(method, *args, **options, &work) unless call['unscoped']
+
+        Thread.new(broker.hold(*args, **options).tap(&work), &:release).join
       ensure
         entered.close
       end

@@ -12,7 +12,7 @@ class HoldTest < Minitest::Test
     broker = connect
     assert_equal 'k', broker.hold('k', &:key)
     assert_equal %w[j k], broker.try_hold(%w[k j]) { |both| both.tokens.keys }
-    %i[hold try_hold].each { |call| assert_raises(ArgumentError) { broker.public_send(call, 'k') } }
+    assert_includes assert_raises(ArgumentError) { broker.try_hold('k') }.message, 'wait: 0'
     %i[resolve raise_on_release_error].each do |option|
       assert_raises(ArgumentError) { broker.try_hold('k', option => false) { flunk } }
     end

@@ -10,7 +10,7 @@ class MultiLockTest < Minitest::Test
   include Support
 
   # Maximum number of keys per call.
-  MAX_KEYS = 32
+  MAX_KEYS = 256
 
   # Deliberately unsorted.
   KEYS = %w[c a b].freeze
@@ -90,7 +90,7 @@ class MultiLockTest < Minitest::Test
 
   def test_invalid_arguments_are_rejected
     broker = connect
-    [[[], 'none'], [Array.new(MAX_KEYS + 1, &:to_s), '1 to 32'], [['k'].cycle, 'keys'],
+    [[[], 'none'], [Array.new(MAX_KEYS + 1, &:to_s), '1 to 256'], [['k'].cycle, 'keys'],
      [['k', ''], '2'], [['k', "bad \xFF utf-8"], 'UTF-8']].each do |keys, message|
       error = assert_raises(Ticketing::InvalidInput) { broker.acquire_all(keys) { flunk } }
       assert_includes error.message, message
@@ -131,7 +131,7 @@ class MultiLockTest < Minitest::Test
     RUBY
     assert_predicate program.status, :success?, program.lines.join
     warning, *rest = program.lines
-    assert_match(/ticketing: locks "a", "b" were released mid-lease.*`broker.acquire_all\(\["a", "b"\]\) \{/, warning)
+    assert_match(/ticketing: locks "a", "b" were released mid-lease.*`broker.hold\(\["a", "b"\]\) \{/, warning)
     assert_empty rest
   end
 

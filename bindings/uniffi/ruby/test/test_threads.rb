@@ -224,7 +224,7 @@ class ThreadsTest < Minitest::Test
     RUBY
     assert_predicate program.status, :success?, program.lines.join
     warning, *rest = program.lines
-    assert_match(/ticketing: lock "lost" was released mid-lease.*`broker.acquire\("lost"\) \{/, warning)
+    assert_match(/ticketing: lock "lost" was released mid-lease.*`broker.hold\("lost"\) \{/, warning)
     assert_equal ["released\n"], rest
   end
 

@@ -1,6 +1,6 @@
 # frozen_string_literal: true
 
-# The Ruby subjects; see ../README.md. Usage: subject.rb block|hold|term
+# The Ruby subjects; see ../README.md. Usage: subject.rb block|hold|unscoped|term
 
 require 'ticketing'
 
@@ -40,7 +40,16 @@ def connect
   Ticketing.from_env(drain_timeout: CASE == 'sigterm' ? 25 : 1)
 end
 
+def unscoped(broker)
+  ticket = broker.hold(KEY, lease: LEASE)
+  Thread.new { wait_for_go || ticket.request_stop } if CASE == 'cancel'
+  yield ticket
+ensure
+  ticket&.release
+end
+
 def main_block(broker, cancellation, &)
+  return unscoped(broker, &) if ARGV.first == 'unscoped'
   return broker.hold(KEY, lease: LEASE, cancellation:, &) if ARGV.first == 'hold'
 
   broker.acquire(KEY, lease: LEASE, keep: 3600, resolve: true, cancellation:, &)

@@ -56,7 +56,7 @@ module Ticketing
     end
 
     # Runs the block under the lock +key+, and returns its value unless the lock was lost. Yields a Ticket, or
-    # Tickets for an Array of keys.
+    # Tickets for an Array of 1 to 256 keys, each of which costs a round trip and a commit.
     #
     # Waits for up to +wait+ seconds (default 60), and resolves an acquire that gets no response. The +lease+
     # (default 30 seconds) is renewed while the block runs, so a block that hangs keeps the lock for +keep+ seconds,
@@ -69,11 +69,18 @@ module Ticketing
     # Raises NotHeld with a +loss_reason+ if the lock was lost, even if the block returned normally: its work may
     # have committed. Any other failed release only warns, and the block's own exception passes through. Raises
     # Unsupported if the server does not renew leases, or an error of #acquire, without running the block.
+    #
+    # Without a block, returns the ticket as an unscoped hold, which Holding#release ends from any thread or fiber.
+    # With <tt>wait: 0</tt>, a held lock raises Timeout. A +cancellation+ governs only the wait. A hold that is never
+    # released is like a block that hangs: garbage collection does not end it, and #close waits for it until the
+    # +drain_timeout+. Its lease is then left to expire, as it is when the process exits.
+    #
+    # Timeout.timeout or Thread#raise can interrupt the caller before it has assigned the ticket, which would leave
+    # the lock renewed. To allow interrupts only during the wait, assign the ticket within
+    # <tt>Thread.handle_interrupt(Object => :on_blocking) { … }</tt>.
     def hold(key, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false, limit: nil,
              deadline: nil, keep: nil, cancellation: nil, &block)
-      raise ArgumentError, 'hold requires a block, which runs under the lock' unless block
-
-      Scope.hold(block, keep:, cancellation:, preset: true, abandon: hold_at_least) do
+      Scope.hold(block, keep:, cancellation:, preset: true, abandon: hold_at_least || !block) do
         options = Native.option_values(binding, hold: true)
         key.is_a?(Enumerable) ? submit_all(key, options) : submit(key, options)
       end
@@ -82,7 +89,7 @@ module Ticketing
     # Like #hold, but does not wait by default, and returns nil if the lock is held. An outage is an error. With
     # +hold_at_least+, a job that several hosts schedule runs once.
     def try_hold(key, wait: nil, **options)
-      raise ArgumentError, 'try_hold requires a block, which runs under the lock' unless block_given?
+      raise ArgumentError, 'try_hold requires a block; without one, use `hold(key, wait: 0)`' unless block_given?
 
       has_started = false
       hold(key, wait: wait || 0, **options) do |ticket|
@@ -93,6 +100,9 @@ module Ticketing
       raise if has_started
     end
 
+    # Unlike #hold, does not renew the lease by default, and a block can succeed after a loss. Prefer #hold, which
+    # also works without a block.
+    #
     # Acquires +key+, waiting in its FIFO queue for up to +wait+ seconds (0 to 86400, default 30). The lock is
     # held until it is released or its +lease+ expires (1 to 250 seconds, default 60). Fractions are rounded
     # up. Locks are not reentrant.
@@ -137,8 +147,11 @@ module Ticketing
       end
     end
 
-    # Acquires 1 to 32 locks, all or none, and returns Tickets. Duplicate keys are ignored. Every client acquires
+    # Unlike #hold with an Array, does not renew the leases by default, and a block can succeed after a loss.
+    #
+    # Acquires 1 to 256 locks, all or none, and returns Tickets. Duplicate keys are ignored. Every client acquires
     # the keys sequentially in the same order, so calls that list them in different orders cannot deadlock.
+    # Each key costs a round trip and a commit.
     #
     #   broker.acquire_all(['account:7', 'account:12'], wait: 30) do |both|
     #     puts "write with the tokens #{both.tokens.values.join(' and ')}"
@@ -156,6 +169,8 @@ module Ticketing
       end
     end
 
+    # Unlike #try_hold, does not renew the lease by default, and a block can succeed after a loss.
+    #
     # Tries once without queueing, and raises Timeout if the lock is held. Otherwise like #acquire.
     def try_acquire(key, lease: nil, hold_at_least: nil, shared: false, limit: nil, deadline: nil, resolve: false,
                     keep: nil, cancellation: nil, raise_on_release_error: false, &block)
@@ -229,6 +244,8 @@ module Ticketing
       end
     end
 
+    # Unlike #hold, neither waits for the lock nor renews it.
+    #
     # Starts acquiring +key+ and returns an Acquire without blocking. Acquires of the same key queue in the
     # order they were started.
     def begin_acquire(key, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false, limit: nil,
@@ -236,6 +253,8 @@ module Ticketing
       submit(key, Native.option_values(binding))
     end
 
+    # Unlike #hold, neither waits for the locks nor renews them.
+    #
     # Starts #acquire_all and returns an AcquireAll without blocking.
     def begin_acquire_all(keys, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false,
                           limit: nil, deadline: nil, resolve: false)
@@ -268,8 +287,8 @@ module Ticketing
     # Closed, or with Indeterminate if their outcome is unknown. Locks held by tickets are released, so first
     # detach any that must outlive the client. Idempotent.
     #
-    # A running block or term keeps its lock: it gets a stop request, and the +drain_timeout+ to exit. If it is
-    # still running then, it gets a loss, and its lease is left to expire.
+    # A running block, term or unscoped hold keeps its lock: it gets a stop request, and the +drain_timeout+ to end.
+    # If it is still running then, it gets a loss, and its lease is left to expire.
     def close
       Native.request { @native.begin_shutdown }
       nil

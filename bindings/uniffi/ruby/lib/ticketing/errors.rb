@@ -54,7 +54,8 @@ module Ticketing
 
     # Queries the outcome for up to +timeout+ seconds. Returns a Ticket, with the original acquire's lease, if
     # the lock is held. Returns nil if it was not granted and never will be. After a multi-lock acquire the
-    # result is always nil, and none of the locks is held.
+    # result is always nil, and none of the locks is held. Even after Broker#hold, the ticket is not auto-renewed
+    # until Holding#keep is called.
     #
     # Raises Indeterminate if the outcome is still unknown; the call can be retried on this error.
     def verify(timeout = 10)

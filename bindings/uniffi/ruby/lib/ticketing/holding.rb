@@ -14,7 +14,8 @@ module Ticketing
       @native = native
       @domain = grants.first.domain.freeze
       @kept = @monitor = nil
-      # Set only for Broker#hold, whose outcome needs that of an early release. A collected request is cancelled.
+      # Set only for a block of Broker#hold, whose outcome needs that of an early release.
+      # A collected request is cancelled.
       @early_releases = nil
       ObjectSpace.define_finalizer(self, self.class.finalizer(native))
     end
@@ -120,6 +121,9 @@ module Ticketing
     # Raises NotHeld if the lease had expired (another client may have held the lock since), and
     # ReleaseUnconfirmed if no response arrived; at worst, the lock is held until its lease expires. With
     # several locks, the error describes one failure and Error#others the rest. All other locks were released.
+    #
+    # The ticket of Broker#hold raises NotHeld with a +loss_reason+ if the lock was lost, and only warns about any other
+    # failure. A second release raises NotHeld without a +loss_reason+.
     def release
       @early_releases ? await(release_early) : Native.request { @native.begin_release }
       nil
@@ -139,12 +143,16 @@ module Ticketing
     end
     alias over? ended? # :nodoc:
 
-    # Yields after the renewal of a late grant, because the call may have been cancelled meanwhile.
-    def start_block(is_hold) # :nodoc:
-      while (renewal = Native.call { @native.start_block })
-        Native.request { renewal }
-        yield if block_given?
-      end
+    def start_unscoped(&) # :nodoc:
+      enter(&)
+      # The monitor retains a loss after the release.
+      monitor
+      @native.retain
+      ObjectSpace.undefine_finalizer(self)
+    end
+
+    def start_block(is_hold, &) # :nodoc:
+      enter(&)
       @early_releases = [] if is_hold
       RunningBlocks.add(self)
     end
@@ -174,6 +182,14 @@ module Ticketing
     end
 
     private
+
+    # Yields after the renewal of a late grant, because the call may have been cancelled meanwhile.
+    def enter
+      while (renewal = Native.call { @native.start_block })
+        Native.request { renewal }
+        yield if block_given?
+      end
+    end
 
     def detach_all
       Native.call { @native.detach }.map { |grant| Grant.from_native(grant) }

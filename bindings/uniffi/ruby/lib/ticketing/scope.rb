@@ -7,7 +7,8 @@ module Ticketing
       # Starts an acquire by yielding, then runs +block+ with the ticket. Without +block+, returns the ticket.
       #
       # +abandon+ is for a ticket that a release would not undo if the caller never receives it: an adopted one, or
-      # one with a minimum hold. +preset+ is for Broker#hold, whose exit fails only after a loss.
+      # one with a minimum hold. An unscoped hold uses it too, because it does not block.
+      # +preset+ is for Broker#hold, whose exit fails only after a loss.
       def hold(block, keep: nil, cancellation: nil, raise_on_release_error: false, abandon: false, preset: false)
         validate(keep, cancellation)
         acquire = ticket = nil
@@ -16,11 +17,16 @@ module Ticketing
         acquire.join
         Native.uninterruptible { ticket = acquire.take }
         cancellation&.check
-        ticket.start_block(preset) { cancellation&.check } if block
+        if block
+          ticket.start_block(preset) { cancellation&.check }
+        elsif preset
+          ticket.start_unscoped { cancellation&.check }
+        end
         ticket.keep(keep) if keep
         delivered = true
         block ? block.call(ticket) : ticket
       rescue Exception => e # rubocop:disable Lint/RescueException
+        delivered = false unless block
         raise
       ensure
         cancellation.unsubscribe(listener) if listener

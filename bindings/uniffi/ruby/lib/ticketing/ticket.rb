@@ -4,7 +4,8 @@ module Ticketing
   # A held lock.
   #
   # Release it with #release, which reports whether it was still held. A ticket that is garbage-collected
-  # first is released with a warning, because the protected work may still be running.
+  # first is released with a warning, because the protected work may still be running. That does not apply to
+  # the ticket of Broker#hold, which stays held and renewed.
   #
   # A ticket alone does not protect a database: a process can be paused past the expiry of its lease. Store
   # the token with the protected data and, in the same transaction, reject writes with a lower token.
@@ -51,7 +52,7 @@ module Ticketing
     end
 
     def self.describe(name) # :nodoc:
-      ["lock #{name} was", "broker.acquire(#{name}) { … }"]
+      ["lock #{name} was", "broker.hold(#{name}) { … }"]
     end
     private_class_method :describe
   end

@@ -1,7 +1,7 @@
 # frozen_string_literal: true
 
 module Ticketing
-  # A set of held locks, returned by Broker#acquire_all. Used like a Ticket, and released together.
+  # A set of held locks, from Broker#hold or Broker#acquire_all. Used like a Ticket, and released together.
   #
   # Each lock has its own fencing token. Data protected by two locks should store both tokens and accept a
   # write only if neither stored token is greater.
@@ -25,7 +25,7 @@ module Ticketing
     end
 
     def self.describe(names) # :nodoc:
-      ["locks #{names} were", "broker.acquire_all([#{names}]) { … }"]
+      ["locks #{names} were", "broker.hold([#{names}]) { … }"]
     end
     private_class_method :describe
   end
