@@ -282,6 +282,7 @@ paths:
                     client_name: cron@db3
                     held_seconds: 1
                     lease_left_seconds: 58.911
+                    finished: false
                     waiters: 2
                     holder_count: 1
                     limit: 1
@@ -346,6 +347,7 @@ paths:
                 client_name: cron@db3
                 held_seconds: 1
                 lease_left_seconds: 58.911
+                finished: false
                 waiters: 1
                 holder_count: 1
                 limit: 1
@@ -357,6 +359,7 @@ paths:
                     client_name: cron@db3
                     held_seconds: 1
                     lease_left_seconds: 58.911
+                    finished: false
                     generation: "1885436519771013120"
                     slot: null
                     limit: 1
@@ -844,7 +847,7 @@ components:
       description: A held key. With several holders, the fields of a grant describe the one with the smallest token
       type: object
       required:
-        [key, token, owner, client, client_name, held_seconds, lease_left_seconds, waiters, holder_count, limit, value]
+        [key, token, owner, client, client_name, held_seconds, lease_left_seconds, finished, waiters, holder_count, limit, value]
       properties:
         key: { $ref: "#/components/schemas/Key" }
         token:
@@ -861,6 +864,7 @@ components:
           description: "`null` until a quorum has committed the grant"
           type: [number, "null"]
           minimum: 0
+        finished: { $ref: "#/components/schemas/Finished" }
         waiters: { type: integer, minimum: 0, description: The queue length }
         holder_count: { type: integer, minimum: 1, description: The number of holders }
         limit:
@@ -870,6 +874,12 @@ components:
           description: The value that an elected leader has declared. It is arbitrary text from a client
           type: [string, "null"]
 
+    Finished:
+      description: >-
+        Whether the holder has finished its work, so that only its minimum hold keeps the lock.
+        `lease_left_seconds` is then the time until the release, and can exceed the longest lease
+      type: boolean
+
     HolderLimit:
       description: The maximum number of holders. 1 is an exclusive lock, and 65535 a reader
       type: integer
@@ -878,7 +888,7 @@ components:
 
     Holder:
       type: object
-      required: [token, owner, client, client_name, held_seconds, lease_left_seconds, generation, slot, limit]
+      required: [token, owner, client, client_name, held_seconds, lease_left_seconds, finished, generation, slot, limit]
       properties:
         token:
           description: The fencing token of this grant
@@ -894,6 +904,7 @@ components:
           description: "`null` until a quorum has committed the grant"
           type: [number, "null"]
           minimum: 0
+        finished: { $ref: "#/components/schemas/Finished" }
         generation:
           description: The token that started the current run of shares. For an exclusive grant, its own token
           $ref: "#/components/schemas/Number64"
@@ -1349,7 +1360,7 @@ components:
             grant. `replaced`: the client reattached and received a new token. Only in a selection by time:
             `held`, which has not ended, and `unknown`, whose end is in a gap
           enum: [released, expired, forced, undelivered, replaced, held, unknown]
-        deferred: { type: boolean, description: "The holder finished during a minimum hold, and left its lease to expire" }
+        deferred: { type: boolean, description: "The holder finished during a minimum hold, and the lock stayed held until its end" }
         released_by:
           description: The operator or client that released the lock, unless that was the holder's connection
           type: [object, "null"]

@@ -113,8 +113,9 @@ fn run(cli: &Cli) -> i32 {
 
 fn log_to_stderr(verbose: u8) {
     let level = match verbose {
-        // A bad credential file causes no error until the servers drop the previous credential.
-        0 => "ticketing::connection::credential=warn",
+        // A bad credential file causes no error until the servers drop the previous credential. Nor does a
+        // minimum hold that the server has capped, whose warning has the field `release_in_secs`.
+        0 => "ticketing::connection::credential=warn,ticketing[{release_in_secs}]=warn",
         1 => "debug",
         _ => "trace",
     };

@@ -32,6 +32,8 @@ pub(crate) struct Lock {
     #[serde(default)]
     queue: Vec<Waiter>,
     // Older servers omit the remaining fields.
+    #[serde(default)]
+    finished: bool,
     holder_count: Option<u32>,
     limit: Option<u16>,
     value: Option<String>,
@@ -55,6 +57,8 @@ struct Holder {
     credential: Option<String>,
     slot: Option<u16>,
     generation: String,
+    #[serde(default)]
+    finished: bool,
 }
 
 #[derive(Debug, Deserialize)]
@@ -136,7 +140,8 @@ pub(crate) fn show(args: &Show, format: Format) -> Result<u8, Failure> {
     table.add_row(["lock", &escaped(&lock.key)]);
     table.add_row(["held by", &lock.holder()]);
     table.add_row(["since", &since(Duration::from_secs(lock.held_seconds))]);
-    table.add_row(["lease expires in", &format!("{}, unless renewed", lock.left())]);
+    let condition = if lock.finished { "at the end of its minimum hold" } else { "unless renewed" };
+    table.add_row(["lease expires in", &format!("{}, {condition}", lock.left())]);
     table.add_row(["token", &lock.token]);
     for (at, AwaitedKey { key, waited_seconds }) in lock.holder_waits_for.iter().enumerate() {
         let wait = format!("{} ({} so far)", escaped(key), duration(Duration::from_secs(*waited_seconds)));
@@ -150,12 +155,13 @@ pub(crate) fn show(args: &Show, format: Format) -> Result<u8, Failure> {
         if let Some(holder) = lock.holders.first() {
             table.add_row(["generation", &holder.generation]);
         }
-        for Holder { token, client: address, client_name, credential, slot, .. } in
+        for Holder { token, client: address, client_name, credential, slot, finished, .. } in
             lock.holders.iter().take(MAX_SHOWN)
         {
             let by =
                 with_credential(client(address.as_deref(), client_name.as_deref()), credential.as_deref());
-            table.add_row([format!("  slot {}", slot.unwrap_or_default()), format!("{by}, token {token}")]);
+            let holder = format!("{by}, token {token}{}", finished_note(*finished));
+            table.add_row([format!("  slot {}", slot.unwrap_or_default()), holder]);
         }
     }
     table.add_row(["waiters", &lock.waiters.to_string()]);
@@ -219,6 +225,11 @@ fn path_of(key: &str) -> String {
     format!("/locks/{}", escape(key))
 }
 
+/// Marks a grant that only its minimum hold keeps.
+const fn finished_note(is_finished: bool) -> &'static str {
+    if is_finished { " (job finished)" } else { "" }
+}
+
 /// Describes a limit above 1.
 fn mode(limit: u16) -> String {
     if limit == u16::MAX { "shared".to_owned() } else { format!("limit {limit}") }
@@ -248,7 +259,7 @@ impl Lock {
 
     fn left(&self) -> String {
         let left = self.lease_left_seconds.and_then(|left| Duration::try_from_secs_f64(left).ok());
-        left.map_or_else(|| "not yet known".to_owned(), duration)
+        left.map_or_else(|| "not yet known".to_owned(), duration) + finished_note(self.finished)
     }
 }
 

@@ -32,6 +32,8 @@ pub(crate) use crate::args::operator::{
 };
 use crate::output::exit;
 
+pub(crate) const MAX_LEASE: Duration = Duration::from_secs(250);
+
 /// The version, and the commit if Git tracks this crate. An extracted archive can be inside an unrelated repository.
 const VERSION: &str = if git_version!(args = ["--always", "HEAD:./Cargo.toml"], fallback = "").is_empty() {
     env!("CARGO_PKG_VERSION")
@@ -334,11 +336,12 @@ pub(crate) struct Lock {
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, allow_negative_numbers = true)]
     pub(crate) keep: Option<Duration>,
 
-    /// Keep the lock held for at least this long, even if the command ends earlier: at most 250 s.
+    /// Keep the lock held for at least this long, even if the command ends earlier.
     ///
     /// Stops a host with a late clock from repeating a short cron job; use it with
     /// --wait 0. ticketing exits when the command ends, whatever its exit code, and
-    /// the lease expires up to 10 s after this time.
+    /// the server releases the lock after this time. The server caps it at its
+    /// --max-hold (default: 24 h), but not below 250 s.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, allow_negative_numbers = true)]
     pub(crate) hold_at_least: Option<Duration>,
 

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use crate::args::grace::Grace;
-use crate::args::{Acquire, Elect, Leader, Lock, Release, Renew, Request};
+use crate::args::{Acquire, Elect, Leader, Lock, MAX_LEASE, Release, Renew, Request};
 use crate::output::exit::Exit;
 use crate::output::failure::Failure;
 
-const MAX_LEASE: Duration = Duration::from_secs(250);
 const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);
 const RENEWED_LEASE_ADVICE: &str = "the lease is auto-renewed, so it need not cover the run time";
 
@@ -35,14 +34,6 @@ impl Lock {
             return usage(format!(
                 "--keep ({}) must be longer than {lease_text}; set a shorter --lease, or use only --lease",
                 secs(keep)
-            ));
-        }
-        if let Some(min_hold) = self.hold_at_least.filter(|min_hold| *min_hold > MAX_LEASE) {
-            return usage(format!(
-                "invalid --hold-at-least of {}: must be at most {}, the longest lease; to skip a job for \
-                 longer, record its last run in the protected resource",
-                secs(min_hold),
-                secs(MAX_LEASE)
             ));
         }
         Ok(())

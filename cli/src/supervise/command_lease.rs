@@ -1,7 +1,7 @@
 //! The lease under which `ticketing` runs its command: when the command must stop, and whether the
 //! lock is released afterwards.
 
-use std::cell::{Cell, OnceCell};
+use std::cell::OnceCell;
 use std::convert::Infallible;
 use std::future;
 use std::time::{Duration, Instant};
@@ -17,20 +17,11 @@ use crate::client::wait::Wait;
 use crate::output;
 use crate::output::exit::Exit;
 use crate::output::failure::{Failure, chain};
-use crate::supervise::lease_plan::{BRIDGE_LEASE, LeasePlan, ShortLease};
+use crate::supervise::compat::{Bridge, ShortLease};
+use crate::supervise::lease_plan::LeasePlan;
 
 /// A renewal that grants less by more than this was shortened by the server. The rest is the client's drift margin.
 const MAX_RENEWAL_SHORTFALL: Duration = Duration::from_millis(1500);
-
-/// The server's history takes the shortest renewal as the end of the work.
-const END_OF_WORK_LEASE: Duration = Duration::from_secs(1);
-
-/// How long a finished command waits to report its end during a minimum hold.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// A shorter command does not prolong its minimum hold. Auto-renewal also adopts the full lease within this time.
-const BRIDGE_DELAY: Duration = Duration::from_secs(1);
-const BRIDGE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Held locks and the schedule of their lease.
 #[derive(Debug)]
@@ -43,8 +34,7 @@ pub(crate) struct CommandLease {
     section: Option<Kept>,
     /// The start of the run time and of the minimum hold.
     started: Instant,
-    /// The grace period of the short lease, until the full lease replaces it.
-    short_grace: Cell<Option<Grace>>,
+    bridge: Option<Bridge>,
     loss: OnceCell<LossReason>,
 }
 
@@ -56,14 +46,15 @@ impl CommandLease {
         wait: &Wait,
         plan: LeasePlan,
     ) -> Result<Self, Failure> {
-        let acquire = |short| {
-            grant::wait_for_all(broker, keys, plan.options(wait.total, short), plan.limit, plan.is_hold, wait)
+        let acquire = |lease, grace| {
+            let options = plan.options(wait.total, lease, grace);
+            grant::wait_for_all(broker, keys, options, plan.limit, plan.is_hold, wait)
         };
-        if let Some(short) = plan.short {
-            match acquire(Some(short)).await {
+        if let Some(short) = ShortLease::of(&plan) {
+            match acquire(short.lease, short.grace).await {
                 Ok(held) => {
                     if let Some(lease) = Self::with_short_lease(held, plan, short).await? {
-                        return lease.enter();
+                        return lease.enter().await;
                     }
                 }
                 // A server without extensions does not report how much of the lease the wait left.
@@ -71,16 +62,17 @@ impl CommandLease {
                 Err(failure) => return Err(failure),
             }
         }
-        let mut lease = Self::new(acquire(None).await?, plan);
+        let mut lease = Self::new(acquire(plan.raised_lease(), plan.grace).await?, plan);
         lease.held.renew_late_grant().await?;
         if plan.is_hold || plan.keep.is_some() {
-            lease.kept = Some(lease.held.keep_with(plan.renewal())?);
+            lease.kept = Some(lease.held.keep_with(plan.renewal(Duration::ZERO))?);
         }
-        lease.enter()
+        lease.enter().await
     }
 
     /// The client decides the outcome of a `hold`, and the command is its block.
-    fn enter(mut self) -> Result<Self, Failure> {
+    async fn enter(mut self) -> Result<Self, Failure> {
+        self.held.check_min_hold_support(self.plan.min_hold).await?;
         if self.plan.is_hold || self.kept.is_none() {
             self.section = Some(self.held.enter()?);
         }
@@ -100,17 +92,23 @@ impl CommandLease {
         plan: LeasePlan,
         short: ShortLease,
     ) -> Result<Option<Self>, TicketError> {
+        let bridge = short.bridge(&held, &plan);
+        let (first_renewal, full_lease_delay) = if bridge.is_some() {
+            (short.first_renewal, plan.min_hold)
+        } else {
+            (plan.raised_lease(), Duration::ZERO)
+        };
         let requested = Instant::now();
-        let renewed = held.renew(short.first_renewal).await;
+        let renewed = held.renew(first_renewal).await;
         let granted = held.remaining() + requested.elapsed();
         let mut lease = Self::new(held, plan);
-        match renewed.and_then(|()| lease.held.keep_with(plan.renewal())) {
+        match renewed.and_then(|()| lease.held.keep_with(plan.renewal(full_lease_delay))) {
             // `--max-hold` limits renewals, but not the first lease.
-            Ok(_) if granted + MAX_RENEWAL_SHORTFALL < short.first_renewal => {}
+            Ok(_) if granted + MAX_RENEWAL_SHORTFALL < first_renewal => {}
             Ok(kept) if kept.warning().is_some() && plan.keep.is_none() => {}
             Ok(kept) => {
                 lease.kept = Some(kept);
-                lease.short_grace.set(Some(short.grace));
+                lease.bridge = bridge;
                 return Ok(Some(lease));
             }
             Err(error) if error.is_unsupported() || error.is_busy() || error.is_not_held() => {}
@@ -128,7 +126,7 @@ impl CommandLease {
             kept: None,
             section: None,
             started: Instant::now(),
-            short_grace: Cell::new(None),
+            bridge: None,
             loss: OnceCell::new(),
         }
     }
@@ -142,29 +140,17 @@ impl CommandLease {
         self.kept.as_ref()?.warning()
     }
 
-    /// Keeps [`BRIDGE_LEASE`] ahead of a running command until the full lease applies, so that it survives an outage.
-    /// One longer renewal would not do: if the outage delayed it, the lock would expire too late.
+    /// Renews the short leases of an emulated minimum hold.
     pub(crate) async fn bridge_min_hold(&self) -> Infallible {
-        let lease = BRIDGE_LEASE.min(self.plan.lease);
-        sleep(BRIDGE_DELAY).await;
-        while self.short_grace.get().is_some() && self.started.elapsed() < self.plan.min_hold + BRIDGE_DELAY {
-            if self.held.remaining() < lease && self.loss().is_none() {
-                // Auto-renewal reports a loss.
-                let _ = self.held.renew(lease).await;
-            }
-            sleep(BRIDGE_INTERVAL).await;
+        if let Some(bridge) = &self.bridge {
+            bridge.run(&self.held, self.started, || self.loss().is_some()).await;
         }
         future::pending().await
     }
 
     /// The grace period of the current lease.
     fn grace(&self) -> Grace {
-        let left = self.held.remaining();
-        let is_full = left > BRIDGE_LEASE || self.plan.lease <= BRIDGE_LEASE;
-        if self.started.elapsed() >= self.plan.min_hold && is_full && left > self.plan.grace.term() * 2 {
-            self.short_grace.set(None);
-        }
-        self.short_grace.get().unwrap_or(self.plan.grace)
+        self.bridge.as_ref().map_or(self.plan.grace, |bridge| bridge.grace(&self.held, self.started))
     }
 
     /// The time until `extra` after the end of the run time. Unlimited if only the first lease limits it.
@@ -226,8 +212,8 @@ impl CommandLease {
         drop(self.held.into_grants());
     }
 
-    /// Releases the locks after all processes of the command have exited, unless they are lost or within
-    /// their minimum hold. The command's exit code stands in any case, so a problem is only a warning.
+    /// Releases the locks after all processes of the command have exited, unless they are lost.
+    /// The command's exit code stands in any case, so a problem is only a warning.
     pub(crate) async fn finish(self) {
         if let Some(reason) = self.loss() {
             let state = if self.held.remaining().is_zero() { "not held" } else { "about to expire" };
@@ -237,14 +223,7 @@ impl CommandLease {
             ));
             return self.let_expire();
         }
-        if self.started.elapsed() < self.plan.min_hold && self.held.remaining() > END_OF_WORK_LEASE {
-            // Without this, the server's history would record a crash.
-            let _ = timeout(REPORT_TIMEOUT, self.held.renew(END_OF_WORK_LEASE)).await;
-        }
-        // If the minimum hold has passed meanwhile, auto-renewal may have requested the full lease.
-        if self.started.elapsed() < self.plan.min_hold {
-            self.let_expire();
-        } else if let Err(error) = self.held.release().await {
+        if let Err(error) = self.release().await {
             output::note(Failure::from(error).message());
         }
     }
@@ -257,14 +236,18 @@ impl CommandLease {
             self.let_expire();
             return Err((reason, names));
         }
-        let warn = |error: &TicketError| {
-            output::note(&format!("warning: the command ran within its lease, but {}", chain(error)));
-        };
-        let min_hold = self.plan.min_hold.saturating_sub(self.started.elapsed());
-        self.held.exit_hold(min_hold, warn).await.map_err(|error| {
+        self.release().await.map_err(|error| {
             let keys = std::iter::once(&error).chain(error.others()).filter_map(TicketError::key);
             (error.loss_reason().unwrap_or(LossReason::NotHeld), format_keys(keys))
         })
+    }
+
+    /// Within the minimum hold, the release is deferred.
+    async fn release(self) -> Result<(), TicketError> {
+        let warn = |error: &TicketError| {
+            output::note(&format!("warning: the command ran within its lease, but {}", chain(error)));
+        };
+        self.held.release_after(self.plan.min_hold.saturating_sub(self.started.elapsed()), warn).await
     }
 }
 

@@ -1,8 +1,11 @@
-//! `ticketing lock --hold-at-least`.
+//! `--hold-at-least`.
 
+use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
+use serde_json::Value;
 use ticketing_test_support::{Raw, Server, Signal};
 
 use crate::common::{CommandRunExt as _, Fault, at, faulty_server, ticketing};
@@ -143,11 +146,17 @@ fn minimum_hold_of_several_locks_starts_at_the_last_grant() {
 #[ignore = "slow: outlasts a minimum hold"]
 fn command_survives_an_outage_at_any_point_of_the_minimum_hold() {
     thread::scope(|scope| {
-        for (min_hold, outage_at) in [(5, 3), (5, 5), (20, 10), (20, 13), (20, 16), (20, 19), (20, 20)] {
+        let times = [(5, 3), (5, 5), (20, 10), (20, 13), (20, 16), (20, 19), (20, 20)];
+        // `lock` uses the short leases that `hold` needs on an older server.
+        for (command, (min_hold, outage_at)) in ["hold", "lock --lease 30 --keep 1h"]
+            .into_iter()
+            .flat_map(|command| times.map(|it| (command, it)))
+        {
             scope.spawn(move || {
                 let server = Server::start(&[]);
                 let script = format!("sleep {outage_at}; echo > ready; sleep 10");
-                let service = Service::start(&server, &format!("hold k --hold-at-least {min_hold}"), &script);
+                let service =
+                    Service::start(&server, &format!("{command} k --hold-at-least {min_hold}"), &script);
                 thread::sleep(Duration::from_secs(outage_at));
                 service.line("ready");
                 rustix::process::kill_process(server.pid(), Signal::STOP).unwrap();
@@ -162,8 +171,129 @@ fn command_survives_an_outage_at_any_point_of_the_minimum_hold() {
 #[test]
 fn lock_outlasts_a_command_near_its_minimum_hold_by_at_most_ten_seconds() {
     let server = Server::builder().admin().start();
-    ticketing(&server).run_with("hold k --hold-at-least 4 -- sleep 2".split(' ')).expect(0);
+    at(without_deferrals(&server)).run_with("hold k --hold-at-least 4 -- sleep 2".split(' ')).expect(0);
     let shown = ticketing(&server).run_with(["show", "k", "--admin", &server.admin_addr().to_string()]);
     // On a slow host, the lock has already been released.
     assert!(shown.code == 108 || shown.json()["lease_left_seconds"].as_f64().unwrap() <= 10.0, "{shown:?}");
+}
+
+/// A proxy that hides extension 8, as an earlier release would.
+fn without_deferrals(server: &Server) -> SocketAddr {
+    let (proxy, upstream) = (TcpListener::bind("127.0.0.1:0").unwrap(), server.addr());
+    let addr = proxy.local_addr().unwrap();
+    let serve = move |mut client: TcpStream| {
+        let server = TcpStream::connect(upstream)?;
+        let mut requests = (client.try_clone()?, server.try_clone()?);
+        thread::spawn(move || {
+            let _ = io::copy(&mut requests.0, &mut requests.1);
+            requests.1.shutdown(Shutdown::Write)
+        });
+        let (mut responses, mut greeting) = (BufReader::new(server), String::new());
+        responses.read_line(&mut greeting)?;
+        client.write_all(greeting.replace(";ext=8", "").as_bytes())?;
+        io::copy(&mut responses, &mut client)
+    };
+    thread::spawn(move || {
+        for client in proxy.incoming().map_while(Result::ok) {
+            thread::spawn(move || serve(client));
+        }
+    });
+    addr
+}
+
+/// Asserts that the job of `key` has finished, and that its lock lasts for `secs` after some time since `started`.
+#[track_caller]
+fn assert_finished_and_held(server: &Server, key: &str, started: Instant, secs: f64) {
+    let lock: Value = serde_json::from_str(&server.admin_get(&format!("/locks/{key}")).1).unwrap();
+    let expected = secs - started.elapsed().as_secs_f64()..=secs + 2.0;
+    assert!(
+        lock["finished"] == true && expected.contains(&lock["lease_left_seconds"].as_f64().unwrap()),
+        "{lock}"
+    );
+}
+
+#[test]
+fn release_is_deferred_to_the_minimum_whatever_the_lease() {
+    for secs in [60.0, 86_400.0] {
+        let server = Server::builder().admin().start();
+        for args in [
+            "hold a",
+            "hold b c",
+            "hold d --shared",
+            "hold e --lease 250",
+            "lock f --lease 250 --grace 100",
+            "lock g --keep 1h",
+        ] {
+            let (started, line) = (Instant::now(), format!("{args} --hold-at-least {secs} -- false"));
+            assert_eq!(ticketing(&server).run_with(line.split(' ')).expect(1).stderr, "");
+            for key in args.split(' ').filter(|word| word.len() == 1) {
+                assert_finished_and_held(&server, key, started, secs);
+            }
+        }
+    }
+}
+
+#[test]
+fn minimum_above_the_maximum_hold_time_is_capped_with_a_warning() {
+    for (max_hold, secs) in [("600", 600.0), ("20", 250.0)] {
+        let server = Server::builder().admin().args(["--max-hold", max_hold]).start();
+        for (command, min_hold) in [("hold", "1h"), ("lock", "100000w")] {
+            let (started, args) =
+                (Instant::now(), [command, command, "--hold-at-least", min_hold, "--", "true"]);
+            let run = ticketing(&server).run_with(args).expect(0);
+            assert!(run.stderr.contains("--max-hold") && run.stderr.lines().count() == 1, "{run:?}");
+            assert_finished_and_held(&server, command, started, secs);
+        }
+    }
+}
+
+#[test]
+fn older_server_supports_only_a_minimum_that_a_lease_covers() {
+    let server = Server::builder().admin().start();
+    let older = without_deferrals(&server);
+    for (command, key) in [("hold", "a"), ("lock", "b"), ("lock --keep 1h", "c")] {
+        let run = |secs: u8| {
+            let line = format!("{command} {key} --wait 0 --lease 250 --hold-at-least {secs} -- echo started");
+            at(older).run_with(line.split(' '))
+        };
+        let rejected = run(251).expect(113);
+        assert!(rejected.stdout.is_empty() && rejected.stderr.contains("extension 8"), "{rejected:?}");
+        let started = Instant::now();
+        assert_eq!(run(60).expect(0).stderr, "");
+        assert_finished_and_held(&server, key, started, 60.0);
+    }
+}
+
+#[test]
+fn running_hold_has_its_full_lease_raised_to_the_minimum() {
+    let server = Server::builder().admin().start();
+    for (min_hold, secs) in [("40", 100.0), ("200", 200.0), ("23h", 250.0)] {
+        let mut command = ticketing(&server);
+        command.args([
+            "hold",
+            min_hold,
+            "--lease",
+            "100",
+            "--hold-at-least",
+            min_hold,
+            "--",
+            crate::common::TICKETING,
+        ]);
+        let run = command.run_with(["show", min_hold, "--admin", &server.admin_addr().to_string()]).expect(0);
+        let left = run.json()["lease_left_seconds"].as_f64().unwrap();
+        assert!((secs - run.took.as_secs_f64()..=secs).contains(&left), "{run:?}");
+    }
+}
+
+#[test]
+fn ls_and_show_mark_a_finished_job() {
+    let server = Server::builder().admin().start();
+    lock(&server, "done --hold-at-least 1h -- true", 0);
+    lock(&server, "shared --shared --hold-at-least 1h -- true", 0);
+    Raw::open(server.addr()).take("running", 1, 250);
+    for (args, marks) in [("ls", 2), ("show done", 1), ("show shared", 2), ("show running", 0)] {
+        let line = format!("--human {args} --admin {}", server.admin_addr());
+        let run = ticketing(&server).run_with(line.split(' ')).expect(0);
+        assert_eq!(run.stdout.matches("job finished").count(), marks, "{run:?}");
+    }
 }

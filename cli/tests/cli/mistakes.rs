@@ -18,7 +18,6 @@ fn usage_errors_name_the_remedy() {
         ("lock k --lease 5 --grace 4.99 -- true", "--grace (4.99 s)"),
         ("lock k --min-remaining 2m -- true", "--lease (60 s)"),
         ("lock k --wait 2d -- true", "retry on exit code 102"),
-        ("lock k --hold-at-least 1h -- true", "at most 250 s"),
         ("hold k --lease 10m -- true", "auto-renewed"),
         ("hold k --grace 16 -- true", "at most half of --lease (30 s)"),
         ("hold k --keep 0 -- true", "omit it"),

@@ -152,10 +152,23 @@ impl Locks {
         renewal.await.map_err(|error| start_error(self.tickets(), error))
     }
 
-    /// Ends a `hold` whose minimum hold lasts for another `min_hold`. `on_unconfirmed` receives each failure that is
-    /// not a loss. For the CLI; not part of the stable API.
+    /// Whether the server offers deferred releases. For the CLI; not part of the stable API.
     #[doc(hidden)]
-    pub async fn exit_hold(
+    #[must_use]
+    pub fn has_deferrals(&self) -> bool {
+        self.holder().shared.has_deferrals()
+    }
+
+    /// Fails unless a lease or the server can enforce `min_hold`. For the CLI; not part of the stable API.
+    #[doc(hidden)]
+    pub async fn check_min_hold_support(&self, min_hold: Duration) -> Result<(), TicketError> {
+        self.first().lease.check_min_hold_support(min_hold).await
+    }
+
+    /// Releases locks whose minimum hold lasts for another `min_hold`. In a `hold`, `on_unconfirmed` receives each
+    /// failure that is not a loss. For the CLI; not part of the stable API.
+    #[doc(hidden)]
+    pub async fn release_after(
         self,
         min_hold: Duration,
         on_unconfirmed: fn(&TicketError),
@@ -164,7 +177,7 @@ impl Locks {
             for lock in 0..self.tickets().len() {
                 lifecycle.set_min_hold(lock, now.time.saturating_add(nanos(min_hold)));
             }
-            lifecycle.end(EndKind::Exit, now)
+            lifecycle.end(EndKind::Release, now)
         });
         end.map_err(|_| self.holder().error(Cause::NotHeld, 0))?.run_with(true, on_unconfirmed).await
     }

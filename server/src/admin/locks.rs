@@ -99,7 +99,7 @@ async fn show(
 }
 
 fn holder_json(admin: &Admin, holder: &Holding) -> Value {
-    let Holding { owner, token, connection, held_secs, left, share } = *holder;
+    let Holding { owner, token, connection, held_secs, left, is_finished, share } = *holder;
     let (client, client_name) = admin.client(connection, owner);
     json!({
         "token": token.to_string(),
@@ -109,6 +109,7 @@ fn holder_json(admin: &Admin, holder: &Holding) -> Value {
         "credential": admin.credential(connection).as_deref(),
         "held_seconds": held_secs,
         "lease_left_seconds": left.map(seconds),
+        "finished": is_finished,
         "generation": share.map_or(token, |share| share.generation).to_string(),
         "slot": share.map(|share| share.slot),
         "limit": share.map_or(1, |share| share.limit),

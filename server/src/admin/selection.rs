@@ -116,6 +116,7 @@ pub(crate) struct LockInfo {
     connection: Option<ConnId>,
     held_secs: u32,
     left: Option<Nanos>,
+    is_finished: bool,
     waiters: u32,
     holders: u32,
     limit: u16,
@@ -124,10 +125,34 @@ pub(crate) struct LockInfo {
 
 impl LockInfo {
     pub(crate) fn of(held: &HeldKey<'_>, rank: Rank) -> Self {
-        let HeldKey { key, owner, token, connection, held_secs, left, waiters, holders, limit, value } =
-            *held;
+        let HeldKey {
+            key,
+            owner,
+            token,
+            connection,
+            held_secs,
+            left,
+            is_finished,
+            waiters,
+            holders,
+            limit,
+            value,
+        } = *held;
         let (key, value) = (key.into(), value.map(Into::into));
-        Self { rank, key, owner, token, connection, held_secs, left, waiters, holders, limit, value }
+        Self {
+            rank,
+            key,
+            owner,
+            token,
+            connection,
+            held_secs,
+            left,
+            is_finished,
+            waiters,
+            holders,
+            limit,
+            value,
+        }
     }
 
     pub(crate) fn json(&self, admin: &Admin) -> Value {
@@ -142,6 +167,7 @@ impl LockInfo {
             "credential": admin.credential(self.connection).as_deref(),
             "held_seconds": self.held_secs,
             "lease_left_seconds": self.left.map(seconds),
+            "finished": self.is_finished,
             "waiters": self.waiters,
             "holder_count": self.holders,
             "limit": self.limit,
@@ -377,6 +403,7 @@ mod tests {
                             connection: None,
                             held_secs: 0,
                             left: Some(1000 - number - now),
+                            is_finished: false,
                             waiters: u32::try_from(number % 10).unwrap(),
                             holders: 1,
                             limit: 1,
@@ -418,6 +445,7 @@ mod tests {
                     connection: None,
                     held_secs: 0,
                     left: left.map(|secs| secs * ticketing_engine::SECOND),
+                    is_finished: false,
                     waiters: 9,
                     holders: 1,
                     limit: 1,

@@ -96,7 +96,7 @@ pub struct Settings {
     pub place_grace: Option<u8>,
 
     /// Maximum seconds that one acquire can hold a lock, across all renewals and reattaches. 0
-    /// disables renewal
+    /// disables renewal. Also caps a minimum hold, but not below 250
     #[arg(long, env = "TICKETING_MAX_HOLD", help_heading = STORAGE, value_name = "SECS")]
     pub max_hold: Option<u32>,
 

@@ -4,6 +4,7 @@
 mod admin;
 mod certificates;
 mod cluster;
+mod deferrals;
 mod history;
 mod locks;
 mod log;

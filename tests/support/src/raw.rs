@@ -103,6 +103,16 @@ impl Raw {
         raw
     }
 
+    /// Opens a session with extensions 1, 4 and 8 and the empty secret. It can defer releases.
+    #[must_use]
+    #[track_caller]
+    pub fn open_deferring(addr: SocketAddr) -> Self {
+        let mut raw = Self::connect(addr);
+        raw.greet_with(b"", ";ext=1;ext=4;ext=8")
+            .unwrap_or_else(|reply| panic!("handshake failed: {reply:?}"));
+        raw
+    }
+
     /// Opens a session with extensions 1 to 6 and the empty secret.
     #[must_use]
     #[track_caller]
@@ -242,6 +252,17 @@ impl Raw {
     pub fn take(&mut self, key: impl AsRef<[u8]>, owner: u64, lease_secs: u8) -> u64 {
         self.acquire(key.as_ref(), owner, 0, lease_secs);
         self.expect_granted(key, owner)
+    }
+
+    /// Acquires a free key with the longest lease, defers its release by `delay`, and returns the token.
+    #[track_caller]
+    pub fn take_and_defer(&mut self, key: &str, delay: Duration) -> u64 {
+        self.acquire(key, 1, 0, 250);
+        let (token, _) = self.expect_granted_until(key, 1);
+        let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
+        self.send(wire::defer_release(key, token, delay_ms));
+        self.expect(&Reply::ReleaseDeferred { token, delay_ms, key: key.into() });
+        token
     }
 
     /// Releases a lock and waits for the acknowledgement.

@@ -80,6 +80,12 @@ pub fn observe(key: impl AsRef<[u8]>, id: u64, wait_secs: u8, seen: u64) -> Vec<
     finish([&[b'O', wait_secs][..], &id.to_be_bytes(), &seen.to_be_bytes()].concat(), key)
 }
 
+/// `H`: release after a delay (extension 8).
+#[must_use]
+pub fn defer_release(key: impl AsRef<[u8]>, token: u64, delay_ms: u64) -> Vec<u8> {
+    finish([&b"H"[..], &token.to_be_bytes(), &delay_ms.to_be_bytes()].concat(), key)
+}
+
 fn with_number(op: u8, number: u64, key: impl AsRef<[u8]>) -> Vec<u8> {
     let mut bytes = vec![op];
     bytes.extend_from_slice(&number.to_be_bytes());
@@ -154,6 +160,8 @@ pub enum Reply {
     Observed { id: u64, token: u64, holders: u32, waiters: u32, key: Vec<u8>, value: Option<String> },
     /// `Z` (extension 6).
     Revoked { token: u64 },
+    /// `H` (extension 8).
+    ReleaseDeferred { token: u64, delay_ms: u64, key: Vec<u8> },
     /// `M`.
     Moved(String),
     /// `L`.
@@ -228,7 +236,7 @@ impl Reply {
             b'S' => 32,
             b'O' => 24,
             b'F' => 10,
-            b'A' | b'P' | b'X' => 16,
+            b'A' | b'P' | b'X' | b'H' => 16,
             b'G' => 20,
             b'K' => 12,
             b'T' | b'B' | b'R' | b'N' | b'W' | b'U' | b'D' | b'Z' => 8,
@@ -282,6 +290,7 @@ impl Reply {
                     value,
                 }
             }
+            b'H' => Self::ReleaseDeferred { token: u64_at(0), delay_ms: u64_at(8), key },
             b'Z' => Self::Revoked { token: u64_at(0) },
             b'M' => Self::Moved(string(key)),
             b'L' => Self::Leader(string(key)),
@@ -313,6 +322,7 @@ impl Reply {
             | Self::WaitExtended { key, .. }
             | Self::Rejected { key, .. }
             | Self::Declared { key, .. }
+            | Self::ReleaseDeferred { key, .. }
             | Self::Observed { key, .. } => Some(key),
             Self::Revoked { .. } | Self::Moved(_) | Self::Leader(_) | Self::Error(_) => None,
         }
@@ -348,6 +358,9 @@ impl fmt::Debug for Reply {
             Self::Declared { token, .. } => write!(f, "D(token {token}, {key})"),
             Self::Observed { id, token, holders, waiters, value, .. } => {
                 write!(f, "O(id {id}, token {token}, {holders} holders, {waiters} waiters, {key}, {value:?})")
+            }
+            Self::ReleaseDeferred { token, delay_ms, .. } => {
+                write!(f, "H(token {token}, in {delay_ms} ms, {key})")
             }
             Self::Revoked { token } => write!(f, "Z(token {token})"),
             Self::Moved(address) => write!(f, "M({address})"),

@@ -32,6 +32,7 @@ fn rules(token: u64) -> Vec<(Vec<u8>, Option<Reply>, Option<Reply>)> {
         (wire::acquire_with_limit(KEY, 3, 0, 9, 2), forbidden('S', 3), bad_op.clone()),
         (wire::extend_wait(KEY, WAITER, 255, 0), not_extended, bad_op.clone()),
         (wire::declare(KEY, token, "mail/value"), forbidden('D', token), bad_op.clone()),
+        (wire::defer_release(KEY, token, 0), forbidden('H', token), bad_op.clone()),
         (wire::observe(KEY, 3, 0, 0), forbidden('O', 3), bad_op),
     ]
 }

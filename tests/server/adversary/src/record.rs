@@ -130,6 +130,7 @@ impl Recorder {
             | Reply::WaitExtended { .. }
             | Reply::Rejected { .. }
             | Reply::Declared { .. }
+            | Reply::ReleaseDeferred { .. }
             | Reply::Observed { .. }
             | Reply::Revoked { .. }
             | Reply::Moved(_)

@@ -324,3 +324,32 @@ fn upgrade_and_roll_back(earlier: &Path) {
         Client::new(&cluster).release("held", held);
     }
 }
+
+#[test]
+#[ignore = "requires the servers of earlier releases"]
+fn a_long_minimum_hold_needs_a_finished_upgrade_but_no_new_session() {
+    let mut cluster = Cluster::builder().durable().stable_leader().program(latest()).start();
+    wait_for_features(&cluster);
+    for host in cluster.hosts() {
+        cluster.node(host).restart_with(None);
+        cluster.wait_all_voters();
+    }
+    wait_for_features(&cluster);
+    let (leader, long) = (cluster.wait_leader(), Duration::from_hours(1));
+    let mut session = cluster.as_client(|| Raw::open_deferring(cluster.address(leader)));
+    session.take_and_defer("short", Duration::from_secs(250));
+    let mut probe = || {
+        session.send(wire::defer_release("long", 0, 250_001));
+        session.read()
+    };
+    assert_eq!(probe(), Reply::Rejected { op: 'H', code: 1, id: 0, key: "long".into() });
+
+    wait_until("the upgrade is finished", TIMEOUT, || cluster.finish_upgrade(leader).0);
+    wait_until("the level is in force", TIMEOUT, || probe() == Reply::not_held(0, "long"));
+    session.take_and_defer("long", long);
+
+    // The previous release would end that deferral early.
+    cluster.node(leader).kill();
+    let earlier = Server::builder().program(Some(latest())).data_dir(&cluster.data_dir(leader.0));
+    data_directories::assert_rejects_the_format(earlier.try_start().map(drop));
+}

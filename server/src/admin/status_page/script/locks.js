@@ -58,7 +58,10 @@ function lockRow(lock, ...columns) {
   return { key: `${lock.token} ${lock.key}`, cells: [title, ...columns.map((column) => column(lock))] };
 }
 
-const leaseLeft = (lock) => (lock.lease_left_seconds === null ? '–' : duration(lock.lease_left_seconds));
+function leaseLeft({ lease_left_seconds, finished }) {
+  if (lease_left_seconds === null) return '–';
+  return `${duration(lease_left_seconds)}${finished ? ' (job finished)' : ''}`;
+}
 
 const hashOf = (key) => `#lock=${encodeURIComponent(key)}`;
 
@@ -150,7 +153,8 @@ async function refreshLock() {
   byId('awaited').hidden = lock.holder_waits_for.length === 0;
   fill('awaited', lock.holder_waits_for.map((wait) => ({ key: wait.key, cells: [lockLink(wait.key), duration(wait.waited_seconds)] })), '');
   setText(byId('since'), `${clock(Date.now() - 1000 * lock.held_seconds)}, for ${duration(lock.held_seconds)}`);
-  setText(byId('left'), lock.lease_left_seconds === null ? 'grant in progress' : `${leaseLeft(lock)}, unless renewed`);
+  const condition = lock.finished ? 'at the end of its minimum hold' : 'unless renewed';
+  setText(byId('left'), lock.lease_left_seconds === null ? 'grant in progress' : `${leaseLeft(lock)}, ${condition}`);
   setText(byId('waiting'), count(lock.waiters));
   setText(byId('token'), lock.token);
   drawCommand();

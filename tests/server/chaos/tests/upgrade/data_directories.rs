@@ -6,6 +6,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
+use std::time::{Duration, Instant};
 
 use ticketing_chaos::{Cluster, Host, Network};
 use ticketing_test_support::{Raw, Reply, Server, Signal, wire};
@@ -224,5 +225,25 @@ fn a_released_standalone_server_becomes_a_cluster_and_cannot_return() {
         assert!(log.contains("--cluster"), "{log}");
         cluster.node(first).start();
         crate::wait_converged(&cluster);
+    }
+}
+
+#[test]
+#[ignore = "requires the servers of earlier releases"]
+fn a_short_deferral_ends_on_time_after_a_rollback() {
+    for signal in SIGNALS {
+        let dir = tempfile::tempdir().unwrap();
+        let builder = Server::builder().data_dir(dir.path());
+        let (mut server, started, delay) = (builder.start(), Instant::now(), Duration::from_secs(5));
+        Raw::open_deferring(server.addr()).take_and_defer("k", delay);
+        server.signal(signal);
+        server.wait_exit();
+
+        let earlier = builder.program(Some(latest())).start();
+        let mut session = Raw::open(earlier.addr());
+        // The server times this wait, which is far shorter than the original lease.
+        session.acquire("k", 2, 7, 60);
+        session.expect_granted("k", 2);
+        assert!(started.elapsed() >= delay);
     }
 }
