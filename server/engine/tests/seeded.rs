@@ -14,6 +14,8 @@ macro_rules! scenarios {
 mod checker;
 #[path = "behaviour/cluster.rs"]
 mod cluster;
+#[path = "behaviour/scenarios/deferral.rs"]
+mod deferral;
 #[path = "behaviour/scenarios/election.rs"]
 mod election;
 #[path = "behaviour/epoch.rs"]
@@ -100,8 +102,9 @@ fn fault_is_reported_at_the_step_that_triggers_it() {
     }
 }
 
-/// The faults of shares, long waits, elections and failover, each with a scenario that detects it.
-const INTERLEAVINGS: [(Fault, fn()); 18] = [
+/// The faults of shares, long waits, elections, deferrals and failover, each with a scenario that detects it.
+const INTERLEAVINGS: [(Fault, fn()); 19] = [
+    (Fault::RestoreShortensDeferrals, deferral::long_deferral_survives_failovers_and_a_late_reboot::<Engine>),
     (Fault::LimitChangeIsNotLogged, failover::changed_limit_survives_a_failover::<Engine>),
     (
         Fault::RestoresUnclaimedAsDelivered,

@@ -143,8 +143,9 @@ impl Epoch {
     /// Checks, at the end of a run, that the counters match the output and no connection remains.
     pub(crate) fn compare_at_the_end(&self) -> Outcome {
         let seen = |kind| self.seen.get(kind).copied().unwrap_or(0);
-        let released = seen("release") + seen("release and hand off");
-        let expired = seen("expire") + seen("expire and hand off");
+        let released = seen("release") + seen("release and hand off") + self.model.finished_expiries;
+        let expired =
+            (seen("expire") + seen("expire and hand off")).saturating_sub(self.model.finished_expiries);
         let granted =
             seen("grant") + seen("share") + seen("release and hand off") + seen("expire and hand off");
         let stats = self.engine.stats();

@@ -46,7 +46,7 @@ pub(crate) fn high_limits() -> Config {
         wakeups_per_input: 1_000,
         leader_hold_secs: u32::MAX,
     };
-    Config { limits, hash_seed: [1, 2], extended_records: true, ..Config::default() }
+    Config { limits, hash_seed: [1, 2], extended_records: true, long_deferrals: true, ..Config::default() }
 }
 
 impl<M: StateMachine> Fixture<M> {
@@ -76,11 +76,21 @@ impl<M: StateMachine> Fixture<M> {
 
     /// Replaces the machine with a new leader that has received a snapshot of all sealed batches.
     pub(crate) fn fail_over(&mut self, config: &Config) {
+        self.fail_over_at(config, self.now);
+    }
+
+    /// The same, but the clock restarts, as it does with the machine.
+    pub(crate) fn reboot(&mut self, config: &Config) {
+        self.fail_over_at(config, BEGIN);
+    }
+
+    fn fail_over_at(&mut self, config: &Config, clock: Nanos) {
         for (since, bytes) in self.unapplied.drain(..) {
             record::decode(&bytes).unwrap().for_each(|effect| self.model_table.apply(since, effect).unwrap());
         }
         let mut snapshot = Vec::new();
         self.table.write(self.now, &mut snapshot);
+        (self.model_table, self.now) = (self.model_table.on_clock(self.now, clock), clock);
         self.table = Table::read(self.now, [8, 9], &snapshot).unwrap();
         self.machine = M::restore(self.now, config, &self.table, &self.model_table);
         self.in_flight.clear();
@@ -132,6 +142,10 @@ impl<M: StateMachine> Fixture<M> {
 
     pub(crate) fn release(&mut self, conn: u64, key: Key, token: u64) {
         self.send(conn, Request::Release { token, key });
+    }
+
+    pub(crate) fn defer_release(&mut self, conn: u64, key: Key, token: u64, delay_ms: u64) {
+        self.send(conn, Request::DeferRelease { token, delay_ms, key, received: self.now });
     }
 
     pub(crate) fn verify(&mut self, conn: u64, key: Key, owner: u64) {

@@ -7,7 +7,7 @@ use ticketing_engine::{Answer, ConnId, Effect, Input, Nanos, Request, SECOND};
 use crate::checker::Checker;
 use crate::cluster::Cluster;
 use crate::epoch::{Epoch, Outcome, Seen};
-use crate::model::Key;
+use crate::model::{Key, marker_secs};
 use crate::model_table::{ModelLock, ModelTable};
 use crate::schedule::{
     ALL_AT_ONCE, CONNECTIONS, HOT_KEY, KEYS, Notice, OutcomeReport, Schedule, Step, Time, Token,
@@ -123,6 +123,10 @@ impl<'a> Lockstep<'a> {
                 let (token, received) = (self.token(key, token), self.now - late_ns);
                 self.request(conn, Request::Renew { lease_secs, token, key, received });
             }
+            Step::DeferRelease { conn, key, token, delay_ms, late_ns } => {
+                let (token, received) = (self.token(key, token), self.now - late_ns);
+                self.request(conn, Request::DeferRelease { token, delay_ms, key, received });
+            }
             Step::WritePlaces => self.handle(self.last(), Input::WritePlaces),
             Step::WriteAllPlaces => self.handle(self.last(), Input::WriteAllPlaces),
             Step::Renewals { enabled } => self.handle(self.last(), Input::Renewals(enabled)),
@@ -225,6 +229,7 @@ impl<'a> Lockstep<'a> {
             | Request::Extend { received, .. }
             | Request::Observe { received, .. }
             | Request::Attach { received, .. }
+            | Request::DeferRelease { received, .. }
             | Request::Renew { received, .. },
         ) = &mut input
         {
@@ -357,6 +362,8 @@ impl<'a> Lockstep<'a> {
         let seen =
             [!locks.is_empty(), !tombstones.is_empty(), locks.values().any(has_expired), !places.is_empty()];
         let (has_shares, has_values) = (!shares.is_empty(), !values.is_empty());
+        let has_deferrals = places.values().any(|entry| marker_secs(entry.key).is_some());
+        self.saw("deferrals were restored", has_deferrals);
         self.saw("shares were restored", has_shares);
         self.saw("values were restored", has_values);
         self.saw("locks were restored", seen[0]);

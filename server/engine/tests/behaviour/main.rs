@@ -7,6 +7,7 @@ mod backlog;
 mod checker;
 mod cluster;
 mod epoch;
+mod finished;
 mod fixture;
 mod lockstep;
 mod matrix;

@@ -7,7 +7,7 @@ use siphasher::sip::SipHasher13;
 use ticketing_engine::{Effect, LockRef, Nanos, QueueEntryRef, SECOND, Share, Table};
 
 use crate::fixture::{K, OTHER, THIRD, VALUES};
-use crate::model::Key;
+use crate::model::{Key, marker_secs};
 use crate::schedule::KEYS;
 use crate::state_machine::{effect as describe, known};
 
@@ -86,7 +86,8 @@ impl ModelTable {
                 let since = now.saturating_sub(u64::from(waited_ms) * 1_000_000);
                 let key = known(&ALL_KEYS, key);
                 let queued = ModelQueueEntry { key, owner, wait_secs, lease_secs, limit: 0, since };
-                (key.is_empty() || self.is_held(key)) && self.places.insert(place, queued).is_none()
+                (key.is_empty() || marker_secs(key).is_some() || self.is_held(key))
+                    && self.places.insert(place, queued).is_none()
             }
             Effect::WaitWithLimit { key, owner, place, lease_secs, limit } => {
                 let key = known(&ALL_KEYS, key);

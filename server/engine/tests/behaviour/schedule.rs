@@ -36,6 +36,7 @@ pub(crate) enum Step {
     CancelMany { conn: usize, owners: Range<u64> },
     Release { conn: usize, key: Key, token: Token },
     Renew { conn: usize, key: Key, token: Token, lease_secs: u8, late_ns: u64 },
+    DeferRelease { conn: usize, key: Key, token: Token, delay_ms: u64, late_ns: u64 },
     Renewals { enabled: bool },
     WritePlaces,
     WriteAllPlaces,
@@ -288,17 +289,26 @@ fn config() -> impl Strategy<Value = Config> {
     let tokens = prop_oneof![4 => 0u64..4, 1 => last_ones];
     let max_hold_secs = prop_oneof![3 => Just(86_400), 1 => 1u32..8];
     let max_holds = (max_hold_secs, prop_oneof![Just(u32::MAX), 1u32..8]);
-    (prop_oneof![high_limits, tight], tokens, any::<[u64; 2]>(), 0u8..4, max_holds).prop_map(
-        |(limits, next_token, hash_seed, place_grace_secs, (max_hold_secs, leader_hold_secs))| Config {
-            limits: EngineLimits { leader_hold_secs, ..limits },
-            hash_seed,
-            next_token,
-            place_grace_secs,
-            max_hold_secs,
-            renews: true,
-            extended_records: false,
-        },
-    )
+    (prop_oneof![high_limits, tight], tokens, any::<[u64; 2]>(), 0u8..4, max_holds, prop::bool::weighted(0.8))
+        .prop_map(
+            |(
+                limits,
+                next_token,
+                hash_seed,
+                place_grace_secs,
+                (max_hold_secs, leader_hold_secs),
+                long_deferrals,
+            )| Config {
+                limits: EngineLimits { leader_hold_secs, ..limits },
+                hash_seed,
+                next_token,
+                place_grace_secs,
+                max_hold_secs,
+                renews: true,
+                extended_records: false,
+                long_deferrals,
+            },
+        )
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -319,7 +329,12 @@ fn step() -> impl Strategy<Value = Step> {
         1 => Just(Token::Next),
         1 => Just(Token::OfAnotherKey),
     ];
+    // Whole seconds coincide with other timers.
+    let delay_ms = prop_oneof![0u64..5_000, (0u64..5).prop_map(|secs| secs * 1_000), 250_000u64..800_000];
     prop_oneof![
+        5 => (conn.clone(), key.clone(), token.clone(), delay_ms, late_ns.clone()).prop_map(
+            |(conn, key, token, delay_ms, late_ns)| Step::DeferRelease { conn, key, token, delay_ms, late_ns },
+        ),
         24 => (conn.clone(), key.clone(), owner.clone(), wait_secs, lease_secs, late_ns).prop_map(
             |(conn, key, owner, wait_secs, lease_secs, late_ns)| Step::Acquire {
                 conn, key, owner, wait_secs, lease_secs, late_ns,

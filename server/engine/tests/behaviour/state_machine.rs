@@ -1,10 +1,10 @@
 //! The interface shared by the engine and the model, and text descriptions of inputs and outputs.
 
 use ticketing_engine::{
-    Answer, Config, ConnId, Effect, Engine, Input, Nanos, Request, Seq, Share, Table, record,
+    Answer, Config, ConnId, Effect, Engine, Input, Nanos, Operation, Request, Seq, Share, Table, record,
 };
 
-use crate::model::{Key, Model};
+use crate::model::{Key, Model, marker_secs};
 use crate::model_table::ModelTable;
 
 /// An engine, or the model of one.
@@ -136,6 +136,12 @@ pub(crate) fn answer(ConnId(conn): ConnId, answer: Answer<'_>) -> String {
             let (key, value) = (name(key), name(value));
             format!("observed {key} for {id}: {token} {value:?}, {holders} hold, {waiters} wait")
         }
+        Answer::ReleaseDeferred { token, delay_ms, key } => {
+            format!("deferred {} {token} by {delay_ms} ms", name(key))
+        }
+        Answer::Rejected { operation: Operation::DeferRelease, reason, id, key } => {
+            format!("rejected deferral of {} {id}: {reason:?}", name(key))
+        }
         Answer::Rejected { id, key, .. } => format!("no capacity to verify {} for {id}", name(key)),
         Answer::ObserveRejected { id, key } => format!("not leader of {} for {id}", name(key)),
         Answer::NotLeader => "not leader".to_owned(),
@@ -167,6 +173,9 @@ pub(crate) fn effect(effect: Effect<'_>) -> String {
             format!("renew {} {token} for {lease_secs} s after {held_secs} s", name(key))
         }
         Effect::Wait { key: b"", owner: token, place, .. } => format!("reserve {token} at {place}"),
+        Effect::Wait { key, owner: token, place, .. } if let Some(secs) = marker_secs(key) => {
+            format!("defer {token} by another {secs} s at {place}")
+        }
         Effect::Wait { key, owner, place, wait_secs, waited_ms, lease_secs } => {
             let key = name(key);
             format!(
@@ -206,6 +215,7 @@ pub(crate) fn input(now: Nanos, input: Input<'_>) -> String {
         Input::Unknown(seq) => format!("the outcome of batch {seq} is unknown"),
         Input::Renewals(enabled) => format!("renewals enabled: {enabled}"),
         Input::ExtendedRecords(enabled) => format!("extended records enabled: {enabled}"),
+        Input::LongDeferrals(enabled) => format!("long deferrals enabled: {enabled}"),
         Input::WritePlaces => "due queue entries are replicated".to_owned(),
         Input::WriteAllPlaces => "all queue entries are replicated".to_owned(),
         Input::Drain => "the server drains".to_owned(),
@@ -244,6 +254,10 @@ fn request(now: Nanos, request: Request<'_>) -> String {
             format!("observes {} as {id}, seen {seen}, wait {wait_secs} s, received {late} ns ago", name(key))
         }
         Request::Release { token, key } => format!("releases {} {token}", name(key)),
+        Request::DeferRelease { token, delay_ms, key, received } => {
+            let late = now.abs_diff(received);
+            format!("releases {} {token} in {delay_ms} ms, received {late} ns ago", name(key))
+        }
         Request::Cancel { owner, key } => format!("cancels {owner} on {}", name(key)),
         Request::Place { owner, key } => format!("queries the position of {owner} in {}", name(key)),
         Request::Verify { owner, key } => format!("verifies {owner} on {}", name(key)),
@@ -266,6 +280,7 @@ pub(crate) fn kind_of_effect(effect: Effect<'_>) -> &'static str {
         Effect::HandOff { expired: true, .. } => "expire and hand off",
         Effect::HandOff { expired: false, .. } => "release and hand off",
         Effect::Renew { .. } => "renew",
+        Effect::Wait { key, .. } if marker_secs(key) > Some(0) => "long deferral",
         Effect::Wait { .. } => "wait",
         Effect::Share { .. } => "share",
         Effect::Declare { .. } => "declare",
@@ -286,6 +301,8 @@ pub(crate) fn kind_of_answer(answer: &Answer<'_>) -> &'static str {
         Answer::Extended { .. } => "extended",
         Answer::Declared { .. } => "declared",
         Answer::DeclareRejected { .. } => "declare rejected",
+        Answer::ReleaseDeferred { .. } => "deferred",
+        Answer::Rejected { operation: Operation::DeferRelease, .. } => "deferral rejected",
         Answer::Rejected { .. } => "verify rejected",
         Answer::ObserveRejected { .. } => "observe rejected",
         Answer::Observed { token: 0, .. } => "observed no leader",
@@ -314,5 +331,8 @@ pub(crate) fn name(key: &[u8]) -> std::borrow::Cow<'_, str> {
 
 /// Returns the static key that equals `key`.
 pub(crate) fn known(keys: &[Key], key: &[u8]) -> Key {
+    if marker_secs(key).is_some() {
+        return key.to_vec().leak();
+    }
     keys.iter().copied().find(|known| *known == key).expect("an output names a key that was never used")
 }

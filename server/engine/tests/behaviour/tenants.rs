@@ -140,9 +140,19 @@ pub(crate) fn denied_request_has_no_effect_and_reveals_nothing() {
     busy.acquire(1, "1/k", 1, 1);
     busy.acquire(1, "1/k", 2, 1);
     let before = (busy.batches, busy.decider.stats());
-    for operation in
-        [Acquire, AcquireWithLimit, Extend, Declare, Observe, Release, Place, Verify, Attach, Renew]
-    {
+    for operation in [
+        Acquire,
+        AcquireWithLimit,
+        Extend,
+        Declare,
+        Observe,
+        Release,
+        Place,
+        Verify,
+        Attach,
+        Renew,
+        DeferRelease,
+    ] {
         // The holder's owner and token, the waiter's owner, and an unknown one.
         for id in 1..=3 {
             let denied = Request::Denied { operation, id, key: b"1/k" };
@@ -161,6 +171,7 @@ pub(crate) fn follower_redirects_a_denied_request() {
         (Operation::Attach, "Elsewhere"),
         (Operation::Observe, "ObserveRejected"),
         (Operation::Verify, "NotLeader"),
+        (Operation::DeferRelease, "NotLeader"),
     ] {
         assert!(node.send(1, Request::Denied { operation, id: 1, key: b"k" }).starts_with(expected));
     }
@@ -181,6 +192,19 @@ pub(crate) fn full_quota_survives_a_failover() {
         ""
     );
     assert!(leader.send(1, Request::Release { token: 1, key: b"1/0" }).ends_with("Granted 100"));
+}
+
+pub(crate) fn deferral_uses_only_the_quota_of_locks() {
+    let mut leader = Leader::new(1);
+    leader.acquire(1, "1/k", 1, 1);
+    let defer = Request::DeferRelease { token: 1, delay_ms: 60_000, key: b"1/k", received: leader.now };
+    assert!(leader.send(1, defer).starts_with("ReleaseDeferred"));
+    for expected in [1, 0] {
+        assert!(leader.acquire(1, "1/new", 1, 1).contains("QuotaExceeded"));
+        leader.now += 30 * SECOND;
+        leader.fail_over();
+        assert_eq!(leader.used(1), [expected, 0, 0, 0]);
+    }
 }
 
 pub(crate) fn expiry_and_a_lost_batch_return_the_quota() {
@@ -266,6 +290,7 @@ scenarios!(
     denied_request_has_no_effect_and_reveals_nothing,
     follower_redirects_a_denied_request,
     full_quota_survives_a_failover,
+    deferral_uses_only_the_quota_of_locks,
     expiry_and_a_lost_batch_return_the_quota,
     tenant_above_a_lowered_quota_leaves_the_other_all_of_its_own,
     usage_moves_with_its_prefix_and_the_global_limit_bounds_excessive_quotas,

@@ -4,7 +4,7 @@ use ticketing_engine::{Effect, Nanos, SECOND, Seq};
 
 use super::{Checker, End, Grant, HeldLock, require};
 use crate::fixture::VALUES;
-use crate::model::Key;
+use crate::model::{Key, marker_secs};
 use crate::state_machine::{effect, known, name};
 
 const TOMBSTONE: Nanos = 600 * SECOND;
@@ -39,6 +39,7 @@ impl Checker {
     /// Starts a new epoch and discards the previous engine's unapplied decisions.
     pub(crate) fn fail_over(&mut self, now: Nanos) {
         self.epoch += 1;
+        self.deferred = self.markers.values().copied().collect();
         // Replicated waiters are detached until they reattach.
         for &(owner, key) in self.places.values() {
             self.abandoned.insert((owner, key), now);
@@ -103,7 +104,9 @@ impl Checker {
             }
             Effect::HandOff { key, ended, expired, owner, token, lease_secs } => {
                 let is_own = self.grants.get(&ended).is_some_and(|grant| grant.owner == owner);
-                let was_released = expired || self.release_requested.contains(&(ended, key));
+                let was_released = expired
+                    || self.deferred.contains(&ended)
+                    || self.release_requested.contains(&(ended, key));
                 let mut grant = Grant::new(key, owner, lease_secs, batch, true);
                 if is_own && !was_released && self.attached.contains_key(&(owner, key)) {
                     // The owner claimed the grant.
@@ -120,6 +123,12 @@ impl Checker {
             }
             Effect::Release { key, token } => self.ended(token, key, false),
             Effect::Expire { key, token } => self.ended(token, key, true),
+            Effect::Wait { key, owner: token, .. } if let Some(secs) = marker_secs(key) => {
+                require(&mut self.violations, secs == 0 || self.config.long_deferrals, || {
+                    format!("LEVEL: an older node would shorten the deferral of {token}")
+                });
+                self.deferred.insert(token);
+            }
             Effect::Renew { .. }
             | Effect::Share { .. }
             | Effect::Declare { .. }
@@ -145,6 +154,20 @@ impl Checker {
             return;
         };
         let asked = self.release_requested.contains(&(token, key));
+        if self.deferred.contains(&token) {
+            grant.ended = Some(End::Released);
+            let (due, tick) = (self.not_before.get(&(token, key)), self.last_tick);
+            return require(
+                &mut self.violations,
+                !expired && (asked || due.is_some_and(|&due| due <= tick)),
+                || {
+                    format!(
+                        "DEFER: {} {token} is due at {due:?}, but ends at {tick}; expired: {expired}",
+                        name(key)
+                    )
+                },
+            );
+        }
         grant.ended = Some(match (expired, asked) {
             (true, _) => End::Expired,
             (false, true) => End::Released,
@@ -192,6 +215,10 @@ impl Checker {
         }
         let unheld = self.places.values().find(|(_, key)| self.holders(key).next().is_none()).copied();
         require(&mut self.violations, unheld.is_none(), || format!("FIFO: {unheld:?} waits for a free key"));
+        let stale = self.markers.values().find(|token| !self.held.contains_key(token));
+        require(&mut self.violations, stale.is_none(), || {
+            format!("DEFER: the marker of {stale:?} has no grant")
+        });
         let (held, tombstones) = (self.held.len(), self.tombstones.len());
         let limits = self.config.limits;
         // Waiters for a share are admitted regardless of the limit.
@@ -251,6 +278,12 @@ impl Checker {
                     && self.grants.get(&token).is_some_and(is_unused)
                     && self.reservations.insert(place, token).is_none()
             }
+            Effect::Wait { key, owner: token, place, .. } if marker_secs(key).is_some() => {
+                self.grants.entry(token).and_modify(|grant| grant.was_deferred = true);
+                self.markers.values().all(|&other| other != token)
+                    && self.markers.insert(place, token).is_none()
+            }
+            Effect::Leave { place } if self.markers.remove(&place).is_some() => true,
             Effect::Wait { key, owner, place, .. } | Effect::WaitWithLimit { key, owner, place, .. } => {
                 self.holders(key).count() > 0 && self.places.insert(place, (owner, key)).is_none()
             }

@@ -12,6 +12,7 @@
 //! - LEASE: no lock expires before the end of its lease, measured from the commit, and none
 //!   survives a tick after that end, measured on the leader.
 //! - LOST: a lock ends only by expiry, by release, or because no client received the grant.
+//! - DEFER: a deferred release is acknowledged after its commit, and only a release ends it early.
 //! - ORPH: a grant that no client can ever receive does not last until its lease expires.
 //! - FIFO: acquires of a key are granted in arrival order, and no acquire slips in between two holders.
 //!   A key with waiters has a holder after every batch, and an extension never shortens a wait.
@@ -41,7 +42,7 @@ enum RequestId {
         owner: u64,
         key: Key,
     },
-    /// A release, renewal or declaration. `NotHeld` can be the response to any of them.
+    /// A release, deferral, renewal or declaration. `NotHeld` can be the response to any of them.
     UnderToken {
         token: u64,
         key: Key,
@@ -98,6 +99,8 @@ struct Grant {
     sent_to: Option<ConnId>,
     verified: bool,
     release_sent: bool,
+    /// A deferral has committed.
+    was_deferred: bool,
     ended: Option<End>,
     /// When the first grant of the same key committed after this one had ended.
     succeeded: Option<Nanos>,
@@ -148,6 +151,12 @@ pub(crate) struct Checker {
     places: BTreeMap<u64, (u64, Key)>,
     /// The token of each committed reservation, by entry number.
     reservations: BTreeMap<u64, u64>,
+    /// The token of each committed deferral marker, by entry number.
+    markers: BTreeMap<u64, u64>,
+    /// The tokens whose deferral has committed or is in flight.
+    deferred: BTreeSet<u64>,
+    /// The earliest release that any request to defer it allows.
+    not_before: BTreeMap<(u64, Key), Nanos>,
     in_flight: BTreeMap<Seq, Vec<Effect<'static>>>,
 
     grants: BTreeMap<u64, Grant>,
@@ -213,6 +222,9 @@ impl Checker {
             ever_tombstoned: BTreeSet::new(),
             places: BTreeMap::new(),
             reservations: BTreeMap::new(),
+            markers: BTreeMap::new(),
+            deferred: BTreeSet::new(),
+            not_before: BTreeMap::new(),
             in_flight: BTreeMap::new(),
             grants: BTreeMap::new(),
             shares: BTreeMap::new(),
@@ -361,6 +373,16 @@ impl Checker {
                 self.stop_relying(token, key);
                 RequestId::UnderToken { token, key }
             }
+            Request::DeferRelease { token, delay_ms, key, received } => {
+                // In a schedule, the maximum hold time is either a few seconds or out of reach.
+                let delay_ms = delay_ms.min(u64::from(self.config.max_hold_secs.max(250)) * 1_000);
+                let earliest = self.not_before.entry((token, key)).or_insert(Nanos::MAX);
+                *earliest = (received + delay_ms * 1_000_000).min(*earliest);
+                // It is logged as a renewal.
+                self.renewals.entry((token, key)).or_insert(now);
+                self.stop_relying(token, key);
+                RequestId::UnderToken { token, key }
+            }
             Request::Place { owner, key } => RequestId::Place { owner, key },
             Request::Verify { owner, key } => {
                 self.verifies.insert((owner, key));
@@ -456,6 +478,7 @@ impl Grant {
             sent_to: None,
             verified: false,
             release_sent: false,
+            was_deferred: false,
             ended: None,
             succeeded: None,
         }

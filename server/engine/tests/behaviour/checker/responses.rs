@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ticketing_engine::{Answer, ConnId, Nanos};
+use ticketing_engine::{Answer, ConnId, Nanos, Operation};
 
 use super::{Arrival, Checker, End, Grant, RequestId, require};
 use crate::model::Key;
@@ -66,7 +66,16 @@ impl Checker {
                         .violation(format!("REPLY: {} {token} was falsely reported as released", name(key))),
                 }
             }
-            Answer::NotHeld { token, key } | Answer::DeclareRejected { token, key, .. } => {
+            Answer::ReleaseDeferred { token, key, .. } => {
+                self.answered(to, RequestId::UnderToken { token, key: own(key) });
+                let is_true = self.grants.get(&token).is_some_and(|it| it.key == key && it.was_deferred);
+                require(&mut self.violations, is_true, || {
+                    format!("DEFER: {} {token} was falsely reported as deferred", name(key))
+                });
+            }
+            Answer::NotHeld { token, key }
+            | Answer::Rejected { operation: Operation::DeferRelease, id: token, key, .. }
+            | Answer::DeclareRejected { token, key, .. } => {
                 self.answered(to, RequestId::UnderToken { token, key: own(key) });
             }
             Answer::Renewed { token, ends_ms, key } => {
@@ -117,7 +126,7 @@ impl Checker {
                 self.answered(to, RequestId::Acquire { owner: id, key });
                 self.check_observed(to, id, key, (token, value));
             }
-            // Without tenants, only a verify is rejected.
+            // Without tenants, any other rejection is of a verify.
             Answer::Rejected { id, key, .. } => {
                 self.answered(to, RequestId::Verify { owner: id, key: own(key) });
             }

@@ -13,8 +13,11 @@ impl Model {
 
     /// Ends a grant. If it was the key's last one, the next waiter is granted in the same step.
     pub(super) fn end(&mut self, now: Nanos, ended: u64, expired: bool) {
-        let Lock { key, share, .. } = self.locks.remove(&ended).unwrap();
+        let Lock { key, share, deferral, .. } = self.locks.remove(&ended).unwrap();
         self.end_reservation(ended);
+        if let Some(deferral) = deferral {
+            self.effect(Effect::Leave { place: deferral.serial });
+        }
         let mut next = None;
         while next.is_none() && self.holders(key).count() == 0 && self.queue(key).count() > 0 {
             next = self.take_head(now, key);

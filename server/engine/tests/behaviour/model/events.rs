@@ -97,10 +97,7 @@ impl Model {
                         Answer::TimedOut { owner: waiter.owner, key: waiter.key },
                     );
                 }
-                Kind::Lease => {
-                    let (&token, _) = self.locks.iter().find(|(_, lock)| lock.lease == Some(timer)).unwrap();
-                    self.end(now, token, true);
-                }
+                Kind::Lease | Kind::Deferral => self.elapse(now, timer),
                 Kind::Grace => {
                     let (&conn, _) = self.detached.iter().find(|(_, grace)| **grace == timer).unwrap();
                     self.close(now, conn);

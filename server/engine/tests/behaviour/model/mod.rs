@@ -9,6 +9,7 @@
 //! response) waits for that batch to commit.
 
 mod admission;
+mod deferral;
 mod election;
 mod events;
 mod pipeline;
@@ -19,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ticketing_engine::{Answer, Config, ConnId, Effect, EngineLimits, Input, Nanos, SECOND, Seq, Share};
 
+pub(crate) use self::deferral::marker_secs;
 pub(crate) use self::pipeline::Response;
 use self::pipeline::{Pipeline, SendWhen};
 
@@ -41,6 +43,7 @@ struct Timer {
 enum Kind {
     Wait,
     Grace,
+    Deferral,
     Lease,
     Tombstone,
     Observer,
@@ -56,6 +59,9 @@ struct Lock {
     value: Option<&'static [u8]>,
     /// Set when the grant commits.
     lease: Option<Timer>,
+    deferral: Option<Timer>,
+    /// The last renewal was for one second, which the lease already covered.
+    is_finished: bool,
     /// The lease in the latest log record.
     logged_secs: u8,
     /// In seconds.
@@ -79,6 +85,8 @@ impl Lock {
             share,
             value: None,
             lease: None,
+            deferral: None,
+            is_finished: false,
             logged_secs: lease_secs,
             held_since: (now / SECOND).cast_signed(),
             is_claim: false,
@@ -151,6 +159,9 @@ pub(crate) struct Model {
     max_hold_secs: u64,
     renews: bool,
     extended_records: bool,
+    long_deferrals: bool,
+    /// The expiries that count as releases.
+    pub(crate) finished_expiries: u64,
     next_arrival: u64,
     /// Waiters with a smaller arrival number are replicated, oldest first.
     old_before: u64,
@@ -186,6 +197,8 @@ impl Model {
             max_hold_secs: config.max_hold_secs.into(),
             renews: config.renews,
             extended_records: config.extended_records,
+            long_deferrals: config.long_deferrals,
+            finished_expiries: 0,
             next_arrival: 1,
             old_before: 0,
             young_from: 0,
@@ -217,6 +230,7 @@ impl Model {
             Input::Unknown(seq) => self.lost(seq, |_, _| Answer::CloseUnknown),
             Input::Renewals(enabled) => self.renews = enabled,
             Input::ExtendedRecords(enabled) => self.extended_records = enabled,
+            Input::LongDeferrals(enabled) => self.long_deferrals = enabled,
             Input::WritePlaces => self.write_places(now, false),
             Input::WriteAllPlaces => self.write_places(now, true),
             Input::Drain => self.drain_server(),
@@ -384,7 +398,7 @@ impl Model {
 
     fn earliest_timer(&self) -> Option<Timer> {
         let waits = self.waiters.iter().map(|waiter| waiter.wait);
-        let leases = self.locks.values().filter_map(|lock| lock.lease);
+        let leases = self.locks.values().flat_map(|lock| [lock.lease, lock.deferral]).flatten();
         let ages = self.tombstones.iter().filter_map(|tomb| tomb.age);
         let observers = self.observers.values().map(|observer| observer.wait);
         waits.chain(observers).chain(leases).chain(self.detached.values().copied()).chain(ages).min()

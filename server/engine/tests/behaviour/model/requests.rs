@@ -34,6 +34,9 @@ impl Model {
                 self.observe(now, conn, (id, seen, key), (wait_secs, received));
             }
             Request::Release { token, key } => self.release(now, conn, token, key),
+            Request::DeferRelease { token, delay_ms, key, received } => {
+                self.defer_release(now, conn, (token, key), (delay_ms, received));
+            }
             Request::Cancel { owner, key } => {
                 let is_match =
                     |waiter: &Waiter| (waiter.conn, waiter.owner, waiter.key) == (conn, owner, key);
@@ -64,7 +67,9 @@ impl Model {
         if self.has_tombstone(owner, key) {
             return self.respond_in_order(conn, key, Answer::Busy { owner, key });
         }
-        if let Some(old) = self.lock_of(owner, key).filter(|_| !self.out_of_tokens()) {
+        if let Some(old) =
+            self.lock_of(owner, key).filter(|it| it.deferral.is_none() && !self.out_of_tokens())
+        {
             // A lease that a client may have received must not be shortened.
             let verified = old.verified || old.reported_secs.is_some();
             let left = old.lease.map(|lease| lease.due.saturating_sub(now).div_ceil(SECOND));
@@ -93,8 +98,10 @@ impl Model {
             }
             let new = Lock::new(now, (key, owner, token), secs, share);
             let held_since = if starts_hold { new.held_since } else { old.held_since };
+            let is_finished = old.is_finished && held > 0;
             self.locks.remove(&ended);
-            self.locks.insert(token, Lock { held_since, is_claim: true, is_capped, verified, ..new });
+            self.locks
+                .insert(token, Lock { is_finished, held_since, is_claim: true, is_capped, verified, ..new });
             let ends_ms = ends_ms(now, received, lease_secs.min(secs));
             return self.respond_after_commit(
                 conn,
@@ -225,7 +232,7 @@ impl Model {
         if self.retired {
             return self.respond(conn, key, Answer::NotLeader);
         }
-        let Some(lock) = self.lock_mut(key, token) else {
+        let Some(lock) = self.lock_mut(key, token).filter(|lock| lock.deferral.is_none()) else {
             return self.respond_after_commit(conn, key, Answer::NotHeld { token, key });
         };
         lock.verified = true;
@@ -234,6 +241,9 @@ impl Model {
         let max_hold_secs =
             if lock.value.is_some() { self.limits.leader_hold_secs.into() } else { self.max_hold_secs };
         let secs = u64::from(lease_secs).min(max_hold_secs.saturating_sub(held));
+        let is_covered = lock.lease.is_some_and(|lease| lease.due >= now + secs * SECOND);
+        self.lock_mut(key, token).unwrap().is_finished =
+            lease_secs == 1 && lock.logged_secs > 1 && is_covered;
         let is_longer = lock.lease.is_some_and(|lease| {
             let is_prolonged = lease.due > now + secs * SECOND && secs >= lock.logged_secs.into();
             is_prolonged || lease.due < now + secs * SECOND

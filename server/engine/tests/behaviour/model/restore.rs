@@ -1,8 +1,8 @@
 //! Restores a model from replicated state.
 
-use ticketing_engine::{Config, ConnId, Nanos};
+use ticketing_engine::{Config, ConnId, Nanos, SECOND};
 
-use super::{Kind, Lock, Model, TOMBSTONE_SECS, Tombstone, Waiter};
+use super::{Kind, Lock, Model, TOMBSTONE_SECS, Timer, Tombstone, Waiter, marker_secs};
 use crate::model_table::{ModelQueueEntry, ModelTable};
 
 /// The pseudo-connection of restored waiters.
@@ -37,6 +37,11 @@ impl Model {
             &model_table.places
         {
             model.next_arrival = arrival + 1;
+            if let Some(secs) = marker_secs(key) {
+                let lock = model.locks.get_mut(&owner).unwrap();
+                lock.deferral = Some(Timer::deferral(lock.lease.unwrap().due + secs * SECOND, arrival));
+                continue;
+            }
             if key.is_empty() {
                 model.reservations.insert(owner, arrival);
                 if let Some(lock) = model.locks.get_mut(&owner) {
@@ -71,7 +76,7 @@ impl Model {
             }
         }
         model.latest_input = now;
-        if !model_table.places.is_empty() {
+        if model_table.places.values().any(|entry| marker_secs(entry.key).is_none()) {
             model.closed.insert(FORMER);
             let grace = model.timer(now, Kind::Grace, u16::from(config.place_grace_secs.max(1)));
             model.detached.insert(FORMER, grace);

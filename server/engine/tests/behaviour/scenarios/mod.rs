@@ -17,6 +17,7 @@ macro_rules! scenarios {
     };
 }
 
+mod deferral;
 mod election;
 mod epoch;
 mod failover;
