@@ -166,10 +166,19 @@ pub unsafe extern "C" fn ticketing_queue_take(
         if queue.events.is_closed() {
             return Err(Failure::new(TICKETING_CLOSED, "the queue was freed"));
         }
-        let events = queue.events.drain(capacity).into_iter().filter_map(|event| queue.convert(event));
-        for (index, event) in events.enumerate() {
-            out.write(index, &event);
-            count.set(index + 1);
+        // An edge-triggered reader takes spare capacity as an empty queue, but not every entry results in an event.
+        let mut written = 0;
+        loop {
+            let entries = queue.events.drain(capacity - written);
+            let is_empty = entries.len() < capacity - written;
+            for event in entries.into_iter().filter_map(|entry| queue.convert(entry)) {
+                out.write(written, &event);
+                written += 1;
+                count.set(written);
+            }
+            if is_empty || written == capacity {
+                break;
+            }
         }
         Ok(())
     })

@@ -141,7 +141,7 @@ static void late_grant_is_renewed_before_its_event(void)
     ticketing_event event = TICKETING_EVENT_INIT;
     ticketing_grant grant = TICKETING_GRANT_INIT;
     ticketing_acquire_options options = hold_options;
-    struct timespec stall = { 6, 100000000 };
+    struct timespec stall = { 5, 100000000 };
     ticketing_queue queue;
     size_t count = 0;
     OK(ticketing_queue_open(&queue));
@@ -153,10 +153,19 @@ static void late_grant_is_renewed_before_its_event(void)
     request.options = &options;
     request.tag = 7;
     OK(ticketing_submit(queue, &request, NULL, NULL));
+    pause_ms(1000);
+    options.lease = 100;
+    request.key = "next";
+    request.tag = 8;
+    OK(ticketing_submit(queue, &request, NULL, NULL));
     CHECK(nanosleep(&stall, NULL) == 0);
-    while (count == 0) {
+    /* An edge-triggered reader stops at a count of 0, so the renewal must not hide the event behind it. */
+    OK(ticketing_queue_take(queue, 0, &event, 1, &count));
+    CHECK(count == 1 && event.tag == 8);
+    OK(ticketing_ticket_exit(event.ticket));
+    do {
         OK(ticketing_queue_take(queue, 30, &event, 1, &count));
-    }
+    } while (count == 0);
     CHECK(event.tag == 7 && event.status == TICKETING_OK);
     OK(ticketing_ticket_info(event.ticket, &grant));
     CHECK(grant.remaining > 4);
