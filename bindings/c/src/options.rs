@@ -95,9 +95,9 @@ pub struct AcquireOptions {
     /// Minimum lease remaining when the grant arrives. With less, the lock is released and the call
     /// returns TICKETING_INSUFFICIENT_LEASE. Default: 0, which accepts any unexpired lease.
     pub min_remaining: f64,
-    /// Minimum hold, up to 250 s from the grant; a shorter lease is raised to it. An earlier release
-    /// returns immediately and takes effect then. If the client is closed or the process exits
-    /// first, the lock is held until its lease expires. Default: 0.
+    /// Minimum hold from the grant, up to the server's --max-hold; a shorter lease is raised to it, up
+    /// to 250 s. After an earlier release, the server frees the lock then, also if the process has
+    /// exited. Above 250 s, servers that are not yet upgraded give TICKETING_UNSUPPORTED. Default: 0.
     pub hold_at_least: f64,
     /// Maximum number of holders, including this one: 1 for an exclusive lock, up to 65,535 for a
     /// semaphore. If holders disagree, the smallest limit applies. Default: 0, for not set.

@@ -120,7 +120,7 @@ static void minimum_hold(void)
     expect_held("hold");
     OK(ticketing_ticket_abandon(acquire(broker, "abandoned", 1, 100)));
     OK(ticketing_release(acquire(broker, "abandoned", 60, 0)));
-    options.hold_at_least = 251;
+    options.hold_at_least = 1e10;
     EXPECT(TICKETING_INVALID_INPUT, ticketing_acquire(broker, "k", 1, &options, &ticket));
     CHECK(strstr(ticketing_last_message(), "hold_at_least") != NULL);
 }

@@ -233,7 +233,7 @@ impl Monitor {
         let subscriber = Subscriber { loss: kept.loss_only(), queue: Arc::downgrade(&queue.0), tag };
         let stop = kept.clone();
         kept.before_signal(Box::new(move || {
-            if !stop.has_ended() {
+            if !stop.is_lost_or_released() {
                 stop.clone().shared().spawn(subscriber.run(stop));
             }
         }));
@@ -264,7 +264,7 @@ impl Subscriber {
 
 impl Drop for Subscriber {
     fn drop(&mut self) {
-        if !self.loss.has_ended() || self.loss.is_lost() {
+        if !self.loss.is_lost_or_released() || self.loss.is_lost() {
             self.signal();
         }
     }

@@ -64,12 +64,6 @@ pub(super) enum Origin {
 
 impl Handle {
     pub(super) fn new(core: Core, locks: Locks, origin: Origin) -> Self {
-        if let Origin::Acquired { min_hold } = origin
-            && !min_hold.is_zero()
-        {
-            // This fails only after a close, which the lease check reports.
-            let _ = locks.tickets().iter().try_for_each(|ticket| ticket.set_min_hold(min_hold));
-        }
         let info = |ticket: &Ticket| LockInfo {
             key: ticket.shared_key(),
             token: ticket.token(),
@@ -157,9 +151,14 @@ impl Handle {
         self.require(check_leases)
     }
 
-    /// Hands the locks to the user's code, which starts the renewal of a leadership.
+    /// Hands the locks to the user's code, which starts a minimum hold, or the renewal of a leadership.
     pub(super) fn deliver(&self) -> Result<(), ErrorInfo> {
         self.check()?;
+        if let Origin::Acquired { min_hold } = self.0.origin
+            && !min_hold.is_zero()
+        {
+            self.local()?.tickets().iter().try_for_each(|ticket| ticket.set_min_hold(min_hold))?;
+        }
         if !self.is_elected() {
             return Ok(());
         }
@@ -191,7 +190,7 @@ impl Handle {
         let Ok(holder) = self.holder() else { return };
         let (handle, loss) = (self.clone(), holder.monitor().loss_only());
         loss.clone().before_signal(Box::new(move || {
-            if !loss.has_ended() {
+            if !loss.is_lost_or_released() {
                 loss.clone().shared().spawn(async move {
                     loss.lost().await;
                     drop(handle);

@@ -59,7 +59,7 @@ pub struct Queue(pub(super) Arc<Inner>);
 pub(super) struct Inner {
     state: ForkGuard<Mutex<State>>,
     readable: Condvar,
-    signal: Signal,
+    notifier: Notifier,
     reader: Arc<Reader>,
 }
 
@@ -74,7 +74,7 @@ struct State {
     deferred: Option<Vec<Core>>,
 }
 
-enum Signal {
+enum Notifier {
     None,
     Descriptor(Wakeup),
     Callback(ForkGuard<Box<dyn Fn() + Send + Sync>>),
@@ -90,13 +90,13 @@ impl Queue {
     /// Creates a queue for a thread that blocks in [`wait`](Self::wait).
     #[must_use]
     pub fn new() -> Self {
-        Self::with(Signal::None)
+        Self::with(Notifier::None)
     }
 
     /// Creates a queue that calls `wake` when it stops being empty. The callback usually runs on a client
     /// thread, and must not block.
     pub fn with_callback(wake: impl Fn() + Send + Sync + 'static) -> Self {
-        Self::with(Signal::Callback(ForkGuard::new(Box::new(wake))))
+        Self::with(Notifier::Callback(ForkGuard::new(Box::new(wake))))
     }
 
     /// Creates a queue with a [descriptor](Self::descriptor).
@@ -104,14 +104,14 @@ impl Queue {
     /// # Errors
     /// The process has no free descriptors.
     pub fn with_descriptor() -> io::Result<Self> {
-        Ok(Self::with(Signal::Descriptor(Wakeup::new()?)))
+        Ok(Self::with(Notifier::Descriptor(Wakeup::new()?)))
     }
 
-    fn with(signal: Signal) -> Self {
+    fn with(notifier: Notifier) -> Self {
         Self(Arc::new(Inner {
             state: ForkGuard::new(Mutex::default()),
             readable: Condvar::new(),
-            signal,
+            notifier,
             reader: Arc::default(),
         }))
     }
@@ -121,7 +121,7 @@ impl Queue {
     /// completed. On Windows, it is a socket.
     #[must_use]
     pub fn descriptor(&self) -> Option<i32> {
-        if let Signal::Descriptor(wakeup) = &self.0.signal { Some(wakeup.descriptor()) } else { None }
+        if let Notifier::Descriptor(wakeup) = &self.0.notifier { Some(wakeup.descriptor()) } else { None }
     }
 
     /// Returns a waker that makes the descriptor readable, without an event, until the next
@@ -142,7 +142,7 @@ impl Queue {
             state.log_events -= events.iter().filter(|event| matches!(event, Event::Log { .. })).count();
         }
         // Under the mutex, so that the wake-up for the next event comes later.
-        if let (Signal::Descriptor(wakeup), true) = (&self.0.signal, state.events.is_empty()) {
+        if let (Notifier::Descriptor(wakeup), true) = (&self.0.notifier, state.events.is_empty()) {
             wakeup.clear();
         }
         events
@@ -252,7 +252,7 @@ impl Drop for Inner {
     fn drop(&mut self) {
         // A forked child may have closed the inherited descriptors, and reused their numbers.
         if self.state.get().is_none() {
-            mem::forget(mem::replace(&mut self.signal, Signal::None));
+            mem::forget(mem::replace(&mut self.notifier, Notifier::None));
         }
     }
 }
@@ -283,10 +283,10 @@ impl Sink for Inner {
         if self.state().is_some_and(|state| state.blocked_threads > 0) {
             self.readable.notify_all();
         }
-        match &self.signal {
-            Signal::None => {}
-            Signal::Descriptor(wakeup) => wakeup.set(),
-            Signal::Callback(wake) => wake.get().into_iter().for_each(|wake| wake()),
+        match &self.notifier {
+            Notifier::None => {}
+            Notifier::Descriptor(wakeup) => wakeup.set(),
+            Notifier::Callback(wake) => wake.get().into_iter().for_each(|wake| wake()),
         }
     }
 }

@@ -96,7 +96,7 @@ async fn release_held_locks(shared: &Shared) {
             match idle.read(|lifecycle| lifecycle.release_step(index, now.time)) {
                 ReleaseStep::Now => shared.quotas.release_unbounded(lock.clone(), None),
                 ReleaseStep::At(time) if shared.has_deferrals() => {
-                    shared.quotas.release_unbounded(lock.clone(), Some(time))
+                    shared.quotas.release_unbounded(lock.clone(), Some(time));
                 }
                 ReleaseStep::At(_) | ReleaseStep::Never => {}
             }

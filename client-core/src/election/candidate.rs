@@ -135,7 +135,7 @@ impl Candidate {
         let (shared, name) = (&self.broker_ref.0, self.name());
         let mut attempts = self.attempts.lock().await;
         if let Some((_, previous)) = self.term() {
-            previous.ended().await;
+            previous.disowned().await;
         }
         loop {
             shared.pause(attempts.next_delay(shared.now())).await;
@@ -178,7 +178,8 @@ impl Attempts {
 }
 
 async fn log_overrun(name: Arc<str>, term: Kept) {
-    if term.lost().await && term.shared().within(Some(OVERRUN_WARNING_DELAY), term.ended()).await.is_none() {
+    if term.lost().await && term.shared().within(Some(OVERRUN_WARNING_DELAY), term.disowned()).await.is_none()
+    {
         tracing::warn!(
             name = &*name,
             is_leader = !term.loss_only().is_lost(),

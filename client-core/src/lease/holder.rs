@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::broker::Shared;
 use crate::operation::error::{Cause, TicketError};
 use crate::state::acquisition::{Acquisition, Lock};
-use crate::state::lifecycle::{Lifecycle, Loss, Moment, Rules};
+use crate::state::lifecycle::{Lifecycle, Loss, Moment, ReleaseStep, Rules};
 use crate::system::threads::yield_now;
 
 /// How often to recheck the clock. Timers stop during suspend, but the lease keeps running.
@@ -67,6 +67,11 @@ impl Holder {
     pub(crate) fn leases(&self) -> impl Iterator<Item = Lease> {
         let lease = |(index, lock): (usize, &Lock)| Lease { holder: self.clone(), index, lock: lock.clone() };
         self.acquisition.locks.iter().enumerate().map(lease)
+    }
+
+    /// See [`Lifecycle::release_step`].
+    pub(crate) fn release_step(&self, lock: usize) -> ReleaseStep {
+        self.acquisition.read(|lifecycle| lifecycle.release_step(lock, self.shared.now()))
     }
 
     /// An error with the key and token of a lock.

@@ -133,12 +133,12 @@ impl Kept {
     }
 
     /// Whether a loss or the release was reported. It does not read the clock.
-    pub(crate) fn has_ended(&self) -> bool {
+    pub(crate) fn is_lost_or_released(&self) -> bool {
         self.holder.acquisition.read(|lifecycle| lifecycle.signal(self.watcher.loss_only())).is_some()
     }
 
     /// Waits until the ticket no longer owns the lock.
-    pub(crate) async fn ended(&self) {
+    pub(crate) async fn disowned(&self) {
         self.holder.wait_for(|lifecycle| (!lifecycle.is_active()).then_some(())).await;
     }
 

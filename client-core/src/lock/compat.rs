@@ -7,8 +7,9 @@ use crate::broker::{Phase, Shared};
 use crate::lease::holder::{Holder, Lease};
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::input::MAX_LEASE;
-use crate::state::quota::QuotaClass;
-use crate::system::clock::{MILLISECOND, SECOND};
+use crate::state::lifecycle::{Lifecycle, ReleaseStep};
+use crate::state::quota::{Permit, QuotaClass};
+use crate::system::clock::{MILLISECOND, SECOND, nanos};
 
 /// The server's history takes a renewal of this length as the end of the work, and reports a later expiry as a release.
 const END_OF_WORK_SECS: u8 = 1;
@@ -16,9 +17,31 @@ const END_OF_WORK_SECS: u8 = 1;
 /// How long a close waits to report the end of the work during a minimum hold.
 const REPORT_TIMEOUT: u64 = 250 * MILLISECOND;
 
-/// Checks that the server still has the grant of a `hold`, whose release will be too late to reveal a loss.
-pub(super) async fn confirm_end(lease: &Lease) -> Result<(), TicketError> {
-    lease.confirm(lease.holder.shared.quotas.admit_unbounded(QuotaClass::Release), END_OF_WORK_SECS).await
+/// Returns a permit that makes a close wait until [`emulate`] has scheduled its release.
+pub(super) fn delay_close(shared: &Shared) -> Option<Permit> {
+    (!shared.has_deferrals()).then(|| shared.quotas.admit_unbounded(QuotaClass::Deferred))
+}
+
+/// Schedules the release for the time `at`. That is too late to reveal a loss, so a `hold` first confirms its grant.
+pub(super) async fn emulate(lease: &Lease, at: u64, must_confirm: bool) -> Result<(), TicketError> {
+    let permit = lease.holder.shared.quotas.admit_unbounded(QuotaClass::Release);
+    let result = if must_confirm { lease.confirm(permit, END_OF_WORK_SECS).await } else { Ok(()) };
+    if !result.as_ref().is_err_and(TicketError::is_not_held) {
+        warn_if_long(&lease.holder, at);
+        release_at(lease.clone(), at);
+    }
+    result
+}
+
+/// Whether the end of these locks is emulated, and so has its own confirmation.
+pub(super) fn is_emulated(holder: &Holder) -> bool {
+    !holder.shared.has_deferrals() && matches!(holder.release_step(0), ReleaseStep::At(_))
+}
+
+/// Within a minimum that a lease covers, the release of a plain ticket only schedules the end. Released programs
+/// expect no error from that, on any server.
+pub(super) fn never_fails(lease: &Lease, at: u64) -> bool {
+    at.saturating_sub(lease.holder.acquisition.read(Lifecycle::granted_at)) <= nanos(MAX_LEASE)
 }
 
 /// Keeps renewed locks until the time `at`. Returns `false` after a stop request or a loss.
@@ -27,7 +50,7 @@ pub(super) async fn linger(holder: &Holder, at: u64) -> bool {
     holder.shared.within(Some(holder.shared.left(at)), holder.monitor().lost()).await.is_none()
 }
 
-pub(super) fn warn_if_long(holder: &Holder, at: u64) {
+fn warn_if_long(holder: &Holder, at: u64) {
     if holder.shared.left(at) > MAX_LEASE {
         let error = holder.error(Cause::DeferralUnsupported, 0);
         tracing::warn!(%error, "minimum hold can end early, when the lease expires");
@@ -38,7 +61,7 @@ pub(super) fn warn_if_long(holder: &Holder, at: u64) {
 /// client closes first, the lease simply expires. For a `hold` whose lease is longer, a close waits instead, if its
 /// drain timeout allows. Otherwise it briefly tries to report the end of the work, so that the server does not record
 /// a crash.
-pub(super) fn release_at(lease: Lease, at: u64) {
+fn release_at(lease: Lease, at: u64) {
     let is_hold = lease.holder.acquisition.rules.is_hold;
     let delays_close = is_hold && lease.expiry() > at.saturating_add(SECOND);
     let (shared, lock) = (Arc::clone(&lease.holder.shared), lease.lock.clone());

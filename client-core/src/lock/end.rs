@@ -6,6 +6,7 @@ use futures_util::future::{Either, FutureExt as _, join_all};
 use tracing::Instrument as _;
 
 use crate::lease::holder::{Holder, Lease};
+use crate::lock::compat;
 use crate::lock::release::ExplicitRelease;
 use crate::operation::error::{Cause, TicketError};
 use crate::state::acquisition::Lock;
@@ -100,10 +101,6 @@ impl Holder {
         TicketError::merge(failures.into_iter().map(Err))
     }
 
-    fn release_step(&self, lock: usize) -> ReleaseStep {
-        self.acquisition.read(|lifecycle| lifecycle.release_step(lock, self.shared.now()))
-    }
-
     /// Starts the release of one lock. It continues in the background if the future is dropped.
     fn release(&self, index: usize, lock: &Lock) -> impl Future<Output = Option<TicketError>> {
         let quotas = &self.shared.quotas;
@@ -124,7 +121,8 @@ impl Holder {
             }
             ReleaseStep::At(time) => {
                 let lease = Lease { holder: self.clone(), index, lock: lock.clone() };
-                Either::Left(lease.defer_release(time, self.acquisition.rules.is_hold).boxed())
+                let permit = quotas.admit_unbounded(QuotaClass::Ending);
+                Either::Left(lease.defer_release(time, permit, self.acquisition.rules.is_hold).boxed())
             }
             ReleaseStep::Never => Either::Left(ready(Ok(())).boxed()),
         };
@@ -146,7 +144,9 @@ impl PendingEnd {
     ) -> Result<(), TicketError> {
         let mut failures = Vec::new();
         if self.step == EndStep::Confirm {
-            failures = Box::pin(self.holder.confirm_each()).await;
+            if !compat::is_emulated(&self.holder) {
+                failures = Box::pin(self.holder.confirm_each()).await;
+            }
             self.end_confirmation();
         }
         let (holder, locks) = (&self.holder, self.holder.acquisition.locks.as_slice());
@@ -200,7 +200,10 @@ impl Drop for PendingEnd {
             for lease in holder.leases() {
                 match holder.release_step(lease.index) {
                     ReleaseStep::Now => holder.shared.quotas.release_in_background(lease.lock),
-                    ReleaseStep::At(time) => drop(lease.defer_release(time, false)),
+                    ReleaseStep::At(time) => {
+                        let permit = holder.shared.quotas.admit_dropped(&lease.lock);
+                        drop(permit.map(|permit| lease.defer_release(time, permit, false)));
+                    }
                     ReleaseStep::Never => {}
                 }
             }

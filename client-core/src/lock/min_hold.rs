@@ -7,7 +7,6 @@ use futures_util::future::{FutureExt as _, join_all};
 use ticketing_protocol::RejectCode;
 use tokio::sync::oneshot;
 
-use crate::broker::Phase;
 use crate::connection::Response;
 use crate::lease::holder::{Holder, Lease};
 use crate::lock::compat;
@@ -17,7 +16,7 @@ use crate::operation::input::MAX_LEASE;
 use crate::operation::retry::{NoResponse, Retry};
 use crate::state::acquisition::Lock;
 use crate::state::lifecycle::{Lifecycle, ReleaseStep};
-use crate::state::quota::{Compensation, QuotaClass, RELEASE_TIMEOUT, Release};
+use crate::state::quota::{Permit, QuotaClass, RELEASE_TIMEOUT, Release};
 use crate::system::clock::nanos;
 
 /// The pause after a deferred release that has failed without a response.
@@ -46,35 +45,32 @@ impl Lease {
         }))
     }
 
-    /// Starts a release that takes effect at the time `at`. It continues if the future of its outcome is dropped.
-    /// `needs_outcome` says whether that outcome must reveal a loss also on a server without deferred releases.
+    /// Starts a release that takes effect at the time `at`. It continues if the future of its outcome is dropped, and a
+    /// close waits for its `permit`. `is_hold_exit` says whether the outcome must reveal a loss on any server.
     pub(super) fn defer_release(
         self,
         at: u64,
-        needs_outcome: bool,
+        permit: Permit,
+        is_hold_exit: bool,
     ) -> impl Future<Output = Result<(), TicketError>> {
         let (sender, outcome) = oneshot::channel();
-        let (shared, lease) = (Arc::clone(&self.holder.shared), self.clone());
-        // A close waits for this permit, and the number of tickets bounds it.
-        let (permit, request) =
-            (shared.quotas.admit_unbounded(QuotaClass::Deferred), self.request_deferral(at));
-        let job = async move {
+        let (lease, request) = (self.clone(), self.request_deferral(at));
+        let emulation = compat::delay_close(&self.holder.shared);
+        self.holder.shared.spawn(async move {
             let mut result = request.await;
             if result.as_ref().is_err_and(TicketError::is_unsupported) {
-                result = if needs_outcome { compat::confirm_end(&lease).await } else { Ok(()) };
-                if !result.as_ref().is_err_and(TicketError::is_not_held) {
-                    compat::warn_if_long(&lease.holder, at);
-                    compat::release_at(lease, at);
-                }
+                result = compat::emulate(&lease, at, is_hold_exit).await;
             } else if result.as_ref().is_err_and(TicketError::is_release_unconfirmed) {
-                lease.repeat_in_background(at);
+                lease.clone().repeat_in_background(at);
             }
-            drop(permit);
+            if !is_hold_exit && compat::never_fails(&lease, at) {
+                log_failure(std::mem::replace(&mut result, Ok(())));
+            }
+            drop((permit, emulation));
             if let Err(unreported) = sender.send(result) {
                 log_failure(unreported);
             }
-        };
-        shared.quotas.compensate(Compensation::InFlight(self.lock.clone(), Box::pin(job)));
+        });
         outcome.map(move |outcome| outcome.unwrap_or_else(|_| Err(self.error(Cause::Closed))))
     }
 
@@ -92,13 +88,9 @@ impl Lease {
     /// one after an outage, for as long as the lease and the minimum last.
     fn repeat_in_background(self, at: u64) {
         let shared = Arc::clone(&self.holder.shared);
-        let Some(permit) = shared.quotas.admit(QuotaClass::Deferred) else { return };
+        let Some(permit) = shared.quotas.admit_dropped(&self.lock) else { return };
         shared.spawn(async move {
-            tokio::select! {
-                biased;
-                () = self.holder.shared.reached(Phase::Draining) => {}
-                _ = self.repeat(at, self.request_deferral(at)) => {}
-            }
+            log_failure(self.repeat(at, self.request_deferral(at)).await);
             drop(permit);
         });
     }
@@ -123,7 +115,7 @@ impl Lease {
 impl Holder {
     /// Ends [lingering](Lifecycle::linger) locks, which are renewed until the server has deferred their release to `at`.
     pub(crate) fn end_lingering_at(self, at: u64) -> impl Future<Output = ()> {
-        // After a loss, the work was promised the rest of the lease, which a deferral could shorten.
+        // After a loss, the work was promised the rest of the lease, which a deferral must not shorten.
         let is_protected = self.observe(Lifecycle::is_protected);
         let defer = |lease: Lease| {
             let step = self.acquisition.read(|lifecycle| lifecycle.release_step(lease.index, at));
@@ -132,7 +124,8 @@ impl Holder {
             async move { lease.repeat(at, first).await }
         };
         // Created before the first poll, so that a close waits for them.
-        let deferrals = join_all(self.leases().filter(|_| is_protected).map(defer));
+        let deferrals =
+            join_all(self.leases().filter(|lease| is_protected || at >= lease.expiry()).map(defer));
         async move {
             let result = TicketError::merge(deferrals.await);
             let must_release = if result.as_ref().is_err_and(TicketError::is_unsupported) {

@@ -22,6 +22,9 @@ const MAX_LOSS_NOTICE: Duration = Duration::from_secs(2);
 /// The time for a first renewal that starts close to the expiry, or half of the remaining lease if that is shorter.
 const MAX_GRACE: u64 = SECOND;
 
+/// The timeout across all attempts of a release, independent of the remaining lease time.
+pub(crate) const RELEASE_TIMEOUT: u64 = 5 * SECOND;
+
 /// A `hold` that ran for this long confirms its grant before the release. A release whose response is lost cannot
 /// reveal an earlier loss, because its retry finds the lock not held either way. A shorter block saves the round trip.
 const CONFIRM_AFTER: u64 = 100 * MILLISECOND;
@@ -42,7 +45,7 @@ fn renewal_threshold(lease_secs: u8) -> u64 {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lifecycle {
     rules: Rules,
-    stage: Stage,
+    stage: LockStage,
     leases: Vec<LeaseState>,
     /// The time of the last grant.
     granted_at: u64,
@@ -73,7 +76,7 @@ pub(crate) struct Rules {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Stage {
+enum LockStage {
     /// No block has started, so a close releases the locks.
     #[default]
     Granted,
@@ -273,7 +276,7 @@ impl Lifecycle {
         let left = expiry.saturating_sub(now.time);
         if now.is_closing || self.is_taken_by_close || !self.is_owned() {
             Err(StartError::Closed)
-        } else if let Some(loss) = self.loss.filter(|_| self.rules.is_hold && self.stage == Stage::Granted) {
+        } else if let Some(loss) = self.loss.filter(|_| self.is_unstarted_hold()) {
             Err(StartError::Lost(loss.lock.unwrap_or(lock), loss.reason))
         } else if left == 0 || left < wanted {
             Err(StartError::InsufficientLease { lock, left, wanted })
@@ -290,20 +293,20 @@ impl Lifecycle {
             self.check(now, 2 * self.notice()),
             Err(StartError::InsufficientLease { left: 1.., .. })
         );
-        let is_due = is_late && self.rules.is_hold && self.stage == Stage::Granted && !self.is_grant_renewed;
+        let is_due = is_late && self.is_unstarted_hold() && !self.is_grant_renewed;
         self.is_grant_renewed |= is_due;
         is_due
     }
 
     /// Starts a block. Returns whether the caller must start the renewal loop.
     pub(crate) fn enter(&mut self, now: Moment, nesting: Nesting) -> Result<bool, StartError> {
-        let starts_hold = self.rules.is_hold && self.stage == Stage::Granted;
+        let starts_hold = self.is_unstarted_hold();
         self.check(now, if starts_hold { self.notice() } else { 0 })?;
         let blocks = match self.stage {
-            Stage::Running(blocks) => blocks + usize::from(nesting == Nesting::Counted),
-            Stage::Granted | Stage::Lingering | Stage::Ending(_) | Stage::Ended(_) => 1,
+            LockStage::Running(blocks) => blocks + usize::from(nesting == Nesting::Counted),
+            LockStage::Granted | LockStage::Lingering | LockStage::Ending(_) | LockStage::Ended(_) => 1,
         };
-        self.stage = Stage::Running(blocks);
+        self.stage = LockStage::Running(blocks);
         self.is_watched |= starts_hold;
         Ok(starts_hold && self.renewal.is_none() && self.set_renewal(Duration::MAX.into(), now.time))
     }
@@ -312,6 +315,11 @@ impl Lifecycle {
     pub(crate) fn set_min_hold(&mut self, lock: usize, time: u64) -> bool {
         self.leases.get_mut(lock).map(|lease| lease.not_before = time).is_some() && !self.is_taken_by_close
     }
+
+    /// The work never starts, so another host must not skip it.
+    fn waive_min_hold(&mut self) {
+        self.leases.iter_mut().for_each(|lease| lease.not_before = 0);
+    }
 }
 
 // Renewal.
@@ -319,13 +327,17 @@ impl Lifecycle {
     /// Starts auto-renewal, or changes its time limit. Returns the signal of this call, and whether the caller must
     /// start the renewal loop. The signal of an earlier call reports a release.
     pub(crate) fn keep(&mut self, plan: RenewalPlan, now: u64) -> (Watcher, bool) {
-        // The holder may respond to the loss of an unrenewed lease by renewing it. Its block's signal stays fired.
-        if let Some(loss) = self.loss.take_if(|loss| loss.reason == LossReason::LeaseExpiring) {
-            self.expiry_warning = Some(loss);
-        }
+        self.recover_from_expiry_warning();
         self.keeps = if self.loss.is_some() { self.keeps.max(1) } else { self.keeps.saturating_add(1) };
         self.is_watched = true;
         (Watcher { keep: Some(self.keeps), is_loss_only: false }, self.set_renewal(plan, now))
+    }
+
+    /// The holder may respond to the loss of an unrenewed lease by renewing it. Its block's signal stays fired.
+    fn recover_from_expiry_warning(&mut self) {
+        if let Some(loss) = self.loss.take_if(|loss| loss.reason == LossReason::LeaseExpiring) {
+            self.expiry_warning = Some(loss);
+        }
     }
 
     /// Sets the schedule of the renewal loop, and returns whether it is the first.
@@ -396,7 +408,7 @@ impl Lifecycle {
     /// reported if the client's tasks were paused with the rest of the process.
     pub(crate) fn observe(&mut self, now: Moment) {
         let Some(loss_time) = self.loss_time() else { return };
-        if now.is_closing && self.stage == Stage::Granted {
+        if now.is_closing && self.stage == LockStage::Granted {
             self.declare(LossReason::Closed, None);
         } else if loss_time <= now.time {
             self.declare(self.expected_loss_reason(now), Some(self.earliest().0));
@@ -426,15 +438,18 @@ impl Lifecycle {
     /// stop request instead.
     pub(crate) fn close(&mut self, now: Moment) -> bool {
         self.observe(now);
-        self.is_taken_by_close |= self.stage == Stage::Granted;
+        self.is_taken_by_close |= self.stage == LockStage::Granted;
+        if self.is_unstarted_hold() {
+            self.waive_min_hold();
+        }
         self.is_taken_by_close
     }
 
     /// The closing client waits no longer, and leaves the leases to expire. Returns whether a block is still running.
     pub(crate) fn drain_timeout(&mut self, now: Moment) -> bool {
-        self.is_taken_by_close |= self.stage != Stage::Granted;
+        self.is_taken_by_close |= self.stage != LockStage::Granted;
         self.observe(now);
-        matches!(self.stage, Stage::Running(_) | Stage::Lingering)
+        matches!(self.stage, LockStage::Running(_) | LockStage::Lingering)
     }
 
     /// `None` until the signal fires. Call [`observe`](Self::observe) first.
@@ -499,15 +514,15 @@ impl Lifecycle {
         if kind == EndKind::LetExpire {
             self.declare(LossReason::LeaseExpiring, None);
         }
-        let (step, was_running) = (self.end_step(kind, now.time), self.stage != Stage::Granted);
+        let (step, was_running) = (self.end_step(kind, now.time), self.stage != LockStage::Granted);
         if was_running && matches!(kind, EndKind::Drop | EndKind::Abandon) {
             self.declare(LossReason::Closed, None);
         }
-        if kind == EndKind::Abandon || kind == EndKind::Drop && self.rules.is_hold && !was_running {
-            self.leases.iter_mut().for_each(|lease| lease.not_before = 0);
+        if kind == EndKind::Abandon || kind == EndKind::Drop && self.is_unstarted_hold() {
+            self.waive_min_hold();
         }
         let outcome = if let EndStep::ExpireAndFail(loss) = step { Some(loss) } else { None };
-        self.stage = Stage::Ending(End { kind, was_running, outcome });
+        self.stage = LockStage::Ending(End { kind, was_running, outcome });
         Ok(step)
     }
 
@@ -542,14 +557,14 @@ impl Lifecycle {
     /// Ends a block, but not the locks. Only [`end_lingering`](Self::end_lingering) ends them afterwards.
     pub(crate) fn linger(&mut self) -> Result<(), NotEnded> {
         self.leave(true)?;
-        (self.stage, self.is_watched) = (Stage::Lingering, true);
+        (self.stage, self.is_watched) = (LockStage::Lingering, true);
         Ok(())
     }
 
     /// Ends the lingering. Unless the client `must_release` the locks now, the server ends them.
     pub(crate) fn end_lingering(&mut self, now: Moment, must_release: bool) -> Result<EndStep, NotEnded> {
-        if self.stage == Stage::Lingering {
-            self.stage = Stage::Running(1);
+        if self.stage == LockStage::Lingering {
+            self.stage = LockStage::Running(1);
         }
         self.end(if must_release { EndKind::Discard } else { EndKind::Detach }, now)
     }
@@ -572,15 +587,15 @@ impl Lifecycle {
     /// The confirmation or the release has found a lock not held. The signals stay as they are, because they have fired.
     pub(crate) fn reveal_loss(&mut self, lock: usize) {
         let loss = self.new_loss(LossReason::NotHeld, Some(lock));
-        if let Stage::Ending(end) = &mut self.stage {
+        if let LockStage::Ending(end) = &mut self.stage {
             end.outcome.get_or_insert(loss);
         }
     }
 
     /// Makes the outcome final.
     pub(crate) const fn finish(&mut self) {
-        if let Stage::Ending(end) = self.stage {
-            self.stage = Stage::Ended(end);
+        if let LockStage::Ending(end) = self.stage {
+            self.stage = LockStage::Ended(end);
         }
     }
 
@@ -601,12 +616,12 @@ impl Lifecycle {
 
     fn leave(&mut self, is_block_exit: bool) -> Result<(), NotEnded> {
         match &mut self.stage {
-            Stage::Running(blocks @ 2..) if is_block_exit => {
+            LockStage::Running(blocks @ 2..) if is_block_exit => {
                 *blocks -= 1;
                 Err(NotEnded::Nested)
             }
-            Stage::Granted | Stage::Running(_) => Ok(()),
-            Stage::Lingering | Stage::Ending(_) | Stage::Ended(_) => Err(NotEnded::NotOwned),
+            LockStage::Granted | LockStage::Running(_) => Ok(()),
+            LockStage::Lingering | LockStage::Ending(_) | LockStage::Ended(_) => Err(NotEnded::NotOwned),
         }
     }
 
@@ -616,13 +631,13 @@ impl Lifecycle {
         // After a renewal in response to the signal, the lock would stay held for much longer than was promised.
         let is_renewed =
             loss.reason == LossReason::LeaseExpiring && self.earliest().1.saturating_sub(now) > self.notice();
-        (self.stage != Stage::Granted && self.is_watched && !is_renewed).then_some(loss)
+        (self.stage != LockStage::Granted && self.is_watched && !is_renewed).then_some(loss)
     }
 
-    /// A deferred release needs none: its retry still finds the grant, unless that was lost.
+    /// A deferred release needs none if its last retry would still find the grant.
     fn needs_confirmation(&self, now: u64) -> bool {
         now.saturating_sub(self.granted_at) >= CONFIRM_AFTER
-            && self.leases.iter().any(|lease| lease.not_before <= now)
+            && self.leases.iter().any(|lease| lease.not_before < now.saturating_add(RELEASE_TIMEOUT))
     }
 }
 
@@ -630,7 +645,7 @@ impl Lifecycle {
 impl Lifecycle {
     /// Whether the holder can still use and end the locks.
     pub(crate) const fn is_owned(&self) -> bool {
-        matches!(self.stage, Stage::Granted | Stage::Running(_))
+        matches!(self.stage, LockStage::Granted | LockStage::Running(_))
     }
 
     /// Whether the end has not started.
@@ -644,17 +659,18 @@ impl Lifecycle {
     }
 
     pub(crate) const fn has_block(&self) -> bool {
-        matches!(self.stage, Stage::Running(_))
+        matches!(self.stage, LockStage::Running(_))
     }
 
     /// Whether the block of a `hold` has started, so that its end must report any loss.
     pub(crate) fn needs_outcome(&self) -> bool {
-        self.rules.is_hold && self.end_record().map_or(self.stage != Stage::Granted, |end| end.was_running)
+        self.rules.is_hold
+            && self.end_record().map_or(self.stage != LockStage::Granted, |end| end.was_running)
     }
 
     /// Whether the outcome is final.
     pub(crate) const fn has_ended(&self) -> bool {
-        matches!(self.stage, Stage::Ended(_))
+        matches!(self.stage, LockStage::Ended(_))
     }
 
     pub(crate) fn end_kind(&self) -> Option<EndKind> {
@@ -686,7 +702,7 @@ impl Lifecycle {
 
     /// The holder's estimate of the expiry. 0 if the server no longer has the grant, or a close has released it.
     pub(crate) fn expiry(&self, lock: usize) -> u64 {
-        let is_released = self.is_taken_by_close && self.stage == Stage::Granted;
+        let is_released = self.is_taken_by_close && self.stage == LockStage::Granted;
         self.leases.get(lock).filter(|_| !is_released).map_or(0, |lease| lease.expiry)
     }
 
@@ -706,8 +722,12 @@ impl Lifecycle {
         (self.loss, self.stop, self.is_active(), self.has_ended(), replaced_keeps)
     }
 
+    fn is_unstarted_hold(&self) -> bool {
+        self.rules.is_hold && self.stage == LockStage::Granted
+    }
+
     const fn end_record(&self) -> Option<End> {
-        if let Stage::Ending(end) | Stage::Ended(end) = self.stage { Some(end) } else { None }
+        if let LockStage::Ending(end) | LockStage::Ended(end) = self.stage { Some(end) } else { None }
     }
 
     fn notice(&self) -> u64 {

@@ -10,13 +10,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::mpsc;
 
 use crate::state::acquisition::Lock;
-use crate::system::clock::SECOND;
+pub(crate) use crate::state::lifecycle::RELEASE_TIMEOUT;
 
 /// Maximum number of dropped tickets awaiting release and, separately, of deferred releases.
 const MAX_DROPPED: usize = 16_384;
-
-/// Total timeout across all attempts, independent of the remaining lease time.
-pub(crate) const RELEASE_TIMEOUT: u64 = 5 * SECOND;
 
 /// The quota that a request counts against. Releases have their own, so that waiting acquires can never block
 /// a release.
@@ -30,7 +27,7 @@ pub(crate) enum QuotaClass {
     Renewal,
     /// The release of a dropped ticket.
     Dropped,
-    /// A minimum hold that the server has not taken over.
+    /// A release that waits for the end of an emulated minimum hold.
     Deferred,
     /// A lock whose end is decided, but not complete. The number of tickets bounds these.
     Ending,
@@ -125,29 +122,30 @@ impl Quotas {
         self.count(class).load(Ordering::Acquire)
     }
 
+    #[expect(clippy::indexing_slicing, reason = "each class has an element")]
     const fn count(&self, class: QuotaClass) -> &AtomicUsize {
-        let [acquires, late, releases, renewals, dropped, deferred, ending] = &self.pending;
-        match class {
-            QuotaClass::Acquire => acquires,
-            QuotaClass::Late => late,
-            QuotaClass::Release => releases,
-            QuotaClass::Renewal => renewals,
-            QuotaClass::Dropped => dropped,
-            QuotaClass::Deferred => deferred,
-            QuotaClass::Ending => ending,
-        }
+        &self.pending[class as usize]
     }
 
     /// Releases the lock of a dropped ticket.
     pub(crate) fn release_in_background(self: &Arc<Self>, lock: Lock) {
-        match self.admit(QuotaClass::Dropped) {
-            Some(permit) => self.compensate(Compensation::New(Release::new(permit, lock))),
-            None => tracing::warn!(
-                key = &*lock.key,
-                token = lock.token,
-                "too many tickets dropped at once; lock stays held until its lease expires"
-            ),
+        if let Some(permit) = self.admit_dropped(&lock) {
+            self.compensate(Compensation::New(Release::new(permit, lock)));
         }
+    }
+
+    /// Returns the permit for a release that no caller awaits, or warns that there is none.
+    pub(crate) fn admit_dropped(self: &Arc<Self>, lock: &Lock) -> Option<Permit> {
+        let permit = self.admit(QuotaClass::Dropped);
+        if permit.is_none() {
+            let (key, token) = (&*lock.key, lock.token);
+            tracing::warn!(
+                key,
+                token,
+                "too many tickets dropped at once; lock stays held until its lease expires"
+            );
+        }
+        permit
     }
 
     /// Releases the lock of a ticket during a close. No limit applies: the number of tickets bounds the work.

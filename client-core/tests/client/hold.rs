@@ -135,7 +135,8 @@ async fn a_panic_releases_the_lock() {
 async fn invalid_options_are_rejected_before_anything_is_sent() {
     let server = LockServer::simulated(Behaviour::default());
     let (broker, options) = (connect([&server.address]), HoldOptions::default());
-    for options in [options.with_lease(secs(0)), options.with_hold_at_least(secs(251)), options.with_limit(0)]
+    for options in
+        [options.with_lease(secs(0)), options.with_hold_at_least(secs(1 << 32)), options.with_limit(0)]
     {
         assert!(broker.hold_with(KEY, options, async |_| ()).await.unwrap_err().is_invalid_input());
     }
@@ -146,7 +147,8 @@ async fn invalid_options_are_rejected_before_anything_is_sent() {
     assert_eq!(server.counts().acquires, 0);
 }
 
-/// A scheduled job closes its client right after its work, and the next firing must find the lock free.
+/// A scheduled job closes its client right after its work, and the next firing must find the lock free. This server
+/// has no deferred releases.
 #[tokio::test(start_paused = true)]
 async fn a_process_that_exits_within_its_minimum_hold_frees_the_lock_soon_after() {
     // In seconds: the minimum hold, the work, the drain timeout, and the time by which the lock is free.
@@ -317,5 +319,31 @@ async fn the_largest_set_keeps_its_first_lock_with_the_shortest_lease() {
         };
         let held = broker.hold_all((0..256).map(|key| key.to_string()), options, work).await.unwrap();
         assert_eq!((held, server.counts().released), (256, 256));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deferred_release_has_the_rest_of_the_minimum_also_after_an_outage() {
+    for outage in [0, 2, 20] {
+        let server = Scripted::listen();
+        let (broker, intro) =
+            (connect([&server.address, UNREACHABLE]), Intro::with_deferrals(&server.address));
+        let mut peer = server.accept(&intro).await;
+        let (client, options) = (broker.clone(), HoldOptions::default().with_hold_at_least(secs(200)));
+        let hold = tokio::spawn(async move { client.hold_with(KEY, options, |_| sleep(millis(1500))).await });
+        let owner = peer.next_acquire().await;
+        peer.grant(owner, 7, 200_000, KEY).await;
+        let (granted, address) = (Instant::now(), server.address.clone());
+        let mut request = peer.next_alive().await;
+        if outage > 0 {
+            drop((peer, server));
+            sleep(secs(outage)).await;
+            peer = Scripted::listen_on(address).accept(&intro).await;
+            request = peer.next_alive().await;
+        }
+        let Request::DeferRelease { token: 7, delay_ms } = request else { panic!("{request:?}") };
+        assert_took(granted.elapsed() + millis(delay_ms), secs(200));
+        peer.send(Response::ReleaseDeferred { token: 7, delay_ms, key: Key::new(KEY).unwrap() }).await;
+        hold.await.unwrap().unwrap();
     }
 }

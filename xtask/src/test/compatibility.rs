@@ -56,15 +56,7 @@ pub(super) fn test() -> Result<()> {
     };
     let names = |directory| skipped(directory).map(|it| escape(it.test)).collect::<Vec<_>>().join("|");
     Report::run(|report| {
-        report.step("python", || {
-            let deselect = |it: &Exception| {
-                format!("--deselect={}::{}", it.file.replace("bindings/python/", ""), it.test)
-            };
-            run(
-                tree,
-                Venv::new(python::TEST_VENV)?.sdk_tests()?.args(skipped("bindings/python").map(deselect)),
-            )
-        });
+        report.step("python", || run(tree, &mut Venv::new(python::TEST_VENV)?.sdk_tests()?));
         // The released tests are typed programs that use the package.
         report.step("python-types", || {
             run(tree, python::pytest()?.args(["tests/test_types.py", "-k", "its_users"]))
@@ -125,6 +117,10 @@ fn overlay(tree: &Path, exceptions: &[Exception]) -> Result<()> {
             ensure!(source.contains(test), "{EXCEPTIONS}: {file} has no test {test:?}");
             if file.starts_with("tests/sdk/conformance") {
                 fs::write(tree.join(file), without_scenario(&source, test)?)?;
+            } else if file.starts_with("bindings/python") {
+                // Removed instead of deselected, because the type checker reads it too.
+                let others = source.split("\n\n\n").filter(|item| !item.contains(&format!("def {test}(")));
+                fs::write(tree.join(file), others.collect::<Vec<_>>().join("\n\n\n"))?;
             }
         }
     }

@@ -17,9 +17,10 @@ const GUIDES: [(&str, &[&str]); 9] = [
     ("swift", &[]),
 ];
 
-const SECTIONS: [&str; 8] = [
+const SECTIONS: [&str; 9] = [
     "Install",
     "Holding a lock",
+    "Separate lock and unlock",
     "Fencing",
     "Leader election",
     "Shutdown",

@@ -22,11 +22,13 @@ enum Event {
     Close,
     DrainTimeout,
     Linger,
+    EndLingering,
     RevealLoss,
+    Finish,
     End(EndKind),
 }
 
-const EVENTS: [Event; 21] = {
+const EVENTS: [Event; 24] = {
     use Event::*;
     [
         Enter,
@@ -42,8 +44,11 @@ const EVENTS: [Event; 21] = {
         Close,
         DrainTimeout,
         Linger,
+        EndLingering,
         RevealLoss,
+        Finish,
         End(EndKind::Exit),
+        End(EndKind::Fail),
         End(EndKind::Release),
         End(EndKind::Discard),
         End(EndKind::Drop),
@@ -135,7 +140,7 @@ impl World {
             }
             Event::Renewed => (0..2).for_each(|lock| self.machine.renewed(lock, now.time + LEASE)),
             Event::SetMinHold if !self.has_ended => {
-                self.min_hold = 5 * SECOND;
+                self.min_hold = 9 * SECOND;
                 (0..2).for_each(|lock| _ = self.machine.set_min_hold(lock, self.min_hold));
             }
             Event::Wait => self.now.time += 3 * SECOND,
@@ -149,18 +154,42 @@ impl World {
                     self.is_taken != (self.has_started || self.has_ended),
                     "a close releases only idle locks",
                 );
+                if is_hold && self.is_taken {
+                    let step = self.machine.release_step(0, now.time);
+                    self.require(step == ReleaseStep::Now, "a hold that never starts has no minimum");
+                    self.min_hold = 0;
+                }
             }
             Event::DrainTimeout if now.is_closing => self.is_taken |= self.machine.drain_timeout(now),
             Event::Linger => match self.machine.linger() {
                 Ok(()) => (self.blocks, self.has_started) = (0, true),
                 Err(why) => self.blocks -= usize::from(why == NotEnded::Nested),
             },
+            Event::EndLingering if self.machine.stage == LockStage::Lingering => {
+                let step = self.machine.end_lingering(now, false);
+                self.require(step == Ok(EndStep::Expire), "no release follows a deferral");
+                self.has_ended = true;
+            }
+            Event::Finish => {
+                self.machine.finish();
+                self.require(self.machine.has_ended() == self.has_ended, "only an end has an outcome");
+            }
+            Event::RevealLoss if self.machine.has_ended() => {
+                let outcome = self.machine.outcome();
+                self.machine.reveal_loss(1);
+                self.require(self.machine.outcome() == outcome, "the outcome is final");
+            }
             Event::RevealLoss if self.has_ended => {
                 self.machine.reveal_loss(1);
                 self.require(self.machine.outcome().is_some(), "a revealed loss is the outcome");
             }
             Event::End(kind) => self.end(kind),
-            Event::Keep | Event::SetMinHold | Event::Close | Event::DrainTimeout | Event::RevealLoss => {}
+            Event::Keep
+            | Event::SetMinHold
+            | Event::Close
+            | Event::DrainTimeout
+            | Event::EndLingering
+            | Event::RevealLoss => {}
         }
     }
 
@@ -168,7 +197,7 @@ impl World {
         let was_owned = self.machine.is_owned();
         let result = self.machine.end(kind, self.now);
         self.require(was_owned == (result != Err(NotEnded::NotOwned)), "owned locks can end");
-        let is_nested = was_owned && kind == EndKind::Exit && self.blocks > 1;
+        let is_nested = was_owned && matches!(kind, EndKind::Exit | EndKind::Fail) && self.blocks > 1;
         self.require(is_nested == (result == Err(NotEnded::Nested)), "only the last exit ends the locks");
         self.blocks -= usize::from(is_nested);
         let Ok(step) = result else { return };
@@ -190,13 +219,13 @@ impl World {
                 "the locks expire after a loss, and only then",
             );
         }
-        if is_hold && self.has_started && matches!(kind, EndKind::Exit | EndKind::Release) {
+        if is_hold && self.has_started && matches!(kind, EndKind::Exit | EndKind::Fail | EndKind::Release) {
             let fails = matches!(step, EndStep::ExpireAndFail(_));
             self.require(fails == (is_lost || self.is_taken), "a hold fails if, and only if, it was lost");
-            let is_deferred = self.min_hold > self.now.time;
+            let is_ambiguous = self.now.time > 0 && self.min_hold < self.now.time + RELEASE_TIMEOUT;
             self.require(
-                fails || !is_deferred || step == EndStep::Confirm,
-                "a deferred release is confirmed",
+                fails || is_ambiguous == (step == EndStep::Confirm),
+                "a hold confirms if a retry of its release could hide a loss",
             );
         }
         let is_unused = kind == EndKind::Abandon || kind == EndKind::Drop && is_hold && !self.has_started;

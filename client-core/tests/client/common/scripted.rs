@@ -20,6 +20,7 @@ pub(crate) const NONCE: &str = "AAAAAAAAAAAAAAAAAAAAAA";
 pub(crate) enum Request {
     Acquire { wait: u8, lease: u8, owner: u64, key: String },
     Release { token: u64, key: String },
+    DeferRelease { token: u64, delay_ms: u64 },
     Cancel { owner: u64, key: String },
     Place { owner: u64, key: String },
     Verify { owner: u64, key: String },
@@ -79,7 +80,13 @@ impl Intro {
         Self::offering(&greeting, Extensions::RENEWALS, name)
     }
 
-    /// A leader with every extension.
+    /// A leader that supports renewal and deferred releases.
+    pub(crate) fn with_deferrals(name: &str) -> Self {
+        let greeting = Greeting { own_address: Some(name), nonce: NONCE, ..Greeting::default() };
+        Self::offering(&greeting, Extensions::RENEWALS.union(Extensions::DEFERRALS), name)
+    }
+
+    /// A leader with extensions 1 to 6.
     pub(crate) fn complete(name: &str) -> Self {
         let greeting = Greeting { own_address: Some(name), nonce: NONCE, ..Greeting::default() };
         Self::offering(&greeting, Extensions::SUPPORTED, name)
@@ -304,6 +311,7 @@ fn to_request(frame: frame::Request<'_>) -> Request {
         frame::Request::ExtendWait { wait, owner, limit, .. } => Request::Extend { wait, owner, limit },
         frame::Request::Declare { token, value, .. } => Request::Declare { token, value: value.to_string() },
         frame::Request::Observe { wait, id, seen, .. } => Request::Observe { wait, id, seen },
+        frame::Request::DeferRelease { token, delay_ms, .. } => Request::DeferRelease { token, delay_ms },
         other => panic!("unknown request {other:?}"),
     }
 }

@@ -137,7 +137,7 @@ impl<'a> Connection<'a> {
     async fn open(&mut self, open: &Open) -> Result<(), Stop> {
         self.confirms = open.confirms;
         let (line, domain, nonce) = (open.line.clone(), open.domain.clone(), open.nonce.clone());
-        let Open { ext, places, renewals, shares, elections, revocations, members, .. } = *open;
+        let Open { ext, places, renewals, shares, elections, revocations, members, deferrals, .. } = *open;
         self.greet(&Greet {
             line,
             ext,
@@ -147,6 +147,7 @@ impl<'a> Connection<'a> {
             elections,
             revocations,
             members,
+            deferrals,
             domain,
             nonce,
         })
@@ -169,8 +170,10 @@ impl<'a> Connection<'a> {
                     None => line += &format!(";domain={DOMAIN}"),
                 }
                 line += &format!(";node=1;self={}", self.own_address);
-                let Greet { ext, places, renewals, shares, elections, revocations, members, .. } = *greet;
-                let (renewals, shares) = (renewals || elections, shares || elections);
+                let Greet {
+                    ext, places, renewals, shares, elections, revocations, members, deferrals, ..
+                } = *greet;
+                let (renewals, shares) = (renewals || elections, shares || elections || deferrals);
                 line += &extensions([
                     ext.unwrap_or(true),
                     places,
@@ -179,6 +182,7 @@ impl<'a> Connection<'a> {
                     elections,
                     revocations,
                     members,
+                    deferrals,
                 ]);
                 let nonce = greet.nonce.clone();
                 line + " " + &nonce.unwrap_or_else(|| handshake::nonce(rand::random()))
@@ -187,7 +191,7 @@ impl<'a> Connection<'a> {
         let (head, nonce) = line.rsplit_once(' ').unwrap_or((&line, ""));
         self.nonce = nonce.to_owned();
         self.offered =
-            extensions([1, 2, 3, 4, 5, 6, 7].map(|number| head.contains(&format!(";ext={number}"))));
+            extensions([1, 2, 3, 4, 5, 6, 7, 8].map(|number| head.contains(&format!(";ext={number}"))));
         self.write(format!("{line}\n").as_bytes()).await
     }
 
@@ -401,7 +405,7 @@ fn any_of(requests: &[&Request]) -> String {
 
 /// The handshake fields that offer or accept extensions 1 to 6. All require extension 1, and extension 5 also
 /// requires 3 and 4.
-fn extensions(mut included: [bool; 7]) -> String {
+fn extensions(mut included: [bool; 8]) -> String {
     let [first, _, renewals, shares, elections, ..] = &mut included;
     *elections &= *renewals && *shares;
     if !*first {

@@ -76,6 +76,9 @@ pub(crate) fn response(response: &Response, owners: &Owners) -> Result<Vec<u8>, 
         Response::Extended { owner, place, waiters, key } => {
             frame(b'X', &[&owners.of(owner)?, &place.to_be_bytes(), &waiters.to_be_bytes()], key.bytes())
         }
+        Response::Deferred(it) => {
+            frame(b'H', &[&it.token.0.to_be_bytes(), &it.delay_ms.to_be_bytes()], it.key.bytes())
+        }
         Response::Declared(GrantRef { token, key }) => frame(b'D', &[&token.0.to_be_bytes()], key.bytes()),
         Response::Observed { owner, token, value, holders, waiters, key } => {
             let token = token.map_or(0, |token| token.0).to_be_bytes();
@@ -131,6 +134,12 @@ impl Pattern {
                 pattern.owner(owner, owners);
                 pattern.exactly(&limit.to_be_bytes());
                 pattern.key(key);
+            }
+            Request::Defer(deferral) => {
+                let [high @ .., _, _] = deferral.delay_ms.to_be_bytes();
+                pattern.exactly(&[b"H", &deferral.token.0.to_be_bytes()[..], &high].concat());
+                pattern.bytes.extend([None; 2]);
+                pattern.key(&deferral.key);
             }
             Request::Declare { token, key, value } => {
                 pattern.exactly(b"D");
@@ -222,6 +231,7 @@ pub(crate) fn length(bytes: &[u8]) -> Result<Option<usize>, String> {
     let header = match bytes.first() {
         None => return Ok(None),
         Some(b'O') => 17,
+        Some(b'H') => 16,
         Some(b'S') => 12,
         Some(b'X') => 11,
         Some(b'A') => 10,

@@ -209,7 +209,9 @@ fn check_owners(scenario: &Scenario) -> Result<()> {
             | Request::Observe { owner, .. } => (&mut bound, owner),
             Request::Cancel(it) | Request::Place(it) | Request::Verify(it) => (&mut used, &it.owner),
             Request::Attach { owner, .. } | Request::Extend { owner, .. } => (&mut used, owner),
-            Request::Renew { .. } | Request::Release(_) | Request::Declare { .. } => return,
+            Request::Renew { .. } | Request::Release(_) | Request::Defer(_) | Request::Declare { .. } => {
+                return;
+            }
         };
         if let Owner::Named(name) = owner {
             owners.insert(name.clone());

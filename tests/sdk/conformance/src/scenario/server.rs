@@ -54,6 +54,7 @@ pub(crate) struct Open {
     pub(crate) elections: bool,
     pub(crate) revocations: bool,
     pub(crate) members: bool,
+    pub(crate) deferrals: bool,
     pub(crate) domain: Option<String>,
     pub(crate) nonce: Option<String>,
     pub(crate) secret: String,
@@ -82,6 +83,8 @@ pub(crate) struct Greet {
     pub(crate) revocations: bool,
     /// Whether the greeting also offers extension 7.
     pub(crate) members: bool,
+    /// Whether the greeting also offers extensions 4 and 8.
+    pub(crate) deferrals: bool,
     /// The fencing domain in the default greeting. `none` omits it.
     pub(crate) domain: Option<String>,
     /// Random by default.
@@ -149,6 +152,8 @@ pub(crate) enum Request {
         #[serde(default)]
         limit: u16,
     },
+    /// The lowest 16 bits of the delay can differ, because it shrinks in real time.
+    Defer(Deferral),
     Declare {
         #[serde(default)]
         token: Number,
@@ -260,6 +265,7 @@ pub(crate) enum Response {
         #[serde(default)]
         key: Key,
     },
+    Deferred(Deferral),
     Declared(GrantRef),
     /// Without `token` and `value`, there is no leader.
     Observed {
@@ -339,4 +345,15 @@ pub(crate) struct ExpectKeepAlive {
     /// Counted from the start of this step.
     #[serde(default)]
     pub(crate) not_before_ms: NotBefore,
+}
+
+/// A deferred release, or its response.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Deferral {
+    #[serde(default)]
+    pub(crate) token: Number,
+    pub(crate) delay_ms: u64,
+    #[serde(default)]
+    pub(crate) key: Key,
 }

@@ -238,7 +238,7 @@ impl Session {
         let (exit, exited) = mpsc::channel();
         let hold = thread::spawn(move || {
             let (options, mut has_started) = (hold_options(&call), false);
-            let work = |block: Block| {
+            let mut work = |block: Block| {
                 has_started = true;
                 kept.lock().unwrap().insert(id, block.monitor());
                 reply.holding(&block.grants());

@@ -144,9 +144,10 @@ pub(crate) fn acquire_options(call: &Value) -> Option<AcquireOptions> {
     };
     let (wait, lease) = (seconds(call, "wait")?, seconds(call, "lease")?);
     seconds(call, "deadline")?;
+    // A Rust ticket gets its minimum hold after the grant, so an acquire cannot reject it.
+    let min_hold = seconds(call, "hold_at_least").filter(|it| u32::try_from(it.as_secs()).is_ok())?;
     // The other SDKs raise the lease to the minimum hold. A lease of 0 stays invalid.
-    let min_hold = seconds(call, "hold_at_least")?;
-    let lease = if lease.is_zero() { lease } else { lease.max(min_hold) };
+    let lease = if lease.is_zero() { lease } else { lease.max(min_hold.min(Duration::from_secs(250))) };
     Some(AcquireOptions { wait, lease, min_remaining })
 }
 
