@@ -541,7 +541,7 @@ mod tests {
     }
 
     #[test]
-    fn extension_7_never_displaces_the_address() {
+    fn extensions_7_and_8_never_displace_the_address() {
         for length in 1..256 {
             let address = "h".repeat(length);
             let [before, now] = [Extensions::SUPPORTED, Extensions::CURRENT].map(|extensions| {
@@ -551,6 +551,36 @@ mod tests {
                 Greeting::parse(line.trim_ascii_end()).unwrap().own_address.is_some()
             });
             assert_eq!(before, now, "{length} bytes");
+        }
+    }
+
+    #[test]
+    fn full_greeting_omits_extension_8_and_then_7() {
+        let offer = |length| {
+            let (address, mut line) = ("h".repeat(length), Vec::new());
+            let greeting = Greeting { own_address: Some(&address), nonce: "n", ..Greeting::default() };
+            greeting.encode_offering(Extensions::CURRENT, None, true, &mut line);
+            let line = line.trim_ascii_end();
+            (negotiate(line, Extensions::CURRENT), Greeting::parse(line).unwrap().own_address.is_some())
+        };
+        let offers: Vec<_> = (1..256).map(offer).collect();
+        let runs: Vec<_> = offers.chunk_by(PartialEq::eq).collect();
+        let [fits, without_8, without_7, too_long] = runs[..] else { panic!("{runs:?}") };
+        assert_eq!(fits[0], (Extensions::CURRENT, true));
+        assert_eq!(without_8, [(Extensions::SUPPORTED.union(Extensions::MEMBERS), true); ";ext=8".len()]);
+        assert_eq!(without_7, [(Extensions::SUPPORTED, true); ";ext=7".len()]);
+        assert_eq!(too_long[0], (Extensions::CURRENT, false));
+    }
+
+    #[test]
+    fn extension_8_requires_extensions_1_and_4() {
+        for (fields, expected) in [
+            (";ext=4;ext=8", Extensions::NONE),
+            (";ext=1;ext=8", Extensions::FIRST),
+            (";ext=1;ext=4;ext=8;ext=9", Extensions::DEFERRALS),
+        ] {
+            let greeting = format!("TICKETING/1{fields} n");
+            assert_eq!(negotiate(greeting.as_bytes(), Extensions::CURRENT), expected, "{fields}");
         }
     }
 
@@ -612,7 +642,7 @@ mod tests {
         let response = Response::parse(line.strip_suffix(b"\n").unwrap()).unwrap();
         assert_eq!(response.extensions, Extensions::CURRENT);
         assert_eq!(response.introduction.name, Some(&name[..48]));
-        assert_eq!(Response::parse(&line), Err(BadHandshake::TooLong { max: 152 }));
+        assert_eq!(Response::parse(&line), Err(BadHandshake::TooLong { max: 158 }));
     }
 
     #[test]

@@ -170,8 +170,9 @@ const SHARES: Extensions = Extensions::SHARES;
 const ELECTIONS: Extensions = Extensions::ELECTIONS;
 const REVOCATIONS: Extensions = Extensions::REVOCATIONS;
 const MEMBERS: Extensions = Extensions::MEMBERS;
+const DEFERRALS: Extensions = Extensions::DEFERRALS;
 
-const REQUESTS: [(u8, usize, Extensions); 11] = [
+const REQUESTS: [(u8, usize, Extensions); 12] = [
     (b'A', 10, NONE),
     (b'R', 8, NONE),
     (b'C', 8, FIRST),
@@ -183,9 +184,10 @@ const REQUESTS: [(u8, usize, Extensions); 11] = [
     (b'X', 11, SHARES),
     (b'D', 8, ELECTIONS),
     (b'O', 17, ELECTIONS),
+    (b'H', 16, DEFERRALS),
 ];
 
-const RESPONSES: [(u8, usize, Extensions); 20] = [
+const RESPONSES: [(u8, usize, Extensions); 21] = [
     (b'A', 16, NONE),
     (b'G', 20, FIRST),
     (b'T', 8, NONE),
@@ -206,6 +208,7 @@ const RESPONSES: [(u8, usize, Extensions); 20] = [
     (b'O', 24, ELECTIONS),
     (b'Z', 8, REVOCATIONS),
     (b'Y', 10, MEMBERS),
+    (b'H', 16, DEFERRALS),
 ];
 
 impl Side for Request<'_> {
@@ -294,8 +297,9 @@ fn greeting(data: &[u8]) {
 fn response(data: &[u8]) {
     let nonce = "AAECAwQFBgcICQoLDA0ODw";
     if let Ok(response) = handshake::Response::parse(data) {
-        let later =
-            [SHARES, ELECTIONS, REVOCATIONS, MEMBERS].into_iter().filter(|&it| response.extensions.has(it));
+        let later = [SHARES, ELECTIONS, REVOCATIONS, MEMBERS, DEFERRALS]
+            .into_iter()
+            .filter(|&it| response.extensions.has(it));
         assert!(data.len() <= 128 + later.count() * ";ext=N".len());
         assert_eq!(response.proves(b"secret", nonce), &data[..43] == digest(b"secret", nonce).as_bytes());
     }

@@ -197,6 +197,7 @@ pub enum LaterRequest {
     X { wait: u8, owner: Decimal, limit: u16, key: String },
     D { token: Decimal, key: String, value: String },
     O { wait: u8, id: Decimal, seen: Decimal, key: String },
+    H { token: Decimal, delay_ms: Decimal, key: String },
 }
 
 impl LaterRequest {
@@ -216,6 +217,9 @@ impl LaterRequest {
             }
             Self::D { token, ref key, ref value } => {
                 Request::Declare { token: token.0, key: valid_key(key), value: valid_value(key, value) }
+            }
+            Self::H { token, delay_ms, ref key } => {
+                Request::DeferRelease { token: token.0, delay_ms: delay_ms.0, key: valid_key(key) }
             }
             Self::O { wait, id, seen, ref key } => {
                 Request::Observe { wait, id: id.0, seen: seen.0, key: valid_key(key) }
@@ -283,6 +287,11 @@ pub enum LaterResponse {
     Z {
         token: Decimal,
     },
+    H {
+        token: Decimal,
+        delay_ms: Decimal,
+        key: String,
+    },
 }
 
 impl LaterResponse {
@@ -322,6 +331,9 @@ impl LaterResponse {
             },
             Self::Y { index, position, count, ref address } => {
                 Response::Member { index: index.0, position, count, address }
+            }
+            Self::H { token, delay_ms, ref key } => {
+                Response::ReleaseDeferred { token: token.0, delay_ms: delay_ms.0, key: valid_key(key) }
             }
             Self::Z { token } => Response::Revoked { token: token.0 },
         }

@@ -72,7 +72,9 @@ fn unknown_ops_are_rejected_immediately() {
     assert_eq!(taken::<Responses>(Extensions::ALL), "ABEGKLMNPRTUW");
     assert_eq!(taken::<Requests>(Extensions::SUPPORTED), "ACDKOPRSVWX");
     assert_eq!(taken::<Responses>(Extensions::SUPPORTED), "ABDEFGKLMNOPRSTUWXZ");
-    assert_eq!(taken::<Response>(Extensions::CURRENT), "ABDEFGKLMNOPRSTUWXYZ");
+    assert_eq!(taken::<Response>(Extensions::CURRENT), "ABDEFGHKLMNOPRSTUWXYZ");
+    assert_eq!(taken::<Request>(Extensions::CURRENT), "ACDHKOPRSVWX");
+    assert_eq!(taken::<Requests>(Extensions::CURRENT), "ACDKOPRSVWX");
     assert_eq!(taken::<Request>(Extensions::SUPPORTED), "ACDKOPRSVWX");
     assert_eq!(taken::<Response>(Extensions::SUPPORTED), "ABDEFGKLMNOPRSTUWXZ");
 }

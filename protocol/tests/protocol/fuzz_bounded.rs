@@ -56,7 +56,7 @@ fn extension_seeds<F>(
 ) -> Seeds {
     const EVERY_EXTENSION: u8 = 2;
     let mut seeds = Seeds::new();
-    for number in 2..=7 {
+    for number in 2..=8 {
         let (valid, malformed) = direction(load(&format!("extension_{number}.json")));
         let plain = valid.into_iter().filter(|vector| vector.name.ends_with("_plain"));
         let malformed = malformed.into_iter().map(|vector| (vector.name, vector.bytes));

@@ -94,6 +94,11 @@ fn extension_7() {
     check_later_extension(7, Extensions::SUPPORTED);
 }
 
+#[test]
+fn extension_8() {
+    check_later_extension(8, Extensions::SUPPORTED.union(Extensions::MEMBERS));
+}
+
 /// Checks the vectors of an extension, and that its ops are unknown if only `others` are enabled.
 fn check_later_extension(number: u8, others: Extensions) {
     let file: LaterExtension = load(&format!("extension_{number}.json"));
