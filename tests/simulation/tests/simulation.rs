@@ -37,8 +37,11 @@ fn every_script_passes() {
 fn fixed_seeds_pass() {
     let count = simulate(4..10, None);
     assert!(count.snapshots > 0 && count.replaced > 0 && count.shared > 0, "{count:?}");
-    let Count { purges, blocks, sets, adopted, min_holds, forced, over_quota, .. } = count;
-    assert!(![purges, blocks, sets, adopted, min_holds, forced, over_quota].contains(&0), "{count:?}");
+    let Count { purges, blocks, sets, adopted, min_holds, deferred, forced, over_quota, .. } = count;
+    assert!(
+        ![purges, blocks, sets, adopted, min_holds, deferred, forced, over_quota].contains(&0),
+        "{count:?}"
+    );
 }
 
 #[test]

@@ -13,7 +13,7 @@ use crate::address::{BALANCER, CLIENT_PORT, advertised};
 use crate::context::Context;
 use crate::mix::Mix;
 use crate::tenants::Tenant;
-use crate::time::Time;
+use crate::time::{SECOND, Time};
 
 impl Client {
     /// Starts a client with the addresses of these machines.
@@ -63,7 +63,13 @@ impl Client {
     /// Starts a `hold` with the default options, and a block of this duration. It must succeed.
     pub(crate) fn start_default_hold(&self, ctx: &mut Context, key: &'static str, duration: Time) {
         ctx.default_holds += 1;
-        self.spawn(Tenant::Default, |worker| worker.run_default_hold(key, duration));
+        self.spawn(Tenant::Default, |worker| worker.run_default_hold(key, duration, 0));
+    }
+
+    /// Starts a `hold` with this minimum, and a block of one second. It must succeed.
+    pub(crate) fn start_min_hold(&self, ctx: &mut Context, key: &'static str, min_hold: Time) {
+        ctx.default_holds += 1;
+        self.spawn(Tenant::Default, |worker| worker.run_default_hold(key, SECOND, min_hold / SECOND));
     }
 
     pub(crate) fn start_probe(&self) {

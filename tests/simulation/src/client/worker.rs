@@ -321,7 +321,7 @@ impl Worker {
 
     /// Holds a lock, sometimes beyond its lease, and releases or detaches it.
     async fn use_lock(&mut self, ticket: Ticket, params: &AcquireParams) {
-        let (lease, started) = (u64::from(params.lease_secs) * SECOND, ticketing_kernel::now());
+        let lease = u64::from(params.lease_secs) * SECOND;
         let pause = self.with(|ctx, _| {
             match ctx.workload {
                 Workload::Burst => ctx.random.around(10 * MILLISECOND),
@@ -340,7 +340,7 @@ impl Worker {
             return self.detach(ticket);
         }
         if self.with(|ctx, _| ctx.plan.mix != Mix::Basic && ctx.random.chance(0.1)) {
-            return self.release_after_minimum(ticket, started).await;
+            return self.release_after_minimum(ticket).await;
         }
         self.release(ticket).await;
     }

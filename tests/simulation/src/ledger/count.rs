@@ -79,6 +79,8 @@ counts! {
     adopted,
     /// Grants with a minimum hold.
     min_holds,
+    /// Deferred releases that committed.
+    deferred,
     /// Auto-renewed locks that were lost at the maximum hold.
     max_holds,
     /// Grants that the operator released by force.

@@ -30,8 +30,9 @@ impl Ledger {
         }
     }
 
-    /// The first lease of a `hold` must cover its minimum. A claim may get less, at the maximum hold.
+    /// The first lease of a `hold` must cover its minimum, up to 250 s. A claim may get less, at the maximum hold.
     pub(crate) fn check_first_lease(&mut self, token: u64, min_hold: Time) {
+        let min_hold = min_hold.min(250 * SECOND);
         if self.grants.get(&token).is_some_and(|it| !it.is_claim && it.first_end < it.applied_at + min_hold) {
             self.fail("Minimum hold", format!("the lease of {token} is shorter than its minimum hold"));
         }
@@ -91,7 +92,8 @@ impl Ledger {
     pub(crate) fn check_success(&mut self, now: Time, token: u64, block: &Range<Time>) {
         let Some(grant) = self.grants.get(&token).filter(|grant| grant.ended_at < block.end) else { return };
         let Some(end) = grant.ended else { return };
-        let is_short = block.end - block.start < SHORT_BLOCK && grant.not_before <= block.end;
+        // Within its minimum, a repeated request cannot have ended the grant itself.
+        let is_short = block.end - block.start < SHORT_BLOCK && grant.not_before <= now;
         let is_concealed = now - block.end >= UNCONFIRMED
             || is_short && grant.releases_sent > 1
             || grant.has_stale_confirmation;

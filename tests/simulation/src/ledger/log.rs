@@ -5,6 +5,7 @@ use std::ops::Range;
 use ticketing_cluster::observer::{Command, Entry};
 use ticketing_engine::{Effect, Epoch, Progress, Replica, Share, record};
 
+use super::deferrals::{Deferral, marker};
 use super::{Broken, End, Grant, Ledger, PLACE_GRACE, PROMPT, REATTACH_TIME};
 use crate::time::{SECOND, Time};
 
@@ -162,7 +163,12 @@ impl Ledger {
                 }
                 // The reservation of an unclaimed grant.
                 Effect::Wait { key: [], place, .. } => _ = self.reservations.insert(place),
-                Effect::Leave { place } if self.reservations.remove(&place) => {}
+                Effect::Wait { place, .. } if let Some((token, further)) = marker(effect) => {
+                    self.markers.insert(place);
+                    self.record_marker(epoch, token, further);
+                }
+                Effect::Leave { place }
+                    if self.reservations.remove(&place) || self.markers.remove(&place) => {}
                 Effect::Wait { owner, place, .. } | Effect::WaitWithLimit { owner, place, .. } => {
                     self.count.places += 1;
                     if let Some(other) = self.places.insert(place, owner) {
@@ -243,6 +249,7 @@ impl Ledger {
             held_since: replaced.map_or(decided, |grant| grant.held_since),
             held_secs: replaced.filter(|grant| grant.received).map_or(0, |grant| grant.held_secs),
             not_before: 0,
+            deferral: None,
             forced_releases: 0,
             has_stale_confirmation: false,
             applied_at: now,
@@ -269,7 +276,7 @@ impl Ledger {
         if end == End::Forced {
             grant.holder = grant.holder.map(|(client, until)| (client, until.min(now)));
         }
-        let early = grant.not_before.saturating_sub(now);
+        let early = grant.not_before.saturating_sub(now + grant.deferral.map_or(0, Deferral::drift));
         let is_orphan = grant.undelivered == Some(epoch) && grant.epoch == epoch;
         // Its owner may be working under the token of a grant that this one superseded.
         let kept = self.asks.get(&grant.owner).and_then(|ask| ask.kept);
@@ -287,6 +294,9 @@ impl Ledger {
             End::Released => {}
             End::Forced => self.count.forced += 1,
             End::Expired if held => self.fail("Lease", format!("{token} expires while its holder may act")),
+            End::Expired if self.is_deferred(token) => {
+                self.fail("Minimum hold", format!("{token} expires although its release is deferred"));
+            }
             End::Expired if is_orphan => {
                 self.fail(
                     "Orphan",
@@ -430,6 +440,9 @@ pub(crate) fn describe(command: &Command, counts: bool) -> String {
                     format!(" share {token} to {owner:x} in slot {slot};")
                 }
                 Effect::Declare { token, .. } => format!(" declare {token};"),
+                Effect::Wait { place, .. } if let Some((token, further)) = marker(effect) => {
+                    format!(" defer {token} by another {} s at {place};", further / SECOND)
+                }
                 Effect::Wait { owner, place, .. } | Effect::WaitWithLimit { owner, place, .. } => {
                     format!(" {owner:x} waits at {place};")
                 }

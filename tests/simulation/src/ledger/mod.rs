@@ -7,6 +7,7 @@
 mod broken;
 mod clients;
 mod count;
+pub(crate) mod deferrals;
 mod elections;
 mod forced;
 pub(crate) mod holders;
@@ -30,6 +31,7 @@ use ticketing_engine::{Epoch, Share};
 use crate::time::{MILLISECOND, SECOND, Time};
 pub(crate) use broken::Broken;
 pub use count::Count;
+use deferrals::Deferral;
 use holders::Holders;
 use membership::Membership;
 use sets::Set;
@@ -103,6 +105,7 @@ struct Grant {
     held_secs: u32,
     /// The end of its minimum hold.
     not_before: Time,
+    deferral: Option<Deferral>,
     /// The operator's requests that may have released it.
     forced_releases: u32,
     /// A deposed leader has confirmed it after its end.
@@ -125,7 +128,7 @@ struct Grant {
     received: bool,
     /// When that first happened.
     received_at: Time,
-    /// How often a client has sent a release.
+    /// How often a client has sent a release, immediate or deferred.
     releases_sent: u32,
     /// It replaced a grant that the same owner may still be using, so it may last its whole lease
     /// even if its response was never sent.
@@ -172,6 +175,8 @@ pub(crate) struct Ledger {
     places: BTreeMap<u64, u64>,
     /// The entries that mark a grant as unclaimed.
     reservations: BTreeSet<u64>,
+    /// The entries that mark a deferred release.
+    markers: BTreeSet<u64>,
     /// The holders according to the log.
     held: Holders,
     /// The successive leaders of each key.

@@ -86,7 +86,7 @@ impl Queues {
         self.keys.clear();
         self.held.clear();
         self.unclaimed.clear();
-        let mut places = table.places().filter(|entry| !entry.key.is_empty()).collect::<Vec<_>>();
+        let mut places = table.places().filter(QueueEntryRef::is_waiter).collect::<Vec<_>>();
         places.sort_unstable_by_key(|queued| queued.place);
         let mut latest = 0;
         for QueueEntryRef { key, owner, wait_secs, limit, since, .. } in places {

@@ -6,13 +6,14 @@ use ticketing_server::simulation::{Interceptor, now};
 
 use super::{Node, with};
 use crate::context::Context;
+use crate::ledger::deferrals::marker;
 use crate::ledger::holders::Holders;
 use crate::ledger::queues::Tentative;
 use crate::ledger::{Broken, PLACE_GRACE, PROMPT};
 use crate::mix::Mix;
 use crate::mutant::Mutant;
 use crate::plan::Checkers;
-use crate::time::{SECOND, Time};
+use crate::time::{MILLISECOND, SECOND, Time};
 
 /// Up to this size, the decider is checked after every batch, which identifies the faulty one. The
 /// check walks the whole state, so a larger decider is checked only periodically.
@@ -43,14 +44,15 @@ impl Interceptor for Tap {
             node.server.has_decided = true;
             node.server.proposed_at = ctx.now;
             ctx.ledger.proposed_batch(ctx.now, epoch, batch.seq());
-            let mut handed_off = None;
-            for effect in batch.effects() {
+            let (mut effects, mut handed_off) = (batch.effects().peekable(), None);
+            while let Some(effect) = effects.next() {
                 if let Err(Broken { rule, text }) = node.server.holders.apply(effect) {
                     ctx.ledger.fail(rule, format!("node {} decides: {text}", node.slot));
                 }
                 // The renewal record that follows a claim only carries the hold time; no client requested it.
                 if !matches!(effect, Effect::Renew { token, .. } if handed_off == Some(token)) {
-                    node.note_effect(ctx, epoch, effect);
+                    let is_deferral = effects.peek().copied().and_then(marker).is_some();
+                    node.note_effect(ctx, epoch, effect, is_deferral);
                 }
                 handed_off = if let Effect::HandOff { token, .. } | Effect::Share { token, .. } = effect {
                     Some(token)
@@ -221,6 +223,9 @@ impl Node {
                     self.server.queues.withdrawn(None, owner);
                 }
             }
+            Request::DeferRelease { token, delay_ms, received, .. } => {
+                ctx.ledger.requests_deferral(self.clock.when(received), token, delay_ms * MILLISECOND);
+            }
             Request::Cancel { owner, .. } => self.server.queues.withdrawn(Some(id), owner),
             Request::Attach { owner, key, .. } if decider.epoch().is_some() => {
                 let now = now();
@@ -229,7 +234,6 @@ impl Node {
             Request::Acquire { .. }
             | Request::AcquireWithLimit { .. }
             | Request::Declare { .. }
-            | Request::DeferRelease { .. }
             | Request::Observe { .. }
             | Request::Denied { .. }
             | Request::Release { .. }
@@ -239,7 +243,7 @@ impl Node {
         }
     }
 
-    fn note_effect(&mut self, ctx: &mut Context, epoch: Epoch, effect: Effect<'_>) {
+    fn note_effect(&mut self, ctx: &mut Context, epoch: Epoch, effect: Effect<'_>, is_deferral: bool) {
         // Under backpressure, the decision was made earlier.
         let ready = if self.server.waits { ctx.now } else { self.ready() };
         if let Effect::Expire { token, .. } | Effect::HandOff { ended: token, expired: true, .. } = effect {
@@ -248,7 +252,8 @@ impl Node {
         if let Effect::Renew { token, lease_secs, held_secs, .. } = effect {
             ctx.ledger.renews(ctx.now, epoch, token, lease_secs);
             if !self.server.waits && ctx.now > self.machine.awake_since + PROMPT {
-                let leader = (self.slot, epoch, self.server.limits.hold_secs);
+                // A deferral of up to one lease may exceed the maximum hold.
+                let leader = (self.slot, epoch, self.server.limits.hold_secs.filter(|_| !is_deferral));
                 ctx.ledger.check_hold_time(ctx.now, leader, token, (held_secs, lease_secs));
             }
         }
@@ -259,6 +264,7 @@ impl Node {
                 None
             }
             Effect::Release { token, .. } | Effect::HandOff { ended: token, .. } => {
+                ctx.ledger.check_deferral(ctx.now, (self.slot, epoch), token, ready);
                 self.note_end(ctx, token, ready)
             }
             Effect::Wait { key, owner, .. } | Effect::WaitWithLimit { key, owner, .. } => {

@@ -41,7 +41,7 @@ impl OpenRequests {
                 ctx.extensions.started(owner, lease);
                 self.acquires(ctx, owner, key.as_str(), Call::acquire_with_limit(wait.into(), lease, limit));
             }
-            Request::Release { token, .. } => {
+            Request::Release { token, .. } | Request::DeferRelease { token, .. } => {
                 ctx.ledger.release_sent(token);
             }
             Request::Verify { owner, .. } => {
@@ -57,8 +57,7 @@ impl OpenRequests {
             Request::Cancel { .. }
             | Request::Place { .. }
             | Request::Renew { .. }
-            | Request::Declare { .. }
-            | Request::DeferRelease { .. } => {}
+            | Request::Declare { .. } => {}
             _ => ctx.ledger.fail("Framing", format!("connection {}: unknown request {frame:?}", self.conn)),
         }
     }
@@ -86,6 +85,7 @@ impl OpenRequests {
                 ctx.ledger.count.extended += u64::from(position > 0);
                 ctx.extensions.answered(owner, position);
             }
+            Response::ReleaseDeferred { token, .. } => ctx.ledger.confirms_deferral(token),
             Response::Declared { token, .. } => ctx.ledger.declared(token),
             Response::Observed { id, token, key, value, .. } => match self.observations.remove(&id) {
                 Some(sent) => {

@@ -14,6 +14,7 @@ use clap::ValueEnum;
 use ticketing_kernel as kernel;
 
 use self::elections::Stall;
+use super::faults::Crash;
 use super::{Endpoint, Step, World, between, fail};
 use crate::client::{self, ScriptedAcquire};
 use crate::context;
@@ -163,6 +164,10 @@ pub enum Script {
     OutageBehindBalancer,
     /// A grant is in flight during a quorum stall and a transfer, and expires before its client can reattach.
     ExpiredInFlight,
+    /// The cluster is idle for a minute, and then every disk stalls while entries are pending.
+    StalledDisks,
+    /// A minimum hold of 25 minutes outlasts its client, a failover, a restart and a late reboot of all nodes.
+    LongMinimum,
 }
 
 const READER: ScriptedAcquire = ScriptedAcquire {
@@ -180,7 +185,9 @@ const LONG: ScriptedAcquire =
 
 impl Script {
     /// The scripts that last minutes, end the cluster or need an idle one, and therefore run only on request.
-    pub const LONG: [Self; 12] = [
+    pub const LONG: [Self; 14] = [
+        Self::StalledDisks,
+        Self::LongMinimum,
         Self::FailedSuccession,
         Self::SlowQuorum,
         Self::ExpiredInFlight,
@@ -215,7 +222,7 @@ impl Script {
                 | Self::FaultyConversion
                 | Self::RestoredConversion
                 | Self::ReplannedConversion
-        );
+        ) || self == Self::LongMinimum && seed.is_multiple_of(2);
         if is_standalone
             || matches!(
                 self,
@@ -236,6 +243,8 @@ impl Script {
                     | Self::SlowQuorum
                     | Self::StaleDns
                     | Self::ExpiredInFlight
+                    | Self::StalledDisks
+                    | Self::LongMinimum
             )
         {
             (plan.durable, plan.loses_quorum, plan.has_state_dir) = (true, false, false);
@@ -262,6 +271,7 @@ impl Script {
                 | Self::PartialMemberList
                 | Self::LeftoverInit
                 | Self::FailedSuccession
+                | Self::LongMinimum
         ) {
             plan.nodes = 3;
         } else if matches!(self, Self::OfflineRemoval | Self::OneReachableFollower | Self::LaggingNeighbour) {
@@ -348,6 +358,8 @@ impl World {
             Script::IsolatedBehindBalancer => self.behind_balancer(leader, Self::isolated_behind_balancer),
             Script::OutageBehindBalancer => self.behind_balancer(leader, Self::outage_behind_balancer),
             Script::ExpiredInFlight => self.expired_in_flight(leader),
+            Script::StalledDisks => self.stalled_disks(),
+            Script::LongMinimum => self.long_minimum(leader),
         }
     }
 
@@ -361,6 +373,11 @@ impl World {
     fn expect_service(&mut self, limit: Time) -> Step {
         self.pass(100 * MILLISECOND)?;
         self.acquire(0, ScriptedAcquire { granted_by: Some(kernel::now() + limit), ..WRITER })
+    }
+
+    /// Kills all clients, which leaves the cluster idle.
+    fn kill_clients(&mut self, lasts: Time) {
+        (0..self.plan.clients).for_each(|number| self.crash(Endpoint::Client(number), Crash::Process, lasts));
     }
 
     /// Resets a client's connections, and keeps it from opening new ones.

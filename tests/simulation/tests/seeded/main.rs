@@ -38,6 +38,7 @@ const fn script(bug: Bug) -> Option<Script> {
         Engine(Fault::AdmitsWhileClosing) => Script::ClosingConnection,
         Engine(Fault::NewLeaderRestartsWaits) => Script::Maintenance,
         Engine(Fault::RestoresOldDeadline) => Script::LongWait,
+        Engine(Fault::RestoreShortensDeferrals) => Script::LongMinimum,
         Engine(Fault::LimitChangeIsNotLogged) => Script::LoweredLimit,
         Engine(Fault::RestoresUnclaimedAsDelivered) => Script::DeadWaiter,
         Engine(Fault::VerifyKeepsReservation | Fault::RevokesVerifiedGrants) => Script::VerifiedGrant,
@@ -81,6 +82,7 @@ const fn feature(bug: Bug) -> Option<(Mix, &'static str)> {
             (Mix::Tenants, "Healthy holder")
         }
         Bug::Engine(Fault::RestoreForgetsUsage | Fault::QuotaLeaks) => (Mix::Tenants, "Quota"),
+        Bug::Engine(Fault::RestoreShortensDeferrals) => (Mix::Basic, "Minimum hold"),
         Bug::Engine(Fault::SnapshotsDropHoldTimes) => (Mix::Basic, "Snapshot"),
         Bug::Cluster(ClusterFault::RetainsLogForSlowFollower) => (Mix::Basic, "Memory"),
         Bug::Cluster(

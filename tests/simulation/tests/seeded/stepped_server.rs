@@ -287,6 +287,7 @@ impl SteppedServer {
                 | Answer::Elsewhere { .. }
                 | Answer::AcquireRejected { .. }
                 | Answer::DeclareRejected { .. }
+                | Answer::ReleaseDeferred { .. }
                 | Answer::Rejected { .. }
                 | Answer::NotLeader => {
                     panic!("{answer:?} in a scenario")

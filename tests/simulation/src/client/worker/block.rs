@@ -20,7 +20,7 @@ use crate::trace::note;
 #[derive(Clone, Copy, Debug)]
 struct BlockParams {
     duration: Time,
-    min_hold_secs: u8,
+    min_hold_secs: u64,
     /// The lease, raised to the minimum hold.
     lease: Time,
     /// The caller cancels this long after the end of the block, during the confirmation or the release.
@@ -39,7 +39,7 @@ impl BlockParams {
         Self {
             duration: random
                 .between(0, if is_short { 150 * MILLISECOND } else { (lease * 3 / 2).min(20 * SECOND) }),
-            min_hold_secs: u8::try_from(min_hold_secs).unwrap_or(0),
+            min_hold_secs,
             lease,
             cancels_after_end: random.chance(0.25).then(|| random.between(0, 4 * ctx.plan.delay)),
             leaks_handle: random.chance(0.1),
@@ -61,15 +61,13 @@ struct Section {
 struct ExitGuard<'a> {
     worker: &'a Worker,
     section: &'a watch::Sender<Option<Section>>,
-    params: BlockParams,
 }
 
 impl Drop for ExitGuard<'_> {
     fn drop(&mut self) {
         let Some(section) = self.section.borrow().clone() else { return };
-        let not_before = section.started + u64::from(self.params.min_hold_secs) * SECOND;
         for (key, token) in &section.locks {
-            self.worker.leaves(key, *token, not_before, Some(section.monitor.clone()));
+            self.worker.leaves(key, *token, Some(section.monitor.clone()));
         }
         let ended = Some(ticketing_kernel::now());
         self.section.send_replace(Some(Section { ended, ..section }));
@@ -85,11 +83,7 @@ impl Worker {
         let options = HoldOptions::default()
             .with_wait(acquire.short_wait())
             .with_lease(Duration::from_secs(acquire.lease_secs.into()))
-            .with_hold_at_least(Duration::from_secs(if forgets_minimum {
-                0
-            } else {
-                params.min_hold_secs.into()
-            }));
+            .with_hold_at_least(Duration::from_secs(if forgets_minimum { 0 } else { params.min_hold_secs }));
         let set = keys.as_deref().map(|keys| self.start_set(keys));
         let section = watch::Sender::new(None);
         let work = |block| self.enter(block, set, &section, params);
@@ -130,13 +124,20 @@ impl Worker {
         }
     }
 
-    /// Runs a block of this duration with the default options, which must succeed.
-    pub(in crate::client) async fn run_default_hold(self, key: &'static str, duration: Time) {
+    /// Runs a block of this duration with the default options, apart from the minimum. It must succeed.
+    pub(in crate::client) async fn run_default_hold(
+        self,
+        key: &'static str,
+        duration: Time,
+        min_hold_secs: u64,
+    ) {
         let lease = 30 * SECOND;
         let params =
-            BlockParams { duration, min_hold_secs: 0, lease, cancels_after_end: None, leaks_handle: false };
+            BlockParams { duration, min_hold_secs, lease, cancels_after_end: None, leaks_handle: false };
         let section = watch::Sender::new(None);
-        let result = self.broker.hold(key, |block| self.enter(block, None, &section, params)).await;
+        let options = HoldOptions::default().with_hold_at_least(Duration::from_secs(min_hold_secs));
+        let result =
+            self.broker.hold_with(key, options, |block| self.enter(block, None, &section, params)).await;
         self.with(|ctx, _| {
             ctx.default_holds -= 1;
             if let Err(error) = result {
@@ -155,7 +156,7 @@ impl Worker {
     ) -> impl Future<Output = ()> + Send + 'a {
         let locks: Vec<_> = block.tickets().iter().map(|it| (it.key().to_owned(), it.token())).collect();
         block.tickets().iter().for_each(|ticket| self.accept_hidden(ticket));
-        let min_hold = u64::from(params.min_hold_secs) * SECOND;
+        let min_hold = params.min_hold_secs * SECOND;
         let started = self.with(|ctx, client| {
             let tickets: Vec<_> = locks.iter().map(|(key, token)| (key.as_str(), *token)).collect();
             set.inspect(|&set| ctx.ledger.check_set(set, &tickets));
@@ -168,7 +169,7 @@ impl Worker {
         });
         let (monitor, leaked) = (block.monitor().loss_only(), params.leaks_handle.then(|| block.clone()));
         section.send_replace(Some(Section { locks, monitor, started, ended: None, leaked }));
-        let guard = ExitGuard { worker: self, section, params };
+        let guard = ExitGuard { worker: self, section };
         async move {
             let _guard = guard;
             let steps = params.duration.div_ceil(params.lease / 5);

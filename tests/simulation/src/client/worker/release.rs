@@ -58,7 +58,7 @@ impl Worker {
     }
 
     /// Releases the lock, with effect from the end of a minimum hold.
-    pub(super) async fn release_after_minimum(&self, ticket: Ticket, granted_by: Time) {
+    pub(super) async fn release_after_minimum(&self, ticket: Ticket) {
         let secs = self.with(|ctx, _| ctx.random.between(1, 6));
         if ticket.hold_at_least(Duration::from_secs(secs)).await.is_err() {
             return self.release(ticket).await;
@@ -67,22 +67,20 @@ impl Worker {
         self.with(|ctx, client| {
             ctx.ledger.holds_at_least(&[ticket.token()], client.machine.true_duration(secs * SECOND));
         });
-        self.leaves(ticket.key(), ticket.token(), granted_by + secs * SECOND, None);
+        self.leaves(ticket.key(), ticket.token(), None);
         drop(ticket.release().await);
     }
 
     /// The caller stops acting on a lock, without learning the outcome of its release. The client must release
-    /// it now or at `not_before`, unless `monitor` reports a loss.
-    pub(super) fn leaves(&self, key: &str, token: u64, not_before: Time, monitor: Option<Kept>) {
-        let (now, number) = self.with(|ctx, client| {
+    /// it or defer its release, unless `monitor` reports a loss.
+    pub(super) fn leaves(&self, key: &str, token: u64, monitor: Option<Kept>) {
+        let (since, number) = self.with(|ctx, client| {
             ctx.ledger.releases(ctx.now, token);
             ctx.record.begins(ctx.now, client.who(), key, Call::Release { token }, None);
             (ctx.now, client.number)
         });
-        // The client's clock may be slow.
-        let since = now + not_before.saturating_sub(now) / 100 * 101;
         tokio::spawn(async move {
-            sleep(Duration::from_nanos(since - now + RETRY_TIME)).await;
+            sleep(Duration::from_nanos(RETRY_TIME)).await;
             if !monitor.is_some_and(|monitor| monitor.is_lost()) {
                 with(number, |ctx, _| check_release(ctx, number, token, since));
             }
@@ -108,10 +106,10 @@ impl Worker {
     }
 }
 
-/// A release that started at `since` has taken effect, if the leader was reachable.
+/// A release that started at `since` has taken effect or is deferred, if the leader was reachable.
 fn check_release(ctx: &mut Context, client: u8, token: u64, since: Time) {
     let available = ctx.availability(client).longest_since(since);
-    if available >= RENEWAL_TIME && ctx.ledger.is_held(token) {
+    if available >= RENEWAL_TIME && ctx.ledger.is_held(token) && !ctx.ledger.is_deferred(token) {
         let millis = available / MILLISECOND;
         ctx.ledger.fail(
             "Healthy holder",

@@ -1,8 +1,9 @@
-//! The rules for forced releases, holds, adoption and several keys.
+//! The rules for forced releases, holds, deferrals, adoption and several keys.
 
+use ticketing_engine::{Effect, Epoch};
 use ticketing_history::Outcome;
 
-use super::Fixture;
+use super::{EPOCH, Fixture, KEY};
 use crate::time::{MILLISECOND, SECOND, Time};
 
 /// The operator has released token 1.
@@ -70,7 +71,7 @@ fn a_hold_succeeds_after_a_loss_only_without_a_response() {
 #[test]
 fn a_new_leader_continues_the_hold_time() {
     let mut fixture = Fixture::held();
-    let (leader, now) = ((0, super::EPOCH, Some(15)), fixture.now + 8 * SECOND);
+    let (leader, now) = ((0, EPOCH, Some(15)), fixture.now + 8 * SECOND);
     fixture.ledger.check_hold_time(now, leader, 1, (8, 7));
     fixture.passes();
     fixture.ledger.check_hold_time(now, leader, 1, (1, 7));
@@ -102,4 +103,41 @@ fn several_keys_are_granted_in_order_or_released() {
     assert_eq!(fixture.ledger.ends_set(set), [1]);
     fixture.ledger.check_wanted(1);
     fixture.violates("Orphan");
+}
+
+/// The holder of token 1 has requested a delay of 4.1 s, and the log has a lease of `lease_secs`.
+fn deferred(lease_secs: u8) -> Fixture {
+    let mut fixture = Fixture::held();
+    fixture.ledger.requests_deferral(fixture.now, 1, 4_100 * MILLISECOND);
+    fixture.effect(Effect::Renew { key: KEY, token: 1, lease_secs, held_secs: 0 });
+    let key = b"deferred 0";
+    fixture.effect(Effect::Wait { key, owner: 1, place: 1, wait_secs: 0, waited_ms: 0, lease_secs: 0 });
+    fixture
+}
+
+#[test]
+fn a_deferral_ends_on_time() {
+    // Only a later leader may round the delay up.
+    for (term, millis, is_valid) in [
+        (1, 4_000, false),
+        (1, 4_100, true),
+        (1, 5_000, false),
+        (2, 4_000, false),
+        (2, 5_000, true),
+        (2, 5_400, false),
+    ] {
+        let (mut fixture, epoch) = (deferred(5), Epoch { term, ..EPOCH });
+        fixture.ledger.epoch = Some(epoch);
+        fixture.ledger.check_deferral(fixture.now + millis * MILLISECOND, (0, epoch), 1, 0);
+        assert_eq!(fixture.ledger.broken().is_none(), is_valid, "{term}, {millis}");
+    }
+    deferred(6).violates("Minimum hold");
+}
+
+#[test]
+fn a_deferral_is_confirmed_after_its_commit() {
+    let mut fixture = Fixture::held();
+    fixture.ledger.requests_deferral(fixture.now, 1, SECOND);
+    fixture.ledger.confirms_deferral(1);
+    fixture.violates("Commit");
 }

@@ -5,7 +5,7 @@ use ticketing_kernel::{self as kernel, ConnId};
 use super::{READER, WRITER};
 use crate::client::{self, ScriptedAcquire};
 use crate::context;
-use crate::time::{MILLISECOND, MINUTE, SECOND};
+use crate::time::{MILLISECOND, MINUTE, SECOND, Time};
 use crate::world::faults::Crash;
 use crate::world::{Endpoint, Step, World, between};
 
@@ -104,6 +104,33 @@ impl World {
         self.acquire(0, ScriptedAcquire { lease_secs: 10, ..WRITER })?;
         self.crash(Endpoint::Node(0), Crash::Process, 0);
         self.pass(11 * SECOND)
+    }
+
+    /// The ledger requires that the minimum does not end early.
+    pub(super) fn long_minimum(&mut self, leader: u8) -> Step {
+        let (start, minimum, downtime) = (kernel::now(), 25 * MINUTE, 20 * SECOND);
+        let until = |elapsed: Time| (start + elapsed).saturating_sub(kernel::now());
+        let is_deferred = || context::with(|ctx| ctx.ledger.pending_deferrals() > 0);
+        client::with(0, |ctx, client| client.start_min_hold(ctx, WRITER.key, minimum));
+        self.expect("the hold returns", 3 * SECOND, |_| context::with(|ctx| ctx.default_holds == 0))?;
+        self.kill_clients(60 * MINUTE);
+
+        let delay = self.random.between(0, MINUTE / 2);
+        self.pass(delay)?;
+        self.crash(Endpoint::Node(leader), Crash::Process, 5 * SECOND);
+        // A long outage is cheap to simulate. The nodes can measure it, so it adds nothing.
+        self.pass(until(MINUTE))?;
+        self.nodes().into_iter().for_each(|node| self.crash(node, Crash::Process, 18 * MINUTE));
+        // Long after the last entry, and later in the minimum than a new clock can represent.
+        self.pass(until(23 * MINUTE))?;
+        self.nodes().into_iter().for_each(|node| self.crash(node, Crash::Power, downtime));
+        self.pass(until(minimum - 10 * SECOND))?;
+        self.expect("the release is still deferred", 0, |_| is_deferred())?;
+        self.expect("the minimum ends", until(minimum + downtime + MINUTE), |_| !is_deferred())?;
+
+        self.down_until.clear();
+        self.expect_service(2 * SECOND)?;
+        self.pass(2 * SECOND)
     }
 
     pub(super) fn maintenance(&mut self) -> Step {

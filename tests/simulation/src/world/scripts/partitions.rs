@@ -173,6 +173,26 @@ impl World {
         self.expect("a wait for the disk is progress", 0, |_| !is_stalled)
     }
 
+    pub(super) fn stalled_disks(&mut self) -> Step {
+        let term = self.term();
+        let is_stalled = |world: &Self| world.members.iter().any(|&slot| is_degraded(slot));
+        // The last lease expires within 10 s.
+        self.kill_clients(MINUTE + 10 * SECOND);
+        let is_unstable =
+            self.wait(MINUTE + 12 * SECOND, |world| is_stalled(world) || world.term() != term)?;
+        self.expect("an idle cluster keeps its leader", 0, |_| !is_unstable)?;
+
+        // The disks recover at different times, so the leader's can be the first or the last.
+        for slot in self.members.clone() {
+            let lasts = self.random.between(8 * SECOND, 16 * SECOND);
+            self.slow_disk(slot, 60 * MINUTE, lasts);
+        }
+        self.request_grant();
+        let was_stalled = self.wait(22 * SECOND, is_stalled)?;
+        self.expect("stalled disks do not count as stalled replication", 0, |_| !was_stalled)?;
+        self.expect_grant(8 * SECOND)
+    }
+
     pub(super) fn one_reachable_follower(&mut self, leader: u8) -> Step {
         let followers = self.followers(leader);
         self.crash(followers[1], Crash::Process, UNTIL_REPAIR);
