@@ -112,13 +112,9 @@ func runBlock[T Ticket | Tickets](h *holding, work func(context.Context, *T) err
 			// The exit does not signal a goroutine that is in a block of its own.
 			h.RequestStop()
 		}
-		op := native.OpExit
-		if h.isHold && err != nil && h.lostCause() != nil {
-			op = native.OpExitCancelled
-		}
-		if failed := h.exit(op, true); h.isHold {
-			err = holdOutcome(err, failed)
-		} else if failed != nil && h.reportRelease {
+		if h.isHold {
+			err = holdOutcome(err, h.exitHold(err != nil))
+		} else if failed := h.exit(native.OpExit, true); failed != nil && h.reportRelease {
 			err = errors.Join(err, failed)
 		} else if failed != nil {
 			logger().Warn("release at the end of a block failed", "key", h.locks[0].Key, "error", failed)
@@ -133,6 +129,28 @@ func runBlock[T Ticket | Tickets](h *holding, work func(context.Context, *T) err
 		return fmt.Errorf("%w: %w", err, cause)
 	}
 	return err
+}
+
+// exitHold ends the block of a hold. If its work has failed after a signal, the error describes that signal.
+func (h *holding) exitHold(hasFailed bool) error {
+	if !hasFailed {
+		return h.exit(native.OpExit, true)
+	}
+	var signal, inherited *Error
+	if !errors.As(h.lostCause(), &signal) {
+		return h.exit(native.OpExit, true)
+	}
+	if !errors.As(context.Cause(h.parent), &inherited) || inherited != signal {
+		return h.exit(native.OpExitCancelled, true)
+	}
+	// The signal is that of an enclosing lock, which the library does not associate with this one.
+	if err := h.exit(native.OpExit, true); errors.Is(err, ErrLost) {
+		return err
+	}
+	// The signal of a close is ErrClosed, which from the acquire means that the work has not started.
+	notHeld := *signal
+	notHeld.Kind = ErrNotHeld
+	return &notHeld
 }
 
 // acquisition holds what is needed to turn a grant into a ticket.

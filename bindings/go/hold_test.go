@@ -47,6 +47,36 @@ func TestHoldReportsALossHoweverWorkEnds(t *testing.T) {
 	}
 }
 
+func TestNestedHoldReportsTheLockThatWasLost(t *testing.T) {
+	t.Parallel()
+	broker := ticketingtest.Start(t).Connect(t)
+	for _, lost := range []string{"outer", "inner"} {
+		for _, end := range []func(context.Context) error{context.Context.Err, context.Cause} {
+			var signal *ticketing.Error
+			var innerErr error
+			outerErr := broker.Hold(t.Context(), "outer", func(ctx context.Context, outer *ticketing.Ticket) error {
+				innerErr = broker.Hold(ctx, "inner", func(ctx context.Context, ticket *ticketing.Ticket) error {
+					if lost == "outer" {
+						ticket = outer
+					}
+					expect(t, broker.Release(lost, ticket.Token()), nil)
+					expect(t, ticket.Renew(t.Context(), time.Minute), ticketing.ErrNotHeld)
+					<-ctx.Done()
+					errors.As(context.Cause(ctx), &signal)
+					return end(ctx)
+				}, longLease)
+				return innerErr
+			}, longLease)
+			for _, err := range []error{innerErr, outerErr} {
+				var got *ticketing.Error
+				if !errors.As(err, &got) || got.Kind != ticketing.ErrNotHeld || got.Key != lost || got.LossReason != signal.LossReason {
+					t.Errorf("%s lost: got %v; want %v", lost, err, signal)
+				}
+			}
+		}
+	}
+}
+
 func TestHoldWithoutALossReturnsTheResultOfWork(t *testing.T) {
 	t.Parallel()
 	broker := ticketingtest.Start(t).Connect(t)
