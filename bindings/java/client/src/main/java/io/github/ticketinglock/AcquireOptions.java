@@ -49,11 +49,10 @@ public final class AcquireOptions {
     }
 
     /**
-     * Keeps the lock held for this long after the grant, at most 250 s. An earlier release returns immediately and
-     * takes effect later. A shorter lease is raised to this time.
+     * Keeps the lock held for this long after the grant, up to the server's {@code --max-hold}. The server defers an
+     * earlier release, even if this process exits. A shorter lease is raised to this time, up to 250 s.
      *
-     * <p>For a longer minimum, use {@link TicketBroker#tryAcquire} with {@link #withKeep}, and end the job with {@link
-     * LockHandle#closeAfter}.
+     * <p>Above 250 s, the acquire fails with {@code UNSUPPORTED} unless the server has feature level 6.
      */
     public AcquireOptions withHoldAtLeast(Duration time) {
         return with("hold_at_least", requireNonNull(time, "time"));

@@ -257,8 +257,12 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
     }
 
     /**
-     * Returns immediately, and {@linkplain #close closes} this handle after a delay of any length. Auto-renewal
-     * continues until then. After a stop request, such as closing the client, the leases are left to expire instead.
+     * Returns immediately, and has the server release the locks after a delay, which {@code --max-hold} caps. The delay
+     * still applies after the client has closed. Lost locks are left to expire.
+     *
+     * <p>A server of 0.5.0 or earlier cannot defer a release, and a delay above 250 s needs feature level 6. Without
+     * that support, auto-renewal continues during the delay, and closing the client leaves the leases to expire. A delay
+     * above 250 s then logs a warning.
      *
      * @param delay if zero or negative, this is {@link #close}
      */

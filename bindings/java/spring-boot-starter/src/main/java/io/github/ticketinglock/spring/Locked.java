@@ -32,7 +32,10 @@ public @interface Locked {
     /** The lease TTL, 1 to 250 s. Default: {@code ticketing.lease}. */
     String lease() default "";
 
-    /** The minimum hold, at most 250 s. A {@code @Scheduled} method requires one that is below its interval. */
+    /**
+     * The minimum hold, up to the server's {@code --max-hold}. A {@code @Scheduled} method requires one that is below
+     * its interval.
+     */
     String holdAtLeast() default "0";
 
     /** The maximum number of concurrent holders, 1 to 65,535. */

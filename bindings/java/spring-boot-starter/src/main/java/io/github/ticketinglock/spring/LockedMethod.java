@@ -65,9 +65,7 @@ final class LockedMethod {
         options.checkSchedule(
                 ScheduleInterval.shortest(schedules, new EmbeddedValueResolver(beans)::resolveStringValue));
         if (!schedules.isEmpty()) {
-            Assert.isTrue(
-                    !hold.isZero(),
-                    "each instance could run every firing: set holdAtLeast to half the interval, at most 250s");
+            Assert.isTrue(!hold.isZero(), "each instance could run every firing: set holdAtLeast to half the interval");
             Assert.isTrue(
                     locked.limit() == 1 && !locked.shared(),
                     "a firing needs an exclusive lock: remove limit and shared");

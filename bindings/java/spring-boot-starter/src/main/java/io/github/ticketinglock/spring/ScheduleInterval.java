@@ -19,7 +19,7 @@ import org.springframework.scheduling.support.CronExpression;
 final class ScheduleInterval {
     static final Duration NONE = ChronoUnit.YEARS.getDuration();
 
-    /** More than an hour of any cron expression, which covers every gap that a minimum hold can span. */
+    /** Intervals can be irregular. This many cover an hour of a dense expression, and years of a daily one. */
     private static final int FIRINGS = 4000;
 
     private ScheduleInterval() {}

@@ -60,7 +60,7 @@ public final class TicketingLockProvider implements ExtensibleLockProvider {
         }
     }
 
-    /** The lease covers as much of the minimum as it can, because only the lease outlives this process. */
+    /** The lease covers as much of the minimum as it can, because only the lease holds the key after a crash. */
     private Duration leaseFor(LockConfiguration job) {
         Duration covering = max(lease, min(job.getLockAtLeastFor(), MAX_LEASE));
         return min(covering, max(job.getLockAtMostFor(), MIN_LEASE));

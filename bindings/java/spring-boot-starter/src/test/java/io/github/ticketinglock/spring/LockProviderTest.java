@@ -1,6 +1,8 @@
 package io.github.ticketinglock.spring;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.time.Duration.ZERO;
+import static java.time.Duration.ofHours;
 import static java.time.Duration.ofMillis;
 import static java.time.Duration.ofMinutes;
 import static java.time.Duration.ofSeconds;
@@ -13,10 +15,13 @@ import io.github.ticketinglock.Ticket;
 import io.github.ticketinglock.TicketBroker;
 import io.github.ticketinglock.junit.TestServer;
 import io.github.ticketinglock.junit.TicketingExtension;
+import java.io.InputStream;
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.net.URI;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.TimeUnit;
 import net.javacrumbs.shedlock.core.ClockProvider;
 import net.javacrumbs.shedlock.core.DefaultLockingTaskExecutor;
 import net.javacrumbs.shedlock.core.LockConfiguration;
@@ -87,11 +92,32 @@ class LockProviderTest {
     }
 
     @Test
-    void aMinimumBeyondTheMaximumLeaseOutlivesTheClient() throws InterruptedException {
-        LockProvider shortLease = new TicketingLockProvider(broker, "", ofSeconds(1));
-        shortLease.lock(job(ofMinutes(14), ofMinutes(14))).orElseThrow().unlock();
+    void closingTheClientDoesNotProlongTheMinimum() throws InterruptedException {
+        LockConfiguration job = job(ofMinutes(5), ofSeconds(2));
+        provider.lock(job).orElseThrow().unlock();
         broker.close();
-        assertThat(other.getLock("job").tryLock(2, TimeUnit.SECONDS)).isFalse();
+        assertThat(whenFree()).isAfterOrEqualTo(job.getLockAtLeastUntil());
+    }
+
+    @Test
+    void aMinimumBeyondTheMaximumLeaseOutlivesTheClient() throws Exception {
+        String admin;
+        try (ServerSocket unused = new ServerSocket(0, 1, InetAddress.getByName("127.0.0.1"))) {
+            admin = "127.0.0.1:" + unused.getLocalPort();
+        }
+        try (TestServer server = TestServer.start("--admin", admin)) {
+            try (TicketBroker client = TicketBroker.connect(server.address())) {
+                client.waitReady(LONG);
+                LockProvider shortLease = new TicketingLockProvider(client, "", ofSeconds(1));
+                shortLease.lock(job(ofHours(23), ofHours(23))).orElseThrow().unlock();
+            }
+            URI uri = URI.create("http://" + admin + "/locks/job");
+            try (InputStream lock = uri.toURL().openStream()) {
+                assertThat(new String(lock.readAllBytes(), UTF_8))
+                        .as("about 82,800 s remain")
+                        .containsPattern("\"lease_left_seconds\": ?82\\d{3}\\b");
+            }
+        }
     }
 
     @Test

@@ -279,8 +279,13 @@ class LockedTest {
         void sharedLimit() {}
 
         @Fails("invalid holdAtLeast")
-        @Locked(value = "a", holdAtLeast = "5m")
+        @Locked(value = "a", holdAtLeast = "100000d")
         void longHold() {}
+
+        @Fails("interval of 86400 s")
+        @Locked(value = "a", holdAtLeast = "24h")
+        @Scheduled(cron = "@daily")
+        void daily() {}
 
         @Fails("remove maxWait")
         @Locked(value = "a", skipIfHeld = true, maxWait = "1")
