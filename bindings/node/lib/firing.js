@@ -6,16 +6,20 @@ const { keyFor } = require('./broker.js');
 const { TicketTimeout } = require('./errors.js');
 
 /**
- * Returns whether this process is the first to claim one firing of a schedule. The claim is left to expire, because a
- * release would let a late process repeat the firing.
+ * Returns whether this process is the first to claim one firing of a schedule. The claim is a minimum hold, because
+ * an immediate release would let a late process repeat the firing, and the server would count an expiry as a crash.
  *
  * @param {TicketBroker} broker
  * @param {string} name Identifies the job and the firing.
- * @param {number} [lease] The lifetime of the claim, in seconds.
+ * @param {number} [lifetime] The lifetime of the claim, in seconds.
+ * @param {number} [wait] How long to wait for another claim to be withdrawn, in seconds.
  */
-async function claimFiring(broker, name, lease) {
+async function claimFiring(broker, name, lifetime = 60, wait = 0) {
   try {
-    (await broker.tryAcquire(keyFor(name), { lease, resolve: true })).detach();
+    // The lease is raised to the minimum.
+    const claim = await broker.acquire(keyFor(name), { wait, lease: 1, holdAtLeast: Math.ceil(lifetime), resolve: true });
+    // In the background, so that a failed release neither delays nor skips the firing.
+    claim[Symbol.dispose]();
     return true;
   } catch (error) {
     if (error instanceof TicketTimeout) return false;

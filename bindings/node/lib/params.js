@@ -21,9 +21,10 @@
  *   for multiple locks. Default: 1, an exclusive lock.
  * @property {number | undefined} [minRemaining] The minimum lease time that must remain when the grant arrives. A grant
  *   with less is released. Default: no minimum.
- * @property {number | undefined} [holdAtLeast] Keeps the lock held for this long after the grant (at most 250), even if
- *   it is released earlier, so that a short scheduled job runs only once. If the process exits first, the lock is held
- *   until its lease expires, so set `lease` close to this value. A shorter `lease` is raised to it. Default: 0.
+ * @property {number | undefined} [holdAtLeast] Keeps the lock held for this long after the grant, up to the server's
+ *   `--max-hold`, so that a short scheduled job runs only once. The server defers an earlier release, even if the process
+ *   exits. A shorter `lease` is raised to it, up to 250. A longer minimum fails with `TicketUnsupported` unless the server
+ *   has feature level 6. Default: 0.
  * @property {boolean | undefined} [throwOnReleaseError] Whether `withLock` and `await using` throw if the final release
  *   fails, usually because the lease expired. By default they emit a process warning, because a failed release does not
  *   undo the work.

@@ -668,9 +668,10 @@ export type AcquireOptions = {
      */
     minRemaining?: number | undefined;
     /**
-     * Keeps the lock held for this long after the grant (at most 250), even if
-     * it is released earlier, so that a short scheduled job runs only once. If the process exits first, the lock is held
-     * until its lease expires, so set `lease` close to this value. A shorter `lease` is raised to it. Default: 0.
+     * Keeps the lock held for this long after the grant, up to the server's
+     * `--max-hold`, so that a short scheduled job runs only once. The server defers an earlier release, even if the process
+     * exits. A shorter `lease` is raised to it, up to 250. A longer minimum fails with `TicketUnsupported` unless the server
+     * has feature level 6. Default: 0.
      */
     holdAtLeast?: number | undefined;
     /**

@@ -58,7 +58,8 @@ export function Locked(key: string | ((...args: any[]) => string), options?: Loc
 
 /**
  * Options for `Locked`: those of `withLock`, except that `keep` defaults to a day and `resolve` to `true`. If the
- * first argument is a BullMQ job, `wait` defaults to 30 s more than the lease, and at most 255 s.
+ * first argument is a BullMQ job, `wait` defaults to 30 s more than the lease, and at most 255 s. With a `holdAtLeast`
+ * above 250 s, that wait and the wait of a retry under `skip` are 5 s more than the minimum, and at most 24 h.
  */
 export type LockedOptions = AcquireOptions & Keeping & Skipping;
 

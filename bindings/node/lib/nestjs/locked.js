@@ -2,7 +2,8 @@
 
 /**
  * Options for `Locked`: those of `withLock`, except that `keep` defaults to a day and `resolve` to `true`. If the
- * first argument is a BullMQ job, `wait` defaults to 30 s more than the lease, and at most 255 s.
+ * first argument is a BullMQ job, `wait` defaults to 30 s more than the lease, and at most 255 s. With a `holdAtLeast`
+ * above 250 s, that wait and the wait of a retry under `skip` are 5 s more than the minimum, and at most 24 h.
  *
  * @typedef {AcquireOptions & Keeping & Skipping} LockedOptions
  */
@@ -44,8 +45,10 @@ const { injectSchedulerRegistry, readSchedule } = require('./schedule.js');
 // The server's default `--max-hold`.
 const DEFAULT_KEEP = 24 * 3600;
 
-// Outlasts the longest lease and minimum hold, in seconds.
-const RETRY_WAIT = 255;
+// In seconds.
+const MAX_LEASE = 250;
+const MAX_WAIT = 24 * 3600;
+const RETRY_MARGIN = 5;
 
 // The defaults of `withLock`, in seconds.
 const DEFAULT_LEASE = 60;
@@ -103,7 +106,7 @@ function Locked(key, options = {}) {
         };
         if (!(skip ?? firing)) return await broker.withLock(lockKey, isJob(args[0]) ? withJobWait(options) : options, run);
         if (!isRetry(args[0])) return (await broker.tryWithLock(lockKey, options, run)).value;
-        return await broker.withLock(lockKey, { ...options, wait: Math.max(options.wait ?? 0, RETRY_WAIT) }, run);
+        return await broker.withLock(lockKey, { ...options, wait: Math.max(options.wait ?? 0, retryWait(options)) }, run);
       });
     };
     descriptor.value = copyMetadata(method, locked);
@@ -150,7 +153,12 @@ function isJob(job) {
  */
 function withJobWait(options) {
   const lease = Math.max(options.lease ?? DEFAULT_LEASE, options.holdAtLeast ?? 0);
-  return { ...options, wait: options.wait ?? Math.min(lease + DEFAULT_WAIT, RETRY_WAIT) };
+  return { ...options, wait: options.wait ?? Math.min(lease + DEFAULT_WAIT, retryWait(options)) };
+}
+
+/** @type {(options: AcquireOptions) => number} Returns a wait that outlasts the longest lease and the minimum hold. */
+function retryWait({ holdAtLeast = 0 }) {
+  return Math.min(Math.max(MAX_LEASE, holdAtLeast) + RETRY_MARGIN, MAX_WAIT);
 }
 
 /**

@@ -103,6 +103,7 @@ test('without a drainTimeout, a long job is not signalled at shutdown', { concur
 test("the default wait of a job outlasts a crashed holder's lease, and that of a request is unchanged", (t) =>
   deploy(t, async ({ queue, startReplica }) => {
     const cases = [[{}, 90], [{ lease: 120 }, 150], [{ lease: 10, holdAtLeast: 40 }, 70], [{ lease: 250 }, 255], [{ wait: 5 }, 5], [{ skip: true }, 0]];
+    cases.push([{ holdAtLeast: 3600 }, 3605], [{ holdAtLeast: 86_400 }, 86_400]);
     for (const [index, [lockOptions, expected]] of cases.entries()) {
       const app = await startReplica(() => {}, { lockOptions });
       const { mock } = t.mock.method(app.get(TicketBroker), 'withLock', async () => {});
