@@ -124,6 +124,7 @@ def test_fixture_client(leader, ticketing_broker, attempt):
     ticketing_broker.try_acquire_sync("detached").detach()
     ticketing_broker.acquire_all_sync(["a", "b"], wait=0).detach()
     ticketing_broker.try_acquire_sync("cron", hold_at_least=200).release_sync()
+    ticketing_broker.try_acquire_sync("daily", hold_at_least=23 * 3600).release_sync()
     for _ in range(2):
         ticketing_broker.try_acquire_sync("permits", limit=2).detach()
 

@@ -142,7 +142,8 @@ class TicketBroker:
         - `wait`: 0 to 24 h, where 0 is a single attempt. `lease` is 1 to 250 s. Both are rounded up to whole seconds.
         - `shared`, `limit`: a read lock, or one of `limit` permits (1 to 65,535). Each needs a single key.
         - `min_remaining`: rejects a grant with less of its lease left.
-        - `hold_at_least`: the lock stays held for this long after the grant (at most 250 s), even if the block ends earlier.
+        - `hold_at_least`: the lock stays held for this long after the grant, up to the server's `--max-hold`, even if the
+          block ends earlier and the process exits. Above 250 s, a server below feature level 6 causes `TicketUnsupported`.
         - `deadline`: an exact limit on the acquire, also if the server does not respond.
         - `stop`: a `StopEvent` that cancels the wait, or signals the running block.
 
@@ -235,9 +236,8 @@ class TicketBroker:
         a semaphore with at most that many holders. Set only one of the two. All acquires of a
         key wait in one FIFO queue, and the smallest limit among the holders applies.
 
-        With `hold_at_least` (at most 250 s), the lock stays held for that long after the
-        grant, even if it is released earlier; a shorter `lease` is raised to it. If the
-        client closes first, the lock is held until its lease expires.
+        With `hold_at_least` (see `hold`), the lock stays held for that long after the grant,
+        even if it is released earlier. A shorter `lease` is raised to it, up to 250 s.
 
         `deadline` is an exact limit on the duration of the call, also if the server does not
         respond. The call then raises `TicketTimeout`, or `TicketNotConnected` if nothing was

@@ -206,7 +206,7 @@ class TicketBase(WorkerOwner, StopSource):
 
         The client retries for up to 5 s on every usable connection. If the task is
         cancelled, the release continues in the background. Within `hold_at_least`, this
-        returns immediately and the lock is released when that time has elapsed.
+        returns once the server has deferred the release to the end of that time.
 
         Raises `TicketNotHeld` if the lease had expired (another client may have acquired
         the lock since), and `TicketReleaseUnconfirmed` if no response arrived. A second release

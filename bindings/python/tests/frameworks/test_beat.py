@@ -27,7 +27,7 @@ BEAT = "-m", "celery", "-A", "periodic", "beat", "--loglevel=INFO"
 @pytest.mark.parametrize("base", [beat.Scheduler, beat.PersistentScheduler])
 @pytest.mark.parametrize("is_cron", [False, True])
 def test_successor_sends_only_recent_unclaimed_firings(
-    broker: TicketBroker, tmp_path: Path, base: Any, is_cron: bool, monkeypatch: pytest.MonkeyPatch
+    broker: TicketBroker, server: Server, tmp_path: Path, base: Any, is_cron: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     noon = datetime(2030, 1, 1, 12, tzinfo=timezone.utc)
     now = noon - timedelta(minutes=10)
@@ -63,6 +63,8 @@ def test_successor_sends_only_recent_unclaimed_firings(
         standbys.remove(leader)
         leader.close()
     assert sent == [1, 3630, 10_802]
+    # The server would count a claim that is left to expire as a crash.
+    eventually(lambda: server.lock(f"beat:hourly:{noon.timestamp():.3f}")["finished"])
 
 
 @pytest.mark.parametrize("is_cron", [False, True])
@@ -289,7 +291,7 @@ def test_database_scheduler_sends_a_one_off_task_once(server: Server, tmp_path: 
                     failed.add(key)
                     raise ticketing.TicketBusy("the leader changed")
                 # A short claim, so that only the database can prevent a repetition.
-                return claim(key, 1, **options)
+                return claim(key, 1, **options | dict(hold_at_least=1))
 
             broker.try_acquire_sync = claim_after_a_failure
         """)

@@ -257,7 +257,7 @@ def test_direct_and_eager_calls(broker: TicketBroker, mode: Mode) -> None:
         ({"on_contention": "drop"}, "'wait', 'retry' or 'skip'"),
         ({"broker": "redis"}, "ticketing.connect"),
         *(({name: -1}, name) for name in ("limit", "wait", "lease", "keep", "hold_at_least", "countdown")),
-        ({"hold_at_least": 251}, "hold_at_least"),
+        ({"hold_at_least": 2**32}, "hold_at_least"),
     ],
 )
 def test_invalid_option_fails_at_import(broker: TicketBroker, options: dict[str, Any], message: str) -> None:
@@ -267,13 +267,17 @@ def test_invalid_option_fails_at_import(broker: TicketBroker, options: dict[str,
         decorate(lambda tenant: None)
 
 
-@pytest.mark.parametrize("schedule", ["120", "crontab(minute='1,59')"])
-def test_beat_rejects_a_minimum_hold_of_a_whole_interval(server: Server, tmp_path: Path, schedule: str) -> None:
+@pytest.mark.parametrize(
+    ("schedule", "hold_secs"), [("120", 120), ("crontab(minute='1,59')", 120), ("crontab(0, 3)", 86400)]
+)
+def test_beat_rejects_a_minimum_hold_of_a_whole_interval(
+    server: Server, tmp_path: Path, schedule: str, hold_secs: int
+) -> None:
     script = f"""if True:
         from celery.schedules import crontab
         from tasks import *
         @app.task(name="digest", autoretry_for=[OSError])
-        @locked(broker, "digest", hold_at_least=120)
+        @locked(broker, "digest", hold_at_least={hold_secs})
         def digest(): pass
         app.conf.beat_schedule = dict(often=dict(task="digest", schedule={schedule}))
         app.start(["beat"])

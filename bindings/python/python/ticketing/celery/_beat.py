@@ -46,7 +46,7 @@ else:
 EPOCH = datetime.fromtimestamp(0, timezone.utc)
 #: A new leader sends unclaimed firings up to this old.
 CATCH_UP = timedelta(seconds=60)
-#: The lease of a claim. Its excess over `CATCH_UP` is the tolerated clock skew.
+#: The lifetime of a claim. Its excess over `CATCH_UP` is the tolerated clock skew.
 CLAIM_SECS = 250
 #: Beat sleeps between ticks, and cannot be woken on election.
 MAX_TICK_SECS = 1.0
@@ -148,7 +148,9 @@ class StandbyScheduler(Scheduler):
                 raise TicketNotHeld("this scheduler is no longer the leader")
             if firing := self._firing(entry):
                 key = key_for(f"{self.lock_key}:{entry.name}:{firing.timestamp():.3f}")
-                self._broker.try_acquire_sync(key, CLAIM_SECS, resolve=True).detach()
+                claim = self._broker.try_acquire_sync(key, CLAIM_SECS, hold_at_least=CLAIM_SECS, resolve=True)
+                # The server would count an expiry as a crash. The release is in the background, so it cannot fail the firing.
+                claim._handle.discard()
         except TicketTimeout:
             logger.debug("firing was already sent entry=%r", entry.name)
         except TicketError as error:
