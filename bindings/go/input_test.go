@@ -83,7 +83,7 @@ func TestInvalidArguments(t *testing.T) {
 		{broker.WaitReady(ctx, -1), "timeout"},
 		{ticket.Renew(ctx, -1), "lease"},
 		{ticket.Keep(-1), "upTo"},
-		{errorOf(broker.Acquire(ctx, "key", ticketing.HoldAtLeast(time.Hour))), "HoldAtLeast"},
+		{errorOf(broker.Acquire(ctx, "key", ticketing.HoldAtLeast(-time.Hour))), "HoldAtLeast"},
 		{errorOf(broker.Acquire(ctx, "key", ticketing.MinRemaining(-1))), "MinRemaining"},
 		{errorOf(broker.Acquire(ctx, "key", ticketing.MinRemaining(time.Hour))), "MinRemaining"},
 		{errorOf(broker.Elector("key", "value", nil)), "lead is nil"},

@@ -166,9 +166,9 @@ func MinRemaining(d time.Duration) AcquireOption {
 	return set("min_remaining", d.Seconds())
 }
 
-// HoldAtLeast keeps the lock held until d (at most 250 s) after the grant, and raises a shorter lease to d.
-// An earlier release returns immediately and takes effect then. If the client is closed or the process exits first,
-// the lock is held until its lease expires.
+// HoldAtLeast keeps the lock held until d after the grant, up to the server's --max-hold. The server defers an earlier
+// release, even if the process exits. A shorter lease is raised to d, up to 250 s. A longer d fails with
+// [ErrUnsupported] unless the server has feature level 6.
 func HoldAtLeast(d time.Duration) AcquireOption {
 	return set("hold_at_least", d.Seconds())
 }

@@ -33,8 +33,9 @@ var _ gocron.Locker = (*Locker)(nil)
 
 // NewLocker returns a locker that uses the key [ticketing.KeyFor](prefix + job name).
 //
-// A lock stays held for at least minHold (0 to 250 s), so that a host with a late clock does not repeat a short job.
+// A lock stays held for at least minHold, so that a host with a late clock does not repeat a short job.
 // Choose more than the clock skew between the hosts, and less than the interval of the job.
+// [ticketing.HoldAtLeast] describes the limits.
 //
 // The lease is 15 s, and is auto-renewed for up to a day. [ticketing.Lease] and [ticketing.Keep] override that.
 // Invalid arguments are returned and logged by [Locker.Lock].

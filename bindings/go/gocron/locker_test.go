@@ -169,7 +169,7 @@ func TestInvalidArgumentsAreReported(t *testing.T) {
 		nil,
 		ticketinggocron.NewLocker(nil, "", 0),
 		ticketinggocron.NewLocker(broker, "", -time.Second),
-		ticketinggocron.NewLocker(broker, "", time.Hour),
+		ticketinggocron.NewLocker(broker, "", 200*365*24*time.Hour),
 	} {
 		_, err := locker.Lock(t.Context(), jobName)
 		expect(t, err, ticketing.ErrInvalidInput)
@@ -181,7 +181,7 @@ func TestFailureIsLoggedButContentionIsNot(t *testing.T) {
 	ticketing.SetLogger(slog.New(slog.NewTextHandler(&logs, nil)))
 	defer ticketing.SetLogger(nil)
 	server := ticketingtest.Start(t)
-	invalid, late := startHost(t, server, 5*time.Minute, returnAtOnce), startHost(t, server, 0, returnAtOnce)
+	invalid, late := startHost(t, server, -time.Minute, returnAtOnce), startHost(t, server, 0, returnAtOnce)
 	_, err := late.broker.Acquire(t.Context(), key)
 	must(t, err)
 	expect(t, invalid.run(), ticketing.ErrInvalidInput)

@@ -49,9 +49,9 @@ impl TicketBroker {
     /// remain when the lock is granted; with less, the lock is released and the acquire fails with
     /// `InsufficientLease`.
     ///
-    /// `hold_at_least` (at most 250) keeps the lock held for that long after its grant, even if it is
-    /// released earlier. If the process exits first, the lock is held until its lease expires, so set
-    /// `lease` close to it.
+    /// `hold_at_least` keeps the lock held for that long after its grant, up to the server's `--max-hold`,
+    /// even if it is released earlier and the process exits. Above 250, the acquire fails with
+    /// `Unsupported` unless the server has feature level 6.
     ///
     /// The lock is not reentrant: its holder queues like any other caller. An invalid duration fails
     /// immediately; all other errors are reported by the returned acquire.

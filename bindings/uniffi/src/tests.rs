@@ -298,7 +298,7 @@ fn a_stopped_elector_keeps_its_term_and_cancels_its_campaign() {
 fn errors_spell_options_in_camel_case() {
     let (_server, broker) = connect();
     for (name, options) in [
-        ("holdAtLeast", AcquireOptions { hold_at_least: Some(251.0), ..Default::default() }),
+        ("holdAtLeast", AcquireOptions { hold_at_least: Some(1e10), ..Default::default() }),
         ("minRemaining", AcquireOptions { min_remaining: Some(-1.0), ..Default::default() }),
     ] {
         assert!(broker.acquire_with("k".to_owned(), options).unwrap_err().to_string().contains(name));

@@ -132,7 +132,7 @@ class HoldersTest < Minitest::Test
   def test_errors_spell_options_as_ruby_does
     broker = connect(address = start_server)
     {
-      /invalid hold_at_least/ => -> { broker.acquire('k', hold_at_least: 251) },
+      /invalid hold_at_least/ => -> { broker.acquire('k', hold_at_least: -1) },
       /invalid drain_timeout/ => -> { connect(address, drain_timeout: -1) },
       /invalid deadline/ => -> { broker.campaign('k', 'a', deadline: -1) },
       /invalid expect_domain "notHex"/ => -> { connect(address, expect_domain: 'notHex') },

@@ -60,7 +60,7 @@ class InputsTest < Minitest::Test
   end
 
   def test_times
-    [251, -1, Float::NAN].each { |secs| assert_invalid { @broker.acquire('k', hold_at_least: secs) } }
+    [2**32, -1, Float::NAN].each { |secs| assert_invalid { @broker.acquire('k', hold_at_least: secs) } }
     [86_401, 1e300, 10**400, -1, -0.001, Float::NAN, Float::INFINITY, -Float::INFINITY].each do |wait|
       assert_invalid { @broker.acquire('k', wait: wait) }
     end
@@ -78,7 +78,7 @@ class InputsTest < Minitest::Test
   end
 
   def test_errors_spell_options_in_snake_case
-    error = assert_raises(Ticketing::InvalidInput) { @broker.acquire('k', hold_at_least: 251) }
+    error = assert_raises(Ticketing::InvalidInput) { @broker.acquire('k', hold_at_least: -1) }
     assert_match(/\Ainvalid hold_at_least/, error.message)
     error = assert_raises(Ticketing::InvalidInput) { connect('127.0.0.1:1', secret_file: '/nonexistent/myFile') }
     assert_match(%r{secret_file /nonexistent/myFile}, error.message)

@@ -73,7 +73,7 @@ class UnscopedTest < Minitest::Test
 
   def test_interrupted_release_continues
     broker = connect
-    # A minimum hold makes the release start with a confirmation.
+    # A minimum hold makes the release a deferred one.
     ticket = broker.hold('k', lease: 250, hold_at_least: 0.5)
     TracePoint.new(:call) { raise IOError }.enable(target: Ticketing.const_get(:Waiter).method(:wait)) do
       assert_raises(IOError) { ticket.release }

@@ -121,9 +121,9 @@ module Ticketing
     # +keep+ auto-renews the lease for up to that many seconds, like Ticket#keep. If the server does not renew
     # leases, raises Unsupported without running the block.
     #
-    # +hold_at_least+ (at most 250 seconds) keeps the lock held for that long after its grant, even if it is
-    # released earlier. If the process exits first, the lock is held until its lease expires, so set +lease+
-    # close to it, with +keep+ for longer jobs.
+    # +hold_at_least+ keeps the lock held for that long after its grant, up to the server's <tt>--max-hold</tt>, even if
+    # it is released earlier and the process exits. Above 250 seconds, this raises Unsupported unless the server has
+    # feature level 6.
     #
     # +deadline+ is an exact limit on the wait, in seconds, which also applies to an unresponsive server. +resolve+
     # verifies an acquire that got no response, and starts a new one if it was not granted. A +cancellation+ lets
