@@ -242,13 +242,13 @@ fn a_newer_format_and_a_replaced_node_have_distinct_errors() {
     const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
     let database = builder().open(directory.path().join("node/log.redb")).unwrap();
     let transaction = database.begin_write().unwrap();
-    let newer = crate::storage::record::seal(b"format", &7_u32).unwrap();
+    let newer = crate::storage::record::seal(b"format", &9_u32).unwrap();
     transaction.open_table(META).unwrap().insert("format", &newer[..]).unwrap();
     transaction.commit().unwrap();
     drop(database);
     assert_says(
         &dir.find(&config()).unwrap_err(),
-        &["format 7; this release supports up to 6", "upgrade this server"],
+        &["format 9; this release supports up to 8", "upgrade this server"],
     );
 }
 

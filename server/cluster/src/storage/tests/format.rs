@@ -37,13 +37,23 @@ fn an_extended_entry_raises_the_format_permanently() {
     let (key, owner, token, lease_secs, limit) = (&b"k"[..], 1, 1, 9, 2);
     let grant = Effect::Grant { key, owner, token, lease_secs };
     let share = Effect::Share { key, owner, token, lease_secs, generation: 1, slot: 0, limit };
+    let marker = Effect::Wait {
+        key: b"deferred 0",
+        owner: token,
+        place: 1,
+        wait_secs: 0,
+        waited_ms: 0,
+        lease_secs: 0,
+    };
     for (command, expected) in [
         (batch(&[grant, Effect::Renew { key, token, lease_secs, held_secs: 1 }]), [2, 1, 1]),
+        (batch(&[grant, marker]), [2, 1, 1]),
         (batch(&[share]), [4, 3, 3]),
         (batch(&[grant, Effect::Declare { key, token, value: b"v" }]), [4, 3, 3]),
         (batch(&[grant, Effect::WaitWithLimit { key, owner, place: 1, lease_secs, limit }]), [4, 3, 3]),
         (Command::Level { level: 4 }, [4, 3, 3]),
         (Command::Level { level: 5 }, [6, 5, 5]),
+        (Command::Level { level: 6 }, [8, 7, 7]),
     ] {
         let second = Entry { log_id: log_id(1, 1), payload: EntryPayload::Normal(command) };
         let formats = formats_after(async |node| {
@@ -56,7 +66,7 @@ fn an_extended_entry_raises_the_format_permanently() {
 
 #[test]
 fn the_level_of_a_snapshot_raises_the_format_without_a_log_entry() {
-    for (level, expected) in [(0, [2, 1, 1]), (4, [4, 3, 3]), (5, [6, 5, 5])] {
+    for (level, expected) in [(0, [2, 1, 1]), (4, [4, 3, 3]), (5, [6, 5, 5]), (6, [8, 7, 7])] {
         let mut image = Image { replica: Replica::new([1, 2]), registry: Registry::default() };
         image.registry.raise_level(level).unwrap();
         let meta = SnapshotMeta { last_log_id: Some(log_id(1, 7)), ..SnapshotMeta::default() };
