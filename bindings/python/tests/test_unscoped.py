@@ -48,6 +48,22 @@ async def test_outermost_with_releases(broker: TicketBroker, key: str, is_lost: 
     assert reason == ("not_held" if is_lost else None) and is_free(broker, key)
 
 
+async def test_with_continues_the_hold_after_a_signal(server: Server, key: str) -> None:
+    broker = TicketBroker([server.address], drain_timeout=50)
+    lost, stopped = await broker.hold(key).acquire(), await broker.hold(f"{key}:stopped").acquire()
+    server.force_release(key, lost.token)
+    assert await lost.lost()
+    with pytest.raises(TicketNotHeld, check=lambda it: it.loss_reason == "revoked"), lost:
+        pytest.fail("the scope has run without its lock")
+    closing = asyncio.ensure_future(broker.close())
+    assert await stopped.lost()
+    async with stopped:
+        pass
+    await closing
+    with TicketBroker([server.address]) as other:
+        assert is_free(other, stopped.key)
+
+
 async def test_loss_cancels_no_task(server: Server, broker: TicketBroker, key: str) -> None:
     ticket = await broker.hold(key).acquire()
     server.force_release(key, ticket.token)

@@ -228,10 +228,11 @@ class TicketBase(WorkerOwner, StopSource):
         return [Grant._from_native(*fields) for fields in self._handle.detach()]
 
     def __enter__(self: H) -> H:
-        self._handle.begin()
-        if self._unscoped is not None and self._unscoped.acquire(blocking=False):
-            # Leaves the block that the acquire began. The request is not run, because this block's exit has the outcome.
-            self._handle.end()
+        if self._unscoped is None or not self._handle.is_owned() or not self._unscoped.acquire(blocking=False):
+            self._handle.begin()
+        elif self._handle.loss_reason(True, False) is not None:
+            # This scope continues the block that the acquire began. After a loss, its end sends nothing, and raises.
+            run_sync(self._handle.end)
         self._is_in_task = False
         if not self._block_depth:
             self._block_thread = threading.get_ident()
