@@ -877,7 +877,8 @@ components:
     Finished:
       description: >-
         Whether the holder has finished its work, so that only its minimum hold keeps the lock.
-        `lease_left_seconds` is then the time until the release, and can exceed the longest lease
+        `lease_left_seconds` is then the time until the release, and can exceed the longest lease.
+        It is false for a lock with several holders, each of which has its own
       type: boolean
 
     HolderLimit:

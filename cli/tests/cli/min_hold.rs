@@ -290,8 +290,12 @@ fn ls_and_show_mark_a_finished_job() {
     let server = Server::builder().admin().start();
     lock(&server, "done --hold-at-least 1h -- true", 0);
     lock(&server, "shared --shared --hold-at-least 1h -- true", 0);
+    lock(&server, "mixed --shared --hold-at-least 1h -- true", 0);
+    ticketing(&server).run_with("acquire mixed --shared --lease 250".split(' ')).expect(0);
     Raw::open(server.addr()).take("running", 1, 250);
-    for (args, marks) in [("ls", 2), ("show done", 1), ("show shared", 2), ("show running", 0)] {
+    for (args, marks) in
+        [("ls", 2), ("show done", 1), ("show shared", 2), ("show mixed", 1), ("show running", 0)]
+    {
         let line = format!("--human {args} --admin {}", server.admin_addr());
         let run = ticketing(&server).run_with(line.split(' ')).expect(0);
         assert_eq!(run.stdout.matches("job finished").count(), marks, "{run:?}");

@@ -51,6 +51,7 @@ impl Future for ReleaseJob {
     type Output = Result<(), TicketError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let is_deferred = self.deferred_to.is_some();
         let cause = match ready!(Pin::new(&mut self.retry).poll(cx)) {
             Ok(Response::Released) => return Poll::Ready(Ok(())),
             Ok(Response::ReleaseDeferred(delay_ms)) => {
@@ -75,10 +76,10 @@ impl Future for ReleaseJob {
             Ok(Response::NotHeld) => Cause::NotHeld,
             Ok(Response::Rejected(RejectCode::FORBIDDEN)) => Cause::Forbidden,
             // No other response is valid for a release.
-            Ok(_) => Cause::ReleaseUnconfirmed { why: None, sent: true },
+            Ok(_) => Cause::ReleaseUnconfirmed { is_deferred, why: None, sent: true },
             Err(NoResponse::Closed) => Cause::Closed,
             Err(NoResponse::Refused(error)) => Cause::Refused(error),
-            Err(NoResponse::Timeout { why, sent }) => Cause::ReleaseUnconfirmed { why, sent },
+            Err(NoResponse::Timeout { why, sent }) => Cause::ReleaseUnconfirmed { is_deferred, why, sent },
         };
         Poll::Ready(Err(cause.for_token(&self.retry.key, self.token)))
     }

@@ -134,8 +134,13 @@ pub(crate) enum Cause {
     Stopped,
     #[error("the grant belongs to fencing domain {expected}, but the server has {found}")]
     ForeignGrant { expected: Domain, found: DomainText },
-    #[error("release not confirmed within 5 s; at worst the lock is held until its lease expires")]
+    #[error("release not confirmed within 5 s; {}", if *is_deferred {
+        "the lock may expire with its lease instead of at the end of its minimum hold"
+    } else {
+        "at worst the lock is held until its lease expires"
+    })]
     ReleaseUnconfirmed {
+        is_deferred: bool,
         #[source]
         why: Option<Arc<At<ConnectionError>>>,
         /// Whether any attempt was sent.

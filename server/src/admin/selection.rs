@@ -167,7 +167,8 @@ impl LockInfo {
             "credential": admin.credential(self.connection).as_deref(),
             "held_seconds": self.held_secs,
             "lease_left_seconds": self.left.map(seconds),
-            "finished": self.is_finished,
+            // The engine describes only the first of several holders, and another may still be running.
+            "finished": self.is_finished && self.holders == 1,
             "waiters": self.waiters,
             "holder_count": self.holders,
             "limit": self.limit,

@@ -60,7 +60,7 @@ function lockRow(lock, ...columns) {
 
 function leaseLeft({ lease_left_seconds, finished }) {
   if (lease_left_seconds === null) return '–';
-  return `${duration(lease_left_seconds)}${finished ? ' (job finished)' : ''}`;
+  return `${duration(lease_left_seconds)}${finished ? '\n(job finished)' : ''}`;
 }
 
 const hashOf = (key) => `#lock=${encodeURIComponent(key)}`;
