@@ -474,7 +474,7 @@ test('invalid arguments are rejected before anything is sent', async (t) => {
 
 test('an error spells options as JavaScript does, and leaves keys unchanged', async (t) => {
   const broker = await start(t);
-  assert.match((await failure(broker.acquire('k', { holdAtLeast: -1 }))).message, /invalid holdAtLeast /);
+  assert.match((await failure(broker.acquire('k', { holdAtLeast: 1e10 }))).message, /invalid holdAtLeast /);
   assert.throws(() => new TicketBroker({ addrs: 'a:1', secret: 'a secret of 16+ bytes', secretFile: 'f' }), /both secret and secretFile/);
   const held = await broker.acquire('hold_at_least');
   assert.match((await failure(broker.tryAcquire(held.key))).message, /"hold_at_least"/);

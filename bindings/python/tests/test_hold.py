@@ -354,7 +354,7 @@ def test_from_env_names_an_invalid_variable(environ: dict[str, str], variables: 
 
 
 async def test_try_hold_takes_all_keys_or_none(broker: TicketBroker) -> None:
-    @broker.try_hold(key for key in "ba")
+    @broker.try_hold(key for key in ("b", "a"))
     def job(tickets: Tickets) -> list[str]:
         return list(tickets.tokens)
 

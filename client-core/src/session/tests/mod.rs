@@ -210,6 +210,7 @@ fn show(frame: frame::Request<'_>) -> String {
         }
         frame::Request::Declare { token, value, .. } => format!("D {token} {value}"),
         frame::Request::Observe { wait, id, seen, .. } => format!("O {id} wait {wait} seen {seen}"),
+        frame::Request::DeferRelease { token, delay_ms, .. } => format!("H {token} {delay_ms}"),
         _ => unreachable!(),
     }
 }

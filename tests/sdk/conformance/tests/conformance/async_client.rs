@@ -89,7 +89,7 @@ impl runner::Session for Session {
             }
             // A close cancels the future of a block, so that no block can outlast the drain timeout.
             _ if call["hold"] == true && call["unscoped"] != true && self.skips_drain => {
-                reply.inexpressible()
+                reply.inexpressible();
             }
             _ if call["hold"] == true => self.hold(call.clone(), reply),
             "exit" if let Some((_, hold)) = self.holds.remove(&of(call)) => {
