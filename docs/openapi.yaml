@@ -120,7 +120,7 @@ paths:
             application/json:
               schema: { $ref: "#/components/schemas/Status" }
               example:
-                version: 0.5.0
+                version: 0.6.0
                 mode: cluster
                 ready: true
                 obstacle: null
@@ -143,7 +143,7 @@ paths:
                     client: 10.0.0.1:5225
                     heard_ms_ago: 57
                     matched: 812
-                    release: 0.5.0
+                    release: 0.6.0
                   voters:
                     - *a
                     - node: 2
@@ -152,14 +152,14 @@ paths:
                       client: 10.0.0.2:5225
                       heard_ms_ago: 57
                       matched: 812
-                      release: 0.5.0
+                      release: 0.6.0
                     - node: 3
                       slot: c
                       peer: 10.0.0.3:5226
                       client: 10.0.0.3:5225
                       heard_ms_ago: 61
                       matched: 811
-                      release: 0.5.0
+                      release: 0.6.0
                   learners: []
                   applied: 812
                   last_log_index: 812
@@ -178,7 +178,7 @@ paths:
                     heard_ms_ago: null
                     behind: null
                     worst: null
-                    release: 0.5.0
+                    release: 0.6.0
                   - slot: b
                     node: 2
                     client: 10.0.0.2:5225
@@ -188,7 +188,7 @@ paths:
                     heard_ms_ago: 57
                     behind: 0
                     worst: { silence_ms: 104, behind: 1 }
-                    release: 0.5.0
+                    release: 0.6.0
                   - slot: c
                     node: 3
                     client: 10.0.0.3:5225
@@ -198,7 +198,7 @@ paths:
                     heard_ms_ago: 61
                     behind: 1
                     worst: { silence_ms: 107, behind: 2 }
-                    release: 0.5.0
+                    release: 0.6.0
                 certificates:
                   - { setting: tls-cert, ends_ms: 1798600000000, days_left: 6 }
                 connections:
@@ -736,7 +736,7 @@ paths:
                 id: "1"
                 retry: 500
                 data: >-
-                  {"at_ms": 1798092387319, "version": "0.5.0", "uptime_seconds": 3, "obstacle": null,
+                  {"at_ms": 1798092387319, "version": "0.6.0", "uptime_seconds": 3, "obstacle": null,
                   "decides": true, "cluster": null,
                   "locks": {"unseen": null, "longest_queues": [], "oldest": [], "ending_first": []},
                   "charts": {"ago": [0.0], "rates": [], "times": []},
