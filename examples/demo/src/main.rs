@@ -72,7 +72,7 @@ async fn start(args: &Args) -> Result<Server> {
             // Both flags, because another demo or server usually holds both ports.
             return anyhow!(
                 "{address} is already in use. Stop the program that listens there, or let the demo pick free \
-                 ports:\n\n    cargo run -p ticketing-demo -- --listen 127.0.0.1:0 --admin 127.0.0.1:0"
+                 ports:\n\n    cargo demo --listen 127.0.0.1:0 --admin 127.0.0.1:0"
             );
         }
         anyhow!("{error}")

@@ -59,7 +59,7 @@ fn advises_free_ports_for_both_listeners_when_either_is_in_use() {
         let output = demo.output().unwrap();
         let stderr = String::from_utf8(output.stderr).unwrap();
         assert_eq!(output.status.code(), Some(1), "{stderr}");
-        let advice = format!("-- --listen {ANY_PORT} --admin {ANY_PORT}");
+        let advice = format!("cargo demo --listen {ANY_PORT} --admin {ANY_PORT}");
         assert!(stderr.contains(&taken) && stderr.contains(&advice), "{stderr}");
     }
 }

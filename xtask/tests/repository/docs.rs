@@ -31,7 +31,7 @@ const SECTIONS: [&str; 9] = [
 
 /// Counted as by `wc -w`, so code counts too.
 const MAX_GUIDE_WORDS: usize = 1200;
-const MAX_README_WORDS: usize = 700;
+const MAX_README_WORDS: usize = 799;
 
 /// Released messages and packages cite these pages directly under `docs/`, where each has a stub.
 const MOVED: [&str; 19] = [

@@ -2,5 +2,6 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test")]
 
 mod docs;
+mod features;
 mod layers;
 mod packages;
