@@ -16,7 +16,7 @@ use crate::report::Report;
 use crate::{cargo, go, java, node, paths};
 
 /// Git pathspecs of the release's tests, their harness, and the pages whose programs they run.
-const OVERLAY: [&str; 11] = [
+const OVERLAY: [&str; 12] = [
     "bindings/python/tests",
     "bindings/node/test",
     "bindings/go/*_test.go",
@@ -24,6 +24,7 @@ const OVERLAY: [&str; 11] = [
     "bindings/java/*/src/test/*",
     "cli/tests",
     "tests/sdk/conformance/scenarios",
+    "tests/sdk/frameworks/node/*.mjs",
     "tests/support/Cargo.toml",
     "tests/support/src",
     "*.md",
@@ -55,33 +56,46 @@ pub(super) fn test() -> Result<()> {
         exceptions.iter().filter(move |it| it.file.starts_with(directory) && it.test != "*")
     };
     let names = |directory| skipped(directory).map(|it| escape(it.test)).collect::<Vec<_>>().join("|");
+    // Node.js 20 has no `--test-skip-pattern`. Later releases also match the root, and then run every test.
+    let node_filter = |directory| format!("--test-name-pattern=^(?!(<root>||{})$)", names(directory));
+    let go_filter = format!("-test.skip=^({})$", names("bindings/go"));
     Report::run(|report| {
         report.step("python", || run(tree, &mut Venv::new(python::TEST_VENV)?.sdk_tests()?));
         // The released tests are typed programs that use the package.
         report.step("python-types", || {
             run(tree, python::pytest()?.args(["tests/test_types.py", "-k", "its_users"]))
         });
-        report.step("node", || {
-            // Node.js 20 has no `--test-skip-pattern`. Later releases also match the root, and then run every test.
-            let others = format!("--test-name-pattern=^(?!(<root>||{})$)", names("bindings/node"));
-            cargo::run(&mut node::released_tests(tree, &others)?)
+        report.step("python-frameworks", || {
+            python::install_frameworks()?;
+            run(tree, &mut Venv::new(python::TEST_VENV)?.framework_tests()?)
+        });
+        report.step("node", || cargo::run(&mut node::released_tests(tree, &node_filter("bindings/node"))?));
+        report.step("node-frameworks", || {
+            let directory = tree.join(node::FRAMEWORKS);
+            let mut install = node::install_command(Path::new("node"))?;
+            cargo::run(install.arg("--ignore-scripts").current_dir(&directory))?;
+            cargo::run(node::framework_tests(&directory)?.args(["--", &node_filter(node::FRAMEWORKS)]))
         });
         report.step("go", || {
-            let skip = format!("-test.skip=^({})$", names("bindings/go"));
             go::test_builds(tree)?.iter_mut().try_for_each(|build| run(tree, build))?;
-            go::sdk_tests(tree)?.iter_mut().try_for_each(|tests| run(tree, tests.arg(&skip)))
+            go::sdk_tests(tree)?.iter_mut().try_for_each(|tests| run(tree, tests.arg(&go_filter)))
+        });
+        report.step("go-adapters", || {
+            go::ADAPTERS.iter().try_for_each(|module| run(tree, go::module_tests(module)?.arg(&go_filter)))
         });
         report.step("java", || {
             let exclude = |it: &Exception| format!(",!{}#{}", stem(it.file), it.test);
             let tests = format!("-Dtest=*Test{}", skipped("bindings/java").map(exclude).collect::<String>());
             // A released program may use an item that is deprecated by now.
             let build = ["--quiet", "package", "-DskipTests", "-Dmaven.compiler.failOnWarning=false"];
-            run(tree, java::maven()?.args(build))?;
+            run(tree, java::maven()?.args(build).arg("-Pspring"))?;
             run(
                 tree,
-                java::maven()?
-                    .args(java::TEST_GOALS)
-                    .args([&tests, "-Dsurefire.failIfNoSpecifiedTests=false"]),
+                java::maven()?.args(java::TEST_GOALS).args([
+                    "-Pspring",
+                    &tests,
+                    "-Dsurefire.failIfNoSpecifiedTests=false",
+                ]),
             )
         });
         report.step("cli", || {
