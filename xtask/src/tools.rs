@@ -25,6 +25,7 @@ const PACKAGES: &[(&str, &str)] = &[
     ("promtool", "prometheus"),
     ("systemd-analyze", "systemd"),
     ("systemd-nspawn", "systemd-container"),
+    ("systemd-sysusers", "systemd"),
     ("tc", "iproute2"),
     ("x86_64-w64-mingw32-gcc", "gcc-mingw-w64-x86-64-win32"),
     (ACTIVE_RECORD[0], "ruby-activerecord"),

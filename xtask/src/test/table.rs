@@ -141,6 +141,9 @@ pub(super) const SUITES: &[Suite] = &[
     // The nightly workflow runs `manual-*` outside a container, because several start their own.
     suite("manual-integrations", Nightly, 1, "The manual's commands for psql and Prometheus",
         &[ROOT, POSTGRES, tools(&["ip", "promtool"])], || manual::with_programs("integrations")),
+    suite("manual-production", Nightly, 2, "The production example, with Prometheus",
+        &[ROOT, tools(&["curl", "git", "ip", "jq", "openssl", "prometheus", "promtool", "systemd-sysusers"])],
+        || manual::with_programs("production")),
     suite("manual-install", Nightly, 10, "Installation from a git URL with cargo, pip and npm",
         &[PYTHON.toolchain(), NODE.toolchain()], || manual::with_programs("install")),
     suite("manual-rust", Nightly, 4, "The Rust guide in a new project", &[POSTGRES], || manual::with_programs("rust")),
