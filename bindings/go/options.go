@@ -127,7 +127,7 @@ func Wait(d time.Duration) AcquireOption {
 	return set("wait", d.Seconds())
 }
 
-// Deadline cancels the acquire exactly d after the call, with [ErrTimeout], or [ErrNotConnected] if it was never sent.
+// Deadline cancels the acquire exactly d after the call, with [ErrTimeout], or [ErrNotConnected] if no server is responding.
 // Unlike the deadline of the context, it does not limit the work of [Broker.Hold]. [Wait] still applies.
 //
 // The deadline also limits [Resolve]. A late grant is released, or expires if no server is reachable.

@@ -43,7 +43,7 @@ const { TicketTimeout } = require('./errors.js');
 const { Holding } = require('./holding.js');
 const input = require('./input.js');
 const native = require('./native.js');
-const { acquireParams, checkCallback, holdParams, isUnscoped, splitKeep } = require('./params.js');
+const { acquireParams, checkCallback, holdParams, isUnscoped, splitCallback, splitKeep } = require('./params.js');
 const { Ticket } = require('./ticket.js');
 const { Tickets } = require('./tickets.js');
 
@@ -208,11 +208,8 @@ class TicketBroker {
    * @param {any[]} args
    */
   async hold(key, ...args) {
-    const hasCallback = !isUnscoped(args);
-    const hasOptions = !hasCallback || args[1] !== undefined;
-    const given = hasOptions ? args[0] : undefined;
-    const critical = hasOptions ? args[1] : args[0];
-    if (hasCallback) checkCallback(critical);
+    const [given, critical] = splitCallback(args[0], args[1]);
+    if (!isUnscoped(args)) checkCallback(critical);
     const isMultiLock = typeof key === 'object' && key !== null;
     const params = holdParams(isMultiLock ? input.keys(key, MAX_KEY_LIST) : input.text('key', key), given);
     const upTo = input.optionalSeconds('keep', given?.keep);
@@ -453,7 +450,7 @@ class TicketBroker {
    * @param {any} [section]
    */
   async withLock(key, options, section) {
-    const [given, critical] = section === undefined ? [undefined, options] : [options, section];
+    const [given, critical] = splitCallback(options, section);
     checkCallback(critical);
     const [acquireOptions, upTo] = splitKeep(given);
     const isMultiLock = typeof key === 'object' && key !== null;
@@ -551,7 +548,7 @@ class TicketBroker {
    * @param {any} [section]
    */
   async campaign(name, value, options, section) {
-    const [given, lead] = section === undefined ? [undefined, options] : [options, section];
+    const [given, lead] = splitCallback(options, section);
     checkCallback(lead);
     return Holding.run(await elect(this.#bridge, input.text('name', name), input.text('value', value), given), lead);
   }
@@ -586,7 +583,7 @@ class TicketBroker {
    * @param {any} [section]
    */
   elector(name, value, options, section) {
-    const [given, lead] = section === undefined ? [undefined, options] : [options, section];
+    const [given, lead] = splitCallback(options, section);
     checkCallback(lead);
     return new Elector(this.#bridge, input.text('name', name), input.text('value', value), lead, given);
   }
@@ -691,6 +688,8 @@ class TicketBroker {
    * Waits until a connection is ready to serve acquires. Rejects with `TicketAuthError`, `TicketTlsError` or
    * `TicketWrongDomain` as soon as every connection fails for that reason, with `TicketNotConnected` after `timeout`
    * seconds (default 10), and with `TicketClosed` if the client is closed.
+   *
+   * A new client is still connecting, so a `timeout` of 0 can fail although the servers are healthy.
    */
   async waitReady(timeout = 10) {
     const secs = input.seconds('timeout', timeout);
@@ -754,7 +753,7 @@ class TicketBroker {
  * @param {(options: any, fn: (ticket: unknown, signal: AbortSignal) => unknown) => Promise<unknown>} block
  */
 async function attempt(options, section, block) {
-  const [given = {}, critical] = section === undefined ? [undefined, options] : [options, section];
+  const [given = {}, critical] = splitCallback(options, section);
   checkCallback(critical);
   if (typeof given !== 'object' || given === null) throw input.typeError('options', 'an object', given);
   let hasStarted = false;

@@ -128,7 +128,10 @@ exports.TicketBusy = class TicketBusy extends TicketError {
   code = 'busy';
 };
 
-/** No connection was usable in time. For an acquire, nothing was sent. For a renewal, the outcome is unknown. */
+/**
+ * No leader was reachable in time. An acquire may have been sent, but is safe to retry: a late grant is released or
+ * expires. For a renewal, the outcome is unknown.
+ */
 exports.TicketNotConnected = class TicketNotConnected extends TicketError {
   /** @readonly */
   code = 'not_connected';

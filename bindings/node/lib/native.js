@@ -131,7 +131,7 @@ function load() {
   }
   throw new Error(
     `ticketing has no prebuilt native addon for ${suffix} (available: ${PREBUILT.join(', ')}). ` +
-      'To build from source, see "Install" in docs/node.md in the repository',
+      'To build from source, see "Node.js" in docs/sdks/building.md in the repository',
   );
 }
 

@@ -10,7 +10,7 @@
  *   Default: 30.
  * @property {number | undefined} [deadline] An exact limit on the duration of the acquire, which is not rounded and also
  *   applies to an unresponsive server. The acquire is then cancelled, and rejects with `TicketTimeout`, or with
- *   `TicketNotConnected` if it was not sent. `wait` still applies. Default: none.
+ *   `TicketNotConnected` if no server is responding. `wait` still applies. Default: none.
  * @property {boolean | undefined} [resolve] Verifies an acquire that got no response, and starts a new one if it was not
  *   granted. The call then rejects with `TicketIndeterminate` only if the verification fails. Default: `false`.
  * @property {number | undefined} [lease] The lease TTL, 1 to 250, after which the server releases the lock. It should
@@ -139,7 +139,22 @@ function campaignParams(options, known = optionNames(CAMPAIGN)) {
  * @param {any[]} args
  */
 function isUnscoped(args) {
-  return args.length === 0 || (args.length === 1 && typeof args[0] === 'object' && typeof args[0]?.then !== 'function');
+  return args.length === 0 || (args.length === 1 && isOptions(args[0]));
+}
+
+/** @param {any} value */
+function isOptions(value) {
+  return typeof value === 'object' && value !== null && typeof value.then !== 'function';
+}
+
+/**
+ * Returns the options and the callback of a call whose options can be omitted. Options are never taken for the
+ * callback, so that the error for a missing callback does not describe them.
+ *
+ * @type {(first: any, second: any) => [any, any]}
+ */
+function splitCallback(first, second) {
+  return second === undefined && !isOptions(first) ? [undefined, first] : [first, second];
 }
 
 /** @param {unknown} fn */
@@ -167,4 +182,4 @@ function checkBlock(options, fn) {
   if (failure) throw errorOf(failure);
 }
 
-module.exports = { ACQUIRE_OPTIONS, acquireParams, campaignParams, checkBlock, checkCallback, holdParams, isUnscoped, splitKeep };
+module.exports = { ACQUIRE_OPTIONS, acquireParams, campaignParams, checkBlock, checkCallback, holdParams, isUnscoped, splitCallback, splitKeep };

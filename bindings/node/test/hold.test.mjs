@@ -58,6 +58,17 @@ test('hold rejects invalid arguments, and no other call accepts its preset', asy
   assert.equal((await broker.status('k')).holders, 0);
 });
 
+test('the error for an invalid callback describes the callback, and not the options', async (t) => {
+  const broker = await start(t);
+  const cases = [[[{}, undefined], 'undefined'], [[undefined], 'undefined'], [[{}, null], 'null'], [[5], 'number'], [[Promise.resolve()], 'object']];
+  for (const [call, ...value] of [['hold'], ['tryHold'], ['withLock'], ['tryWithLock'], ['campaign', 'a'], ['elector', 'a']]) {
+    for (const [args, found] of cases) {
+      await assert.rejects(async () => broker[call]('k', ...value, ...args), { message: `fn must be a function, not ${found}` });
+    }
+  }
+  assert.equal(await broker.hold('k', () => 7, undefined), 7);
+});
+
 test('tryHold skips only if its own lock is held', async (t) => {
   const broker = await start(t);
   assert.deepEqual(await broker.tryHold(['free'], ({ tokens }) => tokens.size), { skipped: false, value: 1 });

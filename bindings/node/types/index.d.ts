@@ -302,6 +302,8 @@ export class TicketBroker {
      * Waits until a connection is ready to serve acquires. Rejects with `TicketAuthError`, `TicketTlsError` or
      * `TicketWrongDomain` as soon as every connection fails for that reason, with `TicketNotConnected` after `timeout`
      * seconds (default 10), and with `TicketClosed` if the client is closed.
+     *
+     * A new client is still connecting, so a `timeout` of 0 can fail although the servers are healthy.
      */
     waitReady(timeout?: number): Promise<void>;
     /** Returns the status of each connection, in address order. */
@@ -639,7 +641,7 @@ export type AcquireOptions = {
     /**
      * An exact limit on the duration of the acquire, which is not rounded and also
      * applies to an unresponsive server. The acquire is then cancelled, and rejects with `TicketTimeout`, or with
-     * `TicketNotConnected` if it was not sent. `wait` still applies. Default: none.
+     * `TicketNotConnected` if no server is responding. `wait` still applies. Default: none.
      */
     deadline?: number | undefined;
     /**
@@ -1134,7 +1136,10 @@ export class TicketBusy extends TicketError {
     readonly code: "busy";
 }
 
-/** No connection was usable in time. For an acquire, nothing was sent. For a renewal, the outcome is unknown. */
+/**
+ * No leader was reachable in time. An acquire may have been sent, but is safe to retry: a late grant is released or
+ * expires. For a renewal, the outcome is unknown.
+ */
 export class TicketNotConnected extends TicketError {
     readonly code: "not_connected";
 }

@@ -292,6 +292,12 @@ def test_discarded_ticket_is_released(broker: ticketing.TicketBroker, server: Se
     eventually(lambda: server.held() == before)
 
 
+def test_discard_warning_allows_for_a_minimum_hold(broker: ticketing.TicketBroker, key: str) -> None:
+    with pytest.warns(ticketing.TicketWarning, match="released, after any minimum hold"):
+        broker.acquire_sync(key, hold_at_least=250)
+    assert broker.status_sync(key).holders == 1
+
+
 def test_decorator_passes_the_ticket_after_a_bound_task(server: Server) -> None:
     script = """
         import sys, celery, ticketing

@@ -240,8 +240,8 @@ class TicketBroker:
         even if it is released earlier. A shorter `lease` is raised to it, up to 250 s.
 
         `deadline` is an exact limit on the duration of the call, also if the server does not
-        respond. The call then raises `TicketTimeout`, or `TicketNotConnected` if nothing was
-        sent. `wait` still applies.
+        respond. The call then raises `TicketTimeout`, or `TicketNotConnected` if no server is
+        responding. `wait` still applies.
 
         With `resolve=True`, an acquire without a response is verified, and replaced by a new one if
         it was not granted. `TicketIndeterminate` is then raised only if the verification fails.
@@ -597,6 +597,8 @@ class TicketBroker:
 
     async def wait_ready(self, timeout: Seconds = 10) -> None:
         """Waits until a session is open that can serve lock requests.
+
+        A new client is still connecting, so a `timeout` of 0 can fail although the servers are healthy.
 
         Raises `TicketAuthError`, `TicketTlsError` or `TicketWrongDomain` as soon
         as every connection fails for that reason, `TicketNotConnected` on timeout,

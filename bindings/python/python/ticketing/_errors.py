@@ -92,7 +92,10 @@ class TicketBusy(TicketError):
 
 
 class TicketNotConnected(TicketError):
-    """No usable connection in time. An acquire was not sent; a renewal is unconfirmed."""
+    """No leader was reachable in time.
+
+    An acquire may have been sent, but is safe to retry: a late grant is released or expires. A renewal is unconfirmed.
+    """
 
     kind = "not_connected"
 

@@ -380,7 +380,7 @@ class TicketBase(WorkerOwner, StopSource):
         # Release first: if warnings are errors, the traceback keeps this ticket alive.
         self._handle.discard()
         if is_discarded(self._origin):
-            warn_discarded(self._keys(), "was released immediately because its ticket was discarded")
+            warn_discarded(self._keys(), "is released, after any minimum hold, because its ticket was discarded")
         else:
             _warn(f"{description} was never released", ResourceWarning, source=self, stacklevel=2)
 

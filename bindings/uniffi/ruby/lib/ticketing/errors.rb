@@ -43,7 +43,8 @@ module Ticketing
   # The server is at a limit or is not the leader. The lock was not acquired or not renewed.
   class Busy < Error; end
 
-  # No usable connection in time. An acquire was not sent; a renewal is unconfirmed.
+  # No leader was reachable in time. An acquire may have been sent, but is safe to retry: a late grant is
+  # released or expires. A renewal is unconfirmed.
   class NotConnected < Error; end
 
   # The acquire was sent and its outcome is unknown. Do not enter the critical section; resolve the outcome

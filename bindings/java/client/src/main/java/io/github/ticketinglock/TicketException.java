@@ -19,7 +19,10 @@ public final class TicketException extends RuntimeException {
         TIMEOUT(true),
         /** The server is at a limit or lost leadership. The lock was not acquired or not renewed. */
         BUSY(true),
-        /** No leader was reachable in time. An acquire was not sent; a renewal is unconfirmed. */
+        /**
+         * No leader was reachable in time. An acquire may have been sent, but is safe to retry: a late grant is
+         * released or expires. A renewal is unconfirmed.
+         */
         NOT_CONNECTED(true),
         /** The outcome of the acquire is unknown. Do not start the work; see {@link TicketException#verify}. */
         INDETERMINATE(true),
