@@ -78,3 +78,46 @@ func TestLockerReportsALossToItsHolder(t *testing.T) {
 	expect(t, locker.Lock(ctx, "key"), nil)
 	expect(t, locker.Unlock(ctx, "key"), nil)
 }
+
+// LockAs waits for the lock until ctx is done, and then renews it until unlock is called.
+func LockAs(ctx context.Context, broker *ticketing.Broker, key, owner string) (_ *ticketing.Ticket, unlock func() error, _ error) {
+	campaign, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer context.AfterFunc(ctx, cancel)() // ctx governs only the wait
+	granted, unlocked, ended := make(chan *ticketing.Ticket), make(chan struct{}), make(chan error, 1)
+	go func() {
+		defer cancel()
+		ended <- broker.Campaign(campaign, key, owner, func(_ context.Context, ticket *ticketing.Ticket) error {
+			granted <- ticket
+			<-unlocked
+			return nil
+		}, ticketing.ReportReleaseErrors())
+	}()
+	select {
+	case ticket := <-granted:
+		return ticket, sync.OnceValue(func() error { close(unlocked); return <-ended }), nil
+	case err := <-ended:
+		return nil, nil, err
+	}
+}
+
+func TestLockAsHoldsUntilTheUnlockOrALoss(t *testing.T) {
+	t.Parallel()
+	broker := ticketingtest.Start(t).Connect(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	ticket, unlock, err := LockAs(ctx, broker, "key", "first")
+	cancel()
+	expect(t, err, nil)
+	_, _, err = LockAs(ctx, broker, "key", "cancelled")
+	expect(t, err, context.Canceled)
+	if leader := must(broker.Leader(t.Context(), "key")); leader == nil || leader.Value != "first" {
+		t.Fatalf("the owner is %v", leader)
+	}
+	expect(t, ticket.Context().Err(), nil)
+	expect(t, errors.Join(unlock(), unlock()), nil)
+
+	ticket, unlock, err = LockAs(t.Context(), broker, "key", "second")
+	expect(t, err, nil)
+	expect(t, broker.Release("key", ticket.Token()), nil)
+	eventually(t, "the loss signal", func() bool { return ticket.Context().Err() != nil })
+	expect(t, unlock(), ticketing.ErrNotHeld)
+}

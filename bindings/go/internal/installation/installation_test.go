@@ -53,10 +53,15 @@ func TestSnippetsComeFromTheExamples(t *testing.T) {
 
 // The tests of the main package exercise the adapter.
 func TestMigrationSnippetIsTheTestedAdapter(t *testing.T) {
-	_, snippet, exists := strings.Cut(string(must(os.ReadFile(repository+"/docs/sdks/migration.md"))), "```go\n")
-	snippet, _, _ = strings.Cut(snippet, "```")
-	if !exists || !strings.Contains(string(must(os.ReadFile("../../migration_test.go"))), snippet) {
-		t.Errorf("migration_test.go does not contain the Go block of migration.md:\n%s", snippet)
+	blocks := strings.Split(string(must(os.ReadFile(repository+"/docs/sdks/migration.md"))), "```go\n")[1:]
+	if len(blocks) == 0 {
+		t.Fatal("migration.md has no Go block")
+	}
+	for _, block := range blocks {
+		snippet, _, _ := strings.Cut(block, "```")
+		if !strings.Contains(string(must(os.ReadFile("../../migration_test.go"))), snippet) {
+			t.Errorf("migration_test.go does not contain this Go block of migration.md:\n%s", snippet)
+		}
 	}
 }
 
