@@ -32,9 +32,10 @@ pub(super) fn explanation(
     let misconfigured = || connections.iter().filter(was_usable).find(|one| configuration(one).is_some());
     let misconfigured = || misconfigured().and_then(|connection| connection.error.clone());
     let election = || {
-        let address =
-            Arc::clone(&connections.iter().find(|connection| is_awaiting_election(connection))?.address);
-        Some(Arc::new(At { address, what: ConnectionError::NoLeader }))
+        let server =
+            connections.iter().find(|connection| is_awaiting_election(connection))?.handle.as_ref()?;
+        let what = server.server_info.run.map_or(ConnectionError::NoLeader, |_| ConnectionError::NotServing);
+        Some(Arc::new(At { address: Arc::clone(&server.address), what }))
     };
     elsewhere(connections, only_configured).or_else(election).or_else(misconfigured).or_else(|| last.cloned())
 }

@@ -103,6 +103,7 @@ pub(crate) struct Directory {
     pub(super) is_credential_rejected: AtomicBool,
     /// Whether the last usable server has offered deferred releases. It keeps its value during an outage.
     pub(super) has_deferrals: AtomicBool,
+    has_warned_of_outage: AtomicBool,
     hinted: Notify,
     pub(super) held: Arc<HeldLocks>,
 }
@@ -131,6 +132,7 @@ impl Directory {
             route,
             is_credential_rejected: false.into(),
             has_deferrals: false.into(),
+            has_warned_of_outage: false.into(),
             hinted: Notify::new(),
             held: Arc::default(),
         }
@@ -143,6 +145,14 @@ impl Directory {
 
     pub(crate) fn watch(&self) -> watch::Receiver<Route> {
         self.route.subscribe()
+    }
+
+    /// Logs one warning for each outage, however many acquires it delays.
+    pub(crate) fn warn_of_outage(&self, why: Option<&At<ConnectionError>>) {
+        if !self.has_warned_of_outage.swap(true, Ordering::Relaxed) {
+            let error = why.map(|why| chain(why));
+            tracing::warn!(error, "no server is available for an acquire; still trying");
+        }
     }
 
     /// Registers an open session and returns its leadership status. `None` means that the client has
@@ -364,6 +374,7 @@ impl Directory {
             !route.leads && route.error.as_ref().is_some_and(|it| it.what.is_credential_rejection());
         self.is_credential_rejected.store(is_rejected, Ordering::Relaxed);
         if let Some(session) = route.pick(0) {
+            self.has_warned_of_outage.store(false, Ordering::Relaxed);
             self.has_deferrals
                 .store(session.server_info.extensions.has(Extensions::DEFERRALS), Ordering::Relaxed);
         }

@@ -159,7 +159,10 @@ async fn drain(shared: &Shared) {
 fn is_between_leaders(shared: &Shared) -> bool {
     let route = shared.directory.route();
     let elsewhere = |error: &Arc<At<ConnectionError>>| {
-        matches!(error.what, ConnectionError::Elsewhere(..) | ConnectionError::NoLeader)
+        matches!(
+            error.what,
+            ConnectionError::Elsewhere(..) | ConnectionError::NoLeader | ConnectionError::NotServing
+        )
     };
     route.pick(0).is_none() && route.error.as_ref().is_some_and(elsewhere)
 }

@@ -85,11 +85,23 @@ pub(crate) enum Cause {
     Deadline,
     #[error("the deadline passed without a response from a server; the acquire was cancelled")]
     DeadlineUnanswered,
+    #[error(
+        "the deadline passed before the request was sent; even a single attempt needs a deadline above 0"
+    )]
+    DeadlineUnsent,
     #[error("the wait elapsed during a leader change or a connection failure; the lock was not acquired")]
     WaitUnanswered,
     // The protocol's `B` frame carries no reason.
-    #[error("the server rejected the request as busy; retry later")]
+    #[error(
+        "the server rejected the request as busy; retry later; the server is shutting down, is at a limit, or has \
+         lost leadership: see its log, or its metric ticketing_busy_responses_total"
+    )]
     Busy,
+    #[error(
+        "the server rejected the request as busy; retry later; the standalone server is shutting down or is at a \
+         limit: see its log, or its metric ticketing_busy_responses_total"
+    )]
+    StandaloneBusy,
     #[error("the tenant's quota is exhausted; retry later")]
     QuotaExceeded,
     #[error("access denied: the client's credential has no right to this key")]
@@ -245,12 +257,14 @@ impl Cause {
             Self::Timeout | Self::TimeoutWhileHeld | Self::Deadline => ErrorKind::Timeout,
             Self::Forbidden => ErrorKind::Auth,
             Self::Busy
+            | Self::StandaloneBusy
             | Self::QuotaExceeded
             | Self::PositionLost
             | Self::WaitNotExtended
             | Self::NotRenewed => ErrorKind::Busy,
             Self::NotConnected(_)
             | Self::DeadlineUnanswered
+            | Self::DeadlineUnsent
             | Self::WaitUnanswered
             | Self::DeferralSupportUnknown(_)
             | Self::RenewalUnconfirmed(_)
@@ -411,7 +425,7 @@ impl TicketError {
 
     /// Whether the server applied backpressure, as opposed to the other causes of [`ErrorKind::Busy`].
     pub(crate) fn is_busy_response(&self) -> bool {
-        matches!(self.0.cause, Cause::Busy | Cause::QuotaExceeded)
+        matches!(self.0.cause, Cause::Busy | Cause::StandaloneBusy | Cause::QuotaExceeded)
     }
 
     /// Why a lease will be lost if its renewals keep failing with this error.

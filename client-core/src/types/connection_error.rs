@@ -87,6 +87,8 @@ pub(crate) enum ConnectionError {
     Elsewhere(Box<str>, #[source] LeaderUnreachable),
     #[error("the cluster has no leader: an election is in progress, or a quorum of its nodes is unreachable")]
     NoLeader,
+    #[error("the standalone server is not serving requests, as during its shutdown; see the server log")]
+    NotServing,
     #[error("the connection is no longer needed")]
     Retired,
     #[error("client was closed")]
@@ -217,6 +219,7 @@ impl ConnectionError {
             | Self::Overdue
             | Self::Elsewhere(..)
             | Self::NoLeader
+            | Self::NotServing
             | Self::Retired
             | Self::Stopped
             | Self::RuntimeShutdown => None,

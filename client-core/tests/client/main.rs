@@ -12,6 +12,7 @@ mod close;
 mod common;
 mod connections;
 mod credentials;
+mod diagnostics;
 mod drops;
 mod elections;
 mod embed;

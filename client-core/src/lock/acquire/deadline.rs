@@ -113,6 +113,9 @@ impl Acquire {
         if matches!(self.step, Step::Withdrawn(_)) {
             return self.after_withdrawal(Cause::Deadline);
         }
+        if matches!(self.step, Step::Begin) && self.params.wait_secs == 0 {
+            return Cause::DeadlineUnsent;
+        }
         let is_unsent = self.leave_backlog();
         let is_unanswered = self.params.wait_secs == 0
             || matches!(self.step, Step::Wait(_) | Step::Verify(..))

@@ -357,6 +357,9 @@ impl Acquire {
             Response::Rejected(code) => Err(self.rejected(code)),
             // Shutdown may have cancelled the waiter.
             Response::Busy if closing() => Err(Cause::Closed),
+            Response::Busy if self.handle.as_ref().is_some_and(|it| it.server_info.run.is_some()) => {
+                Err(Cause::StandaloneBusy)
+            }
             Response::Busy => Err(Cause::Busy),
             Response::Unsent(permit) => {
                 self.permit = Some(permit);

@@ -7,7 +7,7 @@ use ticketing_protocol::Extensions;
 use tokio::sync::oneshot;
 
 use super::{Acquire, MIN_SESSION_WAIT, Step};
-use crate::broker::{Phase, Route};
+use crate::broker::{NoSession, Phase, Route};
 use crate::connection::{Caller, Command, Response, SessionHandle};
 use crate::operation::error::Cause;
 use crate::session::{Kind, Outcome, Reply as _, Request};
@@ -16,6 +16,9 @@ use crate::system::clock::SECOND;
 
 /// How long a try-lock waits for name lookups. The system resolver tries its second name server after 5 s.
 const MAX_LOOKUP_WAIT: u64 = 6 * SECOND;
+
+/// How long an acquire waits for a session before it logs a warning. A failover is shorter.
+const OUTAGE_WARNING_DELAY: u64 = 5 * SECOND;
 
 impl Acquire {
     /// Sends the request, or waits for a session.
@@ -173,6 +176,8 @@ impl Acquire {
     pub(super) fn wait(&mut self, pause: Duration) {
         let (shared, until) = (Arc::clone(&self.broker_ref.0), self.until);
         let (is_unsent, lane) = (self.lost.is_none(), self.lane);
+        // A campaign logs its own warning.
+        let warns = !self.params.extensions.has(Extensions::ELECTIONS);
         let session = Box::pin(async move {
             shared.pause(pause).await;
             let chooser = Arc::clone(&shared);
@@ -184,6 +189,14 @@ impl Acquire {
                 // Only the leader has the queue entries to reattach to.
                 chooser.pick_in_lane(route, lane).filter(|_| route.leads)
             };
+            // A wrong address would otherwise look like a long queue.
+            let warn_at = shared.now().saturating_add(OUTAGE_WARNING_DELAY);
+            if warns && warn_at < until {
+                match Arc::clone(&shared).session(warn_at, Phase::Open, &choose).await {
+                    Err(NoSession::Timeout(why)) => shared.directory.warn_of_outage(why.as_deref()),
+                    result => return result,
+                }
+            }
             shared.session(until, Phase::Open, choose).await
         });
         self.step = if is_unsent { Step::Backlog(session, self.join_backlog()) } else { Step::Wait(session) };
