@@ -14,8 +14,11 @@ pub(crate) const ADAPTERS: [&str; 3] = ["bindings/go/gocron", "bindings/go/goose
 
 const LINEARIZABILITY: &str = "bindings/go/linearizability";
 
+pub(crate) const BATCHING_DRIVER: &str = "tests/release/examples/batching";
+
 /// Modules that other suites run.
-const OTHER_MODULES: [&str; 6] = [
+const OTHER_MODULES: [&str; 7] = [
+    BATCHING_DRIVER,
     "bindings/go/fencing/drivertest",
     "examples/seat-sale/shops/go",
     "bench/compare/go",
@@ -98,7 +101,8 @@ pub(crate) fn sdk_tests(directory: &Path) -> Result<Vec<Command>> {
 
 /// Runs the linters.
 pub(crate) fn check() -> Result<()> {
-    [SDK, "tests/sdk/application/go", "tests/sdk/lifecycle/go"].into_iter().chain(ADAPTERS).try_for_each(lint)
+    let modules = [SDK, "examples/batching/go", "tests/sdk/application/go", "tests/sdk/lifecycle/go"];
+    modules.into_iter().chain(ADAPTERS).try_for_each(lint)
 }
 
 /// Lints the remaining modules, and tests the integrations and the other ways to install the SDK.

@@ -12,6 +12,8 @@ const PACKAGE: &str = "bindings/node";
 
 pub(crate) const FRAMEWORKS: &str = "tests/sdk/frameworks/node";
 
+const BATCHING_EXAMPLE: &str = "examples/batching/node";
+
 /// The oldest Node.js with `--test-concurrency`.
 const MIN_VERSION: (u32, u32) = (20, 10);
 
@@ -52,7 +54,14 @@ pub(crate) fn prepare() -> Result<()> {
 
 /// Runs tsc.
 pub(crate) fn check() -> Result<()> {
-    cargo::run(tests(MIN_VERSION)?.args(files(&paths::root(), |file| file == TYPE_TESTS)?))
+    cargo::run(tests(MIN_VERSION)?.args(files(&paths::root(), |file| file == TYPE_TESTS)?))?;
+    install_batching_example()?;
+    cargo::run(npm(&["run", "--silent", "check"]).current_dir(paths::root().join(BATCHING_EXAMPLE)))
+}
+
+/// Installs the example's dependencies, and links the SDK.
+pub(crate) fn install_batching_example() -> Result<()> {
+    install(BATCHING_EXAMPLE, &["--ignore-scripts"])
 }
 
 /// Runs the SDK's other tests.

@@ -50,7 +50,11 @@ pub(crate) fn prepare() -> Result<()> {
 
 /// Runs mypy and pyright.
 pub(crate) fn check() -> Result<()> {
-    cargo::run(pytest()?.arg(TYPE_TESTS))
+    cargo::run(pytest()?.arg(TYPE_TESTS))?;
+    let mut mypy = Venv::new(TEST_VENV)?.command("mypy");
+    // asyncpg has no type annotations.
+    mypy.args(["--strict", "--ignore-missing-imports", "--cache-dir"]).arg(paths::target("mypy")?);
+    cargo::run(mypy.args(["examples/batching/python", "tests/release/examples/batching"]))
 }
 
 /// Runs the SDK's other tests.

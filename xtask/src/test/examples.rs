@@ -5,7 +5,7 @@ use anyhow::Result;
 use super::status_page;
 use crate::fencing::{self, Databases};
 use crate::python::Venv;
-use crate::{cargo, compare, dist, python, waiting_room};
+use crate::{cargo, compare, dist, go, node, paths, python, waiting_room};
 
 /// These tests are CPU-bound. They run separately, so that they do not starve those with short leases.
 const WAITING_ROOM_TESTS: &str = "../../tests/release/examples/test_waiting_room.py";
@@ -15,6 +15,9 @@ const SHOP_TESTS: &str = "../../tests/release/examples/test_shops.py";
 pub(super) fn test() -> Result<()> {
     fencing::install_node_drivers()?;
     compare::install_node_dependencies()?;
+    node::install_batching_example()?;
+    let driver = paths::target("go")?.join("batching-driver");
+    cargo::run(go::command(go::BATCHING_DRIVER, &["build", "-race", "-o"])?.arg(driver))?;
     status_page::prepare()?;
     Venv::new(python::TEST_VENV)?.install(waiting_room::REQUIREMENTS)?;
 

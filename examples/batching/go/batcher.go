@@ -1,0 +1,110 @@
+// Package batching serves the waiting callers of a hot key with one grant.
+package batching
+
+import (
+	"context"
+	"errors"
+	"log"
+	"slices"
+	"sync"
+	"time"
+
+	ticketing "github.com/ticketing-lock/ticketing/bindings/go"
+)
+
+const maxBatch, maxWaiting = 100, 1000
+const wait, lease = 15 * time.Second, 10 * time.Second
+
+// ErrQueueFull rejects an order without queueing it.
+var ErrQueueFull = errors.New("the batch queue is full")
+
+// Batcher queues the orders of one key. To shut it down, close the client.
+type Batcher struct {
+	Broker *ticketing.Broker
+	Key    string
+	// Write commits the orders in one fenced transaction, and returns a seat for each.
+	Write func(ctx context.Context, ticket *ticketing.Ticket, orderIDs []string) ([]int, error)
+
+	mu        sync.Mutex
+	waiting   []*call
+	isRunning bool
+}
+
+type call struct {
+	orderID string
+	reply   func(seat int, err error) // Only the first reply counts.
+}
+
+// Submit returns after the commit. After any error but ErrQueueFull, the order may still commit.
+func (b *Batcher) Submit(ctx context.Context, orderID string) (seat int, err error) {
+	once, done := sync.Once{}, make(chan struct{})
+	c := &call{orderID, func(s int, e error) { once.Do(func() { seat, err = s, e; close(done) }) }}
+	b.mu.Lock()
+	if len(b.waiting) >= maxWaiting {
+		c.reply(0, ErrQueueFull)
+	} else if b.waiting = append(b.waiting, c); !b.isRunning {
+		b.isRunning = true
+		go b.run()
+	}
+	b.mu.Unlock()
+	select {
+	case <-done:
+	case <-ctx.Done():
+		c.reply(0, ctx.Err())
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.waiting = slices.DeleteFunc(b.waiting, func(other *call) bool { return other == c })
+	}
+	return seat, err
+}
+
+func (b *Batcher) run() {
+	var batch []*call
+	isGranted := false
+	err := b.Broker.Hold(context.Background(), b.Key, func(ctx context.Context, ticket *ticketing.Ticket) error {
+		b.mu.Lock()
+		size := min(len(b.waiting), maxBatch)
+		isGranted, batch, b.waiting = true, b.waiting[:size], b.waiting[size:]
+		b.mu.Unlock()
+		served := make(chan error, 1)
+		go func() { served <- b.serve(ctx, ticket, batch) }()
+		select {
+		case err := <-served:
+			return err
+		case <-ctx.Done(): // Do not wait, because a rollback can hang too. The fence makes that safe.
+			return context.Cause(ctx)
+		}
+	}, ticketing.Wait(wait), ticketing.Lease(lease), ticketing.Keep(lease)) // Keep turns a write that hangs into a loss.
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !isGranted {
+		batch, b.waiting = b.waiting, nil
+	}
+	if err != nil {
+		log.Printf("hold of %s failed: %v", b.Key, err)
+		for _, c := range batch {
+			c.reply(0, err)
+		}
+	}
+	if b.isRunning = len(b.waiting) > 0; b.isRunning {
+		go b.run()
+	}
+}
+
+// serve replies inside the block: the commit stands even if Hold then fails.
+func (b *Batcher) serve(ctx context.Context, ticket *ticketing.Ticket, batch []*call) error {
+	if len(batch) == 0 {
+		return nil
+	}
+	var orderIDs []string
+	for _, c := range batch {
+		orderIDs = append(orderIDs, c.orderID)
+	}
+	seats, err := b.Write(ctx, ticket, orderIDs)
+	if err == nil {
+		for i, c := range batch {
+			c.reply(seats[i], nil)
+		}
+	}
+	return err
+}

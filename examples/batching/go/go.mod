@@ -1,0 +1,7 @@
+module batching
+
+go 1.25.0
+
+require github.com/ticketing-lock/ticketing/bindings/go v0.0.0
+
+replace github.com/ticketing-lock/ticketing/bindings/go => ../../../bindings/go

@@ -1,0 +1,70 @@
+"""Serves the waiting callers of a hot key with one grant. To shut down, close the client."""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from itertools import islice
+from typing import Generic, TypeVar
+
+from ticketing import Ticket, TicketBroker
+
+MAX_BATCH, MAX_WAITING = 100, 1000
+WAIT_SECS, LEASE_SECS = 15, 10
+
+Item = TypeVar("Item")
+Result = TypeVar("Result")
+
+
+class Batcher(Generic[Item, Result]):
+    """`write` commits the items in one fenced transaction, and returns a result for each."""
+
+    def __init__(self, broker: TicketBroker, key: str, write: Callable[[Ticket, list[Item]], Awaitable[list[Result]]]):
+        self._broker, self._key, self._write = broker, key, write
+        self._waiting: dict[asyncio.Future[Result], Item] = {}
+        self._worker: asyncio.Task[None] | None = None
+
+    async def submit(self, item: Item) -> Result:
+        """Returns after the commit. After a cancellation or any error but `QueueFull`, the item may still commit."""
+        if len(self._waiting) >= MAX_WAITING:
+            raise asyncio.QueueFull("the batch queue is full")
+        caller: asyncio.Future[Result] = asyncio.Future()
+        self._waiting[caller] = item
+        if self._worker is None or self._worker.done():
+            self._worker = asyncio.create_task(self._run())
+        try:
+            return await caller
+        finally:
+            self._waiting.pop(caller, None)
+
+    async def _run(self) -> None:
+        while self._waiting:
+            batch = None
+            try:
+                # `keep` turns a write that hangs into a loss.
+                async with self._broker.hold(self._key, wait=WAIT_SECS, lease=LEASE_SECS, keep=LEASE_SECS) as ticket:
+                    if batch := self._take(MAX_BATCH):
+                        await self._serve(ticket, batch)
+            except Exception as error:
+                logging.warning("hold of %s failed: %r", self._key, error)
+                for caller in self._take(MAX_WAITING) if batch is None else batch:
+                    if not caller.done():
+                        caller.set_exception(error)
+            except asyncio.CancelledError:
+                for caller in [*(batch or ()), *self._waiting]:
+                    caller.cancel()
+                raise
+
+    def _take(self, limit: int) -> dict[asyncio.Future[Result], Item]:
+        taken = {caller: self._waiting.pop(caller) for caller in list(islice(self._waiting, limit))}
+        return {caller: item for caller, item in taken.items() if not caller.cancelled()}
+
+    async def _serve(self, ticket: Ticket, batch: dict[asyncio.Future[Result], Item]) -> None:
+        writing = asyncio.ensure_future(self._write(ticket, list(batch.values())))
+        try:
+            results = await asyncio.shield(writing)
+        finally:
+            writing.cancel()  # Do not wait, because a rollback can hang too. The fence makes that safe.
+        # Reply inside the block: the commit stands even if `hold` then fails.
+        for caller, result in zip(batch, results, strict=True):
+            if not caller.done():
+                caller.set_result(result)

@@ -1,0 +1,25 @@
+"""The transaction of a batch, with asyncpg."""
+
+import asyncpg
+from ticketing import Ticket
+from ticketing.fencing import guard_postgres_async
+
+
+async def sell(pool: asyncpg.Pool, ticket: Ticket, order_ids: list[str]) -> list[int | None]:
+    """Returns the seat of each order, or `None` if none is left. A repeated ID gets the same seat."""
+    async with pool.acquire() as db, db.transaction():
+        await guard_postgres_async(lambda sql, values: db.fetch(sql, *values), ticket)
+        return await assign(db, order_ids)
+
+
+async def assign(db: asyncpg.Connection, order_ids: list[str]) -> list[int | None]:
+    remaining = await db.fetchval("SELECT remaining FROM stock")
+    seats = dict(await db.fetch("SELECT id, seat FROM orders WHERE id = ANY($1)", order_ids))
+    added: dict[str, int] = {}
+    for order_id in order_ids:
+        if order_id not in seats and remaining > 0:
+            seats[order_id] = added[order_id] = remaining
+            remaining -= 1
+    await db.execute("UPDATE stock SET remaining = $1", remaining)
+    await db.execute("INSERT INTO orders SELECT * FROM unnest($1::text[], $2::int[])", list(added), list(added.values()))
+    return [seats.get(order_id) for order_id in order_ids]

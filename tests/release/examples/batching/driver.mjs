@@ -1,0 +1,29 @@
+// Runs the commands of test_batching.py.
+
+import { createInterface } from 'node:readline';
+
+import { fromEnv } from '../../../../bindings/node/index.mjs';
+import { batcher } from '../../../../examples/batching/node/batcher.mjs';
+import { createPool, sell } from '../../../../examples/batching/node/seats.mjs';
+
+const [broker, pool, controllers] = [fromEnv(), createPool(), new Map()];
+const submit = batcher(broker, 'sale', (ticket, orderIds, signal) => {
+  console.log(`batch ${orderIds.length}`);
+  return orderIds[0] === 'hang' ? new Promise(() => {}) : sell(pool, ticket, orderIds, signal);
+});
+
+for await (const line of createInterface(process.stdin)) {
+  const [command, name] = line.split(' ');
+  if (command === 'buy') {
+    controllers.set(name, new AbortController());
+    submit(name.replaceAll("'", ''), controllers.get(name).signal).then(
+      (seat) => console.log(`result ${name} ${seat ?? 0}`),
+      (error) => console.log(`result ${name} failed: ${error}`),
+    );
+  } else if (command === 'cancel') {
+    controllers.get(name).abort();
+  } else {
+    await broker.close();
+  }
+  console.log(`done ${line}`);
+}

@@ -1,0 +1,219 @@
+"""The batching examples give every caller one outcome, and keep the stock exact.
+
+A driver in `batching/` reads `buy NAME`, `cancel NAME` and `close client`. The names `a` and `a'` have the same order ID.
+The write of the order `hang` never returns, and ignores cancellation.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import TextIO
+
+import pytest
+import ticketing
+from conftest import BLOCKED, ROOT, Example, Machine
+from support import BIN, Proxy, block, eventually
+
+EXAMPLE = ("batching", "postgresql")
+KEY = "sale"
+STOCK, MAX_BATCH, MAX_WAITING = 1000, 100, 1000
+MODULES = str(ROOT / "examples/batching/python")
+
+DRIVERS: dict[str, list[str | Path]] = {
+    "asyncio": [sys.executable, Path(__file__).parent / "batching/driver.py"],
+    "node": ["node", Path(__file__).parent / "batching/driver.mjs"],
+    "go": [BIN.parent / "go/batching-driver"],
+}
+
+#: A commit waits for an advisory lock, and fails if it contains the order `bad`.
+COMMIT_HOOK = """
+CREATE FUNCTION at_commit() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+    PERFORM pg_advisory_xact_lock(1);
+    ASSERT NEW.id <> 'bad', 'bad order';
+    RETURN NULL;
+END $$;
+CREATE CONSTRAINT TRIGGER at_commit AFTER INSERT ON orders INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION at_commit()
+"""
+
+
+class Shop:
+    def __init__(self, example: Example, proxy: Proxy, driver: Machine, commands: TextIO) -> None:
+        self.example, self.proxy, self.driver, self._commands = example, proxy, driver, commands
+
+    def send(self, command: str, *names: str) -> None:
+        self._commands.writelines(f"{command} {name}\n" for name in names)
+        self.driver.find(f"done {command} {names[-1]}\n")
+
+    def results(self) -> dict[str, str]:
+        return dict(re.findall(r"(?m)^result (\S+) (.*)\n", self.driver.output()))
+
+    def outcomes(self, *names: str) -> list[int | None]:
+        """Waits for each caller's seat, which is 0 if none was left and `None` after an error."""
+        eventually(lambda: self.results().keys() >= set(names), f"the results of {names[:5]}")
+        results = self.results()
+        return [None if results[name].startswith("failed") else int(results[name]) for name in names]
+
+    def batches(self) -> list[int]:
+        return [int(size) for size in self.driver.find(r"(?m)^batch (\d+)\n")]
+
+    def orders(self) -> dict[str, int]:
+        return self.example.query("SELECT json_object_agg(id, seat) FROM orders")[0] or {}
+
+    def force_release(self) -> None:
+        self.example.server.force_release(KEY, int(self.example.server.lock(KEY)["token"]))
+
+    @contextmanager
+    def queued(self, *names: str) -> Iterator[None]:
+        """These callers wait for the grant until the context ends."""
+        with ticketing.TicketBroker(self.example.server.address) as broker, broker.hold(KEY):
+            self.send("buy", *names)
+            eventually(lambda: self.example.server.waiting() == 1, "one acquire")
+            yield
+
+    def buy_together(self, *names: str) -> None:
+        with self.queued(*names):
+            pass
+
+    @contextmanager
+    def committing(self, *names: str) -> Iterator[None]:
+        """The batch of these callers is in its commit until the context ends."""
+        self.example.query("SELECT pg_advisory_lock(1)")
+        self.buy_together(*names)
+        eventually(lambda: self.example.query(BLOCKED)[0], "the commit")
+        yield
+        self.example.query("SELECT pg_advisory_unlock(1)")
+
+
+@pytest.fixture(params=DRIVERS)
+def shop(request: pytest.FixtureRequest, example: Example) -> Iterator[Shop]:
+    example.database.run(COMMIT_HOOK)
+    os.mkfifo(fifo := example.directory / "commands")
+    with closing(Proxy(example.server)) as proxy, open(os.open(fifo, os.O_RDWR), "w", buffering=1) as commands:
+        command = ["sh", "-c", 'exec "$@" < commands', "sh", *DRIVERS[request.param]]
+        driver = example.start(*command, TICKETING_SERVERS=proxy.address, PYTHONPATH=MODULES)
+        yield Shop(example, proxy, driver, commands)
+        output, status = driver.output(), driver.process.poll()
+        driver.stop()
+    print(output[-4000:])
+    assert status is None and not re.search("DATA RACE|never retrieved", output)
+    assert example.query("SELECT remaining + (SELECT count(*) FROM orders) FROM stock") == (STOCK,)
+
+
+def test_each_caller_gets_its_own_result_after_the_commit(shop: Shop) -> None:
+    with shop.committing("a", "b"):
+        shop.send("buy", "c")
+        assert shop.results() == shop.orders() == {}
+    assert shop.outcomes("a", "b", "c") == [1000, 999, 998]
+    assert shop.orders() == {"a": 1000, "b": 999, "c": 998}
+    assert shop.batches() == [2, 1]
+
+
+def test_the_queue_the_batches_and_the_stock_are_bounded(shop: Shop) -> None:
+    *names, last = map(str, range(MAX_WAITING))
+    # The others arrive after the acquire, and still join the first batch.
+    with shop.queued("cancelled"):
+        shop.send("buy", *names, "excess")
+        shop.driver.find("result excess failed: .*queue is full")
+        shop.send("cancel", "cancelled")
+        assert shop.outcomes("cancelled") == [None]
+        shop.send("buy", last)
+    assert shop.outcomes(*names, last) == list(range(STOCK, 0, -1))
+    assert shop.batches() == [MAX_BATCH] * 10
+    shop.buy_together("late", "0'")
+    assert shop.outcomes("late", "0'") == [0, 1000]
+
+
+def test_a_caller_that_cancels_before_its_batch_is_not_served(shop: Shop) -> None:
+    with shop.queued("a"):
+        shop.send("cancel", "a")
+        assert shop.outcomes("a") == [None]
+    shop.buy_together("b")
+    assert shop.outcomes("b") == [1000]
+    assert shop.batches() == [1]
+
+
+def test_a_caller_that_cancels_during_its_batch_is_served_once(shop: Shop) -> None:
+    with shop.committing("a", "b"):
+        shop.send("cancel", "a")
+        assert shop.outcomes("a") == [None]
+        shop.send("buy", "c", "a'", "c'")
+    assert shop.outcomes("a'", "b", "c", "c'") == [1000, 999, 998, 998]
+
+
+def test_a_failed_commit_fails_only_its_batch(shop: Shop) -> None:
+    with shop.committing("a", "bad"):
+        shop.send("buy", "b")
+    assert shop.outcomes("a", "bad", "b") == [None, None, 1000]
+    assert "bad order" in shop.results()["a"]
+
+
+def test_the_fence_rejects_a_stale_batch(shop: Shop) -> None:
+    shop.send("buy", "a")
+    assert shop.outcomes("a") == [1000]
+    shop.example.database.run(f"UPDATE ticketing_fence SET token = {2**64 - 1}")
+    shop.send("buy", "b")
+    assert shop.outcomes("b") == [None]
+    assert shop.orders() == {"a": 1000}
+
+
+def test_a_loss_fails_its_batch_even_if_the_write_never_returns(shop: Shop) -> None:
+    shop.buy_together("hang", "a")
+    assert shop.batches() == [2]
+    shop.send("buy", "b")
+    shop.force_release()
+    assert shop.outcomes("hang", "a", "b") == [None, None, 1000]
+
+
+def test_a_committed_batch_succeeds_although_its_hold_fails(shop: Shop) -> None:
+    with shop.committing("a"):
+        shop.send("buy", "b")
+        # `hold` confirms the lock only after a block of at least 100 ms.
+        time.sleep(0.2)
+        shop.proxy.drops_responses = True
+        shop.force_release()
+    assert shop.outcomes("a") == [1000]
+    shop.proxy.cut()
+    shop.driver.find("hold of sale failed")
+    assert shop.outcomes("b") == [999]
+
+
+def test_a_commit_that_hangs_fails_and_can_be_retried(shop: Shop) -> None:
+    with shop.committing("a", "b"):
+        assert shop.outcomes("a", "b") == [None, None]
+    shop.send("buy", "a'", "b'")
+    assert shop.outcomes("a'", "b'") == [1000, 999]
+
+
+def test_without_a_server_one_acquire_fails_all_callers(shop: Shop) -> None:
+    names = [str(number) for number in range(MAX_BATCH + 1)]
+    with shop.queued(*names):
+        shop.proxy.close()
+    assert set(shop.outcomes(*names)) == {None}
+    assert len(shop.driver.find("hold of sale failed")) == 1
+
+
+def test_a_shutdown_fails_the_callers_that_wait_for_the_grant(shop: Shop) -> None:
+    with shop.queued("a", "b"):
+        shop.send("close", "client")
+        assert shop.outcomes("a", "b") == [None, None]
+
+
+def test_a_shutdown_fails_the_running_batch_and_all_later_callers(shop: Shop) -> None:
+    shop.send("buy", "hang")
+    assert shop.batches() == [1]
+    shop.send("buy", "a")
+    shop.send("close", "client")
+    shop.send("buy", "b")
+    assert shop.outcomes("hang", "a", "b") == [None] * 3
+
+
+def test_the_program_in_the_manual(example: Example) -> None:
+    program = block("docs/concepts/hot-keys.md", "python", "Batcher")
+    assert example.start(sys.executable, "-c", program, PYTHONPATH=MODULES).wait_exit() == (0, "500 seats\n")
+    assert example.query("SELECT count(*), count(DISTINCT xmin::text) FROM orders") == (500, 5)
