@@ -6,7 +6,7 @@ import html
 import math
 from collections.abc import Iterable, Iterator
 
-from results import Figures, Sale
+from results import BatchSale, Figures, Sale
 
 #: In pixels: the name column, a panel, the gap between panels, and a row.
 NAMES, PANEL, GAP, ROW = 290, 290, 40, 26
@@ -54,6 +54,31 @@ def draw_sales(rows: dict[str, Sale], ours: str) -> str:
         parts.append(f'<path class="{"ours" if ours in name else "other"}" d="M{NAMES} {base}{outline}V{base}z"/>')
         parts.append(f'<text x="{NAMES + 2 * PANEL + 6}" y="{base - 6}">{peak:,}/s</text>')
     return _document(NAMES + 2 * (PANEL + GAP), bottom, "Each row is scaled to its peak, which is on the right.", parts)
+
+
+def draw_batch_sales(sections: dict[str, dict[str, BatchSale]], ours: str) -> str:
+    """One row per run, with its rate, its longest wait and its timeline. The rows of a section share their scales."""
+    width, waits = NAMES + 2 * (PANEL + GAP), NAMES + PANEL + 110
+    parts, y = list[str](), 0
+    for title, rows in sections.items():
+        y += ROW + 6
+        heads = [(NAMES - 10, "end", title), (NAMES + 10, "start", "sales per second"), (waits, "end", "longest wait"), (waits + GAP, "start", "sales over time")]
+        parts += [f'<text class="head" x="{x}" y="{y}" text-anchor="{anchor}">{html.escape(text)}</text>' for x, anchor, text in heads]
+        fastest = max(row.per_sec for row in rows.values()) or 1
+        peak = max(max(row.timeline) for row in rows.values()) or 1
+        for name, row in rows.items():
+            y += ROW
+            style, length = "ours" if ours in name else "other", (PANEL - 50) * row.per_sec / fastest
+            outline = "".join(f"V{y + 4 - 20 * sales / peak:.1f}h10" for sales in row.timeline)
+            parts += [
+                f'<text x="{NAMES - 10}" y="{y}" text-anchor="end">{html.escape(name)}</text>',
+                f'<rect class="{style}" x="{NAMES + 10}" y="{y - 12}" width="{length:.1f}" height="16"/>',
+                f'<text x="{NAMES + length + 16:.1f}" y="{y}">{row.per_sec:,.0f}</text>',
+                f'<text x="{waits}" y="{y}" text-anchor="end">{row.longest_wait_secs:.2f} s</text>',
+                f'<path class="{style}" d="M{waits + GAP} {y + 4}{outline}V{y + 4}z"/>',
+            ]
+    what = "100 buyers in five processes wait for one key. Only Ticketing replicates and persists the lock. Each section has its own scale."
+    return _document(width, y, what, parts)
 
 
 def _document(width: int, bottom: int, what: str, parts: list[str]) -> str:

@@ -96,3 +96,52 @@ def read_sale(trace: str, start: float, end: float) -> Sale:
         most_overtaken=overtaken(calls),
         violations=overlaps,
     )
+
+
+@dataclass(frozen=True)
+class BatchSale:
+    """The results of one run of `batch_sale.py`."""
+
+    timeline: list[int]
+    """The sales that were confirmed to their buyers in each second."""
+    per_sec: float
+    """The mean of the whole run."""
+    longest_wait_secs: float
+    errors: dict[str, int]
+    violations: list[str]
+
+
+def read_batch_sale(trace: str, start: float, secs: int, survivors: int) -> tuple[BatchSale, dict[str, int]]:
+    """Also returns the confirmed seat of each order. `survivors` is the number of waiters that were not killed."""
+    blocks, confirmed, seconds = list[str](), dict[str, int](), Counter[int]()
+    # A waiter orders again at once, so a wait lasts from one of its confirmations to the next.
+    latest, longest = dict[str, float](), 0.0
+    for line in trace.split("\n")[:-1]:
+        event, _, at, detail = line.split()
+        if event != "confirmed":
+            blocks.append(f"{line}\n")
+            continue
+        elapsed = float(at) - start
+        for order_id, seat in (each.split("=") for each in detail.split(",")):
+            confirmed[order_id] = int(seat)
+            if elapsed < secs:
+                seconds[int(elapsed)] += 1
+                waiter = order_id.partition("/")[0]
+                longest, latest[waiter] = max(longest, elapsed - latest.get(waiter, 0)), elapsed
+    # Count unfinished waits too, or a starved waiter would not show.
+    unfinished = secs - (sorted(latest.values())[-survivors] if len(latest) >= survivors else 0)
+    sale = read_sale("".join(blocks), start, start + secs)
+    violations = [f"mutual exclusion violations: {sale.violations}"] if sale.violations else []
+    timeline = [seconds[second] for second in range(secs)]
+    return BatchSale(timeline, sum(timeline) / secs, max(longest, unfinished), sale.errors, violations), confirmed
+
+
+def audit(stock: int, remaining: int, orders: dict[str, int], confirmed: dict[str, int], waiters: int) -> list[str]:
+    """Compares the tables with each other and with the confirmations. Each waiter can have one order in flight."""
+    counts = {
+        "orders minus the decrease of the stock": len(orders) - (stock - remaining),
+        "seats sold twice": len(orders) - len(set(orders.values())),
+        "confirmations without their order": len(confirmed.items() - orders.items()),
+        "excess orders without a confirmation": max(len(orders.keys() - confirmed.keys()) - waiters, 0),
+    }
+    return [f"{name}: {count}" for name, count in counts.items() if count]

@@ -3,7 +3,7 @@
 
     cargo xtask compare                 # builds and installs the dependencies, then runs this
 
-Prints a table. Exits with 1 if a key had more holders than its limit.
+Prints a table. Exits with 1 if a key had more holders than its limit, or if a check of the sale failed.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import batch_sale
 import plot
 import results
 import sale
@@ -33,8 +34,8 @@ TIMEOUT_SECS = 300
 
 #: The command of each language's worker. `cargo xtask compare` sets the variables if it has built those workers.
 WORKERS = {"Python": [sys.executable, f"{HERE}/worker.py"]}
-if shutil.which("node") and (HERE / "node_modules").exists():
-    WORKERS["Node"] = ["node", f"{HERE}/worker.mjs"]
+if (node := shutil.which(os.environ.get("COMPARE_NODE", "node"))) and (HERE / "node_modules").exists():
+    WORKERS["Node"] = [node, f"{HERE}/worker.mjs"]
 if go_worker := os.environ.get("COMPARE_GO_WORKER"):
     WORKERS["Go"] = [go_worker]
 if java_worker := os.environ.get("COMPARE_JAVA_WORKER"):
@@ -127,19 +128,35 @@ def table(rows: dict[Contender, results.Figures], tasks: int, keys: int) -> str:
 
 
 def compare_sales(arguments: argparse.Namespace) -> int:
-    rows: dict[str, results.Sale] = {}
+    def starts(name: str) -> bool:
+        if is_selected := not arguments.only or any(text in name for text in arguments.only):
+            print(name, file=sys.stderr)
+        return is_selected
+
+    queues: dict[str, results.Sale] = {}
     for system, scenario in sale.RUNS:
         name = f"{system}: {scenario}"
-        if not arguments.only or any(text in name for text in arguments.only):
-            print(name, file=sys.stderr)
-            if row := sale.measure(system, scenario, sale.QUICK if arguments.quick else sale.Size()):
-                rows[name] = row
-    if not rows:
+        if starts(name) and (queue := sale.measure(system, scenario, sale.QUICK if arguments.quick else sale.Size())):
+            queues[name] = queue
+    secs = batch_sale.QUICK_SECS if arguments.quick else batch_sale.SECS
+    batches = {run: row for run in batch_sale.RUNS if starts(str(run)) and (row := batch_sale.measure(run, secs))}
+    if not queues and not batches:
         raise SystemExit("nothing to run: no installed system matches --only")
-    print(json.dumps({name: dataclasses.asdict(row) for name, row in rows.items()}) if arguments.json else sale.table(rows))
-    if arguments.plot:
-        arguments.plot.write_text(plot.draw_sales(rows, "Ticketing"))
-    return 1 if any(row.violations for row in rows.values()) else 0
+
+    if arguments.json:
+        print(json.dumps({**queues, **{str(run): row for run, row in batches.items()}}, default=dataclasses.asdict))
+    else:
+        print(*filter(None, [queues and sale.table(queues), batches and batch_sale.table(batches)]), sep="\n\n")
+    path = arguments.plot
+    if path and batches:
+        path.write_text(plot.draw_batch_sales(batch_sale.sections(batches), "Ticketing"))
+        path = path.with_stem(f"{path.stem}-queue")
+    if path and queues:
+        path.write_text(plot.draw_sales(queues, "Ticketing"))
+    failures = batch_sale.failures(batches, arguments.quick)
+    for failure in failures:
+        print(failure, file=sys.stderr)
+    return 1 if failures or any(row.violations for row in queues.values()) else 0
 
 
 def main() -> int:
@@ -178,7 +195,7 @@ def main() -> int:
 
     rows = {contender: results.medians([results.read(each) for each in samples]) for contender, samples in reports.items()}
     violations = {contender: sum(map(results.violations, samples)) for contender, samples in reports.items()}
-    versions = sorted({samples[0]["versions"] for samples in reports.values()})
+    versions = sorted({part for samples in reports.values() for part in samples[0]["versions"].split("; ")})
     if arguments.json:
         report = [{**dataclasses.asdict(each), **dataclasses.asdict(row), "violations": violations[each]} for each, row in rows.items()]
         print(json.dumps({"versions": versions, "rows": report}))

@@ -82,7 +82,7 @@ def measure(system: str, scenario: str, size: Size) -> results.Sale | None:
         if scenario == "overloaded":
             # A thousand buyers a second, each of whom needs the lock for 10 ms.
             plan = dataclasses.replace(plan, interval_secs=count / 1000, work_secs=0.01, budget_secs=1, waiters=min(plan.waiters, 400))
-        start, end = run(plan, count, scenario, size, nodes)
+        start, end = run(seller.__file__, plan, count, scenario, size, nodes)
         text = trace.read()
     sale = results.read_sale(text, start, end)
     if sale.violations:
@@ -92,13 +92,13 @@ def measure(system: str, scenario: str, size: Size) -> results.Sale | None:
     return sale
 
 
-def run(plan: seller.Plan, count: int, scenario: str, size: Size, nodes: dict[str, subprocess.Popen[bytes]]) -> tuple[float, float]:
+def run(script: str, plan: seller.Plan, count: int, scenario: str, size: Size, nodes: dict[str, subprocess.Popen[bytes]]) -> tuple[float, float]:
     """Returns the times at which the sale opened and ended."""
     with contextlib.ExitStack() as stack:
         is_cut, first = threading.Event(), plan
         if scenario == "partition":
             first = dataclasses.replace(plan, address=",".join(stack.enter_context(relay(it, is_cut)) for it in nodes))
-        processes = [stack.enter_context(start_seller(it)) for it in [first, *[plan] * (count - 1)]]
+        processes = [stack.enter_context(start_seller(script, it)) for it in [first, *[plan] * (count - 1)]]
         start = time.monotonic()
         for process in processes:
             print(file=process.stdin, flush=True)
@@ -117,8 +117,8 @@ def run(plan: seller.Plan, count: int, scenario: str, size: Size, nodes: dict[st
 
 
 @contextlib.contextmanager
-def start_seller(plan: seller.Plan) -> Iterator[subprocess.Popen[str]]:
-    command = [sys.executable, seller.__file__, json.dumps(dataclasses.asdict(plan))]
+def start_seller(script: str, plan: seller.Plan) -> Iterator[subprocess.Popen[str]]:
+    command = [sys.executable, script, json.dumps(dataclasses.asdict(plan))]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         try:
             if not (process.stdout and process.stdout.readline()):

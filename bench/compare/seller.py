@@ -42,6 +42,9 @@ class Plan:
     work_secs: float
     #: How long after its arrival a buyer gives up.
     budget_secs: float | None
+    #: For `batch_seller.py`: the address of the orders' database, unless the blocks are empty.
+    database: str | None = None
+    is_batched: bool = False
 
 
 class Seller:

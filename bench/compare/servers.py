@@ -56,6 +56,17 @@ def ticketing_cluster(root: Path) -> Iterator[Node]:
     wait_until_healthy("Ticketing", admins, "/readyz")
 
 
+def durable_postgresql(root: Path) -> Node:
+    """Unlike the server of the tests, it syncs its commits, and has a connection for each of 100 waiters."""
+    directory, port = databases.make_directory(root, "postgresql"), databases.free_port()
+    initdb = [databases.program("initdb"), "--pgdata=data", "--username=test", "--auth=trust", "--locale=C.UTF-8"]
+    subprocess.run(initdb, cwd=directory, user=databases.USER, check=True, stdout=subprocess.DEVNULL)
+    address = ["-h", "127.0.0.1", "-p", str(port)]
+    command = [databases.program("postgres"), "-D", "data", "-k", "", "--max_connections=120", *address]
+    probe = [databases.program("pg_isready"), "--quiet", *address]
+    return databases.Server(directory, command, port, lambda _: subprocess.call(probe) == 0, signal.SIGQUIT), port
+
+
 def zookeeper(root: Path) -> tuple[databases.Server, int]:
     directory, port = databases.make_directory(root, "zookeeper"), databases.free_port()
     settings = ["tickTime=2000", "dataDir=data", "clientPortAddress=127.0.0.1", f"clientPort={port}"]
@@ -113,6 +124,7 @@ SYSTEMS = {
     "Ticketing cluster": System(ticketing_cluster, *OURS),
     "Redis": System(lambda root: [databases.redis(root)], lambda: has("redis-server", "redis-check-rdb"), "Debian: apt install redis-server"),
     "PostgreSQL": System(lambda root: [databases.postgresql(root)], lambda: has("initdb"), "Debian: apt install postgresql"),
+    "PostgreSQL on disk": System(lambda root: [durable_postgresql(root)], lambda: has("initdb"), "Debian: apt install postgresql"),
     "ZooKeeper": System(lambda root: [zookeeper(root)], lambda: has("java") and ZOOKEEPER.exists(), "Debian: apt install zookeeper"),
     "etcd": System(lambda root: etcd(root, 1), *ETCD),
     "etcd cluster": System(lambda root: etcd(root, 3), *ETCD),

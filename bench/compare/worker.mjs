@@ -124,4 +124,4 @@ await client.hold('compare-warm-up', pause);
 const alone = await measure(client, tasks, tasks, secs);
 const contended = await measure(client, tasks, keys, secs);
 await client.close();
-console.log(JSON.stringify({ versions: client.versions, alone, contended }));
+console.log(JSON.stringify({ versions: `Node.js ${process.versions.node}; ${client.versions}`, alone, contended }));

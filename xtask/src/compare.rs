@@ -8,7 +8,14 @@ use std::process::{Command, Stdio};
 use anyhow::Result;
 
 use crate::python::Venv;
-use crate::{cargo, go, java, languages, node, paths};
+use crate::{cargo, conda, go, java, languages, node, paths};
+
+/// The newest LTS line, which `bench/compare/README.md` also names.
+const NODE_LTS: conda::Program = conda::Program {
+    name: "node",
+    package: "nodejs=26",
+    probe: &["--eval", "assert(process.version.startsWith('v26.'))"],
+};
 
 /// Builds what the comparison needs, then replaces this process with it.
 pub(crate) fn run(args: &[String]) -> Result<()> {
@@ -31,6 +38,10 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     // Not `Venv::command`: paths in `args` are relative to the caller's directory.
     let mut compare = Command::new(venv.program("python"));
     compare.arg(paths::root().join("bench/compare/run.py")).args(args).stdin(Stdio::null());
+    // Without micromamba, the installed Node.js runs. The results name the version.
+    if has_node && NODE_LTS.require().is_ok() {
+        compare.env("COMPARE_NODE", NODE_LTS.install()?);
+    }
     if has_go {
         compare.env("COMPARE_GO_WORKER", build_go_worker(&release)?);
         build_etcd(&release)?;

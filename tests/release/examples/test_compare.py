@@ -8,27 +8,33 @@ import subprocess
 import sys
 from contextlib import nullcontext
 from pathlib import Path
+from typing import Any
 
 from conftest import ROOT
 from support import BIN
 
 sys.path.insert(0, str(ROOT / "bench" / "compare"))
 
+import batch_sale  # noqa: E402
 import results  # noqa: E402
 import worker  # noqa: E402
 
 
-def test_every_system_grants_locks(tmp_path: Path) -> None:
-    plot = tmp_path / "compare.svg"
+def compare(*options: str | Path) -> Any:
     compared = subprocess.run(
-        [sys.executable, ROOT / "bench/compare/run.py", "--quick", "--json", "--plot", plot],
+        [sys.executable, ROOT / "bench/compare/run.py", "--quick", "--json", *options],
         env={**os.environ, "PATH": os.pathsep.join((str(BIN), os.environ["PATH"]))},
         stdin=subprocess.DEVNULL,
         capture_output=True,
         text=True,
     )
     assert compared.returncode == 0, compared.stderr
-    rows = json.loads(compared.stdout)["rows"]
+    return json.loads(compared.stdout)
+
+
+def test_every_system_grants_locks(tmp_path: Path) -> None:
+    plot = tmp_path / "compare.svg"
+    rows = compare("--plot", plot)["rows"]
     assert {row["system"] for row in rows} >= {"Ticketing", "Ticketing on disk", "Redis", "PostgreSQL", "etcd"}
     assert {row["language"] for row in rows} == {"Python", "Node"}
     assert all(row["longest_wait_ms"] > 0 for row in rows)
@@ -53,3 +59,35 @@ def test_overlapping_sales_are_counted_by_their_order_alone() -> None:
     assert violations("enter killed", "enter a", "exit a", "enter b", "exit b") == 0
     assert violations("enter a", "enter b", "exit a", "exit b") == 1
     assert violations("enter a", "enter b", "exit b", "exit a") == 1
+
+
+def test_every_system_sells_orders_and_batches(tmp_path: Path) -> None:
+    plot = tmp_path / "sale.svg"
+    rows = compare("--sale", "--only=orders, unbatched", "--only=empty, batched", "--plot", plot)
+    assert len(rows) == plot.read_text().count("<path") == 6
+    assert not any(row["errors"] for row in rows.values())
+
+
+def test_the_audit_finds_each_kind_of_damage() -> None:
+    def audit(remaining: int, **orders: int) -> list[str]:
+        return results.audit(9, remaining, orders, confirmed={"a": 9}, waiters=1)
+
+    assert audit(7, a=9, b=8) == []
+    assert audit(8, a=9, b=8) == ["orders minus the decrease of the stock: 1"]
+    assert audit(7, a=9, b=9) == ["seats sold twice: 1"]
+    assert audit(9) == audit(7, a=8, b=9) == ["confirmations without their order: 1"]
+    assert audit(6, a=9, b=8, c=7) == ["excess orders without a confirmation: 1"]
+
+
+def test_the_longest_wait_includes_a_starved_waiter() -> None:
+    trace = "confirmed - 1 a/0=9,b/0=8\nconfirmed - 3 a/1=7\n"
+    assert [results.read_batch_sale(trace, 0, 4, survivors)[0].longest_wait_secs for survivors in (1, 2, 3)] == [2, 3, 4]
+
+
+def test_a_gain_below_ten_fails() -> None:
+    def failures(batched_per_sec: int) -> list[str]:
+        rates = {False: 100, True: batched_per_sec}
+        rows = {batch_sale.Run("Ticketing", "empty", key): results.BatchSale([], rate, 0, {}, []) for key, rate in rates.items()}
+        return batch_sale.failures(rows, is_quick=False)
+
+    assert failures(999) and not failures(1000)

@@ -1,0 +1,134 @@
+"""One application process of `batch_sale.py`. Every system uses the queue and the SQL of examples/batching."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import json
+import os
+import signal
+import sys
+from collections.abc import AsyncIterator, Awaitable, Callable
+from pathlib import Path
+from typing import Any
+
+import asyncpg
+import redis.asyncio
+import ticketing
+from seller import KEY, Plan, Seller
+
+EXAMPLE = Path(__file__).resolve().parents[2] / "examples/batching"
+sys.path.insert(0, str(EXAMPLE / "python"))
+
+import seats  # noqa: E402
+from batcher import LEASE_SECS, WAIT_SECS, Batcher  # noqa: E402
+
+Seats = list[int | None]
+
+
+class RedisLock:
+    def __init__(self, address: str) -> None:
+        self._client = redis.asyncio.Redis.from_url(f"redis://{address}")
+
+    def hold(self, key: str, wait: float, lease: float, **_: float) -> contextlib.AbstractAsyncContextManager[object]:
+        return self._client.lock(key, lease, blocking_timeout=wait)
+
+
+class AdvisoryLock:
+    """The fastest form of PostgreSQL's lock: it shares the transaction of the work, whose commit releases it."""
+
+    def __init__(self, pool: asyncpg.Pool) -> None:
+        self._pool = pool
+
+    @contextlib.asynccontextmanager
+    async def hold(self, key: str, **_: float) -> AsyncIterator[asyncpg.Connection]:
+        async with self._pool.acquire() as db:
+            await db.execute("BEGIN; SELECT pg_advisory_xact_lock(1)")
+            yield db
+
+
+async def create_pool(address: str, size: int) -> asyncpg.Pool:
+    return await asyncpg.create_pool(
+        f"postgresql://test@{address}/postgres",
+        min_size=size,
+        max_size=size,
+        # The default costs a round trip.
+        reset=lambda _: asyncio.sleep(0),
+        # A run is too short for autovacuum to replace the plans for an empty table. The first setting inflates the
+        # estimated costs, which would start the JIT compiler.
+        server_settings={"enable_seqscan": "off", "jit": "off"},
+    )
+
+
+async def connect(plan: Plan) -> tuple[Any, Callable[[Any, list[str]], Awaitable[Seats]]]:
+    """Returns an object with `hold`, and the function that writes orders under it."""
+    if plan.client == "PostgreSQL":
+        pool = await create_pool(plan.address, 1 if plan.is_batched else plan.waiters)
+        return AdvisoryLock(pool), lambda db, order_ids: seats.assign(db, order_ids)
+    if plan.database:
+        pool = await create_pool(plan.database, 1)
+    if plan.client == "Ticketing":
+        broker = ticketing.TicketBroker(plan.address, only_configured=True)
+        await broker.wait_ready()
+        return broker, lambda ticket, order_ids: seats.sell(pool, ticket, order_ids)
+
+    async def sell_unfenced(_: object, order_ids: list[str]) -> Seats:
+        async with pool.acquire() as db, db.transaction():
+            return await seats.assign(db, order_ids)
+
+    return RedisLock(plan.address), sell_unfenced
+
+
+def die_before_next_commit() -> None:
+    assign = seats.assign
+
+    async def assign_and_die(*arguments: Any) -> None:
+        await assign(*arguments)
+        os.kill(os.getpid(), signal.SIGKILL)
+
+    seats.assign = assign_and_die
+
+
+async def main(plan: Plan) -> None:
+    async def write(grant: Any, order_ids: list[str]) -> Seats:
+        with seller.sale(next(numbers), 0):
+            sold: Seats = await sell(grant, order_ids) if plan.database else [0] * len(order_ids)
+        if isinstance(lock, AdvisoryLock):
+            await grant.execute("COMMIT")
+        return sold
+
+    async def submit_alone(order_id: str) -> int | None:
+        async with lock.hold(KEY, wait=WAIT_SECS, lease=LEASE_SECS, keep=LEASE_SECS) as grant:
+            return (await write(grant, [order_id]))[0]
+
+    def flush() -> None:
+        seller.record("confirmed", 0, ",".join(confirmed))
+        confirmed.clear()
+
+    async def buy(waiter: str) -> None:
+        number = 0
+        while True:
+            order_id = f"{waiter}/{number}"
+            try:
+                seat = await submit(order_id)
+            except Exception as error:
+                seller.record("error", 0, type(error).__name__)
+                await asyncio.sleep(0.1)
+                continue
+            # One append for each loop iteration, because one for each sale would limit the batched runs.
+            if not confirmed:
+                loop.call_soon(flush)
+            confirmed.append(f"{order_id}={seat}")
+            number += 1
+
+    lock, sell = await connect(plan)
+    submit = Batcher(lock, KEY, write).submit if plan.is_batched else submit_alone
+    loop, numbers, confirmed = asyncio.get_running_loop(), itertools.count(), list[str]()
+    seller = Seller(plan)
+    loop.add_signal_handler(signal.SIGUSR2, die_before_next_commit)
+    await asyncio.gather(*(buy(f"{os.getpid()}.{waiter}") for waiter in range(plan.waiters)))
+
+
+if __name__ == "__main__":
+    asyncio.run(main(Plan(**json.loads(sys.argv[1]))))
