@@ -63,13 +63,23 @@ def measure(run: Run, secs: int) -> results.BatchSale | None:
         start, end = sale.run(batch_seller.__file__, plan, sale.PROCESSES, run.failure, size, nodes)
         waiters = WAITERS_PER_PROCESS * sale.PROCESSES
         survivors = waiters - WAITERS_PER_PROCESS * (run.failure in sale.SIGNALS)
-        row, confirmed = results.read_batch_sale(trace.read(), start, int(end - start), survivors)
+        text = trace.read()
+        row, confirmed = results.read_batch_sale(text, start, int(end - start), survivors)
         if database:
             row.violations.extend(results.audit(STOCK, *read_tables(database), confirmed, waiters))
-        # With polling, the process that is to die as the holder can get the lock too late for a recovery.
-        if run.system != "Redis" and secs > QUICK_SECS and not row.timeline[-1]:
-            row.violations.append("nothing was sold in the last second")
+        if secs > QUICK_SECS:
+            row.violations.extend(check_progress(run, row.timeline, text))
         return row
+
+
+def check_progress(run: Run, timeline: list[int], trace: str) -> list[str]:
+    """The audit alone would pass a run that sold nothing, or whose failure never occurred."""
+    kills_holder = run.failure == "killed holder"
+    if kills_holder and "killed " not in trace:
+        return ["the holder was never killed"]
+    # With polling, the process that is to die as the holder can get the lock too late for a recovery.
+    may_end_stalled = kills_holder and run.system == "Redis" and any(timeline)
+    return [] if timeline[-1] or may_end_stalled else ["nothing was sold in the last second"]
 
 
 def create_tables(address: str) -> None:

@@ -80,11 +80,12 @@ async def connect(plan: Plan) -> tuple[Any, Callable[[Any, list[str]], Awaitable
     return RedisLock(plan.address), sell_unfenced
 
 
-def die_before_next_commit() -> None:
+def die_before_next_commit(seller: Seller) -> None:
     assign = seats.assign
 
     async def assign_and_die(*arguments: Any) -> None:
         await assign(*arguments)
+        seller.record("killed", 0)
         os.kill(os.getpid(), signal.SIGKILL)
 
     seats.assign = assign_and_die
@@ -126,7 +127,7 @@ async def main(plan: Plan) -> None:
     submit = Batcher(lock, KEY, write).submit if plan.is_batched else submit_alone
     loop, numbers, confirmed = asyncio.get_running_loop(), itertools.count(), list[str]()
     seller = Seller(plan)
-    loop.add_signal_handler(signal.SIGUSR2, die_before_next_commit)
+    loop.add_signal_handler(signal.SIGUSR2, die_before_next_commit, seller)
     await asyncio.gather(*(buy(f"{os.getpid()}.{waiter}") for waiter in range(plan.waiters)))
 
 

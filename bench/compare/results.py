@@ -118,6 +118,8 @@ def read_batch_sale(trace: str, start: float, secs: int, survivors: int) -> tupl
     latest, longest = dict[str, float](), 0.0
     for line in trace.split("\n")[:-1]:
         event, _, at, detail = line.split()
+        if event == "killed":
+            continue
         if event != "confirmed":
             blocks.append(f"{line}\n")
             continue

@@ -111,8 +111,10 @@ def run(script: str, plan: seller.Plan, count: int, scenario: str, size: Size, n
         has_failed = scenario in SIGNALS or scenario == "partition"
         with contextlib.suppress(subprocess.TimeoutExpired):
             for process in processes[has_failed:]:
-                if status := process.wait(start + size.secs + has_failed * size.lease_secs - time.monotonic()):
-                    raise SystemExit(f"{plan.client}, {scenario}: a process exited with status {status}")
+                process.wait(start + size.secs + has_failed * size.lease_secs - time.monotonic())
+        for process in processes[has_failed:]:
+            if status := process.poll():
+                raise SystemExit(f"{plan.client}, {scenario}: a process exited with status {status}")
         return start, time.monotonic()
 
 

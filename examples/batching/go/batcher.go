@@ -2,6 +2,7 @@
 package batching
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log"
@@ -22,44 +23,48 @@ var ErrQueueFull = errors.New("the batch queue is full")
 type Batcher struct {
 	Broker *ticketing.Broker
 	Key    string
-	// Write commits the orders in one fenced transaction, and returns a seat for each.
+	// Write commits the orders in one fenced transaction, and returns a seat for each, in order.
 	Write func(ctx context.Context, ticket *ticketing.Ticket, orderIDs []string) ([]int, error)
 
 	mu        sync.Mutex
-	waiting   []*call
+	waiting   []call
 	isRunning bool
 }
 
 type call struct {
 	orderID string
-	reply   func(seat int, err error) // Only the first reply counts.
+	reply   chan result // Has room for a seat and an error of Hold. Only the first counts.
+}
+
+type result struct {
+	seat int
+	err  error
 }
 
 // Submit returns after the commit. After any error but ErrQueueFull, the order may still commit.
 func (b *Batcher) Submit(ctx context.Context, orderID string) (seat int, err error) {
-	once, done := sync.Once{}, make(chan struct{})
-	c := &call{orderID, func(s int, e error) { once.Do(func() { seat, err = s, e; close(done) }) }}
+	c := call{orderID, make(chan result, 2)}
 	b.mu.Lock()
 	if len(b.waiting) >= maxWaiting {
-		c.reply(0, ErrQueueFull)
+		c.reply <- result{err: ErrQueueFull}
 	} else if b.waiting = append(b.waiting, c); !b.isRunning {
 		b.isRunning = true
 		go b.run()
 	}
 	b.mu.Unlock()
 	select {
-	case <-done:
+	case r := <-c.reply:
+		return r.seat, r.err
 	case <-ctx.Done():
-		c.reply(0, ctx.Err())
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		b.waiting = slices.DeleteFunc(b.waiting, func(other *call) bool { return other == c })
+		b.waiting = slices.DeleteFunc(b.waiting, func(other call) bool { return other == c })
+		return 0, ctx.Err()
 	}
-	return seat, err
 }
 
 func (b *Batcher) run() {
-	var batch []*call
+	var batch []call
 	isGranted := false
 	err := b.Broker.Hold(context.Background(), b.Key, func(ctx context.Context, ticket *ticketing.Ticket) error {
 		b.mu.Lock()
@@ -83,7 +88,7 @@ func (b *Batcher) run() {
 	if err != nil {
 		log.Printf("hold of %s failed: %v", b.Key, err)
 		for _, c := range batch {
-			c.reply(0, err)
+			c.reply <- result{err: err}
 		}
 	}
 	if b.isRunning = len(b.waiting) > 0; b.isRunning {
@@ -92,7 +97,7 @@ func (b *Batcher) run() {
 }
 
 // serve replies inside the block: the commit stands even if Hold then fails.
-func (b *Batcher) serve(ctx context.Context, ticket *ticketing.Ticket, batch []*call) error {
+func (b *Batcher) serve(ctx context.Context, ticket *ticketing.Ticket, batch []call) error {
 	if len(batch) == 0 {
 		return nil
 	}
@@ -101,10 +106,11 @@ func (b *Batcher) serve(ctx context.Context, ticket *ticketing.Ticket, batch []*
 		orderIDs = append(orderIDs, c.orderID)
 	}
 	seats, err := b.Write(ctx, ticket, orderIDs)
-	if err == nil {
-		for i, c := range batch {
-			c.reply(seats[i], nil)
-		}
+	if err != nil || len(seats) != len(batch) {
+		return cmp.Or(err, errors.New("the write must return one seat for each order"))
 	}
-	return err
+	for i, c := range batch {
+		c.reply <- result{seat: seats[i]}
+	}
+	return nil
 }

@@ -15,7 +15,7 @@ export class QueueFull extends Error {}
  * @param {import('ticketing').TicketBroker} broker
  * @param {string} key
  * @param {(ticket: import('ticketing').Ticket, items: Item[], signal: AbortSignal) => Promise<Result[]>} write
- *   Commits the items in one fenced transaction, and returns a result for each.
+ *   Commits the items in one fenced transaction, and returns a result for each, in order.
  * @returns {(item: Item, signal?: AbortSignal) => Promise<Result>}
  */
 export function batcher(broker, key, write) {
@@ -34,6 +34,7 @@ export function batcher(broker, key, write) {
           if (batch.length === 0) return;
           // Do not wait for an aborted write, because a rollback can hang too. The fence makes that safe.
           const results = await abortable(write(ticket, batch.map(({ item }) => item), signal), signal);
+          if (results.length !== batch.length) throw new Error('write must return one result for each item');
           // Reply inside the block: the commit stands even if `hold` then fails.
           batch.forEach((caller, index) => caller.resolve(results[index]));
         });

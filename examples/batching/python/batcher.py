@@ -16,7 +16,7 @@ Result = TypeVar("Result")
 
 
 class Batcher(Generic[Item, Result]):
-    """`write` commits the items in one fenced transaction, and returns a result for each."""
+    """`write` commits the items in one fenced transaction, and returns a result for each, in order."""
 
     def __init__(self, broker: TicketBroker, key: str, write: Callable[[Ticket, list[Item]], Awaitable[list[Result]]]):
         self._broker, self._key, self._write = broker, key, write
@@ -65,6 +65,6 @@ class Batcher(Generic[Item, Result]):
         finally:
             writing.cancel()  # Do not wait, because a rollback can hang too. The fence makes that safe.
         # Reply inside the block: the commit stands even if `hold` then fails.
-        for caller, result in zip(batch, results, strict=True):
+        for caller, result in list(zip(batch, results, strict=True)):  # Check the count before any reply.
             if not caller.done():
                 caller.set_result(result)

@@ -1,24 +1,32 @@
 """The batching examples give every caller one outcome, and keep the stock exact.
 
 A driver in `batching/` reads `buy NAME`, `cancel NAME` and `close client`. The names `a` and `a'` have the same order ID.
-The write of the order `hang` never returns, and ignores cancellation.
+The write of the order `hang` never returns, and ignores cancellation. The write returns no result for the order `omitted`.
 """
 
 from __future__ import annotations
 
 import os
 import re
+import subprocess
 import sys
 import time
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, nullcontext
 from pathlib import Path
 from typing import TextIO
+from unittest.mock import Mock
 
 import pytest
 import ticketing
 from conftest import BLOCKED, ROOT, Example, Machine
 from support import BIN, Proxy, block, eventually
+
+sys.path.insert(0, str(ROOT / "bench/compare"))
+
+import batch_sale  # noqa: E402
+import sale  # noqa: E402
+import seller  # noqa: E402
 
 EXAMPLE = ("batching", "postgresql")
 KEY = "sale"
@@ -153,6 +161,13 @@ def test_a_failed_commit_fails_only_its_batch(shop: Shop) -> None:
     assert "bad order" in shop.results()["a"]
 
 
+def test_a_missing_result_gives_no_caller_the_seat_of_another(shop: Shop) -> None:
+    shop.buy_together("omitted", "a")
+    assert shop.outcomes("omitted", "a") == [None, None]
+    shop.send("buy", "a'")
+    assert shop.outcomes("a'") == [1000]
+
+
 def test_the_fence_rejects_a_stale_batch(shop: Shop) -> None:
     shop.send("buy", "a")
     assert shop.outcomes("a") == [1000]
@@ -217,3 +232,21 @@ def test_the_program_in_the_manual(example: Example) -> None:
     program = block("docs/concepts/hot-keys.md", "python", "Batcher")
     assert example.start(sys.executable, "-c", program, PYTHONPATH=MODULES).wait_exit() == (0, "500 seats\n")
     assert example.query("SELECT count(*), count(DISTINCT xmin::text) FROM orders") == (500, 5)
+
+
+@pytest.mark.parametrize("crashed", range(3))
+def test_the_crash_of_any_seller_fails_the_benchmark(monkeypatch: pytest.MonkeyPatch, crashed: int) -> None:
+    processes = [Mock(poll=lambda: None, wait=Mock(side_effect=subprocess.TimeoutExpired("seller", 0)))] * 3
+    processes[crashed] = Mock(poll=lambda: 7, wait=lambda _: 7)
+    monkeypatch.setattr(sale, "start_seller", lambda *_: nullcontext(processes.pop(0)))
+    with pytest.raises(SystemExit, match="status 7"):
+        sale.run("", seller.Plan("", "", "", 0, 0, 0, 0, 0, None), 3, "healthy", sale.Size(secs=0), {})
+
+
+def test_the_benchmark_fails_without_its_sales_or_its_kill() -> None:
+    def check(system: str, timeline: list[int], trace: str = "killed 1:0 3 -\n") -> list[str]:
+        return batch_sale.check_progress(batch_sale.Run(system, "orders", True, "killed holder"), timeline, trace)
+
+    assert check("Ticketing", [1, 1]) == check("Redis", [1, 0]) == []
+    assert check("Ticketing", [1, 0]) == check("Redis", [0, 0]) == ["nothing was sold in the last second"]
+    assert check("Redis", [1, 1], "") == ["the holder was never killed"]

@@ -40,6 +40,9 @@ func main() {
 		if orderIDs[0] == "hang" {
 			select {}
 		}
+		if orderIDs[0] == "omitted" {
+			orderIDs = orderIDs[1:]
+		}
 		return batching.Seats{DB: db}.Sell(ctx, ticket, orderIDs)
 	}
 	cancels := map[string]context.CancelFunc{}

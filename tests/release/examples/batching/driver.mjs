@@ -9,6 +9,7 @@ import { createPool, sell } from '../../../../examples/batching/node/seats.mjs';
 const [broker, pool, controllers] = [fromEnv(), createPool(), new Map()];
 const submit = batcher(broker, 'sale', (ticket, orderIds, signal) => {
   console.log(`batch ${orderIds.length}`);
+  if (orderIds[0] === 'omitted') orderIds.shift();
   return orderIds[0] === 'hang' ? new Promise(() => {}) : sell(pool, ticket, orderIds, signal);
 });
 

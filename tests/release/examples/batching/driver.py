@@ -21,6 +21,8 @@ async def main() -> None:
         while order_ids[0] == "hang":
             with contextlib.suppress(asyncio.CancelledError):
                 await asyncio.sleep(60)
+        if order_ids[0] == "omitted":
+            del order_ids[0]
         return await sell(pool, ticket, order_ids)
 
     async def buy(name: str) -> None:
