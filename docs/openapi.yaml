@@ -221,7 +221,9 @@ paths:
       summary: Prometheus metrics
       responses:
         "200":
-          description: All metrics, in Prometheus text format 0.0.4. They contain no keys.
+          description: |
+            All metrics, in Prometheus text format 0.0.4. They contain no keys. For a caller that may list
+            locks, they name the client of the oldest running hold.
           content:
             text/plain:
               schema: { type: string }
@@ -1190,6 +1192,11 @@ components:
             the leader
           type: string
           enum: [leads, well, behind, slow, silent, unknown]
+        problem:
+          description: |
+            More specific than `health`. `stalled`: the member receives heartbeats, but no log entries.
+            `no_quorum`: the member is this node, which has no quorum to commit with
+          enum: [stalled, no_quorum, null]
         heard_ms_ago: { type: [integer, "null"], minimum: 0 }
         behind:
           description: The member's lag, in log entries
@@ -1261,6 +1268,15 @@ components:
         obstacle: { type: [string, "null"], description: The reason why the server is not ready }
         warnings: { $ref: "#/components/schemas/Warnings" }
         decides: { type: boolean, description: Whether this server grants locks itself }
+        oldest_hold:
+          description: The oldest hold, except those of elected leaders and finished jobs. `null` without one, and on a follower
+          type: [object, "null"]
+          required: [key, held_seconds, client, client_name]
+          properties:
+            key: { $ref: "#/components/schemas/Key" }
+            held_seconds: { type: integer, minimum: 0, description: The time since the grant }
+            client: { type: [string, "null"], description: The holder's address }
+            client_name: { type: [string, "null"], description: The holder's self-reported name }
         oldest_wait:
           description: The oldest waiter that is not an election candidate. `null` without one, and on a follower
           anyOf:

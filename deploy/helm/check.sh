@@ -42,6 +42,9 @@ checksum=$(grep -oE '[0-9a-f]{64}' <<<"$output")
 render "values that --reuse-values omits" --set ipv6=null,service=null,podLabels=null,affinity=null
 expect 1 "$checksum"
 
+render "a threshold for stuck jobs" --set monitoring.alerts=true,monitoring.stuckJobSeconds=7200
+expect 1 'hold_age_seconds > 7200'
+
 render IPv6 --set ipv6=true
 expect 3 '"\[::\]:(5225|5235|9225)"'
 

@@ -77,6 +77,9 @@ tests:
       - { series: 'ticketing_tenant_rejected_total{job="ticketing",instance="a",tenant="shop",resource="held"}', values: 3x60 }
       - { series: 'ticketing_event_log_stalled{job="ticketing",instance="a"}', values: 0x59 1 }
       - { series: 'ticketing_event_log_dropped_total{job="ticketing",instance="a"}', values: 3x60 }
+      - { series: 'ticketing_oldest_hold_age_seconds{job="ticketing",instance="a"}', values: 3600x60 }
+      - { series: 'ticketing_oldest_hold_info{job="ticketing",instance="a",holder="backup@db3[42]"}', values: 1x60 }
+      - { series: 'ticketing_busy_responses_total{job="ticketing",instance="a",reason="cancelled"}', values: 0+100x60 }
       # Expires in 15 days. The test clock starts at 0.
       - series: 'ticketing_certificate_expiry_timestamp_seconds{job="ticketing",instance="a",setting="tls-cert"}'
         values: 1299600x60
@@ -292,3 +295,80 @@ tests:
         exp_samples:
           - { labels: '{alertname="TicketingWaitsTimingOut",job="ticketing"}', value: 1 }
           - { labels: '{alertname="TicketingTlsHandshakesFailing",job="ticketing"}', value: 1 }
+
+  - name: outages behind a healthy leader page, and similar conditions do not
+    interval: 1m
+    input_series:
+      - { series: 'ticketing_leading{job="client-cert",instance="a"}', values: 1x20 }
+      - { series: 'ticketing_certificate_expiry_timestamp_seconds{job="client-cert",instance="a",setting="tls-cert"}', values: 60x20 }
+      - { series: 'ticketing_leading{job="peer-cert",instance="a"}', values: 1x20 }
+      - { series: 'ticketing_certificate_expiry_timestamp_seconds{job="peer-cert",instance="a",setting="peer-tls-cert"}', values: 60x20 }
+      - { series: 'ticketing_leading{job="held",instance="a"}', values: 1x20 }
+      - { series: 'ticketing_busy_responses_total{job="held",instance="a",reason="max_held"}', values: 0+9x20 }
+      - { series: 'ticketing_leading{job="connections",instance="a"}', values: 1x20 }
+      - { series: 'ticketing_connections{job="connections",instance="a"}', values: 9x20 }
+      - { series: 'ticketing_connections_max{job="connections",instance="a"}', values: 9x20 }
+      - { series: 'ticketing_leading{job="files",instance="a"}', values: 1x20 }
+      - { series: 'ticketing_accept_failures_total{job="files",instance="a"}', values: 0+9x20 }
+      - { series: 'ticketing_leading{job="wrong-ca",instance="a"}', values: 1x20 }
+      - { series: 'ticketing_tls_rejections_total{job="wrong-ca",instance="a"}', values: 0+9x20 }
+      - { series: 'ticketing_sessions_total{job="wrong-ca",instance="a"}', values: 0x20 }
+      - { series: 'ticketing_grants_total{job="wrong-ca",instance="a"}', values: 0+9x20 }
+      - { series: 'ticketing_leading{job="wrong-secret",instance="a"}', values: 1x20 }
+      - { series: 'ticketing_errors_total{job="wrong-secret",instance="a",reason="auth_failed"}', values: 0+9x20 }
+      - { series: 'ticketing_sessions_total{job="wrong-secret",instance="a"}', values: 0x20 }
+      - { series: 'ticketing_grants_total{job="wrong-secret",instance="a"}', values: 0x20 }
+      - { series: 'ticketing_leading{job="old-ca",instance="a"}', values: 1x20 }
+      - { series: 'ticketing_certificate_expiry_timestamp_seconds{job="old-ca",instance="a",setting="peer-tls-ca"}', values: 60x20 }
+      - { series: 'ticketing_leading{job="hot-key",instance="a"}', values: 1x20 }
+      - { series: 'ticketing_busy_responses_total{job="hot-key",instance="a",reason="max_waiters_per_key"}', values: 0+9x20 }
+      - { series: 'ticketing_leading{job="burst",instance="a"}', values: 1x20 }
+      - { series: 'ticketing_busy_responses_total{job="burst",instance="a",reason="max_held"}', values: 0x5 500x14 }
+      - { series: 'ticketing_tls_rejections_total{job="burst",instance="a"}', values: 0x5 500x14 }
+      - { series: 'ticketing_sessions_total{job="burst",instance="a"}', values: 0x20 }
+      - { series: 'ticketing_leading{job="scanner",instance="a"}', values: 1x20 }
+      - { series: 'ticketing_errors_total{job="scanner",instance="a",reason="auth_failed"}', values: 0+9x20 }
+      - { series: 'ticketing_sessions_total{job="scanner",instance="a"}', values: 0x20 }
+      - { series: 'ticketing_grants_total{job="scanner",instance="a"}', values: 0+9x20 }
+      - { series: 'ticketing_leading{job="one-client",instance="a"}', values: 1x20 }
+      - { series: 'ticketing_tls_rejections_total{job="one-client",instance="a"}', values: 0+9x20 }
+      - { series: 'ticketing_sessions_total{job="one-client",instance="a"}', values: 0+1x20 }
+      - { series: 'ticketing_leading{job="follower",instance="b"}', values: 1x20 }
+      - { series: 'ticketing_leading{job="follower",instance="a"}', values: 0x20 }
+      - { series: 'ticketing_certificate_expiry_timestamp_seconds{job="follower",instance="a",setting="tls-cert"}', values: 60x20 }
+      - { series: 'ticketing_accept_failures_total{job="follower",instance="a"}', values: 0+9x20 }
+    promql_expr_test:
+      - expr: max by (alertname, job) (max_over_time(ALERTS{alertstate="firing",severity="critical"}[20m]))
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="TicketingCertificateExpired",job="client-cert"}', value: 1 }
+          - { labels: '{alertname="TicketingCertificateExpired",job="peer-cert"}', value: 1 }
+          - { labels: '{alertname="TicketingLimitReached",job="held"}', value: 1 }
+          - { labels: '{alertname="TicketingLimitReached",job="connections"}', value: 1 }
+          - { labels: '{alertname="TicketingLimitReached",job="files"}', value: 1 }
+          - { labels: '{alertname="TicketingClientsLockedOut",job="wrong-ca"}', value: 1 }
+          - { labels: '{alertname="TicketingClientsLockedOut",job="wrong-secret"}', value: 1 }
+
+  - name: a stuck job is named if Prometheus may see its name
+    interval: 1m
+    input_series:
+      - { series: 'ticketing_oldest_hold_age_seconds{job="ticketing",instance="a"}', values: 3600+60x5 }
+      - { series: 'ticketing_oldest_hold_info{job="ticketing",instance="a",holder="backup@db3[42]"}', values: 1x5 }
+      - { series: 'ticketing_oldest_hold_age_seconds{job="ticketing-remote",instance="a"}', values: 3600+60x5 }
+      - { series: 'ticketing_oldest_hold_info{job="ticketing-remote",instance="a"}', values: 1x5 }
+    promql_expr_test:
+      - { expr: 'ALERTS{alertname="TicketingJobStuck",alertstate="firing"}', eval_time: 0m, exp_samples: [] }
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: TicketingJobStuck
+        exp_alerts:
+          - exp_labels: { severity: warning, job: ticketing, holder: "backup@db3[42]" }
+            exp_annotations:
+              summary: A job has held its lock for too long
+              description: backup@db3[42] has held a lock of ticketing for 1h 5m 0s. The leader's status page names the key.
+              runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingjobstuck
+          - exp_labels: { severity: warning, job: ticketing-remote }
+            exp_annotations:
+              summary: A job has held its lock for too long
+              description: A client has held a lock of ticketing-remote for 1h 5m 0s. The leader's status page names the key.
+              runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingjobstuck

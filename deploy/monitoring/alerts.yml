@@ -166,6 +166,22 @@ groups:
           description: "{{ $value | humanizePercentage }} of the acquires in {{ $labels.job }} time out or are cancelled."
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingwaitstimingout
 
+      - alert: TicketingJobStuck
+        # Adjust the threshold, in seconds, to exceed your longest normal job. The first factor is 1, and names the job.
+        # There is no `for`, which would restart whenever another process renews the lease.
+        expr: |
+          max by (job, holder) (
+            ticketing_oldest_hold_info * on (job, instance) group_left () (ticketing_oldest_hold_age_seconds > 3600)
+          )
+        labels:
+          severity: warning
+        annotations:
+          summary: A job has held its lock for too long
+          description: >-
+            {{ or $labels.holder "A client" }} has held a lock of {{ $labels.job }} for {{ $value | humanizeDuration }}.
+            The leader's status page names the key.
+          runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingjobstuck
+
       - alert: TicketingLimitNear
         # The `limit` label names the setting. Earlier releases do not export `ticketing_holders`.
         expr: |
@@ -193,6 +209,25 @@ groups:
           description: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of its limit {{ $labels.limit }}."
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketinglimitnear
 
+      - alert: TicketingLimitReached
+        # Only the limits that all clients share. The window is shorter than `for`, so a burst does not page.
+        expr: |
+          group by (job, reason) (
+            (
+              increase(ticketing_busy_responses_total{reason=~"max_held|max_waiters|max_observers|tokens_exhausted"}[3m]) > 0
+              or label_replace(ticketing_connections >= ticketing_connections_max, "reason", "max_connections", "", "")
+              or label_replace(increase(ticketing_accept_failures_total[3m]) > 0, "reason", "open_files", "", "")
+            )
+            and on (job, instance) ticketing_leading == 1
+          )
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: The leader rejects clients at a resource limit
+          description: For 5 minutes, the leader of {{ $labels.job }} has rejected clients because of {{ $labels.reason }}.
+          runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketinglimitreached
+
       - alert: TicketingAcceptFailures
         expr: increase(ticketing_accept_failures_total[10m]) > 0
         labels:
@@ -211,8 +246,42 @@ groups:
           severity: warning
         annotations:
           summary: A TLS certificate expires soon
-          description: The certificate of {{ $labels.setting }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
+          description: >-
+            The certificate of {{ $labels.setting }} on {{ $labels.instance }}
+            {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}.
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingcertificateends
+
+      - alert: TicketingCertificateExpired
+        # Clients do not need a follower, and a CA file can contain an unused certificate that has expired.
+        expr: |
+          ticketing_certificate_expiry_timestamp_seconds{setting=~"tls-cert|peer-tls-cert"} < time()
+          unless on (job, instance) ticketing_leading == 0
+        labels:
+          severity: critical
+        annotations:
+          summary: The leader's TLS certificate has expired
+          description: The certificate of {{ $labels.setting }} on {{ $labels.instance }} has expired, so new connections fail.
+          runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingcertificateexpired
+
+      - alert: TicketingClientsLockedOut
+        # Scanners fail authentication too, so that counts only while nothing is granted.
+        expr: |
+          max by (job) (
+            (
+              increase(ticketing_tls_rejections_total[3m]) >= 3
+              or increase(ticketing_errors_total{reason="auth_failed"}[3m]) >= 3
+              and on (job, instance) increase(ticketing_grants_total[3m]) == 0
+            )
+            and on (job, instance) increase(ticketing_sessions_total[3m]) == 0
+            and on (job, instance) ticketing_leading == 1
+          )
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: No new client can connect
+          description: For 5 minutes, every new connection to the leader of {{ $labels.job }} has failed its TLS handshake or authentication.
+          runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingclientslockedout
 
       - alert: TicketingTlsHandshakesFailing
         # A short job can exit during its handshakes with all followers, and during one of two with a standalone server.

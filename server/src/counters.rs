@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use ticketing_protocol::ErrorReason;
 
+use crate::busy::BusyResponses;
+
 /// A monotonic counter.
 #[derive(Debug, Default)]
 pub(crate) struct Counter(AtomicU64);
@@ -70,6 +72,8 @@ pub(crate) struct Counters {
     pub(crate) backlog_pages: AtomicUsize,
     /// Whether the last reload of secrets and certificates failed.
     pub(crate) last_reload_failed: AtomicBool,
+    /// Shared with the driver.
+    pub(crate) busy: Arc<BusyResponses>,
     errors: [Counter; ErrorReason::ALL.len()],
 }
 

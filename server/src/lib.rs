@@ -60,6 +60,7 @@ macro_rules! fault {
 
 #[cfg(feature = "full")]
 mod admin;
+mod busy;
 mod client;
 mod clock;
 mod compat;

@@ -6,7 +6,7 @@ mod restart;
 mod runtime;
 mod watchdog;
 
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +26,7 @@ use crate::client::key_exchange::KeyExchangePool;
 use crate::client::listener::{self, bind};
 use crate::client::mailbox::Message;
 use crate::clock::Clock;
+use crate::config::command::dialable;
 use crate::config::{ClusterSettings, SecretSource, ValidSettings};
 use crate::credentials::Credentials;
 use crate::driver::interceptor::Interceptor;
@@ -225,7 +226,7 @@ impl Instance {
         }
 
         let event_log = start_history(&config, &shared)?;
-        let published = Published::default();
+        let published = Published::new(Arc::clone(&shared.counters.busy));
         let archiver = Archiver::start(&shared, &published);
         let (expired, expired_receiver) = expired_leases::channel();
         log_start(&config, mode.status.domain);
@@ -448,7 +449,8 @@ async fn initialize(membership: ClusterSettings) {
         restart_grace_secs: membership.restart_grace_secs,
         wait: Duration::from_secs(3600),
     };
-    match init.run_unattended().await {
+    let report = |error| warn!(%error, "cluster initialization is waiting for a member");
+    match init.reporting_unreachable(init.run_unattended(), report).await {
         Ok(identity) => info!(%identity, "initialized the cluster"),
         Err(InitError::Exists { identity, .. }) => {
             info!(%identity, "cluster is already initialized: remove --init");
@@ -493,15 +495,6 @@ async fn end_grace(shared: Arc<Shared>, grace: Duration) {
     });
     if ended {
         info!("restart grace period ended: serving");
-    }
-}
-
-/// The address at which a local process can connect to a listener on `address`.
-fn dialable(address: SocketAddr) -> SocketAddr {
-    match address {
-        _ if !address.ip().is_unspecified() => address,
-        SocketAddr::V4(_) => (Ipv4Addr::LOCALHOST, address.port()).into(),
-        SocketAddr::V6(_) => (Ipv6Addr::LOCALHOST, address.port()).into(),
     }
 }
 

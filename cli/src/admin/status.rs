@@ -41,6 +41,7 @@ struct Server {
 struct Health {
     node: u64,
     health: String,
+    problem: Option<String>,
     worst: Option<Worst>,
 }
 
@@ -184,7 +185,7 @@ fn render_text(responses: &[Response<Value>]) -> String {
         cluster.filter(|(cluster, ..)| cluster.voters.len() + cluster.learners.len() > 1)
     {
         page += &format!("\n\n{}", members(cluster, health));
-        if !cluster.serving {
+        if cluster.role != "leader" {
             page += "\nOnly the leader reports replication progress: add its address to --admin.";
         }
     }
@@ -264,7 +265,7 @@ fn members(cluster: &Cluster, health: &[Health]) -> Table {
         table.add_row([
             member.slot.clone(),
             if leader == Some(member.node) { "leader" } else { kind }.to_owned(),
-            health.map_or("-", |it| health_text(&it.health)).to_owned(),
+            health.map_or("-", |it| health_text(it.problem.as_ref().unwrap_or(&it.health))).to_owned(),
             last_contact.unwrap_or_else(|| "-".to_owned()),
             behind.map_or_else(
                 || "-".to_owned(),

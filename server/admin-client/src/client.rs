@@ -21,7 +21,7 @@ use tokio_rustls::TlsConnector;
 use crate::resolver::Resolver;
 use crate::secret::AdminSecret;
 use crate::text::escape;
-use crate::tls;
+use crate::{pinned, tls};
 
 /// The header that mutations require. A cross-site page cannot make a browser send it. Its value
 /// names the operator.
@@ -80,13 +80,35 @@ impl AdminClient {
         secret_file: Option<&Path>,
         ca_file: Option<&Path>,
     ) -> Result<Vec<Self>, String> {
-        let is_https = |url: &AdminUrl| url.scheme == Some("https");
         // The operator expects encryption, so the secret must not be sent in the clear.
         if let Some(plain) = ca_file.and(urls.iter().find(|url| !is_https(url))) {
             return Err(format!("--admin-tls-ca is set, but --admin {plain} is not an https:// URL"));
         }
+        Self::with_tls(urls, secret_file, || tls::config(ca_file))
+    }
+
+    /// Like [`Self::from_flags`], but trusts only a server that presents the first certificate in `certificate_file`.
+    ///
+    /// # Errors
+    /// A message that names the setting, if a file is unusable.
+    pub fn pinned(
+        urls: &[AdminUrl],
+        secret_file: Option<&Path>,
+        certificate_file: &Path,
+    ) -> Result<Vec<Self>, String> {
+        Self::with_tls(urls, secret_file, || {
+            pinned::config(certificate_file)
+                .map_err(|error| format!("admin-tls-cert {}: {error}", certificate_file.display()))
+        })
+    }
+
+    fn with_tls(
+        urls: &[AdminUrl],
+        secret_file: Option<&Path>,
+        tls: impl FnOnce() -> Result<Arc<ClientConfig>, String>,
+    ) -> Result<Vec<Self>, String> {
         let secret = secret_file.map(AdminSecret::read).transpose()?;
-        let tls = urls.iter().any(is_https).then(|| tls::config(ca_file)).transpose()?;
+        let tls = urls.iter().any(is_https).then(tls).transpose()?;
         let resolver = Resolver::default();
         let client = |url: &AdminUrl| Self {
             url: url.clone(),
@@ -189,6 +211,10 @@ impl fmt::Display for AdminClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.url.fmt(f)
     }
+}
+
+fn is_https(url: &AdminUrl) -> bool {
+    url.scheme == Some("https")
 }
 
 async fn exchange(

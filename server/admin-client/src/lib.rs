@@ -7,6 +7,7 @@
 
 mod client;
 mod compat;
+mod pinned;
 mod resolver;
 mod secret;
 mod text;

@@ -14,7 +14,7 @@ pub fn escape(text: &str) -> String {
     utf8_percent_encode(text, RESERVED).to_string()
 }
 
-/// Returns the display text of a member's `health` in the admin API, or `-` if it is unknown.
+/// Returns the display text of a member's `problem` or `health` in the admin API, or `-` if it is unknown.
 #[must_use]
 pub fn health_text(health: &str) -> &'static str {
     match health {
@@ -22,6 +22,8 @@ pub fn health_text(health: &str) -> &'static str {
         "behind" => "catching up",
         "slow" => "slow",
         "silent" => "unreachable",
+        "stalled" => "replication stalled",
+        "no_quorum" => "no quorum",
         _ => "-",
     }
 }

@@ -38,6 +38,11 @@ pub(crate) fn describe(error: &io::Error) -> String {
         Some(Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature)) => {
             "the certificate is not signed by a trusted CA: pass its CA with --admin-tls-ca".to_owned()
         }
+        Some(Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure)) => {
+            "the server's certificate is not the admin-tls-cert of the config file: if that file was replaced, send \
+             the server SIGHUP; for another server, pass its CA with --admin-tls-ca"
+                .to_owned()
+        }
         Some(Error::InvalidMessage(_)) => {
             "this port does not use TLS: omit https://, or start the server with --admin-tls-cert".to_owned()
         }

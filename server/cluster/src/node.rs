@@ -1,7 +1,7 @@
 //! The state that a cluster process shares between its tasks, and the handle through which the
 //! server uses it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -128,6 +128,8 @@ pub(crate) struct Running {
     pub(crate) has_seen_older: AtomicBool,
     /// The time of the last successful append from a leader; at first, `started`.
     pub(crate) last_leader_contact: Mutex<Instant>,
+    /// While this node has no quorum: whether each voter responded to the latest probe. Used only for reporting.
+    pub(crate) probes: Mutex<BTreeMap<NodeId, bool>>,
     /// When this process started the node.
     pub(crate) started: Instant,
     /// The same, on the process clock.

@@ -119,6 +119,7 @@ pub use replication::pipeline::Batch;
 pub use replication::record;
 pub use replication::replica::{ApplyError, Progress, Replica};
 pub use replication::table::{BadSnapshot, LockRef, QueueEntryRef, Table, TombstoneRef, Violation};
+pub use state::busy::{BusyCount, BusyReason};
 pub use state::hold_events::{HoldChange, HoldEvent, HoldEvents, HoldRecord, Recording};
 pub use types::{
     Answer, ConnId, Effect, ExpiredLease, Input, Nanos, Operation, Rejection, Request, SECOND, Seq, Share,

@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 use serde::Serialize;
 use ticketing_cluster::{MemberStatus, NodeId, Status};
 
-use crate::admin::member_health::{BEHIND, HealthTracker, SLOW_MS, UNREACHABLE_MS, WorstSample};
+use crate::admin::member_health::{
+    BEHIND, HealthTracker, QUORUM_TIMEOUT, SLOW_MS, UNREACHABLE_MS, WorstSample,
+};
 use crate::admin::plan;
 
 /// The cluster as this node sees it.
@@ -33,9 +35,7 @@ pub(crate) struct Member {
     admin: Option<SocketAddr>,
     votes: bool,
     pub(crate) health: Health,
-    /// It is behind, and receives no log entries.
-    #[serde(skip)]
-    pub(crate) is_stalled: bool,
+    pub(crate) problem: Option<Problem>,
     /// Time since the last acknowledgement. Known only on the leader.
     heard_ms_ago: Option<u64>,
     /// The lag in log entries. Known only on the leader.
@@ -62,6 +62,16 @@ pub(crate) enum Health {
     Unknown,
 }
 
+/// What to display instead of a member's [`Health`], whose values released programs depend on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Problem {
+    /// It is behind, and receives no log entries.
+    Stalled,
+    /// It is this node, which has no quorum to commit with.
+    NoQuorum,
+}
+
 impl Members {
     /// `is_ready`: whether this node passes its readiness check. `has_reached_leader`: whether it has had contact with
     /// a leader since it started.
@@ -72,24 +82,38 @@ impl Members {
         member_health: &HealthTracker,
         admin_of: &impl Fn(NodeId) -> Option<SocketAddr>,
     ) -> Self {
-        let Status { applied, leader, serving, node: own, .. } = status;
+        let Status { applied, leader, serving, node: own, ref probes, .. } = status;
         let leading = leader.as_ref().map(|leader| leader.node);
         // A follower remembers its leader, also across a restart, until it learns of another.
         let is_leader_current =
             own == leading || has_reached_leader && status.out_of_touch_ms < UNREACHABLE_MS;
+        // A leader without a quorum stops serving, but still knows which members respond.
+        let has_progress = serving || own.is_some() && own == leading;
+        let lacks_quorum = u128::from(status.out_of_touch_ms) > QUORUM_TIMEOUT.as_millis()
+            || !serving && status.voters.iter().any(|member| member.stalled);
         let member = |votes: bool| {
             move |member: MemberStatus| {
                 let MemberStatus { node, slot, client, heard_ms_ago, matched, stalled, release, .. } = member;
                 // The leader cannot lag behind itself.
                 let is_leader = leading == Some(node);
-                let heard_ms_ago = heard_ms_ago.filter(|_| serving && !is_leader);
-                let behind = matched.filter(|_| serving && !is_leader);
+                let heard_ms_ago = heard_ms_ago.filter(|_| has_progress && !is_leader);
+                let behind = matched.filter(|_| has_progress && !is_leader);
                 let behind = behind.map(|matched| applied.saturating_sub(matched));
                 let worst = heard_ms_ago.and_then(|_| member_health.worst(node));
                 let recent = worst.unwrap_or_default();
+                let responds = probes.get(&node).copied().filter(|_| lacks_quorum);
                 let health = match (heard_ms_ago, behind) {
                     _ if is_leader && is_leader_current => Health::Leader,
                     _ if own == Some(node) && is_ready => Health::Healthy,
+                    _ if responds == Some(false) => Health::Unreachable,
+                    // Without a quorum, a missing acknowledgement does not show that this member is at fault.
+                    (None | Some(UNREACHABLE_MS..), _) if responds == Some(true) => {
+                        if stalled {
+                            Health::Behind
+                        } else {
+                            Health::Unknown
+                        }
+                    }
                     // The leader has had no contact with this member yet.
                     (None, _) if serving => Health::Unreachable,
                     (None, _) => Health::Unknown,
@@ -101,6 +125,13 @@ impl Members {
                     _ if recent.is_behind => Health::Behind,
                     (Some(_), _) => Health::Healthy,
                 };
+                let problem = if stalled && health == Health::Behind {
+                    Some(Problem::Stalled)
+                } else {
+                    // A follower can also be out of touch because of its own disk.
+                    let is_confirmed = is_leader || probes.values().any(|responds| !responds);
+                    (lacks_quorum && own == Some(node) && is_confirmed).then_some(Problem::NoQuorum)
+                };
                 let admin = admin_of(node);
                 Member {
                     slot,
@@ -109,7 +140,7 @@ impl Members {
                     admin,
                     votes,
                     health,
-                    is_stalled: stalled,
+                    problem,
                     heard_ms_ago,
                     behind,
                     worst,
@@ -176,6 +207,24 @@ mod tests {
         );
         assert_eq!(members.members[0].behind, Some(10));
         assert_eq!((members.leader.as_deref(), members.members[3].votes), (Some("b"), false));
+    }
+
+    #[test]
+    fn a_leader_that_has_stopped_serving_names_the_members_at_fault() {
+        let status = Status {
+            node: Some(1),
+            leader: Some(member(1, None, None)),
+            voters: vec![
+                member(1, None, None),
+                member(2, Some(15_000), Some(1)),
+                MemberStatus { stalled: true, ..member(3, Some(80), Some(1)) },
+            ],
+            ..Status::default()
+        };
+        let members = Members::of(status, false, true, &HealthTracker::default(), &|_| None);
+        assert_eq!(health(&members), [Health::Leader, Health::Unreachable, Health::Behind]);
+        let problems = members.members.iter().map(|member| member.problem);
+        assert!(problems.eq([Some(Problem::NoQuorum), None, Some(Problem::Stalled)]));
     }
 
     #[test]

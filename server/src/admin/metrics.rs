@@ -16,14 +16,18 @@ use ticketing_protocol::ErrorReason;
 use crate::admin::credentials;
 use crate::admin::metrics::page::Page;
 use crate::admin::state::Admin;
+use crate::admin::symptoms::Hold;
 use crate::admin::tenants::{self, QuotaStatus};
 use crate::credentials::usage::SessionsBySecret;
 use crate::driver::Report;
 use crate::history::queue::EventQueue;
 use crate::shared::Shared;
 
-/// Renders the current values.
-pub(crate) fn render(admin: &Admin) -> prometheus::Result<String> {
+/// A younger hold is not labelled with its holder, because every label value is a new series.
+const MIN_NAMED_HOLD_SECS: u64 = 10;
+
+/// Renders the current values. `may_name_clients`: whether the caller may read lock details.
+pub(crate) fn render(admin: &Admin, may_name_clients: bool) -> prometheus::Result<String> {
     let (shared, report) = (&*admin.shared, &admin.report());
     let status = admin.cluster.as_ref().map(Cluster::status);
     let cluster = status.as_ref();
@@ -44,6 +48,7 @@ pub(crate) fn render(admin: &Admin) -> prometheus::Result<String> {
         "Time that the oldest waiter has been queued on this leader, excluding election candidates.",
         admin.symptoms.oldest_wait_secs(),
     );
+    oldest_hold(page, admin, may_name_clients);
     outcomes(page, shared, report);
     if let Some(status) = cluster {
         replication(page, shared, report, status);
@@ -69,6 +74,19 @@ fn health(page: &mut Page, admin: &Admin, report: &Report) {
         "Log regressions that this process has detected, in its own log or in a follower's.",
         admin.log_regressions(),
     );
+}
+
+fn oldest_hold(page: &mut Page, admin: &Admin, may_name_clients: bool) {
+    let hold = admin.symptoms.oldest_hold();
+    page.gauge(
+        "ticketing_oldest_hold_age_seconds",
+        "Age of the oldest running hold, excluding elected leaders and finished jobs. 0 on a follower.",
+        hold.as_ref().map_or(0, |hold| hold.held_seconds),
+    );
+    let named = hold.as_ref().filter(|hold| may_name_clients && hold.held_seconds >= MIN_NAMED_HOLD_SECS);
+    let holder = named.and_then(Hold::holder).unwrap_or_default();
+    let help = "Always 1, labelled with the client of the oldest running hold if that is at least 10 s old.";
+    page.labelled(GAUGE, "ticketing_oldest_hold_info", help, "holder", [(holder, 1.0)]);
 }
 
 fn event_log(page: &mut Page, shared: &Shared) {
@@ -361,6 +379,8 @@ fn outcomes(page: &mut Page, shared: &Shared, report: &Report) {
         "Acquires that were rejected as busy: limit reached, cancelled, or draining.",
         engine.busy,
     );
+    let busy = shared.counters.busy.totals().map(|(reason, total)| (reason.name(), total as f64));
+    page.labelled(COUNTER, "ticketing_busy_responses_total", "Busy responses, by reason.", "reason", busy);
     page.total(
         "ticketing_observers_rejected_total",
         "Observers that were rejected as busy: limit reached, or duplicate ID.",

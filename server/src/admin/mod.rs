@@ -10,6 +10,7 @@ pub(crate) mod disk_space;
 pub(crate) mod forced_releases;
 mod history;
 pub(crate) mod history_parts;
+mod holds;
 mod lanes;
 mod limits;
 mod listener;

@@ -1,7 +1,7 @@
 //! The admin router, with the health, status and metrics endpoints. It has its own listen address.
 
-use axum::extract::State;
-use axum::http::{StatusCode, header};
+use axum::extract::{ConnectInfo, State};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::{from_fn, from_fn_with_state};
 use axum::response::IntoResponse;
 use axum::routing::get;
@@ -21,7 +21,7 @@ use crate::admin::listener::BoundedListener;
 use crate::admin::secret::authenticate;
 use crate::admin::state::Admin;
 use crate::admin::warnings::warnings;
-use crate::admin::{history, locks, metrics, operations, status_page, tenants, waits};
+use crate::admin::{history, holds, locks, metrics, operations, status_page, tenants, waits};
 
 /// Serves the admin API until the task is dropped.
 pub(crate) async fn serve(listener: TcpListener, admin: Admin) {
@@ -34,6 +34,7 @@ pub(crate) async fn serve(listener: TcpListener, admin: Admin) {
     }
     tokio::spawn(admin.symptoms.clone().follow(admin.published.clone(), admin.shared.counters.clone()));
     tokio::spawn(waits::sample_oldest(admin.clone()));
+    tokio::spawn(holds::sample_oldest(admin.clone()));
     let guarded = Router::new()
         .route("/status", get(status))
         .route("/metrics", get(metrics_page))
@@ -128,9 +129,14 @@ async fn status(State(admin): State<Admin>) -> Json<Value> {
     }))
 }
 
-async fn metrics_page(State(admin): State<Admin>) -> impl IntoResponse {
+async fn metrics_page(
+    State(admin): State<Admin>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    headers: HeaderMap,
+) -> impl IntoResponse {
+    let may_name_clients = caller.check(&headers).is_ok();
     // Rendered off the threads that serve clients.
-    let page = spawn_blocking(move || metrics::render(&admin));
+    let page = spawn_blocking(move || metrics::render(&admin, may_name_clients));
     match page.await {
         Ok(Ok(page)) => ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], page).into_response(),
         Ok(Err(_)) | Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),

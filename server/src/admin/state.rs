@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::admin::disk_space::DiskSpace;
 use crate::admin::forced_releases::ForcedReleases;
-use crate::admin::member_health::HealthTracker;
+use crate::admin::member_health::{HealthTracker, QUORUM_TIMEOUT};
 use crate::admin::members::Members;
 use crate::admin::symptoms::Symptoms;
 use crate::driver::{Published, Report};
@@ -158,13 +158,11 @@ impl Admin {
     }
 }
 
-/// The quorum counts as lost after this long without contact.
-const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
-
 /// `is_granting` is whether the driver on this node grants locks.
 fn obstacle_in_cluster(cluster: &Cluster, is_granting: bool) -> Option<Cow<'static, str>> {
     let state = cluster.state().borrow().clone();
     let is_leader = state.leader.as_ref().is_some_and(|leader| Some(leader.node) == state.node);
+    let is_stalled = state.degraded.contains(&Degradation::ReplicationStalled);
     let grace = cluster.restart_grace_left();
     let fixed = match state.stage {
         Stage::Blank if state.why_blank.is_empty() => "not in a cluster: contacting peers",
@@ -179,7 +177,7 @@ fn obstacle_in_cluster(cluster: &Cluster, is_granting: bool) -> Option<Cow<'stat
         Stage::Member if state.degraded.contains(&Degradation::DiskStalled) => "the disk is stalled",
         Stage::Member if cluster.out_of_touch() > QUORUM_TIMEOUT => "cannot reach a quorum",
         // The cluster cannot commit with this follower, so a rolling restart must not stop another one.
-        Stage::Member if !is_leader && state.degraded.contains(&Degradation::ReplicationStalled) => {
+        Stage::Member if !is_leader && is_stalled => {
             "receives heartbeats from the leader, but no log entries"
         }
         Stage::Member if state.leader.is_none() => "no leader is known",
@@ -192,6 +190,9 @@ fn obstacle_in_cluster(cluster: &Cluster, is_granting: bool) -> Option<Cow<'stat
         Stage::Member if cluster.has_uncommitted_addresses() => "the new addresses are not committed yet",
         Stage::Member if !cluster.has_called_member() => {
             "no connection to another member since this node started"
+        }
+        Stage::Member if is_leader && !is_granting && is_stalled => {
+            "cannot commit: too few members receive log entries"
         }
         Stage::Member if is_leader && !is_granting => "elected leader, but not granting locks yet",
         Stage::Member => return None,

@@ -1,4 +1,4 @@
-//! Signs that the clients of a healthy server make no progress: long waits, failed waits and failed handshakes.
+//! Signs that the clients of a healthy server make no progress: long holds and waits, failed waits and failed handshakes.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -23,6 +23,26 @@ const HANDSHAKES_PERCENT: u64 = 60;
 /// A shorter wait, or a shorter burst of failures, causes no warning.
 const SUSTAINED_SECS: usize = 30;
 
+/// The default threshold of the alert `TicketingJobStuck`.
+const LONG_HOLD_SECS: u64 = 3600;
+
+/// A hold whose work is still running.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct Hold {
+    pub(super) key: String,
+    pub(super) held_seconds: u64,
+    /// The holder's address. After a failover, it may be unknown until the next renewal.
+    pub(super) client: Option<String>,
+    pub(super) client_name: Option<Box<str>>,
+}
+
+impl Hold {
+    /// The client's name, or else its address.
+    pub(super) fn holder(&self) -> Option<&str> {
+        self.client_name.as_deref().or(self.client.as_deref())
+    }
+}
+
 /// A queued acquire.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Wait {
@@ -43,6 +63,7 @@ pub(crate) struct Symptoms(Arc<Mutex<Samples>>);
 #[derive(Debug, Default)]
 struct Samples {
     oldest_wait: Option<Wait>,
+    oldest_hold: Option<Hold>,
     acquires: Outcomes,
     handshakes: Outcomes,
 }
@@ -101,6 +122,15 @@ impl Symptoms {
             found.map(|wait| Wait { waited_seconds: wait.waited_seconds.min(bound), ..wait });
     }
 
+    /// The oldest hold that belongs to neither an elected leader nor a finished job.
+    pub(crate) fn oldest_hold(&self) -> Option<Hold> {
+        self.samples().oldest_hold.clone()
+    }
+
+    pub(crate) fn set_oldest_hold(&self, found: Option<Hold>) {
+        self.samples().oldest_hold = found;
+    }
+
     /// Only for the status page. Maintenance scripts wait for a `/status` without warnings, and neither a queue nor a
     /// misconfigured client may block them.
     pub(crate) fn warnings(&self) -> Vec<String> {
@@ -109,6 +139,12 @@ impl Symptoms {
             let warning =
                 "Most TLS handshakes failed in the last 5 minutes: check the certificates and the log";
             warnings.push(warning.to_owned());
+        }
+        if let Some(hold) = self.oldest_hold().filter(|it| it.held_seconds > LONG_HOLD_SECS) {
+            let (holder, key) = (hold.holder().unwrap_or("An unknown client").escape_debug(), &hold.key);
+            warnings.push(format!(
+                "{holder} has held {key:?} for over an hour: if that is unusual, the job is stuck"
+            ));
         }
         if let Some(Wait { key, .. }) =
             self.oldest_wait().filter(|it| it.waited_seconds >= SUSTAINED_SECS as u64)
@@ -158,6 +194,17 @@ mod tests {
             assert_eq!((symptoms.oldest_wait_secs(), symptoms.warnings().len()), expected);
         }
         assert!(symptoms.warnings()[0].contains(r#"for "k""#));
+    }
+
+    #[test]
+    fn a_long_hold_causes_a_warning_that_names_the_job() {
+        let symptoms = Symptoms::default();
+        for (held_seconds, warnings) in [(LONG_HOLD_SECS, 0), (LONG_HOLD_SECS + 1, 1)] {
+            let client_name = Some("backup@db3[42]".into());
+            symptoms.set_oldest_hold(Some(Hold { key: "k".into(), held_seconds, client: None, client_name }));
+            assert_eq!(symptoms.warnings().len(), warnings);
+        }
+        assert!(symptoms.warnings()[0].starts_with(r#"backup@db3[42] has held "k""#));
     }
 
     #[test]

@@ -16,10 +16,10 @@ use crate::policy::Right;
 /// The maximum number of keys that are listed for one client.
 const MAX_KEYS: usize = 20;
 
-/// The time between two searches for the oldest waiter. It grows with each step, which limits their share of the
+/// The time between two searches for the oldest waiter or hold. It grows with each step, which limits their share of the
 /// driver's time to a fraction of a percent.
-const INTERVAL: Duration = Duration::from_secs(1);
-const INTERVAL_PER_STEP: Duration = Duration::from_millis(40);
+pub(super) const INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const INTERVAL_PER_STEP: Duration = Duration::from_millis(40);
 
 /// The keys that a holder's client waits for and that the caller may observe, longest wait first.
 pub(crate) async fn of_holder(

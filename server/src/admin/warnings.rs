@@ -6,7 +6,7 @@ use ticketing_cluster::Degradation;
 
 use crate::admin::certificates::Certificate;
 use crate::admin::limits::Limit;
-use crate::admin::members::{Health, Members};
+use crate::admin::members::{Health, Members, Problem};
 use crate::credentials::usage::SessionsBySecret;
 
 /// Most urgent first. Screen readers announce every change, so the texts contain no numbers that
@@ -21,7 +21,9 @@ pub(crate) fn warnings(
     let members = members.iter().flat_map(|members| &members.members).filter_map(|member| {
         let problem = match member.health {
             Health::Leader | Health::Healthy | Health::Unknown => return None,
-            Health::Behind if member.is_stalled => "receives heartbeats, but no log entries",
+            Health::Behind if member.problem == Some(Problem::Stalled) => {
+                "receives heartbeats, but no log entries"
+            }
             Health::Behind => "is catching up",
             Health::Slow => "is slow to respond",
             Health::Unreachable => "is unreachable",

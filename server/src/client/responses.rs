@@ -1,6 +1,6 @@
 //! Converts the engine's responses to the frames that a session's extensions allow.
 
-use ticketing_engine::{Answer, Operation, Rejection, Share};
+use ticketing_engine::{Answer, BusyReason, Operation, Rejection, Share};
 use ticketing_protocol::frame::Response;
 use ticketing_protocol::{ErrorReason, Extensions, Key, Reason, RejectCode, Value};
 
@@ -68,6 +68,15 @@ pub(crate) fn frame_of<'a>(
         Answer::NotLeader => Response::Moved { address: leader },
         Answer::CloseUnknown => return Err(Ending::Quiet),
     })
+}
+
+/// The reason and the key, if `answer` is a rejection that this session receives as `B` because it lacks `F`. The
+/// engine counts all other `B` responses.
+#[cold]
+pub(crate) fn rejection_as_busy(answer: Answer<'_>, extensions: Extensions) -> Option<(BusyReason, &[u8])> {
+    let Answer::Rejected { reason, key, .. } = answer else { return None };
+    let reason = if reason == Rejection::Forbidden { BusyReason::Forbidden } else { BusyReason::TenantQuota };
+    matches!(frame_of(answer, extensions, ""), Ok(Response::Busy { .. })).then_some((reason, key))
 }
 
 const fn rejected(op: u8, reason: Rejection, id: u64, key: Key<'_>) -> Response<'_> {

@@ -29,7 +29,7 @@ use crate::client::members::SentMembers;
 use crate::client::notices::{Change, Notices};
 use crate::client::output::{Output, Transport};
 use crate::client::requests::{Outstanding, Requests};
-use crate::client::responses::frame_of;
+use crate::client::responses::{frame_of, rejection_as_busy};
 use crate::client::scratch::SCRATCH;
 use crate::shared::Shared;
 
@@ -251,6 +251,9 @@ impl<S: Transport> Session<S> {
     fn reject_acquires(&mut self) {
         self.input.requests.remove_acquires(|operation, id, key| {
             let rejected = Answer::Rejected { operation, reason: Rejection::QuotaExceeded, id, key };
+            if let Some((reason, key)) = rejection_as_busy(rejected, self.mailbox.extensions()) {
+                self.shared.counters.busy.record(self.shared.clock.now(), reason, 1, key);
+            }
             if let Ok(frame) = frame_of(rejected, self.mailbox.extensions(), "") {
                 self.output.push(frame);
             }

@@ -151,6 +151,7 @@ pub fn invocation() -> Result<Invocation, ConfigError> {
 pub fn invocation_with_sources() -> Result<(Invocation, Sources), ConfigError> {
     let line = CommandLine::read(env!("CARGO_PKG_VERSION"));
     let mut sources = Sources::default();
+    let read = |admin: AdminArgs| admin.read(line.config.as_deref()).map(addresses);
     let operation = match line.command {
         None => {
             (sources.explicit, sources.paths) = line.settings.or_file(line.config.as_deref())?;
@@ -184,12 +185,10 @@ pub fn invocation_with_sources() -> Result<(Invocation, Sources), ConfigError> {
                 wait,
             }))
         }
-        Some(Command::Status { admin, json }) => Operation::Status { admin: addresses(admin), json },
-        Some(Command::Replace { slot, admin }) => Operation::Replace { slot, admin: addresses(admin) },
-        Some(Command::Transfer { to, admin, json }) => {
-            Operation::Transfer { to, admin: addresses(admin), json }
-        }
-        Some(Command::FinishUpgrade { admin }) => Operation::FinishUpgrade { admin: addresses(admin) },
+        Some(Command::Status { admin, json }) => Operation::Status { admin: read(admin)?, json },
+        Some(Command::Replace { slot, admin }) => Operation::Replace { slot, admin: read(admin)? },
+        Some(Command::Transfer { to, admin, json }) => Operation::Transfer { to, admin: read(admin)?, json },
+        Some(Command::FinishUpgrade { admin }) => Operation::FinishUpgrade { admin: read(admin)? },
         Some(Command::Dev { nodes, dir, json: false }) => Operation::Dev { nodes, dir },
         Some(Command::Resize { .. }) => unsupported("resize"),
         Some(Command::Dev { json: true, .. }) => unsupported("dev --json"),
@@ -197,7 +196,7 @@ pub fn invocation_with_sources() -> Result<(Invocation, Sources), ConfigError> {
     Ok((Invocation::Operate(operation), sources))
 }
 
-fn addresses(AdminArgs { admin, admin_secret_file, admin_tls_ca }: AdminArgs) -> AdminAddress {
+fn addresses(AdminArgs { admin, admin_secret_file, admin_tls_ca, .. }: AdminArgs) -> AdminAddress {
     let all = admin.iter().map(|url| url.to_string().parse()).collect::<Result<Vec<_>, _>>();
     match all.as_deref() {
         _ if admin_tls_ca.is_some() => unsupported("--admin-tls-ca"),

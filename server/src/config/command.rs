@@ -1,5 +1,6 @@
 //! The subcommands of `ticketing-server`.
 
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -176,10 +177,12 @@ pub(crate) struct InitArgs {
 /// The admin addresses that a subcommand connects to.
 #[derive(Debug, Args)]
 pub(crate) struct AdminArgs {
+    /// Read the admin address, secret and certificate from this TOML file of a server; flags take precedence
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
     /// Admin address of a server, or of any cluster node: `HOST:PORT`, or an `https://` URL.
     /// With a comma-separated list, the first reachable one is used
-    #[arg(long, env = "TICKETING_ADMIN", value_name = "ADDR", required = true, value_delimiter = ',',
-        action = ArgAction::Set)]
+    #[arg(long, env = "TICKETING_ADMIN", value_name = "ADDR", value_delimiter = ',', action = ArgAction::Set)]
     pub(crate) admin: Vec<AdminUrl>,
     /// File that contains the admin secret
     #[arg(long, env = "TICKETING_ADMIN_SECRET_FILE", value_name = "FILE")]
@@ -187,6 +190,43 @@ pub(crate) struct AdminArgs {
     /// CA certificates (PEM) for verifying an `https://` address [default: the system's]
     #[arg(long, env = "TICKETING_ADMIN_TLS_CA", value_name = "FILE")]
     pub(crate) admin_tls_ca: Option<PathBuf>,
+    /// The certificate that the server must present. A config file names no CA for it.
+    #[arg(skip)]
+    pub(crate) pinned_cert: Option<PathBuf>,
+}
+
+impl AdminArgs {
+    /// Adds the config file: its own `--config`, or else the one before the subcommand. The latter counts only
+    /// without `--admin`: it may come from the environment, and its secret must not go to an unrelated server.
+    pub(crate) fn read(mut self, outer_config: Option<&Path>) -> Result<Self, ConfigError> {
+        let path = self.config.as_deref().or(outer_config.filter(|_| self.admin.is_empty()));
+        let Settings { admin, admin_secret_file, admin_tls_cert, .. } =
+            path.map(Settings::read).transpose()?.unwrap_or_default();
+        // The other paths need not be valid from here.
+        let mut file = Settings { admin_secret_file, admin_tls_cert, ..Settings::default() };
+        resolve(&mut file, path, &Settings::default())?;
+        if self.admin.is_empty() {
+            let missing = ConfigError::Needs("this command", "--admin, or a --config file that sets `admin`");
+            self.admin.push(dialable(admin.ok_or(missing)?).into());
+        }
+        self.admin_secret_file = self.admin_secret_file.or(file.admin_secret_file);
+        if let Some(certificate) = file.admin_tls_cert {
+            for url in self.admin.iter_mut().filter(|url| url.scheme.is_none()) {
+                url.scheme = Some("https");
+                self.pinned_cert = self.admin_tls_ca.is_none().then(|| certificate.clone());
+            }
+        }
+        Ok(self)
+    }
+}
+
+/// The address at which this machine reaches a listener that is bound to `address`.
+pub(crate) fn dialable(address: SocketAddr) -> SocketAddr {
+    match address {
+        _ if !address.ip().is_unspecified() => address,
+        SocketAddr::V4(_) => (Ipv4Addr::LOCALHOST, address.port()).into(),
+        SocketAddr::V6(_) => (Ipv6Addr::LOCALHOST, address.port()).into(),
+    }
 }
 
 fn member_name(text: &str) -> Result<String, BadSlots> {

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use rustls::CertificateError;
 use ticketing_cluster::{RESTART_GRACE_SECS, Slots, StartMode, Timing};
 use ticketing_peer::{
     ClusterId, Limits, PeerTls, PeerTlsError, PeerTlsFiles, ReadFile, SECRET_BYTES, Secret, SecretTooShort,
@@ -259,6 +260,16 @@ impl PeerFiles {
     pub fn foreign(&self, current: &ticketing_peer::Config) -> Option<String> {
         let PeerTlsFiles { cert, ca, .. } = self.tls.as_ref()?;
         let (ca, problem) = (ca.as_ref()?, current.tls.as_ref()?.verify_own().err()?);
+        if let rustls::Error::InvalidCertificate(
+            dates @ (CertificateError::ExpiredContext { .. } | CertificateError::NotValidYetContext { .. }),
+        ) = &problem
+        {
+            return Some(format!(
+                "--peer-tls-cert {}: {dates}: check this machine's clock. If it is correct, other nodes will reject \
+                 this node: replace the certificate and send SIGHUP",
+                cert.display()
+            ));
+        }
         let problem = ticketing_inputs::describe_tls_error(&problem);
         Some(format!(
             "--peer-tls-cert {}: not trusted by {} ({problem}), so nodes with that CA file will reject this node: use \

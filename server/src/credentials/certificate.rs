@@ -7,12 +7,12 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::CertificateDer;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use ticketing_peer::{CertifiedPair, PairError, ReadFile};
-use x509_parser::prelude::{FromDer as _, X509Certificate};
+use x509_parser::prelude::{ASN1Time, FromDer as _, X509Certificate};
 
 use crate::config::TlsFiles;
 
 /// A certificate that was issued a moment ago can appear to be from the future.
-const MAX_CLOCK_SKEW_SECS: i64 = 300;
+pub(super) const MAX_CLOCK_SKEW_SECS: i64 = 300;
 
 type Verifier = Arc<dyn rustls::server::danger::ClientCertVerifier>;
 
@@ -49,10 +49,14 @@ pub(super) fn check_chain(chain: &[CertificateDer<'_>], now: i64) -> Result<(), 
     for (certificate, what) in parse(chain).zip(["the certificate", "its intermediate certificate"]) {
         let validity = certificate.validity();
         if validity.not_after.timestamp() < now {
-            return Err(format!("{what} has expired (on {})", validity.not_after));
+            return Err(format!("{what} has expired (on {}){}", validity.not_after, clock_hint(now)));
         }
         if validity.not_before.timestamp() > now.saturating_add(MAX_CLOCK_SKEW_SECS) {
-            return Err(format!("{what} is not valid yet (until {})", validity.not_before));
+            return Err(format!(
+                "{what} is not valid yet (until {}){}",
+                validity.not_before,
+                clock_hint(now)
+            ));
         }
         if certificate.extended_key_usage().ok().flatten().is_some_and(|usage| !usage.value.server_auth) {
             return Err(format!("{what} is not for a server: its extended key usage lacks serverAuth"));
@@ -70,13 +74,22 @@ pub(crate) fn check_cas(cas: &[CertificateDer<'_>], now: i64) -> Result<(), Stri
     };
     let current: Vec<_> = parse(cas).filter(|ca| ca.validity().not_after.timestamp() >= now).collect();
     if current.is_empty() && parse(cas).next().is_some() {
-        Err("every CA certificate has expired".to_owned())
+        Err(format!("every CA certificate has expired{}", clock_hint(now)))
     } else if !current.is_empty() && !current.iter().any(is_supported) {
         Err("the CA has an unsupported key type: use P-256, P-384, Ed25519 or RSA (P-521 is not supported)"
             .to_owned())
     } else {
         Ok(())
     }
+}
+
+fn clock_hint(now: i64) -> String {
+    format!(", or this machine's clock is wrong (it reads {})", date(now))
+}
+
+/// Formats Unix seconds like the dates of a certificate.
+pub(super) fn date(secs: i64) -> String {
+    ASN1Time::from_timestamp(secs).map_or_else(|_| secs.to_string(), |time| time.to_string())
 }
 
 /// Skips a certificate that only the TLS library can parse.

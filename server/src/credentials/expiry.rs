@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use rustls::pki_types::CertificateDer;
 use tracing::{error, warn};
 
-use crate::credentials::certificate::parse;
+use crate::credentials::certificate::{MAX_CLOCK_SKEW_SECS, date, parse};
 
 pub(crate) const DAY_SECS: i64 = 24 * 3600;
 
@@ -44,16 +44,36 @@ impl Expiry {
         u64::try_from(self.not_after.saturating_sub(now)).ok().map(|secs| Duration::from_secs(secs + 1))
     }
 
-    /// Logs the certificate if it has expired or expires soon.
+    /// Logs the certificate if it is not valid or expires soon. A wrong clock looks the same, so the line has both dates.
     pub(crate) fn log(self, now: i64) {
-        let setting = self.setting;
+        let (setting, clock, not_after) = (self.setting, date(now), date(self.not_after));
+        let not_before = self.not_after.saturating_sub(self.lifetime_secs);
         match self.days_left(now) {
+            None if not_before > now.saturating_add(MAX_CLOCK_SKEW_SECS) => {
+                let not_before = date(not_before);
+                warn!(
+                    setting,
+                    not_before, clock, "TLS certificate is not valid yet: check this machine's clock"
+                );
+            }
             None => {}
             Some(days_left @ 0..) => {
-                warn!(setting, days_left, "TLS certificate expires soon: replace the file and send SIGHUP");
+                warn!(
+                    setting,
+                    days_left,
+                    not_after,
+                    clock,
+                    "TLS certificate expires soon: replace the file and send SIGHUP"
+                );
             }
             Some(_) => {
-                error!(setting, "TLS certificate has expired: replace the file and send SIGHUP");
+                error!(
+                    setting,
+                    not_after,
+                    clock,
+                    "TLS certificate has expired, or this machine's clock is wrong: if the clock is correct, replace \
+                     the file and send SIGHUP"
+                );
             }
         }
     }

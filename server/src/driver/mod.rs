@@ -20,7 +20,8 @@ use std::time::Duration;
 
 use ticketing_cluster::{ClusterState, Stage};
 use ticketing_engine::{
-    BatchOutcome, ConnId, Decider, Engine, Epoch, ExpiredLease, Input, Nanos, Request, Stats,
+    Answer, BatchOutcome, BusyCount, ConnId, Decider, Engine, Epoch, ExpiredLease, Input, Nanos, Request,
+    Stats,
 };
 use ticketing_peer::ClusterId;
 use ticketing_protocol::handshake::Domain;
@@ -28,7 +29,9 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 
+use crate::busy::BusyResponses;
 use crate::client::mailbox::{Inspect, Mailbox, Message, ResponseWriter, UndeliveredGrant};
+use crate::client::responses::rejection_as_busy;
 use crate::clock::Clock;
 use crate::driver::commit::{Commit, Event, Log};
 use crate::driver::grants::Grants;
@@ -79,9 +82,15 @@ pub(crate) struct Published {
     /// Excludes the histograms, which are read directly from `timings`.
     report: Arc<Mutex<Report>>,
     timings: Arc<Timings>,
+    busy: Arc<BusyResponses>,
 }
 
 impl Published {
+    /// The driver adds its `Busy` responses to `busy`.
+    pub(crate) fn new(busy: Arc<BusyResponses>) -> Self {
+        Self { busy, ..Self::default() }
+    }
+
     pub(crate) fn read(&self) -> Report {
         let report = *self.report.lock().unwrap_or_else(PoisonError::into_inner);
         Report { timings: self.timings.snapshot(), ..report }
@@ -312,6 +321,9 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
             let _ = self.expired.try_send(lease);
         }
         work.loggable_expirations += self.decider.take_expired_count();
+        while let Some(BusyCount { reason, count, key }) = self.decider.pop_busy() {
+            self.published.busy.record(now, reason, count, &key);
+        }
         let waits = self.waits_for_log();
         self.interceptor.turn(&self.decider, waits);
         work.turns += 1;
@@ -459,6 +471,12 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
         decider.drain(|id, answer| {
             interceptor.answer(now, id, answer);
             grants.responded(decided, answer, &published.timings);
+            if matches!(answer, Answer::Rejected { .. })
+                && let Some(mailbox) = mailboxes.get(&id)
+                && let Some((reason, key)) = rejection_as_busy(answer, mailbox.extensions())
+            {
+                published.busy.record(now, reason, 1, key);
+            }
             if open.as_ref().is_none_or(|(open_id, _)| *open_id != id) {
                 wakers.extend(open.take().and_then(|(_, answers)| answers.done()));
                 let mailbox = mailboxes.get(&id);

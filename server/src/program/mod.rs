@@ -52,14 +52,14 @@ pub fn main_with_version(version: &'static str) -> ExitCode {
 fn run_command(command: Command, file: Option<&Path>) -> Result<ExitCode, ConfigError> {
     Ok(match command {
         Command::Init(args) => operate(operate::init(args.read(file)?)),
-        Command::Status { admin, json } => operate(operate::status(&admin, json)),
-        Command::Replace { slot, admin } => operate(operate::replace(&admin, &slot)),
+        Command::Status { admin, json } => operate(operate::status(&admin.read(file)?, json)),
+        Command::Replace { slot, admin } => operate(operate::replace(&admin.read(file)?, &slot)),
         Command::Resize { cluster: Some(target), admin, .. } => {
-            operate(operate::resize::run(&admin, &target))
+            operate(operate::resize::run(&admin.read(file)?, &target))
         }
-        Command::Resize { cluster: None, admin, .. } => operate(operate::resize::abort(&admin)),
-        Command::Transfer { to, admin, json } => operate(operate::transfer(&admin, to, json)),
-        Command::FinishUpgrade { admin } => operate(operate::finish_upgrade(&admin)),
+        Command::Resize { cluster: None, admin, .. } => operate(operate::resize::abort(&admin.read(file)?)),
+        Command::Transfer { to, admin, json } => operate(operate::transfer(&admin.read(file)?, to, json)),
+        Command::FinishUpgrade { admin } => operate(operate::finish_upgrade(&admin.read(file)?)),
         Command::CheckTenants { file: tenants, config } => {
             operate(operate::tenants::check(tenants, config.as_deref().or(file)))
         }

@@ -5,6 +5,7 @@ mod admin;
 mod certificates;
 mod cluster;
 mod deferrals;
+mod diagnosis;
 mod history;
 mod locks;
 mod log;

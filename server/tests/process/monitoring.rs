@@ -71,6 +71,14 @@ fn every_alert_is_documented_and_tested_firing_and_silent() {
 }
 
 #[test]
+fn every_reason_for_busy_has_a_remedy() {
+    let docs = read("docs/alerts.md");
+    for reason in ticketing_engine::BusyReason::ALL {
+        assert!(docs.contains(&format!("\n| `{}` |", reason.name())), "{reason:?}");
+    }
+}
+
+#[test]
 fn a_durable_server_exports_its_feature_level_and_disk_space() {
     let directory = tempfile::tempdir().unwrap();
     let server = Server::builder().data_dir(directory.path()).admin().start();

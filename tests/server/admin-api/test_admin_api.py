@@ -133,6 +133,24 @@ def test_every_documented_response_occurs(standalone: str, in_grace: str, cluste
     assert client.always_empty == {"learners", "degraded", "adding", "removing", "missing"}
 
 
+def test_metrics_name_the_oldest_holder_only_to_a_caller_that_may_list_locks(session: requests.Session, tmp_path: Path) -> None:
+    expect = Client(session).expect
+    with running(tmp_path, BIN / "ticketing-server", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0") as find:
+        address, admin = find(r"listening client=(\S+) admin=(\S+) ")
+        server = f"http://{admin}"
+        with running(tmp_path, BIN / "ticketing", "--server", address, "hold", KEY, "--", "sleep", "250", TICKETING_CLIENT_NAME="backup"):
+
+            def metrics(**headers: str) -> str:
+                # The wait outlasts an admin connection.
+                return str(expect(server, "GET", "/metrics", 200, headers={"connection": "close", **headers}))
+
+            eventually(lambda: 'ticketing_oldest_hold_info{holder="backup"} 1' in metrics(), "the holder's name")
+            assert KEY not in metrics()
+            assert 'ticketing_oldest_hold_info{holder=""} 1' in metrics(**FOREIGN_HOST)
+            hold = expect(server, "GET", "/events", 200)["oldest_hold"]
+            assert (hold["key"], hold["client_name"]) == (KEY, "backup")
+
+
 def test_every_route_is_in_the_document() -> None:
     sources = (ROOT / "server" / "src" / "admin").rglob("*.rs")
     routes = {route for source in sources for route in re.findall(r'\.route\(\s*"([^"]+)"', source.read_text())}

@@ -273,6 +273,38 @@ test('the status page', async (t) => {
   });
 });
 
+test('the status page with a running job, and then without a quorum', async (t) => {
+  assert.ok(chromium, 'requires Chromium on PATH, or its path in CHROMIUM');
+  const cluster = await startCluster(t);
+  const leader = await leaderOf(cluster);
+  const { page, errors } = await open(await openBrowser(t, chromium), leader);
+  await promisify(execFile)(path.join(built, 'ticketing'), ['--server', cluster.clients, 'hold', 'report', '--hold-at-least', '200', '--', 'true']);
+  hold(t, cluster, 'elect', 'scheduler', '--value', 'here');
+  await page.locator('#oldest tr', { hasText: 'job finished' }).waitFor();
+  await page.locator('#leaders tr', { hasText: 'scheduler' }).waitFor();
+  await page.locator('#hold-age', { hasText: 'none' }).waitFor();
+  hold(t, cluster, 'hold', 'backup');
+  await page.locator('#oldest-hold', { hasText: /on backup by cat@.*\[\d+\] at / }).waitFor();
+  assert.equal(await page.locator('#hold-key').getAttribute('href'), '#lock=backup');
+
+  cluster.supervisor.kill('SIGSTOP');
+  const others = cluster.nodes.filter((node) => node !== leader);
+  for (const { pid } of others) process.kill(pid, 'SIGKILL');
+  // The leader stops serving once a commit has been pending for 10 s, which no admin connection outlasts.
+  const status = async () => (await fetch(`${leader.admin}/status`, { headers: { connection: 'close' } })).json();
+  await until('the leader stops serving', async () => !(await status()).cluster.serving);
+  // The server repeats a snapshot for up to a second.
+  for (let snapshots = 0; snapshots < 2; snapshots++) {
+    const moment = await page.locator('#moment').textContent();
+    await page.locator('#moment', { hasNotText: moment }).waitFor();
+  }
+  assert.equal(await page.locator('#headline').textContent(), 'Not ready: cannot reach a quorum.');
+  assert.equal(await page.locator('#advice').textContent(), '');
+  assert.deepEqual((await page.locator('#members [data-state=error]').allTextContents()).sort(), ['no quorum', 'unreachable', 'unreachable']);
+  for (const { slot } of others) await page.locator('#warnings li', { hasText: `Member ${slot} is unreachable` }).waitFor();
+  assert.deepEqual(errors, []);
+});
+
 test('the status page with tenants', async (t) => {
   assert.ok(chromium, 'requires Chromium on PATH, or its path in CHROMIUM');
   const policy = `

@@ -44,6 +44,7 @@ spec:
             runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingnoleader
 {{- end }}
 {{- if .Values.monitoring.alerts }}
+{{- $stuck := printf "hold_age_seconds > %d" (.Values.monitoring.stuckJobSeconds | default 3600 | int) }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
@@ -51,7 +52,7 @@ metadata:
   name: ticketing
   namespace: {{ .Release.Namespace | quote }}
   labels: {{ toJson $labels }}
-spec: {{- .Files.Get "files/alerts.yml" | required "files/alerts.yml is missing: use the packaged chart" | nindent 2 }}
+spec: {{- .Files.Get "files/alerts.yml" | required "files/alerts.yml is missing: use the packaged chart" | replace "hold_age_seconds > 3600" $stuck | nindent 2 }}
 {{- end }}
 {{- if .Values.monitoring.dashboard }}
 ---

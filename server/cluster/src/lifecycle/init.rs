@@ -17,7 +17,7 @@ mod tests;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use ticketing_peer::{ClusterId, Peer, PeerIdentity};
 use tokio::time::{Instant, sleep};
 
@@ -32,6 +32,10 @@ use crate::types::tokens::{MAX_TOKEN_FLOOR, wall_clock_token};
 
 /// Timeout of one initialization call. It exceeds the timeouts on the receiving side.
 const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// When unreachable members are first reported, and how often from then on. Members that start together need no report.
+const REPORT_DELAY: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Parameters of a cluster initialization.
 #[derive(Clone, Debug)]
@@ -80,6 +84,28 @@ impl Init {
         self.run_checked(true).await
     }
 
+    /// Runs `operation`, and meanwhile calls `report` at intervals for every member that is unreachable.
+    pub async fn reporting_unreachable<T>(
+        &self,
+        operation: impl Future<Output = T>,
+        report: impl Fn(InitError),
+    ) -> T {
+        let reports = async {
+            sleep(REPORT_DELAY).await;
+            loop {
+                let probes =
+                    self.slots.iter().map(|(_, slot)| self.reach(slot, Instant::now())).collect::<Vec<_>>();
+                join_all(probes).await.into_iter().filter_map(Result::err).for_each(&report);
+                sleep(REPORT_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            outcome = operation => outcome,
+            never = reports => never,
+        }
+    }
+
     async fn run_checked(&self, is_unattended: bool) -> Result<ClusterId, InitError> {
         let candidates = self.find().await?;
         if !self.new_identity {
@@ -126,25 +152,30 @@ impl Init {
     /// Queries the state of every member.
     async fn find(&self) -> Result<Vec<Candidate>, InitError> {
         let mut candidates = Vec::new();
-        let config = Timing::widest().peer(self.peer.clone());
         let deadline = Instant::now() + self.wait;
-        for (slot, Slot { name, peer: address, client }) in self.slots.iter() {
-            let peer =
-                Peer::new(address.as_str(), PeerIdentity::ANONYMOUS, PeerIdentity::ANONYMOUS, config.clone());
-            let hello = loop {
-                match hello(&peer).await {
-                    Ok(hello) => break hello,
-                    Err(_) if Instant::now() < deadline => sleep(Duration::from_millis(100)).await,
-                    Err(problem) => {
-                        let (name, address, problem) = (name.clone(), address.clone(), problem.to_string());
-                        return Err(InitError::Unreachable { name, address, problem });
-                    }
-                }
-            };
+        for (slot, addresses @ Slot { name, peer: address, client }) in self.slots.iter() {
+            let (peer, hello) = self.reach(addresses, deadline).await?;
             let member = Member { slot, peer: address.clone(), client: client.clone() };
             candidates.push(Candidate { name: name.clone(), peer, member, hello, is_survivor: false });
         }
         Ok(candidates)
+    }
+
+    /// Queries the state of one member, and retries until `deadline`.
+    async fn reach(&self, slot: &Slot, deadline: Instant) -> Result<(Peer, Hello), InitError> {
+        let config = Timing::widest().peer(self.peer.clone());
+        let peer = Peer::new(slot.peer.as_str(), PeerIdentity::ANONYMOUS, PeerIdentity::ANONYMOUS, config);
+        loop {
+            match hello(&peer).await {
+                Ok(hello) => return Ok((peer, hello)),
+                Err(_) if Instant::now() < deadline => sleep(Duration::from_millis(100)).await,
+                Err(problem) => {
+                    let (name, address, problem) =
+                        (slot.name.clone(), slot.peer.clone(), problem.to_string());
+                    return Err(InitError::Unreachable { name, address, problem });
+                }
+            }
+        }
     }
 
     /// Makes the candidates founders of a new cluster, without starting it.

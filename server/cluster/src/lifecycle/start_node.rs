@@ -111,6 +111,7 @@ pub(crate) async fn start_node(
         is_upgraded: AtomicBool::new(is_upgraded),
         has_seen_older: AtomicBool::new(false),
         last_leader_contact: Mutex::new(started),
+        probes: Mutex::default(),
         started,
         since: (inner.config.clock)(),
         acknowledgements,

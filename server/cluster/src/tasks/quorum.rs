@@ -13,7 +13,7 @@ use ticketing_peer::{CallError, Refusal};
 use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 
-use crate::node::{Inner, Running};
+use crate::node::{Inner, Running, lock};
 use crate::transport::hello::hello;
 use crate::types::calls::Hello;
 use crate::types::cluster_state::Stage;
@@ -22,6 +22,9 @@ use crate::types::raft::{Member, NodeId};
 
 /// Interval between checks.
 const INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long an election may take before the quorum counts as lost. It needs several fsyncs in a row.
+const ELECTION_TIME: Duration = Duration::from_secs(7);
 
 /// Watches the quorum and the disk until it is dropped.
 pub(crate) async fn watch(inner: Arc<Inner>, running: Arc<Running>) {
@@ -35,15 +38,23 @@ pub(crate) async fn watch(inner: Arc<Inner>, running: Arc<Running>) {
 /// Reports [`Degradation::QuorumLost`] while the quorum is unreachable.
 async fn report(inner: &Inner, running: &Running) {
     let mut was_unreachable = false;
+    let mut term = running.log.latest_term();
+    // When the first term since the last contact started. Only a quorum's pre-votes or a transfer start a term.
+    let mut election: Option<Instant> = None;
     loop {
         sleep(INTERVAL).await;
+        if std::mem::replace(&mut term, running.log.latest_term()) != term {
+            election.get_or_insert_with(Instant::now);
+        }
+        election.take_if(|start| running.out_of_touch() < start.elapsed());
         let is_unreachable = matches!(inner.stage(), Stage::Member | Stage::QuorumLost)
             && running.out_of_touch() >= QUORUM_TIMEOUT;
         // Twice in a row: a process that was paused has not read its messages yet, and a leader that has
         // just stepped down has not heard from its successor.
         let is_lost = std::mem::replace(&mut was_unreachable, is_unreachable) && is_unreachable;
         // A follower that waits for its disk completes no append, which says nothing about the quorum.
-        if is_lost && running.log.io().is_pending_for(QUORUM_TIMEOUT) {
+        let awaits_disk = running.log.io().is_pending_for(QUORUM_TIMEOUT);
+        if is_lost && (awaits_disk || election.is_some_and(|start| start.elapsed() < ELECTION_TIME)) {
             continue;
         }
         if inner.set_degraded(Degradation::QuorumLost, is_lost) {
@@ -69,6 +80,9 @@ async fn detect_lost_state(inner: &Inner, running: &Running) {
         }
         let stage = inner.stage();
         let is_in_touch = running.out_of_touch() < QUORUM_TIMEOUT;
+        if is_in_touch {
+            lock(&running.probes).clear();
+        }
         let majority = if is_in_touch { Majority::Intact } else { probe_majority(inner, running).await };
         match (stage, majority) {
             (Stage::Member, Majority::Lost) => {
@@ -149,6 +163,8 @@ async fn probe_majority(inner: &Inner, running: &Running) -> Majority {
     let probes =
         voters.into_iter().map(|node| async move { (node, probe_voter(inner, running, node).await) });
     let responses = join_all(probes).await;
+    *lock(&running.probes) =
+        responses.iter().map(|&(node, voter)| (node, voter == Voter::HasState)).collect();
     let response = |node| responses.iter().find(|(other, _)| *other == node).map(|(_, response)| *response);
     Majority::of(&configs, |node| response(node).unwrap_or(Voter::Unreachable))
 }

@@ -1,5 +1,6 @@
 //! The cluster status that is reported to operators and monitoring tools.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
 use serde::{Deserialize, Serialize};
 
-use crate::node::Cluster;
+use crate::node::{Cluster, lock};
 use crate::tasks::grace::held_by_clients;
 use crate::tasks::membership::progress::PlanStatus;
 use crate::types::cluster_state::Stage;
@@ -69,6 +70,9 @@ pub struct Status {
     /// The log's fsync latencies since this process started the node. `None` for an in-memory log.
     #[serde(skip)]
     pub sync_times: Option<HistogramSnapshot>,
+    /// While this node has no quorum: whether each voter responded to the latest probe, with its state intact.
+    #[serde(skip)]
+    pub probes: BTreeMap<NodeId, bool>,
 }
 
 /// A member of the cluster.
@@ -196,6 +200,7 @@ impl Cluster {
         status.log_bytes = running.log.weight() as u64;
         status.out_of_touch_ms = millis(running.out_of_touch());
         (status.last_plan, status.plan) = running.plan_status();
+        status.probes.clone_from(&lock(&running.probes));
         let roster = running.roster();
         status.sync_times = running.log.sync_times();
         let metrics = running.raft.metrics();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout_at};
 use tracing::info;
 
 use crate::node::{Cluster, Inner};
@@ -13,7 +13,13 @@ use crate::types::cluster_state::ClusterState;
 /// How long the target may take to become the leader.
 pub(super) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Timeout of a request that is forwarded to the leader.
+/// The same for an operator's request. On slow disks, a transfer that is cut short can still depose the leader.
+const REQUESTED_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// How long that request waits for its outcome. An admin connection lasts ten seconds.
+const OUTCOME_TIMEOUT: Duration = Duration::from_secs(9);
+
+/// Timeout of any other request that is forwarded to the leader.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The error of [`Inner::ask_leader`] for a call that the leader does not know.
@@ -29,6 +35,7 @@ impl Cluster {
     pub async fn transfer_leadership(&self, to: Option<&str>) -> Result<String, String> {
         let roster = self.0.require_running()?.roster();
         let to = to.map(|name| roster.index_of(name)).transpose()?;
+        let deadline = Instant::now() + OUTCOME_TIMEOUT;
         let mut state = self.state();
         let before = state.borrow().leader.as_ref().map(|leader| leader.node);
         self.0.ask_leader(kind::HAND_OVER, encode(&to), async || self.0.hand_over_to(to).await).await?;
@@ -38,10 +45,11 @@ impl Cluster {
             let is_there = to.map_or(before != Some(leader), |to| to == slot);
             is_there.then(|| roster.name(slot).to_owned())
         };
-        let led = timeout(TRANSFER_TIMEOUT, state.wait_for(|state| name(state).is_some())).await;
+        let led = timeout_at(deadline, state.wait_for(|state| name(state).is_some())).await;
         led.ok()
             .and_then(|state| name(&*state.ok()?))
-            .ok_or_else(|| "the new leader is not known yet".to_owned())
+            .ok_or_else(|| {
+            "the leader has stepped down, but the target has not been elected yet: see `ticketing-server status`".to_owned() })
     }
 }
 
@@ -59,8 +67,9 @@ impl Inner {
             return here().await;
         }
         let member = running.member(leader.node).ok_or("no leader is known")?;
+        let timeout = if kind == kind::HAND_OVER { OUTCOME_TIMEOUT } else { TIMEOUT };
         let response =
-            running.peers.to(&member, leader.node).call(kind, body, Instant::now() + TIMEOUT).await;
+            running.peers.to(&member, leader.node).call(kind, body, Instant::now() + timeout).await;
         let response = response.map_err(|error| match error.to_string() {
             message if message.ends_with(UNKNOWN_KIND_SUFFIX) => OUTDATED_LEADER.to_owned(),
             message => format!("the leader: {message}"),
@@ -89,7 +98,7 @@ impl Inner {
             || self.fittest(&running.transfer_targets().into_iter().filter(&fits).collect::<Vec<_>>());
         if let Some(node) = candidates().into_iter().min() {
             info!(node, "transferring leadership");
-            running.hand_over(TRANSFER_TIMEOUT, candidates).await;
+            running.hand_over(REQUESTED_TIMEOUT, candidates).await;
         }
         if running.is_leader() {
             return Err("the target node is unreachable or has not caught up: see `ticketing-server status`"

@@ -79,7 +79,8 @@ impl Profile {
     fn outdated_credential(&self) -> Option<String> {
         if self.certificate().is_some_and(|certificate| !certificate.is_valid) {
             return Some(
-                "has a --tls-cert that has expired, is not valid yet or lacks serverAuth: replace it"
+                "has a --tls-cert that has expired, is not valid yet or lacks serverAuth: replace it, unless the \
+                 clock of that machine is wrong"
                     .to_owned(),
             );
         }

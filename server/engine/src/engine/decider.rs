@@ -8,6 +8,7 @@ use crate::invariant::ensure;
 use crate::quotas::Quotas;
 use crate::replication::epoch::{BatchOutcome, Epoch};
 use crate::replication::pipeline::Batch;
+use crate::state::busy::BusyCount;
 use crate::state::hold_events::{HoldEvents, Recording};
 use crate::types::{Answer, ConnId, ExpiredLease, Input, Nanos, Seq};
 
@@ -76,6 +77,12 @@ impl Decider {
         self.engine.take_expired_count()
     }
 
+    /// Removes the count of one reason from the `Busy` responses that have been decided, until none is left.
+    #[inline]
+    pub fn pop_busy(&mut self) -> Option<BusyCount> {
+        self.engine.pipeline.busy.0.pop()
+    }
+
     /// Selects the hold events of this and later epochs. They accumulate until they are
     /// [taken](Self::take_hold_events).
     pub const fn set_recording(&mut self, recording: Recording) {
@@ -100,6 +107,7 @@ impl Decider {
         let mut before = std::mem::replace(&mut self.engine, engine);
         self.engine.inherit_quotas(&mut before);
         self.engine.pipeline.expirations.append(&mut before.pipeline.expirations);
+        self.engine.pipeline.busy.append(&mut before.pipeline.busy);
         (self.engine.recording, self.engine.restart) = (before.recording, before.restart);
         self.past_stats = self.past_stats.and_then(before.stats());
         let epoch_before = self.engine_epoch.replace(epoch);
@@ -211,6 +219,7 @@ impl Decider {
         }
         for (_, earlier) in past.iter_mut() {
             engine.pipeline.expirations.append(&mut earlier.pipeline.expirations);
+            engine.pipeline.busy.append(&mut earlier.pipeline.busy);
         }
         past.retain(|(_, engine)| !engine.is_idle());
         engine.drain_unless(|connection, key| any_pending(past, connection, key), out);

@@ -181,6 +181,23 @@ impl Engine {
         (oldest.and_then(|waiter| self.key_wait(now, waiter)), (upto < end).then_some(upto))
     }
 
+    /// Returns the key and the grant of the oldest running hold among the `count` lock and share IDs starting at `from`,
+    /// and a cursor like that of [`held_keys`](Self::held_keys). It skips elected leaders and finished jobs, which
+    /// hold their keys by design.
+    #[must_use]
+    pub fn oldest_hold(&self, now: Nanos, from: u32, count: u32) -> (Option<(&[u8], Holding)>, Option<u32>) {
+        let Self { locks, .. } = self;
+        let end = locks.end().max(locks.shares_end());
+        let upto = from.saturating_add(count).min(end);
+        let exclusive = (from..upto).filter(|&lock| locks.value(lock).is_none()).map(GrantId::exclusive);
+        let ids = exclusive.chain((from..upto.min(locks.shares_end())).map(GrantId::share));
+        let running = ids.filter_map(|id| Some((id, locks.grant(id).filter(|it| !it.timing.is_finished())?)));
+        let oldest = running.min_by_key(|(_, grant)| (grant.held_since, grant.token));
+        let found =
+            oldest.and_then(|(id, _)| Some((&*locks.get(locks.lock_of(id)?)?.key, self.holding(now, id)?)));
+        (found, (upto < end).then_some(upto))
+    }
+
     fn key_wait(&self, now: Nanos, waiter: &Waiter) -> Option<KeyWait<'_>> {
         Some(KeyWait { key: &self.locks.get(waiter.lock)?.key, waited_ms: waiter.wait_ms(now) })
     }

@@ -15,6 +15,7 @@
 use crate::engine::{Engine, Mode, Restart};
 use crate::quotas::Resource;
 use crate::replication::pipeline::{CommitDependency, PendingAnswer, if_rejected};
+use crate::state::busy::BusyReason;
 use crate::state::connections::ConnState;
 use crate::state::deferrals::Deferrals;
 use crate::state::grant::{Grant, GrantId};
@@ -256,7 +257,7 @@ impl Engine {
                     self.waiters.get(*waiter).is_some_and(|it| it.is_replicated || restarts && it.keeps_place)
                 };
                 let rejected = waits.filter(|waiter| !stays(waiter)).collect::<Vec<_>>();
-                rejected.into_iter().for_each(|waiter| self.reject_waiter(waiter));
+                rejected.into_iter().for_each(|waiter| self.reject_waiter(waiter, BusyReason::ShuttingDown));
             }
             if !restarts {
                 self.reject_observers();
@@ -311,7 +312,7 @@ impl Engine {
         // Set the mode first, so that removing the waiters stages no effects.
         self.mode = Mode::Retired;
         for id in self.locks.ids() {
-            self.reject_queue(id);
+            self.reject_queue(id, BusyReason::LeadershipLost);
         }
         self.reject_observers();
         self.connections.end_graces();
@@ -337,19 +338,20 @@ impl Engine {
         Some(token)
     }
 
-    pub(crate) fn reject_queue(&mut self, lock: u32) {
+    pub(crate) fn reject_queue(&mut self, lock: u32, reason: BusyReason) {
         while let Some(head) = self.locks.get(lock).and_then(Lock::head) {
-            self.reject_waiter(head);
+            self.reject_waiter(head, reason);
         }
     }
 
-    fn reject_waiter(&mut self, id: u32) {
+    fn reject_waiter(&mut self, id: u32, reason: BusyReason) {
         let Some(waiter) = self.leave(id) else { return };
         if self.mode == Mode::Retired && waiter.keeps_place && !fault!(RejectsReplicatedWaiters) {
             // The next leader has the queue entry, or confirms that the client may start a new acquire.
             return self.notify_removed(&waiter, |owner, key| Answer::Elsewhere { owner, key });
         }
         self.stats.busy += 1;
+        self.pipeline.busy.add(reason, 1, self.locks.get(waiter.lock).map_or(&[], |lock| &lock.key));
         self.notify_removed(&waiter, |owner, key| Answer::Busy { owner, key });
     }
 

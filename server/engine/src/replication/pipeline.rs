@@ -23,6 +23,7 @@ use hashbrown::HashTable;
 use crate::collections::hash::Seed;
 use crate::collections::key_arena::{KeyArena, Keyed as _};
 use crate::invariant::ensure;
+use crate::state::busy::{BusyCounts, BusyReason};
 use crate::state::connections::Connections;
 use crate::state::expirations::Expirations;
 use crate::state::grant::GrantId;
@@ -147,6 +148,8 @@ pub(crate) struct Pipeline {
     hold_events: HoldEvents,
     /// The expirations of committed batches.
     pub(crate) expirations: Expirations,
+    /// The `Busy` responses that the server has not collected yet.
+    pub(crate) busy: BusyCounts,
     last_seq: Seq,
     /// The earliest batch that was rejected or has an unknown outcome.
     lost: Option<Seq>,
@@ -177,6 +180,7 @@ impl Pipeline {
             ready: VecDeque::new(),
             hold_events: HoldEvents::default(),
             expirations: Expirations::default(),
+            busy: BusyCounts::default(),
             last_seq: 0,
             lost: None,
             abandoned: false,
@@ -346,10 +350,13 @@ impl Pipeline {
     /// awaiting an outcome.
     pub(crate) fn lose(&mut self, seq: Seq, replacement: impl Fn(PendingAnswer) -> Answer<'static>) -> bool {
         let Some(batch) = self.waiting(seq) else { return false };
-        batch.settle_as(replacement);
+        let rejected = batch.settle_as(replacement);
+        self.busy.add(BusyReason::LeadershipLost, rejected, &[]);
         self.lost = Some(self.lost.map_or(seq, |lost| lost.min(seq)));
         let later = self.sealed.iter_mut().filter(|batch| batch.seq > seq);
-        later.filter(|batch| batch.state == State::Committed).for_each(|batch| batch.settle_as(if_unknown));
+        later
+            .filter(|batch| batch.state == State::Committed)
+            .for_each(|batch| _ = batch.settle_as(if_unknown));
         true
     }
 
@@ -373,13 +380,15 @@ impl Pipeline {
     /// Discards the open batch and any batches not yet returned by `seal`, and responds as if they
     /// had been rejected. New responses no longer wait for batches that have no outcome.
     pub(crate) fn abandon(&mut self, replacement: impl Fn(PendingAnswer) -> Answer<'static>) {
+        let mut rejected = 0;
         for batch in std::mem::take(&mut self.ready) {
             if let Some(batch) = self.waiting(batch.seq) {
-                batch.settle_as(&replacement);
+                rejected += batch.settle_as(&replacement);
             }
         }
         self.staged.clear();
-        self.open.replace_gated(replacement);
+        rejected += self.open.replace_gated(replacement);
+        self.busy.add(BusyReason::LeadershipLost, rejected, &[]);
         self.open.clear_gates();
         self.abandoned = true;
     }
@@ -550,22 +559,26 @@ impl PendingBatch {
         }
     }
 
-    fn settle_as(&mut self, replacement: impl Fn(PendingAnswer) -> Answer<'static>) {
+    fn settle_as(&mut self, replacement: impl Fn(PendingAnswer) -> Answer<'static>) -> u64 {
         self.state = State::Settled;
-        self.replace_gated(replacement);
+        self.replace_gated(replacement)
     }
 
-    /// Replaces the responses that waited for the commit, and makes all responses independent.
-    fn replace_gated(&mut self, replacement: impl Fn(PendingAnswer) -> Answer<'static>) {
+    /// Replaces the responses that waited for the commit, and makes all responses independent. Returns how
+    /// many became `Busy`.
+    fn replace_gated(&mut self, replacement: impl Fn(PendingAnswer) -> Answer<'static>) -> u64 {
+        let mut rejected = 0;
         self.hold_events.clear();
         self.expirations = Expirations::default();
         for pending in self.answers.values_mut() {
             if pending.dependency.is_gated() {
                 pending.answer = replacement(*pending);
+                rejected += u64::from(matches!(pending.answer, Answer::Busy { .. }));
             }
             pending.dependency = CommitDependency::Independent;
         }
         (self.independent, self.scanned) = (self.answers.len(), 0);
+        rejected
     }
 
     /// Returns the indices of the independent responses, starting at `from`.

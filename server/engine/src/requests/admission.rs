@@ -14,6 +14,7 @@
 use crate::engine::Engine;
 use crate::quotas::Resource;
 use crate::replication::pipeline::CommitDependency;
+use crate::state::busy::BusyReason;
 use crate::state::grant::{Grant, GrantId, Holder};
 use crate::state::hold_events::HoldChange;
 use crate::state::lease::ends_ms;
@@ -101,7 +102,7 @@ impl Engine {
     #[inline(always)]
     fn take_head(&mut self, now: Nanos, lock: u32, head: u32) -> Option<Admitted> {
         if self.is_out_of_tokens() {
-            self.reject_queue(lock);
+            self.reject_queue(lock, BusyReason::TokensExhausted);
             return None;
         }
         let deadline = self.waiters.get(head).and_then(|waiter| self.waiters.deadline(waiter));

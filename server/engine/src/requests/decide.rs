@@ -10,6 +10,7 @@ use crate::requests::defer::DeferredRelease;
 use crate::requests::election::Observation;
 use crate::requests::extend::Extension;
 use crate::requests::renew::Renewal;
+use crate::state::busy::BusyReason;
 use crate::state::connections::ConnState;
 use crate::state::grant::Holder;
 use crate::state::hold_events::HoldChange;
@@ -81,7 +82,7 @@ impl Engine {
                 || self.waiters.of_owner(owner, lock).next().is_some()
         };
         if limit > 1 && self.locks.find(key).is_some_and(is_present) {
-            return self.busy(connection, owner, key);
+            return self.busy(connection, owner, key, BusyReason::DuplicateOwner);
         }
         self.acquire(now, new_waiter, key);
     }
@@ -96,7 +97,8 @@ impl Engine {
             );
         }
         if self.mode == Mode::Retired || self.tombstones.contains(owner, key) {
-            return self.busy(connection, owner, key);
+            let reason = if self.is_retired() { BusyReason::NotLeader } else { BusyReason::Abandoned };
+            return self.busy(connection, owner, key, reason);
         }
         let held = self.locks.find(key);
         let fits = |lock: &Lock| lock.admits(limit) && (lock.waiters() == 0 || fault!(ReadersBarge));
@@ -110,16 +112,18 @@ impl Engine {
         if self.tenants.is_some() && self.reject_at_quota(new_waiter, key, adds_grant, blocking.is_some()) {
             return;
         }
-        if self.mode == Mode::Draining
-            || self.restart == Restart::Imminent && !new_waiter.keeps_place
-            || in_flight >= self.limits.in_flight_per_connection
-            || adds_grant && self.locks.grant_count() >= self.limit(Resource::Held)
-        {
-            return self.busy(connection, owner, key);
+        if self.mode == Mode::Draining || self.restart == Restart::Imminent && !new_waiter.keeps_place {
+            return self.busy(connection, owner, key, BusyReason::ShuttingDown);
+        }
+        if in_flight >= self.limits.in_flight_per_connection {
+            return self.busy(connection, owner, key, BusyReason::MaxInFlight);
+        }
+        if adds_grant && self.locks.grant_count() >= self.limit(Resource::Held) {
+            return self.busy(connection, owner, key, BusyReason::MaxHeld);
         }
         if let Some(lock) = blocking {
-            if self.is_queue_full(lock, owner) {
-                self.busy(connection, owner, key);
+            if let Some(reason) = self.queue_rejection(lock, owner) {
+                self.busy(connection, owner, key, reason);
             } else if received.saturating_add(u64::from(wait_secs) * SECOND) <= now {
                 self.count_failed_wait(lock);
                 self.timed_out(connection, owner, key);
@@ -128,7 +132,9 @@ impl Engine {
             }
             return;
         }
-        let Some(token) = self.take_token() else { return self.busy(connection, owner, key) };
+        let Some(token) = self.take_token() else {
+            return self.busy(connection, owner, key, BusyReason::TokensExhausted);
+        };
         let lock = held.unwrap_or_else(|| self.locks.insert(key));
         self.connections.entry(connection).in_flight += 1;
         let holder = Holder { connection, owner, token };
@@ -146,12 +152,19 @@ impl Engine {
         );
     }
 
-    fn is_queue_full(&self, lock: u32, owner: u64) -> bool {
+    /// Returns why the owner cannot join the queue, if it cannot.
+    fn queue_rejection(&self, lock: u32, owner: u64) -> Option<BusyReason> {
         let of_key = self.locks.get(lock).map_or(0, Lock::waiters);
-        self.is_out_of_tokens()
-            || of_key >= self.limits.waiters_per_key
-            || self.waiters.len() >= self.limit(Resource::Waiters)
-            || self.waiters.of_owner(owner, lock).nth(EngineLimits::SAME_OWNER as usize - 1).is_some()
+        if self.is_out_of_tokens() {
+            Some(BusyReason::TokensExhausted)
+        } else if of_key >= self.limits.waiters_per_key {
+            Some(BusyReason::MaxWaitersPerKey)
+        } else if self.waiters.len() >= self.limit(Resource::Waiters) {
+            Some(BusyReason::MaxWaiters)
+        } else {
+            let last = self.waiters.of_owner(owner, lock).nth(EngineLimits::SAME_OWNER as usize - 1);
+            last.map(|_| BusyReason::DuplicateOwner)
+        }
     }
 
     /// Appends a waiter to a key's queue and returns its ID.
@@ -192,12 +205,13 @@ impl Engine {
     fn cancel(&mut self, connection: ConnId, owner: u64, key: &[u8]) {
         if let Some(lock) = self.locks.find(key) {
             let before = self.waiters.len();
-            self.reject_owner(lock, owner, key, Some(connection));
+            self.reject_owner(lock, owner, key, Some(connection), BusyReason::Cancelled);
             if self.waiters.len() < before {
                 self.count_failed_wait(lock);
             }
         }
         if self.observers.key_of((connection, owner)) == Some(key) {
+            self.pipeline.busy.add(BusyReason::Cancelled, 1, key);
             self.reject_observer((connection, owner), |owner, key| Answer::Busy { owner, key });
         }
     }
@@ -240,8 +254,9 @@ impl Engine {
         if let Some(lock) = held
             && !fault!(VerifyLeavesTheWaiter)
         {
-            self.reject_owner(lock, owner, key, None);
+            self.reject_owner(lock, owner, key, None, BusyReason::Abandoned);
         }
+        self.pipeline.busy.add(BusyReason::Abandoned, 1, key);
         let rejection = Answer::VerifiedBusy { owner, key };
         if !needs_tombstone {
             return self.answer(connection, rejection, CommitDependency::Commit);
@@ -263,7 +278,7 @@ impl Engine {
             return self.pipeline.answer_immediately(&mut self.connections, connection, elsewhere);
         }
         if self.tombstones.contains(owner, key) {
-            return self.busy(connection, owner, key);
+            return self.busy(connection, owner, key, BusyReason::Abandoned);
         }
         // `Unknown` waits for a commit. A deposed leader can never commit, so it cannot deny a
         // queue entry that its successor may have.
@@ -296,14 +311,14 @@ impl Engine {
                 let elsewhere = Answer::Elsewhere { owner, key };
                 self.pipeline.answer_immediately(&mut self.connections, before.connection, elsewhere);
             } else {
-                self.busy(before.connection, owner, key);
+                self.busy(before.connection, owner, key, BusyReason::DuplicateOwner);
             }
         }
         self.waiters.move_to(id, reattaching, &mut self.connections);
     }
 
     /// Removes and rejects an owner's waiters for a key, on connection `only` or on all connections.
-    fn reject_owner(&mut self, lock: u32, owner: u64, key: &[u8], only: Option<ConnId>) {
+    fn reject_owner(&mut self, lock: u32, owner: u64, key: &[u8], only: Option<ConnId>, reason: BusyReason) {
         let wanted = |connection| only.is_none_or(|only| only == connection);
         let mut found = self
             .waiters
@@ -315,12 +330,14 @@ impl Engine {
         for (_, id) in found {
             if let Some(waiter) = self.leave(id) {
                 self.connections.settle_acquire(waiter.connection);
-                self.busy(waiter.connection, owner, key);
+                self.busy(waiter.connection, owner, key, reason);
             }
         }
     }
 
-    fn busy(&mut self, connection: ConnId, owner: u64, key: &[u8]) {
+    #[cold]
+    fn busy(&mut self, connection: ConnId, owner: u64, key: &[u8], reason: BusyReason) {
+        self.pipeline.busy.add(reason, 1, key);
         self.stats.busy += 1;
         self.pipeline.answer_immediately(&mut self.connections, connection, Answer::Busy { owner, key });
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::engine::{Engine, Mode};
 use crate::quotas::{Resource, TenantId};
 use crate::replication::pipeline::CommitDependency;
+use crate::state::busy::BusyReason;
 use crate::state::grant::Location;
 use crate::state::hold_events::HoldChange;
 use crate::state::observers::ObserverId;
@@ -81,10 +82,15 @@ impl Engine {
             return self.pipeline.answer_immediately(&mut self.connections, connection, rejected);
         }
         let in_flight = self.connections.get(connection).map_or(0, |connection| connection.in_flight);
-        if in_flight >= self.limits.in_flight_per_connection
-            || self.observers.len() >= self.limit(Resource::Observers)
-            || self.observers.key_of((connection, id)).is_some()
-        {
+        let rejection = if in_flight >= self.limits.in_flight_per_connection {
+            Some(BusyReason::MaxInFlight)
+        } else if self.observers.len() >= self.limit(Resource::Observers) {
+            Some(BusyReason::MaxObservers)
+        } else {
+            self.observers.key_of((connection, id)).map(|_| BusyReason::DuplicateOwner)
+        };
+        if let Some(reason) = rejection {
+            self.pipeline.busy.add(reason, 1, key);
             self.stats.observers_rejected += 1;
             let busy = Answer::Busy { owner: id, key };
             return self.pipeline.answer_immediately(&mut self.connections, connection, busy);

@@ -3,6 +3,7 @@
 use crate::engine::Engine;
 use crate::quotas::Resource;
 use crate::replication::pipeline::CommitDependency;
+use crate::state::busy::BusyReason;
 use crate::state::waiters::NewWaiter;
 use crate::types::{Answer, ConnId, Operation, Rejection};
 
@@ -14,7 +15,10 @@ impl Engine {
             Operation::Place => Answer::Place { owner: id, place: 0, waiters: 0, key },
             Operation::Extend => Answer::Extended { owner: id, place: 0, waiters: 0, key },
             _ if !self.is_retired() => Answer::Rejected { operation, reason: Rejection::Forbidden, id, key },
-            Operation::Acquire | Operation::AcquireWithLimit => Answer::Busy { owner: id, key },
+            Operation::Acquire | Operation::AcquireWithLimit => {
+                self.pipeline.busy.add(BusyReason::NotLeader, 1, key);
+                Answer::Busy { owner: id, key }
+            }
             Operation::Attach => Answer::Elsewhere { owner: id, key },
             Operation::Observe => Answer::ObserveRejected { id, key },
             Operation::Release

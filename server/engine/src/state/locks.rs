@@ -176,6 +176,11 @@ impl Locks {
         self.store.end()
     }
 
+    /// Like [`Locks::end`], for the IDs of shares.
+    pub(crate) fn shares_end(&self) -> u32 {
+        self.shares.end()
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, &Lock)> {
         self.store.iter()
     }

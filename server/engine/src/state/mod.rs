@@ -1,5 +1,6 @@
 //! The leader's speculative state: locks, grants, queues and connections.
 
+pub(crate) mod busy;
 pub(crate) mod connections;
 pub(crate) mod deferrals;
 pub(crate) mod expirations;

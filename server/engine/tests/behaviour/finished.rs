@@ -91,3 +91,55 @@ fn early_end_of_a_deferral_is_reported_with_its_cause() {
         assert_eq!(leader.history(), [(name, false)]);
     }
 }
+
+#[test]
+fn the_oldest_running_hold_is_no_leader_or_finished_job_and_survives_renewals_and_a_failover() {
+    let mut leader = Leader::after(DEFER);
+    let acquire = |secs, key: &'static str, limit| Request::AcquireWithLimit {
+        wait_secs: 0,
+        lease_secs: 100,
+        limit,
+        owner: secs,
+        key: key.as_bytes(),
+        received: secs * SECOND,
+        keeps_place: true,
+    };
+    let oldest = |leader: &Leader, step| {
+        let (mut found, mut next) = (Vec::new(), Some(0));
+        while let Some(from) = next {
+            let hold;
+            (hold, next) = leader.decider.leading().unwrap().oldest_hold(60 * SECOND, from, step);
+            found.extend(hold.map(|(key, it)| (it.held_secs, String::from_utf8_lossy(key).into_owned())));
+        }
+        found.into_iter().max()
+    };
+    for (secs, request, expected) in [
+        (2, acquire(2, "led", 1), Some((58, "led"))),
+        (2, Request::Declare { token: 2, key: b"led", value: b"v" }, None),
+        (3, acquire(3, "shared", 9), Some((57, "shared"))),
+        (4, acquire(4, "shared", 9), Some((57, "shared"))),
+        (5, acquire(5, "job", 1), Some((57, "shared"))),
+        (
+            6,
+            Request::DeferRelease { token: 3, delay_ms: 99_000, key: b"shared", received: 0 },
+            Some((56, "shared")),
+        ),
+        (7, Request::Release { token: 4, key: b"shared" }, Some((55, "job"))),
+        (
+            50,
+            Request::Renew { lease_secs: 100, token: 5, key: b"job", received: 50 * SECOND },
+            Some((55, "job")),
+        ),
+    ] {
+        leader.handle(secs * SECOND, Input::Request(CLIENT, request));
+        for step in [1, u32::MAX] {
+            assert_eq!(
+                oldest(&leader, step),
+                expected.map(|(age, key)| (age, key.to_owned())),
+                "{request:?}"
+            );
+        }
+    }
+    leader.start_term(2);
+    assert_eq!(oldest(&leader, 1), Some((55, "job".to_owned())));
+}

@@ -4,6 +4,7 @@
 
 mod agreement;
 mod backlog;
+mod busy;
 mod checker;
 mod cluster;
 mod epoch;

@@ -69,7 +69,7 @@ impl Totals {
             status.and_then(|status| Some(("Fsync latency", status.sync_times?))),
         ];
         let others = [
-            ("Acquires rejected as busy: limit reached, or server shutting down", engine.busy),
+            ("Acquires rejected as busy, or cancelled: the log names the reason", engine.busy),
             (
                 "Releases of a lock that was no longer held: lease expired, or released by an operator",
                 engine.not_held,

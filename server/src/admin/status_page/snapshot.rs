@@ -15,7 +15,7 @@ use crate::admin::selection::ReadError;
 use crate::admin::state::Admin;
 use crate::admin::status_page::elections::Election;
 use crate::admin::status_page::history::{Charts, History, RejectionCount};
-use crate::admin::symptoms::Wait;
+use crate::admin::symptoms::{Hold, Wait};
 use crate::admin::tenants;
 use crate::admin::timestamp::unix_millis;
 use crate::admin::warnings::warnings;
@@ -41,6 +41,7 @@ pub(crate) struct Snapshot {
     pub(crate) cluster: Option<Members>,
     pub(crate) locks: Locks,
     pub(crate) oldest_wait: Option<Wait>,
+    pub(crate) oldest_hold: Option<Hold>,
     pub(crate) charts: Charts,
     pub(crate) limits: Vec<Limit>,
     /// `None` without tenants.
@@ -115,6 +116,7 @@ impl Snapshot {
             certificates,
             locks,
             oldest_wait: admin.symptoms.oldest_wait(),
+            oldest_hold: admin.symptoms.oldest_hold(),
             charts: history.charts(),
             refusals: history.rejections(),
             forced_releases: admin.forced.last().into_iter().take(MAX_FORCED_RELEASES).collect(),

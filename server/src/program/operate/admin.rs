@@ -10,6 +10,9 @@ pub(super) fn clients(args: &AdminArgs) -> Result<Vec<AdminClient>, String> {
     if args.admin.is_empty() {
         return Err("no admin address given".to_owned());
     }
+    if let Some(certificate) = &args.pinned_cert {
+        return AdminClient::pinned(&args.admin, args.admin_secret_file.as_deref(), certificate);
+    }
     AdminClient::from_flags(&args.admin, args.admin_secret_file.as_deref(), args.admin_tls_ca.as_deref())
 }
 

@@ -37,7 +37,14 @@ pub(super) async fn init(settings: InitParams) -> Result<String, String> {
         let _ = writeln!(std::io::stderr(), "warning: {problem}");
     }
     let init = Init { slots, peer, token_floor, new_identity, restart_grace_secs, wait };
-    if new_identity && !init.has_token_floor().await.map_err(|error| error.to_string())? {
+    let report = |error| {
+        let _ = writeln!(std::io::stderr(), "waiting up to {} s (--wait): {error}", wait.as_secs());
+    };
+    init.reporting_unreachable(initialize(&init, force), report).await
+}
+
+async fn initialize(init: &Init, force: bool) -> Result<String, String> {
+    if init.new_identity && !init.has_token_floor().await.map_err(|error| error.to_string())? {
         let _ = writeln!(std::io::stderr(), "warning: {NO_TOKEN_FLOOR}");
     }
     let (outcome, advice) = if force {
@@ -46,7 +53,7 @@ pub(super) async fn init(settings: InitParams) -> Result<String, String> {
         (init.run().await, "")
     };
     let identity = outcome.map_err(|error| error.to_string())?;
-    Ok(format!("initialized cluster {identity}\n{}{advice}", grace_notice(restart_grace_secs)))
+    Ok(format!("initialized cluster {identity}\n{}{advice}", grace_notice(init.restart_grace_secs)))
 }
 
 pub(super) async fn status(admin: &AdminArgs, json: bool) -> Result<String, String> {

@@ -79,7 +79,7 @@ pub(crate) fn of(status: &Value) -> String {
             millis(&member["heard_ms_ago"]),
             text(&member["matched"]),
             millis(&health["worst"]["silence_ms"]),
-            health_text(health["health"].as_str().unwrap_or_default()),
+            health_text(health["problem"].as_str().or(health["health"].as_str()).unwrap_or_default()),
         );
     }
     page

@@ -88,6 +88,14 @@ fn a_session_above_the_connection_quota_can_do_everything_but_acquire() {
     version_1.acquire("shop/new", 5, 0, 9);
     version_1.expect(&Reply::busy(5, "shop/new"));
     version_1.release_held("shop/other", other);
+    for mut client in [session(&server, "mail"), connect(server.addr(), "mail", "").unwrap()] {
+        client.acquire("shop/new", 5, 0, 9);
+        client.read();
+    }
+    for reason in ["tenant_quota", "forbidden"] {
+        let busy = server.metric(&format!("ticketing_busy_responses_total{{reason={reason:?}}}"));
+        assert_eq!(busy, Some(1.0), "{reason}: only a session without rejection codes gets `B`");
+    }
 
     drop(first);
     wait_until("the second session takes over the quota", TIMEOUT, || {

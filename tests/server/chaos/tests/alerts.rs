@@ -114,6 +114,17 @@ fn the_network_of_the_leader_drops_large_packets() {
     scrapes.scrape_cluster(&cluster);
     scrapes.assert_fires("TicketingReplicationStalled");
 
+    // Without the third node, nothing commits, and the leader stops serving.
+    let third = followers.into_iter().find(|&host| host != leader).unwrap();
+    cluster.server(third).signal(Signal::STOP);
+    let _pending = send_large_batch(leader, "pending");
+    wait_until("the status names both causes", 2 * TIMEOUT, || {
+        let (_, status) = cluster.run(leader, &["status", "--admin", &cluster.admin(leader)]);
+        let texts = ["too few members receive log entries", "  replication stalled\n", "  unreachable\n"];
+        texts.iter().all(|text| status.contains(text))
+    });
+    cluster.server(third).signal(Signal::CONT);
+
     cluster.network().heal();
     scrape_healthy(&mut scrapes, &cluster);
 }
@@ -269,6 +280,11 @@ fn clients_misbehave() {
     scrapes.assert_fires_at_once("TicketingLateReleases");
     scrapes.assert_fires_at_once("TicketingWrongSecret");
     scrapes.assert_fires("TicketingLimitNear");
+
+    (19..21).for_each(|owner| client.acquire(key(owner), owner, 0, 250));
+    wait_for(r#"ticketing_busy_responses_total{reason="max_held"}"#, 1.0);
+    scrapes.scrape_server(&server);
+    scrapes.assert_fires("TicketingLimitReached");
 }
 
 #[test]
@@ -298,6 +314,7 @@ fn waits_and_handshakes_fail() {
     scrapes.scrape_server(&server);
     scrapes.assert_fires("TicketingWaitsTimingOut");
     scrapes.assert_fires("TicketingTlsHandshakesFailing");
+    scrapes.assert_fires("TicketingClientsLockedOut");
 }
 
 #[test]
@@ -326,4 +343,37 @@ fn a_certificate_is_about_to_expire() {
         scrapes.scrape_server(&Server::builder().admin().tls(&identity).start());
     }
     scrapes.assert_fires_at_once("TicketingCertificateEnds");
+    let expired = authority.issue_expired("expired", &["localhost"]);
+    scrapes.scrape_server(&Server::builder().admin().tls(&expired).start());
+    scrapes.assert_fires_at_once("TicketingCertificateExpired");
+}
+
+#[test]
+#[ignore = "requires promtool"]
+fn a_job_hangs_and_keeps_renewing() {
+    let (mut scrapes, directory) = (Scrapes::new(), tempfile::tempdir().unwrap());
+    let (library, path) = (directory.path().join("clock.so"), directory.path().join("offset"));
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/boot_clock.c");
+    assert!(
+        Command::new("cc")
+            .args(["-shared", "-fPIC", "-o"])
+            .args([&library, &source])
+            .status()
+            .unwrap()
+            .success()
+    );
+    let offset = fs::File::create(&path).unwrap();
+    let server = Server::builder().admin().env("LD_PRELOAD", library).env("CLOCK_OFFSET_FILE", path).start();
+    let mut client = Raw::open_renewing(server.addr());
+    client.acquire("nightly", 1, 0, 250);
+    let (token, _) = client.expect_granted_until("nightly", 1);
+    scrapes.scrape_server(&server);
+    for secs in (200..=3800).step_by(200) {
+        offset.set_len(secs).unwrap();
+        client.send(wire::renew("nightly", token, 250));
+        assert!(matches!(client.read(), Reply::Renewed { .. }));
+    }
+    wait_until("an hour", TIMEOUT, || server.metric("ticketing_oldest_hold_age_seconds") > Some(3600.0));
+    scrapes.scrape_server(&server);
+    scrapes.assert_fires("TicketingJobStuck");
 }

@@ -42,6 +42,15 @@ function drawTopLocks({ longest_queues, oldest, ending_first, leaders, most_wait
   fill('waited', most_waited?.map(waitRow) ?? [], most_waited ? 'No finished hold has waited.' : 'History is disabled (--history 0).');
 }
 
+function drawOldestHold(hold) {
+  setText(byId('hold-age'), hold ? `${duration(hold.held_seconds)} on` : 'none');
+  setText(byId('hold-client'), hold ? `by ${clientLabel(hold)}` : '');
+  byId('hold-key').hidden = !hold;
+  if (!hold) return;
+  setText(byId('hold-key'), visible(hold.key));
+  byId('hold-key').href = hashOf(hold.key);
+}
+
 function drawOldestWait(wait) {
   // The line stays, so that short waits do not move the page.
   setText(byId('oldest-age'), wait ? `${duration(wait.waited_seconds)} in the queue of` : 'none');

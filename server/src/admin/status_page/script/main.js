@@ -50,6 +50,7 @@ function draw(server) {
   const { unseen } = server.locks;
   byId('skip').hidden = byId('locks').hidden = byId('traffic').hidden = unseen === 'elsewhere';
   if (!unseen) drawTopLocks(server.locks);
+  drawOldestHold(server.oldest_hold);
   drawOldestWait(server.oldest_wait);
   drawForcedReleases(server.forced_releases);
   drawCharts(server.charts);
@@ -60,11 +61,13 @@ function draw(server) {
 
 /** The summary banner: its severity, headline, advice and warnings. */
 function summarize(server) {
-  const { obstacle, decides, cluster, locks, warnings } = server;
-  const leader = cluster?.members.find(({ health }) => health === 'leads');
+  const { obstacle, decides, cluster, locks, warnings, certificates } = server;
+  const leader = cluster?.members.find(({ health, slot }) => health === 'leads' && slot !== cluster.own);
   if (obstacle) return ['error', `Not ready: ${obstacle}.`, leader && !decides ? leaderAdvice(leader) : '', warnings];
   if (!decides && leader) return [warnings.length ? 'warning' : 'ok', `This node is a follower. The leader is ${leader.slot}.`, leaderAdvice(leader), warnings];
   if (!decides) return ['error', 'No leader is known. No locks are granted until one is elected.', '', warnings];
+  const isExpired = certificates.some(({ setting, days_left }) => setting === 'tls-cert' && days_left < 0);
+  if (isExpired) return ['error', 'The TLS certificate has expired, so new clients cannot connect.', `Replace it, unless the server's clock is wrong: it reads ${new Date(server.at_ms).toUTCString()}.`, warnings];
   const grants = cluster ? 'This node is the leader and is granting locks.' : 'This server is granting locks.';
   const busy = locks.unseen ? 'The lock scan timed out, so the lock tables may be stale.' : '';
   return [busy || warnings.length ? 'warning' : 'ok', grants, busy, warnings];

@@ -4,13 +4,15 @@
 /** The utilization at which a limit is highlighted. */
 const NEAR = 0.8;
 
-/** The label and severity for each `health` value. */
+/** The label and severity for each value of `health` and `problem`. */
 const HEALTH = {
   leads: ['leader', 'ok'],
   well: ['healthy', 'ok'],
   behind: ['catching up', 'warning'],
   slow: ['slow', 'warning'],
   silent: ['unreachable', 'error'],
+  stalled: ['replication stalled', 'error'],
+  no_quorum: ['no quorum', 'error'],
   unknown: ['unknown', ''],
 };
 
@@ -42,8 +44,8 @@ function drawServer(server) {
 }
 
 function drawCluster({ own, members, upgrade_unfinished, plan_summary }, elections) {
-  const rows = members.map(({ slot, node, client, votes, health, heard_ms_ago, behind, worst, release }) => {
-    const [text, state] = HEALTH[health];
+  const rows = members.map(({ slot, node, client, votes, health, problem, heard_ms_ago, behind, worst, release }) => {
+    const [text, state] = HEALTH[problem ?? health];
     const name = `${slot}${slot === own ? ' (this node)' : ''}`;
     const full = votes ? text : `${text}, learner`;
     const silence = worst?.silence_ms ?? heard_ms_ago;
