@@ -10,12 +10,11 @@ mod output;
 mod runtime;
 mod supervise;
 
-use std::io::{ErrorKind, IsTerminal as _, Write as _};
+use std::io::{ErrorKind, Write as _};
 use std::process::ExitCode;
 
 use clap::CommandFactory as _;
 use ticketing_inputs::{arguments, unquoted_variables};
-use tracing_subscriber::EnvFilter;
 
 use crate::admin::{forced_releases, history, locks, status, top};
 use crate::args::{Acquire, Cli, Command, with_environment_for, with_hints};
@@ -60,7 +59,7 @@ fn main() -> ExitCode {
             };
         }
     };
-    log_to_stderr(cli.output.verbose);
+    output::log::start(cli.output.verbose);
     let code = run(&cli);
     #[cfg(unix)]
     signals::reraise_interrupt(code);
@@ -109,21 +108,4 @@ fn run(cli: &Cli) -> i32 {
         failure.code
     });
     code.into()
-}
-
-fn log_to_stderr(verbose: u8) {
-    let level = match verbose {
-        // A bad credential file causes no error until the servers drop the previous credential. Nor does a
-        // minimum hold that the server has capped, whose warning has the field `release_in_secs`.
-        0 => "ticketing::connection::credential=warn,ticketing[{release_in_secs}]=warn",
-        1 => "debug",
-        _ => "trace",
-    };
-    tracing_subscriber::fmt()
-        // Otherwise tracing reports write errors to stderr, and panics if that fails too.
-        .log_internal_errors(false)
-        .with_env_filter(EnvFilter::new(level))
-        .with_ansi(std::io::stderr().is_terminal())
-        .with_writer(|| output::stderr::Stderr)
-        .init();
 }

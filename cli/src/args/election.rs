@@ -64,6 +64,13 @@ pub(crate) struct Elect {
     #[arg(long)]
     pub(crate) foreground: bool,
 
+    /// Leave background processes running, without the lock, when the command exits.
+    ///
+    /// For a service that the command starts, or an SSH connection that other jobs share. A loss or
+    /// a stop request still terminates every process. No effect on Windows.
+    #[arg(long, conflicts_with = "restart")]
+    pub(crate) leave_background: bool,
+
     /// Command to run, with its arguments.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,

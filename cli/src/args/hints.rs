@@ -8,7 +8,7 @@ use clap::{Command, Error};
 const MISSING_SEPARATOR: &str = "put `--` before the command: KEY [OPTIONS] -- COMMAND [ARGS]";
 
 /// Flags of `flock` and other lock tools, and what replaces them.
-const FOREIGN_FLAGS: [(&[&str], &str); 8] = [
+const FOREIGN_FLAGS: [(&[&str], &str); 9] = [
     (
         &["-n", "--nb", "--nonblock", "--nonblocking", "--no-wait", "--nowait", "--try"],
         "to fail immediately if the lock is held, use --wait 0",
@@ -20,7 +20,11 @@ const FOREIGN_FLAGS: [(&[&str], &str); 8] = [
     (&["-c", "--command"], "to run a shell command, use: KEY -- sh -c 'COMMAND'"),
     (&["-E", "--conflict-exit-code"], "the exit code is always 102 if the lock is held; test it with $?"),
     (
-        &["-o", "--close", "-F", "--no-fork"],
+        &["-o", "--close"],
+        "if background processes must outlive the command, use --leave-background; otherwise omit this flag",
+    ),
+    (
+        &["-F", "--no-fork"],
         "the lock belongs to ticketing, not to a descriptor that the command inherits; omit this flag",
     ),
 ];

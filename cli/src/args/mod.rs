@@ -352,6 +352,13 @@ pub(crate) struct Lock {
     #[arg(long)]
     pub(crate) foreground: bool,
 
+    /// Leave background processes running, without the lock, when the command exits.
+    ///
+    /// For a service that the command starts, or an SSH connection that other jobs share. A loss or
+    /// a stop request still terminates every process. No effect on Windows.
+    #[arg(long)]
+    pub(crate) leave_background: bool,
+
     /// Command to run, with its arguments.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,
@@ -384,9 +391,9 @@ than the highest it has seen. No lock service can stop a host that paused in the
 middle of a write from completing it a minute later.
 
 When the command exits, its remaining descendants are terminated before the lock
-is released; a daemon that must survive has to leave the session (setsid). They
-are also killed if ticketing itself is killed or stopped. After a forwarded
-SIGTERM, the lock stays held until all of them have exited.
+is released, except with --leave-background, or if they have left the session
+(setsid). They are also killed if ticketing itself is killed or stopped. After a
+forwarded SIGTERM, the lock stays held until all of them have exited.
 
 Signals are forwarded: HUP, USR1 and USR2 only to the command itself. The command
 gets the terminal and the standard streams. ticketing writes only to stderr.";

@@ -2,27 +2,23 @@
 
 use std::convert::Infallible;
 use std::future;
-use std::io::{self, IsTerminal as _};
 use std::time::{Duration, Instant};
 
-use indicatif::{ProgressBar, ProgressFinish};
 use ticketing::embed::Locks;
 use ticketing::{Acquire, AcquireOptions, ErrorKind, Ticket, TicketBroker, TicketError};
 
 use crate::client::held_locks::format_keys;
+use crate::client::progress::with_progress;
 use crate::client::wait::Wait;
 use crate::output;
 use crate::output::exit::Exit;
 use crate::output::failure::{Failure, causes};
-
-/// Shorter waits show no progress.
-const SHOW_AFTER: Duration = Duration::from_millis(500);
-const SHOW_EVERY: Duration = Duration::from_secs(1);
-const SPINNER_FRAMES: u32 = 8;
+use crate::output::grant_format::quoted;
 
 /// A wait above `LONG_WAIT` warns if no server is usable for this long. A shorter one fails soon enough.
 const CONNECT_WARNING_DELAY: Duration = Duration::from_secs(5);
-const LONG_WAIT: Duration = Duration::from_secs(255);
+const LONG_WAIT: Duration = Duration::from_secs(10);
+const OUTAGE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Minimum time to wait for a new leader, even with `--wait 0`. Most failovers are faster.
 const MIN_FAILOVER_WAIT: Duration = Duration::from_secs(1);
@@ -50,7 +46,7 @@ pub(crate) async fn wait_for(
     let attempt = async |deadline| {
         let options = AcquireOptions { wait: wait.left(), ..options };
         let request = broker.acquire_with(key, options).limit(limit).with_hold_rules(is_hold);
-        acquire(request.resolve().deadline(deadline), key).await
+        acquire(broker, request.resolve().deadline(deadline), key).await
     };
     queue(broker, wait, &[key.to_owned()], attempt).await
 }
@@ -75,7 +71,7 @@ pub(crate) async fn wait_for_all(
         let options = AcquireOptions { wait: wait.left(), ..options };
         let request =
             broker.acquire_all_with(keys, options).with_hold_rules(is_hold).resolve().deadline(deadline);
-        with_progress(request, async || format!("waiting for {names}")).await.map(Locks::from)
+        with_progress(broker, request, async || format!("waiting for {names}")).await.map(Locks::from)
     };
     queue(broker, wait, keys, attempt).await
 }
@@ -102,6 +98,7 @@ pub(crate) async fn with_outage_warnings<T>(broker: &TicketBroker, request: impl
 async fn warn_of_outages(broker: &TicketBroker) -> Infallible {
     let mut has_warned = false;
     loop {
+        tokio::time::sleep(OUTAGE_POLL_INTERVAL).await;
         let ready = broker.wait_ready(CONNECT_WARNING_DELAY).await;
         match &ready {
             Err(error) if !has_warned => {
@@ -112,7 +109,6 @@ async fn warn_of_outages(broker: &TicketBroker) -> Infallible {
             Ok(()) | Err(_) => {}
         }
         has_warned = ready.is_err();
-        tokio::time::sleep(SHOW_EVERY).await;
     }
 }
 
@@ -131,6 +127,7 @@ pub(crate) async fn retry_while_busy<T>(
     let mut backoff = INITIAL_BACKOFF;
     loop {
         let (started, limit) = (Instant::now(), attempt_limit(wait.left().max(min_wait), keys));
+        let is_unsent = wait.is_past_deadline();
         let mut was_connected = false;
         let watch_connection = async {
             if let Some(left) = wait.deadline() {
@@ -150,9 +147,11 @@ pub(crate) async fn retry_while_busy<T>(
         };
         match result {
             Err(error) if error.is_busy() && has_time_for(backoff) => {}
+            Err(error) if is_unsent && error.is_transient() => {
+                return Err(Failure::with_advice(&error, "increase --deadline, or omit it"));
+            }
             Err(error) if is_timeout(&error) && wait.is_past_deadline() => {
-                return Err(Failure::with_advice(&error, "increase --deadline or retry later")
-                    .with_exit(Exit::Timeout));
+                return Err(timed_out(&error, "increase --deadline or retry later"));
             }
             Err(error)
                 if matches!(error.kind(), ErrorKind::Timeout | ErrorKind::NotConnected)
@@ -160,11 +159,21 @@ pub(crate) async fn retry_while_busy<T>(
             {
                 return Err(Failure::unanswered(&error, &format_keys(keys)));
             }
+            Err(error) if error.is_timeout() => return Err(timed_out(&error, Exit::Timeout.advice())),
             result => return Ok(result?),
         }
         tokio::time::sleep(backoff).await;
         backoff = (backoff * 2).min(MAX_BACKOFF);
     }
+}
+
+/// A timeout, with the command that names the holder unless the server has stopped responding.
+fn timed_out(error: &TicketError, advice: &str) -> Failure {
+    let show = error.key().filter(|_| error.is_timeout()).map(|key| {
+        let separator = if key.starts_with('-') { "-- " } else { "" };
+        format!("{advice}; to see the holder, run: ticketing show --admin ADDR {separator}{}", quoted(key))
+    });
+    Failure::with_advice(error, show.as_deref().unwrap_or(advice)).with_exit(Exit::Timeout)
 }
 
 /// The longest time for an attempt with this wait, which the server rounds up to a second.
@@ -177,7 +186,7 @@ fn attempt_limit(wait: Duration, keys: &[String]) -> Duration {
 }
 
 /// Makes one acquire attempt and shows its queue position on a terminal.
-async fn acquire(acquire: Acquire, key: &str) -> Result<Ticket, TicketError> {
+async fn acquire(broker: &TicketBroker, acquire: Acquire, key: &str) -> Result<Ticket, TicketError> {
     let placement = acquire.placement();
     let place = async || match placement.place().await {
         Ok(place) if place.place > 0 => {
@@ -186,30 +195,5 @@ async fn acquire(acquire: Acquire, key: &str) -> Result<Ticket, TicketError> {
         // Not queued yet, or the server does not report positions.
         Ok(_) | Err(_) => format!("waiting for {key:?}"),
     };
-    with_progress(acquire, place).await
-}
-
-/// Shows a progress message on a terminal while `wait` is pending.
-pub(crate) async fn with_progress<T>(wait: impl Future<Output = T>, message: impl AsyncFn() -> String) -> T {
-    tokio::select! {
-        biased;
-        result = wait => result,
-        never = show(message) => match never {},
-    }
-}
-
-async fn show(message: impl AsyncFn() -> String) -> Infallible {
-    if !io::stderr().is_terminal() {
-        return future::pending().await;
-    }
-    tokio::time::sleep(SHOW_AFTER).await;
-    let line = ProgressBar::new_spinner().with_finish(ProgressFinish::AndClear);
-    loop {
-        line.set_message(message().await);
-        // `enable_steady_tick` starts a thread, and panics at the process limit.
-        for _ in 0..SPINNER_FRAMES {
-            line.tick();
-            tokio::time::sleep(SHOW_EVERY / SPINNER_FRAMES).await;
-        }
-    }
+    with_progress(broker, acquire, place).await
 }

@@ -7,6 +7,7 @@ use ticketing::{CampaignOptions, Elector, Leadership, TicketBroker};
 
 use crate::args::{Connection, Elect};
 use crate::client::grant;
+use crate::client::progress::with_progress;
 use crate::client::wait::Wait;
 use crate::commands::lock::{self, Job};
 use crate::output::Format;
@@ -22,7 +23,7 @@ pub(crate) fn run(args: &Elect, connection: &Connection, format: Format) -> i32 
     let mut elector = None;
     let acquire = async |broker: &TicketBroker| {
         let message = async || format!("waiting to be elected as the leader of {:?}", args.name);
-        let campaign = grant::with_progress(campaign(broker, args, wait, &mut elector), message);
+        let campaign = with_progress(broker, campaign(broker, args, wait, &mut elector), message);
         let leadership = grant::with_outage_warnings(broker, campaign).await?;
         Ok(CommandLease::of_leader(leadership, LeasePlan::for_leader(args)))
     };

@@ -93,8 +93,12 @@ fn diagnose(servers: &[Server], cause: &str) -> String {
     let followers = nodes().filter(|node| node.leads == Some(false)).count();
     if nodes().next().is_none() {
         "no server is available".to_owned()
-    } else if !cause.is_empty() && followers > servers.len() / 2 {
-        format!("no server is available{cause}")
+    } else if followers > 0 {
+        let cause = if cause.is_empty() { ": the leader does not respond to this client" } else { cause };
+        let has_quorum = followers > servers.len() / 2;
+        let advice =
+            if has_quorum { "" } else { "; if the leader is down, check that a quorum of nodes is running" };
+        format!("no server is available{cause}{advice}")
     } else {
         "no server is available: check that a quorum of nodes is running and connected".to_owned()
     }

@@ -45,7 +45,7 @@ fn render_json(grant: &PortableGrant) -> String {
 }
 
 /// Quotes a word for a POSIX shell.
-fn quoted(word: &str) -> Cow<'_, str> {
+pub(crate) fn quoted(word: &str) -> Cow<'_, str> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:@%+,".contains(c);
     if word.chars().all(is_plain) {
         word.into()

@@ -6,6 +6,7 @@
 pub(crate) mod exit;
 pub(crate) mod failure;
 pub(crate) mod grant_format;
+pub(crate) mod log;
 pub(crate) mod stderr;
 pub(crate) mod time_format;
 

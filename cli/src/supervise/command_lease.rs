@@ -265,6 +265,10 @@ impl CommandLease {
         self.plan.loss_signal
     }
 
+    pub(crate) const fn leaves_background(&self) -> bool {
+        self.plan.leave_background
+    }
+
     /// The time that the command's processes get between SIGTERM and the expiry of the full lease.
     pub(crate) const fn grace_period(&self) -> Duration {
         self.plan.grace.term()

@@ -20,6 +20,8 @@ pub(crate) struct LeasePlan {
     pub(super) explicit_grace: Option<Duration>,
     #[cfg_attr(windows, allow(dead_code, reason = "Windows has no signals"))]
     pub(crate) loss_signal: LossSignal,
+    #[cfg_attr(windows, allow(dead_code, reason = "closing the job object kills its processes"))]
+    pub(crate) leave_background: bool,
     pub(crate) keep: Option<Duration>,
     /// Whether the lease is renewed even without `keep`, and then without a time limit.
     pub(crate) is_hold: bool,
@@ -37,6 +39,7 @@ impl LeasePlan {
             grace: Grace::new(args.grace, args.request.lease),
             explicit_grace: args.grace,
             loss_signal: args.loss_signal,
+            leave_background: args.leave_background,
             keep: args.keep,
             is_hold: args.is_hold,
             min_hold: args.hold_at_least.unwrap_or_default(),
@@ -52,6 +55,7 @@ impl LeasePlan {
             grace: Grace::new(args.grace, args.lease),
             explicit_grace: args.grace,
             loss_signal: args.loss_signal,
+            leave_background: args.leave_background,
             keep: Some(Duration::MAX),
             is_hold: false,
             min_hold: Duration::ZERO,

@@ -3,7 +3,7 @@
 /// The outcome of the command and its child processes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CommandOutcome {
-    /// The command exited with this code, and none of its processes remain.
+    /// The command exited with this code, and none of its processes remain, except with `--leave-background`.
     Exited(i32),
     /// The command was terminated because the lock was lost, and none of its processes remain.
     Lost,

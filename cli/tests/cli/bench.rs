@@ -59,3 +59,9 @@ fn bench_stops_at_the_first_failure() {
     assert!(report["errors"].as_u64().unwrap() > 0 && reported.contains("the server closed"), "{run:?}");
     assert!(run.stderr.contains(reported), "{run:?}");
 }
+
+#[test]
+fn bench_runs_more_tasks_than_one_client_admits() {
+    let server = Server::start(&[]);
+    ticketing(&server).run_with("bench --tasks 20000 --cycles 20000".split(' ')).expect(0);
+}

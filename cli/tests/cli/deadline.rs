@@ -51,3 +51,18 @@ fn deadline_without_a_server_or_below_zero_fails() {
         }
     }
 }
+
+#[test]
+fn deadline_of_zero_blames_neither_the_server_nor_a_holder() {
+    let server = Server::start(&[]);
+    for command in ["hold k", "lock a b", "elect k --value v"] {
+        for (wait, code) in [(0, 104), (5, 102)] {
+            let line = format!("{command} --wait {wait} --deadline 0 -- true");
+            let text = ticketing(&server).run_with(line.split(' ')).expect(code).stderr;
+            assert!(
+                text.contains("--deadline") && !text.contains("server") && !text.contains("holder"),
+                "{text}"
+            );
+        }
+    }
+}

@@ -275,6 +275,39 @@ fn terminated_background_process_is_named() {
     let server = Server::start(&[]);
     let run = ticketing(&server).run_with(["hold", "k", "--", "sh", "-c", "sleep 100 & echo $!"]).expect(0);
     assert!(run.stderr.contains(&format!("did not wait for: {} (", run.stdout.trim())), "{run:?}");
+    assert!(run.stderr.contains("--leave-background"), "{run:?}");
+}
+
+#[test]
+fn background_processes_are_left_on_request_only_after_the_command_finishes() {
+    let server = Server::builder().admin().start();
+    let script = "job='echo $$ > $0; while [ -e $0 ]; do sleep 0.05; done'
+        sh -c \"$job\" child > out & (timeout 1h sh -c \"$job\" orphan > out &); sh -c \"$job\" wrapper; exit 255";
+    for (args, code) in [
+        ("hold k", 255),
+        ("lock k --foreground", 255),
+        ("elect k --value v", 255),
+        ("hold k", 143),
+        ("hold k", 106),
+        ("hold k", 137),
+    ] {
+        let service = Service::start(&server, &format!("{args} --wait 0 --leave-background"), script);
+        let [jobs @ .., _] = ["child", "orphan", "wrapper"].map(|name| service.line(name));
+        let guard = guard_of(&service.running);
+        match code {
+            143 => service.running.signal(Signal::TERM),
+            137 => service.running.signal(Signal::KILL),
+            106 => revoke(&server, "k"),
+            _ => fs::remove_file(service.dir.path().join("wrapper")).unwrap(),
+        }
+        service.running.finish().expect(code);
+        wait_gone(&guard);
+        if code == 255 {
+            assert!(jobs.iter().all(|job| matches!(state(job), Some('R' | 'S' | 'D'))), "{args}");
+        } else {
+            jobs.iter().for_each(|job| wait_gone(job));
+        }
+    }
 }
 
 #[test]

@@ -66,6 +66,18 @@ fn timeout() {
 }
 
 #[test]
+fn timeout_says_how_to_see_the_holder() {
+    let server = Server::start(&[]);
+    Raw::open(server.addr()).take("k;", 1, 250);
+    for line in
+        ["hold a k; --wait 0 -- true", "elect k; --value v --wait 0 -- true", "acquire k; --deadline 2"]
+    {
+        let run = ticketing(&server).run_with(line.split(' ')).expect(102);
+        assert!(run.stderr.ends_with("ticketing show --admin ADDR 'k;'\n"), "{run:?}");
+    }
+}
+
+#[test]
 fn busy() {
     let server = Server::start(&["--max-held", "1"]);
     let mut holder = Raw::open(server.addr());
@@ -301,10 +313,9 @@ fn wrong_domain() {
 
 #[test]
 fn unavailable() {
-    // Exceed the client's limit on pending requests.
+    // This server has no extensions.
     let addr = faulty_server(Fault::StaySilent);
-    let run = at(addr).run_with(["bench", "own-key", "--tasks", "20000"]).expect(113);
-    assert!(run.json()["errors"].as_u64().unwrap() > 0, "{run:?}");
+    expect(|| at(addr), &["acquire", "k", "--shared"], 113, "unavailable");
 }
 
 #[test]

@@ -173,6 +173,8 @@ fn missing_command_is_reported_before_waiting() {
 fn a_long_wait_warns_if_no_server_is_reachable() {
     let dir = tempfile::tempdir().unwrap();
     let commands = [
+        "hold k -- true",
+        "acquire k",
         "acquire k --wait 1h",
         "lock k --wait 1h -- true",
         "lock k l --wait 1h -- true",

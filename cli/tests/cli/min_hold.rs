@@ -242,6 +242,7 @@ fn minimum_above_the_maximum_hold_time_is_capped_with_a_warning() {
                 (Instant::now(), [command, command, "--hold-at-least", min_hold, "--", "true"]);
             let run = ticketing(&server).run_with(args).expect(0);
             assert!(run.stderr.contains("--max-hold") && run.stderr.lines().count() == 1, "{run:?}");
+            assert!(run.stderr.starts_with("ticketing: warning: minimum hold"), "{run:?}");
             assert_finished_and_held(&server, command, started, secs);
         }
     }

@@ -46,6 +46,8 @@ fn usage_errors_name_the_remedy() {
         ("lock -u k", "ticketing release"),
         ("lock -E 0 k -- true", "102"),
         ("lock -o k -- true", "omit this flag"),
+        ("hold --close k -- true", "use --leave-background"),
+        ("elect k --value v --restart --leave-background -- true", "cannot be used with"),
         ("lock k -c true", "-- sh -c"),
         ("acquire k --keep 1h", "ticketing renew"),
         ("acquire k -- true", "ticketing hold"),

@@ -109,4 +109,5 @@ fn ping_names_an_unreachable_leader() {
     let minority = format!("{follower},{leader},{}", unused_addr());
     let run = bare().run_with(["--server", &minority, "ping", "--timeout", "4"]).expect(104);
     assert!(run.stderr.contains("quorum"), "{run:?}");
+    assert!(run.stderr.contains(&format!("reports {leader} as the leader")), "{run:?}");
 }

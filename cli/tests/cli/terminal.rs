@@ -225,6 +225,28 @@ fn ctrl_c_that_an_interactive_command_handles_spares_the_caller() {
 }
 
 #[test]
+fn ctrl_c_after_a_prompt_reaches_the_caller_unless_the_command_resumes() {
+    // `ticketing` checks the terminal between any two signals that it forwards.
+    let functions = "ping() { got=; kill -USR1 $PPID; until [ $got ]; do sleep 0.01; done; }; trap got=1 USR1
+        mode() { ping; stty $1 < /dev/tty; ping; ping; }; prompt() { mode -icanon; mode icanon; }";
+    for (before, after, shown) in [
+        ("prompt", "exit 1", "seen:yes."),
+        ("prompt", "exit 0", "seen:yes."),
+        ("mode -icanon", "mode icanon; exit 1", "seen:yes."),
+        ("prompt", "prompt; exit 0", "seen:."),
+    ] {
+        for stdin in ["", "< /dev/null"] {
+            let script = format!("trap seen=yes INT; ticketing hold k -- sh job {stdin}; echo seen:$seen.");
+            let job = format!("{functions}; {before}; trap 'rm job' INT; {IDLE}; {after}");
+            let (_server, mut session, _dir) = start_script(&script, &job);
+            session.expect("ready");
+            session.keys(CTRL_C);
+            session.expect(shown);
+        }
+    }
+}
+
+#[test]
 fn keys_at_the_prompt_of_a_locked_shell_affect_nothing_else() {
     let (_server, mut session, dir) =
         start_script("PS1=locked: ticketing hold k -- sh -i", &format!("{IDLE}; echo finished"));
@@ -444,6 +466,29 @@ fn queue_position_is_shown() {
     holder.release_held("k", token);
     session.expect("my turn");
     session.expect_code(0);
+}
+
+#[test]
+fn waiter_that_shares_the_terminal_erases_nothing() {
+    let (server, mut session) = setup();
+    let mut holder = Raw::open(server.addr());
+    let token = holder.take("k", 1, 250);
+    session.line(
+        "stty echo; ticketing hold k -- true & echo a b | xargs -n 1 -P 2 ticketing hold k -- true; wait",
+    );
+    (0..2).for_each(|_| session.expect("waiting for \"k\""));
+    holder.release_held("k", token);
+    session.expect_code(0);
+    assert!(!session.consumed().contains("\x1b[2K"), "{:?}", session.consumed());
+}
+
+#[test]
+fn progress_names_an_unreachable_server() {
+    let (_server, mut session) = setup();
+    let addr = common::unused_addr();
+    session.line(&format!("ticketing hold k --server {addr} -- true"));
+    session.expect(&format!("waiting for a server: {addr}: cannot connect"));
+    session.interrupt();
 }
 
 #[test]

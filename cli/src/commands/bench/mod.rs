@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use clap::ValueEnum as _;
 use comfy_table::{Table, presets};
+use futures_util::future::join_all;
 use serde::Serialize;
+use ticketing::TicketBroker;
 
 use crate::args::{Bench, Connection, Workload};
 use crate::output::exit::Exit;
@@ -16,6 +18,9 @@ use crate::runtime::runtime;
 use workload::{Outcome, Plan};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The default of both the client's `max_pending` and the server's `--max-in-flight`.
+const MAX_TASKS_PER_CLIENT: usize = 16_384;
 
 /// The result of a run, as printed in JSON.
 #[derive(Debug, Serialize)]
@@ -44,10 +49,14 @@ pub(crate) fn run(args: &Bench, connection: &Connection, format: Format) -> Resu
     let plan = plan(args);
     let runtime = runtime()?;
     let mut outcome = runtime.block_on(async {
-        let broker = connection.broker()?;
-        broker.wait_ready(CONNECT_TIMEOUT).await?;
-        let outcome = workload::run(&broker, plan, &args.prefix).await;
-        broker.close().await;
+        let mut brokers = Vec::new();
+        for _ in 0..plan.tasks.div_ceil(MAX_TASKS_PER_CLIENT) {
+            let broker = connection.broker()?;
+            broker.wait_ready(CONNECT_TIMEOUT).await?;
+            brokers.push(broker);
+        }
+        let outcome = workload::run(&brokers, plan, &args.prefix).await;
+        join_all(brokers.iter().map(TicketBroker::close)).await;
         outcome.map_err(|error| Failure::system("cannot create the latency histogram", error))
     })?;
 

@@ -37,7 +37,6 @@ pub(super) struct Outcome {
 /// State shared by all tasks.
 #[derive(Debug)]
 struct Shared {
-    broker: TicketBroker,
     plan: Plan,
     names: Vec<String>,
     counters: Vec<Counter>,
@@ -67,9 +66,12 @@ impl Counter {
 }
 
 /// Runs all cycles, stopping at the first failure.
-pub(super) async fn run(broker: &TicketBroker, plan: Plan, prefix: &str) -> Result<Outcome, CreationError> {
+pub(super) async fn run(
+    brokers: &[TicketBroker],
+    plan: Plan,
+    prefix: &str,
+) -> Result<Outcome, CreationError> {
     let shared = Arc::new(Shared {
-        broker: broker.clone(),
         plan,
         // Include the PID so that concurrent runs do not contend with each other.
         names: (0..plan.keys).map(|number| format!("{prefix}{}:{number}", std::process::id())).collect(),
@@ -80,8 +82,8 @@ pub(super) async fn run(broker: &TicketBroker, plan: Plan, prefix: &str) -> Resu
     });
     let start = Instant::now();
     let mut tasks = JoinSet::new();
-    for _ in 0..plan.tasks {
-        tasks.spawn(cycles(Arc::clone(&shared)));
+    for broker in brokers.iter().cycle().take(plan.tasks) {
+        tasks.spawn(cycles(Arc::clone(&shared), broker.clone()));
     }
     let (mut errors, mut first_error) = (0, None);
     while let Some(task) = tasks.join_next().await {
@@ -98,8 +100,8 @@ pub(super) async fn run(broker: &TicketBroker, plan: Plan, prefix: &str) -> Resu
     let counted: u64 = shared.counters.iter().map(|counter| counter.0.load(Ordering::Relaxed)).sum();
     // The counters can exceed the cycle count: a cycle whose release failed has still incremented.
     let mut violations = times_ns.len().saturating_sub(counted);
-    if errors == 0 {
-        match shared.is_granted_twice().await {
+    if let (0, Some(broker)) = (errors, brokers.first()) {
+        match shared.is_granted_twice(broker).await {
             Ok(twice) => violations += u64::from(twice),
             Err(error) => (errors, first_error) = (1, Some(error)),
         }
@@ -108,14 +110,14 @@ pub(super) async fn run(broker: &TicketBroker, plan: Plan, prefix: &str) -> Resu
 }
 
 /// Runs cycles until none are left.
-async fn cycles(shared: Arc<Shared>) -> Result<(), TicketError> {
+async fn cycles(shared: Arc<Shared>, broker: TicketBroker) -> Result<(), TicketError> {
     loop {
         let number = shared.next.fetch_add(1, Ordering::Relaxed);
         if number >= shared.plan.cycles {
             return Ok(());
         }
         let start = Instant::now();
-        shared.cycle(number).await?;
+        shared.cycle(&broker, number).await?;
         let nanos = u64::try_from(start.elapsed().as_nanos()).unwrap_or(u64::MAX);
         shared.times_ns().saturating_record(nanos);
         shared.progress.inc(1);
@@ -123,21 +125,21 @@ async fn cycles(shared: Arc<Shared>) -> Result<(), TicketError> {
 }
 
 impl Shared {
-    async fn cycle(&self, number: u64) -> Result<(), TicketError> {
+    async fn cycle(&self, broker: &TicketBroker, number: u64) -> Result<(), TicketError> {
         // Concurrent cycles have consecutive numbers, so they spread evenly across the keys.
         let keys = self.plan.keys as u64;
         let key = usize::try_from(number % keys).unwrap_or(0);
-        let ticket = self.broker.acquire(&self.names[key], WAIT, LEASE).await?;
+        let ticket = broker.acquire(&self.names[key], WAIT, LEASE).await?;
         self.counters[key].add_one((number / keys).is_multiple_of(YIELD_INTERVAL)).await;
         ticket.release().await
     }
 
     /// Tries to acquire a lock while holding it. The counters detect only grants that overlap,
     /// which depends on network timing.
-    async fn is_granted_twice(&self) -> Result<bool, TicketError> {
+    async fn is_granted_twice(&self, broker: &TicketBroker) -> Result<bool, TicketError> {
         let Some(key) = self.names.first() else { return Ok(false) };
-        let held = self.broker.acquire(key, WAIT, LEASE).await?;
-        if self.broker.try_acquire(key, LEASE).await.is_ok() {
+        let held = broker.acquire(key, WAIT, LEASE).await?;
+        if broker.try_acquire(key, LEASE).await.is_ok() {
             return Ok(true);
         }
         held.release().await.map(|()| false)

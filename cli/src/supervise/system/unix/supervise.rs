@@ -129,6 +129,7 @@ impl Supervisor {
             interrupt: None,
             duplicate: None,
             request: None,
+            is_shell: false,
             is_finished: false,
         };
         let result = running.wait().await.map(|code| code.filter(|&code| !running.was_killed_by_guard(code)));
@@ -165,7 +166,9 @@ struct RunningCommand<'a> {
     duplicate: Option<Signal>,
     /// The stop signal that the terminal has sent to the command's group, until it is handled.
     request: Option<Signal>,
-    /// Whether no process remains, which is final.
+    /// Whether the first process is known to be a shell with job control.
+    is_shell: bool,
+    /// Whether no supervised process remains, which is final.
     is_finished: bool,
 }
 
@@ -183,7 +186,11 @@ impl<'a> RunningCommand<'a> {
                 if is_first {
                     self.poll_relay();
                     self.relay = None;
-                    if code < 128 && !self.signals.is_stop_requested(0) {
+                    if self.may_leave_background(code) {
+                        // Otherwise the guard would kill them if the release were slow or interrupted.
+                        self.guard.dismiss();
+                        self.is_finished = true;
+                    } else if code < 128 && !self.signals.is_stop_requested(0) {
                         // What `su -c 'daemon &'` leaves must not depend on whether a scan has seen it.
                         self.descendants.unfollow(&[]);
                     }
@@ -211,6 +218,11 @@ impl<'a> RunningCommand<'a> {
                 }
             } else if self.stop.is_none() && self.interrupt.is_none() {
                 self.descendants.unfollow_finished();
+            } else if self.interrupt.is_some()
+                && self.terminal.as_ref().is_some_and(|it| it.is_used && !it.is_raw_since_interrupt)
+            {
+                // No event reports the return to a prompt either.
+                interval = EXIT_POLL_INTERVAL;
             }
             if left.is_zero() {
                 return Ok(None);
@@ -248,6 +260,16 @@ impl<'a> RunningCommand<'a> {
         self.is_finished
     }
 
+    /// After a loss or a stop request, the remaining processes can be the work itself, whose wrapper has exited.
+    fn may_leave_background(&mut self, code: u8) -> bool {
+        self.lease.leaves_background()
+            && self.stop.is_none()
+            && self.interrupt.is_none()
+            && !self.signals.is_stop_requested(code.into())
+            && !self.lease.until_term().is_zero()
+            && !self.guard.has_fired()
+    }
+
     /// Whether to wait for the remaining processes after the first has exited with `code`. A wrapper such as
     /// `npm start` exits on a request to stop, while the service behind it drains.
     fn is_draining(&mut self, code: u8) -> bool {
@@ -279,6 +301,9 @@ impl<'a> RunningCommand<'a> {
             } else if self.signals.ignores(signal) {
                 continue;
             }
+            if let Some(terminal) = self.terminal.as_mut().filter(|_| signal != Signal::TSTP) {
+                terminal.is_raw_since_interrupt = false;
+            }
             let owns_keys = self.owns_keys();
             if signal == Signal::TSTP {
                 self.request = (!owns_keys).then_some(signal);
@@ -304,8 +329,8 @@ impl<'a> RunningCommand<'a> {
         let has_job_control =
             |it: &Process| it.pid == self.main.id() && it.ignores(Signal::TSTP) && it.ignores(Signal::TTOU);
         self.descendants.set_guard(self.guard.id());
-        terminal.is_used |= cfg!(target_os = "linux") && self.descendants.scan().iter().any(has_job_control);
-        terminal.is_used || terminal.is_whole_job()
+        self.is_shell |= cfg!(target_os = "linux") && self.descendants.scan().iter().any(has_job_control);
+        self.is_shell || terminal.is_used || terminal.is_whole_job()
     }
 
     /// Sends a terminal's signal to the processes that have not received it.
@@ -441,9 +466,14 @@ impl<'a> RunningCommand<'a> {
             Ok(Some(_)) => {
                 if !self.is_empty() && !must_kill() {
                     let jobs = self.descendants().scan();
-                    warn("terminating background processes that the command did not wait for", &jobs, |it| {
-                        Some(it.pid)
-                    });
+                    let remedy =
+                        "; to let them outlive a command that finishes, use --leave-background or setsid";
+                    warn(
+                        "terminating background processes that the command did not wait for",
+                        &jobs,
+                        remedy,
+                        |it| Some(it.pid),
+                    );
                 }
                 let idle_since = self.idle_since.unwrap_or(started);
                 let must_kill = || idle_since.elapsed() >= lease.grace_period() || must_kill();
@@ -457,7 +487,7 @@ impl<'a> RunningCommand<'a> {
             Err(_) => self.kill().await,
         };
         if !matches!(result, Ok(Some(code)) if !self.signals.is_stop_requested(code.into())) {
-            warn("detached sessions continue without the lock", &self.descendants().detached(), |it| {
+            warn("detached sessions continue without the lock", &self.descendants().detached(), "", |it| {
                 it.session
             });
         }
@@ -466,10 +496,13 @@ impl<'a> RunningCommand<'a> {
         if !matches!(result, Ok(Some(code)) if code < 128) {
             self.terminal.iter().for_each(Terminal::restore_modes);
         }
-        // In a program such as `psql`, Ctrl-C cancels one query, which must not abort the caller later.
+        // In a program such as `psql`, Ctrl-C cancels one query, which must not abort the caller later. Such a
+        // program returns to its prompt and succeeds, unlike a script that has prompted and then rolls back.
+        let has_resumed = matches!(result, Ok(Some(0)))
+            && self.terminal.as_ref().is_some_and(|it| it.is_raw_since_interrupt);
         let was_input = |signal: Signal| {
             signal != Signal::HUP
-                && self.terminal.as_ref().is_some_and(|it| it.is_used)
+                && (self.is_shell || has_resumed)
                 && !matches!(result, Ok(Some(code)) if code == exit::of_signal(signal.as_raw()))
         };
         // Not earlier: if a script exits, its shell takes the terminal from a command that is still cleaning up.
@@ -544,14 +577,14 @@ fn return_terminal(terminal: Option<&mut Terminal>, group: Option<Pid>, signals:
 }
 
 /// Names the processes in a warning, if there are any.
-fn warn(message: &str, processes: &[Process], id: impl Fn(&Process) -> Option<Pid>) {
+fn warn(message: &str, processes: &[Process], suffix: &str, id: impl Fn(&Process) -> Option<Pid>) {
     let describe = |it: &Process| {
         format!("{} ({})", Pid::as_raw(id(it)), process_table::name(it.pid).unwrap_or_default())
     };
     let names: Vec<_> = processes.iter().take(MAX_NAMED).map(describe).collect();
     if !names.is_empty() {
         let rest = if processes.len() > MAX_NAMED { " and others" } else { "" };
-        output::note(&format!("warning: {message}: {}{rest}", names.join(", ")));
+        output::note(&format!("warning: {message}: {}{rest}{suffix}", names.join(", ")));
     }
 }
 

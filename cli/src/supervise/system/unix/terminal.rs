@@ -28,6 +28,8 @@ pub(crate) struct Terminal {
     pub(crate) is_wanted: bool,
     /// Whether the command is known to use the terminal, so that Ctrl-C and Ctrl-Z can be ordinary input.
     pub(crate) is_used: bool,
+    /// Whether the command has been in raw mode at or after the latest Ctrl-C.
+    pub(crate) is_raw_since_interrupt: bool,
 }
 
 impl Terminal {
@@ -35,7 +37,15 @@ impl Terminal {
     pub(crate) fn open() -> Option<Self> {
         let tty = File::options().read(true).write(true).open("/dev/tty").ok()?;
         let modes = tcgetattr(&tty).ok();
-        Some(Self { tty, modes, job: getpgrp(), is_lent: false, is_wanted: false, is_used: false })
+        Some(Self {
+            tty,
+            modes,
+            job: getpgrp(),
+            is_lent: false,
+            is_wanted: false,
+            is_used: false,
+            is_raw_since_interrupt: false,
+        })
     }
 
     /// Whether an interactive shell started `ticketing` directly, outside any script or pipeline.
@@ -70,8 +80,10 @@ impl Terminal {
 
     /// Records whether the command has switched to raw mode, as line editors and full-screen programs do.
     pub(crate) fn check_use(&mut self) {
-        self.is_used |=
+        let is_raw =
             self.is_lent && tcgetattr(&self.tty).is_ok_and(|it| !it.local_modes.contains(LocalModes::ICANON));
+        self.is_used |= is_raw;
+        self.is_raw_since_interrupt |= is_raw;
     }
 
     pub(crate) fn foreground(&self) -> Option<Pid> {
