@@ -57,7 +57,7 @@ async fn take_over(
             return Err(Cause::ForeignGrant { expected, found: domain.into() }.for_token(&key, grant.token));
         }
         // `remaining` is stale by an unknown amount, so the lease counts as expired until it is renewed.
-        leases.push(Lease::new(shared, Lock { key, token: grant.token }, params.rules(), 0, 1));
+        leases.push(Lease::new(shared, Lock { key, token: grant.token }, params.rules(), 0, 0));
     }
     TicketError::merge(join_all(leases.iter().map(|lease| confirm(lease, lease_secs))).await)?;
 

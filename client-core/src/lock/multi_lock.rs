@@ -270,7 +270,7 @@ impl Tickets {
         let Holder { shared, acquisition: last } = tickets.last()?.holder().clone();
         let locks = tickets.iter().map(|ticket| ticket.lease.lock.clone()).collect();
         // A lock that is already lost gets its reason below.
-        let expiries = tickets.iter().map(|ticket| ticket.lease.expiry().max(1));
+        let expiries = tickets.iter().map(|ticket| ticket.lease.expiry());
         // The work starts after the last grant, and so does its minimum hold.
         let acquisition = Acquisition::new(locks, last.rules, last.read(Lifecycle::granted_at), expiries);
         // Before the single locks leave the registry, so that no revocation is missed.

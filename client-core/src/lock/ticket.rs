@@ -95,11 +95,8 @@ impl Ticket {
         let ticket =
             Self::register(lease, grant.share, broker_ref, owner, domain, params).ok_or(Cause::Closed)?;
         grant.take();
-        if ticket.lease.holder.acquisition.read(|it| it.earliest().1) == 0 {
-            Err(Cause::RevokedOnArrival)
-        } else {
-            Ok(ticket)
-        }
+        let is_revoked = ticket.holder().acquisition.read(Lifecycle::loss).is_some();
+        if is_revoked { Err(Cause::RevokedOnArrival) } else { Ok(ticket) }
     }
 
     /// Takes ownership of a lock. `None` if the client is closed.

@@ -108,13 +108,13 @@ struct End {
 
 #[derive(Clone, Copy, Debug)]
 struct LeaseState {
-    /// The holder's estimate. Renewals only extend it. 0 means not held and is final, so that a delayed response
-    /// cannot revive the lock.
-    expiry: u64,
+    /// The holder's estimate. Renewals only extend it. `None` is final, so that a delayed response cannot revive a
+    /// lock that the server no longer has.
+    expiry: Option<u64>,
     /// Why the last renewal did not extend the lease, or why the lock is not held.
     obstacle: LossReason,
-    /// The end of the minimum hold, or 0.
-    not_before: u64,
+    /// The end of the minimum hold.
+    not_before: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -266,8 +266,10 @@ pub(crate) enum ReleaseStep {
 // The grant and the start of a block.
 impl Lifecycle {
     pub(crate) fn new(rules: Rules, granted_at: u64, expiries: impl IntoIterator<Item = u64>) -> Self {
-        let lease = |expiry| LeaseState { expiry, obstacle: LossReason::RenewalUnconfirmed, not_before: 0 };
-        Self { rules, leases: expiries.into_iter().map(lease).collect(), granted_at, ..Self::default() }
+        let lease =
+            |expiry| LeaseState { expiry, obstacle: LossReason::RenewalUnconfirmed, not_before: None };
+        let leases = expiries.into_iter().map(Some).map(lease).collect();
+        Self { rules, leases, granted_at, ..Self::default() }
     }
 
     /// Checks that the client is open, and that each lease is unexpired and has `wanted` left.
@@ -313,12 +315,13 @@ impl Lifecycle {
 
     /// Delays the release of a lock until `time`. Returns `false` if it is too late for that.
     pub(crate) fn set_min_hold(&mut self, lock: usize, time: u64) -> bool {
-        self.leases.get_mut(lock).map(|lease| lease.not_before = time).is_some() && !self.is_taken_by_close
+        self.leases.get_mut(lock).map(|lease| lease.not_before = Some(time)).is_some()
+            && !self.is_taken_by_close
     }
 
     /// The work never starts, so another host must not skip it.
     fn waive_min_hold(&mut self) {
-        self.leases.iter_mut().for_each(|lease| lease.not_before = 0);
+        self.leases.iter_mut().for_each(|lease| lease.not_before = None);
     }
 }
 
@@ -356,14 +359,15 @@ impl Lifecycle {
     /// Renewal continues after a stop request, because the holder may be finishing.
     pub(crate) fn renewal_step(&self, lock: usize, now: u64) -> RenewalStep {
         let renewal = self.renewal.filter(|_| self.is_protected());
-        let Some((renewal, lease)) = renewal.zip(self.leases.get(lock)) else { return RenewalStep::Stop };
+        let expiry = self.leases.get(lock).and_then(|lease| lease.expiry);
+        let Some((renewal, expiry)) = renewal.zip(expiry) else { return RenewalStep::Stop };
         let lease_secs = match renewal.later_lease {
             // A shorter lease could be renewed only after its loss was signalled.
             Some((from, secs)) if now >= from => secs.max(self.rules.renewal_secs),
             _ => self.rules.renewal_secs,
         };
-        let due = lease.expiry.saturating_sub(renewal_threshold(lease_secs));
-        if lease.expiry >= renewal.until {
+        let due = expiry.saturating_sub(renewal_threshold(lease_secs));
+        if expiry >= renewal.until {
             RenewalStep::WaitUntil(u64::MAX)
         } else if now < due {
             RenewalStep::WaitUntil(due)
@@ -380,7 +384,7 @@ impl Lifecycle {
 
     pub(crate) fn renewed(&mut self, lock: usize, expiry: u64) {
         if let Some(lease) = self.held_lease(lock) {
-            lease.expiry = lease.expiry.max(expiry);
+            lease.expiry = lease.expiry.max(Some(expiry));
         }
     }
 
@@ -392,7 +396,7 @@ impl Lifecycle {
     }
 
     fn held_lease(&mut self, lock: usize) -> Option<&mut LeaseState> {
-        self.leases.get_mut(lock).filter(|lease| lease.expiry != 0)
+        self.leases.get_mut(lock).filter(|lease| lease.expiry.is_some())
     }
 }
 
@@ -429,7 +433,7 @@ impl Lifecycle {
     /// The server no longer has this grant.
     pub(crate) fn lose(&mut self, lock: usize, reason: LossReason) {
         if let Some(lease) = self.held_lease(lock) {
-            (lease.expiry, lease.obstacle) = (0, reason);
+            (lease.expiry, lease.obstacle) = (None, reason);
             self.declare(reason, Some(lock));
         }
     }
@@ -478,9 +482,9 @@ impl Lifecycle {
     pub(crate) fn expected_loss_reason(&self, now: Moment) -> LossReason {
         let Some(lease) = self.leases.get(self.earliest().0) else { return LossReason::NotHeld };
         match (self.renewal, lease.obstacle) {
-            (_, reason) if lease.expiry == 0 => reason,
+            (_, reason) if lease.expiry.is_none() => reason,
             (None, _) => LossReason::LeaseExpiring,
-            (Some(renewal), _) if lease.expiry >= renewal.until => LossReason::TimeLimit,
+            (Some(renewal), _) if lease.expiry >= Some(renewal.until) => LossReason::TimeLimit,
             (_, LossReason::RenewalUnconfirmed) if now.is_credential_rejected => {
                 LossReason::CredentialRejected
             }
@@ -490,7 +494,8 @@ impl Lifecycle {
 
     /// Whether the report of a loss names a lock. A set is renewed as a whole, but the server can end a single grant.
     pub(crate) fn is_affected(&self, loss: Loss, lock: usize) -> bool {
-        let is_gone = self.leases.get(lock).is_some_and(|lease| lease.expiry == 0) || loss.lock == Some(lock);
+        let is_gone =
+            self.leases.get(lock).is_some_and(|lease| lease.expiry.is_none()) || loss.lock == Some(lock);
         is_gone || !matches!(loss.reason, LossReason::NotHeld | LossReason::Revoked)
     }
 
@@ -578,8 +583,10 @@ impl Lifecycle {
         // Only the response to a release can report a loss that is not in the outcome yet.
         let is_reported = self.rules.is_hold && self.outcome().is_some();
         match self.leases.get(lock) {
-            Some(lease) if lease.expiry == 0 && is_reported => ReleaseStep::Never,
-            Some(lease) if lease.expiry != 0 && lease.not_before > now => ReleaseStep::At(lease.not_before),
+            Some(LeaseState { expiry: None, .. }) if is_reported => ReleaseStep::Never,
+            Some(&LeaseState { expiry: Some(_), not_before: Some(at), .. }) if at > now => {
+                ReleaseStep::At(at)
+            }
             _ => ReleaseStep::Now,
         }
     }
@@ -637,7 +644,7 @@ impl Lifecycle {
     /// A deferred release needs none if its last retry would still find the grant.
     fn needs_confirmation(&self, now: u64) -> bool {
         now.saturating_sub(self.granted_at) >= CONFIRM_AFTER
-            && self.leases.iter().any(|lease| lease.not_before < now.saturating_add(RELEASE_TIMEOUT))
+            && self.leases.iter().any(|lease| lease.not_before < Some(now.saturating_add(RELEASE_TIMEOUT)))
     }
 }
 
@@ -700,16 +707,17 @@ impl Lifecycle {
         self.granted_at
     }
 
-    /// The holder's estimate of the expiry. 0 if the server no longer has the grant, or a close has released it.
+    /// The holder's estimate of the expiry. A lock that the server no longer has, or a close has released, has expired.
     pub(crate) fn expiry(&self, lock: usize) -> u64 {
         let is_released = self.is_taken_by_close && self.stage == LockStage::Granted;
-        self.leases.get(lock).filter(|_| !is_released).map_or(0, |lease| lease.expiry)
+        self.leases.get(lock).filter(|_| !is_released).and_then(|lease| lease.expiry).unwrap_or_default()
     }
 
     /// The lock that expires first, and its expiry.
     pub(crate) fn earliest(&self) -> (usize, u64) {
         let expiries = self.leases.iter().map(|lease| lease.expiry).enumerate();
-        expiries.min_by_key(|&(_, expiry)| expiry).unwrap_or_default()
+        let (lock, expiry) = expiries.min_by_key(|&(_, expiry)| expiry).unwrap_or_default();
+        (lock, expiry.unwrap_or_default())
     }
 
     pub(crate) const fn loss(&self) -> Option<Loss> {
