@@ -1,7 +1,7 @@
 //! A submitted request: its completion, its cancellation, and the hand-over of its result.
 
 use std::fmt;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, MutexGuard};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use super::reader::{Reader, Unclaimed};
 use super::watch::Step;
 use crate::runtime::{Job, TaskId, WakePolicy};
 use crate::system::fork::ForkGuard;
+use crate::system::mutex::Mutex;
 use crate::{KeyStatus, Place, Placement};
 
 /// The result of a successful request.
@@ -282,7 +283,7 @@ impl Call {
     }
 
     fn state(&self) -> Option<MutexGuard<'_, State>> {
-        Some(self.0.state.get()?.lock().unwrap_or_else(PoisonError::into_inner))
+        Some(self.0.state.get()?.lock())
     }
 }
 

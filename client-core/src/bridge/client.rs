@@ -2,7 +2,7 @@
 
 use std::future::Future;
 use std::panic::RefUnwindSafe;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{self, Either, FutureExt as _};
@@ -23,7 +23,7 @@ use crate::election::observe::observe;
 use crate::lock::locks::Locks;
 use crate::operation::input::Invalid;
 use crate::runtime::Embedded;
-use crate::system::fork::{ForkGuard, fork_generation, without_fork};
+use crate::system::fork::{ForkGuard, ForkSafeMutex, fork_generation};
 use crate::system::padded::Padded;
 use crate::{Builder, ConnectionStatus, PortableGrant, TicketBroker, TicketError};
 
@@ -41,7 +41,7 @@ struct Inner {
     sources: Sources,
     /// The client of the process that opened it, which a request can use without the mutex.
     original: Core,
-    state: Mutex<State>,
+    state: ForkSafeMutex<State>,
 }
 
 // `original` is never reassigned, and the same client is reachable through the mutex, which ignores poisoning.
@@ -72,7 +72,7 @@ impl Client {
 
     fn with(original: Core, builder: Builder) -> Result<Self, ErrorInfo> {
         let sources = original.get().ok_or_else(ErrorInfo::forked)?.broker().shared().config.sources.clone();
-        let state = Mutex::new(State { core: Arc::clone(&original), is_closed: false });
+        let state = ForkSafeMutex::new(State { core: Arc::clone(&original), is_closed: false });
         Ok(Self(Arc::new(Inner { builder, sources, original, state })))
     }
 
@@ -251,7 +251,7 @@ impl Client {
     /// Whether the client has been started or used in this process.
     #[must_use]
     pub fn is_started(&self) -> bool {
-        self.with_state(|state| state.core.get().is_some())
+        self.0.state.with(|state| state.core.get().is_some())
     }
 
     /// Returns the status of each connection.
@@ -303,11 +303,11 @@ impl Client {
         if self.0.original.get().is_some() {
             return Ok(Arc::clone(&self.0.original));
         }
-        let mut state = self.with_state(|state| state.clone());
+        let mut state = self.0.state.with(|state| state.clone());
         if state.core.get().is_none() && !state.is_closed {
             // If several threads get here, the clients of all but the first are dropped unused.
             let fresh = start(&self.0.builder, Some(&self.0.sources))?;
-            state = self.with_state(|state| {
+            state = self.0.state.with(|state| {
                 if state.core.get().is_none() && !state.is_closed {
                     state.core = Arc::clone(&fresh);
                 }
@@ -319,15 +319,11 @@ impl Client {
 
     /// Returns the client of this process, if there is one. No other can be started afterwards.
     fn mark_closed(&self) -> Option<Core> {
-        self.with_state(|state| {
+        self.0.state.with(|state| {
             state.is_closed = true;
             state.core.get()?.broker().shared().announce_close();
             Some(Arc::clone(&state.core))
         })
-    }
-
-    fn with_state<T>(&self, work: impl FnOnce(&mut State) -> T) -> T {
-        without_fork(|| work(&mut self.0.state.lock().unwrap_or_else(PoisonError::into_inner)))
     }
 }
 

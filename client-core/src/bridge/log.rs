@@ -1,22 +1,16 @@
 //! Forwards the core's log events to the queues that subscribe to them.
 
 use std::fmt::{self, Write as _};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
 use super::queue::{Inner, Queue};
-use crate::system::fork::without_fork;
+use crate::system::fork::ForkSafeMutex;
 
-type Subscription = (Weak<Inner>, Level);
-
-static SUBSCRIPTIONS: Mutex<Vec<Subscription>> = Mutex::new(Vec::new());
-
-fn with_subscriptions<T>(work: impl FnOnce(&mut Vec<Subscription>) -> T) -> T {
-    without_fork(|| work(&mut SUBSCRIPTIONS.lock().unwrap_or_else(PoisonError::into_inner)))
-}
+static SUBSCRIPTIONS: ForkSafeMutex<Vec<(Weak<Inner>, Level)>> = ForkSafeMutex::new(Vec::new());
 
 impl Queue {
     /// Delivers the log events of all clients in this process to the queue, from `level` (at most `DEBUG`)
@@ -26,7 +20,7 @@ impl Queue {
     /// number. This installs the global `tracing` subscriber, and has no effect if there already is one.
     pub fn subscribe_to_logs(&self, level: Level) {
         let queue = Arc::downgrade(&self.0);
-        with_subscriptions(|subscriptions| {
+        SUBSCRIPTIONS.with(|subscriptions| {
             subscriptions.retain(|(other, _)| other.strong_count() > 0 && !other.ptr_eq(&queue));
             subscriptions.push((queue, level));
         });
@@ -46,7 +40,7 @@ impl Subscriber for Forward {
         let level = *event.metadata().level();
         let mut text = Text::default();
         event.record(&mut text);
-        for (queue, _) in with_subscriptions(|all| all.clone()).iter().filter(|(_, max)| level <= *max) {
+        for (queue, _) in SUBSCRIPTIONS.with(|all| all.clone()).iter().filter(|(_, max)| level <= *max) {
             if let Some(queue) = queue.upgrade() {
                 queue.log(level, format!("{}{}", text.message, text.fields));
             }

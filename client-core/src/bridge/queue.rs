@@ -4,7 +4,7 @@
 //! The client thread never waits for the reader, and never runs the host language's code.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, MutexGuard, PoisonError};
 use std::task::{Wake, Waker};
 use std::time::Duration;
 use std::{fmt, io, mem};
@@ -16,6 +16,7 @@ use super::error::Core;
 use super::reader::Reader;
 use crate::runtime::{Embedded, after_batch};
 use crate::system::fork::ForkGuard;
+use crate::system::mutex::Mutex;
 use crate::system::wakeup::Wakeup;
 
 /// Log events beyond this number are dropped. Completions are bounded by the reader's own submissions.
@@ -240,7 +241,7 @@ impl Inner {
     }
 
     fn state(&self) -> Option<MutexGuard<'_, State>> {
-        Some(self.state.get()?.lock().unwrap_or_else(PoisonError::into_inner))
+        Some(self.state.get()?.lock())
     }
 
     fn open_state(&self) -> Option<MutexGuard<'_, State>> {

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::mem;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use tokio::sync::Notify;
 
 use crate::system::clock::SECOND;
+use crate::system::mutex::Mutex;
 
 /// How long a reader must also have left its queue alone. A short lease can expire during an ordinary pause.
 const STALL_AFTER: u64 = 5 * SECOND;
@@ -38,7 +39,7 @@ impl Reader {
     /// Records a grant whose lease ends at `expiry` on the clock `now`.
     pub(super) fn granted(self: &Arc<Self>, now: fn() -> u64, expiry: u64) -> Unclaimed {
         let stalls_at = expiry.max(now().saturating_add(STALL_AFTER));
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.last_serial += 1;
         let entry = (stalls_at, state.last_serial);
         state.now = Some(now);
@@ -47,7 +48,7 @@ impl Reader {
     }
 
     pub(super) fn polled(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.polled_at = state.now.map_or(0, |now| now());
         if mem::take(&mut state.was_stalled) {
             drop(state);
@@ -56,20 +57,16 @@ impl Reader {
     }
 
     pub(super) fn is_stalled(&self) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let (Some(&(stalls_at, _)), Some(now)) = (state.unclaimed.first(), state.now) else { return false };
         let is_stalled = now() >= stalls_at.max(state.polled_at.saturating_add(STALL_AFTER));
         state.was_stalled |= is_stalled;
         is_stalled
     }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for Unclaimed {
     fn drop(&mut self) {
-        self.0.state().unclaimed.remove(&self.1);
+        self.0.state.lock().unclaimed.remove(&self.1);
     }
 }

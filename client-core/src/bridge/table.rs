@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
-use crate::system::fork::without_fork;
+use crate::system::fork::ForkSafeMutex;
 
 /// Sharding reduces contention between concurrent lookups.
 const SHARDS: usize = 16;
@@ -16,7 +15,7 @@ static NEXT_ID: AtomicU64 = AtomicU64::new(1);
 ///
 /// A table stays usable in a forked child.
 #[derive(Debug)]
-pub struct Table<T>([Mutex<BTreeMap<u64, T>>; SHARDS]);
+pub struct Table<T>([ForkSafeMutex<BTreeMap<u64, T>>; SHARDS]);
 
 impl<T> Default for Table<T> {
     fn default() -> Self {
@@ -28,7 +27,7 @@ impl<T> Table<T> {
     /// Creates an empty table.
     #[must_use]
     pub const fn new() -> Self {
-        Self([const { Mutex::new(BTreeMap::new()) }; SHARDS])
+        Self([const { ForkSafeMutex::new(BTreeMap::new()) }; SHARDS])
     }
 
     /// Stores an object and returns its ID.
@@ -58,7 +57,6 @@ impl<T> Table<T> {
 
     #[allow(clippy::cast_possible_truncation, reason = "the remainder is small")]
     fn with_shard<R>(&self, id: u64, work: impl FnOnce(&mut BTreeMap<u64, T>) -> R) -> R {
-        let shard = &self.0[(id % SHARDS as u64) as usize];
-        without_fork(|| work(&mut shard.lock().unwrap_or_else(PoisonError::into_inner)))
+        self.0[(id % SHARDS as u64) as usize].with(work)
     }
 }

@@ -1,16 +1,16 @@
 //! The position of a watch in the sequence of leaders.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use crate::KeyStatus;
-use crate::system::fork::without_fork;
+use crate::system::fork::ForkSafeMutex;
 
 /// The state of a [watch](crate::Watch), for [`Client::next_leader`](super::Client::next_leader). Clones share it.
 ///
 /// It advances when a result is claimed, so cancelling a completed step cannot lose a change. It does not keep
 /// a client alive, and stays usable after a fork.
 #[derive(Clone, Debug, Default)]
-pub struct Watch(Arc<Mutex<State>>);
+pub struct Watch(Arc<ForkSafeMutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -24,18 +24,14 @@ impl Watch {
     /// Undoes the latest step, even if another thread is claiming it. This is for a binding whose caller can
     /// cancel between the claim and the delivery.
     pub fn rewind(&self) {
-        self.update(|state| (state.seen, state.rewinds) = (state.seen_before_step, state.rewinds + 1));
+        self.0.with(|state| (state.seen, state.rewinds) = (state.seen_before_step, state.rewinds + 1));
     }
 
     pub(super) fn step(&self) -> Step {
-        self.update(|state| {
+        self.0.with(|state| {
             state.seen_before_step = state.seen;
             Step { watch: self.clone(), seen: state.seen, rewinds: state.rewinds }
         })
-    }
-
-    fn update<T>(&self, work: impl FnOnce(&mut State) -> T) -> T {
-        without_fork(|| work(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner)))
     }
 }
 
@@ -49,7 +45,7 @@ pub struct Step {
 
 impl Step {
     pub(super) fn commit(self, status: &KeyStatus) {
-        self.watch.update(|state| {
+        self.watch.0.with(|state| {
             if state.rewinds == self.rewinds {
                 state.seen = Some(status.leader_token());
             }

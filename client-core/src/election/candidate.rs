@@ -1,6 +1,6 @@
 //! The rules of an elector, which every language shares. A language only runs the user's function.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::SetOnce;
@@ -13,6 +13,7 @@ use crate::lock::ticket::Ticket;
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::input::Invalid;
 use crate::system::clock::SECOND;
+use crate::system::mutex::Mutex;
 use crate::types::connection_error::chain;
 use crate::types::error_kind::ErrorKind;
 
@@ -74,7 +75,7 @@ impl Candidate {
 
     /// Succeeds once, so that only one loop runs the function.
     pub(crate) fn start(&self) -> Result<(), TicketError> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if self.broker_ref.0.is_closing() {
             Err(Cause::Closed.into())
         } else if self.is_stopped() {
@@ -90,7 +91,7 @@ impl Candidate {
     pub(crate) fn stop(&self) {
         if self.stopped.initialized() {
             tracing::warn!(name = self.name(), "election: stop was called more than once");
-        } else if !self.state().is_started {
+        } else if !self.state.lock().is_started {
             tracing::warn!(name = self.name(), "election: stop was called before start");
         }
         self.request_stop();
@@ -109,7 +110,7 @@ impl Candidate {
     }
 
     pub(crate) fn is_waiting_for_first_term(&self) -> bool {
-        !self.is_stopped() && matches!(*self.state(), State { is_started: true, term: None })
+        !self.is_stopped() && matches!(*self.state.lock(), State { is_started: true, term: None })
     }
 
     /// The fencing token of the current term, until it is lost or has ended.
@@ -142,7 +143,7 @@ impl Candidate {
             let error = match campaign(&self.broker_ref, name, &self.value, self.options).await {
                 Ok(ticket) => {
                     attempts.last_error = None;
-                    self.state().term = Some((ticket.token(), ticket.holder().monitor()));
+                    self.state.lock().term = Some((ticket.token(), ticket.holder().monitor()));
                     shared.spawn(log_overrun(Arc::clone(&self.name), ticket.holder().monitor()));
                     return Ok(ticket);
                 }
@@ -158,11 +159,7 @@ impl Candidate {
     }
 
     fn term(&self) -> Option<(u64, Kept)> {
-        self.state().term.clone()
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().term.clone()
     }
 }
 

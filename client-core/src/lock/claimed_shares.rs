@@ -4,29 +4,24 @@
 //! share, and their own SQL reads its key, so the share cannot be encoded there. The guard looks it up here.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ticketing_protocol::handshake::Domain;
 
+use crate::system::mutex::Mutex;
 use crate::types::share::Share;
 
 /// The token, domain and key of a grant.
 type GrantId = (u64, Option<[u8; 16]>, String);
 
 /// Counts the registrations of each share, because several tickets can adopt one grant.
-type Shares = BTreeMap<GrantId, (Share, usize)>;
-
-fn shares() -> MutexGuard<'static, Shares> {
-    static SHARES: Mutex<Shares> = Mutex::new(BTreeMap::new());
-    SHARES.lock().unwrap_or_else(PoisonError::into_inner)
-}
+static SHARES: Mutex<BTreeMap<GrantId, (Share, usize)>> = Mutex::new(BTreeMap::new());
 
 fn grant_id(key: &str, token: u64, domain: Option<Domain>) -> GrantId {
     (token, domain.map(|domain| domain.0), key.to_owned())
 }
 
 pub(crate) fn find(key: &str, token: u64, domain: Option<Domain>) -> Option<Share> {
-    shares().get(&grant_id(key, token, domain)).map(|&(share, _)| share)
+    SHARES.lock().get(&grant_id(key, token, domain)).map(|&(share, _)| share)
 }
 
 /// Makes a share available to [`find`] until this value is dropped.
@@ -35,14 +30,14 @@ pub(crate) struct ClaimedShare(GrantId);
 impl ClaimedShare {
     pub(crate) fn register(key: &str, token: u64, domain: Option<Domain>, share: Share) -> Self {
         let id = grant_id(key, token, domain);
-        shares().entry(id.clone()).or_insert((share, 0)).1 += 1;
+        SHARES.lock().entry(id.clone()).or_insert((share, 0)).1 += 1;
         Self(id)
     }
 }
 
 impl Drop for ClaimedShare {
     fn drop(&mut self) {
-        let mut shares = shares();
+        let mut shares = SHARES.lock();
         match shares.get_mut(&self.0) {
             Some((_, count)) if *count > 1 => *count -= 1,
             _ => _ = shares.remove(&self.0),

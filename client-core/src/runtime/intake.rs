@@ -1,12 +1,13 @@
 //! The job queue of the client thread, with immediate or deferred wake-ups.
 
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::Notify;
 use tokio::task::coop;
 use tokio::time::timeout;
+
+use crate::system::mutex::Mutex;
 
 /// The interval at which the thread polls for deferred jobs.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -54,7 +55,7 @@ impl<J> Intake<J> {
 
     /// Returns the job if the thread has exited.
     pub(super) fn try_push(&self, job: J, policy: WakePolicy) -> Result<(), J> {
-        let is_deferred = match &mut *self.lock() {
+        let is_deferred = match &mut *self.jobs.lock() {
             Some(jobs) => {
                 jobs.list.push(job);
                 jobs.has_deferred |= policy == WakePolicy::Soon;
@@ -69,7 +70,7 @@ impl<J> Intake<J> {
     }
 
     pub(super) fn wake(&self) {
-        if self.lock().as_ref().is_some_and(|jobs| !jobs.list.is_empty()) {
+        if self.jobs.lock().as_ref().is_some_and(|jobs| !jobs.list.is_empty()) {
             self.notify.notify_one();
         }
     }
@@ -83,7 +84,7 @@ impl<J> Intake<J> {
             } else {
                 self.notify.notified().await;
             }
-            if let Some(jobs) = &mut *self.lock() {
+            if let Some(jobs) = &mut *self.jobs.lock() {
                 // A caller that deferred a job is likely to defer another.
                 is_polling = std::mem::take(&mut jobs.has_deferred);
                 jobs.is_polling = is_polling;
@@ -102,12 +103,8 @@ impl<J> Intake<J> {
     /// Stops accepting jobs. Queued jobs still run, so that the work they start completes with its own
     /// outcome.
     pub(super) fn close(&self, run: impl Fn(J)) {
-        let last = self.lock().take();
+        let last = self.jobs.lock().take();
         last.into_iter().flat_map(|jobs| jobs.list).for_each(run);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Jobs<J>>> {
-        self.jobs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -9,8 +9,8 @@ use std::cell::Cell;
 use std::future::Future;
 use std::marker::PhantomData;
 use std::panic::{self, AssertUnwindSafe};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 
 use futures_util::FutureExt as _;
@@ -28,6 +28,7 @@ use crate::client::TicketBroker;
 use crate::connection::Sources;
 use crate::operation::error::{Cause, TicketError};
 use crate::system::background::{self, ThreadRuntime};
+use crate::system::mutex::Mutex;
 use crate::system::threads::WakeBatch;
 
 /// A client whose connections and submissions run on a dedicated thread.
@@ -209,7 +210,7 @@ impl Embedded {
         }
         // A second caller blocks on the mutex, and so also waits for the thread to exit. No future is
         // awaited, because this must also work while the calling thread is exiting.
-        let mut thread = self.thread.thread.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut thread = self.thread.thread.lock();
         if let Some(thread) = thread.take() {
             background::join(thread);
         }

@@ -4,14 +4,16 @@
 //! and wakers are reused.
 
 use std::panic::{self, AssertUnwindSafe};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::{fmt, future, mem};
 
 use futures_util::future::{BoxFuture, FutureExt as _};
 use slab::Slab;
 use tokio::task::coop;
+
+use crate::system::mutex::Mutex;
 
 /// The pending futures of a client thread. A future must not call these methods, even when it is dropped.
 #[derive(Default)]
@@ -52,7 +54,7 @@ struct TaskWaker {
 impl Tasks {
     /// Passes the ID of a new task to `accept`. Then polls the future, or drops it if that returns `false`.
     pub(crate) fn start(&self, future: BoxFuture<'static, ()>, accept: impl FnOnce(TaskId) -> bool) {
-        let mut pending = lock(&self.pending);
+        let mut pending = self.pending.lock();
         pending.last_serial += 1;
         let (index, serial) = (pending.tasks.vacant_key(), pending.last_serial);
         if !accept(TaskId { index, serial }) {
@@ -70,19 +72,19 @@ impl Tasks {
 
     /// Drops the future, unless it has completed.
     pub(crate) fn cancel(&self, TaskId { index, serial }: TaskId) {
-        let tasks = &mut lock(&self.pending).tasks;
+        let tasks = &mut self.pending.lock().tasks;
         if tasks.get(index).is_some_and(|task| task.0 == serial) {
             drop(tasks.remove(index));
         }
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        lock(&self.pending).tasks.is_empty()
+        self.pending.lock().tasks.is_empty()
     }
 
     /// Drops every future.
     pub(super) fn clear(&self) {
-        for task in lock(&self.pending).tasks.drain() {
+        for task in self.pending.lock().tasks.drain() {
             let _ = panic::catch_unwind(AssertUnwindSafe(|| drop(task)));
         }
     }
@@ -91,11 +93,11 @@ impl Tasks {
     pub(super) async fn serve(self: Arc<Self>) {
         let mut batch = Vec::new();
         future::poll_fn(|cx| {
-            let mut ready = lock(&self.ready);
+            let mut ready = self.ready.lock();
             batch.append(&mut ready.indices);
             ready.server = Some(cx.waker().clone());
             drop(ready);
-            let (mut pending, mut polled) = (lock(&self.pending), 0);
+            let (mut pending, mut polled) = (self.pending.lock(), 0);
             for &index in batch.iter().take_while(|_| coop::has_budget_remaining()) {
                 pending.wakers[index].0.is_queued.swap(false, Ordering::AcqRel);
                 pending.poll(index);
@@ -136,7 +138,7 @@ impl Wake for TaskWaker {
         if self.is_queued.swap(true, Ordering::AcqRel) {
             return;
         }
-        let mut ready = lock(&self.ready);
+        let mut ready = self.ready.lock();
         ready.indices.push(self.index);
         let server = mem::take(&mut ready.server);
         drop(ready);
@@ -150,10 +152,6 @@ impl fmt::Debug for Tasks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Tasks").finish_non_exhaustive()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

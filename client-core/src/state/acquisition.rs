@@ -1,12 +1,13 @@
 //! The locks of one acquire, shared between threads. It applies events to their [`Lifecycle`], and wakes the waiters.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
 use crate::state::lifecycle::{Lifecycle, Loss, Moment, Rules};
+use crate::system::mutex::Mutex;
 use crate::telemetry::HoldRecorder;
 
 /// A renewal, a stop signal and a loss signal. A holder that waits repeatedly must not grow the list.
@@ -61,12 +62,12 @@ impl Acquisition {
     }
 
     pub(crate) fn read<T>(&self, query: impl FnOnce(&Lifecycle) -> T) -> T {
-        query(&self.state().lifecycle)
+        query(&self.state.lock().lifecycle)
     }
 
     /// Applies an event. Any progress starts the deferred jobs, so deferral delays no signal.
     pub(crate) fn update<T>(&self, event: impl FnOnce(&mut Lifecycle) -> T) -> T {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let before = state.lifecycle.progress();
         let result = event(&mut state.lifecycle);
         if state.lifecycle.progress() != before {
@@ -84,7 +85,7 @@ impl Acquisition {
 
     /// Stores a job that is needed at `due`, or returns it if it must start now.
     pub(crate) fn defer(&self, due: u64, job: DeferredJob) -> Result<(), DeferredJob> {
-        let Some(deferred) = &mut self.state().deferred else { return Err(job) };
+        let Some(deferred) = &mut self.state.lock().deferred else { return Err(job) };
         let Some(free) = deferred.jobs.iter_mut().find(|job| job.is_none()) else { return Err(job) };
         (*free, deferred.due) = (Some(job), Some(deferred.due.map_or(due, |earlier| earlier.min(due))));
         Ok(())
@@ -92,7 +93,7 @@ impl Acquisition {
 
     /// Starts the deferred jobs if one is needed by `until`. Returns whether any remain.
     pub(crate) fn start_due(&self, until: u64) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let due = state.deferred.as_ref().and_then(|deferred| deferred.due);
         let deferred = state.deferred.take_if(|_| due.is_some_and(|due| due <= until));
         drop(state);
@@ -117,11 +118,6 @@ impl Acquisition {
         }
         self.changed.notify_waiters();
         start(deferred);
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        // No event can panic midway through an update.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,14 +6,16 @@
 //! 50 ns per acquire-release cycle. Threads contend only when a ticket moves between them.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use slab::Slab;
 use ticketing_protocol::handshake::Domain;
 
 use crate::state::acquisition::Acquisition;
 use crate::state::lifecycle::Moment;
+use crate::system::mutex::Mutex;
+use crate::system::padded::Padded;
 use crate::types::loss_reason::LossReason;
 
 /// With more threads than this, threads share shards.
@@ -57,13 +59,8 @@ pub(crate) struct HeldLocks {
     max_revoked: AtomicU64,
     /// The [`ServiceId`] in use.
     service: AtomicU64,
-    shards: [Shard; SHARDS],
+    shards: [Padded<Mutex<Entries>>; SHARDS],
 }
-
-/// Aligned to avoid false sharing.
-#[derive(Debug, Default)]
-#[repr(align(128))]
-struct Shard(Mutex<Entries>);
 
 #[derive(Debug, Default)]
 struct Entries {
@@ -83,7 +80,7 @@ impl HeldLocks {
         }
         // `revoke` records a token before it scans the shards, so either it finds this lock or this finds it.
         let is_revoked =
-            |token| token <= self.max_revoked.load(Ordering::Acquire) && self.revoked().contains(&token);
+            |token| token <= self.max_revoked.load(Ordering::Acquire) && self.revoked.lock().contains(&token);
         lose(acquisition, LossReason::Revoked, is_revoked);
         Some(())
     }
@@ -100,7 +97,7 @@ impl HeldLocks {
     /// Ends the leases of the locks with these tokens. Revocations are rare, so this scans the registry instead
     /// of making every acquire maintain an index.
     pub(crate) fn revoke(&self, mut tokens: Vec<u64>) {
-        let mut recent = self.revoked();
+        let mut recent = self.revoked.lock();
         for &token in &tokens {
             if recent.len() == MAX_RECENT_REVOCATIONS {
                 recent.pop_front();
@@ -183,10 +180,6 @@ impl HeldLocks {
         }
         matching
     }
-
-    fn revoked(&self) -> MutexGuard<'_, VecDeque<u64>> {
-        self.revoked.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// Loses the locks whose tokens match.
@@ -195,13 +188,6 @@ fn lose(acquisition: &Acquisition, reason: LossReason, is_lost: impl Fn(u64) -> 
     // In one update, so that no report of the loss misses one of them.
     if !lost.is_empty() {
         acquisition.update(|lifecycle| lost.iter().for_each(|&(index, _)| lifecycle.lose(index, reason)));
-    }
-}
-
-impl Shard {
-    fn lock(&self) -> MutexGuard<'_, Entries> {
-        // No critical section can panic midway through an update.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

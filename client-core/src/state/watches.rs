@@ -4,16 +4,16 @@
 //! This state is per key and not per watch, because some bindings pass only the last token to each step.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
-use crate::system::fork::without_fork;
+use crate::system::fork::ForkSafeMutex;
 
 /// An abandoned watch is never resumed, so further keys replace earlier ones.
 const MAX_KEYS: usize = 4096;
 
 /// The number of paused watches of each key.
 #[derive(Debug, Default)]
-pub(crate) struct Watches(Mutex<BTreeMap<Arc<str>, u32>>);
+pub(crate) struct Watches(ForkSafeMutex<BTreeMap<Arc<str>, u32>>);
 
 /// One step of a watch. If the watch is admitted when this is dropped, so is its next step.
 pub(crate) struct WatchStep<'a> {
@@ -24,23 +24,19 @@ pub(crate) struct WatchStep<'a> {
 
 impl Watches {
     pub(crate) fn step(&self, key: &Arc<str>) -> WatchStep<'_> {
-        let is_admitted = self.update(|paused| {
+        let is_admitted = self.0.with(|paused| {
             let count = paused.remove(key);
             paused.extend(count.filter(|&count| count > 1).map(|count| (Arc::clone(key), count - 1)));
             count.is_some()
         });
         WatchStep { watches: self, key: Arc::clone(key), is_admitted }
     }
-
-    fn update<T>(&self, work: impl FnOnce(&mut BTreeMap<Arc<str>, u32>) -> T) -> T {
-        without_fork(|| work(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner)))
-    }
 }
 
 impl Drop for WatchStep<'_> {
     fn drop(&mut self) {
         if self.is_admitted {
-            self.watches.update(|paused| {
+            self.watches.0.with(|paused| {
                 if paused.len() >= MAX_KEYS && !paused.contains_key(&self.key) {
                     paused.pop_first();
                 }

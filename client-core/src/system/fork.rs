@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{PoisonError, RwLock};
 
 use crate::system::clock;
+use crate::system::mutex::Mutex;
 use crate::system::padded::Padded;
 
 /// The number of forks between the process that loaded this library and the current one.
@@ -56,6 +57,20 @@ pub fn without_fork<T>(work: impl FnOnce() -> T) -> T {
     let shard = &BARRIER[SHARD.try_with(|shard| *shard).unwrap_or(0)];
     let _barrier = shard.read().unwrap_or_else(PoisonError::into_inner);
     work()
+}
+
+/// A mutex that stays usable in a forked child, because it is only held inside [`without_fork`].
+#[derive(Debug, Default)]
+pub(crate) struct ForkSafeMutex<T>(Mutex<T>);
+
+impl<T> ForkSafeMutex<T> {
+    pub(crate) const fn new(value: T) -> Self {
+        Self(Mutex::new(value))
+    }
+
+    pub(crate) fn with<R>(&self, work: impl FnOnce(&mut T) -> R) -> R {
+        without_fork(|| work(&mut self.0.lock()))
+    }
 }
 
 /// Calls the C library's resolver, whose mutexes would stay locked in a child. A fork waits for the call, unless
@@ -119,11 +134,12 @@ mod unix {
     use std::cell::Cell;
     use std::os::fd::{AsRawFd, RawFd};
     use std::sync::atomic::Ordering;
-    use std::sync::{Mutex, MutexGuard, Once, PoisonError, RwLockWriteGuard};
+    use std::sync::{Once, PoisonError, RwLockWriteGuard};
 
     use super::{BARRIER, GENERATION, LOOKUP_BARRIER, LOOKUP_STARTED_AT, LOOKUPS, SHARDS, without_fork};
     use crate::system::clock::{self, SECOND};
     use crate::system::descriptors::FileId;
+    use crate::system::mutex::Mutex;
 
     /// The sockets of all clients. Accessed only under the barrier.
     static SOCKETS: Mutex<Vec<Socket>> = Mutex::new(Vec::new());
@@ -155,7 +171,7 @@ mod unix {
         /// Call this in the same [`without_fork`] that creates the socket.
         pub(crate) fn register(socket: &impl AsRawFd) -> Self {
             let socket = Socket(socket.as_raw_fd(), FileId::of(socket.as_raw_fd()));
-            sockets().push(socket);
+            SOCKETS.lock().push(socket);
             Self(socket)
         }
 
@@ -168,16 +184,12 @@ mod unix {
     impl Drop for CloseInChild {
         fn drop(&mut self) {
             without_fork(|| {
-                let mut sockets = sockets();
+                let mut sockets = SOCKETS.lock();
                 sockets.retain(|&socket| socket != self.0);
                 // Leak checkers would report the capacity.
                 sockets.shrink_to_fit();
             });
         }
-    }
-
-    fn sockets() -> MutexGuard<'static, Vec<Socket>> {
-        SOCKETS.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn close_sockets_in_children() {
@@ -215,7 +227,7 @@ mod unix {
         GENERATION.fetch_add(1, Ordering::AcqRel);
         LOOKUPS.store(0, Ordering::Release);
         if CLOSE_SOCKETS.is_completed() {
-            for Socket(socket, _) in sockets().drain(..).filter(|socket| socket.is_unchanged()) {
+            for Socket(socket, _) in SOCKETS.lock().drain(..).filter(|socket| socket.is_unchanged()) {
                 // SAFETY: the socket is open, and its owner is a task that never runs or drops in this process.
                 unsafe { rustix::io::close(socket) };
             }

@@ -5,6 +5,7 @@ pub(crate) mod clock;
 pub(crate) mod descriptors;
 pub(crate) mod environment;
 pub(crate) mod fork;
+pub(crate) mod mutex;
 pub(crate) mod padded;
 pub(crate) mod threads;
 pub(crate) mod wakeup;

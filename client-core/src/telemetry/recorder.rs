@@ -1,11 +1,12 @@
 //! Measures waits and holds, and publishes them to a client's subscribers.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use super::event::{Event, Interval, Mode, Outcome};
 use super::subscription::{Inbox, Subscription};
+use crate::system::mutex::Mutex;
 use crate::types::error_kind::ErrorKind;
 use crate::types::loss_reason::LossReason;
 
@@ -55,18 +56,14 @@ impl Subscribers {
     }
 
     fn publish(&self, event: &Event) {
-        let inboxes = Arc::clone(&self.inboxes());
+        let inboxes = Arc::clone(&self.inboxes.lock());
         inboxes.iter().for_each(|inbox| inbox.push(event.clone()));
     }
 
     fn update(&self, change: impl FnOnce(&mut Vec<Arc<Inbox>>)) {
-        let mut inboxes = self.inboxes();
+        let mut inboxes = self.inboxes.lock();
         change(Arc::make_mut(&mut inboxes));
         self.is_active.store(!inboxes.is_empty(), Ordering::Relaxed);
-    }
-
-    fn inboxes(&self) -> MutexGuard<'_, Arc<Vec<Arc<Inbox>>>> {
-        self.inboxes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,13 +2,14 @@
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, MutexGuard};
 use std::task::{Poll, Waker};
 use std::time::{Duration, SystemTime};
 
 use tokio::sync::SetOnce;
 
 use super::event::Event;
+use crate::system::mutex::Mutex;
 
 const MAX_EVENTS: usize = 8192;
 
@@ -71,7 +72,7 @@ struct State {
 
 impl Inbox {
     pub(super) fn push(&self, event: Event) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if self.closed.initialized() {
             return;
         }
@@ -87,14 +88,14 @@ impl Inbox {
 
     /// Reports the connection state if it has changed.
     pub(super) fn set_connected(&self, is_connected: bool) {
-        let previous = self.state().is_connected.replace(is_connected);
+        let previous = self.state.lock().is_connected.replace(is_connected);
         if previous != Some(is_connected) {
             self.push(Event::Connection { is_connected, at: SystemTime::now() });
         }
     }
 
     pub(crate) fn pop(&self) -> Option<Event> {
-        let state = &mut *self.state();
+        let state = &mut *self.state.lock();
         state.has_reported_drops = state.dropped > 0 && !state.has_reported_drops;
         if state.has_reported_drops {
             return Some(Event::Dropped(std::mem::take(&mut state.dropped)));
@@ -105,7 +106,7 @@ impl Inbox {
     }
 
     pub(crate) fn drain(&self) -> VecDeque<Event> {
-        let state = &mut *self.state();
+        let state = &mut *self.state.lock();
         let (mut events, dropped) = (std::mem::take(&mut state.events), std::mem::take(&mut state.dropped));
         events.extend(
             (dropped > 0).then_some(Event::Dropped(dropped)).into_iter().chain(state.deferred.take()),
@@ -115,18 +116,18 @@ impl Inbox {
 
     /// Sets the waker that is woken whenever the queue stops being empty, and when it is closed.
     pub(crate) fn set_waker(&self, waker: Waker) {
-        let _previous = self.state().waker.replace(waker);
+        let _previous = self.state.lock().waker.replace(waker);
     }
 
     /// Blocks until there is an event, the queue is closed, or the timeout elapses.
     pub(crate) fn wait(&self, timeout: Duration) {
         let is_idle = |state: &mut State| state.events.is_empty() && !self.closed.initialized();
-        drop(self.readable.wait_timeout_while(self.state(), timeout, is_idle));
+        drop(self.readable.wait_timeout_while(self.state.lock(), timeout, is_idle));
     }
 
     /// Rejects further events. Those in the queue remain readable.
     pub(crate) fn close(&self) {
-        let state = self.state();
+        let state = self.state.lock();
         let _ = self.closed.set(());
         self.notify(state);
     }
@@ -136,7 +137,7 @@ impl Inbox {
     }
 
     pub(crate) fn is_finished(&self) -> bool {
-        self.closed.initialized() && self.state().events.is_empty()
+        self.closed.initialized() && self.state.lock().events.is_empty()
     }
 
     fn notify(&self, state: MutexGuard<'_, State>) {
@@ -144,9 +145,5 @@ impl Inbox {
         drop(state);
         self.readable.notify_all();
         waker.into_iter().for_each(Waker::wake);
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
