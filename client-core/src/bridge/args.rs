@@ -139,6 +139,15 @@ options! {
     }
 }
 
+/// [`AcquireArgs`] in the types of the Rust API.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct CheckedArgs {
+    pub(super) options: AcquireOptions,
+    pub(super) limit: u16,
+    pub(super) policy: AcquirePolicy,
+    pub(super) min_hold: Duration,
+}
+
 impl AcquireArgs {
     /// The arguments of a `hold` with no options.
     pub const HOLD: Self = Self {
@@ -159,9 +168,7 @@ impl AcquireArgs {
     /// # Errors
     /// The `InvalidInput` that the acquire would return.
     pub fn validate(self, key: &str) -> Result<(), ErrorInfo> {
-        let (options, _) = self.check()?;
-        self.check_limit()?;
-        self.check_policy()?;
+        let CheckedArgs { options, .. } = self.check()?;
         check_key(key).and(AcquireParams::check(&options)).map_err(TicketError::from)?;
         Ok(())
     }
@@ -177,20 +184,16 @@ impl AcquireArgs {
         }
     }
 
-    pub(super) fn check_policy(self) -> Result<AcquirePolicy, ErrorInfo> {
-        let deadline = self.deadline.map(|deadline| seconds("deadline", deadline)).transpose()?;
-        let max_renewal_secs =
-            if self.hold { Some(hold_renewal_secs(seconds("lease", self.lease)?)) } else { None };
-        Ok(AcquirePolicy { resolve: self.resolve, deadline, is_hold: self.hold, max_renewal_secs })
-    }
-
-    /// Returns the options and the minimum hold.
-    pub(super) fn check(self) -> Result<(AcquireOptions, Duration), ErrorInfo> {
+    pub(super) fn check(self) -> Result<CheckedArgs, ErrorInfo> {
         let (wait, lease) = (seconds("wait", self.wait)?, seconds("lease", self.lease)?);
         let min_remaining = Some(seconds("min_remaining", self.min_remaining)?);
         let min_hold = seconds("hold_at_least", self.hold_at_least)?;
+        let max_renewal_secs = self.hold.then(|| hold_renewal_secs(lease));
         let lease = lease_for_min_hold(lease, min_hold).map_err(TicketError::from)?;
-        Ok((AcquireOptions { wait, lease, min_remaining }, min_hold))
+        let limit = self.check_limit()?;
+        let deadline = self.deadline.map(|deadline| seconds("deadline", deadline)).transpose()?;
+        let policy = AcquirePolicy { resolve: self.resolve, deadline, is_hold: self.hold, max_renewal_secs };
+        Ok(CheckedArgs { options: AcquireOptions { wait, lease, min_remaining }, limit, policy, min_hold })
     }
 }
 

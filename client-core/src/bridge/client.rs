@@ -78,24 +78,18 @@ impl Client {
 
     /// Acquires a lock; see [`TicketBroker::acquire`]. The result is [`Output::Acquired`].
     pub fn acquire(&self, key: String, args: AcquireArgs) -> Request {
-        self.request(|| {
-            let (options, min_hold) = args.check()?;
-            let (limit, policy) = (args.check_limit()?, args.check_policy()?);
-            let extras = Some((policy, min_hold)).filter(|it| *it != Default::default()).map(Box::new);
-            Ok(Operation::Acquire { key, options, limit, extras })
-        })
+        self.request(|| Ok(Operation::Acquire(key, args.check()?)))
     }
 
     /// Like [`acquire`](Self::acquire), but ignores `args.wait`: only `args.deadline` limits the wait. Below
     /// feature level 4, it queues again every 255 s. The call has no [position](super::Call::position).
     pub fn acquire_unbounded(&self, key: String, args: AcquireArgs) -> Request {
         self.request(|| {
-            let (options, min_hold) = AcquireArgs { wait: 0.0, ..args }.check()?;
-            let (limit, policy) = (args.check_limit()?, args.check_policy()?);
+            let args = AcquireArgs { wait: 0.0, ..args }.check()?;
             Ok(Operation::other(move |core, broker| {
                 let core = Arc::clone(core);
-                let acquire = unbounded::acquire(broker.clone(), key, options, limit, policy);
-                acquire.then(move |result| acquired(result, core, min_hold))
+                let acquire = unbounded::acquire(broker.clone(), key, args);
+                acquire.then(move |result| acquired(result, core, args.min_hold))
             }))
         })
     }
@@ -103,12 +97,11 @@ impl Client {
     /// Acquires a [set](Handle::is_set) of exclusive locks; see [`TicketBroker::acquire_all`].
     pub fn acquire_all(&self, keys: Vec<String>, args: AcquireArgs) -> Request {
         self.request(|| {
-            let (options, min_hold) = args.check()?;
-            let policy = args.check_policy()?;
+            let exclusive = AcquireArgs { shared: false, limit: None, ..args }.check()?;
             if args.check_limit()? > 1 {
                 return Err(ErrorInfo::of_invalid(Invalid::shared_multi_lock()));
             }
-            Ok(Operation::AcquireAll(Box::new((keys, options, policy, min_hold))))
+            Ok(Operation::AcquireAll(keys, exclusive))
         })
     }
 

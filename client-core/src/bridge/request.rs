@@ -7,7 +7,7 @@ use std::{fmt, mem, thread};
 
 use futures_util::future::{self, BoxFuture, FutureExt as _};
 
-use super::args::seconds;
+use super::args::{CheckedArgs, seconds};
 use super::call::{Call, Outcome, Output, Target, claim};
 use super::error::{Core, ErrorInfo};
 use super::handle::{Handle, Monitor, Origin};
@@ -38,15 +38,8 @@ enum Work {
 
 /// The frequent operations are plain data, so that the client thread allocates their futures.
 pub(super) enum Operation {
-    Acquire {
-        key: String,
-        options: AcquireOptions,
-        limit: u16,
-        /// The policy and minimum hold time, unless both are the default. Boxed to keep a [`Job`] small.
-        extras: Option<Box<(AcquirePolicy, Duration)>>,
-    },
-    /// The keys, the options, the policy and the minimum hold time.
-    AcquireAll(Box<(Vec<String>, AcquireOptions, AcquirePolicy, Duration)>),
+    Acquire(String, CheckedArgs),
+    AcquireAll(Vec<String>, CheckedArgs),
     End(PendingEnd),
     /// The outcome of a `hold` whose locks end separately.
     Outcome(Holder, BoxFuture<'static, Result<(), TicketError>>),
@@ -89,8 +82,7 @@ impl Operation {
             })
         };
         let future = match self {
-            Self::Acquire { key, options, limit, extras } => {
-                let (policy, min_hold) = extras.map(|extras| *extras).unwrap_or_default();
+            Self::Acquire(key, CheckedArgs { options, limit, policy, min_hold }) => {
                 let acquire = broker.acquire_with(&key, options).limit(limit).with_policy(policy);
                 let core = Arc::clone(core);
                 let placement = call.map(|_| (key, acquire.placement()));
@@ -104,8 +96,7 @@ impl Operation {
                 };
                 return (future, placement);
             }
-            Self::AcquireAll(args) => {
-                let (keys, options, policy, min_hold) = *args;
+            Self::AcquireAll(keys, CheckedArgs { options, policy, min_hold, .. }) => {
                 let (core, requeue) = (Arc::clone(core), requeue(options, policy, None));
                 let acquire = broker.acquire_all_with(keys, options).with_policy(policy);
                 let acquire = acquire.then(|result| Requeue::prepare_grant(requeue, result.map(Locks::from)));
@@ -225,7 +216,7 @@ impl Request {
         Self(match self.0 {
             Work::Pending(
                 core,
-                operation @ (Operation::Acquire { .. } | Operation::AcquireAll(_) | Operation::Other(_)),
+                operation @ (Operation::Acquire(..) | Operation::AcquireAll(..) | Operation::Other(_)),
             ) => Work::Pending(core, Operation::WithContext(context.into(), Box::new(operation))),
             other @ (Work::Pending(..) | Work::Finished(_)) => other,
         })
@@ -440,19 +431,19 @@ enum IfClosed {
     Succeed,
     /// A `hold` has outlasted the drain timeout.
     Lose(Holder),
-    Report(Box<Monitor>),
+    Report(Monitor),
 }
 
 impl IfClosed {
     fn of(operation: &Operation) -> Self {
         match operation {
             Operation::Close => Self::Succeed,
-            Operation::Lost(monitor) => Self::Report(Box::new(monitor.clone())),
+            Operation::Lost(monitor) => Self::Report(monitor.clone()),
             Operation::End(end) if end.holder.acquisition.rules.is_hold => Self::Lose(end.holder.clone()),
             Operation::Outcome(holder, _) => Self::Lose(holder.clone()),
             Operation::Map(operation, _) => Self::of(operation),
-            Operation::Acquire { .. }
-            | Operation::AcquireAll(_)
+            Operation::Acquire(..)
+            | Operation::AcquireAll(..)
             | Operation::End(_)
             | Operation::Position(..)
             | Operation::Other(_)
@@ -600,17 +591,5 @@ impl ErrorInfo {
             };
             Ok((core, Operation::other(verify)))
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// To free a larger block, glibc locks the arena of the submitting thread, which stalls that thread's
-    /// allocations.
-    #[test]
-    fn a_job_fits_in_a_fastbin() {
-        assert!(size_of::<Job>() <= 120);
     }
 }

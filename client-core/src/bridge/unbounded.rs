@@ -5,21 +5,20 @@ use std::sync::Arc;
 use ticketing_protocol::Extensions;
 use ticketing_protocol::limits::MAX_WAIT_SECS;
 
+use super::args::CheckedArgs;
 use crate::config::options::AcquirePolicy;
 use crate::lock::acquire::Acquire;
 use crate::lock::record::record;
 use crate::operation::input::{AcquireParams, check_key, whole_secs};
 use crate::system::clock::nanos;
 use crate::telemetry::Mode;
-use crate::{AcquireOptions, Ticket, TicketBroker, TicketError};
+use crate::{Ticket, TicketBroker, TicketError};
 
 /// Waits until the grant or the deadline. If the server cannot extend a wait, queues again after each timeout.
 pub(super) async fn acquire(
     broker: TicketBroker,
     key: String,
-    options: AcquireOptions,
-    limit: u16,
-    policy: AcquirePolicy,
+    CheckedArgs { options, limit, policy, .. }: CheckedArgs,
 ) -> Result<Ticket, TicketError> {
     let (shared, mut params) = (broker.shared(), AcquireParams::check(&options)?);
     check_key(&key)?;

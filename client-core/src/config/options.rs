@@ -42,7 +42,7 @@ impl Default for AcquireOptions {
 }
 
 /// The options of an acquire that the server never sees.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct AcquirePolicy {
     pub(crate) resolve: bool,
     pub(crate) deadline: Option<Duration>,
