@@ -86,20 +86,15 @@ impl Operation {
                 let acquire = broker.acquire_with(&key, options).limit(limit).with_policy(policy);
                 let core = Arc::clone(core);
                 let placement = call.map(|_| (key, acquire.placement()));
-                let future = if policy.is_hold {
-                    let requeue = requeue(options, policy, placement.as_ref().map(|it| &it.1));
-                    let acquire =
-                        acquire.then(|result| Requeue::prepare_grant(requeue, result.map(Locks::from)));
-                    acquire.then(move |result| acquired(result, core, min_hold)).map(finish).boxed()
-                } else {
-                    acquire.then(move |result| acquired(result, core, min_hold)).map(finish).boxed()
-                };
-                return (future, placement);
+                let requeue = requeue(options, policy, placement.as_ref().map(|it| &it.1));
+                let acquire = acquire.then(|result| Requeue::prepare_grant(requeue, result));
+                let outcome = acquire.then(move |result| acquired(result, core, min_hold));
+                return (outcome.map(finish).boxed(), placement);
             }
             Self::AcquireAll(keys, CheckedArgs { options, policy, min_hold, .. }) => {
                 let (core, requeue) = (Arc::clone(core), requeue(options, policy, None));
                 let acquire = broker.acquire_all_with(keys, options).with_policy(policy);
-                let acquire = acquire.then(|result| Requeue::prepare_grant(requeue, result.map(Locks::from)));
+                let acquire = acquire.then(|result| Requeue::prepare_grant(requeue, result));
                 acquire.then(move |result| acquired(result, core, min_hold)).map(finish).boxed()
             }
             Self::End(end) => end.run().map(|result| finish(done(result))).boxed(),
@@ -139,10 +134,7 @@ pub(super) async fn acquired(
     min_hold: Duration,
 ) -> Outcome {
     let locks = result.map_err(|error| ErrorInfo::of_acquire(error, &core, min_hold))?.into();
-    if !min_hold.is_zero() {
-        // Boxed, so that the future of every other acquire stays small.
-        Box::pin(locks.first().lease.check_min_hold_support(min_hold)).await?;
-    }
+    locks.check_min_hold_support(min_hold).await?;
     Ok(Output::Acquired(Handle::new(core, locks, Origin::Acquired { min_hold })))
 }
 

@@ -6,14 +6,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{self, Either, FutureExt as _};
-
 use super::call::Sink;
 use crate::broker::{Phase, Shared};
 use crate::config::options::AcquirePolicy;
 use crate::lock::locks::Locks;
 use crate::lock::placement::SentTo;
-use crate::lock::ticket::start_error;
 use crate::operation::error::Cause;
 use crate::state::quota::QuotaClass;
 use crate::system::clock::{SECOND, nanos};
@@ -30,20 +27,15 @@ pub(super) struct Requeue {
 
 impl Requeue {
     /// Returns the result of an acquire. Replaces a grant that the program cannot receive, and renews a late one.
-    pub(super) fn prepare_grant(
+    pub(super) async fn prepare_grant(
         this: Option<Self>,
-        result: Result<Locks, TicketError>,
-    ) -> impl Future<Output = Result<Locks, TicketError>> {
-        let Ok(locks) = result else { return Either::Right(future::ready(result)) };
-        if let Some(this) = this.filter(|this| this.sink.is_stalled()) {
-            return Either::Left(this.run(locks).boxed());
+        result: Result<impl Into<Locks>, TicketError>,
+    ) -> Result<Locks, TicketError> {
+        let locks = result?.into();
+        match this.filter(|this| this.sink.is_stalled()) {
+            Some(this) => Box::pin(this.run(locks)).await,
+            None => locks.renew_late_grant().await.map(|()| locks),
         }
-        let Some(renewal) = locks.holder().renew_late_grant() else {
-            return Either::Right(future::ready(Ok(locks)));
-        };
-        let renewed =
-            async move { renewal.await.map_err(|error| start_error(locks.tickets(), error)).map(|()| locks) };
-        Either::Left(renewed.boxed())
     }
 
     async fn run(self, mut locks: Locks) -> Result<Locks, TicketError> {

@@ -123,9 +123,7 @@ impl HoldGuard {
     }
 
     async fn enter(locks: Locks, options: HoldOptions) -> Result<Self, TicketError> {
-        if !options.hold_at_least.is_zero() {
-            Box::pin(locks.first().lease.check_min_hold_support(options.hold_at_least)).await?;
-        }
+        locks.check_min_hold_support(options.hold_at_least).await?;
         locks.renew_late_grant().await?;
         let monitor = locks.enter()?;
         if let Some(up_to) = options.keep {

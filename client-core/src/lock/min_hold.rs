@@ -35,7 +35,9 @@ impl Lease {
         let permit = shared.quotas.admit_unbounded(QuotaClass::Renewal);
         let until = shared.now().saturating_add(RELEASE_TIMEOUT);
         let release_at = until.saturating_add(nanos(min_hold));
-        Err(self.error(match Retry::deferred_release(shared, probe, release_at, permit, until).await {
+        // Boxed, so that the future of every other acquire stays small.
+        let response = Box::pin(Retry::deferred_release(shared, probe, release_at, permit, until));
+        Err(self.error(match response.await {
             Ok(Response::NotHeld) => return Ok(()),
             Ok(Response::Rejected(RejectCode::FORBIDDEN)) => Cause::Forbidden,
             Ok(_) | Err(NoResponse::Unsupported) => Cause::DeferralUnsupported,
