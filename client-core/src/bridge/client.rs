@@ -87,8 +87,7 @@ impl Client {
         self.request(|| {
             let args = AcquireArgs { wait: 0.0, ..args }.check()?;
             Ok(Operation::other(move |core, broker| {
-                let core = Arc::clone(core);
-                let acquire = unbounded::acquire(broker.clone(), key, args);
+                let acquire = unbounded::acquire(broker, key, args);
                 acquire.then(move |result| acquired(result, core, args.min_hold))
             }))
         })
@@ -109,18 +108,13 @@ impl Client {
     /// [`Output::Acquired`]. If it is never claimed, the lock stays detached.
     pub fn adopt(&self, grant: impl Into<PortableGrant>, lease: f64) -> Request {
         let grant: PortableGrant = grant.into();
-        self.adoption(
-            lease,
-            |broker, lease| async move { broker.adopt(&grant, lease).await.map(Locks::from) },
-        )
+        self.adoption(lease, async move |broker, lease| broker.adopt(&grant, lease).await)
     }
 
     /// Takes over a [set](Handle::is_set) of detached locks; see [`TicketBroker::adopt_all`].
     pub fn adopt_all(&self, grants: Vec<impl Into<PortableGrant>>, lease: f64) -> Request {
         let grants: Vec<PortableGrant> = grants.into_iter().map(Into::into).collect();
-        self.adoption(lease, |broker, lease| async move {
-            broker.adopt_all(&grants, lease).await.map(Locks::from)
-        })
+        self.adoption(lease, async move |broker, lease| broker.adopt_all(&grants, lease).await)
     }
 
     /// Adopts the [JSON form](PortableGrant::to_json) of a grant as one lock, or an array of them as a set.
@@ -135,8 +129,7 @@ impl Client {
 
     /// Releases a lock by key and token; see [`TicketBroker::release`].
     pub fn release(&self, key: String, token: u64) -> Request {
-        let start = move |_: &Core, broker: &TicketBroker| {
-            let broker = broker.clone();
+        let start = move |_, broker: TicketBroker| {
             let mut release = async move { done(broker.release(&key, token).await) }.boxed();
             // Once it has been polled, a release continues after a cancellation.
             match (&mut release).now_or_never() {
@@ -149,7 +142,7 @@ impl Client {
 
     /// Queries the length of a key's queue. The result is an [`Output::Position`] whose place is 0.
     pub fn position(&self, key: String) -> Request {
-        self.request(|| Ok(Operation::other(move |_, broker| position(broker, &key, None, None))))
+        self.request(|| Ok(Operation::other(move |_, broker| position(&broker, &key, None, None))))
     }
 
     /// Waits to win an election; see [`TicketBroker::campaign`]. The result is an [`Output::Acquired`] that is
@@ -158,14 +151,10 @@ impl Client {
     pub fn campaign(&self, name: String, value: String, args: CampaignArgs) -> Request {
         self.request(|| {
             let options = args.check()?;
-            Ok(Operation::other(move |core, broker| {
-                let (core, broker) = (Arc::clone(core), broker.clone());
-                async move {
-                    match campaign(&broker.0, &name, &value, options).await {
-                        Ok(ticket) => Ok(elected(ticket, core)),
-                        Err(error) => Err(ErrorInfo::of_acquire(error, &core, Duration::ZERO)),
-                    }
-                }
+            Ok(Operation::other(move |core, broker| async move {
+                let result = campaign(&broker.0, &name, &value, options).await;
+                let ticket = result.map_err(|error| ErrorInfo::of_acquire(error, &core, Duration::ZERO))?;
+                Ok(elected(ticket, core))
             }))
         })
     }
@@ -190,12 +179,9 @@ impl Client {
     /// One step of a [watch](crate::Watch::next) of the election `name`. The result is [`Output::Status`].
     pub fn next_leader(&self, name: String, watch: &Watch) -> Request {
         let step = watch.step();
-        let start = move |_: &Core, broker: &TicketBroker| {
-            let broker = broker.clone();
-            async move {
-                let status = observe(&broker.0.0, &name, step.seen).await?;
-                Ok(Output::Watched(Box::new((step, status))))
-            }
+        let start = move |_, broker: TicketBroker| async move {
+            let status = observe(&broker.0.0, &name, step.seen).await?;
+            Ok(Output::Watched(Box::new((step, status))))
         };
         self.request(|| Ok(Operation::other(start)))
     }
@@ -203,9 +189,8 @@ impl Client {
     /// Like [`next_leader`](Self::next_leader), for an API whose caller holds the state. `seen` is the
     /// [`leader_token`](crate::KeyStatus::leader_token) of the previous step, or `None` for the first.
     pub fn watch(&self, name: String, seen: Option<u64>) -> Request {
-        let start = move |_: &Core, broker: &TicketBroker| {
-            let broker = broker.clone();
-            async move { Ok(Output::Status(observe(&broker.0.0, &name, seen).await?)) }
+        let start = move |_, broker: TicketBroker| async move {
+            Ok(Output::Status(observe(&broker.0.0, &name, seen).await?))
         };
         self.request(|| Ok(Operation::other(start)))
     }
@@ -214,10 +199,7 @@ impl Client {
     pub fn wait_ready(&self, timeout: f64) -> Request {
         self.request(|| {
             let timeout = seconds("timeout", timeout)?;
-            Ok(Operation::other(move |_, broker| {
-                let broker = broker.clone();
-                async move { done(broker.wait_ready(timeout).await) }
-            }))
+            Ok(Operation::other(move |_, broker| async move { done(broker.wait_ready(timeout).await) }))
         })
     }
 
@@ -269,20 +251,18 @@ impl Client {
         self.request(|| Ok(Operation::other(|_, _| future.map(|()| Ok(Output::Done)))))
     }
 
-    fn adoption<F>(
+    fn adoption<L: Into<Locks>, F>(
         &self,
         lease: f64,
         adopt: impl FnOnce(TicketBroker, Duration) -> F + Send + 'static,
     ) -> Request
     where
-        F: Future<Output = Result<Locks, TicketError>> + Send + 'static,
+        F: Future<Output = Result<L, TicketError>> + Send + 'static,
     {
         self.request(|| {
             let lease = seconds("lease", lease)?;
-            Ok(Operation::other(move |core, broker| {
-                let core = Arc::clone(core);
-                let own = move |locks| Output::Acquired(Handle::new(core, locks, Origin::Adopted));
-                adopt(broker.clone(), lease).map(|result| result.map(own).map_err(Into::into))
+            Ok(Operation::other(move |core, broker| async move {
+                Ok(Output::Acquired(Handle::new(core, adopt(broker, lease).await?.into(), Origin::Adopted)))
             }))
         })
     }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use super::call::Output;
 use super::error::{Core, ErrorInfo};
 use super::request::{Operation, Request, elected};
-use crate::TicketBroker;
 use crate::election::candidate::Candidate;
 use crate::system::fork::ForkGuard;
 
@@ -40,8 +39,8 @@ impl Elector {
         if self.is_stopped() {
             return Request::done();
         }
-        let Self { candidate, core } = self.clone();
-        let start = |_: &Core, _: &TicketBroker| async move {
+        let candidate = Arc::clone(&self.candidate);
+        let start = |core, _| async move {
             let ticket = candidate.get().ok_or_else(ErrorInfo::forked)?.next().await?;
             Ok(ticket.map_or(Output::Done, |ticket| elected(ticket, core)))
         };

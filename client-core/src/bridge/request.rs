@@ -52,10 +52,10 @@ pub(super) enum Operation {
     Map(Box<Self>, Box<dyn FnOnce(Outcome) -> Outcome + Send>),
 }
 
-type Start = dyn FnOnce(&Core, &TicketBroker) -> BoxFuture<'static, Outcome> + Send;
+type Start = dyn FnOnce(Core, TicketBroker) -> BoxFuture<'static, Outcome> + Send;
 
 impl Operation {
-    pub(super) fn other<F>(start: impl FnOnce(&Core, &TicketBroker) -> F + Send + 'static) -> Self
+    pub(super) fn other<F>(start: impl FnOnce(Core, TicketBroker) -> F + Send + 'static) -> Self
     where
         F: Future<Output = Outcome> + Send + 'static,
     {
@@ -115,7 +115,7 @@ impl Operation {
                 Some((key, placement)) => position(broker, &key, placement, limit).map(finish).boxed(),
                 None => future::err(no_position()).map(finish).boxed(),
             },
-            Self::Other(start) => start(core, broker).map(finish).boxed(),
+            Self::Other(start) => start(Arc::clone(core), broker.clone()).map(finish).boxed(),
             Self::Map(operation, convert) => {
                 operation.start(core, broker, call, convert).0.map(finish).boxed()
             }
@@ -568,18 +568,14 @@ impl ErrorInfo {
             let invalid = || Self::invalid("only an indeterminate acquire can be verified");
             let core = self.unresolved().ok_or_else(invalid)?.core.upgrade().ok_or_else(Self::closed)?;
             let error = self.clone();
-            let verify = move |core: &Core, _: &TicketBroker| {
-                let core = Arc::clone(core);
-                async move {
-                    let unresolved = error.unresolved().ok_or_else(invalid)?;
-                    let result = match unresolved.error.get().ok_or_else(Self::forked)?.verify(timeout).await
-                    {
-                        Ok(Verdict::NotAcquired) => return Ok(Output::NotAcquired),
-                        Ok(Verdict::Held(ticket)) => Ok(ticket),
-                        Err(error) => Err(error),
-                    };
-                    acquired(result, core, unresolved.min_hold).await
-                }
+            let verify = move |core, _| async move {
+                let unresolved = error.unresolved().ok_or_else(invalid)?;
+                let result = match unresolved.error.get().ok_or_else(Self::forked)?.verify(timeout).await {
+                    Ok(Verdict::NotAcquired) => return Ok(Output::NotAcquired),
+                    Ok(Verdict::Held(ticket)) => Ok(ticket),
+                    Err(error) => Err(error),
+                };
+                acquired(result, core, unresolved.min_hold).await
             };
             Ok((core, Operation::other(verify)))
         })
