@@ -3,9 +3,10 @@
 use std::future::Future;
 
 use crate::client::TicketBroker;
-use crate::config::options::HoldOptions;
+use crate::config::options::{AcquireOptions, AcquirePolicy, HoldOptions};
 use crate::lock::block::{Block, HoldGuard};
 use crate::operation::error::TicketError;
+use crate::operation::input::{Invalid, hold_renewal_secs, lease_for_min_hold};
 
 impl TicketBroker {
     /// Runs `work` under the lock `key`, and returns its output unless the lock was lost.
@@ -79,7 +80,7 @@ impl TicketBroker {
         options: HoldOptions,
         work: impl FnOnce(Block) -> F,
     ) -> Result<Option<F::Output>, TicketError> {
-        let Some(running) = HoldGuard::try_start(&self.0, key, options).await? else { return Ok(None) };
+        let Some(running) = self.try_hold_guard(key, options).await? else { return Ok(None) };
         running.run(work).await.map(Some)
     }
 
@@ -125,7 +126,9 @@ impl TicketBroker {
     /// # Errors
     /// See [`hold_guard`](Self::hold_guard). `Timeout` if the lock stays held.
     pub async fn hold_guard_with(&self, key: &str, options: HoldOptions) -> Result<HoldGuard, TicketError> {
-        HoldGuard::start(&self.0, key, options, HoldOptions::WAIT).await
+        let (request, policy) = check(options)?;
+        let acquire = self.acquire_with(key, request).limit(options.limit).with_policy(policy);
+        HoldGuard::enter(acquire.await?.into(), options).await
     }
 
     /// Like [`hold_guard_with`](Self::hold_guard_with), for the locks of [`hold_all`](Self::hold_all).
@@ -137,6 +140,31 @@ impl TicketBroker {
         keys: impl IntoIterator<Item = K>,
         options: HoldOptions,
     ) -> Result<HoldGuard, TicketError> {
-        HoldGuard::start_all(&self.0, keys, options).await
+        let (request, policy) = check(options)?;
+        if options.limit != 1 {
+            return Err(Invalid::shared_multi_lock().into());
+        }
+        let acquire = self.acquire_all_with(keys, request).with_policy(policy);
+        HoldGuard::enter(acquire.await?.into(), options).await
     }
+
+    /// Like [`hold_guard_with`](Self::hold_guard_with) with no wait by default. Returns `None` if the lock is held.
+    pub(crate) async fn try_hold_guard(
+        &self,
+        key: &str,
+        options: HoldOptions,
+    ) -> Result<Option<HoldGuard>, TicketError> {
+        match self.hold_guard_with(key, options.with_wait(options.wait.unwrap_or_default())).await {
+            Err(error) if error.is_timeout() => Ok(None),
+            started => started.map(Some),
+        }
+    }
+}
+
+fn check(options: HoldOptions) -> Result<(AcquireOptions, AcquirePolicy), Invalid> {
+    let wait = options.wait.unwrap_or(HoldOptions::WAIT);
+    let lease = lease_for_min_hold(options.lease, options.hold_at_least)?;
+    let max_renewal_secs = Some(hold_renewal_secs(options.lease));
+    let policy = AcquirePolicy { resolve: true, deadline: options.deadline, is_hold: true, max_renewal_secs };
+    Ok((AcquireOptions { wait, lease, min_remaining: None }, policy))
 }

@@ -124,7 +124,7 @@ impl TicketBroker {
         options: HoldOptions,
         work: impl FnOnce(Block) -> T,
     ) -> Result<Option<T>, TicketError> {
-        let running = block_on(block::HoldGuard::try_start(&self.0.broker().0, key, options))?;
+        let running = block_on(self.0.broker().try_hold_guard(key, options))?;
         running.map(|running| HoldGuard::new(running).run(work)).transpose()
     }
 

@@ -5,17 +5,12 @@ use std::ops::Deref;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
-use std::time::Duration;
 
-use crate::broker::BrokerRef;
-use crate::config::options::{AcquireOptions, AcquirePolicy, HoldOptions};
+use crate::config::options::HoldOptions;
 use crate::lease::monitor::Kept;
-use crate::lock::acquire::Acquire;
 use crate::lock::locks::Locks;
-use crate::lock::multi_lock::AcquireAll;
 use crate::lock::ticket::Ticket;
 use crate::operation::error::{Cause, TicketError};
-use crate::operation::input::{Invalid, hold_renewal_secs, lease_for_min_hold};
 use crate::state::lifecycle::EndKind;
 
 /// The locks of a running [`hold`](crate::TicketBroker::hold).
@@ -85,44 +80,8 @@ impl Drop for StopOnDrop {
 }
 
 impl HoldGuard {
-    /// Acquires one lock, and starts its block. `wait` is the default.
-    pub(crate) async fn start(
-        client: &Arc<BrokerRef>,
-        key: &str,
-        options: HoldOptions,
-        wait: Duration,
-    ) -> Result<Self, TicketError> {
-        let (request, policy) = check(options, wait)?;
-        let acquire = Acquire::new(Arc::clone(client), key, &request).limit(options.limit);
-        Self::enter(acquire.with_policy(policy).await?.into(), options).await
-    }
-
-    /// Like [`start`](Self::start) with no wait by default. Returns `None` if the lock is held.
-    pub(crate) async fn try_start(
-        client: &Arc<BrokerRef>,
-        key: &str,
-        options: HoldOptions,
-    ) -> Result<Option<Self>, TicketError> {
-        match Self::start(client, key, options, Duration::ZERO).await {
-            Err(error) if error.is_timeout() => Ok(None),
-            started => started.map(Some),
-        }
-    }
-
-    pub(crate) async fn start_all<K: AsRef<str>>(
-        client: &Arc<BrokerRef>,
-        keys: impl IntoIterator<Item = K>,
-        options: HoldOptions,
-    ) -> Result<Self, TicketError> {
-        let (request, policy) = check(options, HoldOptions::WAIT)?;
-        if options.limit != 1 {
-            return Err(Invalid::shared_multi_lock().into());
-        }
-        let acquire = AcquireAll::new(Arc::clone(client), keys, request).with_policy(policy);
-        Self::enter(acquire.await?.into(), options).await
-    }
-
-    async fn enter(locks: Locks, options: HoldOptions) -> Result<Self, TicketError> {
+    /// Starts the block of acquired locks.
+    pub(crate) async fn enter(locks: Locks, options: HoldOptions) -> Result<Self, TicketError> {
         locks.check_min_hold_support(options.hold_at_least).await?;
         locks.renew_late_grant().await?;
         let monitor = locks.enter()?;
@@ -174,14 +133,4 @@ impl HoldGuard {
         drop(stop);
         Box::pin(block.0.holder().clone().confirm()).await
     }
-}
-
-fn check(options: HoldOptions, wait: Duration) -> Result<(AcquireOptions, AcquirePolicy), Invalid> {
-    let lease = lease_for_min_hold(options.lease, options.hold_at_least)?;
-    let request = AcquireOptions { wait: options.wait.unwrap_or(wait), lease, min_remaining: None };
-    let max_renewal_secs = Some(hold_renewal_secs(options.lease));
-    Ok((
-        request,
-        AcquirePolicy { resolve: true, deadline: options.deadline, is_hold: true, max_renewal_secs },
-    ))
 }
