@@ -335,12 +335,12 @@ impl TicketBroker {
             loop {
                 tokio::select! {
                     biased;
-                    () = registration.unsubscribed() => return,
+                    () = registration.inbox.closed() => return,
                     () = shared.reached(Phase::Done) => return,
                     _ = routes.changed() => {}
                 }
                 let is_connected = is_connected(&routes.borrow_and_update());
-                registration.set_connected(is_connected);
+                registration.inbox.set_connected(is_connected);
             }
         });
         subscription

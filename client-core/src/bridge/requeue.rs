@@ -39,7 +39,7 @@ impl Requeue {
     }
 
     async fn run(self, mut locks: Locks) -> Result<Locks, TicketError> {
-        let (broker, params) = (TicketBroker(locks.first().broker_ref()), locks.first().params);
+        let (broker, params) = (TicketBroker(Arc::clone(&locks.first().broker_ref)), locks.first().params);
         let (shared, key) = (broker.shared(), locks.first().shared_key());
         let keys: Vec<_> = locks.tickets().iter().map(Ticket::shared_key).collect();
         let wait_ends_at = self.started_at.saturating_add(u64::from(params.wait_secs) * SECOND);

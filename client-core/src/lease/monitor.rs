@@ -41,8 +41,8 @@ use crate::types::loss_reason::LossReason;
 #[derive(Clone)]
 pub struct Kept {
     pub(crate) holder: Holder,
-    watcher: Watcher,
-    warning: Option<Arc<str>>,
+    pub(super) watcher: Watcher,
+    pub(super) warning: Option<Arc<str>>,
 }
 
 // The state is behind a mutex, and no event can panic midway through an update.
@@ -60,10 +60,6 @@ impl Holder {
 impl Kept {
     pub(crate) const fn new(holder: Holder, watcher: Watcher) -> Self {
         Self { holder, watcher, warning: None }
-    }
-
-    pub(super) fn with_warning(self, warning: String) -> Self {
-        Self { warning: Some(warning.into()), ..self }
     }
 
     /// Waits until the lock is lost (`true`) or released (`false`).

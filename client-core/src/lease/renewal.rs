@@ -46,7 +46,7 @@ impl Holder {
         let kept = self.keep_unchecked(plan, if_kept)?;
         let (Some(warning), Some(first)) = (warning, self.acquisition.locks.first()) else { return Ok(kept) };
         tracing::warn!(key = &*first.key, "{warning}");
-        Ok(kept.with_warning(warning))
+        Ok(Kept { warning: Some(warning.into()), ..kept })
     }
 
     /// Like [`keep`](Self::keep), without checking the client or the server.

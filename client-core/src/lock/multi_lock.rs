@@ -254,11 +254,8 @@ fn verify_in_background(broker_ref: &Arc<BrokerRef>, error: &mut TicketError) {
     // Keep the client alive until the verify completes.
     let broker = Arc::clone(broker_ref);
     broker_ref.0.spawn(async move {
-        match unresolved.verify(VERIFY_TIMEOUT).await {
-            Ok(_) => {}
-            Err(error) => {
-                tracing::warn!(%error, "verify failed; if granted, the lock stays held until its lease expires");
-            }
+        if let Err(error) = unresolved.verify(VERIFY_TIMEOUT).await {
+            tracing::warn!(%error, "verify failed; if granted, the lock stays held until its lease expires");
         }
         drop(broker);
     });

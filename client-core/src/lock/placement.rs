@@ -88,19 +88,16 @@ impl Placement {
     /// - `InvalidInput`: `limit` is below 2, or the acquire is exclusive.
     /// - The errors of [`place`](Self::place). The limit may still change, at the latest on a reconnect.
     pub async fn set_limit(&self, limit: u16) -> Result<Place, TicketError> {
-        self.store_limit(limit)?;
-        let owner = self.sent_to.lock().owner;
+        let owner = {
+            let mut target = self.sent_to.lock();
+            if target.limit == 1 {
+                return Err(Invalid::NotShared.into());
+            }
+            target.limit = check_limit(limit.into(), 2)?;
+            target.owner
+        };
         let place = self.query(Kind::Extend { owner, wait_secs: 0, limit }).await;
         place.map_err(|cause| cause.for_acquire(&self.key, owner))
-    }
-
-    fn store_limit(&self, limit: u16) -> Result<(), Invalid> {
-        let mut target = self.sent_to.lock();
-        if target.limit == 1 {
-            return Err(Invalid::NotShared);
-        }
-        target.limit = check_limit(limit.into(), 2)?;
-        Ok(())
     }
 
     async fn query(&self, kind: Kind) -> Result<Place, Cause> {

@@ -63,7 +63,7 @@ pub struct Ticket {
     /// Boxed, so that an exclusive ticket stays small.
     share: Option<Box<HeldShare>>,
     /// Keeps the client's tasks alive until `drop` has queued the release.
-    broker_ref: Arc<BrokerRef>,
+    pub(crate) broker_ref: Arc<BrokerRef>,
     owner: u64,
     domain: Option<Domain>,
     /// The parameters of the acquire.
@@ -149,11 +149,7 @@ impl Ticket {
     /// The lock as plain data, once it is detached.
     pub(crate) fn detached_grant(&self) -> PortableGrant {
         let is_taken = self.holder().acquisition.read(Lifecycle::is_taken_by_close);
-        self.grant_with(if is_taken { Duration::ZERO } else { self.remaining() })
-    }
-
-    pub(crate) fn broker_ref(&self) -> Arc<BrokerRef> {
-        Arc::clone(&self.broker_ref)
+        if is_taken { PortableGrant { remaining: Duration::ZERO, ..self.grant() } } else { self.grant() }
     }
 
     pub(crate) fn shared_key(&self) -> Arc<str> {
@@ -381,12 +377,8 @@ impl Ticket {
     /// Returns the lock as plain data, without detaching it.
     #[must_use]
     pub fn grant(&self) -> PortableGrant {
-        self.grant_with(self.remaining())
-    }
-
-    fn grant_with(&self, remaining: Duration) -> PortableGrant {
         let (&Self { owner, domain, .. }, token, share) = (self, self.token(), self.share());
-        PortableGrant { key: self.key().to_owned(), token, owner, domain, remaining, share }
+        PortableGrant { key: self.key().to_owned(), token, owner, domain, remaining: self.remaining(), share }
     }
 }
 

@@ -47,12 +47,6 @@ impl<J> Intake<J> {
         Self { jobs: Mutex::new(Some(jobs)), notify: Notify::new() }
     }
 
-    /// Drops the job if the thread has exited.
-    pub(super) fn push(&self, job: J, policy: WakePolicy) {
-        // Dropped outside the mutex, because this may invoke a callback that pushes again.
-        drop(self.try_push(job, policy));
-    }
-
     /// Returns the job if the thread has exited.
     pub(super) fn try_push(&self, job: J, policy: WakePolicy) -> Result<(), J> {
         let is_deferred = match &mut *self.jobs.lock() {

@@ -220,7 +220,8 @@ impl Embedded {
 impl BrokerThread {
     /// Drops the job if the thread has exited.
     pub(crate) fn push(&self, job: Job, policy: WakePolicy) {
-        self.intake.push(job, policy);
+        // Dropped outside the mutex, because this may invoke a callback that pushes again.
+        drop(self.intake.try_push(job, policy));
     }
 
     pub(crate) fn is_inherited(&self) -> bool {

@@ -73,7 +73,11 @@ impl Acquisition {
         if state.lifecycle.progress() != before {
             let (loss, deferred) = (state.lifecycle.loss(), state.deferred.take());
             drop(state);
-            self.announce(loss, deferred);
+            if let (Some(recorder), Some(Loss { reason, lock: Some(_), .. })) = (self.recorder.get(), loss) {
+                recorder.lost(reason);
+            }
+            self.changed.notify_waiters();
+            start(deferred);
         }
         result
     }
@@ -110,14 +114,6 @@ impl Acquisition {
             self.read(expired).into_iter().for_each(|reason| recorder.lost(reason));
             recorder.end();
         }
-    }
-
-    fn announce(&self, loss: Option<Loss>, deferred: Option<Deferred>) {
-        if let (Some(recorder), Some(Loss { reason, lock: Some(_), .. })) = (self.recorder.get(), loss) {
-            recorder.lost(reason);
-        }
-        self.changed.notify_waiters();
-        start(deferred);
     }
 }
 

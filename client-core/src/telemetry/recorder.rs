@@ -70,17 +70,7 @@ impl Subscribers {
 /// The client's end of a subscription. Dropping it ends the subscription, also if the runtime shuts down.
 pub(crate) struct Registration {
     subscribers: Arc<Subscribers>,
-    inbox: Arc<Inbox>,
-}
-
-impl Registration {
-    pub(crate) fn set_connected(&self, is_connected: bool) {
-        self.inbox.set_connected(is_connected);
-    }
-
-    pub(crate) async fn unsubscribed(&self) {
-        self.inbox.closed().await;
-    }
+    pub(crate) inbox: Arc<Inbox>,
 }
 
 impl Drop for Registration {

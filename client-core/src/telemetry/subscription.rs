@@ -87,7 +87,7 @@ impl Inbox {
     }
 
     /// Reports the connection state if it has changed.
-    pub(super) fn set_connected(&self, is_connected: bool) {
+    pub(crate) fn set_connected(&self, is_connected: bool) {
         let previous = self.state.lock().is_connected.replace(is_connected);
         if previous != Some(is_connected) {
             self.push(Event::Connection { is_connected, at: SystemTime::now() });
@@ -132,7 +132,7 @@ impl Inbox {
         self.notify(state);
     }
 
-    pub(super) async fn closed(&self) {
+    pub(crate) async fn closed(&self) {
         self.closed.wait().await;
     }
 
