@@ -1,7 +1,5 @@
 //! The `hold` calls of the async client.
 
-use std::future::Future;
-
 use crate::client::TicketBroker;
 use crate::config::options::{AcquireOptions, AcquirePolicy, HoldOptions};
 use crate::lock::block::{Block, HoldGuard};

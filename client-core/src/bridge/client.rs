@@ -1,6 +1,5 @@
 //! The client, which creates requests and survives a fork.
 
-use std::future::Future;
 use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;

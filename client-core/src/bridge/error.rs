@@ -1,7 +1,6 @@
 //! Errors as plain values.
 
 use std::error::Error as _;
-use std::fmt;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -51,7 +50,8 @@ impl ErrorCode {
 }
 
 /// The failure of a request. Cheap to clone, and does not keep the client running.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{}", self.message())]
 pub struct ErrorInfo(Arc<Details>);
 
 #[derive(Debug)]
@@ -251,14 +251,6 @@ impl From<&TicketError> for ErrorInfo {
         Self(Arc::new(Details::of(error)))
     }
 }
-
-impl fmt::Display for ErrorInfo {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.message())
-    }
-}
-
-impl std::error::Error for ErrorInfo {}
 
 /// Converts a name from snake case to camel case. See [`ErrorInfo::message_with`].
 #[must_use]

@@ -1,6 +1,5 @@
 //! Requests, and the ways to run them.
 
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, mem, thread};

@@ -1,6 +1,5 @@
 //! Server address parsing.
 
-use std::fmt;
 use std::sync::Arc;
 
 use ticketing_protocol::limits::DEFAULT_PORT;
@@ -85,12 +84,6 @@ impl Address {
     }
 }
 
-impl fmt::Display for Address {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -112,7 +105,7 @@ mod tests {
     #[test]
     fn parses_lists_and_names_the_invalid_entry() {
         let list = |text| Address::list(text).collect::<Result<Vec<_>, _>>();
-        let texts = |text| list(text).unwrap().iter().map(ToString::to_string).collect::<Vec<_>>();
+        let texts = |text| list(text).unwrap().iter().map(|it| it.text.to_string()).collect::<Vec<_>>();
         assert_eq!(texts("a:1"), ["a:1"]);
         assert_eq!(texts("a:1,[::1]:2"), ["a:1", "[::1]:2"]);
         assert_eq!(texts(" a:1 ,\tb ,c:3\r\n"), ["a:1", "b:5225", "c:3"]);

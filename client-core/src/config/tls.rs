@@ -26,17 +26,9 @@ use crate::system::environment::crypto_provider;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BadTls {
     #[error("cannot read CA file {path}")]
-    File {
-        path: PathBuf,
-        #[source]
-        source: io::Error,
-    },
+    File { path: PathBuf, source: io::Error },
     #[error("invalid CA file {path}")]
-    FilePem {
-        path: PathBuf,
-        #[source]
-        source: BadPem,
-    },
+    FilePem { path: PathBuf, source: BadPem },
     #[error("invalid CA certificates")]
     Pem(#[source] BadPem),
     #[error("no certificate found in the CA data")]
@@ -106,7 +98,7 @@ impl fmt::Display for Unverified {
 impl std::error::Error for Unverified {}
 
 /// A validated TLS configuration.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub(crate) struct Tls {
     config: Arc<ClientConfig>,
     server_name: Option<ServerName<'static>>,
@@ -117,12 +109,6 @@ pub(crate) struct Tls {
 impl PartialEq for Tls {
     fn eq(&self, other: &Self) -> bool {
         self.roots.as_ref().map(|store| &store.roots) == other.roots.as_ref().map(|store| &store.roots)
-    }
-}
-
-impl fmt::Debug for Tls {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Tls").field("server_name", &self.server_name).finish_non_exhaustive()
     }
 }
 

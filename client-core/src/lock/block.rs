@@ -1,6 +1,6 @@
 //! The block of a [`hold`](crate::TicketBroker::hold) in Rust.
 
-use std::future::{Future, poll_fn};
+use std::future::poll_fn;
 use std::ops::Deref;
 use std::pin::pin;
 use std::sync::Arc;

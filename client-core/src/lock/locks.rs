@@ -1,6 +1,5 @@
 //! One type for a single lock and a multi-lock.
 
-use std::future::Future;
 use std::time::Duration;
 
 use futures_util::future::Either;

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -77,6 +76,7 @@ type AcquireAllFuture = Pin<Box<dyn Future<Output = Result<Tickets, TicketError>
 /// # })?;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
+#[derive(Debug)]
 #[must_use = "dropping the tickets releases the locks immediately"]
 pub struct Tickets(
     /// In acquisition order. There is at least one.
@@ -424,11 +424,5 @@ impl Tickets {
     #[must_use]
     pub fn into_grants(self) -> Vec<PortableGrant> {
         self.0.into_iter().map(Ticket::into_grant).collect()
-    }
-}
-
-impl fmt::Debug for Tickets {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Tickets").field(&self.0).finish()
     }
 }

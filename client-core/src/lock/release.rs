@@ -3,7 +3,6 @@
 //! The token makes a release safe to send twice. If the future of an explicit release is dropped, the release
 //! continues as a background release (a compensation).
 
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};

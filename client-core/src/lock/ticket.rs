@@ -1,7 +1,6 @@
 //! A handle to a held lock.
 
 use std::fmt;
-use std::future::Future;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 

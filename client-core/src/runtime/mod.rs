@@ -6,7 +6,6 @@ mod intake;
 mod tasks;
 
 use std::cell::Cell;
-use std::future::Future;
 use std::marker::PhantomData;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Arc;

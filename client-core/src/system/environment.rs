@@ -3,7 +3,6 @@
 //! Production code uses the system's. A simulation supplies its own and runs the client on a tokio runtime
 //! with virtual time, which drives all delays and timeouts.
 
-use std::future::Future;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;

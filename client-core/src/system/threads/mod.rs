@@ -13,7 +13,6 @@
 //! by then, which saves a sleep and a wake-up. On an idle one this costs a microsecond or two.
 
 use std::cell::RefCell;
-use std::future::Future;
 use std::marker::PhantomData;
 use std::pin::pin;
 use std::sync::Arc;
