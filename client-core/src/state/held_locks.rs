@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use slab::Slab;
 use ticketing_protocol::handshake::Domain;
@@ -15,21 +15,11 @@ use ticketing_protocol::handshake::Domain;
 use crate::state::acquisition::Acquisition;
 use crate::state::lifecycle::Moment;
 use crate::system::mutex::Mutex;
-use crate::system::padded::Padded;
+use crate::system::padded::{Padded, SHARDS, thread_shard};
 use crate::types::loss_reason::LossReason;
-
-/// With more threads than this, threads share shards.
-const SHARDS: usize = 16;
 
 /// How many revocation notices are remembered for grants that have no ticket yet.
 const MAX_RECENT_REVOCATIONS: usize = 256;
-
-/// The number of threads that have been assigned a shard.
-static THREADS: AtomicUsize = AtomicUsize::new(0);
-
-thread_local! {
-    static SHARD: usize = THREADS.fetch_add(1, Ordering::Relaxed) % SHARDS;
-}
 
 /// Identifies a lock service: a fencing domain, or one run of an in-memory standalone server. It fits an atomic,
 /// because every grant reads it.
@@ -72,7 +62,7 @@ struct Entries {
 impl HeldLocks {
     /// Registers locks, and loses those that are already revoked. Returns `None` after shutdown has started.
     pub(crate) fn register(&self, acquisition: &Arc<Acquisition>) -> Option<()> {
-        let shard = SHARD.with(|shard| *shard);
+        let shard = thread_shard();
         {
             let mut entries = self.shards.get(shard)?.lock();
             let index = (!entries.is_closed).then(|| entries.acquisitions.insert(Arc::clone(acquisition)))?;
@@ -193,6 +183,7 @@ fn lose(acquisition: &Acquisition, reason: LossReason, is_lost: impl Fn(u64) -> 
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::AtomicUsize;
     use std::thread;
 
     use super::*;

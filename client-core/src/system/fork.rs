@@ -13,12 +13,10 @@ use std::sync::{PoisonError, RwLock};
 
 use crate::system::clock;
 use crate::system::mutex::Mutex;
-use crate::system::padded::Padded;
+use crate::system::padded::{Padded, SHARDS, thread_shard};
 
 /// The number of forks between the process that loaded this library and the current one.
 static GENERATION: AtomicU64 = AtomicU64::new(0);
-
-const SHARDS: usize = 16;
 
 /// All are held for writing while the process forks. A thread reads only its own, which stays in its cache.
 static BARRIER: [Padded<RwLock<()>>; SHARDS] = [const { Padded(RwLock::new(())) }; SHARDS];
@@ -50,12 +48,7 @@ fn generation() -> u64 {
 ///
 /// `work` must be brief, and must not call this function again or fork.
 pub fn without_fork<T>(work: impl FnOnce() -> T) -> T {
-    static THREADS: AtomicUsize = AtomicUsize::new(0);
-    thread_local! {
-        static SHARD: usize = THREADS.fetch_add(1, Ordering::Relaxed) % SHARDS;
-    }
-    let shard = &BARRIER[SHARD.try_with(|shard| *shard).unwrap_or(0)];
-    let _barrier = shard.read().unwrap_or_else(PoisonError::into_inner);
+    let _barrier = BARRIER[thread_shard()].read().unwrap_or_else(PoisonError::into_inner);
     work()
 }
 
