@@ -8,17 +8,10 @@ use crate::telemetry::WaitRecorder;
 #[inline]
 pub(crate) fn record(wait: &mut WaitRecorder, result: Result<&[Ticket], &TicketError>) {
     match result {
-        _ if !wait.is_active() => {}
-        Ok(tickets) => start_hold(wait, tickets),
+        Ok([first, ..]) if let Some(recorder) = wait.acquired(first.token()) => {
+            let _ = first.holder().acquisition.recorder.set(recorder);
+        }
+        Ok(_) => {}
         Err(error) => wait.failed(error.kind()),
-    }
-}
-
-#[cold]
-fn start_hold(wait: &mut WaitRecorder, tickets: &[Ticket]) {
-    if let Some(first) = tickets.first()
-        && let Some(recorder) = wait.acquired(first.token())
-    {
-        let _ = first.holder().acquisition.recorder.set(recorder);
     }
 }

@@ -30,7 +30,7 @@ pub(crate) struct Acquisition {
     /// The shard and the index of its entry in the client's registry.
     pub(super) entry: OnceLock<(usize, usize)>,
     /// Set if the client had a subscriber when the acquire started.
-    pub(crate) recorder: OnceLock<Arc<HoldRecorder>>,
+    pub(crate) recorder: OnceLock<Box<HoldRecorder>>,
     state: Mutex<State>,
     changed: Notify,
 }

@@ -119,13 +119,9 @@ impl Stopwatch {
 pub(crate) struct WaitRecorder(Option<Box<Stopwatch>>);
 
 impl WaitRecorder {
-    #[inline]
-    pub(crate) const fn is_active(&self) -> bool {
-        self.0.is_some()
-    }
-
     /// Reports the grant, and starts to measure its hold.
-    pub(crate) fn acquired(&mut self, token: u64) -> Option<Arc<HoldRecorder>> {
+    #[inline]
+    pub(crate) fn acquired(&mut self, token: u64) -> Option<Box<HoldRecorder>> {
         self.0
             .as_ref()?
             .publish(|wait| Event::Acquire(Interval { token: Some(token), ..wait }, Outcome::Acquired));
@@ -133,11 +129,11 @@ impl WaitRecorder {
     }
 
     /// Starts to measure the hold without reporting the wait.
-    pub(crate) fn start_hold(&mut self, token: u64) -> Option<Arc<HoldRecorder>> {
+    pub(crate) fn start_hold(&mut self, token: u64) -> Option<Box<HoldRecorder>> {
         let mut stopwatch = *self.0.take()?;
         stopwatch.interval.token = Some(token);
         (stopwatch.interval.start, stopwatch.started_at) = (SystemTime::now(), stopwatch.now());
-        Some(Arc::new(HoldRecorder { stopwatch, is_lost: false.into(), has_ended: false.into() }))
+        Some(Box::new(HoldRecorder { stopwatch, is_lost: false.into(), has_ended: false.into() }))
     }
 
     pub(crate) fn failed(&mut self, kind: ErrorKind) {
