@@ -71,13 +71,9 @@ fn release_at(lease: Lease, at: u64) {
     };
     let client = Arc::clone(&shared);
     shared.spawn(async move {
-        let is_closing = tokio::select! {
-            biased;
-            () = client.reached(Phase::Draining) => true,
-            () = client.pause(client.left(at)) => false,
-        };
-        let waits = is_closing && delays_close && client.left(at) <= client.config.drain_timeout;
-        if !is_closing || waits && pause_until(&client, at).await {
+        let is_closing = !pause_until(&client, at, Phase::Draining).await;
+let waits = is_closing && delays_close && client.left(at) <= client.config.drain_timeout;
+        if !is_closing || waits && pause_until(&client, at, Phase::Stopping).await {
             client.quotas.release_in_background(lock);
         } else {
             // A `hold` has already reported its end. In the last second of the lease, the report would prolong it.
@@ -85,7 +81,7 @@ fn release_at(lease: Lease, at: u64) {
                 tokio::select! {
                     biased;
                     _ = lease.confirm(client.quotas.admit_unbounded(QuotaClass::Renewal), END_OF_WORK_SECS) => {}
-                    _ = pause_until(&client, client.now().saturating_add(REPORT_TIMEOUT)) => {}
+                    _ = pause_until(&client, client.now().saturating_add(REPORT_TIMEOUT), Phase::Stopping) => {}
                 }
             }
             tracing::info!(
@@ -98,11 +94,11 @@ fn release_at(lease: Lease, at: u64) {
     });
 }
 
-/// Returns `false` if the client stops sending first.
-async fn pause_until(shared: &Shared, at: u64) -> bool {
+/// Returns `false` if the client reaches `phase` first.
+async fn pause_until(shared: &Shared, at: u64, phase: Phase) -> bool {
     tokio::select! {
         biased;
-        () = shared.reached(Phase::Stopping) => false,
+        () = shared.reached(phase) => false,
         () = shared.pause(shared.left(at)) => true,
     }
 }
