@@ -48,7 +48,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Ok(())
 /// # }
 /// ```
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 #[must_use = "a builder does nothing before build()"]
 pub struct Builder {
     addresses: Vec<String>,
@@ -57,31 +57,12 @@ pub struct Builder {
     secret_file: Option<PathBuf>,
     tls: Option<TlsOptions>,
     domain: Option<Domain>,
-    max_pending: usize,
+    max_pending: Option<usize>,
     only_configured: bool,
     client_name: Option<String>,
-    drain_timeout: Duration,
-    environment: Environment,
+    drain_timeout: Option<Duration>,
+    environment: Option<Environment>,
     is_threadless: bool,
-}
-
-impl Default for Builder {
-    fn default() -> Self {
-        Self {
-            addresses: Vec::new(),
-            secret: Secret::default(),
-            legacy_secret: Secret::default(),
-            secret_file: None,
-            tls: None,
-            domain: None,
-            max_pending: MAX_PENDING,
-            only_configured: false,
-            client_name: None,
-            drain_timeout: DRAIN_TIMEOUT,
-            environment: Environment::SYSTEM,
-            is_threadless: false,
-        }
-    }
 }
 
 impl TicketBroker {
@@ -221,7 +202,7 @@ impl Builder {
     /// Requests over the limit fail with `ClientCapacity`. A cancelled acquire counts until its response
     /// arrives and, if it was granted, until the lock is released.
     pub fn max_pending(mut self, requests: usize) -> Self {
-        self.max_pending = requests;
+        self.max_pending = Some(requests);
         self
     }
 
@@ -264,14 +245,14 @@ impl Builder {
     ///
     /// They get a stop request and stay auto-renewed. At the timeout they get a loss, and their leases expire.
     pub fn drain_timeout(mut self, timeout: Duration) -> Self {
-        self.drain_timeout = timeout;
+        self.drain_timeout = Some(timeout);
         self
     }
 
     /// Uses the clock, randomness and transport of a simulation.
     #[doc(hidden)]
     pub fn environment(mut self, environment: Environment) -> Self {
-        self.environment = environment;
+        self.environment = Some(environment);
         self.threadless()
     }
 
@@ -321,7 +302,8 @@ impl Builder {
                 addresses.push(address);
             }
         }
-        if self.max_pending == 0 {
+        let max_pending = self.max_pending.unwrap_or(MAX_PENDING);
+        if max_pending == 0 {
             return Err(Invalid::MaxPending.into());
         }
         let secret = match (self.secret, self.legacy_secret) {
@@ -340,7 +322,7 @@ impl Builder {
             [only] => addresses.push(only.clone()),
             _ => {}
         }
-        let environment = self.environment;
+        let environment = self.environment.unwrap_or(Environment::SYSTEM);
         let sources = match parent {
             Some(parent) => parent.inherit(load_tls(self.tls, &addresses).ok()),
             // The system's certificate verifier does not report why it found no certificates.
@@ -351,16 +333,11 @@ impl Builder {
             sources,
             expected_domain: self.domain,
             client_name: self.client_name.unwrap_or_else(client_name::default_name),
-            drain_timeout: self.drain_timeout,
+            drain_timeout: self.drain_timeout.unwrap_or(DRAIN_TIMEOUT),
             first_owner: (environment.random)(),
             environment,
         };
-        Ok(Settings {
-            config,
-            addresses,
-            max_pending: self.max_pending,
-            only_configured: self.only_configured,
-        })
+        Ok(Settings { config, addresses, max_pending, only_configured: self.only_configured })
     }
 }
 
