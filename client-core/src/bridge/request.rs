@@ -73,12 +73,8 @@ impl Operation {
         let requeue = |options: AcquireOptions, policy: AcquirePolicy, placement: Option<&Placement>| {
             // A try-lock has only just been submitted, so its program is running.
             let sink = call.filter(|_| policy.is_hold && !options.wait.is_zero())?.sink()?;
-            Some(Requeue {
-                sink,
-                started_at: broker.0.0.now(),
-                policy,
-                sent_to: placement.map(Placement::sent_to),
-            })
+            let sent_to = placement.map(|placement| Arc::clone(&placement.sent_to));
+            Some(Requeue { sink, started_at: broker.0.0.now(), policy, sent_to })
         };
         let future = match self {
             Self::Acquire(key, CheckedArgs { options, limit, policy, min_hold }) => {

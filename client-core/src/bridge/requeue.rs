@@ -14,6 +14,7 @@ use crate::lock::placement::SentTo;
 use crate::operation::error::Cause;
 use crate::state::quota::QuotaClass;
 use crate::system::clock::{SECOND, nanos};
+use crate::system::mutex::Mutex;
 use crate::{AcquireOptions, Ticket, TicketBroker, TicketError};
 
 /// What a call needs in order to queue again, in addition to its grant.
@@ -22,7 +23,7 @@ pub(super) struct Requeue {
     pub(super) started_at: u64,
     pub(super) policy: AcquirePolicy,
     /// The state behind the queue position of a single-key call.
-    pub(super) sent_to: Option<Arc<SentTo>>,
+    pub(super) sent_to: Option<Arc<Mutex<SentTo>>>,
 }
 
 impl Requeue {

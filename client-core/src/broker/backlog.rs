@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::directory::Route;
+use crate::system::mutex::Mutex;
 
 type Submit = Box<dyn FnOnce(&Route) + Send>;
 
@@ -22,18 +22,18 @@ pub(crate) struct Backlog {
 impl Backlog {
     /// Adds an acquire with its unique position in the call order.
     pub(crate) fn push(&self, position: u64, submit: Submit) {
-        let mut entries = self.lock();
+        let mut entries = self.entries.lock();
         entries.insert(position, submit);
         self.needs_flush.store(true, Ordering::Release);
     }
 
     pub(crate) fn contains(&self, position: u64) -> bool {
-        self.lock().contains_key(&position)
+        self.entries.lock().contains_key(&position)
     }
 
     /// Removes an acquire. Returns `false` if it has been submitted.
     pub(crate) fn withdraw(&self, position: u64) -> bool {
-        let entry = self.lock().remove(&position);
+        let entry = self.entries.lock().remove(&position);
         entry.is_some()
     }
 
@@ -42,14 +42,10 @@ impl Backlog {
     pub(crate) fn flush(&self, route: &Route) {
         if self.needs_flush.load(Ordering::Acquire) && !route.handles.is_empty() {
             // Held throughout, so that a later acquire on another thread waits.
-            let mut entries = self.lock();
+            let mut entries = self.entries.lock();
             std::mem::take(&mut *entries).into_values().for_each(|submit| submit(route));
             self.needs_flush.store(false, Ordering::Release);
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Submit>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

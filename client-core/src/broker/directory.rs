@@ -3,8 +3,8 @@
 //! Changes are rare and take a mutex. Each change publishes a precomputed [`Route`], which requests
 //! only read.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ticketing_protocol::Extensions;
 use tokio::sync::{Notify, watch};
@@ -20,6 +20,7 @@ use super::members::Members;
 use crate::connection::{Command, SessionHandle};
 use crate::session::{LeaderNotice, Leadership, MemberList, Urgency};
 use crate::state::held_locks::HeldLocks;
+use crate::system::mutex::Mutex;
 use crate::types::connection_error::{At, ConnectionError, chain};
 
 /// The lifecycle phase of a client.
@@ -162,7 +163,7 @@ impl Directory {
         handle: &Arc<SessionHandle>,
         notice: Option<LeaderNotice>,
     ) -> Option<Leadership> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.phase >= Phase::Stopping {
             return None;
         }
@@ -191,7 +192,7 @@ impl Directory {
 
     /// Records that a session has become silent, or has responded again.
     pub(super) fn set_suspect(&self, handle: &SessionHandle, is_suspect: bool) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if let Some(connection) = state.connection(handle.connection) {
             connection.is_suspect = is_suspect;
         }
@@ -200,21 +201,21 @@ impl Directory {
 
     /// Publishes a leader notice, then returns the leadership status of the session that received it.
     pub(crate) fn on_notice(&self, handle: &SessionHandle, notice: LeaderNotice) -> Leadership {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         self.apply_notice(&mut state, handle.connection, notice);
         self.publish(&mut state, Some(handle.connection)).unwrap_or_default()
     }
 
     /// Forgets which other servers the version 1 servers have named.
     pub(super) fn discard_plain_notices(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.connections.iter_mut().filter(|one| has_plain_redirect(one)).for_each(|one| one.notice = None);
         self.publish(&mut state, None);
     }
 
     /// Records a session's latest member list.
     pub(super) fn on_members(&self, handle: &SessionHandle, members: MemberList) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if let Some(connection) = state.connection(handle.connection) {
             connection.members = Some(members);
         }
@@ -223,28 +224,29 @@ impl Directory {
 
     /// The current leadership status of a session.
     pub(crate) fn leadership_of(&self, handle: &SessionHandle) -> Option<Leadership> {
-        self.lock().connection(handle.connection).map(|connection| connection.reported_leadership)
+        self.state.lock().connection(handle.connection).map(|connection| connection.reported_leadership)
     }
 
     /// Whether a session's server belongs to another cluster.
     pub(crate) fn is_foreign(&self, handle: &SessionHandle) -> bool {
-        self.lock().connection(handle.connection).is_some_and(|connection| connection.is_foreign)
+        self.state.lock().connection(handle.connection).is_some_and(|connection| connection.is_foreign)
     }
 
     /// Whether a connection's address was learned from a server.
     pub(super) fn is_hinted(&self, connection: usize) -> bool {
-        self.lock().connection(connection).is_some_and(|connection| connection.is_hinted())
+        self.state.lock().connection(connection).is_some_and(|connection| connection.is_hinted())
     }
 
     /// Whether a connection dials the client's only configured address.
     pub(super) fn is_only_address(&self, connection: usize) -> bool {
-        let state = self.lock();
+        let state = self.state.lock();
         state.connections.iter().any(|one| one.id == connection && one.is_only_address(&state.connections))
     }
 
     /// Probes every open session, so that silent ones are replaced.
     pub(crate) fn probe(&self, urgency: Urgency) {
-        for handle in self.lock().connections.iter().filter_map(|connection| connection.handle.as_ref()) {
+        for handle in self.state.lock().connections.iter().filter_map(|connection| connection.handle.as_ref())
+        {
             // A session that is already closing can miss the command.
             let _ = handle.send(Command::Probe(urgency));
         }
@@ -257,7 +259,7 @@ impl Directory {
 
     /// Records that a session has closed or could not be opened.
     pub(crate) fn failed(&self, connection: usize, why: &Arc<At<ConnectionError>>) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let Some(connection) = state.connection(connection) else { return };
         let was_open = connection.handle.take().is_some();
         connection.error = Some(Arc::clone(why));
@@ -270,7 +272,7 @@ impl Directory {
 
     /// Records a slow connection attempt, unless there is an earlier error, which is more informative.
     pub(crate) fn slow(&self, connection: usize, why: &Arc<At<ConnectionError>>) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if let Some(connection) = state.connection(connection).filter(|it| it.handle.is_none()) {
             connection.error.get_or_insert_with(|| Arc::clone(why));
         }
@@ -280,7 +282,7 @@ impl Directory {
 
     /// Advances to a later phase and notifies every session.
     pub(crate) fn advance(&self, phase: Phase) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.phase >= phase {
             return;
         }
@@ -297,7 +299,7 @@ impl Directory {
     }
 
     pub(crate) fn statuses(&self) -> Vec<ConnectionStatus> {
-        let state = self.lock();
+        let state = self.state.lock();
         let status = |connection: &Connection| {
             let server_info = connection.handle.as_ref().map(|handle| &handle.server_info);
             ConnectionStatus {
@@ -320,13 +322,13 @@ impl Directory {
     /// Notified when this connection is closed and its server is reported as the new leader. The server
     /// is evidently up, so the backoff can be skipped.
     pub(crate) fn redial(&self, connection: usize) -> Option<Arc<Notify>> {
-        self.lock().connection(connection).map(|connection| Arc::clone(&connection.redial))
+        self.state.lock().connection(connection).map(|connection| Arc::clone(&connection.redial))
     }
 
     /// Waits for a hinted address to dial.
     pub(crate) async fn hint(&self) -> Hint {
         loop {
-            let hint = self.lock().hints.pop();
+            let hint = self.state.lock().hints.pop();
             match hint {
                 Some(hint) => return hint,
                 None => self.hinted.notified().await,
@@ -336,7 +338,7 @@ impl Directory {
 
     /// Removes a closed connection if it is no longer needed. Returns whether it was removed.
     pub(crate) fn forget(&self, connection: usize) -> bool {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let State { connections, members, .. } = &mut *state;
         let is_unneeded = |one: &Connection| one.id == connection && !is_wanted(connections, members, one);
         let Some(index) = connections.iter().position(is_unneeded) else { return false };
@@ -399,11 +401,6 @@ impl Directory {
             }
         }
         own
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        // No update can panic halfway, so a poisoned state is still consistent.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

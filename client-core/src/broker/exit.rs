@@ -1,13 +1,14 @@
 //! Lets the releases of dropped tickets complete when a Rust program exits. The SDKs close their clients instead.
 
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use std::{mem, process, thread};
 
 use super::directory::Phase;
 use super::shared::Shared;
 use super::shutdown::STALL_TIMEOUT;
+use crate::system::mutex::Mutex;
 
 static CLIENTS: Mutex<Vec<Weak<Shared>>> = Mutex::new(Vec::new());
 
@@ -22,7 +23,7 @@ unsafe extern "C" {
 
 /// Registers a client whose tasks run on its own thread.
 pub(crate) fn flush_at_exit(shared: &Arc<Shared>) {
-    let mut clients = CLIENTS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut clients = CLIENTS.lock();
     match PROCESS.swap(process::id(), Ordering::AcqRel) {
         // If this fails, the leases expire.
         0 => _ = atexit(flush),
@@ -37,7 +38,7 @@ extern "C" fn flush() {
     if PROCESS.load(Ordering::Acquire) != process::id() {
         return;
     }
-    let clients = CLIENTS.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let clients = CLIENTS.lock().clone();
     let started = Instant::now();
     for client in clients.iter().filter_map(Weak::upgrade) {
         while client.pending_releases() > 0

@@ -5,7 +5,7 @@
 
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use tokio::task::JoinSet;
 use super::directory::Phase;
 use super::driver::{Driver, Socket};
 use super::shared::Shared;
+use crate::system::mutex::Mutex;
 use crate::types::connection_error::{At, ConnectionError};
 
 /// How long a reclaimed session stays on the client's thread, at least.
@@ -50,7 +51,7 @@ impl<S: Socket> Loan<S> {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State<S>> {
-        lock(&self.0)
+        self.0.lock()
     }
 
     /// Drives the session until it closes.
@@ -155,10 +156,6 @@ impl<S: Socket> State<S> {
 /// The task on the caller's runtime. It does not own the session, because it may never be polled again.
 fn drive<S: Socket>(state: Weak<Mutex<State<S>>>, number: u64) -> impl Future<Output = ()> {
     poll_fn(move |cx| {
-        state.upgrade().map_or(Poll::Ready(()), |state| lock(&state).poll(number, cx).map(drop))
+        state.upgrade().map_or(Poll::Ready(()), |state| state.lock().poll(number, cx).map(drop))
     })
-}
-
-fn lock<S>(state: &Mutex<State<S>>) -> MutexGuard<'_, State<S>> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -2,7 +2,7 @@
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -21,6 +21,7 @@ use crate::state::lifecycle::Moment;
 use crate::state::quota::{QuotaClass, Quotas};
 use crate::state::watches::Watches;
 use crate::system::background::BackgroundThread;
+use crate::system::mutex::Mutex;
 use crate::system::padded::Padded;
 use crate::telemetry::Subscribers;
 use crate::types::connection_error::{At, ConnectionError};

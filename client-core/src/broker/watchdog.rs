@@ -2,7 +2,7 @@
 //!
 //! An idle session expects no data, so if it is dead, it would miss its server's election without any timeout.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::timeout;
@@ -28,7 +28,7 @@ pub(crate) struct Probing {
 
 impl Probing {
     pub(crate) fn start(shared: &Arc<Shared>) -> Self {
-        let mut current = shared.overdue_requests.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = shared.overdue_requests.lock();
         let request = current.upgrade().unwrap_or_else(|| {
             let request = Arc::new(());
             *current = Arc::downgrade(&request);

@@ -2,14 +2,14 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::system::background::offload;
-use crate::system::fork::without_fork;
+use crate::system::fork::ForkSafeMutex;
 use crate::types::connection_error::chain;
 
 /// How long a connection attempt waits for a file. The result of a slower read applies to the next attempt.
@@ -18,7 +18,7 @@ const READ_TIMEOUT: Duration = Duration::from_millis(250);
 /// The client secret, the TLS configuration or the client certificate.
 pub(crate) struct Credential<T> {
     source: Option<Source<T>>,
-    versions: Mutex<Versions<T>>,
+    versions: ForkSafeMutex<Versions<T>>,
 }
 
 struct Source<T> {
@@ -57,7 +57,7 @@ impl<T: Clone + PartialEq + Send + 'static> Credential<T> {
     }
 
     fn new(value: T, source: Option<Source<T>>) -> Arc<Self> {
-        let versions = Mutex::new(Versions { latest: value.clone(), accepted: value, error: None });
+        let versions = ForkSafeMutex::new(Versions { latest: value.clone(), accepted: value, error: None });
         Arc::new(Self { source, versions })
     }
 
@@ -68,7 +68,8 @@ impl<T: Clone + PartialEq + Send + 'static> Credential<T> {
             load: Arc::clone(load),
             reader: Arc::new(Semaphore::new(1)),
         });
-        let child = Self { source, versions: Mutex::new(self.versions(|versions| versions.clone())) };
+        let versions = ForkSafeMutex::new(self.versions.with(|versions| versions.clone()));
+        let child = Self { source, versions };
         child.read();
         Arc::new(child)
     }
@@ -92,9 +93,9 @@ impl<T: Clone + PartialEq + Send + 'static> Credential<T> {
     pub(super) fn read(&self) {
         let Some(source) = &self.source else { return };
         match (source.load)() {
-            Ok(value) => self.versions(|versions| (versions.latest, versions.error) = (value, None)),
+            Ok(value) => self.versions.with(|versions| (versions.latest, versions.error) = (value, None)),
             Err(reason) => {
-                let previous = self.versions(|versions| versions.error.replace(reason.clone()));
+                let previous = self.versions.with(|versions| versions.error.replace(reason.clone()));
                 if previous.as_ref() != Some(&reason) {
                     let path = source.path.display();
                     tracing::warn!(%path, reason, "cannot reload credential file; using its previous contents");
@@ -105,13 +106,9 @@ impl<T: Clone + PartialEq + Send + 'static> Credential<T> {
 
     /// Selects the values for one connection attempt.
     pub(super) fn candidate(&self) -> Candidate<'_, T> {
-        let Versions { latest, accepted, .. } = self.versions(|versions| versions.clone());
+        let Versions { latest, accepted, .. } = self.versions.with(|versions| versions.clone());
         let fallback = (accepted != latest).then_some(accepted);
         Candidate { credential: self, value: latest, fallback, has_fallen_back: false }
-    }
-
-    fn versions<R>(&self, work: impl FnOnce(&mut Versions<T>) -> R) -> R {
-        without_fork(|| work(&mut self.versions.lock().unwrap_or_else(PoisonError::into_inner)))
     }
 }
 
@@ -140,7 +137,7 @@ impl<T: Clone + PartialEq + Send + 'static> Candidate<'_, T> {
     /// Records a successful handshake.
     pub(super) fn accept(self) {
         if !self.has_fallen_back {
-            self.credential.versions(|versions| versions.accepted = self.value);
+            self.credential.versions.with(|versions| versions.accepted = self.value);
         } else if let Some(Source { path, .. }) = &self.credential.source {
             let path = path.display();
             tracing::warn!(%path, "credential file does not match the server; using its previous contents");

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use crate::session::Outcome;
+use crate::system::mutex::Mutex;
 
 /// The outcomes of acquires, by owner.
 #[derive(Debug, Default)]
@@ -16,14 +16,14 @@ pub(crate) struct LateResponses {
 impl LateResponses {
     /// Stores an outcome, unless there are `max` already.
     pub(crate) fn add(&self, owner: u64, outcome: Outcome, max: usize) {
-        let mut outcomes = self.outcomes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut outcomes = self.outcomes.lock();
         if outcomes.len() < max {
             outcomes.insert(owner, outcome);
         }
     }
 
     pub(crate) fn take(&self, owner: u64) -> Option<Outcome> {
-        self.outcomes.lock().unwrap_or_else(PoisonError::into_inner).remove(&owner)
+        self.outcomes.lock().remove(&owner)
     }
 
     /// Records that the socket has closed.

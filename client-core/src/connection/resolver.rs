@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::sync::SetOnce;
@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use crate::config::address::Address;
 use crate::system::background::spawn;
-use crate::system::fork::{delaying_fork, without_fork};
+use crate::system::fork::{ForkSafeMutex, delaying_fork};
 
 /// How long an attempt waits for a lookup if earlier addresses are known, and lookups have been fast.
 const REFRESH_TIMEOUT: Duration = Duration::from_millis(250);
@@ -26,7 +26,7 @@ type Lookup = SetOnce<io::Result<Vec<SocketAddr>>>;
 
 /// Resolves a client's host names, with at most one thread for each.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Resolver(Arc<Mutex<BTreeMap<Arc<str>, Name>>>);
+pub(crate) struct Resolver(Arc<ForkSafeMutex<BTreeMap<Arc<str>, Name>>>);
 
 #[derive(Debug, Default)]
 struct Name {
@@ -65,7 +65,7 @@ impl Resolver {
         let known = |(text, name): (&Arc<str>, &Name)| {
             (Arc::clone(text), Name { known: name.known.clone(), ..Name::default() })
         };
-        Self(Arc::new(Mutex::new(self.with(|names| names.iter().map(known).collect()))))
+        Self(Arc::new(ForkSafeMutex::new(self.0.with(|names| names.iter().map(known).collect()))))
     }
 
     pub(super) async fn resolve(&self, address: &Address) -> Resolved {
@@ -81,7 +81,7 @@ impl Resolver {
         text: &Arc<str>,
         call: impl FnOnce() -> io::Result<Vec<SocketAddr>> + Send + 'static,
     ) -> Resolved {
-        let (known, lookup, is_new, is_slow) = self.with(|names| {
+        let (known, lookup, is_new, is_slow) = self.0.with(|names| {
             if names.len() >= MAX_NAMES && !names.contains_key(text) {
                 names.retain(|_, name| name.pending.is_some());
             }
@@ -113,7 +113,7 @@ impl Resolver {
                 Resolved { addresses: known, error, pending: None }
             }
             None => {
-                self.with(|names| names.get_mut(text).map(|name| name.is_slow |= name.pending.is_some()));
+                self.0.with(|names| names.get_mut(text).map(|name| name.is_slow |= name.pending.is_some()));
                 let error = known.is_empty().then(|| io::ErrorKind::TimedOut.into());
                 Resolved { addresses: known, error, pending: Some(lookup) }
             }
@@ -121,7 +121,7 @@ impl Resolver {
     }
 
     fn complete(&self, text: &str, started: Instant, result: io::Result<Vec<SocketAddr>>) {
-        let lookup = self.with(|names| {
+        let lookup = self.0.with(|names| {
             let name = names.get_mut(text)?;
             if let Ok(addresses) = &result {
                 name.known.clone_from(addresses);
@@ -132,10 +132,6 @@ impl Resolver {
         if let Some(lookup) = lookup {
             let _ = lookup.set(result);
         }
-    }
-
-    fn with<T>(&self, work: impl FnOnce(&mut BTreeMap<Arc<str>, Name>) -> T) -> T {
-        without_fork(|| work(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner)))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Queue position queries and limit changes for a pending acquire.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use ticketing_protocol::Extensions;
 
@@ -11,6 +11,7 @@ use crate::operation::input::{Invalid, check_limit};
 use crate::session::{Kind, Request, UnansweredReason};
 use crate::state::quota::QuotaClass;
 use crate::system::clock::SECOND;
+use crate::system::mutex::Mutex;
 
 /// Total timeout of a query, including retries.
 const PLACE_TIMEOUT: u64 = 5 * SECOND;
@@ -28,17 +29,14 @@ pub struct Place {
 /// [`Acquire::placement`](crate::Acquire::placement).
 #[derive(Clone, Debug)]
 pub struct Placement {
-    shared: Arc<Shared>,
-    key: Arc<str>,
-    sent_to: Arc<SentTo>,
+    pub(super) shared: Arc<Shared>,
+    pub(super) key: Arc<str>,
+    pub(crate) sent_to: Arc<Mutex<SentTo>>,
 }
 
 /// The state that an acquire shares with its [`Placement`] handles.
 #[derive(Debug)]
-pub(crate) struct SentTo(Mutex<Target>);
-
-#[derive(Debug)]
-pub(crate) struct Target {
+pub(crate) struct SentTo {
     /// The session that the acquire was sent on. A query on any other session could overtake the acquire.
     pub(crate) session: Option<Arc<SessionHandle>>,
     /// The limit with which the acquire is next sent or reattached.
@@ -47,25 +45,7 @@ pub(crate) struct Target {
     pub(crate) owner: u64,
 }
 
-impl SentTo {
-    pub(crate) fn new(session: Option<Arc<SessionHandle>>, limit: u16, owner: u64) -> Arc<Self> {
-        Arc::new(Self(Mutex::new(Target { session, limit, owner })))
-    }
-
-    pub(crate) fn lock(&self) -> MutexGuard<'_, Target> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl Placement {
-    pub(crate) const fn new(shared: Arc<Shared>, key: Arc<str>, sent_to: Arc<SentTo>) -> Self {
-        Self { shared, key, sent_to }
-    }
-
-    pub(crate) fn sent_to(&self) -> Arc<SentTo> {
-        Arc::clone(&self.sent_to)
-    }
-
     /// Queries the server for the current queue position.
     ///
     /// # Errors

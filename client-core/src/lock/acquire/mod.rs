@@ -32,6 +32,7 @@ use crate::operation::input::{AcquireParams, Invalid, check_key, check_limit};
 use crate::session::UnansweredReason;
 use crate::state::quota::{Permit, QuotaClass};
 use crate::system::clock::SECOND;
+use crate::system::mutex::Mutex;
 use crate::telemetry::{Mode, WaitRecorder};
 
 /// How long a try-lock waits for a session. Also the minimum time allowed to replace a lost session.
@@ -95,7 +96,7 @@ pub struct Acquire {
     /// Whether the deadline is short, and no server has confirmed yet that the call was queued.
     needs_position: bool,
     /// Shared with [`Placement`] handles. Allocated only if one is created.
-    sent_to: OnceLock<Arc<SentTo>>,
+    sent_to: OnceLock<Arc<Mutex<SentTo>>>,
     span: Span,
     /// Whether the next poll starts the recorder.
     starts_recorder: bool,
@@ -292,20 +293,20 @@ impl Acquire {
     /// limit.
     #[must_use]
     pub fn placement(&self) -> Placement {
-        Placement::new(Arc::clone(&self.broker_ref.0), Arc::clone(&self.key), self.sent_to())
+        let (shared, key) = (Arc::clone(&self.broker_ref.0), Arc::clone(&self.key));
+        Placement { shared, key, sent_to: self.sent_to() }
     }
 
     /// Takes over the limit and the [`Placement`] handles of a completed acquire.
-    pub(crate) fn replacing(mut self, sent_to: &Arc<SentTo>) -> Self {
+    pub(crate) fn replacing(mut self, sent_to: &Arc<Mutex<SentTo>>) -> Self {
         let limit = sent_to.lock().limit;
         self.sent_to = Arc::clone(sent_to).into();
         self.limit(limit)
     }
 
-    fn sent_to(&self) -> Arc<SentTo> {
-        Arc::clone(
-            self.sent_to.get_or_init(|| SentTo::new(self.handle.clone(), self.params.limit, self.owner)),
-        )
+    fn sent_to(&self) -> Arc<Mutex<SentTo>> {
+        let current = || SentTo { session: self.handle.clone(), limit: self.params.limit, owner: self.owner };
+        Arc::clone(self.sent_to.get_or_init(|| Arc::new(Mutex::new(current()))))
     }
 
     fn begin(&mut self) -> Result<(), Cause> {
