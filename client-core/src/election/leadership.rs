@@ -16,9 +16,9 @@ use crate::lock::record::record;
 use crate::lock::ticket::Ticket;
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::input::{AcquireParams, Invalid, check_value, whole_secs};
-use crate::operation::retry::{NoResponse, Retry};
+use crate::session::Kind;
 use crate::state::lifecycle::loss_notice;
-use crate::state::quota::{QuotaClass, RELEASE_TIMEOUT};
+use crate::state::quota::QuotaClass;
 use crate::system::clock::nanos;
 use crate::telemetry::Mode;
 use crate::types::connection_error::chain;
@@ -204,19 +204,16 @@ async fn publish(ticket: Ticket, value: &str) -> Result<Ticket, TicketError> {
 
 /// A value is write-once for each token, so the request can be retried in any order.
 async fn declare(lease: &Lease, value: &str) -> Result<(), Cause> {
-    let shared = &lease.holder.shared;
     // The number of tickets bounds these requests.
-    let permit = shared.quotas.admit_unbounded(QuotaClass::Renewal);
-    let until = shared.now().saturating_add(RELEASE_TIMEOUT);
-    match Retry::declaration(shared, lease.lock.clone(), value.into(), permit, until).await {
+    let permit = lease.holder.shared.quotas.admit_unbounded(QuotaClass::Renewal);
+    let mut declaration = lease.retry(Kind::Declare { token: lease.lock.token }, permit);
+    declaration.value = Some(value.into());
+    match declaration.await {
         Ok(Response::Declared) => Ok(()),
         Ok(Response::NotHeld) => Err(Cause::NotHeld),
         Ok(Response::Rejected(code)) => Err(code.into()),
         // No other response is valid for a declaration.
         Ok(_) => Err(Cause::DeclarationUnconfirmed(None)),
-        Err(NoResponse::Closed) => Err(Cause::Closed),
-        Err(NoResponse::Refused(error)) => Err(Cause::Refused(error)),
-        Err(NoResponse::Unsupported) => Err(Cause::ElectionsUnsupported),
-        Err(NoResponse::Timeout { why, .. }) => Err(Cause::DeclarationUnconfirmed(why)),
+        Err(cause) => Err(cause),
     }
 }

@@ -124,9 +124,7 @@ impl Lease {
 fn check_server(shared: &Shared, lease_secs: u8, up_to: Duration) -> Result<Option<String>, Cause> {
     let needs_renewals = up_to > Duration::from_secs(lease_secs.into());
     let Some(handle) = shared.pick().filter(|_| needs_renewals) else { return Ok(None) };
-    if !handle.server_info.extensions.has(Extensions::RENEWALS) {
-        return Err(Cause::RenewalUnsupported);
-    }
+    Cause::require(&handle, Extensions::RENEWALS)?;
     let max_hold = handle.server_info.max_hold_secs.map(|secs| Duration::from_secs(secs.into()));
     Ok(max_hold.filter(|max_hold| up_to > *max_hold).map(|max_hold| {
         format!(

@@ -1,6 +1,7 @@
 //! Lease timing, and single renewals.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ticketing_protocol::RejectCode;
@@ -9,8 +10,8 @@ use crate::broker::Probing;
 use crate::connection::Response;
 use crate::lease::holder::Lease;
 use crate::operation::error::{Cause, TicketError};
-use crate::operation::retry::{NoResponse, Retry};
-use crate::session::USABLE_LEASE_PER_MILLE;
+use crate::operation::retry::Retry;
+use crate::session::{Kind, USABLE_LEASE_PER_MILLE};
 use crate::state::lifecycle::loss_notice;
 use crate::state::quota::{Permit, QuotaClass, RELEASE_TIMEOUT};
 use crate::system::clock::MILLISECOND;
@@ -34,6 +35,12 @@ pub(crate) const fn usable(lease_secs: u8) -> u64 {
 }
 
 impl Lease {
+    /// Creates a request for this lock, which is retried for 5 s.
+    pub(crate) fn retry(&self, kind: Kind, permit: Permit) -> Retry {
+        let until = self.holder.shared.now().saturating_add(RELEASE_TIMEOUT);
+        Retry::new(&self.holder.shared, Arc::clone(&self.lock.key), kind, permit, until)
+    }
+
     /// Renews the lease for `lease_secs` from now.
     pub(crate) async fn renew(&self, lease_secs: u8) -> Result<(), TicketError> {
         let quotas = &self.holder.shared.quotas;
@@ -85,10 +92,9 @@ impl Lease {
 
     async fn request(&self, permit: Permit, lease_secs: u8) -> Result<(), Cause> {
         let started = self.holder.shared.now();
-        let until = started.saturating_add(RELEASE_TIMEOUT);
         let response = tokio::select! {
             biased;
-            response = Retry::renewal(&self.holder.shared, self.lock.clone(), lease_secs, permit, until) => response,
+            response = self.retry(Kind::Renew { token: self.lock.token, lease_secs }, permit) => response,
             never = self.probe_when_overdue(lease_secs) => match never {},
         };
         match response {
@@ -107,10 +113,7 @@ impl Lease {
             Ok(Response::Rejected(RejectCode::FORBIDDEN)) => Err(Cause::Forbidden),
             // No other response is valid for a renewal.
             Ok(_) => Err(Cause::RenewalUnconfirmed(None)),
-            Err(NoResponse::Closed) => Err(Cause::Closed),
-            Err(NoResponse::Refused(error)) => Err(Cause::Refused(error)),
-            Err(NoResponse::Unsupported) => Err(Cause::RenewalUnsupported),
-            Err(NoResponse::Timeout { why, .. }) => Err(Cause::RenewalUnconfirmed(why)),
+            Err(cause) => Err(cause),
         }
     }
 }

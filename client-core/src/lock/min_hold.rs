@@ -13,8 +13,7 @@ use crate::lock::compat;
 use crate::lock::release::ReleaseJob;
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::input::MAX_LEASE;
-use crate::operation::retry::{NoResponse, Retry};
-use crate::state::acquisition::Lock;
+use crate::session::Kind;
 use crate::state::lifecycle::{Lifecycle, ReleaseStep};
 use crate::state::quota::{Permit, QuotaClass, RELEASE_TIMEOUT, Release};
 use crate::system::clock::nanos;
@@ -30,20 +29,18 @@ impl Lease {
             return Ok(());
         }
         let shared = &self.holder.shared;
-        // No grant has token 0, so the request changes nothing.
-        let probe = Lock { token: 0, ..self.lock.clone() };
         let permit = shared.quotas.admit_unbounded(QuotaClass::Renewal);
-        let until = shared.now().saturating_add(RELEASE_TIMEOUT);
-        let release_at = until.saturating_add(nanos(min_hold));
+        let release_at = shared.now().saturating_add(RELEASE_TIMEOUT).saturating_add(nanos(min_hold));
+        // No grant has token 0, so the request changes nothing.
+        let probe = Kind::DeferRelease { token: 0, release_at };
         // Boxed, so that the future of every other acquire stays small.
-        let response = Box::pin(Retry::deferred_release(shared, probe, release_at, permit, until));
+        let response = Box::pin(self.retry(probe, permit));
         Err(self.error(match response.await {
             Ok(Response::NotHeld) => return Ok(()),
             Ok(Response::Rejected(RejectCode::FORBIDDEN)) => Cause::Forbidden,
-            Ok(_) | Err(NoResponse::Unsupported) => Cause::DeferralUnsupported,
-            Err(NoResponse::Closed) => Cause::Closed,
-            Err(NoResponse::Refused(error)) => Cause::Refused(error),
-            Err(NoResponse::Timeout { why, .. }) => Cause::DeferralSupportUnknown(why),
+            Ok(_) => Cause::DeferralUnsupported,
+            Err(Cause::ReleaseUnconfirmed { why, .. }) => Cause::DeferralSupportUnknown(why),
+            Err(cause) => cause,
         }))
     }
 

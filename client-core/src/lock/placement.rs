@@ -90,9 +90,7 @@ impl Placement {
                 Some(handle) => handle,
                 None => self.any_session(until).await?,
             };
-            if !handle.server_info.extensions.has(Extensions::FIRST) {
-                return Err(Cause::Unsupported);
-            }
+            Cause::require(&handle, Extensions::FIRST)?;
             if matches!(kind, Kind::Extend { .. }) {
                 Cause::require(&handle, Extensions::SHARES)?;
             }

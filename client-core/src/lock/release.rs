@@ -16,7 +16,8 @@ use crate::broker::{Phase, Shared};
 use crate::connection::Response;
 use crate::lock::orphan::resolve;
 use crate::operation::error::{Cause, TicketError};
-use crate::operation::retry::{NoResponse, Retry};
+use crate::operation::retry::Retry;
+use crate::session::Kind;
 use crate::state::acquisition::Lock;
 use crate::state::quota::{Background, Compensation, Permit, Release};
 
@@ -32,12 +33,12 @@ pub(crate) struct ReleaseJob {
 
 impl ReleaseJob {
     pub(super) fn new(shared: &Arc<Shared>, release: Release) -> Self {
-        let (token, Release { lock, deferred_to, permit, until }) = (release.lock.token, release);
-        let retry = match deferred_to {
-            None => Retry::release(shared, lock, permit, until),
-            Some(time) => Retry::deferred_release(shared, lock, time, permit, until),
+        let Release { lock: Lock { key, token }, deferred_to, permit, until } = release;
+        let kind = match deferred_to {
+            None => Kind::Release { token },
+            Some(release_at) => Kind::DeferRelease { token, release_at },
         };
-        Self { token, deferred_to, retry }
+        Self { token, deferred_to, retry: Retry::new(shared, key, kind, permit, until) }
     }
 
     /// The rest of the minimum hold.
@@ -50,7 +51,6 @@ impl Future for ReleaseJob {
     type Output = Result<(), TicketError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let is_deferred = self.deferred_to.is_some();
         let cause = match ready!(Pin::new(&mut self.retry).poll(cx)) {
             Ok(Response::Released) => return Poll::Ready(Ok(())),
             Ok(Response::ReleaseDeferred(delay_ms)) => {
@@ -65,9 +65,7 @@ impl Future for ReleaseJob {
                 }
                 return Poll::Ready(Ok(()));
             }
-            Ok(Response::Rejected(RejectCode::UPGRADE_UNFINISHED)) | Err(NoResponse::Unsupported) => {
-                Cause::DeferralUnsupported
-            }
+            Ok(Response::Rejected(RejectCode::UPGRADE_UNFINISHED)) => Cause::DeferralUnsupported,
             // An earlier attempt whose response was lost may have released the lock.
             Ok(Response::NotHeld) if self.retry.has_lost_a_response() && self.delay().is_zero() => {
                 Cause::ReleasedOrExpired
@@ -75,10 +73,8 @@ impl Future for ReleaseJob {
             Ok(Response::NotHeld) => Cause::NotHeld,
             Ok(Response::Rejected(RejectCode::FORBIDDEN)) => Cause::Forbidden,
             // No other response is valid for a release.
-            Ok(_) => Cause::ReleaseUnconfirmed { is_deferred, why: None, sent: true },
-            Err(NoResponse::Closed) => Cause::Closed,
-            Err(NoResponse::Refused(error)) => Cause::Refused(error),
-            Err(NoResponse::Timeout { why, sent }) => Cause::ReleaseUnconfirmed { is_deferred, why, sent },
+            Ok(_) => self.retry.unconfirmed(None, true),
+            Err(cause) => cause,
         };
         Poll::Ready(Err(cause.for_token(&self.retry.key, self.token)))
     }

@@ -95,9 +95,7 @@ impl IndeterminateAcquire {
                 Err(NoSession::Refused(error)) => return Err(self.still_unknown(Some(error))),
                 Err(NoSession::Timeout(error)) => return Err(self.still_unknown(error)),
             };
-            if !handle.server_info.extensions.has(Extensions::FIRST) {
-                return Err(Cause::Unsupported);
-            }
+            Cause::require(&handle, Extensions::FIRST)?;
             // Otherwise a share would be reported as an exclusive grant.
             Cause::require(&handle, self.params.extensions)?;
             if self.claim.is_verified() {

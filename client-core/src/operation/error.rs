@@ -241,14 +241,15 @@ fn at_capacity(limit: usize) -> Message {
 }
 
 impl Cause {
-    /// Checks that a server has the extensions that shares, long waits or elections require.
+    /// Checks that a server has the extensions that a request requires.
     pub(crate) const fn require(handle: &SessionHandle, required: Extensions) -> Result<(), Self> {
-        if handle.server_info.extensions.has(required) {
-            Ok(())
-        } else if required.has(Extensions::ELECTIONS) {
-            Err(Self::ElectionsUnsupported)
-        } else {
-            Err(Self::SharesUnsupported)
+        match required {
+            _ if handle.server_info.extensions.has(required) => Ok(()),
+            Extensions::FIRST => Err(Self::Unsupported),
+            Extensions::RENEWALS => Err(Self::RenewalUnsupported),
+            Extensions::DEFERRALS => Err(Self::DeferralUnsupported),
+            Extensions::ELECTIONS => Err(Self::ElectionsUnsupported),
+            _ => Err(Self::SharesUnsupported),
         }
     }
 

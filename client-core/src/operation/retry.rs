@@ -14,20 +14,21 @@ use tokio::sync::oneshot;
 
 use crate::broker::{NoSession, Phase, Probing, Route, Shared};
 use crate::connection::{Caller, Command, Response, SessionHandle, Unanswered};
+use crate::operation::error::Cause;
 use crate::session::{Kind, Request, UnansweredReason};
-use crate::state::acquisition::Lock;
 use crate::state::quota::{Permit, QuotaClass};
 use crate::types::connection_error::{At, ConnectionError};
 
 /// Delay before retrying after a node reports that it is not the leader.
 const MOVED_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// A future that resolves to the first response.
+/// A future that resolves to the first response. If it fails with `Closed` or `Refused`, nothing was sent.
 pub(crate) struct Retry {
     pub(crate) shared: Arc<Shared>,
     pub(crate) key: Arc<str>,
     kind: Kind,
-    value: Option<Arc<str>>,
+    /// The value of a declaration.
+    pub(crate) value: Option<Arc<str>>,
     until: u64,
     permit: Option<Permit>,
     step: Step,
@@ -53,66 +54,9 @@ enum Step {
     Settle,
 }
 
-/// Why a request got no response.
-pub(crate) enum NoResponse {
-    /// The client is closed. Nothing was sent.
-    Closed,
-    /// No server accepts this client. Nothing was sent.
-    Refused(Arc<At<ConnectionError>>),
-    /// The server does not support the request. Nothing was sent to it.
-    Unsupported,
-    /// The deadline passed.
-    Timeout {
-        why: Option<Arc<At<ConnectionError>>>,
-        /// Whether a server may have processed the request.
-        sent: bool,
-    },
-}
-
 impl Retry {
-    /// Renews the lease of a lock.
-    pub(crate) fn renewal(
-        shared: &Arc<Shared>,
-        lock: Lock,
-        lease_secs: u8,
-        permit: Permit,
-        until: u64,
-    ) -> Self {
-        let Lock { key, token } = lock;
-        Self::new(shared, key, Kind::Renew { token, lease_secs }, permit, until)
-    }
-
-    /// Publishes the value of an elected leader.
-    pub(crate) fn declaration(
-        shared: &Arc<Shared>,
-        lock: Lock,
-        value: Arc<str>,
-        permit: Permit,
-        until: u64,
-    ) -> Self {
-        let Lock { key, token } = lock;
-        Self { value: Some(value), ..Self::new(shared, key, Kind::Declare { token }, permit, until) }
-    }
-
-    /// Releases a lock.
-    pub(crate) fn release(shared: &Arc<Shared>, lock: Lock, permit: Permit, until: u64) -> Self {
-        let Lock { key, token } = lock;
-        Self::new(shared, key, Kind::Release { token }, permit, until)
-    }
-
-    /// Releases a lock at the time `release_at`.
-    pub(crate) fn deferred_release(
-        shared: &Arc<Shared>,
-        lock: Lock,
-        release_at: u64,
-        permit: Permit,
-        until: u64,
-    ) -> Self {
-        let Lock { key, token } = lock;
-        Self::new(shared, key, Kind::DeferRelease { token, release_at }, permit, until)
-    }
-
-    fn new(shared: &Arc<Shared>, key: Arc<str>, kind: Kind, permit: Permit, until: u64) -> Self {
+    /// `kind` must name a grant by its token.
+    pub(crate) fn new(shared: &Arc<Shared>, key: Arc<str>, kind: Kind, permit: Permit, until: u64) -> Self {
         let shared = Arc::clone(shared);
         Self {
             shared,
@@ -164,11 +108,9 @@ impl Retry {
     }
 
     /// Sends the request, or waits for a session.
-    fn submit(&mut self, handle: Option<Arc<SessionHandle>>) -> Result<(), NoResponse> {
+    fn submit(&mut self, handle: Option<Arc<SessionHandle>>) -> Result<(), Cause> {
         if let Some(handle) = handle {
-            if !handle.server_info.extensions.has(self.requirements().1) {
-                return Err(NoResponse::Unsupported);
-            }
+            Cause::require(&handle, self.requirements().1)?;
             // A stalled attempt keeps its permit.
             let permit =
                 self.permit.take().unwrap_or_else(|| self.shared.quotas.admit_unbounded(self.class()));
@@ -204,7 +146,7 @@ impl Retry {
     }
 
     /// Handles an attempt that was sent and got no response.
-    fn unanswered(&mut self, why: UnansweredReason) -> Result<(), NoResponse> {
+    fn unanswered(&mut self, why: UnansweredReason) -> Result<(), Cause> {
         let pause = match &why {
             UnansweredReason::Overdue => None,
             UnansweredReason::Moved => Some(MOVED_RETRY_DELAY),
@@ -222,22 +164,34 @@ impl Retry {
         Ok(())
     }
 
-    fn no_session(&mut self, no_session: NoSession) -> NoResponse {
+    fn no_session(&mut self, no_session: NoSession) -> Cause {
         match no_session {
-            NoSession::Closed if self.lost.is_none() => NoResponse::Closed,
-            NoSession::Refused(error) if self.lost.is_none() => NoResponse::Refused(error),
+            NoSession::Closed if self.lost.is_none() => Cause::Closed,
+            NoSession::Refused(error) if self.lost.is_none() => Cause::Refused(error),
             NoSession::Closed => self.late(None),
             NoSession::Refused(error) => self.late(Some(error)),
             NoSession::Timeout(error) => self.late(error),
         }
     }
 
-    fn late(&self, error: Option<Arc<At<ConnectionError>>>) -> NoResponse {
+    fn late(&self, error: Option<Arc<At<ConnectionError>>>) -> Cause {
         let why = match &self.lost {
             Some(UnansweredReason::Lost(error)) => Some(Arc::clone(error)),
             Some(UnansweredReason::Overdue | UnansweredReason::Moved) | None => error,
         };
-        NoResponse::Timeout { why, sent: self.lost.is_some() }
+        self.unconfirmed(why, self.lost.is_some())
+    }
+
+    /// `sent` says whether a server may have processed the request.
+    pub(crate) fn unconfirmed(&self, why: Option<Arc<At<ConnectionError>>>, sent: bool) -> Cause {
+        if self.is_release() {
+            let is_deferred = matches!(self.kind, Kind::DeferRelease { .. });
+            Cause::ReleaseUnconfirmed { is_deferred, why, sent }
+        } else if self.value.is_some() {
+            Cause::DeclarationUnconfirmed(why)
+        } else {
+            Cause::RenewalUnconfirmed(why)
+        }
     }
 
     /// Polls the stalled attempts, and returns the response of one that has succeeded.
@@ -268,7 +222,7 @@ impl Retry {
     }
 
     /// Makes attempts until one has a response or no more can be made.
-    fn poll_attempts(&mut self, cx: &mut Context<'_>) -> Poll<Result<Response, NoResponse>> {
+    fn poll_attempts(&mut self, cx: &mut Context<'_>) -> Poll<Result<Response, Cause>> {
         loop {
             match &mut self.step {
                 Step::Choose if self.lost.is_some() && self.shared.now() >= self.until => {
@@ -307,7 +261,7 @@ impl Retry {
                     }
                     Ok(response) => return Poll::Ready(Ok(response)),
                     // The runtime dropped the session task before it responded.
-                    Err(_) => return Poll::Ready(Err(NoResponse::Timeout { why: None, sent: true })),
+                    Err(_) => return Poll::Ready(Err(self.unconfirmed(None, true))),
                 },
                 Step::Settle => return Poll::Ready(Err(self.late(None))),
             }
@@ -316,7 +270,7 @@ impl Retry {
 }
 
 impl Future for Retry {
-    type Output = Result<Response, NoResponse>;
+    type Output = Result<Response, Cause>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         if !self.stalled.is_empty()
