@@ -48,8 +48,6 @@ pub(crate) enum Response {
     Unknown,
     /// Nothing was sent. The permit is returned for the next attempt.
     Unsent(Permit),
-    /// For a request with a token: retry on another server, with the returned permit.
-    Moved(Permit),
     Unanswered(Unanswered),
     /// For a request with a token: the response is slow, and will be delivered to this receiver.
     Stalled(oneshot::Receiver<Self>),
@@ -114,7 +112,7 @@ pub(crate) struct Unanswered {
     pub(crate) why: UnansweredReason,
     /// For an acquire: decides who gets its grant, if there is one.
     pub(crate) claim: Arc<Claim>,
-    /// For a request with a token whose session closed: its permit, so that shutdown waits for the retry.
+    /// For a request with a token that must move to another session: its permit, so that shutdown waits for the retry.
     pub(crate) permit: Option<Permit>,
 }
 
@@ -233,18 +231,13 @@ impl Reply for Caller {
                     self.send(Response::Unsent(permit));
                 }
             }
-            Outcome::Unanswered { why: UnansweredReason::Moved, .. }
-                if request.kind.has_token()
-                    && let Some(permit) = self.permit.take() =>
-            {
-                self.send(Response::Moved(permit));
-            }
             Outcome::Unanswered { sent_at, why } => {
                 let claim = Arc::clone(self.claim.get_or_insert_default());
                 let has_tombstone = !matches!(why, UnansweredReason::Lost(_));
-                let permit = self.permit.take_if(|_| !has_tombstone && request.kind.has_token());
+                let is_retried = request.kind.has_token() && !matches!(why, UnansweredReason::Overdue);
+                let permit = self.permit.take_if(|_| is_retried);
                 let response = Response::Unanswered(Unanswered { sent_at, why, claim, permit });
-                // A late response may still arrive, so the tombstone keeps the permit.
+                // A late response may still arrive, so the tombstone keeps any remaining permit.
                 if has_tombstone { self.send(response) } else { self.end_unresolved(request, response) }
             }
         }

@@ -110,8 +110,7 @@ impl Placement {
                         Response::Unsent(_) | Response::Granted { .. } | Response::TimedOut | Response::Busy,
                     )
                     | Ok(
-                        Response::Moved(_)
-                        | Response::Renewed { .. }
+                        Response::Renewed { .. }
                         | Response::NotRenewed
                         | Response::Released
                         | Response::NotHeld,

@@ -207,7 +207,7 @@ impl Retry {
                     self.permit = self.permit.take().or(permit);
                     self.lost = Some(why);
                 }
-                Poll::Ready(Ok(Response::Moved(_)) | Err(_)) => self.lost = Some(UnansweredReason::Moved),
+                Poll::Ready(Err(_)) => self.lost = Some(UnansweredReason::Moved),
                 Poll::Ready(Ok(response)) => return Some(response),
             }
             // Shutdown waits only for requests that hold a permit.
@@ -250,10 +250,6 @@ impl Retry {
                             let error = self.shared.directory.route().error.clone();
                             return Poll::Ready(Err(self.late(error)));
                         }
-                    }
-                    Ok(Response::Moved(permit)) => {
-                        self.permit = Some(permit);
-                        self.unanswered(UnansweredReason::Moved)?;
                     }
                     Ok(Response::Unanswered(Unanswered { why, permit, .. })) => {
                         self.permit = self.permit.take().or(permit);

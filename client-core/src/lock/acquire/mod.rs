@@ -393,8 +393,7 @@ impl Acquire {
             }
             Response::Unknown => Err(self.retry_attach(true)?),
             // Not valid responses to an acquire.
-            Response::Moved(_)
-            | Response::Renewed { .. }
+            Response::Renewed { .. }
             | Response::NotRenewed
             | Response::Released
             | Response::NotHeld
