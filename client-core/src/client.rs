@@ -213,9 +213,7 @@ impl TicketBroker {
     pub async fn release(&self, key: &str, token: u64) -> Result<(), TicketError> {
         check_key(key)?;
         let key = key.into();
-        let Some(permit) = self.0.0.quotas.admit(QuotaClass::Release) else {
-            return Err(Cause::ClientCapacity(self.0.0.quotas.max_pending()).for_token(&key, token));
-        };
+        let permit = self.0.0.admit(QuotaClass::Release).map_err(|cause| cause.for_token(&key, token))?;
         let span = tracing::debug_span!("release", key = &*key, token);
         ExplicitRelease::new(&self.0.0, permit, Lock { key, token }).instrument(span).await
     }
@@ -309,7 +307,7 @@ impl TicketBroker {
     /// - `Closed`: the client is closed.
     pub async fn wait_ready(&self, timeout: Duration) -> Result<(), TicketError> {
         let until = self.0.0.now().saturating_add(nanos(timeout));
-        let ready = Arc::clone(&self.0.0).session(until, Phase::Open, |route| route.pick(0).cloned()).await;
+        let ready = self.0.0.session(until, Phase::Open, |route| route.pick(0).cloned()).await;
         Ok(ready.map(drop).map_err(Cause::from)?)
     }
 

@@ -193,7 +193,7 @@ impl Shared {
     /// # Errors
     /// `until` has passed, the client is past `last_phase`, or every connection is misconfigured.
     pub(crate) async fn session(
-        self: Arc<Self>,
+        &self,
         until: u64,
         last_phase: Phase,
         mut choose: impl FnMut(&Route) -> Option<Arc<SessionHandle>>,

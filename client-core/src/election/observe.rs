@@ -97,10 +97,9 @@ async fn query(
     let until = shared.now().saturating_add(QUERY_TIMEOUT);
     loop {
         let choose = |route: &Route| route.pick(shared.next_batch(route)).cloned();
-        let handle = Arc::clone(shared).session(until, Phase::Open, choose).await?;
+        let handle = shared.session(until, Phase::Open, choose).await?;
         Cause::require(&handle, Extensions::ELECTIONS)?;
-        let full = || Cause::ClientCapacity(shared.quotas.max_pending());
-        let (caller, response) = Caller::new(shared.quotas.admit(QuotaClass::Acquire).ok_or_else(full)?);
+        let (caller, response) = Caller::new(shared.admit(QuotaClass::Acquire)?);
         let id = shared.next_owner();
         let overdue_at = until.saturating_add(u64::from(wait_secs) * SECOND);
         let request = Request::new(Arc::clone(key), Kind::Observe { id, wait_secs, seen }, overdue_at);

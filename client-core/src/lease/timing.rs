@@ -43,9 +43,7 @@ impl Lease {
 
     /// Renews the lease for `lease_secs` from now.
     pub(crate) async fn renew(&self, lease_secs: u8) -> Result<(), TicketError> {
-        let quotas = &self.holder.shared.quotas;
-        let full = || self.error(Cause::ClientCapacity(quotas.max_pending()));
-        let permit = quotas.admit(QuotaClass::Renewal).ok_or_else(full)?;
+        let permit = self.holder.shared.admit(QuotaClass::Renewal).map_err(|cause| self.error(cause))?;
         self.renew_with(permit, lease_secs).await
     }
 

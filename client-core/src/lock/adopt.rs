@@ -46,7 +46,7 @@ async fn take_over(
 ) -> Result<Tickets, TicketError> {
     let shared = &broker_ref.0;
     let until = shared.now().saturating_add(RELEASE_TIMEOUT);
-    let session = Arc::clone(shared).session(until, Phase::Open, |route| route.pick(0).cloned()).await;
+    let session = shared.session(until, Phase::Open, |route| route.pick(0).cloned()).await;
     let domain = session.map_err(Cause::from)?.server_info.domain;
     let params = AcquireParams { lease_secs, ..AcquireParams::NONE };
     let mut leases = Vec::with_capacity(grants.len());

@@ -20,7 +20,7 @@ pub(crate) async fn resolve(shared: Arc<Shared>, orphan: Orphan) {
     let Orphan { key, owner, until, permit: _permit } = orphan;
     while shared.now() < until {
         let leader = |route: &Route| route.pick(shared.next_batch(route)).filter(|_| route.leads).cloned();
-        let Ok(handle) = Arc::clone(&shared).session(until, Phase::Draining, leader).await else { break };
+        let Ok(handle) = shared.session(until, Phase::Draining, leader).await else { break };
         if !handle.server_info.extensions.has(Extensions::FIRST) {
             break;
         }

@@ -82,13 +82,13 @@ impl Placement {
 
     async fn query(&self, kind: Kind) -> Result<Place, Cause> {
         let until = self.shared.now().saturating_add(PLACE_TIMEOUT);
-        let full = || Cause::ClientCapacity(self.shared.quotas.max_pending());
-        let mut permit = self.shared.quotas.admit(QuotaClass::Acquire).ok_or_else(full)?;
         let mut session = self.sent_to.lock().session.clone();
+        let choose = |route: &Route| route.pick(self.shared.next_batch(route)).cloned();
         loop {
+            let permit = self.shared.admit(QuotaClass::Acquire)?;
             let handle = match session.take() {
                 Some(handle) => handle,
-                None => self.any_session(until).await?,
+                None => self.shared.session(until, Phase::Open, choose).await?,
             };
             Cause::require(&handle, Extensions::FIRST)?;
             if matches!(kind, Kind::Extend { .. }) {
@@ -96,40 +96,27 @@ impl Placement {
             }
             let (caller, response) = Caller::new(permit);
             let request = Request::new(Arc::clone(&self.key), kind, until);
-            let error = match handle.send(Command::Submit(request, caller)) {
-                Err(_closed) => None,
-                Ok(()) => match response.await {
-                    Ok(Response::Place { place, waiters }) => return Ok(Place { place, waiters }),
-                    Ok(Response::Rejected(code)) => return Err(code.into()),
-                    Ok(Response::Unanswered(unanswered)) => match unanswered.why {
-                        UnansweredReason::Lost(error) => Some(error),
-                        UnansweredReason::Overdue | UnansweredReason::Moved => None,
-                    },
-                    // Not sent, or not a valid response to this query.
-                    Ok(
-                        Response::Unsent(_) | Response::Granted { .. } | Response::TimedOut | Response::Busy,
-                    )
-                    | Ok(
-                        Response::Renewed { .. }
-                        | Response::NotRenewed
-                        | Response::Released
-                        | Response::NotHeld,
-                    )
-                    | Ok(Response::Elsewhere | Response::Unknown | Response::Stalled(_))
-                    | Ok(Response::Declared | Response::ReleaseDeferred(_) | Response::Observed(_))
-                    | Err(_) => None,
+            // If the session has closed, this drops the caller, which fails the receiver.
+            drop(handle.send(Command::Submit(request, caller)));
+            let error = match response.await {
+                Ok(Response::Place { place, waiters }) => return Ok(Place { place, waiters }),
+                Ok(Response::Rejected(code)) => return Err(code.into()),
+                Ok(Response::Unanswered(unanswered)) => match unanswered.why {
+                    UnansweredReason::Lost(error) => Some(error),
+                    UnansweredReason::Overdue | UnansweredReason::Moved => None,
                 },
+                // Not sent, or not a valid response to this query.
+                Ok(Response::Unsent(_) | Response::Granted { .. } | Response::TimedOut | Response::Busy)
+                | Ok(
+                    Response::Renewed { .. } | Response::NotRenewed | Response::Released | Response::NotHeld,
+                )
+                | Ok(Response::Elsewhere | Response::Unknown | Response::Stalled(_))
+                | Ok(Response::Declared | Response::ReleaseDeferred(_) | Response::Observed(_))
+                | Err(_) => None,
             };
             if self.shared.now() >= until {
                 return Err(Cause::NotConnected(error));
             }
-            permit = self.shared.quotas.admit(QuotaClass::Acquire).ok_or_else(full)?;
         }
-    }
-
-    async fn any_session(&self, until: u64) -> Result<Arc<SessionHandle>, Cause> {
-        let choose = |route: &Route| route.pick(self.shared.next_batch(route)).cloned();
-        let handle = Arc::clone(&self.shared).session(until, Phase::Open, choose).await;
-        handle.map_err(Cause::from)
     }
 }

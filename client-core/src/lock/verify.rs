@@ -89,7 +89,7 @@ impl IndeterminateAcquire {
                 });
                 handle.filter(|_| route.leads).cloned()
             };
-            let handle = match Arc::clone(shared).session(until, Phase::Open, choose).await {
+            let handle = match shared.session(until, Phase::Open, choose).await {
                 Ok(handle) => handle,
                 Err(NoSession::Closed) => return Err(Cause::Closed),
                 Err(NoSession::Refused(error)) => return Err(self.still_unknown(Some(error))),
@@ -101,11 +101,10 @@ impl IndeterminateAcquire {
             if self.claim.is_verified() {
                 return Err(Cause::Invalid(Invalid::AlreadyVerified));
             }
-            let full = || Cause::ClientCapacity(shared.quotas.max_pending());
             let permit = if is_admitted {
                 shared.quotas.admit_unbounded(QuotaClass::Acquire)
             } else {
-                shared.quotas.admit(QuotaClass::Acquire).ok_or_else(full)?
+                shared.admit(QuotaClass::Acquire)?
             };
             let (caller, response) = Caller::verifying(permit, Arc::clone(&self.claim));
             let AcquireParams { lease_secs, .. } = self.params;

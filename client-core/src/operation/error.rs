@@ -9,10 +9,11 @@ use std::time::Duration;
 use ticketing_protocol::handshake::Domain;
 use ticketing_protocol::{Extensions, RejectCode};
 
-use crate::broker::{BrokerRef, NoSession};
+use crate::broker::{BrokerRef, NoSession, Shared};
 use crate::config::tls::BadTls;
 use crate::connection::{Claim, SessionHandle};
 use crate::operation::input::{AcquireParams, Invalid, secs};
+use crate::state::quota::{Permit, QuotaClass};
 use crate::types::connection_error::{At, ConnectionError, DomainText, chain};
 use crate::types::error_kind::{ErrorKind, with_error_kinds};
 use crate::types::loss_reason::LossReason;
@@ -309,6 +310,13 @@ impl Cause {
     pub(crate) fn for_token(self, key: &Arc<str>, token: u64) -> TicketError {
         let key = Some(Arc::clone(key));
         TicketError(Box::new(Inner { key, token: Some(token), ..Inner::of(self) }))
+    }
+}
+
+impl Shared {
+    /// Returns a permit, or fails at the client's limit.
+    pub(crate) fn admit(&self, class: QuotaClass) -> Result<Permit, Cause> {
+        self.quotas.admit(class).ok_or_else(|| Cause::ClientCapacity(self.quotas.max_pending()))
     }
 }
 

@@ -141,7 +141,7 @@ impl Retry {
                 let handle = route.pick_where(shared.next_batch(route), is_unused);
                 handle.filter(|_| stalled.is_empty() || route.leads).cloned()
             };
-            Arc::clone(&shared).session(until, last_phase, choose).await
+            shared.session(until, last_phase, choose).await
         }));
     }
 

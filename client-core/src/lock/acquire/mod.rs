@@ -318,10 +318,7 @@ impl Acquire {
         };
         self.started_at = shared.now();
         self.until = self.started_at.saturating_add(timeout);
-        self.permit = shared.quotas.admit(QuotaClass::Acquire);
-        if self.permit.is_none() {
-            return Err(Cause::ClientCapacity(shared.quotas.max_pending()));
-        }
+        self.permit = Some(shared.admit(QuotaClass::Acquire)?);
         self.lane = Some(shared.affinity.enter(&self.key));
         self.step = Step::Choose;
         Ok(())

@@ -180,19 +180,18 @@ impl Acquire {
         let warns = !self.params.extensions.has(Extensions::ELECTIONS);
         let session = Box::pin(async move {
             shared.pause(pause).await;
-            let chooser = Arc::clone(&shared);
-            let choose = move |route: &Route| {
+            let choose = |route: &Route| {
                 if is_unsent {
-                    chooser.backlog.flush(route);
+                    shared.backlog.flush(route);
                     return route.pick(0).cloned();
                 }
                 // Only the leader has the queue entries to reattach to.
-                chooser.pick_in_lane(route, lane).filter(|_| route.leads)
+                shared.pick_in_lane(route, lane).filter(|_| route.leads)
             };
             // A wrong address would otherwise look like a long queue.
             let warn_at = shared.now().saturating_add(OUTAGE_WARNING_DELAY);
             if warns && warn_at < until {
-                match Arc::clone(&shared).session(warn_at, Phase::Open, &choose).await {
+                match shared.session(warn_at, Phase::Open, &choose).await {
                     Err(NoSession::Timeout(why)) => shared.directory.warn_of_outage(why.as_deref()),
                     result => return result,
                 }
