@@ -201,23 +201,19 @@ impl Acquire {
     /// The acquire fails with `InvalidInput` if `limit` is 0 or it has already started. It fails with
     /// `Unsupported` if the server cannot share a key, and never falls back to an exclusive lock.
     pub fn limit(mut self, limit: u16) -> Self {
-        let invalid = match check_limit(limit.into(), 1) {
+        match check_limit(limit.into(), 1) {
             _ if matches!(self.step, Step::Invalid(_)) => return self,
-            Ok(_) if !matches!(self.step, Step::Begin) => Invalid::AlreadyStarted,
-            Ok(limit) => {
-                self.params.limit = limit;
-                if limit > 1 {
-                    self.params.extensions = self.params.extensions.union(Extensions::SHARES);
-                }
-                if let Some(sent_to) = self.sent_to.get() {
-                    sent_to.lock().limit = limit;
-                }
-                return self;
-            }
-            Err(invalid) => invalid,
-        };
-        // Dropping `self` cancels a request that has started.
-        Self::with_params(Arc::clone(&self.broker_ref), &self.key, Err(invalid))
+            Ok(_) if !matches!(self.step, Step::Begin) => return self.reject(Invalid::AlreadyStarted),
+            Ok(limit) => self.params.limit = limit,
+            Err(invalid) => return self.reject(invalid),
+        }
+        if limit > 1 {
+            self.params.extensions = self.params.extensions.union(Extensions::SHARES);
+        }
+        if let Some(sent_to) = self.sent_to.get() {
+            sent_to.lock().limit = limit;
+        }
+        self
     }
 
     /// Requests a shared (read) lock: the highest [limit](Self::limit), 65,535. Readers exclude only an
@@ -272,14 +268,15 @@ impl Acquire {
 
     fn configure(mut self, option: &'static str, set: impl FnOnce(&mut Self)) -> Self {
         if !matches!(self.step, Step::Begin | Step::Invalid(_)) {
-            return Self::with_params(
-                Arc::clone(&self.broker_ref),
-                &self.key,
-                Err(Invalid::late_option(option)),
-            );
+            return self.reject(Invalid::late_option(option));
         }
         set(&mut self);
         self
+    }
+
+    /// Dropping `self` cancels a request that has started.
+    fn reject(self, invalid: Invalid) -> Self {
+        Self::with_params(Arc::clone(&self.broker_ref), &self.key, Err(invalid))
     }
 
     /// Returns the unique owner ID of this acquire. It also appears in tickets, errors and tracing events.
