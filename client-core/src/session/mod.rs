@@ -33,7 +33,7 @@ pub(crate) use leadership::{LeaderNotice, Leadership};
 use members::MemberFrames;
 pub(crate) use members::{MAX_MEMBERS, MemberList};
 use outbox::{Entry, Outbox};
-use pending::{Check, PendingRequests, Sent, State};
+use pending::{Check, PendingRequests, Sent};
 use request::CorrelationKey;
 pub(crate) use request::USABLE_LEASE_PER_MILLE;
 pub(crate) use request::{Kind, Outcome, Reply, Request, UnansweredReason};
@@ -264,7 +264,7 @@ impl<R: Reply> Session<R> {
         let requests = &self.state.requests;
         let mut slots = requests.indices().into_iter().filter_map(|index| requests.get(index));
         !self.state.closing
-            && slots.any(|slot| slot.is_acquire() && slot.sent().is_some_and(|sent| sent.awaited))
+            && slots.any(|slot| slot.is_acquire() && slot.sent.is_some_and(|sent| sent.awaited))
     }
 
     /// Fires expired timers.
@@ -334,10 +334,10 @@ impl<R: Reply> Session<R> {
         self.state.closing = true;
         for index in self.state.requests.indices() {
             let Some(slot) = self.state.requests.get(index) else { continue };
-            match (slot.request.kind, slot.state) {
+            match (slot.request.kind, slot.sent) {
                 (Kind::Release { .. } | Kind::DeferRelease { .. } | Kind::Renew { .. }, _) => {}
-                (_, State::Queued) => self.state.unsent(index),
-                (_, State::Sent(_)) => self.state.cancel(index),
+                (_, None) => self.state.unsent(index),
+                (_, Some(_)) => self.state.cancel(index),
             }
         }
     }
@@ -346,9 +346,9 @@ impl<R: Reply> Session<R> {
     pub(crate) fn end(&mut self, why: &Arc<At<ConnectionError>>) {
         for index in self.state.requests.indices() {
             let Some(mut slot) = self.state.take(index) else { continue };
-            match slot.state {
-                State::Queued => slot.notify(Outcome::Unsent),
-                State::Sent(Sent { at, awaited: true, .. }) => {
+            match slot.sent {
+                None => slot.notify(Outcome::Unsent),
+                Some(Sent { at, awaited: true, .. }) => {
                     // The server is reachable, but the caller cannot verify on a closed client.
                     if self.state.closing && matches!(why.what, ConnectionError::Replaced) {
                         slot.reply.iter_mut().for_each(|reply| reply.orphaned(&slot.request));
@@ -357,7 +357,7 @@ impl<R: Reply> Session<R> {
                         Outcome::Unanswered { sent_at: at, why: UnansweredReason::Lost(Arc::clone(why)) };
                     slot.notify(outcome);
                 }
-                State::Sent(_) => slot.reply.iter_mut().for_each(|reply| reply.orphaned(&slot.request)),
+                Some(_) => slot.reply.iter_mut().for_each(|reply| reply.orphaned(&slot.request)),
             }
         }
     }

@@ -23,22 +23,14 @@ pub(super) struct Slot<R> {
     pub(super) request: Request,
     /// `None` for the session's own probes and wait extensions.
     pub(super) reply: Option<R>,
-    pub(super) state: State,
+    /// `None` until its first byte has been written to the socket.
+    pub(super) sent: Option<Sent>,
     pub(super) timer: Option<TimerId>,
     pub(super) check: Check,
     /// Distinguishes this request from a later one that reuses the slot.
     pub(super) serial: u64,
     /// The next request with the same correlation key, in submission order.
     next: Option<usize>,
-}
-
-/// Whether a request has been sent.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum State {
-    /// No byte has been written to the socket.
-    Queued,
-    /// At least one byte has been written.
-    Sent(Sent),
 }
 
 /// The state of a sent request.
@@ -74,14 +66,6 @@ pub(super) enum Cutoff {
 }
 
 impl<R> Slot<R> {
-    /// Returns `None` if the request is unsent.
-    pub(super) const fn sent(&self) -> Option<Sent> {
-        match self.state {
-            State::Queued => None,
-            State::Sent(sent) => Some(sent),
-        }
-    }
-
     /// Whether the request can wait in a queue and be granted the lock.
     pub(super) const fn is_acquire(&self) -> bool {
         matches!(self.request.kind, Kind::Acquire { .. } | Kind::Attach { .. })
@@ -127,12 +111,10 @@ impl<R> PendingRequests<R> {
     /// Whether a response to `request` would be ambiguous. Attach and verify get the same responses as
     /// the acquire with their owner.
     pub(super) fn conflicts(&self, request: &Request) -> bool {
-        let head = || self.heads.get(&request.correlation_key()).copied();
+        let others = || self.chain(request.correlation_key());
         match request.kind {
-            Kind::Acquire { .. } | Kind::Attach { .. } => head().is_some(),
-            Kind::Verify { .. } => head().is_some_and(|head| {
-                self.chain(head).any(|index| self.slots.get(index).is_some_and(Slot::is_acquire))
-            }),
+            Kind::Acquire { .. } | Kind::Attach { .. } => others().next().is_some(),
+            Kind::Verify { .. } => others().any(|(_, slot)| slot.is_acquire()),
             Kind::Extend { .. }
             | Kind::Place { .. }
             | Kind::Renew { .. }
@@ -152,19 +134,12 @@ impl<R> PendingRequests<R> {
         let correlation_key = request.correlation_key();
         self.serial += 1;
         let serial = self.serial;
-        let slot = Slot {
-            request,
-            reply,
-            state: State::Queued,
-            timer: None,
-            check: Check::Deadline,
-            serial,
-            next: None,
-        };
+        let slot =
+            Slot { request, reply, sent: None, timer: None, check: Check::Deadline, serial, next: None };
         let index = self.slots.insert(slot);
         let head = *self.heads.entry(correlation_key).or_insert(index);
         if head != index {
-            let last = self.chain(head).last().unwrap_or(head);
+            let last = self.chain(correlation_key).last().map_or(head, |(last, _)| last);
             if let Some(slot) = self.slots.get_mut(last) {
                 slot.next = Some(index);
             }
@@ -183,60 +158,49 @@ impl<R> PendingRequests<R> {
         key: &str,
         accepts: impl Fn(Kind) -> bool,
     ) -> Option<usize> {
-        let head = self.heads.get(&correlation_key).copied()?;
         let mut tombstone = None;
-        for index in self.chain(head) {
-            let slot = self.slots.get(index)?;
-            match slot.state {
-                State::Sent(sent) if *slot.request.key == *key && accepts(slot.request.kind) => {
-                    if sent.awaited {
-                        return Some(index);
-                    }
-                    tombstone = tombstone.or(Some(index));
-                }
-                State::Sent(_) | State::Queued => {}
+        for (index, sent) in self.sent(correlation_key, key, accepts) {
+            if sent.awaited {
+                return Some(index);
             }
+            tombstone = tombstone.or(Some(index));
         }
         tombstone
     }
 
-    /// The oldest sent request that matches, whether or not it is awaited.
-    pub(super) fn oldest_sent(
+    /// The sent requests that match, oldest first, whether or not they are awaited.
+    pub(super) fn sent(
         &self,
         correlation_key: CorrelationKey,
         key: &str,
         accepts: impl Fn(Kind) -> bool,
-    ) -> Option<(usize, Sent)> {
-        let head = self.heads.get(&correlation_key).copied()?;
-        self.chain(head).find_map(|index| {
-            let slot = self.slots.get(index)?;
+    ) -> impl Iterator<Item = (usize, Sent)> {
+        self.chain(correlation_key).filter_map(move |(index, slot)| {
             let is_match = accepts(slot.request.kind) && *slot.request.key == *key;
-            Some((index, slot.sent().filter(|_| is_match)?))
+            Some((index, slot.sent.filter(|_| is_match)?))
         })
     }
 
     /// Whether the session itself has a pending request with this correlation key.
     pub(super) fn has_own(&self, correlation_key: CorrelationKey) -> bool {
-        let Some(&head) = self.heads.get(&correlation_key) else { return false };
-        self.chain(head).any(|index| self.slots.get(index).is_some_and(|slot| !slot.has_caller()))
+        self.chain(correlation_key).any(|(_, slot)| !slot.has_caller())
     }
 
     /// The first unsent request with this correlation key and lock key.
     pub(super) fn queued(&self, correlation_key: CorrelationKey, key: &str) -> Option<usize> {
-        let head = self.heads.get(&correlation_key).copied()?;
-        self.chain(head).find(|&index| {
-            self.slots.get(index).is_some_and(|slot| slot.sent().is_none() && *slot.request.key == *key)
-        })
+        let is_match = |slot: &Slot<R>| slot.sent.is_none() && *slot.request.key == *key;
+        self.chain(correlation_key).find_map(|(index, slot)| is_match(slot).then_some(index))
     }
 
     /// Removes a request and unlinks it from its chain.
     pub(super) fn remove(&mut self, index: usize) -> Option<Slot<R>> {
         let Slot { ref request, next, .. } = *self.slots.get(index)?;
         let Entry::Occupied(mut entry) = self.heads.entry(request.correlation_key()) else { return None };
-        let head = *entry.get();
-        if head != index {
-            let before = self.chain(head).find(|&other| self.next(other) == Some(index));
-            if let Some(before) = before.and_then(|before| self.slots.get_mut(before)) {
+        if *entry.get() != index {
+            let before = self.chain(request.correlation_key()).find(|(_, slot)| slot.next == Some(index));
+            if let Some((before, _)) = before
+                && let Some(before) = self.slots.get_mut(before)
+            {
                 before.next = next;
             }
         } else if let Some(next) = next {
@@ -248,11 +212,10 @@ impl<R> PendingRequests<R> {
         self.slots.try_remove(index)
     }
 
-    fn next(&self, index: usize) -> Option<usize> {
-        self.slots.get(index).and_then(|slot| slot.next)
-    }
-
-    fn chain(&self, head: usize) -> impl Iterator<Item = usize> + '_ {
-        std::iter::successors(Some(head), |&index| self.next(index))
+    /// The requests with this correlation key, and their indices, in submission order.
+    fn chain(&self, correlation_key: CorrelationKey) -> impl Iterator<Item = (usize, &Slot<R>)> {
+        let entry = |index: usize| Some((index, self.slots.get(index)?));
+        let head = self.heads.get(&correlation_key).copied().and_then(entry);
+        std::iter::successors(head, move |(_, slot)| entry(slot.next?))
     }
 }

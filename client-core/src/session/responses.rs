@@ -5,7 +5,7 @@ use ticketing_protocol::frame::Response;
 
 use super::leadership::{LeaderNotice, Redirects};
 use super::outbox::Entry;
-use super::pending::{Cutoff, Sent, State};
+use super::pending::{Cutoff, Sent};
 use super::request::{CorrelationKey, Kind, Outcome, Reply, Request, UnansweredReason};
 use super::state::{PROBE_KEY, SessionState};
 use crate::types::connection_error::ConnectionError;
@@ -175,14 +175,14 @@ impl<R: Reply> SessionState<R> {
         waiters: u32,
         key: &str,
     ) -> Result<(), ConnectionError> {
-        let oldest = self.requests.oldest_sent(CorrelationKey::Extend(owner), key, |_| true);
+        let oldest = self.requests.sent(CorrelationKey::Extend(owner), key, |_| true).next();
         let Some((mut slot, extension)) = oldest.and_then(|(index, sent)| Some((self.take(index)?, sent)))
         else {
             return Err(ConnectionError::Unsolicited("X"));
         };
         if place > 0
             && let Some(index) = self.requests.find_sent(CorrelationKey::Owner(owner), key, waits)
-            && let Some(State::Sent(acquire)) = self.requests.get_mut(index).map(|slot| &mut slot.state)
+            && let Some(acquire) = self.requests.get_mut(index).and_then(|slot| slot.sent.as_mut())
         {
             acquire.origin = acquire.origin.max(extension.at);
             acquire.wait_ends_at = acquire.wait_ends_at.max(extension.wait_ends_at);
@@ -195,7 +195,7 @@ impl<R: Reply> SessionState<R> {
     /// This response may thus belong to the oldest pending renewal, so the lease is measured from that
     /// one. The result goes to the caller that is still waiting.
     fn renewed(&mut self, token: u64, ends_ms: u32, key: &str) -> Result<(), ConnectionError> {
-        let first = self.requests.oldest_sent(CorrelationKey::Token(token), key, is_renewal);
+        let first = self.requests.sent(CorrelationKey::Token(token), key, is_renewal).next();
         let awaited = self.requests.find_sent(CorrelationKey::Token(token), key, is_renewal);
         let (Some((first, since)), Some(awaited)) = (first, awaited) else {
             return Err(ConnectionError::Unsolicited("K"));
@@ -205,7 +205,7 @@ impl<R: Reply> SessionState<R> {
             slot.notify(if ends_ms == 0 { Outcome::NotRenewed } else { Outcome::Renewed { ends_at } });
             // The remaining slot takes over the role of the removed one.
             if first != awaited
-                && let State::Sent(sent) = &mut slot.state
+                && let Some(sent) = &mut slot.sent
             {
                 self.outstanding -= usize::from(sent.outstanding && !since.outstanding);
                 self.outstanding += usize::from(!sent.outstanding && since.outstanding);
@@ -228,7 +228,7 @@ impl<R: Reply> SessionState<R> {
     ) -> Result<(), ConnectionError> {
         if let Some(index) = self.requests.find_sent(correlation_key, key, accepts)
             && let Some(slot) = &mut self.take(index)
-            && let Some(sent) = slot.sent()
+            && let Some(sent) = slot.sent
         {
             slot.notify(outcome(&slot.request, sent));
             return Ok(());
@@ -246,7 +246,7 @@ impl<R: Reply> SessionState<R> {
             self.requests.get(index).is_some_and(|slot| {
                 let needs_leader =
                     slot.request.kind.has_token() || matches!(slot.request.kind, Kind::Verify { .. });
-                needs_leader && slot.sent().is_some_and(|sent| sent.outstanding)
+                needs_leader && slot.sent.is_some_and(|sent| sent.outstanding)
             })
         };
         let outstanding = self.requests.indices().into_iter().filter(is_outstanding).collect::<Vec<_>>();
@@ -256,7 +256,7 @@ impl<R: Reply> SessionState<R> {
         self.redirects = Redirects::default();
         for index in outstanding {
             let Some(slot) = self.requests.get_mut(index) else { continue };
-            let State::Sent(sent) = &mut slot.state else { continue };
+            let Some(sent) = &mut slot.sent else { continue };
             let outcome = Outcome::Unanswered { sent_at: sent.at, why: UnansweredReason::Moved };
             sent.outstanding = false;
             self.outstanding -= 1;

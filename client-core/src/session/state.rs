@@ -10,7 +10,7 @@ use super::keepalive::Keepalive;
 use super::leadership::{LeaderNotice, Redirects};
 use super::members::MemberFrames;
 use super::outbox::{Entry, Outbox};
-use super::pending::{Check, Cutoff, PendingRequests, Sent, Slot, State};
+use super::pending::{Check, Cutoff, PendingRequests, Sent, Slot};
 use super::request::{CorrelationKey, Kind, Outcome, Reply, Request, UnansweredReason};
 use crate::system::clock::{MILLISECOND, SECOND};
 
@@ -141,7 +141,7 @@ impl<R: Reply> SessionState<R> {
             || matches!(kind, Kind::Attach { .. });
         let cutoff =
             if acquire && wait_secs > 0 && late && self.extension { Cutoff::Due } else { Cutoff::No };
-        slot.state = State::Sent(Sent {
+        slot.sent = Some(Sent {
             at,
             origin: at,
             wait_ends_at,
@@ -187,21 +187,21 @@ impl<R: Reply> SessionState<R> {
             return self.arm(index, now, now.saturating_add(STALL_AFTER).min(until));
         }
         if check == Check::Stall && now < until {
-            if let (Some(sent), Some(reply)) = (slot.sent(), &mut slot.reply) {
+            if let (Some(sent), Some(reply)) = (slot.sent, &mut slot.reply) {
                 self.keepalive.missed_response(sent.at);
                 reply.stalled();
             }
             return self.arm(index, now, until);
         }
-        match &mut slot.state {
-            State::Queued => self.unsent(index),
-            State::Sent(sent) if sent.cutoff == Cutoff::Due && now >= until => self.cut_off(index),
-            State::Sent(sent) if sent.cutoff == Cutoff::Due && now < overdue_at(sent.wait_ends_at) => {
+        match &mut slot.sent {
+            None => self.unsent(index),
+            Some(sent) if sent.cutoff == Cutoff::Due && now >= until => self.cut_off(index),
+            Some(sent) if sent.cutoff == Cutoff::Due && now < overdue_at(sent.wait_ends_at) => {
                 let next = now.saturating_add(EXTEND_INTERVAL).min(overdue_at(sent.wait_ends_at));
                 self.extend_wait(index, false);
                 self.arm(index, now, next.min(until));
             }
-            State::Sent(sent) => {
+            Some(sent) => {
                 let outcome = Outcome::Unanswered { sent_at: sent.at, why: UnansweredReason::Overdue };
                 sent.awaited = false;
                 slot.notify(outcome);
@@ -211,7 +211,7 @@ impl<R: Reply> SessionState<R> {
 
     /// Cancels a waiter, whose outcome is then a timeout or a grant that was already decided.
     pub(super) fn cut_off(&mut self, index: usize) {
-        let Some(State::Sent(sent)) = self.requests.get_mut(index).map(|slot| &mut slot.state) else {
+        let Some(sent) = self.requests.get_mut(index).and_then(|slot| slot.sent.as_mut()) else {
             return;
         };
         sent.cutoff = Cutoff::Done;
@@ -223,7 +223,7 @@ impl<R: Reply> SessionState<R> {
     /// Turns a sent request into a tombstone, which no caller awaits.
     pub(super) fn make_tombstone(&mut self, index: usize) {
         let Some(slot) = self.requests.get_mut(index) else { return };
-        if let State::Sent(sent) = &mut slot.state {
+        if let Some(sent) = &mut slot.sent {
             sent.awaited = false;
         }
         if let Some(timer) = slot.timer.take() {
@@ -235,7 +235,7 @@ impl<R: Reply> SessionState<R> {
     pub(super) fn cancel(&mut self, index: usize) {
         let Some(slot) = self.requests.get_mut(index) else { return };
         let waits = slot.is_acquire() || matches!(slot.request.kind, Kind::Observe { .. });
-        if let State::Sent(sent) = &mut slot.state
+        if let Some(sent) = &mut slot.sent
             && self.extension
             && waits
             && !sent.cancelled
@@ -276,7 +276,7 @@ impl<R: Reply> SessionState<R> {
         if let Some(timer) = slot.timer {
             self.timers.cancel(timer);
         }
-        self.outstanding -= usize::from(slot.sent().is_some_and(|sent| sent.outstanding));
+        self.outstanding -= usize::from(slot.sent.is_some_and(|sent| sent.outstanding));
         self.requests.remove(index)
     }
 
