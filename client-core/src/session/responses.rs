@@ -1,16 +1,21 @@
 //! Matches server frames to pending requests.
 
-use ticketing_protocol::RejectCode;
 use ticketing_protocol::frame::Response;
+use ticketing_protocol::{Key, RejectCode};
 
 use super::leadership::{LeaderNotice, Redirects};
 use super::outbox::Entry;
 use super::pending::{Cutoff, Sent};
+use super::request::CorrelationKey::{Owner, Token};
 use super::request::{CorrelationKey, Kind, Outcome, Reply, Request, UnansweredReason};
 use super::state::{PROBE_KEY, SessionState};
 use crate::types::connection_error::ConnectionError;
 use crate::types::key_status::{KeyStatus, Leader};
 use crate::types::share::Share;
+
+const fn any(_: Kind) -> bool {
+    true
+}
 
 const fn is_attach(kind: Kind) -> bool {
     matches!(kind, Kind::Attach { .. })
@@ -30,54 +35,38 @@ impl<R: Reply> SessionState<R> {
     pub(super) fn handle_frame(&mut self, frame: Response<'_>) -> Result<(), ConnectionError> {
         let after_rejection = std::mem::take(&mut self.after_rejection);
         match frame {
-            Response::Granted { token, owner, key } => self.granted(token, owner, 0, None, key.as_str()),
+            Response::Granted { token, owner, key } => self.granted(token, owner, 0, None, key),
             Response::GrantedUntil { token, owner, ends_ms, key } => {
-                self.granted(token, owner, ends_ms, None, key.as_str())
+                self.granted(token, owner, ends_ms, None, key)
             }
             Response::TimedOut { owner, key } => {
-                self.complete(CorrelationKey::Owner(owner), key.as_str(), "T", waits, |_, _| {
-                    Outcome::TimedOut
-                })
+                self.complete(Owner(owner), key, "T", waits, |_, _| Outcome::TimedOut)
             }
             Response::Busy { owner, key } => {
                 self.after_rejection = true;
-                self.complete(
-                    CorrelationKey::Owner(owner),
-                    key.as_str(),
-                    "B",
-                    |_| true,
-                    |_, sent| {
-                        // The client cancelled this waiter at its deadline, so report a timeout.
-                        if sent.cutoff == Cutoff::Done { Outcome::TimedOut } else { Outcome::Busy }
-                    },
-                )
+                self.complete(Owner(owner), key, "B", any, |_, sent| {
+                    // The client cancelled this waiter at its deadline, so report a timeout.
+                    if sent.cutoff == Cutoff::Done { Outcome::TimedOut } else { Outcome::Busy }
+                })
             }
             Response::Released { token, key } => {
                 let releases = |kind| matches!(kind, Kind::Release { .. });
-                self.complete(CorrelationKey::Token(token), key.as_str(), "R", releases, |_, _| {
-                    Outcome::Released
-                })
+                self.complete(Token(token), key, "R", releases, |_, _| Outcome::Released)
             }
             Response::ReleaseDeferred { token, delay_ms, key } => {
                 let defers = |kind| matches!(kind, Kind::DeferRelease { .. });
-                self.complete(CorrelationKey::Token(token), key.as_str(), "H", defers, |_, _| {
-                    Outcome::ReleaseDeferred(delay_ms)
-                })
+                self.complete(Token(token), key, "H", defers, |_, _| Outcome::ReleaseDeferred(delay_ms))
             }
-            Response::NotHeld { token, key } => self.complete(
-                CorrelationKey::Token(token),
-                key.as_str(),
-                "N",
-                |_| true,
-                |_, _| Outcome::NotHeld,
-            ),
+            Response::NotHeld { token, key } => {
+                self.complete(Token(token), key, "N", any, |_, _| Outcome::NotHeld)
+            }
             Response::Place { owner: 0, key, .. } if self.probes > 0 && key.as_str() == PROBE_KEY => {
                 self.probes -= 1;
                 Ok(())
             }
             Response::Place { owner, place, waiters, key } => {
                 let outcome = Outcome::Place { place, waiters };
-                self.complete(CorrelationKey::Place(owner), key.as_str(), "P", |_| true, |_, _| outcome)
+                self.complete(CorrelationKey::Place(owner), key, "P", any, |_, _| outcome)
             }
             Response::Moved { address } => {
                 self.redirects.count += usize::from(!after_rejection);
@@ -94,47 +83,39 @@ impl<R: Reply> SessionState<R> {
             }
             Response::Error { reason } => Err(ConnectionError::refused(reason)),
             Response::Elsewhere { owner, key } => {
-                self.complete(CorrelationKey::Owner(owner), key.as_str(), "W", waits, |_, _| {
-                    Outcome::Elsewhere
-                })
+                self.complete(Owner(owner), key, "W", waits, |_, _| Outcome::Elsewhere)
             }
             Response::Unknown { owner, key } => {
-                self.complete(CorrelationKey::Owner(owner), key.as_str(), "U", is_attach, |_, _| {
-                    Outcome::Unknown
-                })
+                self.complete(Owner(owner), key, "U", is_attach, |_, _| Outcome::Unknown)
             }
-            Response::Renewed { token, ends_ms, key } => self.renewed(token, ends_ms, key.as_str()),
+            Response::Renewed { token, ends_ms, key } => self.renewed(token, ends_ms, key),
             Response::ShareGranted { token, owner, ends_ms, generation, slot, limit, key } => {
-                self.granted(token, owner, ends_ms, Some(Share { generation, slot, limit }), key.as_str())
+                self.granted(token, owner, ends_ms, Some(Share { generation, slot, limit }), key)
             }
             Response::WaitExtended { owner, position, waiters, key } => {
-                self.wait_extended(owner, position, waiters, key.as_str())
+                self.wait_extended(owner, position, waiters, key)
             }
             Response::Rejected { op, code, id, key } => {
                 self.after_rejection = code == RejectCode::NOT_LEADER;
                 let correlation_key = match op {
-                    b'D' | b'H' | b'K' | b'R' => CorrelationKey::Token(id),
+                    b'D' | b'H' | b'K' | b'R' => Token(id),
                     b'P' => CorrelationKey::Place(id),
                     b'X' => CorrelationKey::Extend(id),
-                    _ => CorrelationKey::Owner(id),
+                    _ => Owner(id),
                 };
                 let has_op = |kind: Kind| kind.op() == op;
-                self.complete(correlation_key, key.as_str(), "F", has_op, |_, _| Outcome::Rejected(code))
+                self.complete(correlation_key, key, "F", has_op, |_, _| Outcome::Rejected(code))
             }
             Response::Declared { token, key } => {
                 let declares = |kind| matches!(kind, Kind::Declare { .. });
-                self.complete(CorrelationKey::Token(token), key.as_str(), "D", declares, |_, _| {
-                    Outcome::Declared
-                })
+                self.complete(Token(token), key, "D", declares, |_, _| Outcome::Declared)
             }
             Response::Observed { id, token, holders, waiters, key, value } => {
                 let value = value.map(|value| value.as_str().to_owned()).unwrap_or_default();
                 let status =
                     KeyStatus { leader: (token != 0).then_some(Leader { value, token }), holders, waiters };
                 let observes = |kind| matches!(kind, Kind::Observe { .. });
-                self.complete(CorrelationKey::Owner(id), key.as_str(), "O", observes, |_, _| {
-                    Outcome::Observed(status)
-                })
+                self.complete(Owner(id), key, "O", observes, |_, _| Outcome::Observed(status))
             }
             Response::Member { index, position, count, address } => {
                 self.members.push(index, position, count, address);
@@ -154,15 +135,13 @@ impl<R: Reply> SessionState<R> {
         owner: u64,
         ends_ms: u32,
         share: Option<Share>,
-        key: &str,
+        key: Key<'_>,
     ) -> Result<(), ConnectionError> {
-        self.complete(
-            CorrelationKey::Owner(owner),
-            key,
-            "a grant",
-            |_| true,
-            |request, sent| Outcome::Granted { token, ends_at: request.ends_at(sent.origin, ends_ms), share },
-        )
+        self.complete(Owner(owner), key, "a grant", any, |request, sent| Outcome::Granted {
+            token,
+            ends_at: request.ends_at(sent.origin, ends_ms),
+            share,
+        })
     }
 
     /// Extensions are answered in order. If one found the waiter, the server measures the lease from its
@@ -173,15 +152,15 @@ impl<R: Reply> SessionState<R> {
         owner: u64,
         place: u32,
         waiters: u32,
-        key: &str,
+        key: Key<'_>,
     ) -> Result<(), ConnectionError> {
-        let oldest = self.requests.sent(CorrelationKey::Extend(owner), key, |_| true).next();
+        let oldest = self.requests.sent(CorrelationKey::Extend(owner), key.as_str(), any).next();
         let Some((mut slot, extension)) = oldest.and_then(|(index, sent)| Some((self.take(index)?, sent)))
         else {
             return Err(ConnectionError::Unsolicited("X"));
         };
         if place > 0
-            && let Some(index) = self.requests.find_sent(CorrelationKey::Owner(owner), key, waits)
+            && let Some(index) = self.requests.find_sent(Owner(owner), key.as_str(), waits)
             && let Some(acquire) = self.requests.get_mut(index).and_then(|slot| slot.sent.as_mut())
         {
             acquire.origin = acquire.origin.max(extension.at);
@@ -194,9 +173,9 @@ impl<R: Reply> SessionState<R> {
     /// Renewals of a token are answered in order, but an `M` does not say which response it replaces.
     /// This response may thus belong to the oldest pending renewal, so the lease is measured from that
     /// one. The result goes to the caller that is still waiting.
-    fn renewed(&mut self, token: u64, ends_ms: u32, key: &str) -> Result<(), ConnectionError> {
-        let first = self.requests.sent(CorrelationKey::Token(token), key, is_renewal).next();
-        let awaited = self.requests.find_sent(CorrelationKey::Token(token), key, is_renewal);
+    fn renewed(&mut self, token: u64, ends_ms: u32, key: Key<'_>) -> Result<(), ConnectionError> {
+        let first = self.requests.sent(Token(token), key.as_str(), is_renewal).next();
+        let awaited = self.requests.find_sent(Token(token), key.as_str(), is_renewal);
         let (Some((first, since)), Some(awaited)) = (first, awaited) else {
             return Err(ConnectionError::Unsolicited("K"));
         };
@@ -221,12 +200,12 @@ impl<R: Reply> SessionState<R> {
     fn complete(
         &mut self,
         correlation_key: CorrelationKey,
-        key: &str,
+        key: Key<'_>,
         frame_name: &'static str,
         accepts: impl Fn(Kind) -> bool,
         outcome: impl FnOnce(&Request, Sent) -> Outcome,
     ) -> Result<(), ConnectionError> {
-        if let Some(index) = self.requests.find_sent(correlation_key, key, accepts)
+        if let Some(index) = self.requests.find_sent(correlation_key, key.as_str(), accepts)
             && let Some(slot) = &mut self.take(index)
             && let Some(sent) = slot.sent
         {
