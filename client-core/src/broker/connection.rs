@@ -30,7 +30,7 @@ pub struct ConnectionStatus {
 }
 
 /// One connection, open or not.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Connection {
     pub(super) id: usize,
     pub(super) address: Arc<str>,
@@ -59,21 +59,7 @@ pub(super) struct Connection {
 
 impl Connection {
     pub(super) fn new(id: usize, address: Arc<str>, hinted_in: Option<Domain>) -> Self {
-        Self {
-            id,
-            address,
-            hinted_in,
-            members: None,
-            server_info: None,
-            greeted_at: 0,
-            is_foreign: false,
-            is_suspect: false,
-            handle: None,
-            notice: None,
-            reported_leadership: Leadership::Undisputed,
-            error: None,
-            redial: Arc::default(),
-        }
+        Self { id, address, hinted_in, ..Self::default() }
     }
 
     /// Whether the address was learned from a server, not configured.

@@ -24,9 +24,10 @@ use crate::system::mutex::Mutex;
 use crate::types::connection_error::{At, ConnectionError, chain};
 
 /// The lifecycle phase of a client.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Phase {
     /// Accepting requests.
+    #[default]
     Open,
     /// New acquires are rejected; releases are still sent.
     Draining,
@@ -79,7 +80,7 @@ impl Route {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct State {
     phase: Phase,
     /// Configured connections in order, followed by hinted ones.
@@ -115,18 +116,7 @@ impl Directory {
         let connections = addresses.into_iter().enumerate();
         let connections = connections.map(|(id, address)| Connection::new(id, address, None));
         let connections = connections.collect::<Vec<_>>();
-        let state = State {
-            phase: Phase::Open,
-            next_id: connections.len(),
-            connections,
-            matcher: ClusterMatcher::default(),
-            members: Members::default(),
-            only_configured,
-            hints: Vec::new(),
-            notices: 0,
-            leader: None,
-            error: None,
-        };
+        let state = State { next_id: connections.len(), connections, only_configured, ..State::default() };
         let route = watch::Sender::new(state.route());
         Self {
             state: Mutex::new(state),

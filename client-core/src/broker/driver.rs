@@ -5,7 +5,6 @@
 //! one write. Reads come before writes, because a notice that the server is not the leader or is
 //! shutting down lets unsent requests be rerouted.
 
-use std::future::Future;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 //! All other tasks of an async client run on the client's own thread, so that a busy program keeps its locks. With
 //! the sessions there too, every request would cost two more wake-ups of a thread.
 
-use std::future::{Future, poll_fn};
+use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, MutexGuard, Weak};
 use std::task::{Context, Poll, Waker};

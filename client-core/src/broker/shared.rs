@@ -1,6 +1,5 @@
 //! State shared between the client's tasks and its callers.
 
-use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;

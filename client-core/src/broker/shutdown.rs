@@ -1,6 +1,5 @@
 //! The root task, which owns a client's background tasks and shuts them down gracefully.
 
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 

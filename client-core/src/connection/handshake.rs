@@ -75,7 +75,7 @@ pub(super) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
     if let Some(expected) = expected
         && server_info.domain != Some(expected)
     {
-        return Err(ConnectionError::WrongDomain { expected, found: server_info.domain.into() });
+        return Err(ConnectionError::WrongDomain { expected, found: server_info.domain });
     }
     let mut response = Vec::new();
     let introduction = introduction.wanted_by(line);

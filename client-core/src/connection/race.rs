@@ -2,7 +2,6 @@
 //!
 //! An attempt includes the handshake, because a proxy or a frozen server accepts connections and never greets.
 
-use std::future::Future;
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};

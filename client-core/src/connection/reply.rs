@@ -1,6 +1,5 @@
 //! Delivers the outcome of a request to its caller, and releases grants that no caller receives.
 
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
@@ -69,19 +68,15 @@ impl Response {
 }
 
 /// Releases a grant on drop, unless it has been taken.
+#[derive(Debug)]
 pub(crate) struct GrantGuard {
-    key: Arc<str>,
-    token: u64,
+    pub(crate) lock: Lock,
     pub(crate) share: Option<Share>,
     /// The acquire's permit; `None` once the grant has been taken.
     permit: Option<Permit>,
 }
 
 impl GrantGuard {
-    pub(crate) fn lock(&self) -> Lock {
-        Lock { key: Arc::clone(&self.key), token: self.token }
-    }
-
     /// Disarms the guard. The caller becomes responsible for the release.
     pub(crate) fn take(mut self) {
         self.permit = None;
@@ -91,17 +86,8 @@ impl GrantGuard {
 impl Drop for GrantGuard {
     fn drop(&mut self) {
         if let Some(permit) = self.permit.take() {
-            permit.release_in_background(self.lock());
+            permit.release_in_background(self.lock.clone());
         }
-    }
-}
-
-impl fmt::Debug for GrantGuard {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("GrantGuard")
-            .field("key", &self.key)
-            .field("token", &self.token)
-            .finish_non_exhaustive()
     }
 }
 
@@ -203,7 +189,8 @@ impl Caller {
             }
         }
         if let Some(permit) = self.permit.take() {
-            let grant = GrantGuard { key: Arc::clone(&request.key), token, share, permit: Some(permit) };
+            let lock = Lock { key: Arc::clone(&request.key), token };
+            let grant = GrantGuard { lock, share, permit: Some(permit) };
             self.send(Response::Granted { grant, ends_at });
         }
     }

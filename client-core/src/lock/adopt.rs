@@ -54,7 +54,7 @@ async fn take_over(
         let key = grant.key.as_str().into();
         // The same token may belong to another holder in this domain.
         if let Some(expected) = grant.domain.filter(|_| grant.domain != domain) {
-            return Err(Cause::ForeignGrant { expected, found: domain.into() }.for_token(&key, grant.token));
+            return Err(Cause::ForeignGrant { expected, found: domain }.for_token(&key, grant.token));
         }
         // `remaining` is stale by an unknown amount, so the lease counts as expired until it is renewed.
         leases.push(Lease::new(shared, Lock { key, token: grant.token }, params.rules(), 0, 0));

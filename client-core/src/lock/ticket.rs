@@ -90,7 +90,7 @@ impl Ticket {
         if left == 0 || left < params.min_remaining {
             return Err(insufficient_lease(left, params.min_remaining));
         }
-        let lease = Lease::new(&broker_ref.0, grant.lock(), params.rules(), now, ends_at);
+        let lease = Lease::new(&broker_ref.0, grant.lock.clone(), params.rules(), now, ends_at);
         let ticket =
             Self::register(lease, grant.share, broker_ref, owner, domain, params).ok_or(Cause::Closed)?;
         grant.take();

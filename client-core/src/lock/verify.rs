@@ -166,7 +166,7 @@ impl IndeterminateAcquire {
         if !(self.params.is_extended() || self.params.resolve && is_aged) {
             return ends_at;
         }
-        let lease = Lease::new(shared, grant.lock(), self.params.rules(), 0, ends_at);
+        let lease = Lease::new(shared, grant.lock.clone(), self.params.rules(), 0, ends_at);
         // After an error the previous expiry stands, and the lease check decides.
         let _ = lease.renew_unbounded(self.params.lease_secs).await;
         lease.expiry()

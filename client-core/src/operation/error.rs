@@ -14,7 +14,7 @@ use crate::config::tls::BadTls;
 use crate::connection::{Claim, SessionHandle};
 use crate::operation::input::{AcquireParams, Invalid, secs};
 use crate::state::quota::{Permit, QuotaClass};
-use crate::types::connection_error::{At, ConnectionError, DomainText, chain};
+use crate::types::connection_error::{At, ConnectionError, chain, domain_text};
 use crate::types::error_kind::{ErrorKind, with_error_kinds};
 use crate::types::loss_reason::LossReason;
 use crate::types::message::Message;
@@ -145,8 +145,8 @@ pub(crate) enum Cause {
     Lost(LossReason),
     #[error("its block was cancelled: {}", LossReason::Closed)]
     Stopped,
-    #[error("the grant belongs to fencing domain {expected}, but the server has {found}")]
-    ForeignGrant { expected: Domain, found: DomainText },
+    #[error("the grant belongs to fencing domain {expected}, but the server has {}", domain_text(*.found))]
+    ForeignGrant { expected: Domain, found: Option<Domain> },
     #[error("release not confirmed within 5 s; {}", if *is_deferred {
         "the lock may expire with its lease instead of at the end of its minimum hold"
     } else {

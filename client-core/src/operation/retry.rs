@@ -3,7 +3,6 @@
 //! These requests are safe to send twice because they carry the token. If a response is slow, the request is
 //! also sent on another session with the leader, because its own connection may have stalled.
 
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};

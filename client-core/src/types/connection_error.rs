@@ -47,8 +47,8 @@ pub(crate) enum ConnectionError {
         "the server cannot verify the acquire: it is at --max-tombstones or at the tenant's max_tombstones"
     )]
     TombstoneQuota,
-    #[error("wrong fencing domain: the server has {found}, expected {expected}")]
-    WrongDomain { expected: Domain, found: DomainText },
+    #[error("wrong fencing domain: the server has {}, expected {expected}", domain_text(*.found))]
+    WrongDomain { expected: Domain, found: Option<Domain> },
     #[error(
         "mismatched servers: this server and {0} are not in the same cluster and would grant the same locks \
          independently; configure the nodes of one cluster, or one standalone server"
@@ -145,25 +145,6 @@ impl fmt::Display for Stage {
     }
 }
 
-/// Displays the domain that a server reported, if any.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct DomainText(Option<Domain>);
-
-impl From<Option<Domain>> for DomainText {
-    fn from(domain: Option<Domain>) -> Self {
-        Self(domain)
-    }
-}
-
-impl fmt::Display for DomainText {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0 {
-            Some(domain) => domain.fmt(f),
-            None => f.write_str("(none)"),
-        }
-    }
-}
-
 impl ConnectionError {
     /// Converts the reason in an `E` frame.
     pub(crate) fn refused(reason: &str) -> Self {
@@ -225,6 +206,11 @@ impl ConnectionError {
             | Self::RuntimeShutdown => None,
         }
     }
+}
+
+/// Formats the domain that a server reported, if any.
+pub(crate) fn domain_text(domain: Option<Domain>) -> String {
+    domain.map_or_else(|| "(none)".to_owned(), |domain| domain.to_string())
 }
 
 /// Formats the hint about invisible characters in a rejected secret.
