@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::backoff::Backoff;
 use super::shared::Shared;
 use crate::config::address::Address;
-use crate::connection::{ServerInfo, Stream, connect};
+use crate::connection::{Dialled, connect};
 use crate::state::quota::QuotaClass;
 use crate::types::connection_error::{At, ConnectionError, Stage, chain};
 
@@ -23,14 +23,6 @@ const HEDGE_INTERVAL: Duration = Duration::from_millis(600);
 /// The time that a silent session has to respond once its replacement is ready. It does not grow with the duration of
 /// the attempt, which may include a whole outage.
 const REPLACEMENT_DELAY: Duration = Duration::from_millis(100);
-
-/// A connection that has completed its handshake.
-pub(super) struct Dialled {
-    pub(super) stream: Stream,
-    pub(super) server_info: ServerInfo,
-    /// The bytes received after the handshake.
-    pub(super) first: Vec<u8>,
-}
 
 pub(super) struct Dialler {
     pub(super) shared: Arc<Shared>,
@@ -93,7 +85,7 @@ impl Dialler {
     async fn dial(&self, stage: &watch::Sender<Stage>) -> Result<Dialled, ConnectionError> {
         let Self { shared, connection, address, domain } = self;
         let mut attempt = Box::pin(connect(&shared.config, address, *domain, stage));
-        let (stream, server_info, first) = match timeout(SLOW_CONNECT, &mut attempt).await {
+        match timeout(SLOW_CONNECT, &mut attempt).await {
             Ok(outcome) => outcome,
             Err(_elapsed) => {
                 let what = ConnectionError::NotYet(*stage.borrow());
@@ -102,8 +94,7 @@ impl Dialler {
                     .slow(*connection, &Arc::new(At { address: Arc::clone(&address.text), what }));
                 attempt.await
             }
-        }?;
-        Ok(Dialled { stream, server_info, first })
+        }
     }
 
     /// Returns a new connection once the server has responded on it while the current session stayed silent.

@@ -242,11 +242,6 @@ impl Directory {
         }
     }
 
-    /// Records that a session has closed.
-    pub(crate) fn lost(&self, handle: &SessionHandle, why: &Arc<At<ConnectionError>>) {
-        self.failed(handle.connection, why);
-    }
-
     /// Records that a session has closed or could not be opened.
     pub(crate) fn failed(&self, connection: usize, why: &Arc<At<ConnectionError>>) {
         let mut state = self.state.lock();

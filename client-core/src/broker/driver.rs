@@ -385,7 +385,7 @@ impl<S> Driver<S> {
     pub(super) fn finish(&mut self, what: ConnectionError) -> Arc<At<ConnectionError>> {
         self.finished = true;
         let why = Arc::new(At { address: Arc::clone(&self.handle.address), what });
-        self.shared.directory.lost(&self.handle, &why);
+        self.shared.directory.failed(self.handle.connection, &why);
         self.session.end(&why);
         self.queue.close();
         while let Ok(command) = self.queue.try_recv() {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::dial::Dialler;
 use super::directory::Phase;
 use super::hints::Hint;
 use super::shared::Shared;
@@ -57,9 +58,11 @@ async fn run_until_stopped(
 ) {
     let mut tasks = JoinSet::new();
     let task = shared.config.environment.task;
+    let supervised = |connection, address, domain| {
+        task(Box::pin(supervise(Dialler { shared: Arc::clone(&shared), connection, address, domain })))
+    };
     for (connection, address) in addresses.into_iter().enumerate() {
-        let supervised = supervise(Arc::clone(&shared), connection, address, shared.config.expected_domain);
-        tasks.spawn(task(Box::pin(supervised)));
+        tasks.spawn(supervised(connection, address, shared.config.expected_domain));
     }
     tasks.spawn(task(Box::pin(releases)));
     tasks.spawn(task(Box::pin(expire_notices(Arc::clone(&shared)))));
@@ -76,7 +79,7 @@ async fn run_until_stopped(
             biased;
             () = &mut drained => break,
             Hint { connection, address, domain } = shared.directory.hint() => {
-                tasks.spawn(task(Box::pin(supervise(Arc::clone(&shared), connection, address, Some(domain)))));
+                tasks.spawn(supervised(connection, address, Some(domain)));
             }
             // Only tasks of forgotten hints exit before the client does.
             Some(_) = tasks.join_next() => {}

@@ -6,20 +6,18 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use ticketing_protocol::handshake::Domain;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
 use super::backoff::{Backoff, MIN_BACKOFF};
 use super::balancer::{Search, is_settled};
-use super::dial::{Dialled, Dialler};
+use super::dial::Dialler;
 use super::directory::Phase;
 use super::driver::{Driver, Socket};
 use super::linger::linger;
 use super::loan::Loan;
 use super::shared::Shared;
-use crate::config::address::Address;
-use crate::connection::{Command, SessionHandle, Stream};
+use crate::connection::{Command, Dialled, SessionHandle, Stream};
 use crate::types::connection_error::{At, ConnectionError, chain};
 
 /// A session must last this long to reset the backoff.
@@ -42,15 +40,8 @@ enum Next {
     Replacement(Box<Dialled>),
 }
 
-/// Keeps a session to one address open until the client stops or the address is forgotten. If `domain`
-/// is set, the server must belong to it.
-pub(super) async fn supervise(
-    shared: Arc<Shared>,
-    connection: usize,
-    address: Address,
-    domain: Option<Domain>,
-) {
-    let dialler = Dialler { shared, connection, address, domain };
+/// Keeps a session to one address open until the client stops or the address is forgotten.
+pub(super) async fn supervise(dialler: Dialler) {
     // The application's log subscriber runs in this task too.
     while AssertUnwindSafe(reconnect(&dialler)).catch_unwind().await.is_err() {
         tokio::time::sleep(HEALTHY_AFTER).await;

@@ -91,9 +91,15 @@ pub(crate) enum Stream {
     Simulated(Box<dyn ByteStream>),
 }
 
+/// A connection that has completed its handshake.
+pub(crate) struct Dialled {
+    pub(crate) stream: Stream,
+    pub(crate) server_info: ServerInfo,
+    /// The bytes received after the handshake.
+    pub(crate) first: Vec<u8>,
+}
+
 /// Connects to a server of the expected domain, reporting progress through `stage`.
-///
-/// Returns the stream, the server's greeting and any bytes received after the handshake.
 ///
 /// # Errors
 /// The connection or the handshake failed, or timed out.
@@ -102,7 +108,7 @@ pub(crate) async fn connect(
     address: &Address,
     expected: Option<Domain>,
     stage: &watch::Sender<Stage>,
-) -> Result<(Stream, ServerInfo, Vec<u8>), ConnectionError> {
+) -> Result<Dialled, ConnectionError> {
     let (mut secret, mut tls) = (config.sources.secret.candidate(), config.sources.tls.candidate());
     let mut identity = config.sources.identity.candidate();
     loop {
@@ -134,7 +140,7 @@ async fn connect_with(
     address: &Address,
     expected: Option<Domain>,
     stage: &watch::Sender<Stage>,
-) -> Result<(Stream, ServerInfo, Vec<u8>), ConnectionError> {
+) -> Result<Dialled, ConnectionError> {
     let introduction = Introduction {
         name: Some(&config.client_name),
         owner_prefix: Some(owner_prefix(config.first_owner)),
@@ -143,13 +149,13 @@ async fn connect_with(
     let attempt = |candidate| async move {
         let mut tcp = TcpSocket::connect(candidate).await.map_err(ConnectionError::Connect)?;
         let Some(tls) = tls else {
-            let (server_info, rest) = handshake(&mut tcp, credentials, expected, stage).await?;
-            return Ok((Stream::Plain(tcp), server_info, rest));
+            let (server_info, first) = handshake(&mut tcp, credentials, expected, stage).await?;
+            return Ok(Dialled { stream: Stream::Plain(tcp), server_info, first });
         };
         stage.send_replace(Stage::Tls);
         let mut stream = Box::new(tls.connect(&address.host, identity, tcp).await.map_err(tls_error)?);
         match handshake(&mut *stream, credentials, expected, stage).await {
-            Ok((server_info, rest)) => Ok((Stream::Tls(stream), server_info, rest)),
+            Ok((server_info, first)) => Ok(Dialled { stream: Stream::Tls(stream), server_info, first }),
             // In TLS 1.3, the server verifies the client certificate after the client's handshake has completed.
             Err(ConnectionError::Io(error)) => {
                 Err(certificate_rejection(&error).unwrap_or(ConnectionError::Io(error)))
@@ -170,8 +176,8 @@ async fn connect_with(
     let opening = async {
         if let Some(connect) = config.environment.connect {
             let mut stream = connect(&address.text).await.map_err(ConnectionError::Connect)?;
-            let (server_info, rest) = handshake(&mut stream, credentials, expected, stage).await?;
-            return Ok((Stream::Simulated(stream), server_info, rest));
+            let (server_info, first) = handshake(&mut stream, credentials, expected, stage).await?;
+            return Ok(Dialled { stream: Stream::Simulated(stream), server_info, first });
         }
         let resolved = resolved.ok_or(ConnectionError::NoAddress)?;
         let outcome = tokio::select! {

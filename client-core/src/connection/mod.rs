@@ -19,7 +19,7 @@ use crate::session::{Leadership, Request, Urgency};
 use crate::types::connection_error::ConnectionError;
 use late::LateResponses;
 
-pub(crate) use connect::{Config, Sources, Stream, connect};
+pub(crate) use connect::{Config, Dialled, Sources, Stream, connect};
 pub(crate) use credential::Credential;
 pub(crate) use handshake::ServerInfo;
 pub(crate) use reply::{Caller, Claim, GrantGuard, Response, Unanswered};
