@@ -10,7 +10,8 @@ macro_rules! with_error_kinds {
             Timeout = "timeout", is_timeout, transient: true;
             /// The server is at a limit or is not the leader. The lock was not acquired or not renewed.
             Busy = "busy", is_busy, transient: true;
-            /// No connection became usable in time. An acquire was not sent; a renewal is unconfirmed.
+            /// No server responded in time. An acquire was not sent, or was cancelled and any late grant is released.
+            /// A renewal is unconfirmed.
             NotConnected = "not_connected", is_not_connected, transient: true;
             /// The acquire was sent and its outcome is unknown. Do not enter the critical section;
             /// [`TicketError::verify`](crate::TicketError::verify) can resolve it.
