@@ -46,47 +46,39 @@ pub(crate) fn run_tasks(
     // Created outside the future, which the runtime can drop without ever polling it.
     let done = Done(Arc::clone(&shared));
     async move {
-        run_until_stopped(shared, addresses, releases).await;
+        let mut tasks = JoinSet::new();
+        let task = shared.config.environment.task;
+        let supervised = |connection, address, domain| {
+            task(Box::pin(supervise(Dialler { shared: Arc::clone(&shared), connection, address, domain })))
+        };
+        for (connection, address) in addresses.into_iter().enumerate() {
+            tasks.spawn(supervised(connection, address, shared.config.expected_domain));
+        }
+        tasks.spawn(task(Box::pin(releases)));
+        tasks.spawn(task(Box::pin(expire_notices(Arc::clone(&shared)))));
+        tasks.spawn(task(Box::pin(probe_while_leaderless(Arc::clone(&shared)))));
+
+        // The leader can move to a hinted address during the drain.
+        let mut drained = std::pin::pin!(async {
+            shared.reached(Phase::Draining).await;
+            release_held_locks(&shared).await;
+            drain(&shared).await;
+        });
+        loop {
+            tokio::select! {
+                biased;
+                () = &mut drained => break,
+                Hint { connection, address, domain } = shared.directory.hint() => {
+                    tasks.spawn(supervised(connection, address, Some(domain)));
+                }
+                // Only tasks of forgotten hints exit before the client does.
+                Some(_) = tasks.join_next() => {}
+            }
+        }
+        shared.directory.advance(Phase::Stopping);
+        while tasks.join_next().await.is_some() {}
         drop(done);
     }
-}
-
-async fn run_until_stopped(
-    shared: Arc<Shared>,
-    addresses: Vec<Address>,
-    releases: impl Future<Output = ()> + Send + 'static,
-) {
-    let mut tasks = JoinSet::new();
-    let task = shared.config.environment.task;
-    let supervised = |connection, address, domain| {
-        task(Box::pin(supervise(Dialler { shared: Arc::clone(&shared), connection, address, domain })))
-    };
-    for (connection, address) in addresses.into_iter().enumerate() {
-        tasks.spawn(supervised(connection, address, shared.config.expected_domain));
-    }
-    tasks.spawn(task(Box::pin(releases)));
-    tasks.spawn(task(Box::pin(expire_notices(Arc::clone(&shared)))));
-    tasks.spawn(task(Box::pin(probe_while_leaderless(Arc::clone(&shared)))));
-
-    // The leader can move to a hinted address during the drain.
-    let mut drained = std::pin::pin!(async {
-        shared.reached(Phase::Draining).await;
-        release_held_locks(&shared).await;
-        drain(&shared).await;
-    });
-    loop {
-        tokio::select! {
-            biased;
-            () = &mut drained => break,
-            Hint { connection, address, domain } = shared.directory.hint() => {
-                tasks.spawn(supervised(connection, address, Some(domain)));
-            }
-            // Only tasks of forgotten hints exit before the client does.
-            Some(_) = tasks.join_next() => {}
-        }
-    }
-    shared.directory.advance(Phase::Stopping);
-    while tasks.join_next().await.is_some() {}
 }
 
 /// Releases the locks of idle tickets, and gives running critical sections and emulated minimum holds time to release
