@@ -322,7 +322,7 @@ impl<R: Reply> Session<R> {
     fn return_unsent(&mut self) {
         for entry in self.state.outbox.entries().collect::<Vec<_>>() {
             if let Entry::Request { index, .. } = entry
-                && self.state.is_live(entry)
+                && self.state.requests.is_live(entry)
             {
                 self.state.unsent(index);
             }

@@ -1,10 +1,11 @@
 //! Pending requests, indexed by the fields of a response: the key, and the owner or token.
 
 use hashbrown::HashMap;
-use hashbrown::hash_map::Entry;
+use hashbrown::hash_map::Entry::Occupied;
 use slab::Slab;
 use ticketing_timers::TimerId;
 
+use super::outbox::Entry;
 use super::request::{CorrelationKey, Kind, Outcome, Reply, Request};
 
 /// The purpose of a request's timer. A request with a token passes through all three.
@@ -108,6 +109,16 @@ impl<R> PendingRequests<R> {
         self.slots.get_mut(index)
     }
 
+    /// Whether the entry's request is still pending.
+    pub(super) fn is_live(&self, entry: Entry) -> bool {
+        match entry {
+            Entry::Request { index, serial } | Entry::Cancel { index, serial } => {
+                self.get(index).is_some_and(|slot| slot.serial == serial)
+            }
+            Entry::KeepAlive | Entry::Ack | Entry::Probe => true,
+        }
+    }
+
     /// Whether a response to `request` would be ambiguous. Attach and verify get the same responses as
     /// the acquire with their owner.
     pub(super) fn conflicts(&self, request: &Request) -> bool {
@@ -195,7 +206,7 @@ impl<R> PendingRequests<R> {
     /// Removes a request and unlinks it from its chain.
     pub(super) fn remove(&mut self, index: usize) -> Option<Slot<R>> {
         let Slot { ref request, next, .. } = *self.slots.get(index)?;
-        let Entry::Occupied(mut entry) = self.heads.entry(request.correlation_key()) else { return None };
+        let Occupied(mut entry) = self.heads.entry(request.correlation_key()) else { return None };
         if *entry.get() != index {
             let before = self.chain(request.correlation_key()).find(|(_, slot)| slot.next == Some(index));
             if let Some((before, _)) = before

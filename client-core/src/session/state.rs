@@ -100,7 +100,7 @@ impl<R: Reply> SessionState<R> {
     /// leading entries may be sent.
     pub(super) fn probe(&mut self, now: u64) -> usize {
         let Some((position, key)) = self.first_acquire() else { return usize::MAX };
-        let others_go_first = self.outbox.entries().take(position).any(|entry| self.is_live(entry));
+        let others_go_first = self.outbox.entries().take(position).any(|entry| self.requests.is_live(entry));
         if others_go_first || !self.keepalive.probe(now) {
             return position;
         }
@@ -114,7 +114,7 @@ impl<R: Reply> SessionState<R> {
     /// The outbox position and key of the first unsent acquire.
     fn first_acquire(&self) -> Option<(usize, Arc<str>)> {
         self.outbox.entries().enumerate().find_map(|(position, entry)| match entry {
-            Entry::Request { index, .. } if self.is_live(entry) => {
+            Entry::Request { index, .. } if self.requests.is_live(entry) => {
                 let slot = self.requests.get(index).filter(|slot| slot.is_acquire())?;
                 Some((position, Arc::clone(&slot.request.key)))
             }
@@ -127,7 +127,7 @@ impl<R: Reply> SessionState<R> {
     /// Records that the first byte of a frame was written.
     pub(super) fn mark_sent(&mut self, entry: Entry, at: u64) {
         let Entry::Request { index, .. } = entry else { return };
-        if !self.is_live(entry) {
+        if !self.requests.is_live(entry) {
             return;
         }
         let Some(slot) = self.requests.get_mut(index) else { return };
@@ -262,12 +262,7 @@ impl<R: Reply> SessionState<R> {
     }
 
     fn note_stale(&mut self) {
-        let Self { requests, outbox, .. } = self;
-        outbox.note_stale(|entry| is_live(requests, entry));
-    }
-
-    pub(super) fn is_live(&self, entry: Entry) -> bool {
-        is_live(&self.requests, entry)
+        self.outbox.note_stale(|entry| self.requests.is_live(entry));
     }
 
     /// Removes a request and cancels its timer.
@@ -297,14 +292,4 @@ impl<R: Reply> SessionState<R> {
 /// When a sent acquire is considered lost.
 const fn overdue_at(wait_ends_at: u64) -> u64 {
     wait_ends_at.saturating_add(RESPONSE_GRACE)
-}
-
-/// Whether the entry's request is still pending.
-fn is_live<R>(requests: &PendingRequests<R>, entry: Entry) -> bool {
-    match entry {
-        Entry::Request { index, serial } | Entry::Cancel { index, serial } => {
-            requests.get(index).is_some_and(|slot| slot.serial == serial)
-        }
-        Entry::KeepAlive | Entry::Ack | Entry::Probe => true,
-    }
 }
