@@ -11,7 +11,7 @@ pub const TICKETING_OK: c_int = 0;
 pub const TICKETING_TIMEOUT: c_int = 1;
 /// The server is at a limit or is not the leader. The lock was not acquired or not renewed.
 pub const TICKETING_BUSY: c_int = 2;
-/// No usable connection in time. An acquire was not sent; a renewal is unconfirmed.
+/// No leader was reachable in time. An acquire is safe to retry; a renewal is unconfirmed.
 pub const TICKETING_NOT_CONNECTED: c_int = 3;
 /// The acquire was sent and its outcome is unknown. Do not enter the critical section; resolve the
 /// outcome with ticketing_uncertain_keep and ticketing_verify.

@@ -62,8 +62,7 @@ ticket_error! {
     /// The server rejected the request because it reached a limit or is not the leader. The lock was
     /// not acquired, or not renewed.
     Busy = Kind(ErrorKind::Busy),
-    /// No connection became usable in time. An acquire was not sent, so the lock was not acquired; a
-    /// renewal is unconfirmed.
+    /// No leader was reachable in time. An acquire is safe to retry; a renewal is unconfirmed.
     NotConnected = Kind(ErrorKind::NotConnected),
     /// The acquire was sent, but its outcome is unknown. Do not enter the critical section; call
     /// `verify` to resolve the outcome.

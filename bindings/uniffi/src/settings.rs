@@ -86,7 +86,7 @@ pub struct AcquireOptions {
     #[uniffi(default = false)]
     pub shared: bool,
     /// An exact limit on the duration of the acquire. It is then cancelled, and fails with `Timeout`, or with
-    /// `NotConnected` if it was not sent. `wait` still applies.
+    /// `NotConnected` if no server is responding. `wait` still applies.
     #[uniffi(default = None)]
     pub deadline: Option<f64>,
     /// Verifies an acquire that got no response, and starts a new one if it was not granted.

@@ -115,7 +115,7 @@ impl Reason {
                 f,
                 "lock {key:?}: fencing domain mismatch: the ticket has {domain}, the fence has \
                  {seen_domain}. Either the client is connected to the wrong lock service, or the service \
-                 was reinitialized and the fence must be migrated (see \"A new domain\" in docs/fencing.md)"
+                 was reinitialized and the fence must be migrated (see \"A new domain\" in docs/concepts/fencing.md)"
             ),
             Self::UnusableFence(message) => f.write_str(message),
             Self::NoTransaction => write!(
