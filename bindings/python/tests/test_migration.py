@@ -39,7 +39,8 @@ def test_named_lock_outlives_its_client(server: Server, broker: TicketBroker, ca
     with ticketing.connect(server.address) as first:
         grant = page.try_lock(first, "k", "order 7", 60)
     assert [page.try_lock(broker, "k", owner, 60) for owner in ("order 7", "order 8")] == [None, None]
-    page.extend(broker, grant, 250)
+    page.extend(broker, ticketing.Grant.from_json(grant.to_json()), 250)
+    page.extend(broker, grant, 1)
     assert server.lock("k")["lease_left_seconds"] > 120
     assert not page.unlock(broker, "k", "order 8") and page.owner_of(broker, "k") == "order 7"
     assert page.unlock(broker, "k", "order 7") and not page.unlock(broker, "k", "order 7")
@@ -76,7 +77,7 @@ def test_probe_runs_unlocked_without_spending_the_wait(proxy: Proxy, caplog: pyt
     proxy.drops_responses = True
     with ticketing.connect(proxy.address) as broker:
         with mock.patch.object(TicketBroker, "hold", side_effect=AssertionError), hold(broker, "k", probe=0.1) as ticket:
-            assert ticket is None and "running without the lock k" in caplog.text
+            assert ticket is None and "running without the lock k: TicketNotConnected" in caplog.messages
         # An outage that starts after the probe.
         with mock.patch.object(TicketBroker, "wait_ready_sync"), hold(broker, "k", wait=0) as ticket:
             assert ticket is None

@@ -19,7 +19,8 @@ const wait, lease = 15 * time.Second, 10 * time.Second
 // ErrQueueFull rejects an order without queueing it.
 var ErrQueueFull = errors.New("the batch queue is full")
 
-// Batcher queues the orders of one key. To shut it down, close the client.
+// Batcher queues the orders of one key.
+// To shut down, stop accepting requests, wait for the pending Submit calls, and then close the client.
 type Batcher struct {
 	Broker *ticketing.Broker
 	Key    string

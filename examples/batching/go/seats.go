@@ -10,10 +10,14 @@ import (
 
 var fence = fencing.Fence{Dialect: fencing.PostgreSQL}
 
+// Timeouts belongs in the connection string. Without it, a frozen process keeps the fence row locked, and blocks all others.
+const Timeouts = "statement_timeout=5s idle_in_transaction_session_timeout=5s"
+
 // Seats needs the driver "pgx", which accepts slices as parameters.
 type Seats struct{ DB *sql.DB }
 
 // Sell returns the seat of each order, or 0 if none is left. A repeated ID gets the same seat.
+// IDs must be UTF-8 without NUL. Check that before Submit, because one invalid ID fails the batch.
 func (s Seats) Sell(ctx context.Context, ticket *ticketing.Ticket, orderIDs []string) ([]int, error) {
 	tx, err := s.DB.BeginTx(ctx, nil)
 	if err != nil {

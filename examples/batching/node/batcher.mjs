@@ -1,11 +1,14 @@
-// Serves the waiting callers of a hot key with one grant. To shut down, close the client.
+// Serves the waiting callers of a hot key with one grant.
+// To shut down, stop accepting requests, await the pending `submit` calls, and then close the client.
 
 const MAX_BATCH = 100;
 const MAX_WAITING = 1000;
 // In seconds. `keep` turns a write that hangs into a loss.
 const LIMITS = { wait: 15, lease: 10, keep: 10 };
 
-export class QueueFull extends Error {}
+export class QueueFull extends Error {
+  name = 'QueueFull';
+}
 
 /**
  * Returns a function that submits an item, and resolves after the commit. After an abort or any error but `QueueFull`,

@@ -7,8 +7,13 @@ import { abortable } from './batcher.mjs';
 
 /** Connects as the `PG*` environment variables specify. */
 export function createPool() {
-  // The timeout keeps aborted batches from accumulating in the pool's queue.
-  const pool = new pg.Pool({ connectionTimeoutMillis: 5000 });
+  const pool = new pg.Pool({
+    // Keeps aborted batches from accumulating in the pool's queue.
+    connectionTimeoutMillis: 5000,
+    // Without these, a frozen process keeps the fence row locked, and blocks all others.
+    statement_timeout: 5000,
+    idle_in_transaction_session_timeout: 5000,
+  });
   // Without these listeners, a lost database connection crashes the process.
   pool.on('error', (error) => console.error(error.message));
   pool.on('connect', (client) => client.on('error', () => {}));
@@ -17,6 +22,7 @@ export function createPool() {
 
 /**
  * Returns the seat of each order, or `undefined` if none is left. A repeated ID gets the same seat.
+ * IDs must be strings without NUL. Check that before `submit`, because one invalid ID can fail the batch.
  *
  * @param {pg.Pool} pool
  * @param {import('ticketing').Ticket} ticket

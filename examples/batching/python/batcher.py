@@ -1,4 +1,7 @@
-"""Serves the waiting callers of a hot key with one grant. To shut down, close the client."""
+"""Serves the waiting callers of a hot key with one grant.
+
+To shut down, stop accepting requests, await the pending `submit` calls, and then close the client.
+"""
 
 import asyncio
 import logging

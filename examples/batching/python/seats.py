@@ -4,9 +4,15 @@ import asyncpg
 from ticketing import Ticket
 from ticketing.fencing import guard_postgres_async
 
+#: The pool's `server_settings`. Without them, a frozen process keeps the fence row locked, and blocks all others.
+TIMEOUTS = {"statement_timeout": "5s", "idle_in_transaction_session_timeout": "5s"}
+
 
 async def sell(pool: asyncpg.Pool, ticket: Ticket, order_ids: list[str]) -> list[int | None]:
-    """Returns the seat of each order, or `None` if none is left. A repeated ID gets the same seat."""
+    """Returns the seat of each order, or `None` if none is left. A repeated ID gets the same seat.
+
+    IDs must be strings without NUL. Check that before `submit`, because one invalid ID can fail the batch.
+    """
     async with pool.acquire() as db, db.transaction():
         await guard_postgres_async(lambda sql, values: db.fetch(sql, *values), ticket)
         return await assign(db, order_ids)

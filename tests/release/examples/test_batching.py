@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import re
+import signal
 import subprocess
 import sys
 import time
@@ -128,6 +129,7 @@ def test_the_queue_the_batches_and_the_stock_are_bounded(shop: Shop) -> None:
     with shop.queued("cancelled"):
         shop.send("buy", *names, "excess")
         shop.driver.find("result excess failed: .*queue is full")
+        assert not shop.results()["excess"].startswith("failed: Error")
         shop.send("cancel", "cancelled")
         assert shop.outcomes("cancelled") == [None]
         shop.send("buy", last)
@@ -201,8 +203,30 @@ def test_a_committed_batch_succeeds_although_its_hold_fails(shop: Shop) -> None:
 def test_a_commit_that_hangs_fails_and_can_be_retried(shop: Shop) -> None:
     with shop.committing("a", "b"):
         assert shop.outcomes("a", "b") == [None, None]
+    assert "the keep time limit was reached" in shop.results()["a"]
     shop.send("buy", "a'", "b'")
     assert shop.outcomes("a'", "b'") == [1000, 999]
+
+
+@pytest.mark.parametrize("state", ["idle", "in a statement"])
+def test_a_frozen_process_does_not_keep_the_fence_locked(shop: Shop, state: str) -> None:
+    fence_locks = """
+    SELECT count(*) FROM pg_locks JOIN pg_database ON database = oid
+     WHERE datname = current_database() AND relation = 'ticketing_fence'::regclass
+    """
+    with closing(shop.example.database.connect()) as rival:
+        rival.execute("SELECT FROM stock FOR UPDATE")
+        shop.send("buy", "a")
+        eventually(lambda: shop.example.query(BLOCKED)[0], "the update")
+        shop.driver.sleep()
+        assert shop.example.query(fence_locks) != (0,)
+        if state == "idle":
+            rival.rollback()
+        eventually(lambda: shop.example.query(fence_locks) == (0,), "the rollback")
+    shop.driver.wake()
+    assert shop.outcomes("a") == [None]
+    shop.send("buy", "b")
+    assert shop.outcomes("b") == [1000]
 
 
 def test_without_a_server_one_acquire_fails_all_callers(shop: Shop) -> None:
@@ -232,6 +256,20 @@ def test_the_program_in_the_manual(example: Example) -> None:
     program = block("docs/concepts/hot-keys.md", "python", "Batcher")
     assert example.start(sys.executable, "-c", program, PYTHONPATH=MODULES).wait_exit() == (0, "500 seats\n")
     assert example.query("SELECT count(*), count(DISTINCT xmin::text) FROM orders") == (500, 5)
+
+
+def test_the_program_in_the_manual_exits_on_ctrl_c_while_the_database_hangs(example: Example) -> None:
+    # A background job inherits an ignored SIGINT.
+    program = "import signal; signal.signal(signal.SIGINT, signal.default_int_handler)\n"
+    program += block("docs/concepts/hot-keys.md", "python", "Batcher")
+    example.database.run(COMMIT_HOOK)
+    example.query("SELECT pg_advisory_lock(1)")
+    with closing(Proxy(Mock(address=f"127.0.0.1:{example.env['PGPORT']}"))) as proxy:
+        machine = example.start(sys.executable, "-c", program, PYTHONPATH=MODULES, PGPORT=proxy.address.split(":")[1])
+        eventually(lambda: example.query(BLOCKED)[0], "the commit")
+        proxy.drops_responses = True
+        machine.process.send_signal(signal.SIGINT)
+        assert "KeyboardInterrupt" in machine.wait_exit()[1]
 
 
 @pytest.mark.parametrize("crashed", range(3))

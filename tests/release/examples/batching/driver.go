@@ -29,7 +29,7 @@ func (o observed) Done() <-chan struct{} {
 }
 
 func main() {
-	db, dbErr := sql.Open("pgx", "")
+	db, dbErr := sql.Open("pgx", batching.Timeouts)
 	broker, err := ticketing.FromEnv()
 	if err := errors.Join(dbErr, err); err != nil {
 		log.Fatal(err)

@@ -7,7 +7,7 @@ import sys
 import asyncpg
 import ticketing
 from batcher import Batcher
-from seats import sell
+from seats import TIMEOUTS, sell
 
 
 def report(line: str) -> None:
@@ -32,7 +32,7 @@ async def main() -> None:
         except (Exception, asyncio.CancelledError) as error:
             report(f"result {name} failed: {error!r}")
 
-    broker, pool = ticketing.from_env(), await asyncpg.create_pool(min_size=1)
+    broker, pool = ticketing.from_env(), await asyncpg.create_pool(min_size=1, server_settings=TIMEOUTS)
     batcher = Batcher(broker, "sale", write)
     tasks: dict[str, asyncio.Task[None]] = {}
     while line := (await asyncio.to_thread(sys.stdin.readline)).strip():
