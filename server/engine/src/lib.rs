@@ -14,7 +14,8 @@
 //! effects decided between two calls to [`Engine::seal`] form one batch, and every response that
 //! asserts something about the lock table is held until that batch has committed. `TimedOut`,
 //! `Busy` and `Place` need no commit, because "not granted" is true whatever the outcome of the
-//! batch.
+//! batch. The exception is a try-lock that only uncommitted grants block, whose caller would
+//! conclude that the key has a holder.
 //!
 //! # Replication
 //!

@@ -644,8 +644,9 @@ pub(crate) fn if_rejected(original: PendingAnswer) -> Answer<'static> {
         Answer::Claimed { owner, key, .. } | Answer::Unknown { owner, key } => {
             Answer::Elsewhere { owner, key }
         }
-        Answer::TimedOut { .. }
-        | Answer::Busy { .. }
+        // The grant that blocked this try-lock may be void, so the next leader decides.
+        Answer::TimedOut { owner, key } => Answer::Elsewhere { owner, key },
+        Answer::Busy { .. }
         | Answer::AcquireRejected { .. }
         | Answer::Declared { .. }
         | Answer::ReleaseDeferred { .. }

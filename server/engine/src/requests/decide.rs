@@ -103,8 +103,8 @@ impl Engine {
         let held = self.locks.find(key);
         let fits = |lock: &Lock| lock.admits(limit) && (lock.waiters() == 0 || fault!(ReadersBarge));
         let blocking = held.filter(|&lock| limit <= 1 || !self.locks.get(lock).is_some_and(fits));
-        if blocking.is_some() && wait_secs == 0 {
-            return self.timed_out(connection, owner, key);
+        if let Some(lock) = blocking.filter(|_| wait_secs == 0) {
+            return self.reject_try_lock(lock, new_waiter, key);
         }
         let in_flight = self.connections.get(connection).map_or(0, |connection| connection.in_flight);
         // An exclusive waiter replaces a grant. A shared one may add a grant, and cannot be rejected then.
@@ -150,6 +150,20 @@ impl Engine {
                 can_reattach: new_waiter.keeps_place,
             },
         );
+    }
+
+    /// A caller that finds a key held skips its job, because it expects the holder to run it. Without a quorum, a new grant
+    /// never commits, and nobody would run the job. So if the oldest grant is uncommitted, the response also waits for a
+    /// commit. A client that cannot reattach keeps the immediate response of protocol version 1.
+    fn reject_try_lock(&mut self, lock: u32, new_waiter: NewWaiter, key: &[u8]) {
+        let NewWaiter { connection, owner, keeps_place, .. } = new_waiter;
+        let oldest = self.locks.grants_of(lock).next().and_then(|id| self.locks.grant(id));
+        if keeps_place && oldest.is_some_and(|grant| grant.lease.is_none()) {
+            self.stats.timed_out += 1;
+            self.answer(connection, Answer::TimedOut { owner, key }, CommitDependency::Commit);
+        } else {
+            self.timed_out(connection, owner, key);
+        }
     }
 
     /// Returns why the owner cannot join the queue, if it cannot.

@@ -19,6 +19,7 @@ mod scenarios;
 mod schedule;
 mod state_machine;
 mod table;
+mod try_lock;
 
 /// Turns functions that the `seeded` test also runs into tests.
 macro_rules! scenarios {

@@ -439,7 +439,9 @@ fn rejection(can_reattach: BTreeSet<u64>) -> impl Fn(Key, Answer<'static>) -> An
         Answer::Granted { owner, .. } => Answer::Busy { owner, key },
         Answer::Extended { owner, waiters, .. } => Answer::Extended { owner, place: 0, waiters, key },
         Answer::Observed { id, .. } => Answer::ObserveRejected { id, key },
-        Answer::Claimed { owner, .. } | Answer::Unknown { owner, .. } => Answer::Elsewhere { owner, key },
+        Answer::Claimed { owner, .. } | Answer::Unknown { owner, .. } | Answer::TimedOut { owner, .. } => {
+            Answer::Elsewhere { owner, key }
+        }
         _ => Answer::NotLeader,
     }
 }

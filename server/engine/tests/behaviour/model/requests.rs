@@ -136,11 +136,14 @@ impl Model {
         let timed_out = Answer::TimedOut { owner, key };
         let queues = self.queue(key).count() > 0 || !self.fits(key, limit);
         let is_present = self.lock_of(owner, key).is_some() || self.queue(key).any(|it| it.owner == owner);
+        let is_uncommitted = self.holders(key).next().is_some_and(|oldest| oldest.lease.is_none());
 
         if self.retired && keeps_place {
             self.respond_in_order(conn, key, Answer::Elsewhere { owner, key });
         } else if self.retired || self.has_tombstone(owner, key) || limit > 1 && is_present {
             self.respond_in_order(conn, key, busy);
+        } else if queues && wait_secs == 0 && keeps_place && is_uncommitted {
+            self.respond_after_commit(conn, key, timed_out);
         } else if queues && wait_secs == 0 {
             self.respond_in_order(conn, key, timed_out);
         } else if self.drained || self.out_of_tokens() || !self.has_room(conn, (owner, key), limit, queues) {

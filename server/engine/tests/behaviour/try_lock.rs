@@ -1,0 +1,49 @@
+//! A try-lock finds a key held only if the holder's grant has committed.
+
+use ticketing_engine::{Answer, ConnId, Engine, Input, Request};
+
+use crate::fixture::{K, high_limits};
+
+fn try_lock(engine: &mut Engine, owner: u64, limit: u16, keeps_place: bool) {
+    let (wait_secs, lease_secs, key, received) = (0, 9, K, 0);
+    let request =
+        Request::AcquireWithLimit { wait_secs, lease_secs, limit, owner, key, received, keeps_place };
+    engine.handle(0, Input::Request(ConnId(owner), request));
+}
+
+fn expect_response(engine: &mut Engine, owner: u64, expected: Option<Answer<'_>>) {
+    let mut responses = Vec::new();
+    engine.drain(|to, answer| responses.extend((to == ConnId(owner)).then(|| format!("{answer:?}"))));
+    assert_eq!(responses, Vec::from_iter(expected.map(|answer| format!("{answer:?}"))));
+}
+
+#[test]
+fn it_shares_the_outcome_of_an_uncommitted_grant() {
+    for limit in [1, 2] {
+        for (outcome, expected) in [
+            (Input::Committed(1), Answer::TimedOut { owner: 2, key: K }),
+            (Input::Refused(1), Answer::Elsewhere { owner: 2, key: K }),
+            (Input::Unknown(1), Answer::CloseUnknown),
+        ] {
+            let mut engine = Engine::new(high_limits());
+            try_lock(&mut engine, 1, limit, true);
+            try_lock(&mut engine, 2, 1, true);
+            engine.seal().unwrap();
+            expect_response(&mut engine, 2, None);
+            engine.handle(0, outcome);
+            expect_response(&mut engine, 2, Some(expected));
+        }
+    }
+}
+
+#[test]
+fn it_needs_no_commit_in_version_1_or_behind_a_committed_grant() {
+    let mut engine = Engine::new(high_limits());
+    try_lock(&mut engine, 1, 1, true);
+    engine.seal().unwrap();
+    try_lock(&mut engine, 2, 1, false);
+    expect_response(&mut engine, 2, Some(Answer::TimedOut { owner: 2, key: K }));
+    engine.handle(0, Input::Committed(1));
+    try_lock(&mut engine, 3, 1, true);
+    expect_response(&mut engine, 3, Some(Answer::TimedOut { owner: 3, key: K }));
+}
