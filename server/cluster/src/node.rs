@@ -8,10 +8,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::{Instant as _, ServerState};
-use ticketing_engine::{Epoch, Nanos, Replica};
+use ticketing_engine::{Epoch, Nanos, Replica, Seq};
 use ticketing_peer::{ClusterId, PeerIdentity};
 use tokio::sync::{Notify, OnceCell, mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -70,6 +70,8 @@ pub(crate) struct Inner {
     pub(crate) fitness: Mutex<Fitness>,
     /// The number of epochs that this process has attempted to start.
     pub(crate) runs: AtomicU64,
+    /// Collects the rejected batches until their next attempt. The driver's limit of batches in flight bounds it.
+    pub(crate) retries: Mutex<Option<mpsc::UnboundedSender<BatchRetry>>>,
     /// The admin address of this process, if it has one.
     pub(crate) admin: OnceLock<SocketAddr>,
     /// Receives the other members' queries of the lock history, if this process serves them.
@@ -81,6 +83,9 @@ pub(crate) struct Inner {
     /// Declared last, so that the directory stays locked until the log in `running` is closed.
     pub(crate) data_dir: Option<Arc<DataDir>>,
 }
+
+/// The number of a rejected batch, and its next attempt.
+pub(crate) type BatchRetry = (Seq, BoxFuture<'static, ()>);
 
 /// A node that must not vote again, because its log has regressed.
 #[derive(Clone, Copy, Debug)]

@@ -17,7 +17,6 @@
 //!    sessions lack extension 2. If the outcome of a batch is unknown, the connection
 //!    is closed and the client reports `Indeterminate`.
 
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,10 +24,11 @@ use bytes::Bytes;
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
 use ticketing_engine::{BatchOutcome, Epoch, Seq};
-use tokio::sync::oneshot;
+use tokio::sync::mpsc::error::SendError;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
-use crate::node::{Cluster, Inner, Running};
+use crate::node::{BatchRetry, Cluster, Inner, Running, lock};
 use crate::types::lease_age::ProposedAt;
 use crate::types::raft::{Applied, Command, Types};
 use crate::types::report::Report;
@@ -85,17 +85,37 @@ impl Proposal {
         let outcome_of = outcome_of(result);
         if outcome_of == BatchOutcome::Refused && self.may_still_be_next() {
             // Contact with the quorum may be restored, so retry instead of failing the requests.
-            tokio::spawn(self.retry());
+            self.retry();
         } else {
             (self.on_outcome)(outcome_of);
         }
     }
 
-    fn retry(self) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-        Box::pin(async move {
+    /// A batch that overtakes an earlier one is skipped, which wastes a commit. So the rejected batches share one timer,
+    /// and are proposed again in order.
+    fn retry(self) {
+        let inner = Arc::clone(&self.inner);
+        let mut retries = lock(&inner.retries);
+        let retry: BatchRetry = (self.seq, Box::pin(self.send()));
+        let joined = match &*retries {
+            Some(sender) => sender.send(retry),
+            None => Err(SendError(retry)),
+        };
+        let Err(SendError(first)) = joined else { return };
+        let (sender, mut others) = mpsc::unbounded_channel();
+        *retries = Some(sender);
+        tokio::spawn(async move {
             sleep(RETRY).await;
-            self.send().await;
-        })
+            others.close();
+            let mut due = vec![first];
+            while let Some(retry) = others.recv().await {
+                due.push(retry);
+            }
+            due.sort_by_key(|&(seq, _)| seq);
+            for (_, attempt) in due {
+                attempt.await;
+            }
+        });
     }
 
     /// Whether the epoch is still current and has not applied this batch. The batch was then
