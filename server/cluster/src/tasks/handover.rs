@@ -124,8 +124,9 @@ async fn keep_transferring(
     max_delay: Duration,
     candidates: impl Fn() -> Vec<NodeId>,
 ) {
-    let _exclusive = handover.exclusive.lock().await;
     loop {
+        // Locked for each attempt, so that an operator's failing transfer does not use up the time of a shutdown.
+        let _exclusive = handover.exclusive.lock().await;
         if let Some(successor) = probe(raft, &candidates(), max_delay).await {
             let _announcement = Announcement(handover);
             if drain(raft, handover, successor, max_delay).await {

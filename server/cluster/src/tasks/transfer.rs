@@ -48,8 +48,7 @@ impl Cluster {
         let led = timeout_at(deadline, state.wait_for(|state| name(state).is_some())).await;
         led.ok()
             .and_then(|state| name(&*state.ok()?))
-            .ok_or_else(|| {
-            "the leader has stepped down, but the target has not been elected yet: see `ticketing-server status`".to_owned() })
+            .ok_or_else(|| "the target has not become the leader: see `ticketing-server status`".to_owned())
     }
 }
 
