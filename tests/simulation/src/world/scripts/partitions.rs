@@ -62,6 +62,20 @@ impl World {
         })
     }
 
+    /// Requires an effect of the leader's yield. The oldest pending entries may still fit in a packet when the leader
+    /// resends them. Their commit is progress, so the time starts again, but only once.
+    fn expect_yield(
+        &mut self,
+        leader: u8,
+        effect: &'static str,
+        has_occurred: impl Fn(&Self) -> bool,
+    ) -> Step {
+        let applied = || status(leader).map(|it| it.applied);
+        let before = applied();
+        self.expect(effect, YIELD_TIME, |world| has_occurred(world) || applied() != before)?;
+        self.expect(effect, YIELD_TIME, |world| has_occurred(world))
+    }
+
     fn expect_successor(&mut self, leader: u8, limit: Time) -> Step<u8> {
         self.expect("another node is the leader", limit, |world| {
             world.leader().is_some_and(|new| new != leader)
@@ -90,7 +104,10 @@ impl World {
         self.pass(delay)?;
         let term = self.term();
         self.narrow(leader, MAX_PACKET_LIMIT)?;
-        let successor = self.expect_successor(leader, YIELD_TIME)?;
+        self.expect_yield(leader, "another node is the leader", |world| {
+            world.leader().is_some_and(|new| new != leader)
+        })?;
+        let successor = self.leader().unwrap_or(leader);
         self.expect_grant(2 * SECOND)?;
         self.expect("at most two terms were needed", 0, |world| world.term() <= term + 2)?;
 
@@ -117,7 +134,7 @@ impl World {
         }
         let (term, followers) = (self.term(), self.followers(leader));
         self.narrow(leader, MAX_PACKET_LIMIT)?;
-        self.expect("a follower campaigns", YIELD_TIME, |world| world.term() > term)?;
+        self.expect_yield(leader, "a follower campaigns", |world| world.term() > term)?;
         self.cut(between(&followers, &followers), 2_500 * MILLISECOND);
         let is_reelected = || status(leader).is_some_and(|it| it.role == "leader" && it.term > term);
         self.expect("a leader is elected", YIELD_TIME, |world| {
@@ -258,6 +275,9 @@ impl World {
         start_default_hold(BALANCED, "default", SECOND);
         self.pass(SECOND / 2)?;
         self.cut(between(&[Endpoint::Node(leader)], &self.nodes()), UNTIL_REPAIR);
+        // The leader's notice can follow the successor's grace period, as `docs/operations/load-balancer.md` states.
+        // This excuses only the queue positions of that client.
+        context::with(|ctx| ctx.availability(BALANCED).disturbed_at = ctx.now);
         start_default_hold(0, "default", 0);
         self.expect_balanced("the key is handed off", 6 * SECOND, have_holds_returned)?;
         // The ledger requires that the client's permanent holder keeps its lock.
