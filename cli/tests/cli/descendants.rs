@@ -282,13 +282,15 @@ fn terminated_background_process_is_named() {
 fn background_processes_are_left_on_request_only_after_the_command_finishes() {
     let server = Server::builder().admin().start();
     let script = "job='echo $$ > $0; while [ -e $0 ]; do sleep 0.05; done'
-        sh -c \"$job\" child > out & (timeout 1h sh -c \"$job\" orphan > out &); sh -c \"$job\" wrapper; exit 255";
+        sh -c \"$job\" child > out & (timeout 1h sh -c \"$job\" orphan > out &); sh -c \"$job\" wrapper
+        [ -e killed ] && kill -ALRM $$; exit 255";
     for (args, code) in [
         ("hold k", 255),
         ("lock k --foreground", 255),
         ("elect k --value v", 255),
         ("hold k", 143),
         ("hold k", 106),
+        ("hold k", 142),
         ("hold k", 137),
     ] {
         let service = Service::start(&server, &format!("{args} --wait 0 --leave-background"), script);
@@ -298,6 +300,7 @@ fn background_processes_are_left_on_request_only_after_the_command_finishes() {
             143 => service.running.signal(Signal::TERM),
             137 => service.running.signal(Signal::KILL),
             106 => revoke(&server, "k"),
+            142 => fs::rename(service.dir.path().join("wrapper"), service.dir.path().join("killed")).unwrap(),
             _ => fs::remove_file(service.dir.path().join("wrapper")).unwrap(),
         }
         service.running.finish().expect(code);

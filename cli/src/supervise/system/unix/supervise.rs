@@ -260,9 +260,12 @@ impl<'a> RunningCommand<'a> {
         self.is_finished
     }
 
-    /// After a loss or a stop request, the remaining processes can be the work itself, whose wrapper has exited.
+    /// After a loss, a stop request or a fatal signal, the remaining processes can be the work itself, whose wrapper
+    /// has exited.
     fn may_leave_background(&mut self, code: u8) -> bool {
+        let was_killed = (129..=192).contains(&code);
         self.lease.leaves_background()
+            && !was_killed
             && self.stop.is_none()
             && self.interrupt.is_none()
             && !self.signals.is_stop_requested(code.into())
