@@ -173,6 +173,10 @@ impl AcquireOptions {
         let mut args = AcquireArgs::new(given.wait, given.lease, given.min_remaining, given.hold_at_least);
         (args.shared, args.resolve) = (given.shared != 0, given.resolve != 0);
         args.hold = given.hold != 0;
+        if args.hold {
+            // It can wait a minute for a server.
+            warnings::enable();
+        }
         args.limit = optional(given.limit, given.has_limit);
         args.deadline = optional(given.deadline, given.has_deadline);
         Ok(args)

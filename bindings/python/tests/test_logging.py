@@ -46,6 +46,21 @@ def test_nothing_is_printed_without_logging_config() -> None:
     assert stdout_of(python(script)) == "done\n"
 
 
+def test_a_hold_without_a_server_warns_without_logging_config() -> None:
+    script = """
+        import socket, sys, ticketing
+        sys.stderr = sys.stdout
+        with socket.socket() as unused:
+            unused.bind(("127.0.0.1", 0))
+            with ticketing.connect("%s:%d" % unused.getsockname()) as broker:
+                try:
+                    broker.hold("k", wait=8).acquire()
+                except ticketing.TicketNotConnected:
+                    pass
+    """
+    assert stdout_of(python(script)).count("no server is available") == 1
+
+
 def test_failing_or_hanging_handler_does_not_block_the_client(
     broker: ticketing.TicketBroker, server: Server
 ) -> None:

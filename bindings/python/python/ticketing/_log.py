@@ -19,6 +19,8 @@ logger = logging.getLogger("ticketing")
 
 #: Without a handler, `logging` prints warnings to stderr. Disconnects would be noise there, but these need action.
 ALWAYS_LOGGED = (
+    "no server is available",
+    "minimum hold",
     "election",
     "end of a hold",
     "lock was lost",
