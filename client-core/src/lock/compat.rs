@@ -72,7 +72,7 @@ fn release_at(lease: Lease, at: u64) {
     let client = Arc::clone(&shared);
     shared.spawn(async move {
         let is_closing = !pause_until(&client, at, Phase::Draining).await;
-let waits = is_closing && delays_close && client.left(at) <= client.config.drain_timeout;
+        let waits = is_closing && delays_close && client.left(at) <= client.config.drain_timeout;
         if !is_closing || waits && pause_until(&client, at, Phase::Stopping).await {
             client.quotas.release_in_background(lock);
         } else {

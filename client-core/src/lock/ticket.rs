@@ -397,10 +397,8 @@ pub(crate) fn check_leases(tickets: &[Ticket]) -> Result<(), TicketError> {
 
 /// Starts a block under the tickets of one acquire.
 pub(crate) fn enter(tickets: &[Ticket], nesting: Nesting) -> Result<(), TicketError> {
-    tickets
-        .first()
-        .map_or(Ok(()), |first| first.holder().enter(nesting))
-        .map_err(|error| start_error(tickets, error))
+    let Some(first) = tickets.first() else { return Ok(()) };
+    first.holder().enter(nesting).map_err(|error| start_error(tickets, error))
 }
 
 /// No work has started, so this is an error of the acquire.

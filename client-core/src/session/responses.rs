@@ -17,10 +17,6 @@ const fn any(_: Kind) -> bool {
     true
 }
 
-const fn is_attach(kind: Kind) -> bool {
-    matches!(kind, Kind::Attach { .. })
-}
-
 const fn waits(kind: Kind) -> bool {
     matches!(kind, Kind::Acquire { .. } | Kind::Attach { .. })
 }
@@ -86,7 +82,8 @@ impl<R: Reply> SessionState<R> {
                 self.complete(Owner(owner), key, "W", waits, |_, _| Outcome::Elsewhere)
             }
             Response::Unknown { owner, key } => {
-                self.complete(Owner(owner), key, "U", is_attach, |_, _| Outcome::Unknown)
+                let attaches = |kind| matches!(kind, Kind::Attach { .. });
+                self.complete(Owner(owner), key, "U", attaches, |_, _| Outcome::Unknown)
             }
             Response::Renewed { token, ends_ms, key } => self.renewed(token, ends_ms, key),
             Response::ShareGranted { token, owner, ends_ms, generation, slot, limit, key } => {
