@@ -305,6 +305,14 @@ tests:
       - { series: 'ticketing_certificate_expiry_timestamp_seconds{job="peer-cert",instance="a",setting="peer-tls-cert"}', values: 60x20 }
       - { series: 'ticketing_leading{job="held",instance="a"}', values: 1x20 }
       - { series: 'ticketing_busy_responses_total{job="held",instance="a",reason="max_held"}', values: 0+9x20 }
+      - { series: 'ticketing_leading{job="only-tenant",instance="a"}', values: 1x20 }
+      - { series: 'ticketing_held_locks_max{job="only-tenant",instance="a"}', values: 9x20 }
+      - { series: 'ticketing_tenant_quota{job="only-tenant",instance="a",tenant="t",resource="held"}', values: 9x20 }
+      - { series: 'ticketing_tenant_rejected_total{job="only-tenant",instance="a",tenant="t",resource="held"}', values: 0+9x20 }
+      - { series: 'ticketing_leading{job="one-quota",instance="a"}', values: 1x20 }
+      - { series: 'ticketing_held_locks_max{job="one-quota",instance="a"}', values: 9x20 }
+      - { series: 'ticketing_tenant_quota{job="one-quota",instance="a",tenant="t",resource="held"}', values: 4x20 }
+      - { series: 'ticketing_tenant_rejected_total{job="one-quota",instance="a",tenant="t",resource="held"}', values: 0+9x20 }
       - { series: 'ticketing_leading{job="connections",instance="a"}', values: 1x20 }
       - { series: 'ticketing_connections{job="connections",instance="a"}', values: 9x20 }
       - { series: 'ticketing_connections_max{job="connections",instance="a"}', values: 9x20 }
@@ -344,6 +352,7 @@ tests:
           - { labels: '{alertname="TicketingCertificateExpired",job="client-cert"}', value: 1 }
           - { labels: '{alertname="TicketingCertificateExpired",job="peer-cert"}', value: 1 }
           - { labels: '{alertname="TicketingLimitReached",job="held"}', value: 1 }
+          - { labels: '{alertname="TicketingLimitReached",job="only-tenant"}', value: 1 }
           - { labels: '{alertname="TicketingLimitReached",job="connections"}', value: 1 }
           - { labels: '{alertname="TicketingLimitReached",job="files"}', value: 1 }
           - { labels: '{alertname="TicketingClientsLockedOut",job="wrong-ca"}', value: 1 }
