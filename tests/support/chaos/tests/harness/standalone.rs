@@ -104,7 +104,7 @@ fn the_server_is_paused() {
 
 /// Mutual exclusion holds under a partition in either direction, and grants resume after it heals.
 fn cut_and_heal(network: &Network) {
-    let _node = node(network);
+    let node = node(network);
     let load = Load { leases: &[1, 2], waits: &[0, 1, 3], ..Load::default() };
     let running = load.start(&network.location(CLIENT), &[network.route(CLIENT, SERVER, PORT)], 0);
     let (there, back) = (Partition::one_way(CLIENT, SERVER), Partition::one_way(SERVER, CLIENT));
@@ -123,8 +123,10 @@ fn cut_and_heal(network: &Network) {
         network.heal();
     }
     running.wait_granted(300, 2 * TIMEOUT);
-    let rules = Rules { late_answer: Some(20 * SECOND), ..Rules::default() };
-    let summary = check_history(&running.finish(), &rules);
+    let history = running.finish();
+    // A waiter that reattaches after its grant gets a new token, and never sees the first one.
+    let rules = Rules { late_answer: Some(20 * SECOND), lost_grants: node.lost_grants(), ..Rules::default() };
+    let summary = check_history(&history, &rules);
     assert!(summary.indeterminate > 0, "{summary:?}");
 }
 
