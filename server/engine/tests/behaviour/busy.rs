@@ -30,7 +30,7 @@ fn leader(config: Config) -> Decider {
 fn reasons(decider: &mut Decider) -> Vec<BusyReason> {
     let mut sent = 0;
     decider.drain(|_, answer| {
-        sent += u64::from(matches!(answer, Answer::Busy { .. } | Answer::VerifiedBusy { .. }))
+        sent += u64::from(matches!(answer, Answer::Busy { .. } | Answer::VerifiedBusy { .. }));
     });
     let counts: Vec<_> = std::iter::from_fn(|| decider.pop_busy()).collect();
     assert_eq!(counts.iter().map(|it| it.count).sum::<u64>(), sent, "{counts:?}");
