@@ -215,11 +215,12 @@ groups:
           group by (job, reason) (
             (
               increase(ticketing_busy_responses_total{reason=~"max_held|max_waiters|max_observers|tokens_exhausted"}[3m]) > 0
-              # A tenant whose quota is the whole limit, as a single tenant's is by default, gets no Busy.
+              # A single tenant's quota is the whole limit by default, and rejects its requests first.
               or label_replace(
                 increase(ticketing_tenant_rejected_total[3m]) > 0 and (
                   ticketing_tenant_quota{resource="held"} >= on (job, instance) group_left ticketing_held_locks_max
                   or ticketing_tenant_quota{resource="waiters"} >= on (job, instance) group_left ticketing_waiters_max
+                  or ticketing_tenant_quota{resource="waiters"} == on (job, instance) group_left ticketing_places_max
                   or ticketing_tenant_quota{resource="observers"} >= on (job, instance) group_left ticketing_observers_max
                 ),
                 "reason", "max_$1", "resource", "(.*)"
