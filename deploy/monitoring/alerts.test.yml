@@ -74,6 +74,7 @@ tests:
       - { series: 'ticketing_last_reload_failed{job="ticketing",instance="a"}', values: 0x60 }
       - { series: 'ticketing_policy_differing_members{job="ticketing",instance="a"}', values: 0x51 1x8 }
       - { series: 'ticketing_secret_differing_members{job="ticketing",instance="a"}', values: 0x51 1x8 }
+      - { series: 'ticketing_tenant_quota{job="ticketing",instance="a",tenant="shop",resource="held"}', values: 100x60 }
       - { series: 'ticketing_tenant_rejected_total{job="ticketing",instance="a",tenant="shop",resource="held"}', values: 3x60 }
       - { series: 'ticketing_event_log_stalled{job="ticketing",instance="a"}', values: 0x59 1 }
       - { series: 'ticketing_event_log_dropped_total{job="ticketing",instance="a"}', values: 3x60 }
