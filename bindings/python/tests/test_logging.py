@@ -54,7 +54,7 @@ def test_a_hold_without_a_server_warns_without_logging_config() -> None:
             unused.bind(("127.0.0.1", 0))
             with ticketing.connect("%s:%d" % unused.getsockname()) as broker:
                 try:
-                    broker.hold("k", wait=8).acquire()
+                    broker.hold("k", wait=8).acquire_sync()
                 except ticketing.TicketNotConnected:
                     pass
     """
