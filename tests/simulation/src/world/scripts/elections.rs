@@ -83,9 +83,18 @@ impl World {
                 self.pause(Endpoint::Node(leader.unwrap_or(0)), PAUSE);
                 self.wait(PAUSE, |world| world.term() != term)?;
             }
-            let granted = grants();
+            let uncertain = || context::with(|ctx| ctx.ledger.count.uncertain);
+            let (granted, was_uncertain) = (grants(), uncertain());
+            let is_settled = |world: &Self| grants() > granted || world.term() != term;
             self.request_grant();
-            self.expect("the leader serves", left(), |world| grants() > granted || world.term() != term)?;
+            // A client that has not learned of the election yet sends that request to the crashed leader.
+            self.expect("the leader serves", left(), |world| {
+                is_settled(world) || uncertain() > was_uncertain
+            })?;
+            if !is_settled(self) {
+                self.request_grant();
+                self.expect("the leader serves", left(), is_settled)?;
+            }
             if self.term() == term {
                 note(format_args!(
                     "settled after {} ms and {} terms",
