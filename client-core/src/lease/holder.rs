@@ -100,7 +100,7 @@ impl Holder {
 impl Lease {
     /// The lease of a single lock that the client has not registered yet.
     pub(crate) fn new(shared: &Arc<Shared>, lock: Lock, rules: Rules, granted_at: u64, expiry: u64) -> Self {
-        let acquisition = Acquisition::new(vec![lock.clone()], rules, granted_at, [expiry]);
+        let acquisition = Acquisition::new([lock.clone()].into(), rules, granted_at, [expiry]);
         Self { holder: Holder { shared: Arc::clone(shared), acquisition }, index: 0, lock }
     }
 

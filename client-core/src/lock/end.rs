@@ -102,13 +102,13 @@ impl Holder {
     }
 
     /// Starts the release of one lock. It continues in the background if the future is dropped.
-    fn release(&self, index: usize, lock: &Lock) -> impl Future<Output = Option<TicketError>> {
+    fn release(&self, index: usize, lock: &Lock) -> impl Future<Output = Result<(), TicketError>> {
         let quotas = &self.shared.quotas;
         // The outcome of a `hold` must not depend on a quota.
         let unbounded =
             || self.acquisition.rules.is_hold.then(|| quotas.admit_unbounded(QuotaClass::Release));
         let admit = || unbounded().or_else(|| quotas.admit(QuotaClass::Release));
-        let release = match self.release_step(index) {
+        match self.release_step(index) {
             ReleaseStep::Now if let Some(permit) = admit() => {
                 let span = tracing::debug_span!("release", key = &*lock.key, token = lock.token);
                 Either::Right(ExplicitRelease::new(&self.shared, permit, lock.clone()).instrument(span))
@@ -125,8 +125,7 @@ impl Holder {
                 Either::Left(lease.defer_release(time, permit, self.acquisition.rules.is_hold).boxed())
             }
             ReleaseStep::Never => Either::Left(ready(Ok(())).boxed()),
-        };
-        release.map(move |result| self.failure(index, result))
+        }
     }
 }
 
@@ -157,9 +156,11 @@ impl PendingEnd {
                 // The release reports an outage itself, if it has not ended.
                 failures.retain(TicketError::is_not_held);
                 if let [lock] = locks {
-                    failures.extend(holder.release(0, lock).await);
+                    failures.extend(holder.failure(0, holder.release(0, lock).await));
                 } else {
-                    let releases = locks.iter().enumerate().map(|(index, lock)| holder.release(index, lock));
+                    let releases = locks.iter().enumerate().map(|(index, lock)| {
+                        holder.release(index, lock).map(move |result| holder.failure(index, result))
+                    });
                     failures.extend(join_all(releases).await.into_iter().flatten());
                 }
             }

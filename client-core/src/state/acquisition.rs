@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
-use crate::state::lifecycle::{Lifecycle, Loss, Moment, Rules};
+use crate::state::lifecycle::{Lifecycle, Loss, Moment, PerLock, Rules};
 use crate::system::mutex::Mutex;
 use crate::telemetry::HoldRecorder;
 
@@ -25,14 +25,15 @@ pub(crate) struct Lock {
 
 pub(crate) struct Acquisition {
     /// In key order. There is at least one.
-    pub(crate) locks: Vec<Lock>,
+    pub(crate) locks: PerLock<Lock>,
     pub(crate) rules: Rules,
     /// The shard and the index of its entry in the client's registry.
     pub(super) entry: OnceLock<(usize, usize)>,
     /// Set if the client had a subscriber when the acquire started.
     pub(crate) recorder: OnceLock<Box<HoldRecorder>>,
     state: Mutex<State>,
-    changed: Notify,
+    /// Created by the first waiter. Most locks never have one, and a notification takes another mutex.
+    changed: OnceLock<Notify>,
 }
 
 struct State {
@@ -50,7 +51,7 @@ struct Deferred {
 
 impl Acquisition {
     pub(crate) fn new(
-        locks: Vec<Lock>,
+        locks: PerLock<Lock>,
         rules: Rules,
         granted_at: u64,
         expiries: impl IntoIterator<Item = u64>,
@@ -76,7 +77,7 @@ impl Acquisition {
             if let (Some(recorder), Some(Loss { reason, lock: Some(_), .. })) = (self.recorder.get(), loss) {
                 recorder.lost(reason);
             }
-            self.changed.notify_waiters();
+            self.changed.get().inspect(|changed| changed.notify_waiters());
             start(deferred);
         }
         result
@@ -84,7 +85,7 @@ impl Acquisition {
 
     /// Completes on the next progress, even if that precedes the first poll.
     pub(crate) fn changed(&self) -> Notified<'_> {
-        self.changed.notified()
+        self.changed.get_or_init(Notify::new).notified()
     }
 
     /// Stores a job that is needed at `due`, or returns it if it must start now.
@@ -118,8 +119,8 @@ impl Acquisition {
 }
 
 fn start(deferred: Option<Deferred>) {
-    if let Some(Deferred { jobs, .. }) = deferred {
-        jobs.into_iter().flatten().for_each(|job| job());
+    if let Some(Deferred { mut jobs, .. }) = deferred {
+        jobs.iter_mut().map_while(Option::take).for_each(|job| job());
     }
 }
 

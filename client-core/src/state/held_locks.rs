@@ -174,9 +174,9 @@ impl HeldLocks {
 
 /// Loses the locks whose tokens match.
 fn lose(acquisition: &Acquisition, reason: LossReason, is_lost: impl Fn(u64) -> bool) {
-    let lost: Vec<_> = (0..).zip(&acquisition.locks).filter(|(_, lock)| is_lost(lock.token)).collect();
-    // In one update, so that no report of the loss misses one of them.
-    if !lost.is_empty() {
+    if acquisition.locks.iter().any(|lock| is_lost(lock.token)) {
+        let lost: Vec<_> = (0..).zip(&acquisition.locks).filter(|(_, lock)| is_lost(lock.token)).collect();
+        // In one update, so that no report of the loss misses one of them.
         acquisition.update(|lifecycle| lost.iter().for_each(|&(index, _)| lifecycle.lose(index, reason)));
     }
 }
@@ -193,7 +193,8 @@ mod tests {
     const NOW: Moment = Moment { time: 0, is_closing: false, is_credential_rejected: false };
 
     fn register(held: &HeldLocks, token: u64) -> Option<Arc<Acquisition>> {
-        let acquisition = Acquisition::new(vec![Lock { key: "k".into(), token }], Rules::default(), 0, [1]);
+        let acquisition =
+            Acquisition::new([Lock { key: "k".into(), token }].into(), Rules::default(), 0, [1]);
         held.register(&acquisition).map(|()| acquisition)
     }
 

@@ -12,6 +12,8 @@ mod tests;
 
 use std::time::Duration;
 
+use smallvec::SmallVec;
+
 use crate::config::options::RenewalPlan;
 use crate::system::clock::{MILLISECOND, SECOND, nanos};
 use crate::types::loss_reason::LossReason;
@@ -42,11 +44,14 @@ fn renewal_threshold(lease_secs: u8) -> u64 {
     u64::from(lease_secs) * SECOND / 3 * 2
 }
 
+/// One value for each lock of an acquire. Most acquires have a single lock, which needs no allocation.
+pub(crate) type PerLock<T> = SmallVec<[T; 1]>;
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lifecycle {
     rules: Rules,
     stage: LockStage,
-    leases: Vec<LeaseState>,
+    leases: PerLock<LeaseState>,
     /// The time of the last grant.
     granted_at: u64,
     renewal: Option<Renewal>,
@@ -472,10 +477,9 @@ impl Lifecycle {
 
     /// When [`observe`](Self::observe) will declare a loss, unless a renewal succeeds first.
     pub(crate) fn loss_time(&self) -> Option<u64> {
-        let (expiry, grace_until) =
-            (self.earliest().1, self.renewal.map_or(0, |renewal| renewal.grace_until));
-        let time = expiry.saturating_sub(self.notice()).max(grace_until).min(expiry);
-        (self.is_watched && self.is_protected()).then_some(time)
+        let (_, expiry) = (self.is_watched && self.is_protected()).then(|| self.earliest())?;
+        let grace_until = self.renewal.map_or(0, |renewal| renewal.grace_until);
+        Some(expiry.saturating_sub(self.notice()).max(grace_until).min(expiry))
     }
 
     /// The reason of that loss.
@@ -727,7 +731,7 @@ impl Lifecycle {
     /// Everything that a task can be waiting for. The tasks are woken when it changes.
     pub(crate) const fn progress(&self) -> impl PartialEq + use<> {
         let replaced_keeps = self.keeps.saturating_sub(1);
-        (self.loss, self.stop, self.is_active(), self.has_ended(), replaced_keeps)
+        (self.loss.is_some(), self.stop, self.is_active(), self.has_ended(), replaced_keeps)
     }
 
     fn is_unstarted_hold(&self) -> bool {
