@@ -66,6 +66,7 @@ def test_every_system_sells_orders_and_batches(tmp_path: Path) -> None:
     rows = compare("--sale", "--only=orders, unbatched", "--only=empty, batched", "--plot", plot)
     assert len(rows) == plot.read_text().count("<path") == 6
     assert not any(row["errors"] for row in rows.values())
+    assert all(row["per_sec"] > 0 for row in rows.values())
 
 
 def test_the_audit_finds_each_kind_of_damage() -> None:
