@@ -88,9 +88,9 @@ pub(super) enum Target {
 ///
 /// Cheap to clone. Dropping it does not cancel the request, but an unclaimed grant is then released.
 #[derive(Clone)]
-pub struct Call(Arc<Slot>);
+pub struct Call(Arc<OutcomeSlot>);
 
-struct Slot {
+struct OutcomeSlot {
     /// `None` if the request failed before it had a client.
     core: Option<Core>,
     state: ForkGuard<Mutex<State>>,
@@ -227,7 +227,11 @@ impl Call {
     pub(super) fn new(core: Option<Core>, target: Target) -> Self {
         let mut state = State::default();
         state.target = target;
-        Self(Arc::new(Slot { core, state: ForkGuard::new(Mutex::new(state)), completed: Condvar::new() }))
+        Self(Arc::new(OutcomeSlot {
+            core,
+            state: ForkGuard::new(Mutex::new(state)),
+            completed: Condvar::new(),
+        }))
     }
 
     pub(super) fn core(&self) -> Option<&Core> {

@@ -6,7 +6,7 @@ use ticketing_protocol::handshake::Domain;
 use tokio::sync::Notify;
 
 use crate::connection::{ServerInfo, SessionHandle};
-use crate::session::{LeaderNotice, Leadership, MemberList};
+use crate::session::{LeaderNotice, LeaderStatus, MemberList};
 use crate::types::connection_error::{At, ConnectionError};
 
 /// The status of one of the client's connections.
@@ -51,7 +51,7 @@ pub(super) struct Connection {
     /// counts only while the session is open.
     pub(super) notice: Option<(LeaderNotice, u64)>,
     /// The leadership status last reported to the session's task.
-    pub(super) reported_leadership: Leadership,
+    pub(super) reported_leadership: LeaderStatus,
     pub(super) error: Option<Arc<At<ConnectionError>>>,
     /// Interrupts the reconnect backoff.
     pub(super) redial: Arc<Notify>,

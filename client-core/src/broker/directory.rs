@@ -18,7 +18,7 @@ use super::leader::{
 };
 use super::members::Members;
 use crate::connection::{Command, SessionHandle};
-use crate::session::{LeaderNotice, Leadership, MemberList, Urgency};
+use crate::session::{LeaderNotice, LeaderStatus, MemberList, Urgency};
 use crate::state::held_locks::HeldLocks;
 use crate::system::mutex::Mutex;
 use crate::types::connection_error::{At, ConnectionError, chain};
@@ -152,7 +152,7 @@ impl Directory {
         &self,
         handle: &Arc<SessionHandle>,
         notice: Option<LeaderNotice>,
-    ) -> Option<Leadership> {
+    ) -> Option<LeaderStatus> {
         let mut state = self.state.lock();
         if state.phase >= Phase::Stopping {
             return None;
@@ -190,7 +190,7 @@ impl Directory {
     }
 
     /// Publishes a leader notice, then returns the leadership status of the session that received it.
-    pub(crate) fn on_notice(&self, handle: &SessionHandle, notice: LeaderNotice) -> Leadership {
+    pub(crate) fn on_notice(&self, handle: &SessionHandle, notice: LeaderNotice) -> LeaderStatus {
         let mut state = self.state.lock();
         self.apply_notice(&mut state, handle.connection, notice);
         self.publish(&mut state, Some(handle.connection)).unwrap_or_default()
@@ -213,7 +213,7 @@ impl Directory {
     }
 
     /// The current leadership status of a session.
-    pub(crate) fn leadership_of(&self, handle: &SessionHandle) -> Option<Leadership> {
+    pub(crate) fn leadership_of(&self, handle: &SessionHandle) -> Option<LeaderStatus> {
         self.state.lock().connection(handle.connection).map(|connection| connection.reported_leadership)
     }
 
@@ -344,7 +344,7 @@ impl Directory {
 
     /// Publishes the new route to callers, then notifies the sessions. The status of `except` is
     /// returned instead of sent.
-    fn publish(&self, state: &mut State, except: Option<usize>) -> Option<Leadership> {
+    fn publish(&self, state: &mut State, except: Option<usize>) -> Option<LeaderStatus> {
         state.matcher = match_cluster(&mut state.connections, state.members.domain);
         if matches!(state.matcher, ClusterMatcher::Settled) {
             state.members.update(&state.connections);
@@ -379,7 +379,7 @@ impl Directory {
             if except == Some(connection.id) {
                 own = Some(leadership);
             } else if changed {
-                let _ = handle.send(Command::Leadership(leadership));
+                let _ = handle.send(Command::LeaderStatus(leadership));
             }
             if !is_wanted {
                 let _ = handle.send(Command::Retire);

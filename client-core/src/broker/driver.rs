@@ -293,7 +293,7 @@ impl<S: Socket> Driver<S> {
                 Command::Submit(request, caller) => self.session.submit(now, request, caller),
                 Command::Abandon { owner, key } => self.session.abandon(owner, &key),
                 Command::Withdraw { owner, key } => self.session.withdraw(owner, &key),
-                Command::Leadership(sent) => {
+                Command::LeaderStatus(sent) => {
                     // The command may be stale if this session has since received a notice itself.
                     let latest = self.shared.directory.leadership_of(&self.handle).unwrap_or(sent);
                     self.session.set_leadership(now, latest);

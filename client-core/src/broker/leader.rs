@@ -13,7 +13,7 @@ use ticketing_protocol::Extensions;
 
 use super::connection::Connection;
 use crate::connection::SessionHandle;
-use crate::session::{LeaderNotice, Leadership};
+use crate::session::{LeaderNotice, LeaderStatus};
 
 /// The address by which leader notices refer to a connection's server.
 fn name(connection: &Connection) -> &str {
@@ -123,17 +123,17 @@ pub(super) fn is_awaiting_election(connection: &Connection) -> bool {
 }
 
 /// The leadership status of one session, given all notices.
-pub(super) fn leadership(connections: &[Connection], connection: &Connection) -> Leadership {
+pub(super) fn leadership(connections: &[Connection], connection: &Connection) -> LeaderStatus {
     // A deposed leader with a stalled disk never learns of its successor, and may still owe responses.
     let is_superseded =
         is_awaiting_election(connection) && leader(connections).is_some_and(|it| it != name(connection));
     if is_superseded || leads(connections, connection) == Some(false) {
-        return Leadership::Elsewhere;
+        return LeaderStatus::Elsewhere;
     }
     if votes(connections).any(|(_, named, _)| named != name(connection)) {
-        Leadership::Disputed
+        LeaderStatus::Disputed
     } else {
-        Leadership::Undisputed
+        LeaderStatus::Undisputed
     }
 }
 
@@ -176,7 +176,7 @@ mod tests {
         connection: usize,
         own: Option<&str>,
         notice: Option<LeaderNotice>,
-    ) -> (Open, Leadership) {
+    ) -> (Open, LeaderStatus) {
         let address = ["a:1", "b:1", "c:1"][connection];
         let server_info = ServerInfo { own_address: own.map(Into::into), ..ServerInfo::default() };
         let open = SessionHandle::new(connection, address.into(), server_info);
@@ -207,10 +207,10 @@ mod tests {
     }
 
     /// The last leadership status sent to a session as a command.
-    fn last_status(open: &mut (Open, Leadership)) -> Option<Leadership> {
+    fn last_status(open: &mut (Open, LeaderStatus)) -> Option<LeaderStatus> {
         let mut last = None;
         while let Ok(command) = open.0.1.try_recv() {
-            if let Command::Leadership(leadership) = command {
+            if let Command::LeaderStatus(leadership) = command {
                 last = Some(leadership);
             }
         }
@@ -236,7 +236,7 @@ mod tests {
     fn leader_is_preferred_and_followers_are_never_used() {
         let directory = directory();
         let (_a, leadership) = open(&directory, 0, Some("x:1"), leader("y:1"));
-        assert_eq!(leadership, Leadership::Elsewhere);
+        assert_eq!(leadership, LeaderStatus::Elsewhere);
         let b = open(&directory, 1, Some("y:1"), leader("y:1"));
         let _c = open(&directory, 2, Some("z:1"), None);
         assert_eq!((chosen(&directory), directory.route().leads), (vec![1], true));
@@ -267,17 +267,17 @@ mod tests {
     fn servers_without_an_advertised_address_are_matched_literally() {
         let directory = directory();
         let (a, leadership) = open(&directory, 0, None, leader("a:1"));
-        assert_eq!(leadership, Leadership::Undisputed);
+        assert_eq!(leadership, LeaderStatus::Undisputed);
         assert_eq!((chosen(&directory), directory.route().leads), (vec![0], true));
         // Another known server.
-        assert_eq!(directory.on_notice(&a.0, LeaderNotice::Leader("b:1".into())), Leadership::Elsewhere);
+        assert_eq!(directory.on_notice(&a.0, LeaderNotice::Leader("b:1".into())), LeaderStatus::Elsewhere);
         // An unknown address may be an alias of the sender.
         assert_eq!(
             directory.on_notice(&a.0, LeaderNotice::Leader("elsewhere:1".into())),
-            Leadership::Undisputed
+            LeaderStatus::Undisputed
         );
         // But not in a redirect.
-        assert_eq!(directory.on_notice(&a.0, moved("elsewhere:1")), Leadership::Elsewhere);
+        assert_eq!(directory.on_notice(&a.0, moved("elsewhere:1")), LeaderStatus::Elsewhere);
     }
 
     #[test]
@@ -286,7 +286,7 @@ mod tests {
         let a = open(&directory, 0, None, None);
         let _b = open(&directory, 1, Some("y:1"), None);
         let _c = open(&directory, 2, None, None);
-        assert_eq!(directory.on_notice(&a.0.0, moved("y:1")), Leadership::Elsewhere);
+        assert_eq!(directory.on_notice(&a.0.0, moved("y:1")), LeaderStatus::Elsewhere);
         assert_eq!((chosen(&directory), directory.route().leads), (vec![1], false));
     }
 
@@ -294,7 +294,7 @@ mod tests {
     fn redirect_to_self_is_ignored() {
         let directory = directory();
         let a = open(&directory, 0, Some("x:1"), leader("x:1"));
-        assert_eq!(directory.on_notice(&a.0.0, moved("x:1")), Leadership::Undisputed);
+        assert_eq!(directory.on_notice(&a.0.0, moved("x:1")), LeaderStatus::Undisputed);
         assert_eq!((chosen(&directory), directory.route().leads), (vec![0], false));
     }
 
@@ -312,7 +312,7 @@ mod tests {
         let directory = directory();
         let _a = open(&directory, 0, Some("x:1"), leader("y:1"));
         let (_a, leadership) = open(&directory, 0, Some("x:1"), None);
-        assert_eq!(leadership, Leadership::Undisputed);
+        assert_eq!(leadership, LeaderStatus::Undisputed);
         assert_eq!(chosen(&directory), [0]);
     }
 
@@ -323,10 +323,10 @@ mod tests {
         let b = open(&directory, 1, Some("y:1"), leader("x:1"));
         assert_eq!((chosen(&directory), last_status(&mut a)), (vec![0], None));
         // An address alone may be stale, or an alias of the same server.
-        assert_eq!(directory.on_notice(&b.0.0, LeaderNotice::Leader("z:1".into())), Leadership::Elsewhere);
-        assert_eq!((chosen(&directory), last_status(&mut a)), (vec![0], Some(Leadership::Disputed)));
+        assert_eq!(directory.on_notice(&b.0.0, LeaderNotice::Leader("z:1".into())), LeaderStatus::Elsewhere);
+        assert_eq!((chosen(&directory), last_status(&mut a)), (vec![0], Some(LeaderStatus::Disputed)));
         let _c = open(&directory, 2, Some("z:1"), leader("z:1"));
-        assert_eq!((chosen(&directory), last_status(&mut a)), (vec![2], Some(Leadership::Elsewhere)));
+        assert_eq!((chosen(&directory), last_status(&mut a)), (vec![2], Some(LeaderStatus::Elsewhere)));
     }
 
     #[test]
@@ -335,7 +335,7 @@ mod tests {
         let _a = open(&directory, 0, Some("x:1"), leader("x:1"));
         let _b = open(&directory, 1, Some("y:1"), leader("x:1"));
         let (_c, leadership) = open(&directory, 2, Some("z:1"), leader("z:1"));
-        assert_eq!((chosen(&directory), leadership), (vec![0], Leadership::Elsewhere));
+        assert_eq!((chosen(&directory), leadership), (vec![0], LeaderStatus::Elsewhere));
     }
 
     #[test]
@@ -355,12 +355,12 @@ mod tests {
     fn a_server_that_knows_no_leader_is_deposed_once_another_claims_leadership() {
         let directory = directory();
         let info = ServerInfo { own_address: Some("x:1".into()), wants_acks: true, ..ServerInfo::default() };
-        let mut a = (SessionHandle::new(0, "a:1".into(), info), Leadership::Undisputed);
-        assert_eq!(directory.opened(&a.0.0, leader("")), Some(Leadership::Undisputed));
+        let mut a = (SessionHandle::new(0, "a:1".into(), info), LeaderStatus::Undisputed);
+        assert_eq!(directory.opened(&a.0.0, leader("")), Some(LeaderStatus::Undisputed));
         let _b = open(&directory, 1, Some("y:1"), leader("z:1"));
-        assert_eq!(last_status(&mut a), Some(Leadership::Disputed));
+        assert_eq!(last_status(&mut a), Some(LeaderStatus::Disputed));
         let _c = open(&directory, 2, Some("z:1"), leader("z:1"));
-        assert_eq!(last_status(&mut a), Some(Leadership::Elsewhere));
+        assert_eq!(last_status(&mut a), Some(LeaderStatus::Elsewhere));
     }
 
     #[test]
@@ -371,9 +371,9 @@ mod tests {
         let _c = open(&directory, 2, Some("z:1"), leader("y:1"));
         assert_eq!(chosen(&directory), [0]);
         // But the leader's read timeout becomes shorter.
-        assert_eq!(last_status(&mut a), Some(Leadership::Disputed));
+        assert_eq!(last_status(&mut a), Some(LeaderStatus::Disputed));
         lose(&directory, 2);
-        assert_eq!(last_status(&mut a), Some(Leadership::Undisputed));
+        assert_eq!(last_status(&mut a), Some(LeaderStatus::Undisputed));
     }
 
     #[test]
@@ -384,6 +384,6 @@ mod tests {
         lose(&directory, 0);
         drop(a);
         let (_a, leadership) = open(&directory, 0, Some("x:1"), leader("x:1"));
-        assert_eq!((chosen(&directory), leadership), (vec![1], Leadership::Elsewhere));
+        assert_eq!((chosen(&directory), leadership), (vec![1], LeaderStatus::Elsewhere));
     }
 }

@@ -7,7 +7,7 @@
 //!    [`Route`], which sends new requests to the new leader. If there is no session with the leader,
 //!    callers wait for one until their deadline, and its address is dialled immediately
 //!    ([`supervise`]), even if it is not configured ([`hints`]) or is behind a load [`balancer`].
-//! 3. The directory sends each session its [`Leadership`](crate::session::Leadership) status. A session
+//! 3. The directory sends each session its [`LeaderStatus`](crate::session::LeaderStatus). A session
 //!    with a non-leader returns its unsent requests, and their callers retry on the new route.
 //! 4. A sent acquire is never resent. It reattaches (`acquire/`) to its queue entry, which the new
 //!    leader has from the log. If the entry was not yet replicated, the old leader responds with `Busy`,

@@ -105,10 +105,10 @@ impl<T: Clone + PartialEq + Send + 'static> Credential<T> {
     }
 
     /// Selects the values for one connection attempt.
-    pub(super) fn candidate(&self) -> Candidate<'_, T> {
+    pub(super) fn candidate(&self) -> CandidateCredential<'_, T> {
         let Versions { latest, accepted, .. } = self.versions.with(|versions| versions.clone());
         let fallback = (accepted != latest).then_some(accepted);
-        Candidate { credential: self, value: latest, fallback, has_fallen_back: false }
+        CandidateCredential { credential: self, value: latest, fallback, has_fallen_back: false }
     }
 }
 
@@ -119,14 +119,14 @@ impl<T> fmt::Debug for Credential<T> {
 }
 
 /// The value of a credential during one connection attempt.
-pub(super) struct Candidate<'a, T> {
+pub(super) struct CandidateCredential<'a, T> {
     credential: &'a Credential<T>,
     pub(super) value: T,
     fallback: Option<T>,
     has_fallen_back: bool,
 }
 
-impl<T: Clone + PartialEq + Send + 'static> Candidate<'_, T> {
+impl<T: Clone + PartialEq + Send + 'static> CandidateCredential<'_, T> {
     /// Switches to the last value that worked. Returns `false` if that has been tried.
     pub(super) fn fall_back(&mut self) -> bool {
         let Some(fallback) = self.fallback.take() else { return false };

@@ -15,14 +15,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ticketing_protocol::Extensions;
 use tokio::sync::mpsc;
 
-use crate::session::{Leadership, Request, Urgency};
+use crate::session::{LeaderStatus, Request, Urgency};
 use crate::types::connection_error::ConnectionError;
 use late::LateResponses;
 
 pub(crate) use connect::{Config, Dialled, Sources, Stream, connect};
 pub(crate) use credential::Credential;
 pub(crate) use handshake::ServerInfo;
-pub(crate) use reply::{Caller, Claim, GrantGuard, Response, Unanswered};
+pub(crate) use reply::{Caller, GrantClaim, GrantGuard, Response, Unanswered};
 pub(crate) use socket::TcpSocket;
 
 /// A handle to an open session.
@@ -47,7 +47,7 @@ pub(crate) enum Command {
     /// Remove this acquire from the server's queue. Its caller still awaits the response.
     Withdraw { owner: u64, key: Arc<str> },
     /// Another server's notice changed this session's leadership status.
-    Leadership(Leadership),
+    LeaderStatus(LeaderStatus),
     /// Check that the connection still carries data.
     Probe(Urgency),
     /// Probe urgently, and report the next input to the directory.

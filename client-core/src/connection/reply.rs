@@ -97,7 +97,7 @@ pub(crate) struct Unanswered {
     pub(crate) sent_at: u64,
     pub(crate) why: UnansweredReason,
     /// For an acquire: decides who gets its grant, if there is one.
-    pub(crate) claim: Arc<Claim>,
+    pub(crate) claim: Arc<GrantClaim>,
     /// For a request with a token that must move to another session: its permit, so that shutdown waits for the retry.
     pub(crate) permit: Option<Permit>,
 }
@@ -105,13 +105,13 @@ pub(crate) struct Unanswered {
 /// Decides who gets the grant of an unanswered acquire: a caller that verifies it, or the client, which
 /// releases a late grant.
 #[derive(Debug, Default)]
-pub(crate) struct Claim(AtomicU8);
+pub(crate) struct GrantClaim(AtomicU8);
 
 const OPEN: u8 = 0;
 const VERIFIED: u8 = 1;
 const RELEASED: u8 = 2;
 
-impl Claim {
+impl GrantClaim {
     /// Whether a verify has returned the ticket.
     pub(crate) fn is_verified(&self) -> bool {
         self.0.load(Ordering::Acquire) == VERIFIED
@@ -128,7 +128,7 @@ pub(crate) struct Caller {
     sender: Option<oneshot::Sender<Response>>,
     /// Held while the session tracks the request, including as a tombstone.
     permit: Option<Permit>,
-    claim: Option<Arc<Claim>>,
+    claim: Option<Arc<GrantClaim>>,
 }
 
 impl Caller {
@@ -144,7 +144,7 @@ impl Caller {
     }
 
     /// Creates the caller for a verify of an unanswered acquire.
-    pub(crate) fn verifying(permit: Permit, claim: Arc<Claim>) -> (Self, oneshot::Receiver<Response>) {
+    pub(crate) fn verifying(permit: Permit, claim: Arc<GrantClaim>) -> (Self, oneshot::Receiver<Response>) {
         let (mut caller, receiver) = Self::new(permit);
         caller.claim = Some(claim);
         (caller, receiver)

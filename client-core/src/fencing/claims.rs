@@ -75,7 +75,7 @@ impl From<PortableGrant> for OwnedClaim {
 
 /// The check of one row of the fence table.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Lock {
+pub(super) struct FenceRow {
     /// The key of the row.
     pub(super) row: String,
     pub(super) key: String,
@@ -90,7 +90,7 @@ pub(super) struct Lock {
 impl OwnedClaim {
     /// Appends the rows to check. A share presents its generation to the row of its key, which orders it with
     /// exclusive holders. A permit also presents its token to the row of its slot.
-    fn add_rows(self, dialect: Dialect, locks: &mut Vec<Lock>) -> Result<(), InvalidInput> {
+    fn add_rows(self, dialect: Dialect, locks: &mut Vec<FenceRow>) -> Result<(), InvalidInput> {
         let Self { key, token, domain, share } = self;
         let domain = match domain {
             _ if !(1..=MAX_KEY_BYTES).contains(&key.len()) => return Err(InvalidInput::Key(key)),
@@ -100,11 +100,11 @@ impl OwnedClaim {
             None => return Err(InvalidInput::NoDomain(key)),
             Some(domain) => domain,
         };
-        let mut lock = Lock { row: key.clone(), key, token, max_seen: token, domain };
+        let mut lock = FenceRow { row: key.clone(), key, token, max_seen: token, domain };
         if let Some(Share { generation, slot, limit }) = share {
             if limit < UNLIMITED_HOLDERS {
                 // The spaces make `key_for` append a hash, so the result fits the column for every key.
-                locks.push(Lock { row: key_for(format!("{} slot {slot}", lock.key)), ..lock.clone() });
+                locks.push(FenceRow { row: key_for(format!("{} slot {slot}", lock.key)), ..lock.clone() });
             }
             lock.token = generation;
         }
@@ -143,7 +143,7 @@ impl Claims {
     }
 
     /// Validates the claims, and sorts them by key so that all writers lock the rows in the same order.
-    pub(super) fn into_locks(self, dialect: Dialect) -> Result<Vec<Lock>, InvalidInput> {
+    pub(super) fn into_locks(self, dialect: Dialect) -> Result<Vec<FenceRow>, InvalidInput> {
         let mut locks = Vec::new();
         self.0.into_iter().try_for_each(|claim| claim.add_rows(dialect, &mut locks))?;
         // Of two tokens for one key, the greater goes first. In ascending order the stale one would pass.

@@ -11,7 +11,7 @@
 
 use ticketing_protocol::limits::MAX_KEY_BYTES;
 
-use super::claims::Lock;
+use super::claims::FenceRow;
 use super::dialect::Table;
 use super::statement::{Parameter, Placeholder, Statement};
 
@@ -30,7 +30,12 @@ SELECT CONCAT('' /*M!100600 , IF(@@innodb_rollback_on_timeout OR FIND_IN_SET('OR
 /// It is a single statement, so that the rollback cannot undo the work of another task on the same connection,
 /// and cancellation cannot leave the timeout at zero. `SET STATEMENT` is outermost, because on the insert itself
 /// it would be replicated.
-pub(super) fn lock_rows(table: &Table, locks: &[Lock], timeout_secs: u32, style: Placeholder) -> Statement {
+pub(super) fn lock_rows(
+    table: &Table,
+    locks: &[FenceRow],
+    timeout_secs: u32,
+    style: Placeholder,
+) -> Statement {
     let table = table.name();
     // Error 1205 is a lock wait timeout. 1178 and 1305 mean that the transaction does not support savepoints.
     // The attempts are bounded, because a read does not wait for a gap lock that another program holds.
@@ -69,7 +74,7 @@ END"
 
 /// A fixed-width record of the domain and the key, in hexadecimal. All records form one parameter, so that one
 /// prepared statement serves any number of keys.
-fn encode(lock: &Lock) -> String {
+fn encode(lock: &FenceRow) -> String {
     let digits = lock.row.bytes().flat_map(|byte| [byte >> 4, byte & 0xf]);
     let key: String = digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect();
     format!("{}{key:KEY_WIDTH$}", lock.domain)

@@ -1,6 +1,6 @@
 //! The fencing rule as a state machine.
 
-use super::claims::{Claims, Lock};
+use super::claims::{Claims, FenceRow};
 use super::dialect::{Dialect, READ_ONLY, Table};
 use super::mariadb;
 use super::rejection::{InvalidInput, Reason, Rejection};
@@ -43,7 +43,7 @@ pub struct Fence {
     placeholder: Placeholder,
     table: Table,
     /// In the order of their rows. Never empty.
-    locks: Vec<Lock>,
+    locks: Vec<FenceRow>,
     /// The transaction ID that the table inspection returned, if it ran first.
     transaction: Option<String>,
     state: State,
@@ -162,7 +162,7 @@ impl Fence {
     }
 
     fn execute(&self, template: &str, index: usize, returns_row: bool) -> Step {
-        let Lock { row, token, domain, .. } = &self.locks[index];
+        let FenceRow { row, token, domain, .. } = &self.locks[index];
         let (schema, table) = self.table.parts();
         let text = |name, value| Parameter { name, value, is_binary: false };
         let parameters = [
@@ -178,7 +178,7 @@ impl Fence {
     }
 
     fn reject(&self, index: usize, reason: Reason) -> Step {
-        let Lock { key, token, .. } = &self.locks[index];
+        let FenceRow { key, token, .. } = &self.locks[index];
         Step::Reject(Rejection { key: key.clone(), token: *token, reason })
     }
 
@@ -211,7 +211,7 @@ impl Fence {
 
     /// Checks that the row holds the lock's domain, and no later holder's token, after the upsert.
     fn check_row(&self, index: usize, row: &[Option<String>]) -> Result<(), Reason> {
-        let Lock { key, token, max_seen, domain, .. } = &self.locks[index];
+        let FenceRow { key, token, max_seen, domain, .. } = &self.locks[index];
         // A pool or a connection in autocommit mode runs each statement in its own transaction.
         if column(row, 2) != self.transaction.as_deref() {
             return Err(Reason::NoTransaction);

@@ -11,7 +11,7 @@ use ticketing_protocol::{Extensions, RejectCode};
 
 use crate::broker::{BrokerRef, NoSession, Shared};
 use crate::config::tls::BadTls;
-use crate::connection::{Claim, SessionHandle};
+use crate::connection::{GrantClaim, SessionHandle};
 use crate::operation::input::{AcquireParams, Invalid, secs};
 use crate::state::quota::{Permit, QuotaClass};
 use crate::types::connection_error::{At, ConnectionError, chain, domain_text};
@@ -56,7 +56,7 @@ pub(crate) struct IndeterminateAcquire {
     pub(crate) params: AcquireParams,
     /// Timestamp taken before the first byte of the acquire was written.
     pub(crate) sent_at: u64,
-    pub(crate) claim: Arc<Claim>,
+    pub(crate) claim: Arc<GrantClaim>,
     /// The session on which the acquire is still pending. It cannot be used to verify.
     pub(crate) pending_on: Option<Arc<SessionHandle>>,
     /// Part of a failed multi-lock acquire: a grant is released instead of returned.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use ticketing_protocol::Extensions;
 use ticketing_protocol::limits::{IDLE_KEEP_ALIVE, PENDING_KEEP_ALIVE};
 
-use super::leadership::Leadership;
+use super::leadership::LeaderStatus;
 use crate::system::clock::{MILLISECOND, SECOND, nanos};
 use crate::types::connection_error::ConnectionError;
 
@@ -54,7 +54,7 @@ pub(crate) enum Urgency {
 
 /// The state of silence detection. Any input resets it to `Responsive`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Health {
+enum Liveness {
     Responsive,
     Probed { silent_at: u64 },
     Silent,
@@ -63,7 +63,7 @@ enum Health {
 #[derive(Debug)]
 pub(super) struct Keepalive {
     /// `None` without extension 6. Only a server that has it is known to respond to probes promptly in any role.
-    health: Option<Health>,
+    health: Option<Liveness>,
     last_read_at: u64,
     last_write_at: u64,
     /// Start of the current period with pending requests.
@@ -79,7 +79,7 @@ pub(super) struct Keepalive {
     has_missed_response: bool,
     /// When the outstanding probe started.
     probe_started_at: Option<u64>,
-    leadership: Leadership,
+    leadership: LeaderStatus,
     /// When `leadership` last changed.
     leadership_since: u64,
     /// How long to wait for responses once another server is the leader.
@@ -91,7 +91,7 @@ impl Keepalive {
         let supports_reattach = extensions.has(Extensions::PLACES);
         let supports_probes = extensions.has(Extensions::REVOCATIONS);
         Self {
-            health: if supports_probes { Some(Health::Responsive) } else { None },
+            health: if supports_probes { Some(Liveness::Responsive) } else { None },
             last_read_at: now,
             last_write_at: now,
             pending_since: None,
@@ -100,7 +100,7 @@ impl Keepalive {
             server_sends_keep_alives: supports_reattach || supports_probes,
             has_missed_response: false,
             probe_started_at: None,
-            leadership: Leadership::Undisputed,
+            leadership: LeaderStatus::Undisputed,
             leadership_since: now,
             deposed_timeout: if supports_reattach { DEPOSED_TIMEOUT_WITH_REATTACH } else { DEPOSED_TIMEOUT },
         }
@@ -109,7 +109,7 @@ impl Keepalive {
     pub(super) const fn on_read(&mut self, now: u64, keep_alive: bool) {
         self.last_read_at = now;
         if let Some(health) = &mut self.health {
-            *health = Health::Responsive;
+            *health = Liveness::Responsive;
         }
         self.has_missed_response = false;
         self.probe_started_at = None;
@@ -134,21 +134,21 @@ impl Keepalive {
     /// Starts or shortens the time after which the session is silent. Returns whether to send a probe.
     pub(super) fn expect_response(&mut self, now: u64, urgency: Urgency) -> bool {
         let not_before = self.keep_alive_deadline().filter(|_| urgency == Urgency::Routine);
-        let is_first = self.health == Some(Health::Responsive);
+        let is_first = self.health == Some(Liveness::Responsive);
         self.expect_input_by(now.saturating_add(SILENT_AFTER).max(not_before.unwrap_or(0)));
         is_first
     }
 
     fn expect_input_by(&mut self, at: u64) {
         match &mut self.health {
-            Some(health @ Health::Responsive) => *health = Health::Probed { silent_at: at },
-            Some(Health::Probed { silent_at }) => *silent_at = at.min(*silent_at),
-            Some(Health::Silent) | None => {}
+            Some(health @ Liveness::Responsive) => *health = Liveness::Probed { silent_at: at },
+            Some(Liveness::Probed { silent_at }) => *silent_at = at.min(*silent_at),
+            Some(Liveness::Silent) | None => {}
         }
     }
 
     pub(super) fn is_silent(&self) -> bool {
-        self.health == Some(Health::Silent)
+        self.health == Some(Liveness::Silent)
     }
 
     pub(super) const fn wrote(&mut self, now: u64) {
@@ -170,7 +170,7 @@ impl Keepalive {
         self.pending_since = any.then(|| self.pending_since.unwrap_or(now));
     }
 
-    pub(super) fn set_leadership(&mut self, now: u64, leadership: Leadership) {
+    pub(super) fn set_leadership(&mut self, now: u64, leadership: LeaderStatus) {
         if self.leadership != leadership {
             (self.leadership, self.leadership_since) = (leadership, now);
         }
@@ -178,7 +178,7 @@ impl Keepalive {
 
     /// Whether another node is the leader.
     pub(super) fn is_elsewhere(&self) -> bool {
-        self.leadership == Leadership::Elsewhere
+        self.leadership == LeaderStatus::Elsewhere
     }
 
     /// Whether the connection has been silent long enough to need a probe.
@@ -214,8 +214,8 @@ impl Keepalive {
     /// A fatal error; the session must be closed.
     pub(super) fn check(&mut self, now: u64) -> Result<(), ConnectionError> {
         self.has_missed_response = self.is_stalled(now);
-        if matches!(self.health, Some(Health::Probed { silent_at }) if silent_at <= now) {
-            self.health = Some(Health::Silent);
+        if matches!(self.health, Some(Liveness::Probed { silent_at }) if silent_at <= now) {
+            self.health = Some(Liveness::Silent);
         }
         if self.blocked_since.is_some_and(|since| now.saturating_sub(since) >= WRITE_TIMEOUT) {
             return Err(ConnectionError::WriteTimeout);
@@ -237,9 +237,9 @@ impl Keepalive {
         let blocked = self.blocked_since.map_or(u64::MAX, |since| since + WRITE_TIMEOUT);
         let due = if self.blocked_since.is_none() { self.due_at() } else { u64::MAX };
         let health = match self.health {
-            Some(Health::Responsive) if !self.has_missed_response => self.keep_alive_deadline(),
-            Some(Health::Probed { silent_at }) => Some(silent_at),
-            Some(Health::Responsive | Health::Silent) | None => None,
+            Some(Liveness::Responsive) if !self.has_missed_response => self.keep_alive_deadline(),
+            Some(Liveness::Probed { silent_at }) => Some(silent_at),
+            Some(Liveness::Responsive | Liveness::Silent) | None => None,
         };
         let timeout = [health, self.read_deadline(), self.deposed_deadline()].into_iter().flatten().min();
         let probe = self.probe_started_at.map_or(u64::MAX, |since| since + PROBE_TIMEOUT);
@@ -266,9 +266,9 @@ impl Keepalive {
     fn deposed_deadline(&self) -> Option<u64> {
         let since = self.pending_since?.max(self.leadership_since);
         match self.leadership {
-            Leadership::Undisputed => None,
-            Leadership::Disputed => Some(since.max(self.last_read_at).saturating_add(DISPUTED_TIMEOUT)),
-            Leadership::Elsewhere => Some(since.saturating_add(self.deposed_timeout)),
+            LeaderStatus::Undisputed => None,
+            LeaderStatus::Disputed => Some(since.max(self.last_read_at).saturating_add(DISPUTED_TIMEOUT)),
+            LeaderStatus::Elsewhere => Some(since.saturating_add(self.deposed_timeout)),
         }
     }
 }

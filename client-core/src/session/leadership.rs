@@ -13,7 +13,7 @@ pub(crate) enum LeaderNotice {
 
 /// The status of one session's server, derived from the notices of all servers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Leadership {
+pub(crate) enum LeaderStatus {
     /// No open session names another leader.
     #[default]
     Undisputed,

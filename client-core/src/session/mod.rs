@@ -29,7 +29,7 @@ use crate::types::connection_error::{At, ConnectionError};
 use keepalive::Keepalive;
 pub(crate) use keepalive::Urgency;
 use leadership::Redirects;
-pub(crate) use leadership::{LeaderNotice, Leadership};
+pub(crate) use leadership::{LeaderNotice, LeaderStatus};
 use members::MemberFrames;
 pub(crate) use members::{MAX_MEMBERS, MemberList};
 use outbox::{Entry, Outbox};
@@ -311,9 +311,9 @@ impl<R: Reply> Session<R> {
     }
 
     /// Applies a leadership change, which may originate from another server's notice.
-    pub(crate) fn set_leadership(&mut self, now: u64, leadership: Leadership) {
+    pub(crate) fn set_leadership(&mut self, now: u64, leadership: LeaderStatus) {
         self.state.keepalive.set_leadership(now, leadership);
-        if leadership == Leadership::Elsewhere {
+        if leadership == LeaderStatus::Elsewhere {
             self.return_unsent();
         }
     }

@@ -160,7 +160,7 @@ fn unsent_request_does_not_start_the_read_timeout() {
 
 /// Sends a request at `sent_ms` and reports another leader at 10 s. Returns how many ms after that the
 /// session closes.
-fn closed_after(leadership: Leadership, sent_ms: u64, receives: impl Fn(u64) -> bool) -> Option<u64> {
+fn closed_after(leadership: LeaderStatus, sent_ms: u64, receives: impl Fn(u64) -> bool) -> Option<u64> {
     let mut rig = Rig::new(true);
     let known = START + 10 * SEC;
     for ms in (0..20_000).step_by(100) {
@@ -192,11 +192,11 @@ fn closed_after(leadership: Leadership, sent_ms: u64, receives: impl Fn(u64) -> 
 fn deposed_leader_times_out_despite_keep_alives() {
     for sent_ms in [0, 5000, 9900] {
         assert_eq!(
-            closed_after(Leadership::Elsewhere, sent_ms, |_| false),
+            closed_after(LeaderStatus::Elsewhere, sent_ms, |_| false),
             Some(2000),
             "paused at {sent_ms}"
         );
-        let cut_off = closed_after(Leadership::Elsewhere, sent_ms, |ms| ms % 2000 == 0);
+        let cut_off = closed_after(LeaderStatus::Elsewhere, sent_ms, |ms| ms % 2000 == 0);
         assert_eq!(cut_off, Some(2000), "alive, but partitioned from its peers");
     }
 }
@@ -204,10 +204,10 @@ fn deposed_leader_times_out_despite_keep_alives() {
 #[test]
 fn disputed_leader_must_send_keep_alives() {
     for sent_ms in [0, 9900] {
-        assert_eq!(closed_after(Leadership::Disputed, sent_ms, |_| false), Some(2500));
-        assert_eq!(closed_after(Leadership::Disputed, sent_ms, |ms| ms % 2000 == 0), None);
+        assert_eq!(closed_after(LeaderStatus::Disputed, sent_ms, |_| false), Some(2500));
+        assert_eq!(closed_after(LeaderStatus::Disputed, sent_ms, |ms| ms % 2000 == 0), None);
     }
-    assert_eq!(closed_after(Leadership::Undisputed, 0, |_| false), None);
+    assert_eq!(closed_after(LeaderStatus::Undisputed, 0, |_| false), None);
 }
 
 #[test]
@@ -215,7 +215,7 @@ fn idle_session_with_a_deposed_leader_stays_open() {
     let mut rig = Rig::new(true);
     rig.acquire(1, 30);
     rig.write_all();
-    rig.session.set_leadership(rig.now, Leadership::Elsewhere);
+    rig.session.set_leadership(rig.now, LeaderStatus::Elsewhere);
     rig.receive(busy(1)).unwrap();
     rig.advance(3600 * SEC).unwrap();
 }
@@ -293,7 +293,7 @@ fn unsent_probe_does_not_time_out() {
     rig.acquire(1, 30);
     assert!(!rig.session.transmit(rig.now).is_empty());
     rig.session.write_blocked(rig.now);
-    rig.session.set_leadership(rig.now, Leadership::Elsewhere);
+    rig.session.set_leadership(rig.now, LeaderStatus::Elsewhere);
     assert!(rig.session.transmit(rig.now).is_empty());
     rig.session.write_idle();
     rig.advance(5 * SEC).unwrap();

@@ -168,8 +168,8 @@ proptest! {
                     }
                 }
                 Step::Reroute => {
-                    rig.session.set_leadership(rig.now, Leadership::Elsewhere);
-                    rig.session.set_leadership(rig.now, Leadership::Undisputed);
+                    rig.session.set_leadership(rig.now, LeaderStatus::Elsewhere);
+                    rig.session.set_leadership(rig.now, LeaderStatus::Undisputed);
                 }
                 Step::Attach { .. } | Step::Renew | Step::Abandon(_) | Step::Response(..) => {}
             }

@@ -199,7 +199,7 @@ fn leader_change_returns_only_unsent_requests() {
     rig.write(5);
     rig.acquire(2, 30);
     rig.release(3, 9);
-    rig.session.set_leadership(rig.now, Leadership::Elsewhere);
+    rig.session.set_leadership(rig.now, LeaderStatus::Elsewhere);
     assert_eq!(rig.outcomes(), ["2 unsent", "3 unsent"]);
     assert_eq!(rig.write_all(), ["A 1 wait 30 lease 10"]);
     rig.receive(granted_until(1, 7, 1000)).unwrap();
@@ -207,7 +207,7 @@ fn leader_change_returns_only_unsent_requests() {
     // While another node is the leader, new requests are rejected.
     rig.release(4, 9);
     assert_eq!(rig.outcomes(), ["4 unsent"]);
-    rig.session.set_leadership(rig.now, Leadership::Disputed);
+    rig.session.set_leadership(rig.now, LeaderStatus::Disputed);
     rig.release(5, 9);
     assert_eq!(rig.write_all(), ["R 9"]);
 }
