@@ -22,7 +22,7 @@ pub(crate) enum Exit {
     Timeout = 102,
     /// the server rejected the request as busy, or limited a renewal
     Busy = 103,
-    /// no server was reachable within the wait; no request was sent
+    /// no server responded in time; it is safe to retry
     NotConnected = 104,
     /// the response was lost; the lock may stay held until its lease expires
     Indeterminate = 105,
