@@ -297,6 +297,17 @@ fn script_regains_the_terminal_after_ticketing_is_killed() {
     let (_server, mut session) = setup();
     let wait = "until set -- $(cat /proc/self/stat); [ $5 = $8 ]; do sleep 0.05; done; echo in front";
     session.enter(&format!("(ticketing hold k -- sh -c 'kill -KILL $PPID; sleep 100'; {wait})"), "in front");
+
+    // On a busy host, the guard may first run after the kill. Linux appends " (deleted)" to the path of a removed
+    // program, so a script with that name starts as the guard, and can delay it.
+    let dir = tempfile::tempdir().unwrap();
+    let delay = "[ $1 != __guard ] || until [ -e killed ] || [ ! -e \"$0\" ]; do sleep 0.05; done";
+    let script = format!("#!/bin/sh\n{delay}\nexec '{}' \"$@\"\n", common::TICKETING);
+    std::fs::write(dir.path().join("script"), script).unwrap();
+    session.line(&format!("cd '{}'; cp '{}' copy", dir.path().display(), common::TICKETING));
+    session.line("exec 9< copy; rm copy; install script 'copy (deleted)'");
+    let hold = "/proc/self/fd/9 hold late -- sh -c 'kill -KILL $PPID; sleep 100'";
+    session.enter(&format!("({hold}; code=$?; touch killed; {wait}:$code.)"), "in front:137.");
 }
 
 #[test]

@@ -16,6 +16,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use std::{env, thread};
 
+use nix::unistd::getpgrp;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::{Errno, ioctl_fionbio};
 use rustix::process::{Pid, getpid, getppid};
@@ -102,7 +103,9 @@ impl Guard {
         }
         let process = helper::spawn(NAME, |guard| {
             guard.args([ARGUMENT, &self.ancestry.mark.as_raw().to_string()]);
-            guard.args(self.ancestry.adopter.map(|pid| pid.as_raw_pid().to_string()));
+            guard.arg(Pid::as_raw(self.ancestry.adopter).to_string());
+            // The guard cannot look up this process's group, because it may first run after this process was killed.
+            guard.arg(getpgrp().to_string());
             guard.stdin(Stdio::piped()).stdout(Stdio::piped());
             Ok(())
         })?;
@@ -233,11 +236,12 @@ impl Guard {
 /// Main function of the guard process.
 pub(crate) fn run() {
     helper::set_name(NAME);
-    let supervisor = getppid().and_then(Process::of);
     let mut arguments = env::args_os().skip(2).map(|argument| argument.into_string().unwrap_or_default());
-    // After an upgrade, an earlier release can start this one, without arguments.
+    // After an upgrade, an earlier release can start this one, with fewer arguments.
     let mark = arguments.next().and_then(|mark| Mark::from_raw(mark.parse().ok()?));
     let adopter = arguments.next().and_then(|pid| parse_pid(&pid));
+    let job = arguments.next().and_then(|pid| parse_pid(&pid));
+    let job = job.or_else(|| Some(Process::of(getppid()?)?.group));
     let ancestry = Ancestry { mark: mark.unwrap_or_else(Mark::generate), adopter };
     let mut table = ProcessTable::open();
     // Bypass the buffer of `io::stdin`, which does not expose whether it holds unread data.
@@ -256,8 +260,8 @@ pub(crate) fn run() {
         thread::sleep(KILL_INTERVAL);
     }
     // An enclosing script would stay in the background. An interactive shell has taken the terminal by now.
-    if let (Some(terminal), Some(group), Some(supervisor)) = (Terminal::open(), group, supervisor) {
-        terminal.transfer(group, supervisor.group);
+    if let (Some(terminal), Some(group), Some(job)) = (Terminal::open(), group, job) {
+        terminal.transfer(group, job);
     }
 }
 
