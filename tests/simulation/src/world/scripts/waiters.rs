@@ -50,7 +50,20 @@ impl World {
 
     /// A stalled quorum delays a short grant, whose response then waits for a renewal. Leadership moves meanwhile,
     /// and the grant expires before the next leader serves.
-    pub(super) fn expired_in_flight(&mut self, leader: u8) -> Step {
+    pub(super) fn expired_in_flight(&mut self, mut leader: u8) -> Step {
+        let has_expired = |_: &Self| context::with(|ctx| ctx.grants_expired_in_flight > 0);
+        // The transfer can overtake the renewal, and the successor then delivers the grant. That needs another attempt.
+        for _ in 0..5 {
+            self.delay_grant_during_transfer(leader)?;
+            if self.wait(25 * SECOND, has_expired)? {
+                return Ok(());
+            }
+            leader = self.leader().unwrap_or(leader);
+        }
+        self.expect("the grant expires in flight", SECOND, has_expired)
+    }
+
+    fn delay_grant_during_transfer(&mut self, leader: u8) -> Step {
         self.acquire(0, ScriptedAcquire { lease_secs: 2, ..WRITER })?;
         self.acquire(1, ScriptedAcquire { lease_secs: 1, ..WRITER })?;
         self.pass(800 * MILLISECOND)?;
@@ -65,9 +78,7 @@ impl World {
             self.slow_disk(slot, sync_time, 20 * SECOND);
             Endpoint::Node(slot).machine().host.set_sync_time(sync_time, sync_time);
         }
-        self.expect("the grant expires in flight", 20 * SECOND, |_| {
-            context::with(|ctx| ctx.grants_expired_in_flight > 0)
-        })
+        Ok(())
     }
 
     fn isolate_with_client(&mut self, leader: u8, lasts: Time) {
