@@ -55,7 +55,7 @@ pub(super) fn steps(report: &mut Report, dist: &Path, name: &str) {
     report.step("release/node", || it.test_node());
     report.step("release/nextjs", || npm::check_nextjs(&Consumer::start(dist)?, dist, name));
     report.step("release/go", || it.test_go());
-    report.step("release/jvm", || it.run(java::maven()?.args(["test", "--fail-at-end"])));
+    report.step("release/jvm", || it.test_jvm());
     report.step("release/ruby", || it.run(&uniffi::gem_tests()?));
     report.step_if("release/c", tools::require(&["g++", "valgrind"]), || it.test_c());
     report.step_if("release/lifecycle", tools::require_root(), || it.test_lifecycle());
@@ -111,6 +111,13 @@ impl Installed {
         let directory = paths::target("go")?;
         let commands = [crate::go::test_builds(&directory)?, crate::go::sdk_tests(&directory)?];
         commands.iter().flatten().try_for_each(|command| self.run(command))
+    }
+
+    fn test_jvm(&self) -> Result<()> {
+        // That test reads the comments in the sources.
+        let tests =
+            ["-Dtest=*Test,!DocsTest#olderCallsLeadToHold", "-Dsurefire.failIfNoSpecifiedTests=false"];
+        self.run(java::maven()?.args(["test", "--fail-at-end"]).args(tests))
     }
 
     /// The harness is a Rust test, which compiles the C programs in the prefix.
