@@ -35,6 +35,8 @@ struct Plan {
     slots: Slots,
     admin: Vec<u16>,
     dir: PathBuf,
+    /// Read once, because Linux no longer reports the path after a rebuild has replaced the file.
+    program: PathBuf,
     /// Prevents the system from reassigning a port while its node is down.
     _reserved: Vec<TcpSocket>,
 }
@@ -144,7 +146,9 @@ fn plan(nodes: u8, dir: &Path) -> Result<Plan, String> {
     let admin = ports.chunks(3).filter_map(|ports| ports.get(2).copied()).collect();
     // Only Linux lets a node listen on a port that is still reserved.
     let reserved = if cfg!(target_os = "linux") { bound } else { Vec::new() };
-    Ok(Plan { slots, admin, dir: dir.to_owned(), _reserved: reserved })
+    let program =
+        std::env::current_exe().map_err(|error| format!("cannot find the server binary: {error}"))?;
+    Ok(Plan { slots, admin, dir: dir.to_owned(), program, _reserved: reserved })
 }
 
 /// A socket that holds a port without accepting connections.
@@ -170,8 +174,7 @@ impl Plan {
         let path = self.dir.join(format!("{name}.log"));
         let log = std::fs::OpenOptions::new().create(true).append(true).open(&path);
         let log = log.map_err(|error| format!("{}: {error}", path.display()))?;
-        let program = std::env::current_exe().map_err(|error| error.to_string())?;
-        let mut command = Command::new(program);
+        let mut command = Command::new(&self.program);
         command
             .arg("--cluster")
             .arg(self.slots.to_string())

@@ -1,7 +1,7 @@
 //! `ticketing-server dev`: no node outlives the parent process.
 
 use std::io::{BufRead as _, BufReader};
-use std::net::{SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
@@ -26,7 +26,11 @@ impl Dev {
     }
 
     fn start(dir: &Path) -> Self {
-        let mut parent = Self::command(dir).stdout(Stdio::piped()).spawn().unwrap();
+        Self::spawn(&mut Self::command(dir))
+    }
+
+    fn spawn(command: &mut Command) -> Self {
+        let mut parent = command.stdout(Stdio::piped()).spawn().unwrap();
         let (mut nodes, mut admin) = (Vec::new(), Vec::new());
         let mut lines = BufReader::new(parent.stdout.take().unwrap()).lines();
         while let Some(Ok(line)) = lines.next().filter(|_| nodes.len() < 3) {
@@ -97,4 +101,23 @@ fn the_port_of_a_dead_node_stays_reserved() {
         let other = socket(AddressFamily::INET, SocketType::STREAM, None).unwrap();
         assert_eq!(bind(&other, admin), Err(rustix::io::Errno::ADDRINUSE));
     }
+}
+
+#[test]
+fn nodes_restart_after_the_binary_was_replaced() {
+    let dir = tempfile::tempdir().unwrap();
+    let (original, copy) = (Dev::command(dir.path()), dir.path().join("server"));
+    // In another process, so that no concurrent fork inherits the open file and makes it unexecutable.
+    let install = || {
+        assert!(Command::new("install").arg(original.get_program()).arg(&copy).status().unwrap().success());
+    };
+    install();
+    let dev = Dev::spawn(Command::new(&copy).args(original.get_args()));
+    install();
+    for node in &dev.nodes {
+        kill_process(Pid::from_raw(node.parse().unwrap()).unwrap(), Signal::KILL).unwrap();
+    }
+    let is_reaped = |node| !Path::new("/proc").join(node).exists();
+    wait_until("the nodes to exit", TIMEOUT, || dev.nodes.iter().all(is_reaped));
+    wait_until("the nodes to restart", TIMEOUT, || dev.admin.iter().all(|it| TcpStream::connect(it).is_ok()));
 }
