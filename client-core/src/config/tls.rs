@@ -81,7 +81,8 @@ impl fmt::Display for Unverified {
             CertificateError::UnsupportedSignatureAlgorithmContext { .. }
             | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => f.write_str(
                 "server certificate is signed with an unsupported key type or hash: use a CA with a P-256, P-384, \
-                 Ed25519 or RSA key (P-521 is not supported, nor is SHA-1, or ECDSA with SHA-512)",
+                 Ed25519 or RSA key (P-521 is not supported, nor is SHA-1, or ECDSA with SHA-512); if the CA has \
+                 such a key, the client trusts a different CA with the same name",
             ),
             _ => match ticketing_inputs::unsupported_certificate(&self.0) {
                 Some(cause) => write!(f, "server certificate cannot be verified: {cause}"),

@@ -78,7 +78,7 @@ async fn next_change(shared: &Arc<Shared>, key: &Arc<str>, seen: u64) -> Result<
     loop {
         match query(shared, key, POLL_SECS, seen, &mut step.is_admitted).await {
             Ok(status) if seen == status.leader_token() => {}
-            Err(Cause::NotConnected(_)) => {}
+            Err(Cause::NotConnected(_) | Cause::QueryUnanswered(_)) => {}
             Err(Cause::QuotaExceeded) if step.is_admitted => shared.pause(QUOTA_RETRY_DELAY).await,
             result => return result,
         }
@@ -95,9 +95,12 @@ async fn query(
     is_admitted: &mut bool,
 ) -> Result<KeyStatus, Cause> {
     let until = shared.now().saturating_add(QUERY_TIMEOUT);
+    let mut was_sent = false;
     loop {
         let choose = |route: &Route| route.pick(shared.next_batch(route)).cloned();
-        let handle = shared.session(until, Phase::Open, choose).await?;
+        let handle =
+            shared.session(until, Phase::Open, choose).await.map_err(|it| Cause::of_query(it, was_sent))?;
+        was_sent = true;
         Cause::require(&handle, Extensions::ELECTIONS)?;
         let (caller, response) = Caller::new(shared.admit(QuotaClass::Acquire)?);
         let id = shared.next_owner();
@@ -131,7 +134,7 @@ async fn query(
             return Err(Cause::Closed);
         }
         if shared.now() >= until {
-            return Err(Cause::NotConnected(why));
+            return Err(Cause::QueryUnanswered(why));
         }
     }
 }

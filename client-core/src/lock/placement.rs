@@ -84,12 +84,15 @@ impl Placement {
         let until = self.shared.now().saturating_add(PLACE_TIMEOUT);
         let mut session = self.sent_to.lock().session.clone();
         let choose = |route: &Route| route.pick(self.shared.next_batch(route)).cloned();
+        let mut was_sent = false;
         loop {
             let permit = self.shared.admit(QuotaClass::Acquire)?;
             let handle = match session.take() {
-                Some(handle) => handle,
-                None => self.shared.session(until, Phase::Open, choose).await?,
+                Some(handle) => Ok(handle),
+                None => self.shared.session(until, Phase::Open, choose).await,
             };
+            let handle = handle.map_err(|no_session| Cause::of_query(no_session, was_sent))?;
+            was_sent = true;
             Cause::require(&handle, Extensions::FIRST)?;
             if matches!(kind, Kind::Extend { .. }) {
                 Cause::require(&handle, Extensions::SHARES)?;
@@ -115,7 +118,7 @@ impl Placement {
                 | Err(_) => None,
             };
             if self.shared.now() >= until {
-                return Err(Cause::NotConnected(error));
+                return Err(Cause::QueryUnanswered(error));
             }
         }
     }

@@ -117,6 +117,8 @@ pub(crate) enum Cause {
     RevokedOnArrival,
     #[error("timed out waiting for a usable connection; nothing was sent")]
     NotConnected(#[source] Option<Arc<At<ConnectionError>>>),
+    #[error("timed out waiting for a response from the leader")]
+    QueryUnanswered(#[source] Option<Arc<At<ConnectionError>>>),
     #[error(
         "acquire outcome is unknown: the request was sent but no response arrived; do not enter the \
          critical section; call verify or let the lease expire"
@@ -242,6 +244,14 @@ fn at_capacity(limit: usize) -> Message {
 }
 
 impl Cause {
+    /// The error of a query that has found no session, possibly after an earlier attempt `was_sent`.
+    pub(crate) fn of_query(no_session: NoSession, was_sent: bool) -> Self {
+        match no_session {
+            NoSession::Timeout(why) if was_sent => Self::QueryUnanswered(why),
+            NoSession::Timeout(_) | NoSession::Closed | NoSession::Refused(_) => no_session.into(),
+        }
+    }
+
     /// Checks that a server has the extensions that a request requires.
     pub(crate) const fn require(handle: &SessionHandle, required: Extensions) -> Result<(), Self> {
         match required {
@@ -265,6 +275,7 @@ impl Cause {
             | Self::WaitNotExtended
             | Self::NotRenewed => ErrorKind::Busy,
             Self::NotConnected(_)
+            | Self::QueryUnanswered(_)
             | Self::DeadlineUnanswered
             | Self::DeadlineUnsent
             | Self::WaitUnanswered

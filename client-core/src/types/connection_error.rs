@@ -125,9 +125,9 @@ impl Stage {
     const fn advice(self) -> &'static str {
         match self {
             Self::Greeting => {
-                " (check the port and whether it requires TLS), or the server is at a connection limit"
+                " (check the port and whether it requires TLS), or the server is at a connection limit or unresponsive"
             }
-            Self::Tls => " (the server may be at a connection limit)",
+            Self::Tls => " (the server may be at a connection limit or unresponsive)",
             Self::Lookup | Self::Connection | Self::FirstFrame => "",
         }
     }

@@ -61,7 +61,7 @@ loss_reasons! {
     /// The client could not reconnect to renew, because its secret or certificate was revoked or has expired. Its
     /// [name](Self::as_str) is `renewal_unconfirmed`.
     CredentialRejected = "renewal_unconfirmed",
-        "cannot renew: the client's credential was revoked or has expired";
+        "cannot renew: the client's credential was revoked or has expired, or the server now requires one";
 }
 
 impl fmt::Display for LossReason {

@@ -45,6 +45,22 @@ async fn calls_without_a_server_fail_at_their_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_query_without_a_response_does_not_claim_that_nothing_was_sent() {
+    for disconnects in [false, true] {
+        let (_server, broker, peer) = connected(Intro::complete).await;
+        let placement = broker.acquire("k", secs(60), secs(5)).placement();
+        let server = async {
+            sleep(secs(1)).await;
+            (!disconnects).then_some(peer)
+        };
+        let (status, place, _peer) = tokio::join!(broker.status("k"), placement.place(), server);
+        for error in [status.unwrap_err(), place.unwrap_err()] {
+            assert!(error.is_not_connected() && error.to_string().contains("for a response"), "{error}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_stalled_handshake_times_out_after_5_s_and_does_not_extend_a_wait() {
     let server = Scripted::listen();
     let broker = connect([&server.address, UNREACHABLE]);
