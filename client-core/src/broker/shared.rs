@@ -163,7 +163,8 @@ impl Shared {
 
     /// The number of releases that have not completed.
     pub(super) fn pending_releases(&self) -> usize {
-        [QuotaClass::Late, QuotaClass::Release, QuotaClass::Dropped, QuotaClass::Ending]
+        // A release can move to a later class during the count, which must not miss it.
+        [QuotaClass::Ending, QuotaClass::Late, QuotaClass::Dropped, QuotaClass::Release]
             .map(|it| self.quotas.pending(it))
             .iter()
             .sum()

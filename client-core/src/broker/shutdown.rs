@@ -129,14 +129,14 @@ async fn drain(shared: &Shared) {
     let (mut releases, mut changed) = (0, started);
     let mut has_probed = false;
     loop {
-        let now = shared.pending_releases();
+        // In this order, because an abandoned acquire can become a release.
+        let (acquires, now) = (shared.quotas.pending(QuotaClass::Acquire), shared.pending_releases());
         if releases != now || is_between_leaders(shared) {
             (releases, changed) = (now, Instant::now());
         }
         let for_releases =
             releases > 0 && changed.elapsed() < STALL_TIMEOUT && started.elapsed() < RELEASES_DRAIN;
-        let for_acquires =
-            shared.quotas.pending(QuotaClass::Acquire) > 0 && started.elapsed() < ACQUIRES_DRAIN;
+        let for_acquires = acquires > 0 && started.elapsed() < ACQUIRES_DRAIN;
         if !for_releases && !for_acquires {
             return;
         }
