@@ -74,10 +74,11 @@ async fn show(message: impl AsyncFn() -> String) -> Infallible {
 /// `None` in the background, and while another program has disabled echo for a password or a full screen.
 #[cfg(unix)]
 fn style() -> Option<Style> {
-    use rustix::process::{getpgrp, getpid};
+    // rustix cannot represent a group of another PID namespace.
+    use nix::unistd::{getpgrp, getpid};
     use rustix::termios::{LocalModes, tcgetattr, tcgetpgrp};
 
-    if tcgetpgrp(io::stderr()).is_ok_and(|foreground| foreground != getpgrp()) {
+    if tcgetpgrp(io::stderr()).is_ok_and(|foreground| foreground.as_raw_pid() != getpgrp().as_raw()) {
         None
     } else if getpgrp() == getpid() && io::stdout().is_terminal() {
         Some(Style::Spinner)

@@ -513,3 +513,36 @@ fn terminal_output_defaults_to_text() {
     session.enter("ticketing ping", "leader");
     session.enter("ticketing bench sequential --cycles 10", "cycles/s");
 }
+
+/// The system reports such a group and its session with the ID 0.
+#[test]
+#[ignore = "requires root"]
+fn a_job_can_belong_to_another_pid_namespace() {
+    let server = Server::start(&[]);
+    let mut session = Session::start(&server);
+    for (arguments, shown) in [
+        ("hold k -- true", "code 0"),
+        ("hold k --foreground -- true", "code 0"),
+        ("hold k -- true | cat", "code 0"),
+        ("hold k --foreground -- ticketing hold k --wait 2 -- true", "code 102"),
+    ] {
+        let script = format!("set -o pipefail; ticketing {arguments}; echo code $?");
+        session.enter(&format!("unshare --pid --fork --mount-proc bash -c '{script}'"), shown);
+        session.expect("$ ");
+    }
+    let reader = "sh -c 'echo ready; read word; echo got $word'";
+    session.enter(&format!("unshare --pid --fork --mount-proc ticketing hold k -- {reader}"), "ready");
+    session.enter("input", "got input");
+}
+
+#[test]
+#[ignore = "requires root"]
+fn the_first_process_of_a_container_exits_with_the_code_of_its_signal() {
+    let server = Server::start(&[]);
+    let mut session = Session::start(&server);
+    for (signal, code) in [("INT", 130), ("TERM", 143), ("HUP", 129)] {
+        let hold = format!("ticketing hold k -- sh -c 'kill -{signal} $PPID; exec sleep 60'");
+        let line = format!("unshare --pid --fork --mount-proc setsid {hold}; echo code $?");
+        session.enter(&line, &format!("code {code}"));
+    }
+}

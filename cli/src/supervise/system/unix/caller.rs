@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use std::{iter, thread};
 
 use rustix::fs::{FileType, fstat, stat};
-use rustix::process::{Pid, Signal, getpgrp, getpid, getppid};
+use rustix::process::{Pid, Signal, getpid, getppid};
 
 use crate::supervise::system::unix::process_table::{self, Process, ProcessTable, SHELLS};
 use crate::supervise::system::unix::relay;
@@ -30,7 +30,9 @@ pub(crate) fn can_spare_terminal(table: &mut ProcessTable, signals: &Signals) ->
         return false;
     }
     // At its prompt, bash lets `ticketing` continue a stopped member of the pipeline.
-    if getpgrp() == getpid() && getppid().and_then(process_table::program).is_some_and(|it| it == "bash") {
+    if process_table::own_group() == getpid()
+        && getppid().and_then(process_table::program).is_some_and(|it| it == "bash")
+    {
         return true;
     }
     let Some(job) = started_job(table) else { return false };
@@ -66,7 +68,7 @@ fn script_reads_output(mut filters: Vec<&(Process, String)>) -> bool {
 
 /// The other live processes of this group and their programs, once no shell among them is running.
 fn started_job(table: &mut ProcessTable) -> Option<Vec<(Process, String)>> {
-    let (started, group) = (Instant::now(), getpgrp());
+    let (started, group) = (Instant::now(), process_table::own_group());
     let mut was_idle = false;
     while started.elapsed() < STARTUP_TIMEOUT || was_idle {
         let mut members = table.scan(|it| it.group == group);

@@ -167,7 +167,10 @@ impl Signals {
 /// A shell aborts a script on Ctrl-C only if the running command was killed by the signal.
 /// After a normal exit, with any code, it continues with the next command.
 pub(crate) fn reraise_interrupt(code: i32) {
-    if INTERRUPTED.load(Ordering::Relaxed) && code == i32::from(exit::of_signal(Signal::INT.as_raw())) {
+    let is_interrupted =
+        INTERRUPTED.load(Ordering::Relaxed) && code == i32::from(exit::of_signal(Signal::INT.as_raw()));
+    // The first process of a container is immune to its own signals, so the emulation would abort it.
+    if is_interrupted && std::process::id() != 1 {
         // If this fails, exit code 130 is the fallback.
         let _ = emulate_default_handler(Signal::INT.as_raw());
     }

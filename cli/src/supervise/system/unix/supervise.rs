@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rustix::io::Errno;
-use rustix::process::{Pid, Signal, getpgrp, getpid, kill_current_process_group, kill_process};
+use rustix::process::{Pid, Signal, getpid, kill_current_process_group, kill_process};
 
 use crate::args::LossSignal;
 use crate::client::held_locks::Describe as _;
@@ -96,6 +96,8 @@ impl Supervisor {
     ) -> Result<CommandOutcome, Failure> {
         let Self { signals, ancestry, table, guard, is_terminal_spare } = self;
         let mut terminal = Terminal::open();
+        // A group of another PID namespace has no ID here, so it could not take the terminal back from the command.
+        let foreground = foreground || terminal.is_some() && nix::unistd::getpgrp().as_raw() == 0;
         let relay = terminal.as_ref().map(|_| Relay::start(&mut command, ancestry.mark));
         let relay = relay.transpose().map_err(guard_error)?;
         if !foreground {
@@ -338,7 +340,7 @@ impl<'a> RunningCommand<'a> {
 
     /// Sends a terminal's signal to the processes that have not received it.
     fn spread(&mut self, signal: Signal) {
-        let group = if self.foreground { getpgrp() } else { self.main.id() };
+        let group = if self.foreground { process_table::own_group() } else { self.main.id() };
         self.stop = Some(Stop::spread(self.descendants(), signal, group));
     }
 

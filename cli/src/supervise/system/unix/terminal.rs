@@ -12,8 +12,10 @@ use std::process::Command;
 
 use nix::sys::signal::{SIGTTIN, SIGTTOU, SigHandler, SigSet, SigmaskHow, signal};
 use rustix::io::Errno;
-use rustix::process::{Pid, getpgid, getpgrp, getpid, getsid, test_kill_process_group};
+use rustix::process::{Pid, getpid, test_kill_process_group};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetpgrp, tcsetattr, tcsetpgrp};
+
+use crate::supervise::system::unix::process_table::{self, Process};
 
 /// The controlling terminal.
 #[derive(Debug)]
@@ -40,7 +42,7 @@ impl Terminal {
         Some(Self {
             tty,
             modes,
-            job: getpgrp(),
+            job: process_table::own_group(),
             is_lent: false,
             is_wanted: false,
             is_used: false,
@@ -125,9 +127,8 @@ impl Terminal {
 
     /// Whether a shell outside this job can continue it after a stop.
     pub(crate) fn has_job_control(&self) -> bool {
-        getsid(None)
-            .and_then(|leader| getpgid(Some(leader)))
-            .is_ok_and(|group_of_leader| group_of_leader != self.job)
+        let session_leader = Process::of(getpid()).and_then(|this| Process::of(this.session?));
+        session_leader.is_some_and(|leader| leader.group != self.job)
     }
 }
 

@@ -14,4 +14,4 @@ pub(crate) use linux::{
 pub(crate) use portable::{
     ProcessTable, adopt_orphans, has_orphans, name, program, set_mark, start_time, state, users,
 };
-pub(crate) use process::{Mark, Process, SHELLS, exists};
+pub(crate) use process::{Mark, Process, SHELLS, exists, own_group};

@@ -58,6 +58,11 @@ pub(super) fn base_name(argument: &str) -> Option<String> {
     Some(argument.rsplit('/').next()?.trim_start_matches('-').to_owned())
 }
 
+/// The group of this process, with the same stand-in as in [`Process::of`].
+pub(crate) fn own_group() -> Pid {
+    Pid::from_raw(unistd::getpgrp().as_raw()).unwrap_or(Pid::INIT)
+}
+
 /// Whether any process or zombie has this PID.
 pub(crate) fn exists(pid: Pid) -> bool {
     unistd::getpgid(Some(unistd::Pid::from_raw(pid.as_raw_pid()))) != Err(Errno::ESRCH)
