@@ -150,10 +150,7 @@ async fn finish(
             return Ok(code);
         }
         Ok(CommandOutcome::Lost) => {
-            let reason = lease.loss().unwrap_or_else(|| lease.diagnose());
-            let names = lease.held().lost_names(reason);
-            // Work that the command started elsewhere may still be stopping, and the server may be unreachable.
-            lease.let_expire();
+            let (reason, names) = lease.finish_terminated().await;
             Failure::new(Exit::Lost, format!("command terminated: {}", describe_loss(reason, &names)))
                 .with_loss_reason(reason)
         }

@@ -1,7 +1,6 @@
 //! The lease under which `ticketing` runs its command: when the command must stop, and whether the
 //! lock is released afterwards.
 
-use std::cell::OnceCell;
 use std::convert::Infallible;
 use std::future;
 use std::time::{Duration, Instant};
@@ -35,7 +34,6 @@ pub(crate) struct CommandLease {
     /// The start of the run time and of the minimum hold.
     started: Instant,
     bridge: Option<Bridge>,
-    loss: OnceCell<LossReason>,
 }
 
 impl CommandLease {
@@ -120,15 +118,7 @@ impl CommandLease {
     }
 
     fn new(held: Locks, plan: LeasePlan) -> Self {
-        Self {
-            held,
-            plan,
-            kept: None,
-            section: None,
-            started: Instant::now(),
-            bridge: None,
-            loss: OnceCell::new(),
-        }
+        Self { held, plan, kept: None, section: None, started: Instant::now(), bridge: None }
     }
 
     pub(crate) const fn held(&self) -> &Locks {
@@ -170,12 +160,10 @@ impl CommandLease {
         self.held.remaining().saturating_sub(grace.term()).min(self.run_time_left(Duration::ZERO))
     }
 
-    /// The first loss stands, even if a late renewal succeeds.
+    /// The command's grace period can start before the client's notice, so the supervisor reports it to the client.
     fn loss_with(&self, time_left: Duration) -> Option<LossReason> {
-        if time_left.is_zero() || self.kept.as_ref().is_some_and(Kept::is_lost) {
-            self.loss.get_or_init(|| self.diagnose());
-        }
-        self.loss.get().copied()
+        let must_stop = time_left.is_zero() || self.kept.as_ref().is_some_and(Kept::is_lost);
+        self.held.give_up(must_stop.then(|| self.diagnose()))
     }
 
     /// Sleeps until the lease must be checked again: for `pause`, or until the client reports a loss.
@@ -187,12 +175,12 @@ impl CommandLease {
     }
 
     /// Why the lock is lost, if it is. The CLI's own time limit without `--keep` counts as an expiring lease.
-    pub(crate) fn loss(&self) -> Option<LossReason> {
+    fn loss(&self) -> Option<LossReason> {
         self.loss_with(self.time_left())
     }
 
     /// The reason to report if the lock is lost now.
-    pub(crate) fn diagnose(&self) -> LossReason {
+    fn diagnose(&self) -> LossReason {
         let Some(kept) = &self.kept else {
             return self.section.as_ref().map_or(LossReason::LeaseExpiring, Kept::expected_loss_reason);
         };
@@ -230,16 +218,24 @@ impl CommandLease {
 
     /// Like [`finish`](Self::finish), but returns a loss and its keys, including one that only the server knows of.
     pub(crate) async fn finish_hold(self) -> Result<(), (LossReason, String)> {
-        // The command's grace period can start before the client's notice.
-        if let Some(reason) = self.loss() {
-            let names = self.held.lost_names(reason);
-            self.let_expire();
-            return Err((reason, names));
-        }
+        // The grace period may have started since the last check.
+        self.loss();
         self.release().await.map_err(|error| {
             let keys = std::iter::once(&error).chain(error.others()).filter_map(TicketError::key);
             (error.loss_reason().unwrap_or(LossReason::NotHeld), format_keys(keys))
         })
+    }
+
+    /// Returns the loss for which the command was terminated, and its keys. The leases are left to expire, because work
+    /// that the command started elsewhere may still be stopping, and the server may be unreachable.
+    pub(crate) async fn finish_terminated(self) -> (LossReason, String) {
+        let reason = self.loss_with(Duration::ZERO).unwrap_or(LossReason::NotHeld);
+        let own_report = (reason, self.held.lost_names(reason));
+        if self.plan.is_hold {
+            return self.finish_hold().await.err().unwrap_or(own_report);
+        }
+        self.let_expire();
+        own_report
     }
 
     /// Within the minimum hold, the release is deferred.

@@ -9,8 +9,9 @@ use super::error::ErrorInfo;
 use super::handle::{Handle, Monitor, affected, describe};
 use super::queue::{self, Queue};
 use super::request::{Operation, Request};
+use crate::lease::holder::Holder;
 use crate::lock::ticket::start_error;
-use crate::state::lifecycle::{EndKind, Lifecycle, Loss, NotEnded, Signal, StartError, Watcher};
+use crate::state::lifecycle::{EndKind, Lifecycle, Loss, NotEnded, Signal, Watcher};
 use crate::types::message::Message;
 use crate::{ErrorKind, Kept, LossReason};
 
@@ -173,20 +174,12 @@ impl Block {
 
     /// It is `NotHeld` after a stop request too, because `Closed` would mean that the block never ran.
     fn cancellation(&self, name: String, loss: Option<Loss>) -> ErrorInfo {
-        let (locks, reason) = (
-            affected(self.locks(), self.holder().ok().zip(loss)),
-            loss.map_or(LossReason::Closed, |loss| loss.reason),
-        );
+        let locks = affected(self.locks(), self.holder().ok().zip(loss));
+        let reason = loss.map_or(LossReason::Closed, |loss| loss.reason);
         let name = if locks.len() == self.locks().len() { name } else { describe(&locks) };
-        let event = if loss.is_some() {
-            " was lost, and its block was cancelled: "
-        } else {
-            ": its block was cancelled: "
-        };
-        let lock = locks.first().unwrap_or(self.first());
-        let lock = (Arc::clone(&lock.key), lock.token, (!self.is_set()).then_some(lock.owner));
-        let message = Message::from(name + event).append(&reason.message());
-        ErrorInfo::of_ticket(ErrorKind::NotHeld, message, lock, Some(reason))
+        let cause = if loss.is_some() { " was lost, and" } else { ":" };
+        let message = Message::from(name + cause + " its block was cancelled: ").append(&reason.message());
+        ErrorInfo::of_ticket(ErrorKind::NotHeld, message, locks.first(), !self.is_set(), Some(reason))
     }
 
     /// What the loss-only signal reports.
@@ -198,16 +191,9 @@ impl Block {
     /// A failed lease check releases the locks, so later ones repeat its error instead of `NotHeld`.
     fn unless_expired(&self, check: fn(&Handle) -> Result<(), ErrorInfo>) -> Result<(), ErrorInfo> {
         let result = check(self);
-        match self.local() {
-            Ok(locks)
-                if !self.is_owned() && locks.holder().update(|it, now| it.has_expired_unused(now.time)) =>
-            {
-                let lock = locks.holder().acquisition.read(|lifecycle| lifecycle.earliest().0);
-                Err(start_error(locks.tickets(), StartError::InsufficientLease { lock, left: 0, wanted: 0 })
-                    .into())
-            }
-            _ => result,
-        }
+        let Some(locks) = self.local().ok().filter(|_| !self.is_owned()) else { return result };
+        let error = locks.holder().update(|lifecycle, now| lifecycle.expired_unused(now.time));
+        error.map_or(result, |error| Err(start_error(locks.tickets(), error).into()))
     }
 
     /// The outcome of a block whose locks have already ended. Only a `hold` has one.
@@ -221,7 +207,9 @@ impl Block {
             let outcome = holder.report(holder.acquisition.read(Lifecycle::outcome));
             return outcome.map_or_else(|error| ErrorInfo::from(error).into(), |()| Request::done());
         }
-        self.request(Operation::Outcome(holder.clone(), holder.clone().final_outcome().boxed()))
+        let final_outcome = |it: &Lifecycle| it.has_ended().then(|| it.outcome());
+        let wait = |holder: Holder| async move { holder.report(holder.wait_for(final_outcome).await) };
+        self.request(Operation::Outcome(holder.clone(), wait(holder.clone()).boxed()))
     }
 }
 

@@ -5,6 +5,7 @@ use std::panic::{self, AssertUnwindSafe};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use super::handle::LockInfo;
 use crate::operation::input::Invalid;
 use crate::runtime::Embedded;
 use crate::system::fork::ForkGuard;
@@ -149,11 +150,14 @@ impl ErrorInfo {
     pub(super) fn of_ticket(
         kind: ErrorKind,
         message: Message,
-        (key, token, owner): (Arc<str>, u64, Option<u64>),
+        lock: Option<&LockInfo>,
+        has_owner: bool,
         loss_reason: Option<LossReason>,
     ) -> Self {
         let details = Details::new(ErrorCode::Kind(kind), message);
-        Self(Arc::new(Details { key: Some(key), token: Some(token), owner, loss_reason, ..details }))
+        let (key, token) = lock.map(|lock| (Arc::clone(&lock.key), lock.token)).unzip();
+        let owner = lock.filter(|_| has_owner).map(|lock| lock.owner);
+        Self(Arc::new(Details { key, token, owner, loss_reason, ..details }))
     }
 
     /// Converts the error of an acquire, so that it can be verified.

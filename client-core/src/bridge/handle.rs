@@ -1,5 +1,6 @@
 //! Held locks, shared between threads, and their loss notification.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -213,6 +214,15 @@ impl Handle {
         Ok(self.monitor_of(self.owned()?.holder().monitor()))
     }
 
+    /// Like [`monitor`](Self::monitor), for a binding whose blocks throw the signal's error. In a `hold`, that error is
+    /// always `NotHeld`, because `Closed` would mean that the block never ran.
+    ///
+    /// # Errors
+    /// Those of `monitor`.
+    pub fn outcome_monitor(&self) -> Result<Monitor, ErrorInfo> {
+        Ok(Monitor { is_outcome: self.is_hold(), ..self.monitor()? })
+    }
+
     /// Starts auto-renewal; see [`Ticket::keep`].
     ///
     /// # Errors
@@ -241,7 +251,8 @@ impl Handle {
     /// `hold` has started.
     pub fn take_grants(&self) -> Result<Vec<PortableGrant>, ErrorInfo> {
         let locks = self.local()?;
-        drop(locks.holder().end_with(Lifecycle::detach).map_err(|why| self.not_ended(why))?);
+        PendingEnd::new(Cow::Borrowed(locks.holder()), Lifecycle::detach)
+            .map_err(|why| self.not_ended(why))?;
         Ok(locks.tickets().iter().map(Ticket::detached_grant).collect())
     }
 
@@ -326,8 +337,9 @@ impl Handle {
         if self.is_owned() { self.local() } else { Err(self.not_ended(NotEnded::NotOwned)) }
     }
 
-    pub(super) fn end_locks(&self, kind: EndKind) -> Result<PendingEnd, NotEnded> {
-        self.holder().map_err(|_| NotEnded::NotOwned)?.end(kind)
+    pub(super) fn end_locks(&self, kind: EndKind) -> Result<PendingEnd<'static>, NotEnded> {
+        let holder = self.holder().map_err(|_| NotEnded::NotOwned)?;
+        PendingEnd::new(Cow::Owned(holder.clone()), |lifecycle, now| lifecycle.end(kind, now))
     }
 
     pub(super) fn not_ended(&self, why: NotEnded) -> ErrorInfo {
@@ -361,7 +373,7 @@ impl Handle {
 
     pub(super) fn monitor_of(&self, kept: Kept) -> Monitor {
         let (info, core) = (self.locks().into(), Arc::clone(&self.0.core));
-        Monitor { kept: Arc::new(ForkGuard::new(kept)), info, core }
+        Monitor { kept: Arc::new(ForkGuard::new(kept)), info, core, is_outcome: false }
     }
 }
 
@@ -378,14 +390,8 @@ pub(super) fn describe(locks: &[LockInfo]) -> String {
 }
 
 fn error(locks: &[LockInfo], kind: ErrorKind, suffix: &Message, reason: Option<LossReason>) -> ErrorInfo {
-    let first =
-        locks.first().map(|it| (Arc::clone(&it.key), it.token, (locks.len() == 1).then_some(it.owner)));
-    ErrorInfo::of_ticket(
-        kind,
-        Message::from(describe(locks)).append(suffix),
-        first.unwrap_or_default(),
-        reason,
-    )
+    let message = Message::from(describe(locks)).append(suffix);
+    ErrorInfo::of_ticket(kind, message, locks.first(), locks.len() == 1, reason)
 }
 
 /// Reports the loss of a handle's locks. Cheap to clone, and does not own the locks.
@@ -394,6 +400,7 @@ pub struct Monitor {
     pub(super) kept: Arc<ForkGuard<Kept>>,
     info: Arc<[LockInfo]>,
     pub(super) core: Core,
+    is_outcome: bool,
 }
 
 impl Monitor {
@@ -417,8 +424,8 @@ impl Monitor {
             }
             Signal::Lost(_) | Signal::Stop => (Message::new(": a stop was requested"), None),
         };
-        let (kind, reason) =
-            loss.map_or((ErrorKind::Closed, LossReason::Closed), |it| (ErrorKind::NotHeld, it.reason));
+        let kind = if loss.is_some() || self.is_outcome { ErrorKind::NotHeld } else { ErrorKind::Closed };
+        let reason = loss.map_or(LossReason::Closed, |loss| loss.reason);
         Some(error(&affected(&self.info, Some(&kept.holder).zip(loss)), kind, &suffix, Some(reason)))
     }
 

@@ -39,7 +39,7 @@ enum Work {
 pub(super) enum Operation {
     Acquire(String, CheckedArgs),
     AcquireAll(Vec<String>, CheckedArgs),
-    End(PendingEnd),
+    End(PendingEnd<'static>),
     /// The outcome of a `hold` whose locks end separately.
     Outcome(Holder, BoxFuture<'static, Result<(), TicketError>>),
     Close,
@@ -426,7 +426,7 @@ impl IfClosed {
         match operation {
             Operation::Close => Self::Succeed,
             Operation::Lost(monitor) => Self::Report(monitor.clone()),
-            Operation::End(end) if end.holder.acquisition.rules.is_hold => Self::Lose(end.holder.clone()),
+            Operation::End(end) if end.holder.acquisition.rules.is_hold => Self::Lose((*end.holder).clone()),
             Operation::Outcome(holder, _) => Self::Lose(holder.clone()),
             Operation::Map(operation, _) => Self::of(operation),
             Operation::Acquire(..)
@@ -510,7 +510,7 @@ impl Handle {
         })
     }
 
-    pub(super) fn exit_request(&self, end: Result<PendingEnd, NotEnded>) -> Request {
+    pub(super) fn exit_request(&self, end: Result<PendingEnd<'static>, NotEnded>) -> Request {
         match end {
             Ok(end) => self.request(Operation::End(end)),
             Err(NotEnded::Nested) if self.is_hold() => self.confirm(),

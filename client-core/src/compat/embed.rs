@@ -28,7 +28,7 @@ use std::sync::{Arc, OnceLock};
 use tokio::task::AbortHandle;
 
 pub use crate::lock::locks::Locks;
-use crate::lock::ticket::Ticket;
+use crate::lock::ticket::{Ticket, check_leases};
 use crate::operation::error::TicketError;
 pub use crate::operation::input::MULTI_LOCK_KEYS;
 /// Alias of `MULTI_LOCK_KEYS`.
@@ -151,7 +151,7 @@ impl Submission {
 /// # Errors
 /// `InsufficientLease`, or `Closed` if the client was closed after the grant.
 pub fn check_lease(ticket: &Ticket) -> Result<(), TicketError> {
-    ticket.check_lease()
+    check_leases(std::slice::from_ref(ticket))
 }
 
 /// Formats an error and all its causes on one line, for use as the error message in a binding.

@@ -13,7 +13,7 @@ use crate::lease::holder::Lease;
 use crate::lease::monitor::Kept;
 use crate::lock::acquire::Acquire;
 use crate::lock::record::record;
-use crate::lock::ticket::Ticket;
+use crate::lock::ticket::{Ticket, check_leases};
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::input::{AcquireParams, Invalid, check_value, whole_secs};
 use crate::session::Kind;
@@ -192,7 +192,7 @@ async fn queue_until_elected(
 async fn publish(ticket: Ticket, value: &str) -> Result<Ticket, TicketError> {
     let lease = ticket.lease.clone();
     let cause = match declare(&lease, value).await {
-        Ok(()) if ticket.check_lease().is_ok() => return Ok(ticket),
+        Ok(()) if check_leases(std::slice::from_ref(&ticket)).is_ok() => return Ok(ticket),
         _ if lease.holder.shared.is_closing() => Cause::Closed,
         Ok(()) => Cause::NotHeld,
         Err(cause) => cause,
@@ -206,7 +206,7 @@ async fn publish(ticket: Ticket, value: &str) -> Result<Ticket, TicketError> {
 async fn declare(lease: &Lease, value: &str) -> Result<(), Cause> {
     // The number of tickets bounds these requests.
     let permit = lease.holder.shared.quotas.admit_unbounded(QuotaClass::Renewal);
-    let mut declaration = lease.retry(Kind::Declare { token: lease.lock.token }, permit);
+    let mut declaration = lease.retry(Kind::Declare { token: lease.lock().token }, permit);
     declaration.value = Some(value.into());
     match declaration.await {
         Ok(Response::Declared) => Ok(()),

@@ -184,7 +184,7 @@ impl From<&HoldGuard> for Claims {
 
 impl From<&Tickets> for Claims {
     fn from(tickets: &Tickets) -> Self {
-        tickets.each().iter().collect()
+        tickets.0.iter().collect()
     }
 }
 

@@ -24,7 +24,6 @@ pub(crate) struct Holder {
 pub(crate) struct Lease {
     pub(crate) holder: Holder,
     pub(crate) index: usize,
-    pub(crate) lock: Lock,
 }
 
 impl Holder {
@@ -65,8 +64,7 @@ impl Holder {
     }
 
     pub(crate) fn leases(&self) -> impl Iterator<Item = Lease> {
-        let lease = |(index, lock): (usize, &Lock)| Lease { holder: self.clone(), index, lock: lock.clone() };
-        self.acquisition.locks.iter().enumerate().map(lease)
+        (0..self.acquisition.locks.len()).map(|index| Lease { holder: self.clone(), index })
     }
 
     /// See [`Lifecycle::release_step`].
@@ -104,8 +102,13 @@ impl Holder {
 impl Lease {
     /// The lease of a single lock that the client has not registered yet.
     pub(crate) fn new(shared: &Arc<Shared>, lock: Lock, rules: Rules, granted_at: u64, expiry: u64) -> Self {
-        let acquisition = Acquisition::new([lock.clone()].into(), rules, granted_at, [expiry]);
-        Self { holder: Holder { shared: Arc::clone(shared), acquisition }, index: 0, lock }
+        let acquisition = Acquisition::new([lock].into(), rules, granted_at, [expiry]);
+        Self { holder: Holder { shared: Arc::clone(shared), acquisition }, index: 0 }
+    }
+
+    #[expect(clippy::indexing_slicing, reason = "a lease is created only for a lock of its holder")]
+    pub(crate) fn lock(&self) -> &Lock {
+        &self.holder.acquisition.locks[self.index]
     }
 
     /// See [`Lifecycle::expiry`].
@@ -118,6 +121,6 @@ impl Lease {
     }
 
     pub(crate) fn error(&self, cause: Cause) -> TicketError {
-        cause.for_token(&self.lock.key, self.lock.token)
+        cause.for_token(&self.lock().key, self.lock().token)
     }
 }

@@ -11,9 +11,10 @@ use crate::lease::deferral::defer;
 use crate::lease::holder::{Holder, Lease};
 use crate::lease::monitor::Kept;
 use crate::lease::timing::{MAX_DRIFT_MARGIN, usable};
-use crate::operation::error::Cause;
+use crate::operation::error::{Cause, TicketError};
 use crate::operation::input::{Invalid, secs};
-use crate::state::lifecycle::{Lifecycle, Nesting, RenewalStep, StartError, Watcher};
+use crate::state::lifecycle::{Lifecycle, RenewalStep, StartError, Watcher};
+use crate::state::quota::QuotaClass;
 use crate::system::clock::nanos;
 use crate::system::threads::yield_now;
 use crate::types::loss_reason::LossReason;
@@ -63,14 +64,6 @@ impl Holder {
         Ok(Kept::new(self.clone(), watcher))
     }
 
-    /// Starts a block. The first block of a `hold` starts the auto-renewal.
-    pub(crate) fn enter(&self, nesting: Nesting) -> Result<(), StartError> {
-        if self.update(|lifecycle, now| lifecycle.enter(now, nesting))? {
-            self.start_renewal_loop();
-        }
-        Ok(())
-    }
-
     /// Returns the renewal that must precede the block, if any; see [`Lifecycle::renew_late_grant`].
     pub(crate) fn renew_late_grant(&self) -> Option<impl Future<Output = Result<(), StartError>> + use<>> {
         let is_due = self.acquisition.rules.is_hold && self.update(Lifecycle::renew_late_grant);
@@ -78,7 +71,7 @@ impl Holder {
     }
 
     /// Renews the leases in the background, until they are lost or their end starts.
-    fn start_renewal_loop(&self) {
+    pub(crate) fn start_renewal_loop(&self) {
         let holder = self.clone();
         let start = move || {
             if holder.acquisition.read(Lifecycle::is_protected) {
@@ -136,7 +129,9 @@ fn check_server(shared: &Shared, lease_secs: u8, up_to: Duration) -> Result<Opti
 }
 
 async fn renew_before_block(lease: Lease) -> Result<(), StartError> {
-    match lease.renew_once(lease.holder.acquisition.rules.renewal_secs).await {
+    let permit = lease.holder.shared.quotas.admit_unbounded(QuotaClass::Renewal);
+    match lease.request(permit, lease.holder.acquisition.rules.renewal_secs).await.map_err(TicketError::from)
+    {
         Ok(()) => Ok(()),
         Err(_) if lease.holder.shared.is_closing() => Err(StartError::Closed),
         Err(error) if error.is_not_held() => Err(StartError::Lost(lease.index, LossReason::NotHeld)),

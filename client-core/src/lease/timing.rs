@@ -38,7 +38,7 @@ impl Lease {
     /// Creates a request for this lock, which is retried for 5 s.
     pub(crate) fn retry(&self, kind: Kind, permit: Permit) -> Retry {
         let until = self.holder.shared.now().saturating_add(RELEASE_TIMEOUT);
-        Retry::new(&self.holder.shared, Arc::clone(&self.lock.key), kind, permit, until)
+        Retry::new(&self.holder.shared, Arc::clone(&self.lock().key), kind, permit, until)
     }
 
     /// Renews the lease for `lease_secs` from now.
@@ -50,12 +50,6 @@ impl Lease {
     /// Renews regardless of the quota. The number of tickets bounds these renewals.
     pub(crate) async fn renew_unbounded(&self, lease_secs: u8) -> Result<(), TicketError> {
         self.renew_with(self.holder.shared.quotas.admit_unbounded(QuotaClass::Renewal), lease_secs).await
-    }
-
-    /// Like [`renew_unbounded`](Self::renew_unbounded), but accepts any extension, so that it takes at most 5 s.
-    pub(super) async fn renew_once(&self, lease_secs: u8) -> Result<(), TicketError> {
-        let permit = self.holder.shared.quotas.admit_unbounded(QuotaClass::Renewal);
-        self.request(permit, lease_secs).await.map_err(|cause| self.error(cause))
     }
 
     /// Checks that the server still has the grant, with a renewal that is too short to prolong the lease.
@@ -88,11 +82,12 @@ impl Lease {
         std::future::pending().await
     }
 
-    async fn request(&self, permit: Permit, lease_secs: u8) -> Result<(), Cause> {
+    /// One renewal, which accepts any extension and takes at most 5 s.
+    pub(super) async fn request(&self, permit: Permit, lease_secs: u8) -> Result<(), Cause> {
         let started = self.holder.shared.now();
         let response = tokio::select! {
             biased;
-            response = self.retry(Kind::Renew { token: self.lock.token, lease_secs }, permit) => response,
+            response = self.retry(Kind::Renew { token: self.lock().token, lease_secs }, permit) => response,
             never = self.probe_when_overdue(lease_secs) => match never {},
         };
         match response {

@@ -35,7 +35,7 @@ pub(crate) async fn adopt(
 
     let mut wait = broker_ref.0.subscribers.start_wait(Mode::Adopted, grants.iter().map(|it| &*it.key));
     let result = take_over(broker_ref, grants, lease_secs).await;
-    record(&mut wait, result.as_ref().map(Tickets::each));
+    record(&mut wait, result.as_ref().map(|tickets| tickets.0.as_slice()));
     result
 }
 
@@ -62,7 +62,7 @@ async fn take_over(
     TicketError::merge(join_all(leases.iter().map(|lease| confirm(lease, lease_secs))).await)?;
 
     let own = |(lease, grant): (Lease, PortableGrant)| {
-        let lease = Lease::new(shared, lease.lock.clone(), params.rules(), shared.now(), lease.expiry());
+        let lease = Lease::new(shared, lease.lock().clone(), params.rules(), shared.now(), lease.expiry());
         Ticket::register(lease, grant.share, Arc::clone(broker_ref), grant.owner, domain, params)
     };
     let tickets = leases.into_iter().zip(grants).map(own).collect::<Option<_>>();

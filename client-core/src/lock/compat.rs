@@ -64,7 +64,7 @@ fn warn_if_long(holder: &Holder, at: u64) {
 fn release_at(lease: Lease, at: u64) {
     let is_hold = lease.holder.acquisition.rules.is_hold;
     let delays_close = is_hold && lease.expiry() > at.saturating_add(SECOND);
-    let (shared, lock) = (Arc::clone(&lease.holder.shared), lease.lock.clone());
+    let (shared, lock) = (Arc::clone(&lease.holder.shared), lease.lock().clone());
     let Some(permit) = shared.quotas.admit(QuotaClass::Deferred) else {
         let (key, token) = (&*lock.key, lock.token);
         return tracing::warn!(key, token, "too many minimum holds; lock stays held until its lease expires");

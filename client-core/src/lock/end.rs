@@ -1,5 +1,6 @@
 //! Sends the confirmations and releases that the [state machine](crate::state::lifecycle) chooses at the end of a lock.
 
+use std::borrow::Cow;
 use std::future::ready;
 
 use futures_util::future::{Either, FutureExt as _, join_all};
@@ -13,35 +14,21 @@ use crate::state::acquisition::Lock;
 use crate::state::lifecycle::{
     CONFIRMATION_SECS, EndKind, EndStep, Lifecycle, Moment, NotEnded, ReleaseStep, Signal, Watcher,
 };
-use crate::state::quota::{Permit, QuotaClass};
+use crate::state::quota::QuotaClass;
 use crate::types::connection_error::chain;
 use crate::types::loss_reason::LossReason;
 
 /// An end that has been decided. If it is dropped instead of run, any release continues in the background.
-pub(crate) struct PendingEnd {
-    pub(crate) holder: Holder,
+pub(crate) struct PendingEnd<'a> {
+    /// Borrowed if possible, because each clone updates a reference count that all threads share.
+    pub(crate) holder: Cow<'a, Holder>,
     step: EndStep,
-    /// Makes a close wait for the release, after the locks have left the registry.
-    _permit: Permit,
 }
 
 impl Holder {
     /// See [`Lifecycle::end`].
-    pub(crate) fn end(&self, kind: EndKind) -> Result<PendingEnd, NotEnded> {
-        self.end_with(|lifecycle, now| lifecycle.end(kind, now))
-    }
-
-    pub(crate) fn end_with(
-        &self,
-        event: impl FnOnce(&mut Lifecycle, Moment) -> Result<EndStep, NotEnded>,
-    ) -> Result<PendingEnd, NotEnded> {
-        let (permit, now) = (self.shared.quotas.admit_unbounded(QuotaClass::Ending), self.shared.moment());
-        let step = self.acquisition.update(|lifecycle| event(lifecycle, now))?;
-        // A close waits for a confirmation as it does for a block.
-        if step != EndStep::Confirm {
-            self.shared.held.remove(&self.acquisition, now);
-        }
-        Ok(PendingEnd { holder: self.clone(), step, _permit: permit })
+    pub(crate) fn end(&self, kind: EndKind) -> Result<PendingEnd<'_>, NotEnded> {
+        PendingEnd::new(Cow::Borrowed(self), |lifecycle, now| lifecycle.end(kind, now))
     }
 
     /// The outcome of a `hold` whose call returns while other work still uses the locks.
@@ -54,11 +41,6 @@ impl Holder {
             }
             self.outcome(self.confirm_each().await, log_unconfirmed)
         }
-    }
-
-    /// The outcome of a `hold` whose block has released the locks itself. It waits for that release.
-    pub(crate) async fn final_outcome(self) -> Result<(), TicketError> {
-        self.report(self.wait_for(|lifecycle| lifecycle.has_ended().then(|| lifecycle.outcome())).await)
     }
 
     async fn confirm_each(&self) -> Vec<TicketError> {
@@ -120,7 +102,7 @@ impl Holder {
                 )
             }
             ReleaseStep::At(time) => {
-                let lease = Lease { holder: self.clone(), index, lock: lock.clone() };
+                let lease = Lease { holder: self.clone(), index };
                 let permit = quotas.admit_unbounded(QuotaClass::Ending);
                 Either::Left(lease.defer_release(time, permit, self.acquisition.rules.is_hold).boxed())
             }
@@ -129,7 +111,23 @@ impl Holder {
     }
 }
 
-impl PendingEnd {
+impl<'a> PendingEnd<'a> {
+    /// Applies an event that ends the locks.
+    pub(crate) fn new(
+        holder: Cow<'a, Holder>,
+        event: impl FnOnce(&mut Lifecycle, Moment) -> Result<EndStep, NotEnded>,
+    ) -> Result<Self, NotEnded> {
+        let (Holder { shared, acquisition }, now) = (&*holder, holder.shared.moment());
+        // Counted under the mutex, so a close that finds the locks ended also waits for their release.
+        let step =
+            acquisition.update(|it| event(it, now).inspect(|_| shared.quotas.add(QuotaClass::Ending)))?;
+        // A close waits for a confirmation as it does for a block.
+        if step != EndStep::Confirm {
+            shared.held.remove(acquisition, now);
+        }
+        Ok(Self { holder, step })
+    }
+
     pub(crate) fn run(self) -> impl Future<Output = Result<(), TicketError>> {
         self.run_with(false, log_unconfirmed)
     }
@@ -148,7 +146,7 @@ impl PendingEnd {
             }
             self.end_confirmation();
         }
-        let (holder, locks) = (&self.holder, self.holder.acquisition.locks.as_slice());
+        let (holder, locks) = (&*self.holder, self.holder.acquisition.locks.as_slice());
         match self.step {
             EndStep::Release if always_waits || failures.iter().all(TicketError::is_not_held) => {
                 // From here on, each release continues by itself if this future is dropped.
@@ -185,24 +183,24 @@ impl PendingEnd {
     }
 
     fn end_confirmation(&mut self) {
-        let Holder { shared, acquisition } = &self.holder;
+        let Holder { shared, acquisition } = &*self.holder;
         shared.held.remove(acquisition, shared.moment());
         self.step = acquisition.read(Lifecycle::confirmed);
     }
 }
 
-impl Drop for PendingEnd {
+impl Drop for PendingEnd<'_> {
     fn drop(&mut self) {
         if self.step == EndStep::Confirm {
             self.end_confirmation();
         }
-        let holder = &self.holder;
+        let holder = &*self.holder;
         if self.step == EndStep::Release {
             for lease in holder.leases() {
                 match holder.release_step(lease.index) {
-                    ReleaseStep::Now => holder.shared.quotas.release_in_background(lease.lock),
+                    ReleaseStep::Now => holder.shared.quotas.release_in_background(lease.lock().clone()),
                     ReleaseStep::At(time) => {
-                        let permit = holder.shared.quotas.admit_dropped(&lease.lock);
+                        let permit = holder.shared.quotas.admit_dropped(lease.lock());
                         drop(permit.map(|permit| lease.defer_release(time, permit, false)));
                     }
                     ReleaseStep::Never => {}
@@ -210,6 +208,7 @@ impl Drop for PendingEnd {
             }
         }
         holder.acquisition.update(Lifecycle::finish);
+        holder.shared.quotas.remove(QuotaClass::Ending);
     }
 }
 

@@ -1,5 +1,6 @@
 //! One type for a single lock and a multi-lock.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use futures_util::future::Either;
@@ -8,12 +9,14 @@ use ticketing_protocol::handshake::Domain;
 use crate::config::options::RenewalPlan;
 use crate::lease::holder::Holder;
 use crate::lease::monitor::Kept;
+use crate::lock::end::PendingEnd;
 use crate::lock::grant::PortableGrant;
 use crate::lock::multi_lock::Tickets;
 use crate::lock::ticket::{Ticket, check_leases, enter, start_error};
 use crate::operation::error::{Cause, TicketError};
 use crate::state::lifecycle::{EndKind, Nesting};
 use crate::system::clock::nanos;
+use crate::types::loss_reason::LossReason;
 
 /// The result of an acquire: one lock, or several that were acquired together.
 ///
@@ -70,7 +73,7 @@ impl Locks {
     pub fn tickets(&self) -> &[Ticket] {
         match &self.0 {
             OneOrAll::One(ticket) => std::slice::from_ref(ticket),
-            OneOrAll::All(tickets) => tickets.each(),
+            OneOrAll::All(tickets) => &tickets.0,
         }
     }
 
@@ -151,6 +154,13 @@ impl Locks {
         renewal.await.map_err(|error| start_error(self.tickets(), error))
     }
 
+    /// Records why the work is being stopped, and returns the first such reason. For the CLI; not part of the stable API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn give_up(&self, reason: Option<LossReason>) -> Option<LossReason> {
+        self.holder().acquisition.update(|lifecycle| lifecycle.give_up(reason))
+    }
+
     /// Whether the server offers deferred releases. For the CLI; not part of the stable API.
     #[doc(hidden)]
     #[must_use]
@@ -172,7 +182,7 @@ impl Locks {
         min_hold: Duration,
         on_unconfirmed: fn(&TicketError),
     ) -> Result<(), TicketError> {
-        let end = self.holder().end_with(|lifecycle, now| {
+        let end = PendingEnd::new(Cow::Borrowed(self.holder()), |lifecycle, now| {
             for lock in 0..self.tickets().len() {
                 lifecycle.set_min_hold(lock, now.time.saturating_add(nanos(min_hold)));
             }
@@ -189,9 +199,7 @@ impl Locks {
     /// [`tickets`](Locks::tickets).
     #[must_use]
     pub fn into_grants(self) -> Vec<PortableGrant> {
-        match self.0 {
-            OneOrAll::One(ticket) => vec![ticket.into_grant()],
-            OneOrAll::All(tickets) => tickets.into_grants(),
-        }
+        drop(self.holder().end(EndKind::Detach));
+        self.tickets().iter().map(Ticket::detached_grant).collect()
     }
 }

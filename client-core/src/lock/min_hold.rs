@@ -1,5 +1,6 @@
 //! The minimum hold. A lock that ends before its minimum sends one deferred release, and the server frees it on time.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use tokio::sync::oneshot;
 use crate::connection::Response;
 use crate::lease::holder::{Holder, Lease};
 use crate::lock::compat;
+use crate::lock::end::PendingEnd;
 use crate::lock::release::ReleaseJob;
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::input::MAX_LEASE;
@@ -76,7 +78,7 @@ impl Lease {
     /// One deferred release, whose 5 s deadline starts now.
     fn request_deferral(&self, at: u64) -> impl Future<Output = Result<(), TicketError>> + use<> {
         let shared = &self.holder.shared;
-        let release = Release::new(shared.quotas.admit_unbounded(QuotaClass::Release), self.lock.clone());
+        let release = Release::new(shared.quotas.admit_unbounded(QuotaClass::Release), self.lock().clone());
         let job = shared
             .has_deferrals()
             .then(|| ReleaseJob::new(shared, Release { deferred_to: Some(at), ..release }));
@@ -87,7 +89,7 @@ impl Lease {
     /// one after an outage, for as long as the lease and the minimum last.
     fn repeat_in_background(self, at: u64) {
         let shared = Arc::clone(&self.holder.shared);
-        let Some(permit) = shared.quotas.admit_dropped(&self.lock) else { return };
+        let Some(permit) = shared.quotas.admit_dropped(self.lock()) else { return };
         shared.spawn(async move {
             log_failure(self.repeat(at, self.request_deferral(at)).await);
             drop(permit);
@@ -133,7 +135,7 @@ impl Holder {
                 log_failure(result);
                 false
             };
-            drop(self.end_with(|lifecycle, now| lifecycle.end_lingering(now, must_release)));
+            drop(PendingEnd::new(Cow::Owned(self), |it, now| it.end_lingering(now, must_release)));
         }
     }
 }

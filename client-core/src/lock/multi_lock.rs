@@ -96,7 +96,7 @@ impl AcquireAll {
                 let mut wait =
                     broker_ref.0.subscribers.start_wait(Mode::Multi, keys.iter().map(|key| &**key));
                 let result = acquire(broker_ref, keys, options, params, policy).await;
-                record(&mut wait, result.as_ref().map(Tickets::each));
+                record(&mut wait, result.as_ref().map(|tickets| tickets.0.as_slice()));
                 result
             })
         };
@@ -245,7 +245,7 @@ async fn acquire(
         }
     }
     let tickets = Tickets::join(tickets).ok_or(Cause::Closed)?;
-    check_leases(tickets.each()).map(|()| tickets)
+    check_leases(&tickets.0).map(|()| tickets)
 }
 
 /// If the failed acquire is indeterminate, verifies it in the background and releases any grant.
@@ -265,7 +265,7 @@ impl Tickets {
     /// Gives single locks one common state. `None` if the client is closed, or there are no tickets.
     pub(crate) fn join(mut tickets: Vec<Ticket>) -> Option<Self> {
         let Holder { shared, acquisition: last } = tickets.last()?.holder().clone();
-        let locks = tickets.iter().map(|ticket| ticket.lease.lock.clone()).collect();
+        let locks = tickets.iter().map(|ticket| ticket.lease.lock().clone()).collect();
         // A lock that is already lost gets its reason below.
         let expiries = tickets.iter().map(|ticket| ticket.lease.expiry());
         // The work starts after the last grant, and so does its minimum hold.
@@ -286,10 +286,6 @@ impl Tickets {
     #[expect(clippy::indexing_slicing, reason = "`join` rejects an empty list")]
     pub(crate) fn first(&self) -> &Ticket {
         &self.0[0]
-    }
-
-    pub(crate) fn each(&self) -> &[Ticket] {
-        &self.0
     }
 
     /// Returns the key and fencing token of each lock, in acquisition order (bytewise by key).

@@ -94,8 +94,11 @@ impl Ticket {
         let ticket =
             Self::register(lease, grant.share, broker_ref, owner, domain, params).ok_or(Cause::Closed)?;
         grant.take();
-        let is_revoked = ticket.holder().acquisition.read(Lifecycle::loss).is_some();
-        if is_revoked { Err(Cause::RevokedOnArrival) } else { Ok(ticket) }
+        if ticket.broker_ref.0.held.is_revoked(ticket.token()) {
+            Err(Cause::RevokedOnArrival)
+        } else {
+            Ok(ticket)
+        }
     }
 
     /// Takes ownership of a lock. `None` if the client is closed.
@@ -114,11 +117,6 @@ impl Ticket {
 
     pub(crate) const fn holder(&self) -> &Holder {
         &self.lease.holder
-    }
-
-    /// See [`embed::check_lease`](crate::embed::check_lease).
-    pub(crate) fn check_lease(&self) -> Result<(), TicketError> {
-        check_leases(std::slice::from_ref(self))
     }
 
     /// Sets a minimum hold, counted from the grant, that the server or the lease is known to cover.
@@ -152,14 +150,14 @@ impl Ticket {
     }
 
     pub(crate) fn shared_key(&self) -> Arc<str> {
-        Arc::clone(&self.lease.lock.key)
+        Arc::clone(&self.lease.lock().key)
     }
 
     /// Lets a guard find the share from this ticket's fencing claim.
     pub(crate) fn register_share(&self) {
         if let Some(held) = &self.share {
             held.claimed.get_or_init(|| {
-                ClaimedShare::register(&self.lease.lock.key, self.token(), self.domain, held.share)
+                ClaimedShare::register(&self.lease.lock().key, self.token(), self.domain, held.share)
             });
         }
     }
@@ -167,14 +165,14 @@ impl Ticket {
     /// The lock key.
     #[must_use]
     pub fn key(&self) -> &str {
-        &self.lease.lock.key
+        &self.lease.lock().key
     }
 
     /// The fencing token. It is greater than that of every earlier grant in the [domain](Ticket::domain), for
     /// any key.
     #[must_use]
     pub fn token(&self) -> u64 {
-        self.lease.lock.token
+        self.lease.lock().token
     }
 
     /// The number to fence with: the [generation](Share::generation) of a share, and otherwise the token.
@@ -395,10 +393,13 @@ pub(crate) fn check_leases(tickets: &[Ticket]) -> Result<(), TicketError> {
     tickets.first().map_or(Ok(()), check).map_err(|error| start_error(tickets, error))
 }
 
-/// Starts a block under the tickets of one acquire.
+/// Starts a block under the tickets of one acquire. The first block of a `hold` starts the auto-renewal.
 pub(crate) fn enter(tickets: &[Ticket], nesting: Nesting) -> Result<(), TicketError> {
-    let Some(first) = tickets.first() else { return Ok(()) };
-    first.holder().enter(nesting).map_err(|error| start_error(tickets, error))
+    let Some(holder) = tickets.first().map(Ticket::holder) else { return Ok(()) };
+    if holder.update(|it, now| it.enter(now, nesting)).map_err(|error| start_error(tickets, error))? {
+        holder.start_renewal_loop();
+    }
+    Ok(())
 }
 
 /// No work has started, so this is an error of the acquire.
@@ -409,7 +410,7 @@ pub(crate) fn start_error(tickets: &[Ticket], error: StartError) -> TicketError 
         StartError::InsufficientLease { lock, left, wanted } => (insufficient_lease(left, wanted), lock),
     };
     match tickets.get(lock).or(tickets.first()) {
-        Some(ticket) => cause.for_acquire(&ticket.lease.lock.key, ticket.owner),
+        Some(ticket) => cause.for_acquire(&ticket.lease.lock().key, ticket.owner),
         None => cause.into(),
     }
 }

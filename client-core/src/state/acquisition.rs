@@ -1,8 +1,10 @@
 //! The locks of one acquire, shared between threads. It applies events to their [`Lifecycle`], and wakes the waiters.
 
 use std::fmt;
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock};
 
+use smallvec::SmallVec;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
@@ -27,8 +29,8 @@ pub(crate) struct Acquisition {
     /// In key order. There is at least one.
     pub(crate) locks: PerLock<Lock>,
     pub(crate) rules: Rules,
-    /// The shard and the index of its entry in the client's registry.
-    pub(super) entry: OnceLock<(usize, usize)>,
+    /// The shard and the index of its entry in the client's registry. They are out of range until it is registered.
+    pub(super) entry: [AtomicUsize; 2],
     /// Set if the client had a subscriber when the acquire started.
     pub(crate) recorder: OnceLock<Box<HoldRecorder>>,
     state: Mutex<State>,
@@ -39,14 +41,9 @@ pub(crate) struct Acquisition {
 struct State {
     lifecycle: Lifecycle,
     /// `None` once the jobs have started. No other is deferred after that.
-    deferred: Option<Deferred>,
-}
-
-#[derive(Default)]
-struct Deferred {
-    jobs: [Option<DeferredJob>; MAX_DEFERRED],
+    deferred: Option<SmallVec<[DeferredJob; MAX_DEFERRED]>>,
     /// The earliest time at which one of them is needed.
-    due: Option<u64>,
+    due: u64,
 }
 
 impl Acquisition {
@@ -57,9 +54,9 @@ impl Acquisition {
         expiries: impl IntoIterator<Item = u64>,
     ) -> Arc<Self> {
         let lifecycle = Lifecycle::new(rules, granted_at, expiries);
-        let state = Mutex::new(State { lifecycle, deferred: Some(Deferred::default()) });
-        let (entry, recorder, changed) = Default::default();
-        Arc::new(Self { locks, rules, entry, recorder, state, changed })
+        let state = Mutex::new(State { lifecycle, deferred: Some(SmallVec::new()), due: u64::MAX });
+        let entry = [usize::MAX; 2].map(AtomicUsize::new);
+        Arc::new(Self { locks, rules, entry, recorder: OnceLock::new(), state, changed: OnceLock::new() })
     }
 
     pub(crate) fn read<T>(&self, query: impl FnOnce(&Lifecycle) -> T) -> T {
@@ -78,7 +75,7 @@ impl Acquisition {
                 recorder.lost(reason);
             }
             self.changed.get().inspect(|changed| changed.notify_waiters());
-            start(deferred);
+            deferred.into_iter().flatten().for_each(|job| job());
         }
         result
     }
@@ -90,20 +87,24 @@ impl Acquisition {
 
     /// Stores a job that is needed at `due`, or returns it if it must start now.
     pub(crate) fn defer(&self, due: u64, job: DeferredJob) -> Result<(), DeferredJob> {
-        let Some(deferred) = &mut self.state.lock().deferred else { return Err(job) };
-        let Some(free) = deferred.jobs.iter_mut().find(|job| job.is_none()) else { return Err(job) };
-        (*free, deferred.due) = (Some(job), Some(deferred.due.map_or(due, |earlier| earlier.min(due))));
+        let mut state = self.state.lock();
+        let Some(jobs) = state.deferred.as_mut().filter(|it| it.len() < MAX_DEFERRED) else {
+            return Err(job);
+        };
+        jobs.push(job);
+        state.due = state.due.min(due);
         Ok(())
     }
 
     /// Starts the deferred jobs if one is needed by `until`. Returns whether any remain.
     pub(crate) fn start_due(&self, until: u64) -> bool {
         let mut state = self.state.lock();
-        let due = state.deferred.as_ref().and_then(|deferred| deferred.due);
-        let deferred = state.deferred.take_if(|_| due.is_some_and(|due| due <= until));
+        let (has_jobs, is_due) =
+            (state.deferred.as_ref().is_some_and(|it| !it.is_empty()), state.due <= until);
+        let deferred = state.deferred.take_if(|_| has_jobs && is_due);
         drop(state);
-        start(deferred);
-        due.is_some_and(|due| due > until)
+        deferred.into_iter().flatten().for_each(|job| job());
+        has_jobs && !is_due
     }
 
     /// Reports the end of the hold to telemetry. Without a signal, an expiry is first noticed here.
@@ -115,12 +116,6 @@ impl Acquisition {
             self.read(expired).into_iter().for_each(|reason| recorder.lost(reason));
             recorder.end();
         }
-    }
-}
-
-fn start(deferred: Option<Deferred>) {
-    if let Some(Deferred { mut jobs, .. }) = deferred {
-        jobs.iter_mut().map_while(Option::take).for_each(|job| job());
     }
 }
 

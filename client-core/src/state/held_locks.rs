@@ -66,20 +66,24 @@ impl HeldLocks {
         {
             let mut entries = self.shards.get(shard)?.lock();
             let index = (!entries.is_closed).then(|| entries.acquisitions.insert(Arc::clone(acquisition)))?;
-            acquisition.entry.set((shard, index)).ok()?;
+            acquisition.entry[0].store(shard, Ordering::Relaxed);
+            acquisition.entry[1].store(index, Ordering::Relaxed);
         }
         // `revoke` records a token before it scans the shards, so either it finds this lock or this finds it.
-        let is_revoked =
-            |token| token <= self.max_revoked.load(Ordering::Acquire) && self.revoked.lock().contains(&token);
-        lose(acquisition, LossReason::Revoked, is_revoked);
+        lose(acquisition, LossReason::Revoked, |token| self.is_revoked(token));
         Some(())
+    }
+
+    /// Whether a recent revocation notice has named this token.
+    #[inline]
+    pub(crate) fn is_revoked(&self, token: u64) -> bool {
+        token <= self.max_revoked.load(Ordering::Acquire) && self.revoked.lock().contains(&token)
     }
 
     /// Removes locks whose end has started, unless shutdown already has. Call it once.
     pub(crate) fn remove(&self, acquisition: &Acquisition, now: Moment) {
-        let remove =
-            |&(shard, index): &(usize, usize)| self.shards.get(shard)?.lock().acquisitions.try_remove(index);
-        if acquisition.entry.get().and_then(remove).is_some() {
+        let [shard, index] = acquisition.entry.each_ref().map(|it| it.load(Ordering::Relaxed));
+        if self.shards.get(shard).and_then(|shard| shard.lock().acquisitions.try_remove(index)).is_some() {
             acquisition.record_release(now);
         }
     }

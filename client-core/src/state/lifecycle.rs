@@ -66,6 +66,8 @@ pub(crate) struct Lifecycle {
     loss: Option<Loss>,
     /// The loss of an unrenewed lease, after `keep` has started to renew that lease.
     expiry_warning: Option<Loss>,
+    /// The loss for which the holder has [given up](Self::give_up) its work.
+    given_up: Option<LossReason>,
     /// Whether the client's shutdown has released the locks, or has stopped waiting for their block.
     is_taken_by_close: bool,
 }
@@ -443,6 +445,13 @@ impl Lifecycle {
         }
     }
 
+    /// A holder that needs more time to stop than the notice allows declares the loss itself. No signal fires, and
+    /// renewal continues while it stops, but a `hold` fails with the first `reason`. Returns that reason.
+    pub(crate) fn give_up(&mut self, reason: Option<LossReason>) -> Option<LossReason> {
+        self.given_up = self.given_up.or(reason);
+        self.given_up
+    }
+
     /// The client has started to close. Returns whether it takes the locks, to release them. A running block gets a
     /// stop request instead.
     pub(crate) fn close(&mut self, now: Moment) -> bool {
@@ -537,17 +546,18 @@ impl Lifecycle {
 
     /// The choice between release and expiry. The first row that matches applies.
     fn end_step(&self, kind: EndKind, now: u64) -> EndStep {
-        let (is_hold, has_expired) = (self.rules.is_hold, self.earliest().1 <= now);
+        let (is_hold, has_expired) = (self.rules.is_hold, || self.earliest().1 <= now);
         let has_caller = matches!(kind, EndKind::Exit | EndKind::Fail | EndKind::Release);
-        let given_up =
+        let loss_or =
             |reason| self.loss.filter(|loss| loss.lock.is_some()).unwrap_or(self.new_loss(reason, None));
-        match self.loss_that_forbids_release(now) {
+        let given_up = self.given_up.map(|reason| self.new_loss(reason, Some(self.earliest().0)));
+        match given_up.or_else(|| self.loss_that_forbids_release(now)) {
             _ if kind == EndKind::Detach => EndStep::Expire,
-            _ if kind == EndKind::LetExpire => EndStep::ExpireAndFail(given_up(LossReason::LeaseExpiring)),
+            _ if kind == EndKind::LetExpire => EndStep::ExpireAndFail(loss_or(LossReason::LeaseExpiring)),
             Some(loss) if is_hold => EndStep::ExpireAndFail(loss),
-            Some(loss) if kind != EndKind::Release && has_expired => EndStep::ExpireAndFail(loss),
+            Some(loss) if kind != EndKind::Release && has_expired() => EndStep::ExpireAndFail(loss),
             Some(loss) if kind != EndKind::Release => EndStep::ExpireAndWarn(loss),
-            _ if self.is_taken_by_close && is_hold => EndStep::ExpireAndFail(given_up(LossReason::Closed)),
+            _ if self.is_taken_by_close && is_hold => EndStep::ExpireAndFail(loss_or(LossReason::Closed)),
             _ if self.is_taken_by_close => EndStep::Closed,
             _ if is_hold && has_caller && self.needs_confirmation(now) => EndStep::Confirm,
             _ => EndStep::Release,
@@ -688,11 +698,12 @@ impl Lifecycle {
         self.end_record().map(|end| end.kind)
     }
 
-    /// Whether the locks were given up before any block, and a lease has expired.
-    pub(crate) fn has_expired_unused(&self, now: u64) -> bool {
+    /// The error of locks that were given up before any block, once a lease has expired.
+    pub(crate) fn expired_unused(&self, now: u64) -> Option<StartError> {
         let is_unused =
             |end: End| !end.was_running && matches!(end.kind, EndKind::Abandon | EndKind::LetExpire);
-        self.end_record().is_some_and(is_unused) && self.earliest().1 <= now
+        let (lock, expiry) = self.end_record().is_some_and(is_unused).then(|| self.earliest())?;
+        (expiry <= now).then_some(StartError::InsufficientLease { lock, left: 0, wanted: 0 })
     }
 
     pub(crate) const fn is_kept(&self) -> bool {

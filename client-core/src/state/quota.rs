@@ -112,8 +112,17 @@ impl Quotas {
 
     /// Returns a permit regardless of the limit, for requests that are bounded elsewhere.
     pub(crate) fn admit_unbounded(self: &Arc<Self>, class: QuotaClass) -> Permit {
-        self.count(class).fetch_add(1, Ordering::AcqRel);
+        self.add(class);
         Permit { quotas: Arc::clone(self), class }
+    }
+
+    /// Counts a request without a permit. The caller must [remove](Self::remove) it.
+    pub(crate) fn add(&self, class: QuotaClass) {
+        self.count(class).fetch_add(1, Ordering::AcqRel);
+    }
+
+    pub(crate) fn remove(&self, class: QuotaClass) {
+        self.count(class).fetch_sub(1, Ordering::AcqRel);
     }
 
     /// Returns the number of pending requests, including records of unanswered ones.
@@ -183,16 +192,15 @@ impl Permit {
     /// Releases an unclaimed grant, reusing the permit of its acquire.
     pub(crate) fn release_in_background(mut self, lock: Lock) {
         let quotas = Arc::clone(&self.quotas);
-        quotas.count(QuotaClass::Late).fetch_add(1, Ordering::AcqRel);
-        quotas.count(self.class).fetch_sub(1, Ordering::AcqRel);
-        self.class = QuotaClass::Late;
+        quotas.add(QuotaClass::Late);
+        quotas.remove(std::mem::replace(&mut self.class, QuotaClass::Late));
         quotas.compensate(Compensation::New(Release::new(self, lock)));
     }
 }
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        self.quotas.count(self.class).fetch_sub(1, Ordering::AcqRel);
+        self.quotas.remove(self.class);
     }
 }
 

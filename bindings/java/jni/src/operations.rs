@@ -176,7 +176,7 @@ fn enter(handle: &Handle) -> Result<()> {
 }
 
 fn check_held(handle: &Handle) -> Result<()> {
-    handle.monitor()?.loss().map_or(Ok(()), Err)
+    handle.outcome_monitor()?.loss().map_or(Ok(()), Err)
 }
 
 fn loss_reason(handle: u64) -> Option<LossReason> {

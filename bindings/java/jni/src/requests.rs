@@ -41,8 +41,8 @@ pub(crate) fn read(args: &mut Args<'_>) -> Result<Request> {
         // The exit needs the handle, because the outcome of this release can be the only sign of a loss.
         "release_in_block" => handle(args, Table::get)?.release(),
         "exit" => Block::from(handle(args, Table::remove)?).end(Ending::Returned),
-        "lost" => handle(args, Table::get)?.monitor()?.lost(),
-        "loss_only" => handle(args, Table::get)?.monitor()?.loss_only().lost(),
+        "lost" => handle(args, Table::get)?.outcome_monitor()?.lost(),
+        "loss_only" => handle(args, Table::get)?.outcome_monitor()?.loss_only().lost(),
         "next_term" => args.get::<Elector>("elector")?.next(),
         "verify" => {
             let invalid = || {

@@ -328,7 +328,8 @@ impl Acquire {
     }
 
     fn handle_response(&mut self, response: Response) -> Option<Result<Ticket, Cause>> {
-        let closing = || self.broker_ref.0.directory.route().phase > Phase::Open;
+        let shared = &self.broker_ref.0;
+        let closing = || shared.is_closing() && shared.directory.route().phase > Phase::Open;
         Some(match response {
             // Dropping the response drops the guard, which releases the lock.
             Response::Granted { .. } if closing() => Err(Cause::Closed),

@@ -19,6 +19,7 @@ enum Event {
     WaitForNotice,
     RequestStop,
     Revoke,
+    GiveUp,
     Close,
     DrainTimeout,
     Linger,
@@ -28,7 +29,7 @@ enum Event {
     End(EndKind),
 }
 
-const EVENTS: [Event; 24] = {
+const EVENTS: [Event; 25] = {
     use Event::*;
     [
         Enter,
@@ -41,6 +42,7 @@ const EVENTS: [Event; 24] = {
         WaitForNotice,
         RequestStop,
         Revoke,
+        GiveUp,
         Close,
         DrainTimeout,
         Linger,
@@ -68,6 +70,7 @@ struct World {
     has_started: bool,
     has_ended: bool,
     is_taken: bool,
+    has_given_up: bool,
     loops: usize,
     late_renewals: usize,
     min_hold: u64,
@@ -87,6 +90,7 @@ impl World {
             has_started: false,
             has_ended: false,
             is_taken: false,
+            has_given_up: false,
             loops: 0,
             late_renewals: 0,
             min_hold: 0,
@@ -147,6 +151,12 @@ impl World {
             Event::WaitForNotice => self.now.time += self.left().saturating_sub(NOTICE / 2),
             Event::RequestStop => self.machine.request_stop(),
             Event::Revoke => self.machine.lose(1, LossReason::Revoked),
+            Event::GiveUp if self.has_started => {
+                let reason = if self.has_given_up { LossReason::NotHeld } else { LossReason::TimeLimit };
+                let first = self.machine.give_up(Some(reason));
+                self.require(first == Some(LossReason::TimeLimit), "the holder's first reason stands");
+                self.has_given_up = true;
+            }
             Event::Close if !now.is_closing => {
                 self.now.is_closing = true;
                 self.is_taken = self.machine.close(self.now);
@@ -186,6 +196,7 @@ impl World {
             Event::End(kind) => self.end(kind),
             Event::Keep
             | Event::SetMinHold
+            | Event::GiveUp
             | Event::Close
             | Event::DrainTimeout
             | Event::EndLingering
@@ -209,7 +220,7 @@ impl World {
         let signal = self.machine.signal(Watcher::BLOCK.loss_only()).filter(|_| self.machine.is_watched);
         let loss = if let Some(Signal::Lost(loss)) = signal { loss.lock.map(|_| loss.reason) } else { None };
         let has_recovered = loss == Some(LossReason::LeaseExpiring) && self.left() > NOTICE;
-        let is_lost = self.has_started && loss.is_some() && !has_recovered;
+        let is_lost = self.has_started && loss.is_some() && !has_recovered || self.has_given_up;
         let stays_held = matches!(kind, EndKind::Detach | EndKind::LetExpire) || self.is_taken;
         // A ticket that recovers from its warning can be lost again, which only the signal of `keep` shows.
         if !(has_recovered && self.machine.is_kept()) {
@@ -222,6 +233,11 @@ impl World {
         if is_hold && self.has_started && matches!(kind, EndKind::Exit | EndKind::Fail | EndKind::Release) {
             let fails = matches!(step, EndStep::ExpireAndFail(_));
             self.require(fails == (is_lost || self.is_taken), "a hold fails if, and only if, it was lost");
+            let reason = self.machine.outcome().map(|loss| loss.reason);
+            self.require(
+                !self.has_given_up || reason == Some(LossReason::TimeLimit),
+                "a hold reports why it gave up",
+            );
             let is_ambiguous = self.now.time > 0 && self.min_hold < self.now.time + RELEASE_TIMEOUT;
             self.require(
                 fails || is_ambiguous == (step == EndStep::Confirm),

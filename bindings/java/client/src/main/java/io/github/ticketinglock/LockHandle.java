@@ -163,11 +163,7 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
      * @throws TicketException {@code NOT_HELD} or {@code CLOSED}, with the reason of a loss
      */
     public void checkHeld() {
-        try {
-            Native.call("check_held", identity());
-        } catch (TicketException error) {
-            throw reported(error);
-        }
+        Native.call("check_held", identity());
     }
 
     /**
@@ -398,18 +394,7 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
         if (reply.isEmpty()) {
             throw new CancellationException("the lock was released before a loss");
         }
-        return reported(new TicketException(reply));
-    }
-
-    /** From a hold, {@code CLOSED} would mean that the block has not run. */
-    private TicketException reported(TicketException error) {
-        return isHold && error.kind() == TicketException.Kind.CLOSED
-                ? new TicketException(
-                        TicketException.Kind.NOT_HELD,
-                        error.getMessage(),
-                        grants.get(0).key(),
-                        TicketException.LossReason.CLOSED)
-                : error;
+        return new TicketException(reply);
     }
 
     /** The key is for error messages, because the library forgets a handle at its release. */
