@@ -521,7 +521,7 @@ fn a_job_can_belong_to_another_pid_namespace() {
     let server = Server::start(&[]);
     let mut session = Session::start(&server);
     for (arguments, shown) in [
-        ("hold k -- true", "code 0"),
+        ("hold k -- true", "needs --foreground\r\ncode 0"),
         ("hold k --foreground -- true", "code 0"),
         ("hold k -- true | cat", "code 0"),
         ("hold k --foreground -- ticketing hold k --wait 2 -- true", "code 102"),
@@ -531,7 +531,10 @@ fn a_job_can_belong_to_another_pid_namespace() {
         session.expect("$ ");
     }
     let reader = "sh -c 'echo ready; read word; echo got $word'";
-    session.enter(&format!("unshare --pid --fork --mount-proc ticketing hold k -- {reader}"), "ready");
+    session.enter(
+        &format!("unshare --pid --fork --mount-proc ticketing hold k --foreground -- {reader}"),
+        "ready",
+    );
     session.enter("input", "got input");
 }
 

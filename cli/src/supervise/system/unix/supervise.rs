@@ -97,7 +97,11 @@ impl Supervisor {
         let Self { signals, ancestry, table, guard, is_terminal_spare } = self;
         let mut terminal = Terminal::open();
         // A group of another PID namespace has no ID here, so it could not take the terminal back from the command.
-        let foreground = foreground || terminal.is_some() && nix::unistd::getpgrp().as_raw() == 0;
+        if !foreground && terminal.is_some() && nix::unistd::getpgrp().as_raw() == 0 {
+            output::note(
+                "warning: no job control in this PID namespace; a command that reads the terminal needs --foreground",
+            );
+        }
         let relay = terminal.as_ref().map(|_| Relay::start(&mut command, ancestry.mark));
         let relay = relay.transpose().map_err(guard_error)?;
         if !foreground {
