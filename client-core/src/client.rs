@@ -215,7 +215,7 @@ impl TicketBroker {
         let key = key.into();
         let permit = self.0.0.admit(QuotaClass::Release).map_err(|cause| cause.for_token(&key, token))?;
         let span = tracing::debug_span!("release", key = &*key, token);
-        ExplicitRelease::new(&self.0.0, permit, Lock { key, token }).instrument(span).await
+        ExplicitRelease::new(&self.0.0, permit, Lock { key, token }, self.0.0.now()).instrument(span).await
     }
 
     /// Waits until this candidate is the leader of the election `name`, and publishes `value`, such as its

@@ -92,7 +92,11 @@ impl Operation {
                 let acquire = acquire.then(|result| Requeue::prepare_grant(requeue, result));
                 acquire.then(move |result| acquired(result, core, min_hold)).map(finish).boxed()
             }
-            Self::End(end) => end.run().map(|result| finish(done(result))).boxed(),
+            Self::End(mut end) => {
+                // A binding can submit the request long after it was created.
+                end.started_at = end.holder.shared.now();
+                end.run().map(|result| finish(done(result))).boxed()
+            }
             Self::Outcome(_, outcome) => outcome.map(|result| finish(done(result))).boxed(),
             Self::Close => {
                 // Started here, so that it continues after a cancellation.

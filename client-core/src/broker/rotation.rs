@@ -27,7 +27,10 @@ pub(super) struct Rotation {
 impl Rotation {
     /// The batch number of the next request. Unless `leads` is set, each request is its own batch.
     pub(super) fn next(&self, leads: bool) -> usize {
-        self.requests.fetch_add(if leads { 1 } else { MAX_BATCH }, Ordering::Relaxed) / MAX_BATCH
+        // A lost update only lengthens a batch, which does not justify an atomic addition for every request.
+        let requests = self.requests.load(Ordering::Relaxed);
+        self.requests.store(requests.wrapping_add(if leads { 1 } else { MAX_BATCH }), Ordering::Relaxed);
+        requests / MAX_BATCH
     }
 
     /// Moves to the other session, which an acquire had to use to stay behind the earlier ones of its key.

@@ -68,12 +68,8 @@ impl Holder {
     }
 
     /// See [`Lifecycle::release_step`].
-    pub(crate) fn release_step(&self, lock: usize) -> ReleaseStep {
-        // Only a minimum hold depends on the time, so other releases do not read the clock.
-        self.acquisition.read(|lifecycle| match lifecycle.release_step(lock, 0) {
-            ReleaseStep::At(_) => lifecycle.release_step(lock, self.shared.now()),
-            step @ (ReleaseStep::Now | ReleaseStep::Never) => step,
-        })
+    pub(crate) fn release_step(&self, lock: usize, now: u64) -> ReleaseStep {
+        self.acquisition.read(|lifecycle| lifecycle.release_step(lock, now))
     }
 
     /// An error with the key and token of a lock.

@@ -35,7 +35,8 @@ pub(super) async fn emulate(lease: &Lease, at: u64, must_confirm: bool) -> Resul
 
 /// Whether the end of these locks is emulated, and so has its own confirmation.
 pub(super) fn is_emulated(holder: &Holder) -> bool {
-    !holder.shared.has_deferrals() && matches!(holder.release_step(0), ReleaseStep::At(_))
+    !holder.shared.has_deferrals()
+        && matches!(holder.release_step(0, holder.shared.now()), ReleaseStep::At(_))
 }
 
 /// Within a minimum that a lease covers, the release of a plain ticket only schedules the end. Released programs

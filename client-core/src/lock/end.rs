@@ -23,6 +23,8 @@ pub(crate) struct PendingEnd<'a> {
     /// Borrowed if possible, because each clone updates a reference count that all threads share.
     pub(crate) holder: Cow<'a, Holder>,
     step: EndStep,
+    /// When the step started. The timeout of a release is measured from then.
+    pub(crate) started_at: u64,
 }
 
 impl Holder {
@@ -84,16 +86,16 @@ impl Holder {
     }
 
     /// Starts the release of one lock. It continues in the background if the future is dropped.
-    fn release(&self, index: usize, lock: &Lock) -> impl Future<Output = Result<(), TicketError>> {
+    fn release(&self, index: usize, lock: &Lock, now: u64) -> impl Future<Output = Result<(), TicketError>> {
         let quotas = &self.shared.quotas;
         // The outcome of a `hold` must not depend on a quota.
         let unbounded =
             || self.acquisition.rules.is_hold.then(|| quotas.admit_unbounded(QuotaClass::Release));
         let admit = || unbounded().or_else(|| quotas.admit(QuotaClass::Release));
-        match self.release_step(index) {
+        match self.release_step(index, now) {
             ReleaseStep::Now if let Some(permit) = admit() => {
                 let span = tracing::debug_span!("release", key = &*lock.key, token = lock.token);
-                Either::Right(ExplicitRelease::new(&self.shared, permit, lock.clone()).instrument(span))
+                Either::Right(ExplicitRelease::new(&self.shared, permit, lock.clone(), now).instrument(span))
             }
             ReleaseStep::Now => {
                 quotas.release_in_background(lock.clone());
@@ -125,7 +127,7 @@ impl<'a> PendingEnd<'a> {
         if step != EndStep::Confirm {
             shared.held.remove(acquisition, now);
         }
-        Ok(Self { holder, step })
+        Ok(Self { holder, step, started_at: now.time })
     }
 
     pub(crate) fn run(self) -> impl Future<Output = Result<(), TicketError>> {
@@ -154,10 +156,12 @@ impl<'a> PendingEnd<'a> {
                 // The release reports an outage itself, if it has not ended.
                 failures.retain(TicketError::is_not_held);
                 if let [lock] = locks {
-                    failures.extend(holder.failure(0, holder.release(0, lock).await));
+                    failures.extend(holder.failure(0, holder.release(0, lock, self.started_at).await));
                 } else {
                     let releases = locks.iter().enumerate().map(|(index, lock)| {
-                        holder.release(index, lock).map(move |result| holder.failure(index, result))
+                        holder
+                            .release(index, lock, self.started_at)
+                            .map(move |result| holder.failure(index, result))
                     });
                     failures.extend(join_all(releases).await.into_iter().flatten());
                 }
@@ -184,8 +188,9 @@ impl<'a> PendingEnd<'a> {
 
     fn end_confirmation(&mut self) {
         let Holder { shared, acquisition } = &*self.holder;
-        shared.held.remove(acquisition, shared.moment());
-        self.step = acquisition.read(Lifecycle::confirmed);
+        let now = shared.moment();
+        shared.held.remove(acquisition, now);
+        (self.step, self.started_at) = (acquisition.read(Lifecycle::confirmed), now.time);
     }
 }
 
@@ -197,7 +202,7 @@ impl Drop for PendingEnd<'_> {
         let holder = &*self.holder;
         if self.step == EndStep::Release {
             for lease in holder.leases() {
-                match holder.release_step(lease.index) {
+                match holder.release_step(lease.index, holder.shared.now()) {
                     ReleaseStep::Now => holder.shared.quotas.release_in_background(lease.lock().clone()),
                     ReleaseStep::At(time) => {
                         let permit = holder.shared.quotas.admit_dropped(lease.lock());

@@ -119,7 +119,7 @@ impl Holder {
         // After a loss, the work was promised the rest of the lease, which a deferral must not shorten.
         let is_protected = self.observe(Lifecycle::is_protected);
         let defer = |lease: Lease| {
-            let step = self.acquisition.read(|lifecycle| lifecycle.release_step(lease.index, at));
+            let step = self.release_step(lease.index, at);
             let at = if let ReleaseStep::At(later) = step { later } else { at };
             let first = lease.request_deferral(at);
             async move { lease.repeat(at, first).await }

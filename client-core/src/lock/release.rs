@@ -19,7 +19,7 @@ use crate::operation::error::{Cause, TicketError};
 use crate::operation::retry::Retry;
 use crate::session::Kind;
 use crate::state::acquisition::Lock;
-use crate::state::quota::{Background, Compensation, Permit, Release};
+use crate::state::quota::{Background, Compensation, Permit, RELEASE_TIMEOUT, Release};
 
 /// Maximum number of background releases in flight.
 const MAX_BACKGROUND_RELEASES: usize = 512;
@@ -84,8 +84,9 @@ impl Future for ReleaseJob {
 pub(crate) struct ExplicitRelease(Option<ReleaseJob>);
 
 impl ExplicitRelease {
-    pub(crate) fn new(shared: &Arc<Shared>, permit: Permit, lock: Lock) -> Self {
-        Self(Some(ReleaseJob::new(shared, Release::new(permit, lock))))
+    pub(crate) fn new(shared: &Arc<Shared>, permit: Permit, lock: Lock, now: u64) -> Self {
+        let until = now.saturating_add(RELEASE_TIMEOUT);
+        Self(Some(ReleaseJob::new(shared, Release { lock, deferred_to: None, permit, until })))
     }
 }
 

@@ -266,6 +266,7 @@ impl<R: Reply> SessionState<R> {
     }
 
     /// Removes a request and cancels its timer.
+    #[inline]
     pub(super) fn take(&mut self, index: usize) -> Option<Slot<R>> {
         let slot = self.requests.get(index)?;
         if let Some(timer) = slot.timer {

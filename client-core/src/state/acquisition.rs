@@ -75,7 +75,9 @@ impl Acquisition {
                 recorder.lost(reason);
             }
             self.changed.get().inspect(|changed| changed.notify_waiters());
-            deferred.into_iter().flatten().for_each(|job| job());
+            if let Some(jobs) = deferred.filter(|jobs| !jobs.is_empty()) {
+                jobs.into_iter().for_each(|job| job());
+            }
         }
         result
     }
