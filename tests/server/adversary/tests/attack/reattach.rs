@@ -163,9 +163,11 @@ fn a_queue_survives_a_durable_restart() {
             wait_for_queue(&mut holder, "k", owner.try_into().unwrap());
             raw
         });
-        wait_until("both queue entries to be persisted", TIMEOUT, || {
+        wait_until("both queue entries to be proposed", TIMEOUT, || {
             server.metric("ticketing_places") == Some(2.0)
         });
+        // The log is ordered, so this grant is acknowledged only after they are on disk.
+        take(&mut holder, "barrier", 60);
         server.signal(signal);
         server.wait_exit();
         drop((holder, waiters));
