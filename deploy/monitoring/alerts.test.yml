@@ -9,8 +9,8 @@ tests:
     interval: 1m
     input_series:
       - { series: 'up{job="ticketing",instance="a"}', values: 1x60 }
-      # Down for four minutes.
-      - { series: 'up{job="ticketing",instance="b"}', values: 1x55 0x3 1 }
+      # Down for two scrapes.
+      - { series: 'up{job="ticketing",instance="b"}', values: 1x55 0x1 1x2 }
       - { series: 'ticketing_leading{job="ticketing",instance="a"}', values: 1x60 }
       - { series: 'ticketing_leading{job="ticketing",instance="b"}', values: 0x60 }
       - { series: 'ticketing_role{job="ticketing",instance="a",role="leader"}', values: 1x60 }
@@ -263,6 +263,28 @@ tests:
           - { labels: '{alertname="TicketingFeaturesDisabled"}', value: 1 }
           - { labels: '{alertname="TicketingMemberMisconfigured"}', value: 1 }
           - { labels: '{alertname="TicketingReplicationStalled"}', value: 1 }
+
+  - name: a full disk stops two nodes, which then fail at every start until space is freed
+    interval: 10s
+    input_series:
+      - { series: 'ticketing_leading{job="ticketing",instance="a"}', values: 1x130 }
+      # Only one scrape shows the shortage, between two evaluations.
+      - { series: 'up{job="ticketing",instance="b"}', values: 1x4 0x115 1x9 }
+      - { series: 'ticketing_disk_available_bytes{job="ticketing",instance="b"}', values: 500x3 0 stale _x115 500x9 }
+      - { series: 'ticketing_disk_size_bytes{job="ticketing",instance="b"}', values: 1000x4 stale _x115 1000x9 }
+      # No scrape shows it.
+      - { series: 'up{job="ticketing",instance="c"}', values: 1x4 0x115 1x9 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{ labels: '{alertname="TicketingDiskNearlyFull"}', value: 1 }]
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples: &disk_full_and_down
+          - { labels: '{alertname="TicketingDiskNearlyFull"}', value: 1 }
+          - { labels: '{alertname="TicketingDown"}', value: 2 }
+      - { expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 20m, exp_samples: *disk_full_and_down }
+      - { expr: ALERTS, eval_time: 21m, exp_samples: [] }
 
   - name: a restarted pod is briefly isolated
     interval: 15s

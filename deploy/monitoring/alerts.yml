@@ -16,13 +16,14 @@ groups:
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingnoleader
 
       - alert: TicketingDown
+        # This also covers a server that fails at every start, which TicketingRestarts cannot see.
         expr: up{job=~"ticketing.*"} == 0
-        for: 5m
+        for: 2m
         labels:
           severity: warning
         annotations:
           summary: A server is unreachable
-          description: The admin address {{ $labels.instance }} has not responded for 5 minutes.
+          description: The admin address {{ $labels.instance }} has not responded for 2 minutes.
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingdown
 
       - alert: TicketingRestarts
@@ -126,8 +127,10 @@ groups:
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingdiskslow
 
       - alert: TicketingDiskNearlyFull
-        expr: ticketing_disk_available_bytes < clamp_max(ticketing_disk_size_bytes / 10, 2 ^ 30)
-        for: 1m
+        # A full disk stops the server, and its metrics with it. So one sample suffices, and still counts after the exit.
+        expr: |
+          last_over_time(ticketing_disk_available_bytes[1h])
+          < clamp_max(last_over_time(ticketing_disk_size_bytes[1h]) / 10, 2 ^ 30)
         labels:
           severity: warning
         annotations:
