@@ -171,6 +171,7 @@ impl Authority {
 }
 
 fn provider() -> Arc<CryptoProvider> {
+    #[allow(deprecated)] // Since rustls 0.23.48. client-core/Cargo.toml explains the choice of `ring`.
     Arc::new(rustls::crypto::ring::default_provider())
 }
 

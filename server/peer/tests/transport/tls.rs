@@ -200,6 +200,7 @@ async fn a_tls_terminating_proxy_is_detected() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (between, files) = (listener.local_addr().unwrap(), ca.files("127.0.0.1"));
     let (chain, key) = pair(&files);
+    #[allow(deprecated)] // Since rustls 0.23.48. client-core/Cargo.toml explains the choice of `ring`.
     let server = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()
@@ -341,6 +342,7 @@ fn pair(files: &PeerTlsFiles) -> (Vec<CertificateDer<'static>>, PrivateKeyDer<'s
 fn client(ca: &Authority, files: Option<&PeerTlsFiles>) -> ClientConfig {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(ca.directory.path().join("ca.pem")).unwrap()).unwrap();
+    #[allow(deprecated)] // Since rustls 0.23.48. client-core/Cargo.toml explains the choice of `ring`.
     let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()

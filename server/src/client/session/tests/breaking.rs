@@ -68,6 +68,7 @@ struct Tls {
 impl Tls {
     fn new() -> Self {
         let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+        #[allow(deprecated)] // Since rustls 0.23.48. client-core/Cargo.toml explains the choice of `ring`.
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
         let server = ServerConfig::builder_with_provider(Arc::clone(&provider))
