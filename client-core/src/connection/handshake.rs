@@ -75,6 +75,10 @@ pub(super) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
     if let Some(expected) = expected
         && server_info.domain != Some(expected)
     {
+        // A server announces its domain only once it is active, which can take a whole restart grace period.
+        if server_info.own_address.is_some() && server_info.domain.is_none() {
+            return Err(ConnectionError::NotActive);
+        }
         return Err(ConnectionError::WrongDomain { expected, found: server_info.domain });
     }
     let mut response = Vec::new();
