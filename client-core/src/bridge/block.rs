@@ -6,7 +6,8 @@ use std::sync::{Arc, OnceLock, Weak};
 use futures_util::FutureExt as _;
 
 use super::error::ErrorInfo;
-use super::handle::{Handle, Monitor, affected, describe};
+use super::handle::{Handle, Monitor, affected};
+use super::lock_info::describe;
 use super::queue::{self, Queue};
 use super::request::{Operation, Request};
 use crate::lease::holder::Holder;

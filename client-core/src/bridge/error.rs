@@ -5,7 +5,7 @@ use std::panic::{self, AssertUnwindSafe};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use super::handle::LockInfo;
+use super::lock_info::LockInfo;
 use crate::operation::input::Invalid;
 use crate::runtime::Embedded;
 use crate::system::fork::ForkGuard;

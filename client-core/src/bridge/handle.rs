@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::args::seconds;
 use super::error::{Core, ErrorInfo};
+use super::lock_info::{LockInfo, describe};
 use crate::lease::holder::Holder;
 use crate::lease::renewal::IfKept;
 use crate::lock::end::PendingEnd;
@@ -15,7 +16,7 @@ use crate::state::lifecycle::{EndKind, Lifecycle, Loss, Nesting, NotEnded, Signa
 use crate::system::clock::nanos;
 use crate::system::fork::ForkGuard;
 use crate::types::message::Message;
-use crate::{Domain, ErrorKind, Kept, LossReason, PortableGrant, Share, Ticket, TicketError};
+use crate::{Domain, ErrorKind, Kept, LossReason, PortableGrant, Ticket, TicketError};
 
 /// One held lock, or several that were acquired together.
 ///
@@ -35,24 +36,6 @@ struct Inner {
     domain: Option<Domain>,
     locks: ForkGuard<Locks>,
     core: Core,
-}
-
-/// The identity of a lock. It stays readable after the release.
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct LockInfo {
-    /// The lock key.
-    pub key: Arc<str>,
-    /// The fencing token.
-    pub token: u64,
-    /// The owner ID of the acquire.
-    pub owner: u64,
-    /// See [`Ticket::generation`].
-    pub generation: u64,
-    /// See [`Ticket::slot`].
-    pub slot: u16,
-    /// `None` for an exclusive lock.
-    pub share: Option<Share>,
 }
 
 /// How a handle obtained its locks.
@@ -381,12 +364,6 @@ impl Handle {
 pub(super) fn affected(locks: &[LockInfo], loss: Option<(&Holder, Loss)>) -> Vec<LockInfo> {
     let Some((holder, loss)) = loss else { return locks.to_vec() };
     holder.affected(loss).into_iter().filter_map(|lock| locks.get(lock).cloned()).collect()
-}
-
-/// The name of the locks in a message.
-pub(super) fn describe(locks: &[LockInfo]) -> String {
-    let keys: Vec<String> = locks.iter().map(|lock| format!("{:?}", lock.key)).collect();
-    format!("{} {}", if locks.len() == 1 { "lock" } else { "lock set" }, keys.join(", "))
 }
 
 fn error(locks: &[LockInfo], kind: ErrorKind, suffix: &Message, reason: Option<LossReason>) -> ErrorInfo {

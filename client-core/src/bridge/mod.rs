@@ -38,6 +38,8 @@
 //! # Ok::<(), ErrorInfo>(())
 //! ```
 
+mod lock_info;
+
 mod error;
 mod options;
 
@@ -72,7 +74,8 @@ pub use self::call::{Call, Output};
 pub use self::client::Client;
 pub use self::elector::Elector;
 pub use self::error::{ErrorCode, ErrorInfo, camel_case, catch_panic};
-pub use self::handle::{Handle, LockInfo, Monitor};
+pub use self::handle::{Handle, Monitor};
+pub use self::lock_info::LockInfo;
 pub use self::options::{OptionSource, OptionType};
 pub use self::queue::{Event, Queue};
 pub use self::request::{Batch, Request};

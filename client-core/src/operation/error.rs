@@ -17,7 +17,7 @@ use crate::state::quota::{Permit, QuotaClass};
 use crate::types::connection_error::{At, ConnectionError, chain, domain_text};
 use crate::types::error_kind::{ErrorKind, with_error_kinds};
 use crate::types::loss_reason::LossReason;
-use crate::types::message::Message;
+use crate::types::message::{MAX_NAMED_LOCKS, Message};
 
 /// The error returned by all client operations.
 ///
@@ -120,8 +120,12 @@ pub(crate) enum Cause {
     #[error("timed out waiting for a response from the leader")]
     QueryUnanswered(#[source] Option<Arc<At<ConnectionError>>>),
     #[error(
-        "acquire outcome is unknown: the request was sent but no response arrived; do not enter the \
-         critical section; call verify or let the lease expire"
+        "acquire outcome is unknown: the request was sent but no response arrived; {}",
+        if .unresolved.params.is_hold {
+            "the work has not started, so it is safe to retry when the servers respond again"
+        } else {
+            "do not enter the critical section; call verify or let the lease expire"
+        }
     )]
     Indeterminate {
         #[source]
@@ -492,7 +496,13 @@ impl TicketError {
         } else {
             start.text(&self.0.cause)
         };
-        self.others().iter().fold(own, |all, other| all.text("; ").append(&other.message()))
+        let mut others = self.others().iter();
+        let named = others.by_ref().take(MAX_NAMED_LOCKS - 1);
+        let message = named.fold(own, |all, other| all.text("; ").append(&other.message()));
+        match others.len() {
+            0 => message,
+            omitted => message.text(format_args!("; and {omitted} more")),
+        }
     }
 
     /// Returns the state needed for verification, if the acquire is indeterminate.

@@ -241,6 +241,13 @@ mod tests {
         AcquireParams::check(&options).map(|params| (params.wait_secs, params.lease_secs))
     }
 
+    #[test]
+    fn a_minimum_hold_must_fit_32_bits_of_seconds() {
+        let longest = Duration::from_secs(u32::MAX.into());
+        assert!(check_min_hold(longest).is_ok());
+        assert!(names(check_min_hold(longest + Duration::from_secs(1)), "hold_at_least"));
+    }
+
     fn names<T>(result: Result<T, Invalid>, option: &str) -> bool {
         result
             .is_err_and(|it| matches!(it, Invalid::Named(message) if message.parts().nth(1) == Some(option)))

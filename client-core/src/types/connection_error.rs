@@ -24,7 +24,7 @@ pub(crate) enum ConnectionError {
     Timeout(Stage),
     #[error("no {0} yet{advice}", advice = .0.advice())]
     NotYet(Stage),
-    #[error("the server closed the connection before its {0}{advice}", advice = .0.advice())]
+    #[error("the server closed the connection before its {0}{advice}", advice = .0.advice_after_close())]
     ClosedBefore(Stage),
     #[error("TLS handshake failed")]
     Tls(#[source] io::Error),
@@ -128,6 +128,20 @@ impl Stage {
                 " (check the port and whether it requires TLS), or the server is at a connection limit or unresponsive"
             }
             Self::Tls => " (the server may be at a connection limit or unresponsive)",
+            Self::Lookup | Self::Connection | Self::FirstFrame => "",
+        }
+    }
+
+    /// Like [`advice`](Self::advice), if the other end has closed the connection.
+    const fn advice_after_close(self) -> &'static str {
+        match self {
+            Self::Greeting => {
+                " (a load balancer may have no ready node, or the server may be at a connection limit; otherwise \
+                 check the port and whether it requires TLS)"
+            }
+            Self::Tls => {
+                " (a load balancer may have no ready node, or the server may be at a connection limit)"
+            }
             Self::Lookup | Self::Connection | Self::FirstFrame => "",
         }
     }

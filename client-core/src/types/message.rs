@@ -3,6 +3,9 @@
 use std::fmt::{self, Write as _};
 use std::ops::Range;
 
+/// A message names at most this many locks of a set, and counts the rest.
+pub(crate) const MAX_NAMED_LOCKS: usize = 5;
+
 /// Text, and the positions of the options and methods that it names.
 #[derive(Debug, Default)]
 pub(crate) struct Message {

@@ -49,13 +49,11 @@ async fn a_timeout_reports_the_stalled_handshake_step() {
             "{message}"
         );
     }
-    // The same hint is given when the server closes the connection before its greeting.
+    // A connection that is closed before the greeting has another likely cause.
     drop((_one, _two));
     wait_until("the next attempt", || {
         let message = broker.connections()[0].last_error.clone().unwrap_or_default();
-        message.contains(
-            "closed the connection before its greeting (check the port and whether it requires TLS)",
-        )
+        message.contains("closed the connection before its greeting (a load balancer may have no ready node")
     })
     .await;
 }
