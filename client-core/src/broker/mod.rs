@@ -43,6 +43,7 @@ mod leader;
 mod linger;
 mod loan;
 mod members;
+mod owners;
 mod rotation;
 mod shared;
 mod shutdown;

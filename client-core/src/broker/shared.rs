@@ -1,6 +1,6 @@
 //! State shared between the client's tasks and its callers.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use super::affinity::{Affinity, Lane};
 use super::backlog::Backlog;
 use super::directory::{Directory, Phase, Route};
 use super::heartbeat::Heartbeat;
+use super::owners::Owners;
 use super::rotation::Rotation;
 use super::timers::Timers;
 use crate::connection::{Config, SessionHandle};
@@ -45,7 +46,7 @@ pub(crate) struct Shared {
     pub(super) heartbeat: Arc<Heartbeat>,
     pub(super) timers: Padded<Timers>,
     pub(crate) quotas: Arc<Quotas>,
-    next_owner: Padded<AtomicU64>,
+    owners: Padded<Owners>,
     is_closing: AtomicBool,
     /// Whether a task will look for [deferred jobs](crate::lease::deferral).
     pub(crate) is_sweeping: AtomicBool,
@@ -76,7 +77,7 @@ impl Shared {
         quotas: Quotas,
     ) -> Self {
         Self {
-            next_owner: Padded(AtomicU64::new(config.first_owner)),
+            owners: Padded(Owners::new(config.first_owner)),
             is_closing: AtomicBool::new(false),
             is_sweeping: AtomicBool::new(false),
             held: Arc::clone(&directory.held),
@@ -137,7 +138,9 @@ impl Shared {
     }
 
     pub(crate) fn next_owner(&self) -> u64 {
-        self.next_owner.fetch_add(1, Ordering::Relaxed)
+        // A busy client must not be cloned anyway, so it saves the system call.
+        let is_idle = self.quotas.pending(QuotaClass::Acquire) == 0;
+        self.owners.allocate(is_idle.then(self.config.environment.random))
     }
 
     pub(crate) fn next_batch(&self, route: &Route) -> usize {

@@ -102,8 +102,9 @@ async fn query(
             shared.session(until, Phase::Open, choose).await.map_err(|it| Cause::of_query(it, was_sent))?;
         was_sent = true;
         Cause::require(&handle, Extensions::ELECTIONS)?;
-        let (caller, response) = Caller::new(shared.admit(QuotaClass::Acquire)?);
+        // Before the permit, with which the client no longer counts as idle.
         let id = shared.next_owner();
+        let (caller, response) = Caller::new(shared.admit(QuotaClass::Acquire)?);
         let overdue_at = until.saturating_add(u64::from(wait_secs) * SECOND);
         let request = Request::new(Arc::clone(key), Kind::Observe { id, wait_secs, seen }, overdue_at);
         // If the session has closed, this drops the caller, which fails the receiver.
