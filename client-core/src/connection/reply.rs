@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use ticketing_protocol::RejectCode;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 use crate::session::{Kind, Outcome, Reply, Request, UnansweredReason};
 use crate::state::acquisition::Lock;
-use crate::state::quota::Permit;
+use crate::state::quota::{Permit, QuotaClass};
 use crate::types::connection_error::ConnectionError;
 use crate::types::key_status::KeyStatus;
 use crate::types::share::Share;
@@ -72,7 +72,7 @@ impl Response {
 pub(crate) struct GrantGuard {
     pub(crate) lock: Lock,
     pub(crate) share: Option<Share>,
-    /// The acquire's permit; `None` once the grant has been taken.
+    /// The acquire's permit; `None` once the grant has been taken, and for a cleanup, which releases it explicitly.
     permit: Option<Permit>,
 }
 
@@ -105,20 +105,48 @@ pub(crate) struct Unanswered {
 /// Decides who gets the grant of an unanswered acquire: a caller that verifies it, or the client, which
 /// releases a late grant.
 #[derive(Debug, Default)]
-pub(crate) struct GrantClaim(AtomicU8);
+pub(crate) struct GrantClaim {
+    state: AtomicU8,
+    cancel_cleanup: Notify,
+}
 
 const OPEN: u8 = 0;
-const VERIFIED: u8 = 1;
-const RELEASED: u8 = 2;
+/// Like `OPEN`, but the caller has called `verify`, which excludes the cleanup of a `hold`.
+const VERIFYING: u8 = 1;
+const VERIFIED: u8 = 2;
+const RELEASED: u8 = 3;
 
 impl GrantClaim {
     /// Whether a verify has returned the ticket.
     pub(crate) fn is_verified(&self) -> bool {
-        self.0.load(Ordering::Acquire) == VERIFIED
+        self.state.load(Ordering::Acquire) == VERIFIED
+    }
+
+    /// Cancels the cleanup, unless the grant is already being released.
+    pub(crate) fn cancel_cleanup(&self) {
+        if self.advance(&[OPEN], VERIFYING) {
+            self.cancel_cleanup.notify_one();
+        }
+    }
+
+    pub(crate) async fn cleanup_cancelled(&self) {
+        self.cancel_cleanup.notified().await;
+    }
+
+    /// Returns whether the cleanup may release the grant. If so, no verify will return it.
+    pub(crate) fn take_for_cleanup(&self) -> bool {
+        // An earlier release may have missed its deadline.
+        self.advance(&[OPEN, RELEASED], RELEASED)
     }
 
     fn take(&self, state: u8) -> bool {
-        self.0.compare_exchange(OPEN, state, Ordering::AcqRel, Ordering::Acquire).is_ok()
+        self.advance(&[OPEN, VERIFYING], state)
+    }
+
+    /// The state only increases, so trying `from` in ascending order misses no concurrent change.
+    fn advance(&self, from: &[u8], to: u8) -> bool {
+        from.iter()
+            .any(|&from| self.state.compare_exchange(from, to, Ordering::AcqRel, Ordering::Acquire).is_ok())
     }
 }
 
@@ -190,7 +218,9 @@ impl Caller {
         }
         if let Some(permit) = self.permit.take() {
             let lock = Lock { key: Arc::clone(&request.key), token };
-            let grant = GrantGuard { lock, share, permit: Some(permit) };
+            // A late response to a cancelled cleanup must not release a grant that a verify has returned.
+            let permit = (permit.class() != QuotaClass::Cleanup).then_some(permit);
+            let grant = GrantGuard { lock, share, permit };
             self.send(Response::Granted { grant, ends_at });
         }
     }

@@ -4,6 +4,7 @@ pub(crate) mod acquire;
 pub(crate) mod adopt;
 pub(crate) mod block;
 pub(crate) mod claimed_shares;
+mod cleanup;
 mod compat;
 pub(crate) mod end;
 pub(crate) mod grant;

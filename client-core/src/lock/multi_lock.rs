@@ -21,8 +21,10 @@ use crate::lease::holder::{Holder, Lease};
 use crate::lease::monitor::Kept;
 use crate::lease::renewal::IfKept;
 use crate::lock::acquire::Acquire;
+use crate::lock::cleanup;
 use crate::lock::grant::PortableGrant;
 use crate::lock::record::record;
+use crate::lock::release::log_failed_release;
 use crate::lock::ticket::{Ticket, check_leases, enter};
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::input::{
@@ -35,6 +37,9 @@ use crate::telemetry::Mode;
 
 /// Timeout for verifying an indeterminate acquire in the background.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a rejected call waits for the releases of its earlier locks.
+const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A pending multi-lock acquire: a future that resolves to [`Tickets`]. Created by
 /// [`TicketBroker::acquire_all`](crate::TicketBroker::acquire_all).
@@ -226,7 +231,13 @@ async fn acquire(
                 tickets.push(ticket);
             }
             Err(mut error) => {
-                verify_in_background(&broker_ref, &mut error);
+                drop(renewals);
+                verify_in_background(&broker_ref, &mut error, &tickets);
+                // The server is responding, and the caller may try one of these keys next.
+                if error.is_timeout() || error.is_busy_response() {
+                    let limit = deadline().map_or(ROLLBACK_TIMEOUT, |left| left.min(ROLLBACK_TIMEOUT));
+                    broker_ref.0.within(Some(limit), join_all(tickets.iter().map(roll_back))).await;
+                }
                 return Err(error);
             }
         }
@@ -248,9 +259,26 @@ async fn acquire(
     check_leases(&tickets.0).map(|()| tickets)
 }
 
+/// Releases an unused lock. If the future is dropped, the release continues in the background.
+async fn roll_back(ticket: &Ticket) {
+    if let Ok(end) = ticket.holder().end(EndKind::Drop)
+        && let Err(error) = end.run_with(false, log_failed_release).await
+    {
+        log_failed_release(&error);
+    }
+}
+
 /// If the failed acquire is indeterminate, verifies it in the background and releases any grant.
-fn verify_in_background(broker_ref: &Arc<BrokerRef>, error: &mut TicketError) {
+fn verify_in_background(broker_ref: &Arc<BrokerRef>, error: &mut TicketError, earlier: &[Ticket]) {
     let Some(unresolved) = error.disown() else { return };
+    if unresolved.params.is_hold {
+        // That acquire has started its own cleanup. The outage can also outlast the releases of the earlier locks.
+        for ticket in earlier {
+            let (key, lease_secs) = (ticket.shared_key(), ticket.params.lease_secs);
+            cleanup::start(&broker_ref.0, &key, ticket.owner(), lease_secs, Arc::default());
+        }
+        return;
+    }
     // Keep the client alive until the verify completes.
     let broker = Arc::clone(broker_ref);
     broker_ref.0.spawn(async move {

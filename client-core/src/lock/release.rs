@@ -136,13 +136,16 @@ pub(crate) async fn compensate(shared: Arc<Shared>, mut queue: mpsc::UnboundedRe
 }
 
 async fn in_background(job: ReleaseJob) {
-    match job.await {
-        Ok(()) => {}
-        Err(error) if error.is_not_held() => {
-            tracing::debug!(%error, "background release found the lock no longer held");
-        }
-        Err(error) => {
-            tracing::warn!(%error, "background release is unconfirmed; at worst, the lock stays held until its lease expires");
-        }
+    if let Err(error) = job.await {
+        log_failed_release(&error);
+    }
+}
+
+/// Logs the failure of a release whose result no caller receives.
+pub(super) fn log_failed_release(error: &TicketError) {
+    if error.is_not_held() {
+        tracing::debug!(%error, "background release found the lock no longer held");
+    } else {
+        tracing::warn!(%error, "background release is unconfirmed; at worst, the lock stays held until its lease expires");
     }
 }

@@ -41,6 +41,9 @@ impl TicketError {
     /// of the original acquire. After a shared acquire or a long wait, that lease is first renewed, which can
     /// take another 5 s.
     ///
+    /// After a [`hold`](crate::TicketBroker::hold), the client looks for the grant in the background and releases it.
+    /// This call cancels that cleanup, or returns `NotAcquired` if the cleanup has already found the grant.
+    ///
     /// # Errors
     /// - [`Indeterminate`](crate::ErrorKind::Indeterminate): the outcome is still unknown. The call can be
     ///   retried.
@@ -62,6 +65,9 @@ impl TicketError {
 
 impl IndeterminateAcquire {
     pub(crate) async fn verify(&self, timeout: Duration) -> Result<Verdict, TicketError> {
+        if !self.is_disowned {
+            self.claim.cancel_cleanup();
+        }
         let span = tracing::debug_span!("verify", key = &*self.key, owner = self.owner);
         match self.query(timeout, false).instrument(span).await {
             // The lock is released, by this call or an earlier one.

@@ -30,6 +30,8 @@ pub(crate) struct Retry {
     pub(crate) value: Option<Arc<str>>,
     until: u64,
     permit: Option<Permit>,
+    /// A close must not wait for any attempt of a cleanup.
+    is_cleanup: bool,
     step: Step,
     /// Why the last sent attempt got no response.
     lost: Option<UnansweredReason>,
@@ -63,6 +65,7 @@ impl Retry {
             kind,
             value: None,
             until,
+            is_cleanup: permit.class() == QuotaClass::Cleanup,
             permit: Some(permit),
             step: Step::Choose,
             lost: None,
@@ -99,7 +102,13 @@ impl Retry {
     }
 
     const fn class(&self) -> QuotaClass {
-        if self.is_release() { QuotaClass::Release } else { QuotaClass::Renewal }
+        if self.is_cleanup {
+            QuotaClass::Cleanup
+        } else if self.is_release() {
+            QuotaClass::Release
+        } else {
+            QuotaClass::Renewal
+        }
     }
 
     const fn is_release(&self) -> bool {

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use crate::state::acquisition::Lock;
 pub(crate) use crate::state::lifecycle::RELEASE_TIMEOUT;
 
-/// Maximum number of dropped tickets awaiting release and, separately, of deferred releases.
+/// Maximum number of dropped tickets awaiting release and, separately, of deferred releases and of cleanups.
 const MAX_DROPPED: usize = 16_384;
 
 /// The quota that a request counts against. Releases have their own, so that waiting acquires can never block
@@ -30,13 +30,15 @@ pub(crate) enum QuotaClass {
     Deferred,
     /// A lock whose end is decided, but not complete. The number of tickets bounds these.
     Ending,
+    /// The cleanup after an indeterminate `hold`, and its requests. A close does not wait for these.
+    Cleanup,
 }
 
 /// A client's request limits and current usage.
 #[derive(Debug)]
 pub(crate) struct Quotas {
     max_pending: usize,
-    pending: [AtomicUsize; 7],
+    pending: [AtomicUsize; 8],
     compensations: mpsc::UnboundedSender<Compensation>,
     now: fn() -> u64,
 }
@@ -64,7 +66,7 @@ pub(crate) enum Compensation {
     Orphan(Orphan),
 }
 
-/// A cancelled acquire whose outcome is unknown.
+/// An abandoned acquire whose outcome is unknown.
 pub(crate) struct Orphan {
     pub(crate) key: Arc<str>,
     pub(crate) owner: u64,
@@ -105,7 +107,9 @@ impl Quotas {
             QuotaClass::Late | QuotaClass::Release | QuotaClass::Renewal | QuotaClass::Ending => {
                 (self.pending(class), self.max_pending)
             }
-            QuotaClass::Dropped | QuotaClass::Deferred => (self.pending(class), MAX_DROPPED),
+            QuotaClass::Dropped | QuotaClass::Deferred | QuotaClass::Cleanup => {
+                (self.pending(class), MAX_DROPPED)
+            }
         };
         (pending <= limit).then_some(permit)
     }
@@ -185,6 +189,10 @@ impl Quotas {
 }
 
 impl Permit {
+    pub(crate) const fn class(&self) -> QuotaClass {
+        self.class
+    }
+
     pub(crate) fn quotas(&self) -> Arc<Quotas> {
         Arc::clone(&self.quotas)
     }

@@ -8,6 +8,8 @@ mod adapters;
 mod blocking;
 mod bridge;
 mod call_order;
+mod cleanup;
+mod clones;
 mod close;
 mod common;
 mod connections;

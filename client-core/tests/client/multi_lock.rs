@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::common::lock_server::{Behaviour, LockServer};
 use crate::common::scripted::{Peer, Request, Scripted};
-use crate::common::simulated::{UNREACHABLE, assert_took, connect};
+use crate::common::simulated::{UNREACHABLE, assert_took, connect, delayed, timed};
 use crate::common::{millis, secs, soon, wait_until};
 use crate::drops::{poll_times, settled};
 
@@ -39,6 +39,8 @@ async fn invalid_input_is_rejected_before_anything_is_sent() {
     let server = Scripted::listen();
     let broker = connect([&server.address]);
     let (mut one, mut two) = (server.accept_leading().await, server.accept_leading().await);
+    let too_many = (0..257).map(|key| key.to_string());
+    assert!(broker.acquire_all(too_many, secs(60), secs(60)).await.unwrap_err().is_invalid_input());
     let endless = std::iter::repeat("a");
     assert!(broker.acquire_all(endless, secs(60), secs(60)).await.unwrap_err().is_invalid_input());
     for (wait, lease) in [(86_401, 60), (60, 0)] {
@@ -121,6 +123,55 @@ async fn all_keys_share_one_wait_timeout() {
     // A separate timeout per key would have taken 6 s.
     assert_took(start.elapsed(), secs(4));
     others.acquire("a", secs(20), secs(1)).await.unwrap().release().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rejected_call_releases_its_locks_concurrently_before_it_returns() {
+    let server = LockServer::simulated(Behaviour::default());
+    let _last = connect([&server.address]).acquire("last", secs(1), secs(250)).await.unwrap();
+    // One release after another would take over 6 s.
+    let broker = connect([&delayed(&server.address, millis(50))]);
+    for is_hold in [false, true] {
+        let keys = (0..63).map(|key| key.to_string()).chain(["last".into()]);
+        let acquire = broker.acquire_all(keys, secs(0), secs(60)).with_hold_rules(is_hold);
+        assert!(acquire.await.unwrap_err().is_timeout());
+        assert_eq!(server.counts().held, 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_rejected_call_waits_for_its_releases_and_that_wait_is_bounded() {
+    for (is_rejected, deadline, expected) in [(true, 9000, 1000), (true, 300, 300), (false, 9000, 0)] {
+        let server = Scripted::listen();
+        let broker = connect([&server.address, UNREACHABLE]);
+        let mut peer = server.accept_leading().await;
+        let acquire =
+            tokio::spawn(timed(broker.acquire_all(PAIR, secs(60), secs(60)).deadline(millis(deadline))));
+        let owner = peer.next_acquire().await;
+        peer.grant(owner, 7, 60_000, "a").await;
+        let owner = peer.next_acquire().await;
+        if is_rejected {
+            peer.busy(owner, "b").await;
+        }
+        drop(peer);
+        let (result, took) = acquire.await.unwrap();
+        assert_eq!(result.unwrap_err().is_busy(), is_rejected);
+        assert_took(took, millis(expected));
+        // The release continues in the background.
+        let mut peer = server.accept_leading().await;
+        while !matches!(peer.next().await, Request::Release { token: 7, .. }) {}
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_loss_of_a_large_set_has_a_short_message_and_every_error() {
+    let server = LockServer::simulated(Behaviour::default());
+    let keys = (0..256).map(|key| key.to_string());
+    let tickets = connect([&server.address]).acquire_all(keys, secs(5), secs(5)).await.unwrap();
+    tokio::time::sleep(secs(7)).await;
+    let error = tickets.release().await.unwrap_err();
+    assert_eq!(error.others().len(), 255);
+    assert!(error.to_string().len() < 1000 && error.to_string().ends_with("251 more"), "{error}");
 }
 
 /// The response for the second key is lost. No lock is leaked, whether or not that key was granted.

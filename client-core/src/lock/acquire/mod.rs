@@ -22,6 +22,7 @@ use self::deadline::{Deadline, SHORT_DEADLINE};
 use crate::broker::{BrokerRef, Lane, NoSession, Phase, Recovery};
 use crate::config::options::{AcquireOptions, AcquirePolicy};
 use crate::connection::{Command, Response, SessionHandle, Unanswered};
+use crate::lock::cleanup;
 use crate::lock::placement::{Placement, SentTo};
 use crate::lock::record::record;
 use crate::lock::ticket::Ticket;
@@ -559,6 +560,12 @@ impl Future for Acquire {
         this.settle_position();
         (this.permit, this.deadline, this.lost) = (None, None, None);
         this.leave_lane();
+        if let Err(Cause::Indeterminate { unresolved, .. }) = &outcome
+            && this.params.is_hold
+        {
+            let claim = Arc::clone(&unresolved.claim);
+            cleanup::start(&this.broker_ref.0, &this.key, this.owner, this.params.lease_secs, claim);
+        }
         let result = outcome.map_err(|cause| this.explain(cause).for_acquire(&this.key, this.owner));
         record(&mut this.recorder, result.as_ref().map(std::slice::from_ref));
         Poll::Ready(result)
