@@ -159,6 +159,10 @@ pub(crate) async fn retry_while_busy<T>(
             {
                 return Err(Failure::unanswered(&error, &format_keys(keys)));
             }
+            // A single attempt is deliberate: with a longer wait, a cron job would run on every host in turn.
+            Err(error) if error.is_timeout() && wait.total.is_zero() => {
+                return Err(timed_out(&error, "it is held, and --wait 0 does not queue"));
+            }
             Err(error) if error.is_timeout() => return Err(timed_out(&error, Exit::Timeout.advice())),
             result => return Ok(result?),
         }

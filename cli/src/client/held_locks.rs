@@ -7,6 +7,9 @@ use std::process::Command;
 use ticketing::embed::Locks;
 use ticketing::{LossReason, Ticket};
 
+/// A message names at most this many keys, and counts the rest.
+const MAX_NAMED_KEYS: usize = 5;
+
 /// Describes locks to the command and to the user.
 pub(crate) trait Describe {
     /// Sets the command's lock environment variables and removes any inherited from an enclosing
@@ -64,5 +67,6 @@ fn is_lock_variable(name: &str) -> bool {
 /// Formats the distinct keys for messages.
 pub(crate) fn format_keys(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     let names: BTreeSet<_> = names.into_iter().map(|name| format!("{:?}", name.as_ref())).collect();
-    Vec::from_iter(names).join(" and ")
+    let rest = (names.len() > MAX_NAMED_KEYS).then(|| format!("{} more", names.len() - MAX_NAMED_KEYS));
+    Vec::from_iter(names.into_iter().take(MAX_NAMED_KEYS).chain(rest)).join(" and ")
 }

@@ -195,6 +195,12 @@ impl CommandLease {
         }
     }
 
+    /// Announces the termination of the command, with the keys that caused it.
+    pub(crate) fn note_termination(&self) {
+        let names = self.loss().map_or_else(|| self.held.names(), |reason| self.held.lost_names(reason));
+        output::note(&format!("cannot hold {names} any longer; terminating the command"));
+    }
+
     /// Leaves the locks held until their leases expire.
     pub(crate) fn let_expire(self) {
         drop(self.held.into_grants());

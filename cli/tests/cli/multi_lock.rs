@@ -89,9 +89,7 @@ fn partial_acquire_runs_nothing_and_releases_everything() {
 #[test]
 fn invalid_key_sets_are_usage_errors() {
     let server = Server::start(&[]);
-    let many: Vec<_> = (0..257).map(|number| number.to_string()).collect();
-    let many: Vec<&str> = many.iter().map(String::as_str).collect();
-    for (keys, expected) in [(&["a", ""][..], "key 2"), (&many, "256")] {
+    for (keys, expected) in [(&["a", ""][..], "key 2"), (&["", "b"], "key 1")] {
         let args = ["lock"].iter().chain(keys).chain(&["--", "echo", "it runs"]);
         let run = ticketing(&server).run_with(args).expect(64);
         assert!(run.stdout.is_empty() && run.stderr.contains(expected), "{run:?}");
@@ -113,5 +111,24 @@ fn locks_are_renewed_and_lost_together() {
     ticketing(&server).run_with(["release", "b", "--token", &token]).expect(0);
     let run = running.finish().expect(106);
     assert!(run.stderr.contains(r#"lost "b";"#) && run.stderr.contains("no longer held"), "{run:?}");
+    assert!(!run.stderr.contains(r#""a""#), "{run:?}");
     ticketing(&server).run_with(["lock", "a", "b", "--wait", "20", "--", "true"]).expect(0);
+}
+
+#[test]
+fn messages_abbreviate_a_large_set() {
+    let server = Server::start(&[]);
+    let script = r#""$TICKETING" hold $(seq 20) --keep 1s -- sleep 600"#;
+    let run = shell(&server, script).start().finish().expect(106);
+    assert!(run.stderr.contains("and 15 more") && !run.stderr.contains(r#""9""#), "{run:?}");
+}
+
+#[test]
+fn a_single_attempt_does_not_suggest_a_longer_wait() {
+    let server = Server::start(&[]);
+    ticketing(&server).run_with(["acquire", "b"]).expect(0);
+    for line in ["hold a b --wait 0 -- true", "lock b --wait 0 -- true", "acquire b --wait 0"] {
+        let run = shell(&server, &format!(r#""$TICKETING" {line}"#)).start().finish().expect(102);
+        assert!(!run.stderr.contains("increase"), "{run:?}");
+    }
 }

@@ -9,7 +9,6 @@ use rustix::io::Errno;
 use rustix::process::{Pid, Signal, getpid, kill_current_process_group, kill_process};
 
 use crate::args::LossSignal;
-use crate::client::held_locks::Describe as _;
 use crate::output;
 use crate::output::exit::{self, Exit};
 use crate::output::failure::Failure;
@@ -489,8 +488,7 @@ impl<'a> RunningCommand<'a> {
                 self.terminate(Signal::TERM, must_kill).await
             }
             Ok(None) => {
-                let names = lease.held().names();
-                output::note(&format!("cannot hold {names} any longer; terminating the command"));
+                lease.note_termination();
                 self.terminate(to_signal(lease.loss_signal()), must_kill).await
             }
             Err(_) => self.kill().await,

@@ -10,8 +10,6 @@ use std::time::{Duration, Instant};
 use process_wrap::tokio::{ChildWrapper, CommandWrap, JobObject, KillOnDrop};
 use tokio::time::timeout;
 
-use crate::client::held_locks::Describe as _;
-use crate::output;
 use crate::output::exit::Exit;
 use crate::output::failure::Failure;
 use crate::supervise::command_lease::CommandLease;
@@ -79,10 +77,7 @@ impl Supervisor {
         }
         let _ = self.guard.set(Deadline::NEVER).await;
         if matches!(status, Ok(None)) {
-            output::note(&format!(
-                "cannot hold {} any longer; terminating the command",
-                lease.held().names()
-            ));
+            lease.note_termination();
         }
         // After an error, too, the lock may be released only if the job is known to be empty.
         if !matches!(timeout(KILL_TIMEOUT, job.wait()).await, Ok(Ok(_))) {
