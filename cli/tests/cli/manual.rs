@@ -18,6 +18,11 @@ use crate::common::{CommandRunExt as _, TICKETING, reset_signals, write_program}
 
 const DEFAULT_ADDRESS: &str = "127.0.0.1:5225";
 
+/// How the operations pages pass a node's settings.
+const CONFIG: &str = "--config /etc/ticketing/cluster.toml";
+/// What `init` needs instead of `CONFIG`, for nodes without a config file.
+const PEER_FLAGS: &str = "--cluster $NODES --peer-secret-file peer-secret";
+
 /// The code blocks of one language in a page.
 fn blocks(page: &str, language: &str) -> Vec<String> {
     let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(page)).unwrap();
@@ -26,11 +31,11 @@ fn blocks(page: &str, language: &str) -> Vec<String> {
     blocks.map(|block| block.split("\n```").next().unwrap().to_owned()).collect()
 }
 
-/// The first shell block in a page that contains `words`.
+/// The first shell block in a page that contains `words`, without `sudo`.
 #[track_caller]
 fn block(page: &str, words: &str) -> String {
     let found = blocks(page, "sh").into_iter().find(|block| block.contains(words));
-    found.unwrap_or_else(|| panic!("{page} has no command with {words:?}"))
+    found.unwrap_or_else(|| panic!("{page} has no command with {words:?}")).replace("sudo ", "")
 }
 
 /// A reader's working directory, with both binaries and with stub programs that record their arguments.
@@ -171,7 +176,7 @@ fn documented_flags_and_files_exist() {
         if !page.ends_with(".md") {
             continue;
         }
-        for line in blocks(&page, "sh").join("\n").replace("\\\n", " ").lines() {
+        for line in blocks(&page, "sh").join("\n").replace("\\\n", " ").replace("sudo ", "").lines() {
             let words = line.split_whitespace().take_while(|&word| word != "#").collect::<Vec<_>>();
             for file in words.iter().filter(|word| word.starts_with("deploy/")) {
                 assert!(root.join(file).exists(), "{page}: {file}");
@@ -334,7 +339,10 @@ fn bootstrap_cluster(as_services: bool) {
     }
     lock.run().expect(0);
     assert_eq!(sandbox.ran(), "report \n");
-    let status = block(PAGE, "ticketing-server status").replace("127.0.0.1:9225", &admins[0].1);
+    let on_a = |command: &str| {
+        command.replace(CONFIG, "--admin 127.0.0.1:9225").replace("127.0.0.1:9225", &admins[0].1)
+    };
+    let status = on_a(&block(PAGE, "ticketing-server status"));
     // This node may be the last to learn the leader.
     wait_until("the node is ready", TIMEOUT, || {
         sandbox.shell(&status).run().stdout.starts_with("ready      yes")
@@ -342,7 +350,7 @@ fn bootstrap_cluster(as_services: bool) {
     for block in [block("docs/operations/upgrade.md", "finish-upgrade"), block(PAGE, "transfer")] {
         let command = block.lines().find(|line| !line.starts_with('#')).unwrap();
         // These commands are rejected until the nodes have exchanged their state.
-        let is_done = || sandbox.shell(&command.replace("127.0.0.1:9225", &admins[0].1)).run().code == 0;
+        let is_done = || sandbox.shell(&on_a(command)).run().code == 0;
         wait_until(command, TIMEOUT, is_done);
     }
 
@@ -353,7 +361,7 @@ fn bootstrap_cluster(as_services: bool) {
     let init = if as_services {
         block(PAGE, "init --config")
     } else {
-        block("docs/operations/recovery.md", "--new-identity")
+        block("docs/operations/recovery.md", "--new-identity").replace(CONFIG, PEER_FLAGS)
     };
     let init = init.replace("/etc/ticketing/cluster.toml", "a.toml");
     sandbox.shell(&format!("{list}\n{init}")).run().expect(0);
@@ -366,7 +374,7 @@ fn documented_recovery_from_quorum_loss_works() {
     /// Higher than any token derived from the wall clock.
     const HIGHEST_TOKEN: u64 = 1 << 62;
 
-    let hosts = ["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.1.2", "10.0.1.3"];
+    let hosts = ["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.2.2", "10.0.2.3"];
     let addresses = hosts.into_iter().flat_map(|host| [5225, 5235].map(|port| format!("{host}:{port}")));
     let here = addresses.map(|address| (address, free_addr().to_string())).collect::<Vec<_>>();
     let local = |block: &str| {
@@ -377,19 +385,22 @@ fn documented_recovery_from_quorum_loss_works() {
         fs::write(sandbox.0.path().join(secret), secret.repeat(3)).unwrap();
     }
     let run = |script: &str| sandbox.shell(&local(script)).run();
-    let before_the_loss = |block: &str| block.replace("10.0.1.", "10.0.0.");
+    let before_the_loss = |block: &str| block.replace("10.0.2.", "10.0.0.");
 
-    let new_node = block(PAGE, "--slot a --data-dir");
+    // tests/release/manual/production.sh follows the page with the example's files and units.
+    let new_node = block("docs/operations/cluster.md", "--slot a --peer-secret-file")
+        .replace("10.0.0.2", "10.0.2.2")
+        .replace("10.0.0.3", "10.0.2.3");
     let old_node = before_the_loss(&new_node);
     let [old_list, new_list] = [&old_node, &new_node].map(|node| node.lines().next().unwrap());
     let admin = free_addr().to_string();
     let start = |node: &str, slot: &str, directory: &str| {
         let admin = if slot == "a" { admin.clone() } else { free_addr().to_string() };
         let node = node.replace("--slot a", &format!("--slot {slot}")).replace("127.0.0.1:9225", &admin);
-        let node = node.replace("/var/lib/ticketing", directory);
+        let node = format!("{node} --data-dir {directory}");
         sandbox.shell(&local(&node.replace("ticketing-server", "exec ticketing-server"))).start()
     };
-    let status = block(PAGE, "the new fencing domain").replace("127.0.0.1:9225", &admin);
+    let status = block(PAGE, "the new fencing domain").replace(CONFIG, &format!("--admin {admin}"));
     let domain = || {
         let identity = || {
             run(&status).stdout.lines().find_map(|line| {
@@ -400,8 +411,10 @@ fn documented_recovery_from_quorum_loss_works() {
         wait_until("a fencing domain", TIMEOUT, || identity().is_some());
         identity().unwrap()
     };
-    let check = block(PAGE, "hold recovery-check");
+    let check =
+        block(PAGE, "recovery-check").replace("EXPECT_DOMAIN=DOMAIN", "CLIENT_SECRET_FILE=client-secret");
     let force = format!("HIGHEST_TOKEN={HIGHEST_TOKEN}\n{}", block(PAGE, "--new-identity --force"));
+    let force = force.replace(CONFIG, PEER_FLAGS);
 
     let old_nodes = ["a", "b", "c"].map(|slot| start(&old_node, slot, slot));
     let init = "ticketing-server init --cluster $NODES --peer-secret-file peer-secret --restart-grace 0";

@@ -6,13 +6,36 @@ use std::process::Command;
 
 use ticketing_test_support::{TIMEOUT, free_addr, wait_until};
 
-use super::{Sandbox, block, blocks};
+use super::{CONFIG, Sandbox, block, blocks};
 use crate::common::{CommandRunExt as _, Running};
 
 const PAGE: &str = "docs/operations/membership.md";
 const ADMIN: &str = "127.0.0.1:9225";
 
-/// The machines of the page, named after its variables. Each is a directory with its own admin address.
+/// The settings that the page does not change. Long timeouts keep the members healthy on a loaded machine.
+const SETTINGS: &str = "peer-secret-file = 'peer-secret'
+client-secret-file = 'client-secret'
+data-dir = 'data'
+peer-round-trip = 500";
+
+/// The page's variables, and `NEW_A` and so on for the members' new addresses.
+fn members() -> String {
+    let current = block(PAGE, "A=a=");
+    format!("{current}\nNEW_{}", current.replace("10.0.0.", "10.0.1.").replace('\n', "\nNEW_"))
+}
+
+/// The command that starts a node, with the page's settings that contain `words` as flags.
+fn node(words: &str) -> String {
+    let mut settings = blocks(PAGE, "toml").into_iter().find(|block| block.contains(words)).unwrap();
+    for (name, member) in members().lines().filter_map(|line| line.split_once('=')) {
+        settings = settings.replace(member, &format!("${name}"));
+    }
+    let settings = settings.replace("\\\n", "").replace([' ', '"'], "").replace("DOMAIN", "$DOMAIN");
+    let flags: Vec<_> = settings.lines().filter(|line| !line.starts_with('#')).collect();
+    format!("ticketing-server {CONFIG} --slot a --{}", flags.join(" --"))
+}
+
+/// The machines of the page, named as in `members`. Each is a directory with its own admin address.
 struct Machines {
     nodes: BTreeMap<&'static str, Running>,
     admins: BTreeMap<&'static str, String>,
@@ -23,7 +46,7 @@ struct Machines {
 
 impl Machines {
     fn new() -> Self {
-        let (sandbox, mut variables) = (Sandbox::new(&[]), block(PAGE, "NEW_A="));
+        let (sandbox, mut variables) = (Sandbox::new(&[]), members());
         for address in variables.clone().split(['=', '@', '\n']).filter(|word| word.contains(':')) {
             variables = variables.replace(address, &free_addr().to_string());
         }
@@ -32,10 +55,7 @@ impl Machines {
         for (machine, admin) in &admins {
             let directory = sandbox.0.path().join(machine);
             fs::create_dir(&directory).unwrap();
-            let settings =
-                blocks(PAGE, "toml")[0].replace("/var/lib/ticketing", "data").replace(ADMIN, admin);
-            // Long timeouts keep the members healthy on a loaded machine.
-            fs::write(directory.join("node.toml"), settings + "\npeer-round-trip = 500").unwrap();
+            fs::write(directory.join("node.toml"), format!("{SETTINGS}\nadmin = '{admin}'")).unwrap();
             for secret in ["peer-secret", "client-secret"] {
                 fs::write(directory.join(secret), secret.repeat(3)).unwrap();
             }
@@ -46,7 +66,7 @@ impl Machines {
     /// A cluster on A, B and C with a held lock.
     fn cluster() -> Self {
         let mut this = Self::new();
-        this.start(&["A", "B", "C"], &block(PAGE, "# and --slot c"));
+        this.start(&["A", "B", "C"], &node("on b and c"));
         this.run("A", "ticketing-server init --config node.toml --cluster $A,$B,$C --restart-grace 0");
         this.wait_members(&["A", "B", "C"]);
         this.acquire();
@@ -55,7 +75,7 @@ impl Machines {
 
     /// With `exec`, dropping the handle kills the program instead of only its shell.
     fn command(&self, machine: &str, command: &str) -> Command {
-        let command = command.replace(ADMIN, &self.admins[machine]);
+        let command = command.replace(CONFIG, "--config node.toml").replace(ADMIN, &self.admins[machine]);
         let client =
             format!("export TICKETING_SERVERS=${{{machine}#*@}} TICKETING_CLIENT_SECRET_FILE=client-secret");
         self.sandbox.shell(&format!("{}\n{client}\ncd {machine}\nexec {command}", self.variables))
@@ -128,7 +148,7 @@ impl Machines {
 
     /// Starts to grow, with a plan that stalls because the disk of E fails.
     fn start_stalled_plan(&mut self) -> Running {
-        self.start(&["D", "E"], &block(PAGE, "--slot d"));
+        self.start(&["D", "E"], &node("on d and e"));
         self.run("E", "rm -r data");
         self.run("E", "touch data");
         self.run("A", &format!("ticketing-server transfer a --admin {ADMIN}"));
@@ -156,7 +176,7 @@ fn grow() -> String {
 }
 
 fn shrink() -> String {
-    block(PAGE, "resize --cluster $A,$B,$C --admin")
+    block(PAGE, "resize --cluster $A,$B,$C --config")
 }
 
 #[test]
@@ -167,8 +187,8 @@ fn a_standalone_server_becomes_a_cluster() {
         &format!("ticketing-server --data-dir data --listen $TICKETING_SERVERS --admin {ADMIN}"),
     );
     machines.acquire();
-    machines.start(&["B", "C"], &block(PAGE, "# and --slot c"));
-    machines.start(&["A"], &block(PAGE, "--from-standalone"));
+    machines.start(&["B", "C"], &node("on b and c"));
+    machines.start(&["A"], &node("from-standalone"));
     machines.run("A", &block(PAGE, "# on a"));
     machines.wait_members(&["A", "B", "C"]);
     machines.assert_lock_survived("B");
@@ -178,7 +198,7 @@ fn a_standalone_server_becomes_a_cluster() {
 #[ignore = "slow: waits for removed nodes to exit"]
 fn a_cluster_grows_and_shrinks() {
     let mut machines = Machines::cluster();
-    machines.start(&["D", "E"], &block(PAGE, "--slot d"));
+    machines.start(&["D", "E"], &node("on d and e"));
     assert!(machines.run("B", &grow()).starts_with("the members are a, b, c, d, e\n"));
     machines.wait_members(&["A", "B", "C", "D", "E"]);
     // First on a node that the plan removes. The repetition changes nothing.
@@ -197,10 +217,10 @@ fn resize_survives_an_interruption_and_a_failover() {
     let mut machines = Machines::cluster();
     drop(machines.start_stalled_plan());
     let both = format!("{ADMIN},{}", machines.admins["B"]);
-    let resize = machines.command("A", &format!("2>progress {}", grow().replace(ADMIN, &both))).start();
+    let resize = machines.command("A", &format!("2>progress {} --admin {both}", grow())).start();
     wait_until("progress", TIMEOUT, || machines.command("A", "grep 'adding d, e' progress").run().code == 0);
-    machines.start(&["A"], &block(PAGE, "# and --slot c"));
-    machines.start(&["E"], &block(PAGE, "--slot d"));
+    machines.start(&["A"], &node("on b and c"));
+    machines.start(&["E"], &node("on d and e"));
     resize.finish().expect(0);
     machines.wait_members(&["A", "B", "C", "D", "E"]);
     machines.assert_lock_survived("E");
@@ -226,7 +246,7 @@ fn one_node_moves() {
     let mut machines = Machines::cluster();
     machines.run("A", &block(PAGE, "replace b"));
     machines.wait_status("A", "plan       replacing b");
-    machines.start(&["NEW_B"], &block(PAGE, "$A,$NEW_B,$C"));
+    machines.start(&["NEW_B"], &node("on the new b"));
     machines.wait_exit("B");
     machines.wait_members(&["A", "NEW_B", "C"]);
     machines.assert_lock_survived("NEW_B");
@@ -240,8 +260,8 @@ fn all_nodes_get_new_addresses() {
     for machine in ["A", "B", "C"] {
         machines.run(machine, &format!("mv data ../NEW_{machine}"));
     }
-    let with_flag = block(PAGE, "--readdress");
-    let without_flag = with_flag.replace("--readdress $DOMAIN", "");
+    let with_flag = node("readdress");
+    let without_flag = with_flag.replace("--readdress=$DOMAIN", "");
     let error = machines.command("NEW_A", &without_flag).run().expect(1).stderr;
     assert!(
         error.contains("--readdress") && error.contains(&machines.run("A", "printf %s $DOMAIN")),

@@ -3,6 +3,7 @@
 mod noisy;
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread::{self, JoinHandle};
@@ -18,6 +19,11 @@ use crate::common::CommandRunExt as _;
 const PAGE: &str = "docs/operations/tenants.md";
 const CLIENT_SECRET: &str = "the-client-secret-in-tests";
 const LONG: Duration = Duration::from_secs(120);
+
+/// A block of the page, with the working directory as the configuration directory.
+fn commands(words: &str) -> String {
+    block(PAGE, words).replace("/etc/ticketing", ".")
+}
 
 fn client(cluster: &Cluster, secret: &str) -> TicketBroker {
     let client =
@@ -68,7 +74,7 @@ impl Load {
 fn the_example_policy_has_the_documented_quotas() {
     let sandbox = Sandbox::new(&[]);
     fs::write(sandbox.0.path().join("tenants.toml"), &blocks(PAGE, "toml")[0]).unwrap();
-    let mut check = sandbox.shell(&block(PAGE, "oncall.secret"));
+    let mut check = sandbox.shell(&commands("oncall.secret"));
     // The defaults are lower on a small machine.
     let limits = [
         ("HELD", 1_000_000),
@@ -81,6 +87,8 @@ fn the_example_policy_has_the_documented_quotas() {
     let output = check.run().expect(0).stdout;
     let (shown, _) = output.split_once("--max-places").unwrap();
     assert_eq!(format!("{shown}…"), blocks(PAGE, "text")[0]);
+    let mode = fs::metadata(sandbox.0.path().join("shop-web.secret")).unwrap().permissions().mode();
+    assert_eq!(mode & 0o777, 0o640, "the service reads a secret through its group");
 }
 
 #[test]
@@ -90,7 +98,7 @@ fn the_migration_runbook_causes_no_client_error() {
     let server = Server::builder().secret(CLIENT_SECRET).args(["--peer-round-trip", "500"]);
     let mut cluster = Cluster::start_with(&server, 3, true);
     let servers = cluster.clients();
-    let run = |words| sandbox.shell(&block(PAGE, words)).env("TICKETING_SERVERS", &servers).run().expect(0);
+    let run = |words| sandbox.shell(&commands(words)).env("TICKETING_SERVERS", &servers).run().expect(0);
     let [old, unrelated] =
         ["shop/seat", "other"].map(|key| Load::start(client(&cluster, CLIENT_SECRET), key));
     let straggler = client(&cluster, CLIENT_SECRET);
