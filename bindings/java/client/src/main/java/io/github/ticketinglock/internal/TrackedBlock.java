@@ -1,7 +1,6 @@
 package io.github.ticketinglock.internal;
 
 import io.github.ticketinglock.LockHandle;
-import io.github.ticketinglock.TicketBroker;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
@@ -10,7 +9,8 @@ import org.jspecify.annotations.Nullable;
 
 /** A block, from its acquire to its release, that the Spring Boot starter can stop without closing the client. */
 public final class TrackedBlock implements AutoCloseable {
-    private static final Map<TicketBroker, Set<TrackedBlock>> BY_CLIENT = new ConcurrentHashMap<>();
+    /** Only the identity of a client matters here. Its class depends on this one. */
+    private static final Map<Object, Set<TrackedBlock>> BY_CLIENT = new ConcurrentHashMap<>();
 
     private final @Nullable Set<TrackedBlock> blocks;
     private final CompletableFuture<@Nullable Void> end = new CompletableFuture<>();
@@ -18,7 +18,7 @@ public final class TrackedBlock implements AutoCloseable {
     private volatile boolean isStopRequested;
 
     /** Registers a block, if its client is tracked. */
-    public TrackedBlock(TicketBroker client) {
+    public TrackedBlock(Object client) {
         blocks = BY_CLIENT.get(client);
         if (blocks != null) {
             blocks.add(this);
@@ -26,12 +26,12 @@ public final class TrackedBlock implements AutoCloseable {
     }
 
     /** Tracks the client's blocks until {@link #untrack}. */
-    public static void track(TicketBroker client) {
+    public static void track(Object client) {
         BY_CLIENT.putIfAbsent(client, ConcurrentHashMap.newKeySet());
     }
 
     /** Stops tracking, so that the client can be collected. */
-    public static void untrack(TicketBroker client) {
+    public static void untrack(Object client) {
         BY_CLIENT.remove(client);
     }
 
@@ -39,7 +39,7 @@ public final class TrackedBlock implements AutoCloseable {
      * Sends a stop request to the current blocks, and completes when the running ones have ended. A waiting block gets
      * the request with its grant. Later blocks, such as those of a destroy method, get none.
      */
-    public static CompletableFuture<Void> stopAll(TicketBroker client) {
+    public static CompletableFuture<Void> stopAll(Object client) {
         return CompletableFuture.allOf(BY_CLIENT.getOrDefault(client, Set.of()).stream()
                 .map(TrackedBlock::stop)
                 .toArray(CompletableFuture<?>[]::new));
