@@ -18,6 +18,7 @@ public final class FaultyProxy implements AutoCloseable {
 
     private final ServerSocket listener = new ServerSocket(0, 8, InetAddress.getByName("127.0.0.1"));
     private final AtomicBoolean hasCut = new AtomicBoolean();
+    private volatile boolean isDown;
 
     public FaultyProxy(String server) throws IOException {
         int port = Integer.parseInt(server.split(":")[1]);
@@ -26,6 +27,11 @@ public final class FaultyProxy implements AutoCloseable {
 
     public String address() {
         return "127.0.0.1:" + listener.getLocalPort();
+    }
+
+    /** Starts or ends an outage, during which any data closes its connection. */
+    public void setDown(boolean isDown) {
+        this.isDown = isDown;
     }
 
     @Override
@@ -52,7 +58,7 @@ public final class FaultyProxy implements AutoCloseable {
                 to) {
             for (int length; (length = from.getInputStream().read(buffer)) > 0; ) {
                 String text = new String(buffer, 0, length, ISO_8859_1);
-                if (text.contains(CUT) && !hasCut.getAndSet(true)) {
+                if (isDown || (text.contains(CUT) && !hasCut.getAndSet(true))) {
                     return;
                 } else if (!text.contains(STALLED)) {
                     to.getOutputStream().write(buffer, 0, length);

@@ -102,12 +102,24 @@ public final class TicketingLockProvider implements ExtensibleLockProvider {
             ticket.closeAfter(Duration.between(ClockProvider.now(), lockConfiguration.getLockAtLeastUntil()));
         }
 
-        /** The renewal limit of a ticket is final, so this moves the lock to a new ticket. */
+        /**
+         * The renewal limit of a ticket is final, so this moves the lock to a new ticket. The job continues after a
+         * failure, so the old ticket renews the lock until the new one does.
+         */
         @Override
         protected Optional<SimpleLock> doExtend(LockConfiguration job) {
             try {
                 ticket.checkHeld();
-                return Optional.of(hold(broker.adopt(ticket.detach(), leaseFor(job)), job));
+                Ticket extended = broker.adopt(ticket.grants().get(0), leaseFor(job));
+                try {
+                    extended.keep(job.getLockAtMostFor());
+                    ticket.detach();
+                } catch (TicketException error) {
+                    // Unlike close, this does not release an adopted lock.
+                    extended.abandon();
+                    throw error;
+                }
+                return Optional.of(new JobLock(extended, job));
             } catch (TicketException error) {
                 if (error.kind() != TicketException.Kind.NOT_HELD) {
                     throw new LockException(error.getMessage(), error);

@@ -15,8 +15,12 @@ import io.github.ticketinglock.Ticket;
 import io.github.ticketinglock.TicketBroker;
 import io.github.ticketinglock.junit.TestServer;
 import io.github.ticketinglock.junit.TicketingExtension;
+import java.io.IOException;
 import java.io.InputStream;
+import java.net.BindException;
+import java.net.DatagramSocket;
 import java.net.InetAddress;
+import java.net.InetSocketAddress;
 import java.net.ServerSocket;
 import java.net.URI;
 import java.time.Duration;
@@ -101,11 +105,10 @@ class LockProviderTest {
 
     @Test
     void aMinimumBeyondTheMaximumLeaseOutlivesTheClient() throws Exception {
-        String admin;
-        try (ServerSocket unused = new ServerSocket(0, 1, InetAddress.getByName("127.0.0.1"))) {
-            admin = "127.0.0.1:" + unused.getLocalPort();
-        }
-        try (TestServer server = TestServer.start("--admin", admin)) {
+        DatagramSocket reservation = reservePort();
+        String admin = "127.0.0.1:" + reservation.getLocalPort();
+        try (reservation;
+                TestServer server = TestServer.start("--admin", admin)) {
             try (TicketBroker client = TicketBroker.connect(server.address())) {
                 client.waitReady(LONG);
                 LockProvider shortLease = new TicketingLockProvider(client, "", ofSeconds(1));
@@ -141,6 +144,26 @@ class LockProviderTest {
     }
 
     @Test
+    void aFailedExtensionLeavesTheLockAsItWas(TestServer server) throws Exception {
+        try (FaultyProxy proxy = new FaultyProxy(server.address());
+                TicketBroker client = TicketBroker.connect(proxy.address())) {
+            client.waitReady(LONG);
+            SimpleLock lock = new TicketingLockProvider(client, "", LONG)
+                    .lock(job(ofMinutes(5), ZERO))
+                    .orElseThrow();
+            proxy.setDown(true);
+            assertThatThrownBy(() -> lock.extend(ofMinutes(5), ZERO)).isInstanceOf(LockException.class);
+            proxy.setDown(false);
+            client.waitReady(LONG);
+
+            SimpleLock extended = lock.extend(ofMinutes(5), ZERO).orElseThrow();
+            assertThat(provider.lock(job(LONG, ZERO))).isEmpty();
+            extended.unlock();
+            whenFree();
+        }
+    }
+
+    @Test
     void anOutageIsAnErrorAndNotASkippedJob(TestServer server) {
         server.close();
         assertThatThrownBy(() -> provider.lock(job(LONG, ZERO))).isInstanceOf(LockException.class);
@@ -166,6 +189,22 @@ class LockProviderTest {
             assertThatThrownBy(() -> limited.lock(job(ofMinutes(5), ZERO))).isInstanceOf(LockException.class);
             limited.lock(job(LONG, ZERO)).orElseThrow().unlock();
         }
+    }
+
+    /** Reserves a TCP port below the ephemeral range by holding its UDP port, as tests/support/src/ports.rs does. */
+    private static DatagramSocket reservePort() throws IOException {
+        InetAddress loopback = InetAddress.getByName("127.0.0.1");
+        for (int port = 10_000; port < 20_000; port++) {
+            DatagramSocket reservation = new DatagramSocket(null);
+            try {
+                reservation.bind(new InetSocketAddress(loopback, port));
+                new ServerSocket(port, 1, loopback).close();
+                return reservation;
+            } catch (BindException inUse) {
+                reservation.close();
+            }
+        }
+        throw new BindException("no free port");
     }
 
     private static LockConfiguration job(Duration atMost, Duration atLeast) {
