@@ -172,6 +172,57 @@ def test_retry_after_a_redelivery_is_not_skipped(broker: TicketBroker) -> None:
             assert deliver(1, headers).state == "RETRY"
 
 
+@pytest.mark.parametrize("mode", ["wait", "retry", "skip"])
+@pytest.mark.parametrize("is_automatic", [False, True])
+def test_only_its_own_retry_ends_the_minimum_of_a_failed_attempt(broker: TicketBroker, mode: Mode, is_automatic: bool) -> None:
+    runs: list[int] = []
+
+    def job(task: Any) -> None:
+        runs.append(task.request.retries)
+        if task.request.retries < 2:
+            raise OSError() if is_automatic else task.retry(countdown=0)
+
+    def deliver(retries: int, headers: dict[str, str]) -> Any:
+        return build_tracer(task.name, task, app=app)("id", (), {}, {"id": "id", "retries": retries, **headers}).info
+
+    with Celery(broker="memory://") as app:
+        decorate = locked(broker, "key", on_contention=mode, wait=0, hold_at_least=3600)
+        task = app.task(bind=True, shared=False, autoretry_for=[OSError])(decorate(job))
+        headers: dict[str, str] = {}
+        for retries in range(3):
+            state = deliver(retries, headers)
+            # A duplicate of the first message, and one of this message.
+            deliver(0, {})
+            deliver(retries, headers)
+            assert runs == list(range(retries + 1))
+            headers = state and state.retval.sig.options.get("headers") or {}
+        assert not is_free(broker, "key")
+
+
+@pytest.mark.parametrize("mode", ["wait", "skip"])
+def test_immediate_retry_waits_for_the_end_of_its_failed_attempt(server: Server, tmp_path: Path, mode: Mode) -> None:
+    with Project(tmp_path, server.address) as project:
+        project.write("tasks.py", f"""
+            import os, time
+
+            @app.task(bind=True)
+            @locked(broker, "daily", on_contention={mode!r}, wait=5, hold_at_least=3600, countdown=1)
+            def daily(self):
+                if self.request.retries:
+                    return "after" if os.path.exists("finish") else "during"
+                try:
+                    raise self.retry(countdown=0)
+                finally:
+                    while not os.path.exists("finish"):
+                        time.sleep(0.05)
+        """)
+        worker = project.start("-m", "celery", "-A", "tasks", "worker", "--concurrency=2", "--loglevel=INFO")
+        project.start("-c", "import tasks; tasks.daily.delay()")
+        eventually(lambda: server.waiting() == 1 or "succeeded" in worker.output())
+        project.write("finish", "")
+        assert worker.find(r"succeeded in \S+ '(\w+)'") == ["after"]
+
+
 def test_threads_of_a_terminated_task_do_not_outlive_the_lock(server: Server, broker: TicketBroker, tmp_path: Path) -> None:
     with Project(tmp_path, server.address) as project:
         project.write("tasks.py", """
@@ -257,7 +308,7 @@ def test_direct_and_eager_calls(broker: TicketBroker, mode: Mode) -> None:
         ({"on_contention": "drop"}, "'wait', 'retry' or 'skip'"),
         ({"broker": "redis"}, "ticketing.connect"),
         *(({name: -1}, name) for name in ("limit", "wait", "lease", "keep", "hold_at_least", "countdown")),
-        ({"hold_at_least": 2**32}, "hold_at_least"),
+        ({"hold_at_least": float("inf")}, "hold_at_least"),
     ],
 )
 def test_invalid_option_fails_at_import(broker: TicketBroker, options: dict[str, Any], message: str) -> None:

@@ -31,8 +31,10 @@ from .._indeterminate import TicketIndeterminate
 from .._keys import key_for
 from .._lock import Lock, _signature_of
 from .._log import logger
+from .._ticket import Ticket
 from .._ticketing import check_min_hold, to_secs
 from .._types import Seconds
+from ._retry import Handover
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -100,6 +102,9 @@ def locked(
     If an outage or a leader change fails the acquire, `wait` and `retry` send the task again, and `skip` raises.
     If the worker's client is misconfigured or closed, every mode logs an error and sends the task again.
 
+    A failed attempt keeps the lock for the rest of `hold_at_least`, so duplicates are still skipped. Its own retry
+    releases that lock once the attempt has ended.
+
     The other options are those of `TicketBroker.hold`. An invalid one raises `TicketInvalidInput`
     or `TypeError` at import time.
     """
@@ -116,6 +121,11 @@ def locked(
     def lock(key: str) -> Lock:
         return broker.lock(key, wait, lease, limit=limit, keep=keep, hold_at_least=hold_at_least, resolve=True)
 
+    def acquire(stack: contextlib.ExitStack[bool | None], task: Any, key: str) -> Ticket:
+        if not (hold_at_least and task) or task.request.called_directly:
+            return stack.enter_context(lock(key))
+        return stack.enter_context(Handover(broker, task.request, key, hold_at_least).hold(lock))
+
     def decorate(function: Callable[P, R]) -> Callable[P, R | None]:
         signature = _task_signature(function)
         template = KeyTemplate(f"the key of {function.__qualname__}", key, signature.parameters)
@@ -128,7 +138,7 @@ def locked(
             task = _running_task(function)
             with contextlib.ExitStack() as stack:
                 try:
-                    ticket = stack.enter_context(lock(template.render(call.arguments)))
+                    ticket = acquire(stack, task, template.render(call.arguments))
                 except TicketError as error:
                     is_contention = isinstance(error, TicketTimeout)
                     mode, headers = on_contention, {}

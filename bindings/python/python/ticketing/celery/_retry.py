@@ -1,0 +1,105 @@
+"""Lets a retry end the minimum hold of its own failed attempt.
+
+If the failure itself released the lock, a duplicate message and the retry would both run. So the retry's message carries
+the token. `Task.retry` sends that message while the attempt is still running, and `status` does not distinguish a running
+holder from a minimum hold. Such an attempt therefore reports its end by locking a second key, the mark. A lock that it
+held while it ran would not be safe, because that lock could expire first.
+"""
+
+# Celery has no type annotations.
+# pyright: basic
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable, Generator
+from dataclasses import dataclass
+from typing import Any
+
+from celery.exceptions import Retry
+
+from .._adapter import KEEP_SECS
+from .._broker import TicketBroker
+from .._errors import TicketError, TicketNotHeld, TicketTimeout
+from .._keys import key_for
+from .._lock import Lock
+from .._log import logger
+from .._ticket import Ticket
+from .._types import Seconds
+
+#: `running:TOKEN` or `ended:TOKEN`: the state of the previous attempt when this message was sent.
+ATTEMPT_HEADER = "ticketing_attempt"
+#: An immediate retry can arrive just before the mark. Polling briefly saves it a whole `wait` or `countdown`.
+MARK_POLLS, MARK_POLL_SECS = 5, 0.1
+
+
+@dataclass
+class Handover:
+    """Takes a lock over from the previous attempt of a Celery request, and offers it to the next."""
+
+    broker: TicketBroker
+    request: Any
+    key: str
+    hold_at_least: Seconds
+
+    @contextlib.contextmanager
+    def hold(self, lock: Callable[[str], Lock]) -> Generator[Ticket, None, None]:
+        """Holds `lock(key)` for one attempt."""
+        stack = contextlib.ExitStack()
+        self._release_previous()
+        try:
+            ticket = stack.enter_context(lock(self.key))
+        except TicketTimeout:
+            # The previous attempt may have ended during the wait.
+            if not self._release_previous():
+                raise
+            ticket = stack.enter_context(lock(self.key))
+        try:
+            with stack:
+                self._set_header(f"running:{ticket.token}")
+                yield ticket
+        except Exception as error:
+            # Executor jobs can keep a lock beyond its block, and a lost lock is left to expire.
+            if not ticket._handle.is_owned() and not ticket._handle.loss_reason(is_loss_only=True, includes_exit=False):
+                self._set_header(f"ended:{ticket.token}")
+                if isinstance(error, Retry):
+                    self._set_mark(ticket.token)
+            raise
+
+    def _set_header(self, value: str) -> None:
+        """`Task.retry` copies the request's headers."""
+        self.request.headers = {**(self.request.headers or {}), ATTEMPT_HEADER: value}
+
+    def _release_previous(self) -> bool:
+        """Returns whether it released a lock."""
+        state, _, token = str((self.request.headers or {}).get(ATTEMPT_HEADER)).partition(":")
+        try:
+            if token.isdecimal() and (state == "ended" or self._has_mark(int(token))):
+                self.broker.release_sync(self.key, int(token))
+                return True
+        except TicketNotHeld:
+            pass
+        except TicketError as error:
+            # The acquire reports an outage. A credential without the right to observe must not fail the task.
+            logger.warning("cannot end the minimum hold of a failed attempt key=%r error=%s", self.key, error)
+        return False
+
+    def _mark(self, token: int) -> str:
+        return key_for(f"{self.key}:failed:{token}")
+
+    def _has_mark(self, token: int) -> bool:
+        for _ in range(MARK_POLLS):
+            if self.broker.status_sync(self._mark(token)).holders:
+                return True
+            if not self.broker.status_sync(self.key).holders:
+                break
+            time.sleep(MARK_POLL_SECS)
+        return False
+
+    def _set_mark(self, token: int) -> None:
+        try:
+            with self.broker.lock(self._mark(token), keep=KEEP_SECS, hold_at_least=self.hold_at_least, resolve=True):
+                pass
+        except TicketError as error:
+            logger.warning("retry will wait for the minimum hold key=%r error=%s", self.key, error)
