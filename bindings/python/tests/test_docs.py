@@ -26,8 +26,8 @@ SNIPPETS = [
     pytest.param(snippet, id=f"{page}-{number}")
     for page in PAGES
     for number, snippet in enumerate(blocks(page, "python"))
-    # test_testing.py runs the guide's test.
-    if not snippet.startswith("def test_")
+    # test_testing.py runs the guide's test, and tests/sdk/jobs runs the Celery worker.
+    if not snippet.startswith(("def test_", "# tasks.py"))
 ]
 
 
