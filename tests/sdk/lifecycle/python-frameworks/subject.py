@@ -25,7 +25,7 @@ def recipe(name: str) -> Any:
     page = (Path(__file__).parents[4] / "docs/sdks/python-frameworks.md").read_text()
     [code] = (block for block in re.findall(r"(?s)```python\n(.*?)```", page) if f"def {name}(" in block)
     module: dict[str, Any] = {"broker": broker}
-    exec(code.replace("from locks import broker", "").replace("lease=10", f"lease={LEASE}"), module)
+    exec(re.sub(r"lease=\d+", f"lease={LEASE}", code.replace("from locks import broker", "")), module)
     return module[name]
 
 

@@ -43,7 +43,7 @@ class Application {
         }
 
         @Scheduled(cron = "*/10 * * * * *")
-        @Locked(value = "outbox", holdAtLeast = "5s", lease = "10s")
+        @Locked(value = "outbox", holdAtLeast = "5s", lease = "15s")
         public void flush() {
             System.out.println("flushing the outbox");
         }
