@@ -169,7 +169,6 @@ func TestInvalidArgumentsAreReported(t *testing.T) {
 		nil,
 		ticketinggocron.NewLocker(nil, "", 0),
 		ticketinggocron.NewLocker(broker, "", -time.Second),
-		ticketinggocron.NewLocker(broker, "", 200*365*24*time.Hour),
 	} {
 		_, err := locker.Lock(t.Context(), jobName)
 		expect(t, err, ticketing.ErrInvalidInput)

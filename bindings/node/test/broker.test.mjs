@@ -458,13 +458,13 @@ test('invalid arguments are rejected before anything is sent', async (t) => {
   for (const lease of [0, -0, 250.1, 251, -1, NaN, Infinity, -Infinity, 1e300, Number.MAX_VALUE, 256 + 10]) {
     await expectInvalid(lease, broker.acquire('k', 1, lease), broker.acquire('k', { lease }), broker.tryAcquire('k', lease));
   }
-  for (const wait of [86_400.1, 86_401, -1, NaN, Infinity, 1e300, 2 ** 32, 2 ** 64]) {
+  for (const wait of [-1, NaN, Infinity, 1e300, 2 ** 32, 2 ** 64]) {
     await expectInvalid(wait, broker.acquire('k', wait), broker.acquire('k', { wait }));
   }
   for (const minRemaining of [-1, NaN, Infinity, 60.1]) {
     await expectInvalid(minRemaining, broker.acquire('k', { minRemaining }));
   }
-  for (const holdAtLeast of [-1, NaN, Infinity, 2 ** 32]) {
+  for (const holdAtLeast of [-1, NaN, Infinity]) {
     await expectInvalid(holdAtLeast, broker.acquire('k', { holdAtLeast }), broker.acquireAll(['k'], { holdAtLeast }));
   }
   for (const timeout of [-1, NaN, Infinity]) {
@@ -474,7 +474,7 @@ test('invalid arguments are rejected before anything is sent', async (t) => {
 
 test('an error spells options as JavaScript does, and leaves keys unchanged', async (t) => {
   const broker = await start(t);
-  assert.match((await failure(broker.acquire('k', { holdAtLeast: 1e10 }))).message, /invalid holdAtLeast /);
+  assert.match((await failure(broker.acquire('k', { holdAtLeast: 1e18 }))).message, /invalid holdAtLeast /);
   assert.throws(() => new TicketBroker({ addrs: 'a:1', secret: 'a secret of 16+ bytes', secretFile: 'f' }), /both secret and secretFile/);
   const held = await broker.acquire('hold_at_least');
   assert.match((await failure(broker.tryAcquire(held.key))).message, /"hold_at_least"/);

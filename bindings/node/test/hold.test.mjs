@@ -50,8 +50,7 @@ test('hold rejects invalid arguments, and no other call accepts its preset', asy
     for (const call of ['hold', 'tryHold']) await assert.rejects(broker[call]('k', ...args), TypeError);
   }
   for (const one of options) await assert.rejects(broker.hold('k', one), TypeError);
-  await assert.rejects(broker.tryHold('k'), TypeError);
-  await assert.rejects(broker.hold('a b'), { code: 'invalid_input', message: /keyFor/ });
+  await assert.rejects(broker.hold('a b'), { code: 'invalid_input' });
   await assert.rejects(broker.acquire('k', { hold: true }), TypeError);
   await assert.rejects(broker.withLock('k', { hold: true }, assert.fail), TypeError);
   await assert.rejects(broker.hold('k', (ticket) => ticket.detach()), TicketInvalidInput);

@@ -169,7 +169,7 @@ test('a secret file that is missing at a reconnect is a warning', async (t) => {
 test('errors spell options as JavaScript does', async (t) => {
   const broker = await start(t);
   const open = async (options) => new TicketBroker({ addrs: broker.server.addr, ...options });
-  await assert.rejects(broker.acquire('k', { holdAtLeast: 1e10 }), /invalid holdAtLeast/);
+  await assert.rejects(broker.acquire('k', { holdAtLeast: 1e18 }), /invalid holdAtLeast/);
   await assert.rejects(open({ expectDomain: 'not_hex' }), /invalid expectDomain "not_hex"/);
   await assert.rejects(open({ secret: 'a secret of 16+ bytes', secretFile: 'x' }), /secret and secretFile/);
   await assert.rejects(open({ drainTimeout: -1 }), /drainTimeout must be/);

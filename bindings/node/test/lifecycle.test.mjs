@@ -229,7 +229,7 @@ test('garbage collection releases a dropped ticket and the locks of a dropped cl
   // The program may assume that it still holds the lock, so the warning must be printed by default.
   const warnings = text.split('\n').filter((line) => line.includes('TICKETING_TICKET_DROPPED'));
   assert.equal(warnings.length, 2, text);
-  for (const [index, key] of ['k', 'other'].entries()) assert.ok(warnings[index].includes(`broker.hold("${key}", `), text);
+  for (const [index, key] of ['k', 'other'].entries()) assert.ok(warnings[index].includes(`"${key}"`), text);
   assert.deepEqual(text.split('\n').filter((line) => /^(released|gone)$/.test(line)), ['released', 'gone']);
 });
 

@@ -207,4 +207,4 @@ async def test_every_form_accepts_a_minimum_hold(broker: ticketing.TicketBroker,
     eventually(lambda: server.held() == 8)
     assert not any(is_free(broker, key) for key in "abcdefgh")
     with pytest.raises(ticketing.TicketInvalidInput, match="hold_at_least"):
-        broker.acquire_sync("i", hold_at_least=2**32)
+        broker.acquire_sync("i", hold_at_least=-1)

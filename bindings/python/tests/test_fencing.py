@@ -84,7 +84,7 @@ def test_tokens_compare_exactly_over_64_bits(database: Database, boundary: int) 
 @pytest.mark.parametrize("token", [1, MAX_TOKEN])
 def test_foreign_domain_is_rejected_regardless_of_token(database: Database, token: int) -> None:
     sell(database, FakeTicket(9), "b")
-    with pytest.raises(fencing.ForeignDomain, match="docs/concepts/fencing.md") as caught:
+    with pytest.raises(fencing.ForeignDomain) as caught:
         sell(database, FakeTicket(token, domain=OTHER), "foreign domain")
     assert (caught.value.domain, caught.value.seen_domain, caught.value.key) == (OTHER, DOMAIN, "seat:12")
     assert (database.buyer(), database.mark()) == ("b", 9)

@@ -318,8 +318,9 @@ def test_misuse_names_the_call(broker: TicketBroker, key: str) -> None:
         broker.hold(key)
     with pytest.warns(ticketing.TicketWarning, match=r"broker\.try_hold\("):
         broker.try_hold(key)
+    untyped: Any = broker
     with pytest.raises(TypeError, match="wait"):
-        broker.try_hold(key, wait=None)  # type: ignore[call-overload]
+        untyped.try_hold(key, wait=None)
 
 
 @pytest.fixture

@@ -17,7 +17,7 @@ fn usage_errors_name_the_remedy() {
         ("lock k --grace 1m -- true", "--lease (60 s)"),
         ("lock k --lease 5 --grace 4.99 -- true", "--grace (4.99 s)"),
         ("lock k --min-remaining 2m -- true", "--lease (60 s)"),
-        ("lock k --wait 2d -- true", "retry on exit code 102"),
+        ("lock k --wait 100000d -- true", "retry on exit code 102"),
         ("hold k --lease 10m -- true", "auto-renewed"),
         ("hold k --grace 16 -- true", "at most half of --lease (30 s)"),
         ("hold k --keep 0 -- true", "omit it"),

@@ -82,7 +82,7 @@ class LocksTest {
         } finally {
             logger.setFilter(null);
         }
-        logs.removeIf(message -> !message.contains("holdAsync"));
+        logs.removeIf(message -> !message.contains("future"));
         assertEquals(
                 List.of("stage", "same"),
                 logs.stream().map(it -> it.split("key=")[1]).toList());

@@ -279,8 +279,8 @@ class LockedTest {
         void sharedLimit() {}
 
         @Fails("invalid holdAtLeast")
-        @Locked(value = "a", holdAtLeast = "100000d")
-        void longHold() {}
+        @Locked(value = "a", holdAtLeast = "-1s")
+        void negativeHold() {}
 
         @Fails("interval of 86400 s")
         @Locked(value = "a", holdAtLeast = "24h")
@@ -320,11 +320,11 @@ class LockedTest {
         @Locked("a")
         private void hidden() {}
 
-        @Fails("holdAsync")
+        @Fails("returns before its work ends")
         @Locked("a")
         abstract CompletableFuture<?> future();
 
-        @Fails("holdAsync")
+        @Fails("returns before its work ends")
         @Locked("a")
         abstract Mono<?> reactive();
 
