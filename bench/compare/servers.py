@@ -93,10 +93,7 @@ def etcd(root: Path, size: int) -> Iterator[Node]:
 
 def node_ports(size: int, kinds: int) -> list[list[int]]:
     """Distinct free ports: for each kind, one per node."""
-    ports: set[int] = set()
-    while len(ports) < size * kinds:
-        ports.add(databases.free_port())
-    return [[ports.pop() for _ in range(size)] for _ in range(kinds)]
+    return [[databases.free_port() for _ in range(size)] for _ in range(kinds)]
 
 
 def wait_until_healthy(name: str, ports: list[int], path: str) -> None:

@@ -7,6 +7,7 @@ binaries, not system services.
 
 from __future__ import annotations
 
+import atexit
 import contextlib
 import ctypes
 import json
@@ -31,6 +32,11 @@ USER = "nobody" if os.geteuid() == 0 else None
 
 PR_SET_PDEATHSIG = 1
 
+#: The ports that tests reserve, by holding the UDP port with the same number.
+PORTS = range(10_000, 20_000)
+RESERVATIONS = contextlib.ExitStack()
+atexit.register(RESERVATIONS.close)
+
 
 def program(*names: str) -> str:
     """Finds the first of these programs. Server binaries are usually not on the PATH."""
@@ -43,12 +49,16 @@ def program(*names: str) -> str:
 
 
 def free_port() -> int:
-    """A free port below the ephemeral range, so that the kernel does not assign it to another socket."""
-    while True:
-        port = random.randrange(10_000, 32_768)
+    """Reserves a port until this process exits, in the same way as `src/ports.rs`."""
+    reservation = RESERVATIONS.enter_context(socket.socket(type=socket.SOCK_DGRAM))
+    for port in random.sample(PORTS, len(PORTS)):
         with socket.socket() as probe, contextlib.suppress(OSError):
+            # Without this option, the probe could make the server of another test fail to bind its reserved port.
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             probe.bind(("127.0.0.1", port))
+            reservation.bind(("127.0.0.1", port))
             return port
+    raise SystemExit(f"no free port in {PORTS}")
 
 
 class Server:

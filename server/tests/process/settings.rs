@@ -4,7 +4,7 @@ use std::fs;
 use std::net::TcpListener;
 use std::process::{Command, Output};
 
-use ticketing_test_support::{Raw, Server, binary};
+use ticketing_test_support::{Raw, Server, binary, free_addr};
 
 const SECRET: &str = "a secret of many bytes";
 const SECRET_WORD: &str = "k3Jt9xQ2mZ7wP4vL";
@@ -104,7 +104,7 @@ fn invisible_character_in_a_secret_is_logged() {
 /// Clients use different names for similar settings.
 #[test]
 fn misnamed_variable_gets_a_suggestion() {
-    let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let closed = free_addr().to_string();
     for (name, value, meant) in [
         ("TICKETING_ADDRESS", "0.0.0.0:5225", "TICKETING_LISTEN"),
         ("TICKETING_CERT", "/etc/ticketing/cert.pem", "TICKETING_TLS_CERT"),

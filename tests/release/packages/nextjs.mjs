@@ -5,6 +5,8 @@
 
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
+import { randomInt } from 'node:crypto';
+import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
@@ -50,12 +52,26 @@ writeFileSync(
    export default ({ text }) => text;`,
 );
 
+/** Reserves a port until the test ends, in the same way as tests/support/src/ports.rs. */
+async function freePort(t) {
+  for (let attempt = 0; attempt < 100; attempt++) {
+    const [port, reservation, probe] = [randomInt(10_000, 20_000), createSocket('udp4'), createServer()];
+    t.after(() => reservation.close());
+    try {
+      await once(reservation.bind(port, '127.0.0.1'), 'listening');
+      await once(probe.listen(port, '127.0.0.1'), 'listening');
+      await once(probe.close(), 'close');
+      return port;
+    } catch (error) {
+      if (error.code !== 'EADDRINUSE') throw error;
+    }
+  }
+  throw new Error('no free port');
+}
+
 async function assertSells(t, ...args) {
   // The standalone server treats port 0 as unset.
-  const probe = createServer().listen(0, '127.0.0.1');
-  await once(probe, 'listening');
-  const { port } = probe.address();
-  await once(probe.close(), 'close');
+  const port = await freePort(t);
   const server = spawn(process.execPath, args, { env: { ...process.env, HOSTNAME: '127.0.0.1', PORT: port }, stdio: 'inherit' });
   t.after(() => server.kill('SIGKILL'));
   const origin = `http://127.0.0.1:${port}`;

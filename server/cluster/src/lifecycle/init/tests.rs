@@ -54,7 +54,7 @@ impl Three {
     async fn blank() -> Self {
         let mut listeners = Vec::new();
         for _ in 0..3 {
-            listeners.push(TcpListener::bind("127.0.0.1:0").await.unwrap());
+            listeners.push(TcpListener::bind(ticketing_test_support::free_addr()).await.unwrap());
         }
         let text = listeners.iter().enumerate().map(|(index, listener)| {
             format!("n{index}={}@127.0.0.1:{}", listener.local_addr().unwrap(), index + 1)
