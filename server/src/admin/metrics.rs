@@ -280,8 +280,8 @@ fn locks(page: &mut Page, shared: &Shared, report: &Report) {
     page.gauge("ticketing_observers_max", "Limit of observers.", limits.observers.into());
     page.gauge("ticketing_waiters", "Acquires that are waiting in a queue.", engine.waiters);
     page.gauge("ticketing_waiters_max", "Limit of waiters.", limits.waiters.into());
-    page.gauge("ticketing_places", "Waiters whose queue entries are replicated.", engine.places);
-    page.gauge("ticketing_places_max", "Limit of replicated queue entries.", limits.places.into());
+    page.gauge("ticketing_places", "Queue entries that the leader has proposed for replication, including those that have not committed yet.", engine.places);
+    page.gauge("ticketing_places_max", "Limit of ticketing_places.", limits.places.into());
     page.gauge("ticketing_waiters_per_key_max", "Limit of waiters per key.", limits.waiters_per_key.into());
     page.gauge(
         "ticketing_tombstones",

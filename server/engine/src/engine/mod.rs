@@ -63,7 +63,7 @@ pub struct Stats {
     pub observers: u64,
     /// Acquires that are queued now.
     pub waiters: u64,
-    /// Waiters whose queue entries are replicated.
+    /// Queue entries that have been proposed for replication, whether or not they have committed.
     pub places: u64,
     /// Current tombstones.
     pub tombstones: u64,
