@@ -46,13 +46,13 @@ pub(super) struct Release {
 
 /// The previous release.
 pub(super) const LATEST: Release = Release {
-    commit: "6c62af6980521eca02e504ae4d34b2934504aa7b",
+    commit: "b48823f8ea55f5c11ebbed2d96b7a5ab6e5ede36",
     variable: "TICKETING_LATEST_SERVER",
     profile: ("dev", "debug"),
 };
 
 /// Oldest first.
-const RELEASES: [Release; 6] = [
+const RELEASES: [Release; 7] = [
     Release {
         commit: "a623301d9a28e57dd01942ae0f23d382ea1c5391",
         variable: "TICKETING_LEVEL_1_SERVER",
@@ -76,6 +76,11 @@ const RELEASES: [Release; 6] = [
     Release {
         commit: "cae7385e889656da0ef8e56f9fa44c59b7d8cf75",
         variable: "TICKETING_0_4_SERVER",
+        profile: ("dev", "debug"),
+    },
+    Release {
+        commit: "6c62af6980521eca02e504ae4d34b2934504aa7b",
+        variable: "TICKETING_0_5_SERVER",
         profile: ("dev", "debug"),
     },
     LATEST,

@@ -27,6 +27,11 @@ fn release_0_4() -> PathBuf {
     std::env::var_os("TICKETING_0_4_SERVER").expect("set by cargo xtask test upgrade").into()
 }
 
+/// The server of 0.5.0, the last release without deferred releases.
+fn release_0_5() -> PathBuf {
+    std::env::var_os("TICKETING_0_5_SERVER").expect("set by cargo xtask test upgrade").into()
+}
+
 /// The server of the previous release.
 fn latest() -> PathBuf {
     std::env::var_os("TICKETING_LATEST_SERVER").expect("set by cargo xtask test upgrade").into()
@@ -297,6 +302,12 @@ fn a_cluster_of_0_4_is_upgraded_and_rolled_back_under_load() {
 
 #[test]
 #[ignore = "requires the servers of earlier releases"]
+fn a_cluster_of_0_5_is_upgraded_and_rolled_back_under_load() {
+    upgrade_and_roll_back(&release_0_5());
+}
+
+#[test]
+#[ignore = "requires the servers of earlier releases"]
 fn a_cluster_of_the_previous_release_is_upgraded_and_rolled_back_under_load() {
     upgrade_and_roll_back(&latest());
 }
@@ -328,7 +339,7 @@ fn upgrade_and_roll_back(earlier: &Path) {
 #[test]
 #[ignore = "requires the servers of earlier releases"]
 fn a_long_minimum_hold_needs_a_finished_upgrade_but_no_new_session() {
-    let mut cluster = Cluster::builder().durable().stable_leader().program(latest()).start();
+    let mut cluster = Cluster::builder().durable().stable_leader().program(release_0_5()).start();
     wait_for_features(&cluster);
     for host in cluster.hosts() {
         cluster.node(host).restart_with(None);
@@ -348,8 +359,8 @@ fn a_long_minimum_hold_needs_a_finished_upgrade_but_no_new_session() {
     wait_until("the level is in force", TIMEOUT, || probe() == Reply::not_held(0, "long"));
     session.take_and_defer("long", long);
 
-    // The previous release would end that deferral early.
+    // That release would end that deferral early.
     cluster.node(leader).kill();
-    let earlier = Server::builder().program(Some(latest())).data_dir(&cluster.data_dir(leader.0));
+    let earlier = Server::builder().program(Some(release_0_5())).data_dir(&cluster.data_dir(leader.0));
     data_directories::assert_rejects_the_format(earlier.try_start().map(drop));
 }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use ticketing_chaos::{Cluster, Host, Network};
 use ticketing_test_support::{Raw, Reply, Server, Signal, wire};
 
-use super::{latest, release_0_4, released};
+use super::{latest, release_0_4, release_0_5, released};
 
 /// A graceful shutdown and a crash.
 const SIGNALS: [Signal; 2] = [Signal::TERM, Signal::KILL];
@@ -198,6 +198,13 @@ fn the_data_of_0_4_opens() {
 
 #[test]
 #[ignore = "requires the servers of earlier releases"]
+fn the_data_of_0_5_opens() {
+    open_standalone(&release_0_5());
+    open_cluster(&release_0_5());
+}
+
+#[test]
+#[ignore = "requires the servers of earlier releases"]
 fn the_data_of_the_previous_release_opens() {
     open_standalone(&latest());
     open_cluster(&latest());
@@ -239,7 +246,7 @@ fn a_short_deferral_ends_on_time_after_a_rollback() {
         server.signal(signal);
         server.wait_exit();
 
-        let earlier = builder.program(Some(latest())).start();
+        let earlier = builder.program(Some(release_0_5())).start();
         let mut session = Raw::open(earlier.addr());
         // The server times this wait, which is far shorter than the original lease.
         session.acquire("k", 2, 7, 60);
