@@ -6,6 +6,11 @@ on:
     - cron: "17 3 * * *"
   workflow_dispatch:
   workflow_call:
+    inputs:
+      gate:
+        description: Run only the suites of the release gate
+        type: boolean
+        required: true
 
 permissions:
   contents: read
@@ -22,7 +27,7 @@ jobs:
       - id: list
         shell: bash
         run: |
-          cargo xtask test --list | grep -o '^[^ ]*' | jq --raw-input --null-input --raw-output '[inputs] |
+          cargo xtask test --list ${{ inputs.gate && '--gate' || '' }} | grep -o '^[^ ]*' | jq --raw-input --null-input --raw-output '[inputs] |
               map(select(startswith("manual-"))) as $host | "host=\($host)", "container=\(. - $host)"' >>"$GITHUB_OUTPUT"
 
   container:
@@ -34,6 +39,7 @@ jobs:
   # Several of these start containers of their own.
   host:
     needs: list
+    if: needs.list.outputs.host != '[]'
     strategy:
       fail-fast: false
       matrix:
@@ -66,6 +72,7 @@ jobs:
 
   # The documented build of the image on a host that has only Docker. It is optimized, and too slow for every change.
   image:
+    if: ${{ !inputs.gate }}
     runs-on: ubuntu-latest
     timeout-minutes: 60
     env:

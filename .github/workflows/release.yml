@@ -15,9 +15,11 @@ env:
   TICKETING_PACKAGE_NAME: ${{ vars.TICKETING_PACKAGE_NAME }}
 
 jobs:
-  # For both triggers, this runs every suite.
+  # For both triggers, this runs every suite of the release gate, regardless of recorded passes.
   tests:
     uses: ./.github/workflows/nightly.yml
+    with:
+      gate: true
 
   # Without a cache, so that a release contains no output of another run.
   build:

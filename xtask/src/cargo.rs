@@ -74,6 +74,15 @@ pub(crate) fn output(command: &mut Command) -> Result<Vec<u8>> {
     Ok(output.stdout)
 }
 
+/// Runs `git ARGS` in a directory, and returns its output without the final newline.
+pub(crate) fn git(directory: &Path, args: &[&str]) -> Result<String> {
+    let mut git = Command::new("git");
+    // A git hook sets these variables, which would take precedence over the directory.
+    git.env_remove("GIT_DIR").env_remove("GIT_WORK_TREE").env_remove("GIT_INDEX_FILE");
+    let text = String::from_utf8(output(git.args(args).current_dir(directory).stdin(Stdio::null()))?)?;
+    Ok(text.trim_end().to_owned())
+}
+
 /// Runs `command` silently and returns whether it exited with 0.
 pub(crate) fn succeeds(command: &mut Command) -> bool {
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());

@@ -47,6 +47,14 @@ enum Task {
     ///
     /// Continues after a failure, and ends with a table of results.
     Test(test::Options),
+    /// Run the release gate on the current commit, in a worktree next to the checkout (see tests/README.md).
+    ///
+    /// Records each pass in tests/release/passes.txt, and skips a suite that has passed with the same inputs.
+    Gate {
+        /// Names from `cargo xtask test --list` [default: the suites of the gate].
+        #[arg(value_name = "SUITE", hide_possible_values = true, value_parser = test::suite_names())]
+        names: Vec<String>,
+    },
     /// Install the Debian packages that test suites need (requires root).
     Setup(test::Selection),
     /// Run the application test with selected services, events or seeds (see tests/sdk/application).
@@ -113,7 +121,8 @@ enum Task {
 
 fn main() -> Result<ExitCode> {
     match Cli::parse().task {
-        Task::Test(options) => return Ok(test::run(&options)),
+        Task::Test(options) => return test::run(&options),
+        Task::Gate { names } => return test::gate::run(&names),
         Task::Setup(selection) => test::setup(&selection)?,
         Task::Dist(options) => return dist::run(&options),
         Task::Application(options) => application::prepare_and_run(&options)?,

@@ -7,6 +7,8 @@ use anyhow::{Result, ensure};
 
 enum Outcome {
     Passed,
+    /// It did not run, because it has passed on this commit with the same inputs.
+    PassedOn(String),
     Failed(String),
     Skipped(String),
 }
@@ -62,6 +64,11 @@ impl Report {
         false
     }
 
+    /// Records that a step need not run, because its pass on `commit` still applies.
+    pub(crate) fn passed_on(&mut self, name: &'static str, commit: String) {
+        self.steps.push((name, Outcome::PassedOn(commit), Duration::ZERO));
+    }
+
     fn record(&mut self, name: &'static str, outcome: Outcome, elapsed: Duration) {
         println!("    {} after {:.1} s", outcome.text(), elapsed.as_secs_f64());
         self.steps.push((name, outcome, elapsed));
@@ -75,7 +82,7 @@ impl Report {
         }
         let count =
             |is: fn(&Outcome) -> bool| self.steps.iter().filter(|(_, outcome, _)| is(outcome)).count();
-        let passed = count(|outcome| matches!(outcome, Outcome::Passed));
+        let passed = count(|outcome| matches!(outcome, Outcome::Passed | Outcome::PassedOn(_)));
         let skipped = count(|outcome| matches!(outcome, Outcome::Skipped(_)));
         let failed = count(|outcome| matches!(outcome, Outcome::Failed(_)));
         println!("\n{passed} passed, {failed} failed, {skipped} skipped");
@@ -87,6 +94,7 @@ impl Outcome {
     fn text(&self) -> String {
         match self {
             Self::Passed => "passed".to_owned(),
+            Self::PassedOn(commit) => format!("not repeated: passed on {commit:.8} with the same inputs"),
             Self::Failed(reason) => format!("FAILED: {reason}"),
             Self::Skipped(reason) => format!("skipped: {reason}"),
         }

@@ -4,10 +4,14 @@
 
 use std::process::{self, ExitCode};
 
-use clap::Parser;
+use clap::{Parser, ValueEnum as _};
 
-use crate::campaign::{Failure, Simulator};
+use crate::campaign::{Campaign, Failure, Simulator};
 use crate::run::{Outcome, Setup, run};
+use crate::world::scripts::Script;
+
+/// These scripts write megabytes of log, and are left to the long test.
+const HEAVY_SCRIPTS: [Script; 2] = [Script::SlowLink, Script::SmallVolume];
 
 /// Runs the production server and client under simulated faults.
 #[derive(Clone, Copy, Debug, Parser)]
@@ -27,6 +31,9 @@ struct Options {
     /// Print the outcome as JSON.
     #[arg(long, requires = "seed")]
     json: bool,
+    /// Run the seeds for each script, except the few that write megabytes of log.
+    #[arg(long, conflicts_with_all = ["seed", "script"])]
+    light_scripts: bool,
     #[command(flatten)]
     setup: Setup,
 }
@@ -34,7 +41,7 @@ struct Options {
 /// Runs the command. It fails if a run violates a rule.
 #[must_use]
 pub fn main() -> ExitCode {
-    let Options { runs, first, seed, lines, json, setup } = Options::parse();
+    let Options { runs, first, seed, lines, json, light_scripts, setup } = Options::parse();
     if let Some(seed) = seed {
         let exit = move |outcome: Outcome| {
             let has_failed = !outcome.violations.is_empty();
@@ -52,7 +59,22 @@ pub fn main() -> ExitCode {
         return ExitCode::FAILURE;
     }
     let program = std::env::current_exe().expect("the path of this program");
-    let campaign = Simulator(&program).campaign(first..first.saturating_add(runs), setup);
+    let campaign = |setup| Simulator(&program).campaign(first..first.saturating_add(runs), setup);
+    if light_scripts {
+        let mut code = ExitCode::SUCCESS;
+        for &script in Script::value_variants().iter().filter(|script| !HEAVY_SCRIPTS.contains(script)) {
+            let Campaign { failure, count, took, .. } = campaign(Setup { script: Some(script), ..setup });
+            let idle = (count.granted == 0).then(|| "no lock was granted".to_owned());
+            if let Some(problem) = failure.map(|failure| failure.to_string()).or(idle) {
+                println!("{script:?} FAILED:\n{problem}");
+                code = ExitCode::FAILURE;
+            } else {
+                println!("{script:?} passed in {took:.1?}");
+            }
+        }
+        return code;
+    }
+    let campaign = campaign(setup);
     println!("{campaign}");
     campaign.failure.map_or(ExitCode::SUCCESS, |failure| {
         println!("{failure}");

@@ -25,11 +25,7 @@ fn simulate(seeds: Range<u64>, script: Option<Script>) -> Count {
 #[test]
 #[ignore = "slow: run `cargo xtask test simulation`"]
 fn every_script_passes() {
-    // These write megabytes of log, and are left to the long test.
-    let is_heavy = |script: &Script| matches!(script, Script::SlowLink | Script::SmallVolume);
-    for &script in Script::value_variants().iter().filter(|script| !is_heavy(script)) {
-        assert!(simulate(1..3, Some(script)).granted > 0, "{script:?}");
-    }
+    assert!(Command::new(simulator().0).args(["--light-scripts", "--runs=2"]).status().unwrap().success());
 }
 
 #[test]

@@ -22,9 +22,10 @@ mod windows;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::{LazyLock, Mutex, PoisonError};
 use std::{env, fs};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
 use clap::{Args, Subcommand, ValueEnum};
 
 use crate::report::Report;
@@ -212,10 +213,7 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode> {
 /// The suite `packages`.
 pub(crate) fn steps(report: &mut Report) {
     let is_built = report.require("dist", require().and(tools::require(&["cmake", "pkg-config"])))
-        && report.step("dist", || {
-            cargo::install_plugin("deb")?;
-            build_for_tests(Package::value_variants())
-        });
+        && report.step("dist", || build_for_tests(Package::value_variants()));
     // Debian 12 has no Swift compiler. The release workflow checks that package.
     for package in Package::value_variants().iter().filter(|&&it| is_built && it != Package::Swift) {
         report.step_if(package.step(), package.require(), || package.check(&test_dist()?));
@@ -245,10 +243,18 @@ fn test_dist() -> Result<PathBuf> {
     Ok(paths::target("dist")?.join("test"))
 }
 
+/// Compiles once for all suites of this process, and writes the packages that no earlier suite needed.
 fn build_for_tests(packages: &[Package]) -> Result<()> {
-    let dist = files::empty(test_dist()?)?;
-    native::build(Target::host()?, "release", &dist)?;
-    package(packages, &dist)
+    static COMPILED: LazyLock<Result<()>> =
+        LazyLock::new(|| native::build(Target::host()?, "release", &files::empty(test_dist()?)?));
+    static WRITTEN: Mutex<Vec<Package>> = Mutex::new(Vec::new());
+
+    COMPILED.as_ref().map_err(|error| anyhow!("{error:#}"))?;
+    let mut written = WRITTEN.lock().unwrap_or_else(PoisonError::into_inner);
+    let missing: Vec<_> = packages.iter().copied().filter(|it| !written.contains(it)).collect();
+    package(&missing, &test_dist()?)?;
+    written.extend(missing);
+    Ok(())
 }
 
 /// Compiles the static server and CLI for tests of the container image, and returns their directory.

@@ -1,4 +1,4 @@
-//! Tests the examples that need databases or other languages.
+//! Tests the examples and recipes that need databases or other languages.
 
 use anyhow::Result;
 
@@ -28,6 +28,15 @@ pub(super) fn test() -> Result<()> {
     tests.args(["--ignore", SHOP_TESTS]);
     cargo::run(databases.expose(&mut tests))?;
     cargo::run(python::pytest()?.args(["--numprocesses", "2", WAITING_ROOM_TESTS]))
+}
+
+pub(super) fn test_jobs() -> Result<()> {
+    python::install_frameworks()?;
+    node::install_frameworks()?;
+    let mut tests = python::pytest()?;
+    cargo::run(
+        tests.args(["../../tests/sdk/jobs", "--numprocesses", "4"]).env("TICKETING_BUILT", paths::debug()?),
+    )
 }
 
 pub(super) fn test_shops() -> Result<()> {

@@ -7,11 +7,13 @@ mod background;
 mod compatibility;
 mod conformance;
 mod examples;
+pub(crate) mod gate;
 mod lint;
 mod manual;
 mod matrix;
 mod needs;
 mod nextest;
+mod passes;
 mod releases;
 mod rust;
 mod status_page;
@@ -19,6 +21,7 @@ mod table;
 
 use std::collections::BTreeMap;
 use std::io::{self, Write as _};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::{panic, thread};
 
@@ -30,6 +33,7 @@ use crate::report::Report;
 use crate::{cargo, paths, tools};
 use background::Background;
 use needs::Need;
+use passes::Passes;
 use table::{SUITES, Schedule, Suite};
 
 #[derive(Args)]
@@ -47,52 +51,82 @@ pub(crate) struct Options {
 #[derive(Args)]
 pub(crate) struct Selection {
     /// Names from `cargo xtask test --list` [default: the suites of CI].
-    #[arg(value_name = "SUITE", hide_possible_values = true)]
-    #[arg(value_parser = PossibleValuesParser::new(SUITES.iter().map(|suite| suite.name)))]
+    #[arg(value_name = "SUITE", hide_possible_values = true, value_parser = suite_names())]
     names: Vec<String>,
+    /// Select the suites of the release gate.
+    #[arg(long, conflicts_with = "names")]
+    gate: bool,
+    /// The file of recorded passes. Only `cargo xtask gate` sets it, because its worktree has no uncommitted changes.
+    #[arg(long, hide = true)]
+    passes: Option<PathBuf>,
+}
+
+pub(crate) fn suite_names() -> PossibleValuesParser {
+    PossibleValuesParser::new(SUITES.iter().map(|suite| suite.name))
 }
 
 impl Selection {
-    fn suites(&self) -> Vec<&'static Suite> {
+    /// Without names or `--gate`, selects the suites up to the schedule `default`.
+    fn suites(&self, default: Schedule) -> Vec<&'static Suite> {
+        let last = if self.gate { Schedule::Release } else { default };
         let is_selected = |suite: &&Suite| {
             self.names.iter().any(|name| name == suite.name)
-                || self.names.is_empty() && suite.schedule != Schedule::Nightly
+                || self.names.is_empty() && suite.schedule <= last
         };
         SUITES.iter().filter(is_selected).collect()
+    }
+
+    /// Returns the suites that must run, and reports those that have already passed.
+    fn pending(&self, report: &mut Report) -> Result<(Vec<&'static Suite>, Option<Passes>)> {
+        let suites = self.suites(Schedule::Background);
+        let Some(file) = &self.passes else { return Ok((suites, None)) };
+        let (passes, mut pending) = (Passes::new(file, &paths::root())?, Vec::new());
+        for suite in suites {
+            match passes.find(suite.name)? {
+                Some(commit) => report.passed_on(suite.name, commit),
+                None => pending.push(suite),
+            }
+        }
+        Ok((pending, Some(passes)))
     }
 }
 
 /// Installs the system packages that the suites need.
 pub(crate) fn setup(selection: &Selection) -> Result<()> {
-    tools::install(&needs(&selection.suites()).flat_map(|need| need.tools).copied().collect::<Vec<_>>())
+    let (suites, _) = selection.pending(&mut Report::default())?;
+    tools::install(&needs(&suites).flat_map(|need| need.tools).copied().collect::<Vec<_>>())
 }
 
 /// Runs the suites, and continues after a failure. A suite fails if one of its prerequisites is missing.
-pub(crate) fn run(options: &Options) -> ExitCode {
-    let mut suites = options.selection.suites();
+pub(crate) fn run(options: &Options) -> Result<ExitCode> {
     if options.list {
         // A closed pipe is not an error.
-        let _ = list(&if options.selection.names.is_empty() { SUITES.iter().collect() } else { suites });
-        return ExitCode::SUCCESS;
+        let _ = list(&options.selection.suites(Schedule::Periodic));
+        return Ok(ExitCode::SUCCESS);
     }
     let mut report = Report::default();
+    let (mut suites, passes) = options.selection.pending(&mut report)?;
     suites.retain(|suite| {
         check(suite).map_or_else(|missing| report.step(suite.name, || Err(missing)), |()| true)
     });
     if options.no_build || suites.is_empty() || report.step("build", || build(&suites)) {
-        let (background, foreground): (Vec<&Suite>, _) =
-            suites.iter().partition(|suite| suite.schedule == Schedule::Background && suites.len() > 1);
-        let start =
-            |name| Background::start(paths::target(&format!("{name}.log"))?, &cargo::built_suites(&[name])?);
-        let started: Vec<_> = background.iter().map(|suite| (suite.name, start(suite.name))).collect();
-        for suite in foreground {
-            report.step(suite.name, suite.run);
-        }
-        for (name, process) in started {
-            report.step(name, || process?.finish());
+        let start = |suite: &&Suite| {
+            let log = paths::target(&format!("{}.log", suite.name))?;
+            Background::start(log, &cargo::built_suites(&[suite.name])?)
+        };
+        // The background suites are awaited after the other suites of CI, and before the long ones.
+        suites.sort_by_key(|suite| suite.schedule);
+        let is_background = |suite: &Suite| suite.schedule == Schedule::Background && suites.len() > 1;
+        let processes: Vec<_> =
+            suites.iter().map(|suite| is_background(suite).then(|| start(suite))).collect();
+        for (suite, process) in suites.iter().zip(processes) {
+            report.step(suite.name, || {
+                process.map_or_else(suite.run, |process| process?.finish())?;
+                passes.as_ref().map_or(Ok(()), |passes| passes.record(suite.name))
+            });
         }
     }
-    report.finish(true)
+    Ok(report.finish(true))
 }
 
 /// Checks the prerequisites of a suite, and builds its SDKs.
@@ -101,15 +135,19 @@ pub(crate) fn prepare(name: &str) -> Result<()> {
     check(suite).and_then(|()| build(&[suite]))
 }
 
-/// The nightly workflow reads the names from the lines that are not indented.
+/// The workflows read the names from the lines that are not indented.
 fn list(suites: &[&Suite]) -> io::Result<()> {
     for Suite { name, schedule, minutes, purpose, needs, .. } in suites {
-        let schedule = if *schedule == Schedule::Nightly { "" } else { "CI" };
-        writeln!(io::stdout(), "{name:<20}{schedule:<2}{minutes:>3} min  {purpose}")?;
+        let schedule = match schedule {
+            Schedule::Ci | Schedule::Background => "CI",
+            Schedule::Release => "gate",
+            Schedule::Periodic => "",
+        };
+        writeln!(io::stdout(), "{name:<20}{schedule:<4}{minutes:>3} min  {purpose}")?;
         let names =
             needs.iter().flat_map(|it| if it.name.is_empty() { it.tools.to_vec() } else { vec![it.name] });
         let names = names.collect::<Vec<_>>().join(", ");
-        writeln!(io::stdout(), "{:31}needs {}", "", if names.is_empty() { "Rust" } else { &names })?;
+        writeln!(io::stdout(), "{:33}needs {}", "", if names.is_empty() { "Rust" } else { &names })?;
     }
     Ok(())
 }

@@ -63,6 +63,10 @@ pub(super) const PACKAGING: Need =
         [PYTHON, NODE, GO, JAVA, RUBY, tools(&["help2man"])].iter().try_for_each(Need::check)
     });
 
+/// The suites share one release build, which includes the Debian package only if this plugin is installed first.
+pub(super) const CARGO_DEB: Need =
+    Need { name: "cargo-deb", build: Some(|| cargo::install_plugin("deb")), ..tools(&[]) };
+
 pub(super) const ROOT: Need = named("root", &[], tools::require_root);
 pub(super) const HISTORY: Need = named("the git history", &[], releases::require);
 pub(super) const CONDA: Need = named("micromamba", &[], conda::require);

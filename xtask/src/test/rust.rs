@@ -1,5 +1,8 @@
 //! The suites whose tests are written in Rust.
 
+use std::fs;
+use std::process::Command;
+
 use anyhow::Result;
 
 use super::{conformance, nextest, releases};
@@ -58,6 +61,14 @@ pub(super) fn simulate(target: &str, filter: &[&str]) -> Result<()> {
     cargo::run(
         test.args(["--features", "seeded-faults", "--test", target, "--", "--include-ignored"]).args(filter),
     )
+}
+
+/// Runs a copy of the debug build, which starts itself for each script while other suites may be linking it again.
+pub(super) fn simulate_scripts() -> Result<()> {
+    let directory = tempfile::tempdir_in(paths::target("")?)?;
+    let program = directory.path().join("ticketing-simulation");
+    fs::copy(paths::program("ticketing-simulation")?, &program)?;
+    cargo::run(Command::new(program).args(["--light-scripts", "--runs=1"]))
 }
 
 pub(super) fn test_seeded_faults() -> Result<()> {

@@ -1,4 +1,4 @@
-//! The suites. CI, the nightly workflow, `--list` and `cargo xtask setup` all read this table.
+//! The suites. CI, the release gate, the workflows, `--list` and `cargo xtask setup` all read this table.
 
 use anyhow::Result;
 
@@ -12,16 +12,18 @@ use crate::{
 };
 
 /// When a suite runs, in addition to every night.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Schedule {
     /// In CI.
     Ci,
     /// In CI, on the CPU time that the other suites leave idle. Nothing in it may depend on real time.
     Background,
+    /// In the release gate, which also includes the suites of CI.
+    Release,
     /// On request.
-    Nightly,
+    Periodic,
 }
-use Schedule::{Background, Ci, Nightly};
+use Schedule::{Background, Ci, Periodic, Release};
 
 pub(super) struct Suite {
     pub(super) name: &'static str,
@@ -55,6 +57,8 @@ pub(super) const SUITES: &[Suite] = &[
         &[PYTHON.toolchain(), NODE.toolchain(), tools(&["rubocop", "shellcheck"])], || Report::run(lint::steps)),
     suite("sdk-lint", Background, 4, "mypy, pyright, tsc, go vet, staticcheck and Spotless",
         &[PYTHON, NODE, GO, JAVA], || Report::run(lint::sdk_steps)),
+    suite("simulation-scripts", Background, 5, "Every light script of the simulation, on one seed",
+        &[WORKSPACE], rust::simulate_scripts),
     suite("rust", Ci, 5, "`cargo test`, every conformance case, and the generated files",
         &[RUST_TESTS], || Report::run(rust::steps)),
     suite("c", Ci, 3, "The C SDK",
@@ -66,101 +70,111 @@ pub(super) const SUITES: &[Suite] = &[
     suite("java", Ci, 2, "The Java and Kotlin SDKs", &[JAVA], || conformance::check(&["java"], java::test)),
     suite("ruby", Ci, 1, "The Ruby SDK", &[RUBY], || conformance::check(&["ruby"], uniffi::test_gem)),
 
-    suite("rust-slow", Nightly, 8, "The Rust tests that `cargo test` ignores, and the tests of the test tools",
+    suite("rust-slow", Release, 8, "The Rust tests that `cargo test` ignores, and the tests of the test tools",
         &[ROOT, tools(&["openssl", "less", "sudo"])], rust::test_slow),
-    suite("simulation", Nightly, 4, "Fixed seeds of the cluster in virtual time",
+    suite("simulation", Release, 4, "Fixed seeds of the cluster in virtual time",
         &[], || rust::simulate("simulation", &["--skip", "many_seeds"])),
-    suite("simulation-long", Nightly, 12, "200 seeds of the simulation",
+    suite("simulation-long", Periodic, 12, "200 seeds of the simulation",
         &[], || rust::simulate("simulation", &["many_seeds"])),
-    suite("seeded-faults", Nightly, 10, "The simulation and the checkers detect injected bugs",
+    suite("seeded-faults", Release, 10, "The simulation and the checkers detect injected bugs",
         &[], rust::test_seeded_faults),
-    suite("chaos", Nightly, 13, "Real clusters under process, network and disk faults", CHAOS, rust::test_chaos),
-    suite("admin-api", Nightly, 1, "The server against its OpenAPI document",
+    suite("chaos", Release, 13, "Real clusters under process, network and disk faults", CHAOS, rust::test_chaos),
+    suite("admin-api", Periodic, 1, "The server against its OpenAPI document",
         &[WORKSPACE, PYTHON.toolchain()], admin_api::test),
-    suite("status-page", Nightly, 1, "The status page in Chromium",
+    suite("status-page", Periodic, 1, "The status page in Chromium",
         &[WORKSPACE, NODE.toolchain(), CHROMIUM], status_page::test),
-    suite("instructions", Nightly, 1, "The server's instructions per lock cycle stay within 3% of the baseline",
+    suite("instructions", Release, 1, "The server's instructions per lock cycle stay within 3% of the baseline",
         &[tools(&["valgrind"])], instructions::compare),
 
-    suite("wire-variants", Nightly, 10, "The SDK suites with every byte cut and malformed frame",
+    suite("wire-variants", Periodic, 10, "The SDK suites with every byte cut and malformed frame",
         &[C_TOOLS, PYTHON, NODE, GO, JAVA, RUBY], conformance::test_wire_variants),
-    suite("lifecycle", Nightly, 15, "Every SDK and adapter through the same endings and host events",
+    suite("lifecycle", Periodic, 15, "Every SDK and adapter through the same endings and host events",
         &[ROOT, PYTHON, NODE, GO, JAVA, RUBY, REDIS], lifecycle::test),
-    suite("application", Nightly, 4, "A service in each language against one cluster, with injected faults",
+    suite("application", Periodic, 4, "A service in each language against one cluster, with injected faults",
         APPLICATION, || application::test(None).and(application::test_hold(false))),
-    suite("application-long", Nightly, 20, "The same with every fault, membership changes and frameworks",
+    suite("application-long", Periodic, 20, "The same with every fault, membership changes and frameworks",
         APPLICATION, || application::test(Some(application::LONG_FORM_EVENTS))),
-    suite("hold-long", Nightly, 6, "`hold` with no options in each language, through long outages",
+    suite("hold-long", Periodic, 6, "`hold` with no options in each language, through long outages",
         APPLICATION, || application::test_hold(true)),
-    suite("fencing", Nightly, 4, "The fencing helpers against real databases",
+    suite("fencing", Periodic, 4, "The fencing helpers against real databases",
         &[PYTHON, NODE, GO, JAVA, DATABASES], fencing::test),
-    suite("python-frameworks", Nightly, 7, "Celery, Django, APScheduler and tooz",
+    suite("python-frameworks", Periodic, 7, "Celery, Django, APScheduler and tooz",
         &[PYTHON, POSTGRES, REDIS], python::test_frameworks),
-    suite("node-frameworks", Nightly, 4, "NestJS, node-cron, BullMQ and OpenTelemetry",
+    suite("node-frameworks", Periodic, 4, "NestJS, node-cron, BullMQ and OpenTelemetry",
         &[NODE, PYTHON.toolchain(), REDIS], node::test_frameworks),
-    suite("go-integrations", Nightly, 6, "The Go adapters, each way to install the SDK, and Porcupine",
+    suite("jobs", Release, 3, "The daily and queued recipes finish their work on Celery and BullMQ, under faults",
+        &[PYTHON, NODE, REDIS], examples::test_jobs),
+    suite("go-integrations", Periodic, 6, "The Go adapters, each way to install the SDK, and Porcupine",
         &[GO], go::test_integrations),
-    suite("spring", Nightly, 6, "The Spring Boot starter", &[JAVA], java::test_spring),
-    suite("active-record", Nightly, 1, "The Ruby guide's database recipe",
+    suite("spring", Periodic, 6, "The Spring Boot starter", &[JAVA], java::test_spring),
+    suite("active-record", Periodic, 1, "The Ruby guide's database recipe",
         &[RUBY, PYTHON.toolchain(), POSTGRES, tools(&crate::tools::ACTIVE_RECORD)], uniffi::test_active_record),
-    suite("python-versions", Nightly, 18, "The oldest and newest Python and frameworks",
+    suite("python-versions", Periodic, 18, "The oldest and newest Python and frameworks",
         &[PYTHON, CONDA, DATABASES], || matrix::test(&matrix::python::RUNTIME)),
-    suite("node-versions", Nightly, 12, "The oldest and newest Node.js and frameworks",
+    suite("node-versions", Periodic, 12, "The oldest and newest Node.js and frameworks",
         &[NODE, PYTHON.toolchain(), CONDA, DATABASES], || matrix::test(&matrix::node::RUNTIME)),
-    suite("go-versions", Nightly, 10, "The oldest and newest Go and frameworks",
+    suite("go-versions", Periodic, 10, "The oldest and newest Go and frameworks",
         &[GO, CONDA], || matrix::test(&matrix::go::RUNTIME)),
-    suite("java-versions", Nightly, 15, "The oldest and newest JDK and frameworks",
+    suite("java-versions", Periodic, 15, "The oldest and newest JDK and frameworks",
         &[JAVA, PYTHON.toolchain(), CONDA, DATABASES], || matrix::test(&matrix::java::RUNTIME)),
-    suite("ruby-versions", Nightly, 3, "The oldest and newest Ruby",
+    suite("ruby-versions", Periodic, 3, "The oldest and newest Ruby",
         &[RUBY, CONDA], || matrix::test(&matrix::ruby::RUNTIME)),
 
-    suite("release", Nightly, 22, "The SDKs' tests and the lifecycle test against the installed release files",
+    suite("release", Release, 22, "The SDKs' tests and the lifecycle test against the installed release files",
         &[ROOT, PACKAGING, C_TOOLS], || Report::run(dist::release_steps)),
-    suite("packages", Nightly, 10, "Each release file installs without Rust, and acquires a lock",
-        &[ROOT, PACKAGING, C_TOOLS, CONDA, DEBIAN], || Report::run(dist::steps)),
-    suite("musl", Nightly, 10, "The musl packages in a root without glibc",
+    suite("packages", Release, 10, "Each release file installs without Rust, and acquires a lock",
+        &[ROOT, PACKAGING, C_TOOLS, CONDA, DEBIAN, CARGO_DEB], || Report::run(dist::steps)),
+    suite("musl", Periodic, 10, "The musl packages in a root without glibc",
         &[ROOT, PACKAGING, MUSL_TARGET, DEBIAN, tools(&["musl-gcc", "ip", "pip3"])], || manual::run("musl")),
-    suite("wine", Nightly, 20, "The Windows packages under Wine",
+    suite("wine", Periodic, 20, "The Windows packages under Wine",
         &[PACKAGING, C_TOOLS, CONDA, WINDOWS_TARGET, WINE], || manual::run("windows")),
-    suite("compatibility", Nightly, 28, "The previous release's own tests, with its adapters', against this build",
+    suite("compatibility", Release, 28, "The previous release's own tests, with its adapters', against this build",
         &[HISTORY, PYTHON, NODE, GO, JAVA, POSTGRES, REDIS], compatibility::test),
-    suite("upgrade", Nightly, 4, "Clusters and data directories of each earlier release",
+    suite("upgrade", Release, 4, "Clusters and data directories of each earlier release",
         &[HISTORY, tools(&["promtool", "ip", "tc", "nft"])], releases::upgrade),
-    suite("rust-api", Nightly, 10, "Links in the Rust API documentation, and semver against the previous release",
+    suite("rust-api", Release, 10, "Links in the Rust API documentation, and semver against the previous release",
         &[HISTORY], || lint::rustdoc().and(releases::semver())),
-    suite("examples", Nightly, 5, "The examples that need databases or other languages",
+    suite("examples", Release, 5, "The examples that need databases or other languages",
         &[PYTHON, NODE, GO, DATABASES, CHROMIUM, tools(&["pkg-config", "libpq.so", "etcd"])], examples::test),
-    suite("shops", Nightly, 6, "The four example shops, installed from the release files, under load and faults",
+    suite("shops", Release, 6, "The four example shops, installed from the release files, under load and faults",
         &[PYTHON, PACKAGING, DATABASES], examples::test_shops),
-    suite("seat-sale", Nightly, 2, "Small seat sales, with and without fencing",
+    suite("seat-sale", Periodic, 2, "Small seat sales, with and without fencing",
         &[PYTHON, NODE, GO, JAVA, POSTGRES], demo::test),
-    suite("deploy", Nightly, 2, "Alert rules, the Debian package, the chart, Compose and the workflows",
+    suite("deploy", Periodic, 2, "Alert rules, the Debian package, the chart, Compose and the workflows",
         &[CONDA, tools(&["help2man", "lintian", "promtool", "shellcheck", "systemd-analyze"])],
         || Report::run(lint::configuration).and(deploy::check())),
 
     // The nightly workflow runs `manual-*` outside a container, because several start their own.
-    suite("manual-integrations", Nightly, 1, "The manual's commands for psql and Prometheus",
+    suite("manual-integrations", Periodic, 1, "The manual's commands for psql and Prometheus",
         &[ROOT, POSTGRES, tools(&["ip", "promtool"])], || manual::with_programs("integrations")),
-    suite("manual-production", Nightly, 2, "The production example, with Prometheus",
-        &[ROOT, tools(&["curl", "git", "ip", "jq", "openssl", "prometheus", "promtool", "systemd-sysusers"])],
+    suite("manual-production", Periodic, 6, "The production example, with Prometheus",
+        &[ROOT, HISTORY, tools(&["curl", "git", "ip", "jq", "openssl", "prometheus", "promtool", "sqlite3", "systemd-sysusers"])],
         || manual::with_programs("production")),
-    suite("manual-install", Nightly, 10, "Installation from a git URL with cargo, pip and npm",
+    suite("manual-install", Periodic, 10, "Installation from a git URL with cargo, pip and npm",
         &[PYTHON.toolchain(), NODE.toolchain()], || manual::with_programs("install")),
-    suite("manual-rust", Nightly, 4, "The Rust guide in a new project", &[POSTGRES], || manual::with_programs("rust")),
-    suite("manual-uniffi", Nightly, 8, "The generated Kotlin and Swift bindings",
+    suite("manual-rust", Periodic, 4, "The Rust guide in a new project", &[POSTGRES], || manual::with_programs("rust")),
+    suite("manual-uniffi", Periodic, 8, "The generated Kotlin and Swift bindings",
         &[ROOT, NODE.toolchain(), JAVA.toolchain(), DEBIAN], manual::uniffi),
-    suite("manual-from-source", Nightly, 5, "Builds from a clone, with an empty home directory",
+    suite("manual-from-source", Periodic, 5, "Builds from a clone, with an empty home directory",
         &[PACKAGING, C_TOOLS], || manual::run("from-source")),
-    suite("manual-packages", Nightly, 10, "Each package of the server, built on a minimal Debian",
+    suite("manual-packages", Periodic, 10, "Each package of the server, built on a minimal Debian",
         &[ROOT, DEBIAN], || manual::run("packages")),
-    suite("manual-containers", Nightly, 5, "The image and Compose",
+    suite("manual-containers", Periodic, 5, "The image and Compose",
         &[ROOT, PYTHON.toolchain(), MUSL_TARGET, tools(&["mmdebstrap", "ip"])], || manual::in_machine("containers", "")),
-    suite("manual-chart", Nightly, 25, "The chart's runbooks on Kubernetes", KUBERNETES, || manual::in_machine(
+    suite("manual-chart", Periodic, 25, "The chart's runbooks on Kubernetes", KUBERNETES, || manual::in_machine(
         "kubernetes", "install bad_values resize rotation drain deleted_volume dns_outage dead_machine")),
-    suite("manual-chart-setup", Nightly, 20, "The chart's initialization and options",
+    suite("manual-chart-setup", Periodic, 20, "The chart's initialization and options",
         KUBERNETES, || manual::in_machine("kubernetes", "bootstrap options")),
-    suite("manual-chart-pods", Nightly, 15, "Two deleted pods, the released chart's upgrade, and IPv6", KUBERNETES,
+    suite("manual-chart-pods", Periodic, 15, "Two deleted pods, the released chart's upgrade, and IPv6", KUBERNETES,
         || manual::in_machine("kubernetes", "two_pods chart_upgrade").and(manual::in_machine("kubernetes", "ipv6"))),
-    suite("manual-manifests", Nightly, 20, "The Kubernetes manifests, and their upgrade to the chart",
+    suite("manual-manifests", Periodic, 20, "The Kubernetes manifests, and their upgrade to the chart",
         KUBERNETES, || manual::in_machine("kubernetes", "upgrade manifests")),
 ];
+
+#[test]
+fn the_readme_lists_the_suites_of_the_gate() {
+    let (_, text) = include_str!("../../../tests/README.md").split_once("A release must pass").unwrap();
+    let listed: Vec<_> = text.split_once('.').unwrap().0.split('`').skip(1).step_by(2).collect();
+    let gate = SUITES.iter().filter(|suite| suite.schedule == Release);
+    assert_eq!(listed, gate.map(|suite| suite.name).collect::<Vec<_>>());
+}
