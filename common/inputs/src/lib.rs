@@ -4,7 +4,7 @@
 //!
 //! This crate is internal to Ticketing. Its API has no semver guarantee and may change in any release.
 //!
-//! The parsers take bytes and do no file I/O. The caller adds the file name to an error.
+//! The parsers take bytes, such as those from [`read_credential`]. The caller adds the file name to an error.
 //!
 //! ```
 //! // Saved by a Windows editor: byte order mark, CRLF, and a comment.
@@ -16,6 +16,7 @@ mod admin_url;
 mod aliases;
 #[cfg(feature = "arguments")]
 mod arguments;
+mod credential_file;
 mod doubt;
 mod env_file;
 mod invisible;
@@ -30,6 +31,7 @@ mod variables;
 pub use admin_url::AdminUrl;
 #[cfg(feature = "arguments")]
 pub use arguments::{arguments, unquoted_variables};
+pub use credential_file::read_credential;
 pub use doubt::{Doubt, doubt};
 pub use env_file::{path_defect, unquote};
 pub use invisible::{Invisible, escape_invisible, invisible, is_invisible};

@@ -3,7 +3,6 @@
 //! That file names no CA, and a certificate rarely names the listen address. So the server must present exactly this
 //! certificate and prove that it has the key. Its dates are ignored, so that `status` can report its expiry.
 
-use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -14,7 +13,7 @@ use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, Signa
 
 /// Trusts only the first certificate in the file.
 pub(crate) fn config(path: &Path) -> Result<Arc<ClientConfig>, Box<dyn std::error::Error>> {
-    let chain = ticketing_inputs::certificates(&fs::read(path)?)?;
+    let chain = ticketing_inputs::certificates(&ticketing_inputs::read_credential(path)?)?;
     let certificate = chain.into_iter().next().ok_or("no certificate found")?;
     #[allow(deprecated)] // Since rustls 0.23.48. client-core/Cargo.toml explains the choice of `ring`.
     let provider = Arc::new(rustls::crypto::ring::default_provider());

@@ -1,8 +1,8 @@
 //! TLS for `https://` addresses.
 
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::{fs, io};
 
 use rustls::{CertificateError, ClientConfig, Error, RootCertStore};
 use rustls_platform_verifier::BuilderVerifierExt as _;
@@ -25,7 +25,7 @@ pub(crate) fn config(ca_file: Option<&Path>) -> Result<Arc<ClientConfig>, String
 
 fn roots(path: &Path) -> Result<RootCertStore, Box<dyn std::error::Error>> {
     let mut roots = RootCertStore::empty();
-    for certificate in ticketing_inputs::certificates(&fs::read(path)?)? {
+    for certificate in ticketing_inputs::certificates(&ticketing_inputs::read_credential(path)?)? {
         roots.add(certificate)?;
     }
     Ok(roots)

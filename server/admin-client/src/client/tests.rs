@@ -106,3 +106,16 @@ async fn errors_of_a_proxy_are_not_attributed_to_the_server() {
         assert_eq!(matches!(error, AdminError::Refused { .. }), is_from_server, "{head}");
     }
 }
+
+#[test]
+fn credential_files_have_a_size_limit() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    file.as_file().set_len(17 << 20).unwrap();
+    for error in [
+        crate::AdminSecret::read(file.path()).unwrap_err(),
+        crate::tls::config(Some(file.path())).unwrap_err(),
+        crate::pinned::config(file.path()).unwrap_err().to_string(),
+    ] {
+        assert!(error.contains("larger than"), "{error}");
+    }
+}
