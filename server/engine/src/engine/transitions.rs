@@ -97,7 +97,7 @@ impl Engine {
                 if let Some((id, grant)) = due.and_then(|id| Some((id, self.locks.grant_mut(id)?))) {
                     grant.lease = None;
                     match self.deferrals.get(id).filter(|deferral| deferral.release_at > now) {
-                        Some(deferral) => self.log_deferral(now, id, deferral.release_at),
+                        Some(deferral) => self.continue_deferral(now, id, deadline, deferral.release_at),
                         None => self.expire(now, id),
                     }
                 }

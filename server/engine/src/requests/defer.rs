@@ -5,7 +5,7 @@
 //! removes the marker, and still frees the key on time, when that lease expires.
 //!
 //! A longer delay than one lease is a chain of leases: the marker has the remainder, and the leader logs the next link
-//! whenever one expires. A single record would not survive a reboot, because a node's clock can represent only the last
+//! after one expires. A single record would not survive a reboot, because a node's clock can represent only the last
 //! minutes before its boot. An earlier release would not continue the chain, so this needs a feature level.
 
 use crate::engine::Engine;
@@ -16,6 +16,9 @@ use crate::state::grant::GrantId;
 use crate::types::{Answer, ConnId, Effect, MILLISECOND, Nanos, Operation, Rejection, SECOND};
 
 const MAX_LEASE_SECS: u8 = 250;
+
+/// Links are logged only at multiples of this time, so that idle deferrals share their commits.
+const LINK_INTERVAL: Nanos = 2 * SECOND;
 
 /// The client counts a minimum hold from the arrival of its grant, and the hold time here is rounded. Without this
 /// allowance, a minimum that equals the maximum hold time would be capped.
@@ -68,8 +71,26 @@ impl Engine {
         self.answer(connection, Answer::ReleaseDeferred { token, delay_ms, key }, CommitDependency::Commit);
     }
 
+    /// Logs or schedules the link that follows an expired lease. A late link is safe, because a new leader takes the
+    /// release time from the marker, even if the lease has expired.
+    pub(crate) fn continue_deferral(
+        &mut self,
+        now: Nanos,
+        id: GrantId,
+        expired_at: Nanos,
+        release_at: Nanos,
+    ) {
+        let due = expired_at.checked_next_multiple_of(LINK_INTERVAL).unwrap_or(now);
+        if due <= now {
+            self.log_deferral(now, id, release_at);
+        } else if let Some(grant) = self.locks.grant_mut(id) {
+            // No lease lasts 0 s, so these timers have a list of their own, and each is appended to it.
+            grant.lease = Some(self.leases.set(due, 0, id));
+        }
+    }
+
     /// Replaces the lease of a grant with the next link of its deferral.
-    pub(crate) fn log_deferral(&mut self, now: Nanos, id: GrantId, release_at: Nanos) {
+    fn log_deferral(&mut self, now: Nanos, id: GrantId, release_at: Nanos) {
         self.end_deferral(id);
         let Some(grant) = self.locks.grant_mut(id) else { return };
         let left_secs = release_at.saturating_sub(now).div_ceil(SECOND).max(1);

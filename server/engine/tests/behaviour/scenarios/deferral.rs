@@ -1,6 +1,6 @@
 //! Deferred releases.
 
-use ticketing_engine::{Config, ConnId, EngineLimits, Input, Nanos, Request, SECOND};
+use ticketing_engine::{Config, ConnId, Engine, EngineLimits, Input, Nanos, Request, SECOND};
 
 use crate::fixture::{Fixture, K, NOTHING, OTHER, high_limits};
 use crate::state_machine::StateMachine;
@@ -16,6 +16,7 @@ scenarios![
     deferral_needs_its_feature_level,
     deferral_counts_as_a_lock_but_not_as_a_waiter,
     failover_rounds_a_deferral_up,
+    failover_before_a_late_link_does_not_end_a_deferral,
     long_deferral_survives_failovers_and_a_late_reboot,
 ];
 
@@ -189,6 +190,48 @@ fn failover_rounds_a_deferral_up<M: StateMachine>() {
     fixture.advance(SECOND);
     fixture.fail_over(&high_limits());
     assert_released_after(&mut fixture, 4 * SECOND);
+}
+
+fn failover_before_a_late_link_does_not_end_a_deferral<M: StateMachine>() {
+    let mut fixture = held::<M>(&high_limits());
+    fixture.advance(fixture.now.next_multiple_of(2 * SECOND) + SECOND - fixture.now);
+    fixture.defer_release(1, K, 1, 600_000);
+    fixture.settle();
+    fixture.advance(250 * SECOND);
+    fixture.tick();
+    assert_eq!(fixture.seal(), NOTHING);
+    fixture.fail_over(&high_limits());
+    assert_released_after(&mut fixture, 350 * SECOND);
+}
+
+#[test]
+fn idle_deferrals_share_their_commits() {
+    const MARKS: u64 = 200;
+    for fails_over in [false, true] {
+        let mut fixture = Fixture::<Engine>::new(&high_limits());
+        // This is the density of 10,000 marks that are spread evenly over a lease.
+        for token in 1..=MARKS {
+            let key = token.to_string().leak().as_bytes();
+            fixture.acquire(1, key, token, 0);
+            fixture.settle();
+            fixture.defer_release(1, key, token, HOUR / MILLISECOND);
+            fixture.settle();
+            fixture.advance(25 * MILLISECOND);
+        }
+        if fails_over {
+            fixture.fail_over(&high_limits());
+        }
+        let (end, mut commits) = (fixture.now + 600 * SECOND, Vec::new());
+        while let Some(deadline) = fixture.next_deadline().filter(|&deadline| deadline < end) {
+            // A real timer fires late.
+            fixture.now = deadline + MILLISECOND;
+            fixture.tick();
+            commits.extend((fixture.seal() != NOTHING).then_some(fixture.now));
+            fixture.settle();
+        }
+        assert!(commits.len() >= 2 && commits.is_sorted_by(|one, next| next - one >= SECOND), "{commits:?}");
+        assert_eq!(fixture.table.held() as u64, MARKS);
+    }
 }
 
 pub(crate) fn long_deferral_survives_failovers_and_a_late_reboot<M: StateMachine>() {
