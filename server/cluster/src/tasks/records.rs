@@ -18,7 +18,7 @@ use ticketing_peer::{CallError, Peer};
 use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
-use crate::node::{Cluster, Inner, Running};
+use crate::node::{Cluster, Inner, Running, lock};
 use crate::state::registry::Registry;
 use crate::storage::store::Write;
 use crate::types::calls::{Hello, decode, encode, kind};
@@ -64,7 +64,10 @@ impl Reports {
             let policy = if has_policy { policy_of(&peer).await } else { None };
             let name = || running.roster().name(member.slot).to_owned();
             let policy = policy.map(|digest| (name(), digest));
-            let secrets = inner.compare_secrets(&peer).await.map(|differences| (name(), differences));
+            let secrets = inner.compare_secrets(&peer).await.map(|comparison| {
+                lock(&inner.fitness).missing_secrets.insert(*node, comparison.missing);
+                (name(), comparison.differences)
+            });
             Some((*node, level, detail(&peer, kind::RELEASE).await, admin, policy, secrets))
         });
         self.policies.clear();

@@ -1,9 +1,8 @@
 //! Compares this node's secrets with those of another process, without revealing them.
 //!
 //! A plain digest would let an observer test guesses offline. Each secret is therefore sent as a MAC under the peer
-//! secret and a fresh nonce, which also hides whether it has changed. Only the result is kept.
+//! secret and a nonce. A process uses one nonce for all members, so that equal tags show which of them share a secret.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use ticketing_peer::{Peer, Secret, Tagger};
 use tokio::time::Instant;
 
-use crate::node::{Cluster, Inner};
+use crate::node::{Cluster, Inner, lock};
 use crate::storage::identity::random;
-use crate::types::announcement::Announcement;
+use crate::types::announcement::{Announcement, Tags};
 use crate::types::calls::{decode, encode, kind};
 use crate::types::cluster_state::{Difference, SecretDifferences, Secrets};
 
@@ -24,7 +23,13 @@ const PEER_SECRET: &str = "peer secret";
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-type Tags = BTreeMap<String, BTreeSet<u128>>;
+/// The result of a comparison with one process.
+#[derive(Default)]
+pub(crate) struct Comparison {
+    pub(crate) differences: SecretDifferences,
+    /// Its values of the secrets in which this node may be behind it.
+    pub(crate) missing: Tags,
+}
 
 /// The request of [`kind::SECRETS`].
 #[derive(Serialize, Deserialize)]
@@ -58,11 +63,12 @@ impl Cluster {
 
 impl Inner {
     /// `None` if the process is unreachable or of an earlier release, or if one side has not announced its secrets.
-    pub(crate) async fn compare_secrets(&self, peer: &Peer) -> Option<SecretDifferences> {
+    pub(crate) async fn compare_secrets(&self, peer: &Peer) -> Option<Comparison> {
         let (own, secret) = (self.secrets.borrow().clone()?, &self.config.peer.secret);
-        let challenge = Challenge::new(secret, random().ok()?);
+        let nonce = *lock(&self.fitness).nonce.get_or_insert(random().ok()?);
+        let challenge = Challenge::new(secret, nonce);
         let response = peer.call(kind::SECRETS, encode(&challenge), Instant::now() + TIMEOUT).await.ok()?;
-        challenge.evaluate(secret, &own.valid, decode(&response).ok()?)
+        challenge.evaluate(secret, &own, decode(&response).ok()?)
     }
 
     /// Handles [`kind::SECRETS`].
@@ -92,26 +98,38 @@ impl Challenge {
     }
 
     /// A label that only one side has is skipped: that is a difference of the settings or the tenants file.
-    fn evaluate(&self, peer: &Secret, own: &Secrets, response: Response) -> Option<SecretDifferences> {
+    fn evaluate(&self, peer: &Secret, own: &Announcement, response: Response) -> Option<Comparison> {
         let (key, theirs, removed) = match response {
             Response::NotAnnounced => return None,
-            Response::NoCommonKey => return Some([(PEER_SECRET.to_owned(), Difference::Disjoint)].into()),
+            Response::NoCommonKey => {
+                let differences = [(PEER_SECRET.to_owned(), Difference::Disjoint)].into();
+                return Some(Comparison { differences, missing: Tags::new() });
+            }
             Response::Tags { key, tags, removed } => (key, tags, removed),
         };
         let tagger = peer.taggers().into_iter().find(|tagger| key_id(tagger, self.nonce) == key)?;
-        let differences = self.tags(&tagger, peer, own).into_iter().filter_map(|(label, ours)| {
-            let theirs = theirs.get(&label).filter(|theirs| **theirs != ours)?;
+        let (revoked, mut comparison) = (self.tags(&tagger, peer, &own.removed), Comparison::default());
+        for (label, ours) in self.tags(&tagger, peer, &own.valid) {
+            let Some(theirs) = theirs.get(&label).filter(|theirs| **theirs != ours) else { continue };
             let difference = if !ours.is_disjoint(theirs) {
                 Difference::Partial
-            } else if ours.is_empty() || removed.get(&label).is_some_and(|removed| !ours.is_disjoint(removed))
-            {
+            } else if removed.get(&label).is_some_and(|removed| !ours.is_disjoint(removed)) {
+                // This takes precedence, because a reload of a stale file also removes the current secret.
+                Difference::Outdated
+            } else if revoked.get(&label).is_some_and(|revoked| !theirs.is_disjoint(revoked)) {
+                Difference::Revoked
+            } else if ours.is_empty() {
                 Difference::Outdated
             } else {
                 Difference::Disjoint
             };
-            Some((label, difference))
-        });
-        Some(differences.collect())
+            // A replaced client secret leaves its sessions open, so their number decides about it.
+            if matches!(difference, Difference::Outdated | Difference::Disjoint) && label != CLIENT_SECRET {
+                comparison.missing.insert(label.clone(), theirs.clone());
+            }
+            comparison.differences.insert(label, difference);
+        }
+        Some(comparison)
     }
 
     fn tags(&self, tagger: &Tagger, peer: &Secret, own: &Secrets) -> Tags {
@@ -131,6 +149,8 @@ fn key_id(tagger: &Tagger, nonce: u128) -> u128 {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     const OLD: &str = "the-old-secret-of-many-bytes";
@@ -161,30 +181,48 @@ mod tests {
                 let challenge = Challenge::new(&caller.0, 7);
                 let announced = Announcement::default().followed_by(responder.1.clone());
                 let response = decode(&encode(&challenge.respond(&responder.0, &announced))).unwrap();
-                assert_eq!(challenge.evaluate(&caller.0, &caller.1, response), Some(expected.clone()));
+                let own = Announcement::default().followed_by(caller.1.clone());
+                assert_eq!(challenge.evaluate(&caller.0, &own, response).unwrap().differences, expected);
             }
         }
     }
 
     #[test]
     fn only_the_node_that_missed_a_replacement_is_outdated() {
-        use Difference::{Disjoint, Outdated, Partial};
+        use Difference::{Disjoint, Outdated, Partial, Revoked};
 
-        // The caller's secrets, and the responder's after each of its reloads. Each letter is a secret.
-        for (own, versions, expected) in [
-            ("a", &["a", "b"][..], Outdated),
-            ("a", &["a", "ab", "b", "b", "c"], Outdated),
-            ("", &["a"], Outdated),
-            ("b", &["a"], Disjoint),
-            ("a", &[""], Disjoint),
-            ("ab", &["ab", "b"], Partial),
+        // The caller's and the responder's secrets. Each letter is a secret, and each space is a reload.
+        for (own, theirs, expected) in [
+            ("a", "a b", Outdated),
+            ("a", "a ab b b c", Outdated),
+            ("a b a", "a b", Outdated),
+            ("", "a", Outdated),
+            ("b", "a", Disjoint),
+            ("a", "", Disjoint),
+            ("ab", "ab b", Partial),
+            ("ab b", "ab", Partial),
+            ("a b", "a", Revoked),
+            ("a ", "a", Revoked),
+            ("a c", "ab", Revoked),
         ] {
-            let secrets = |letters: &str| node(OLD, &letters.split_inclusive(|_| true).collect::<Vec<_>>());
-            let ((peer, own), challenge) = (secrets(own), Challenge::new(&secrets("").0, 7));
-            let announced =
-                versions.iter().fold(Announcement::default(), |old, new| old.followed_by(secrets(new).1));
-            let differences = challenge.evaluate(&peer, &own, challenge.respond(&peer, &announced)).unwrap();
-            assert_eq!(differences[CLIENT_SECRET], expected, "{versions:?}");
+            let announce = |versions: &str| {
+                versions.split(' ').fold(Announcement::default(), |old, letters| {
+                    let values = letters.bytes().map(|letter| vec![letter]).collect::<Vec<_>>();
+                    old.followed_by(
+                        [CLIENT_SECRET, "shop"].map(|label| (label.to_owned(), values.clone())).into(),
+                    )
+                })
+            };
+            let peer = node(OLD, &[]).0;
+            let challenge = Challenge::new(&peer, 7);
+            let response = challenge.respond(&peer, &announce(theirs));
+            let Comparison { differences, missing } =
+                challenge.evaluate(&peer, &announce(own), response).unwrap();
+            assert_eq!(differences[CLIENT_SECRET], expected, "{own:?} {theirs:?}");
+            assert!(
+                missing.keys().eq(matches!(expected, Outdated | Disjoint).then_some("shop")),
+                "{own:?} {theirs:?}"
+            );
         }
     }
 

@@ -88,7 +88,7 @@ impl Inner {
         if slot.is_some() && fits(&running.node) {
             return Ok(());
         }
-        let is_worse = |node: &u64| slot.is_some() && fits(node) && self.should_yield(*node, running.node);
+        let is_worse = |node: &u64| slot.is_some() && fits(node) && self.should_transfer(*node, running.node);
         if let Some(target) = running.voters().into_iter().flatten().find(is_worse) {
             let defects = self.profile_of(target).unwrap_or_default().problems().collect::<Vec<_>>();
             return Err(format!("the target node {}", defects.join("; it ")));

@@ -1,6 +1,11 @@
 //! The secrets that a node compares with those of the other members.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::types::cluster_state::Secrets;
+
+/// The MACs of the values of each secret, by label.
+pub(crate) type Tags = BTreeMap<String, BTreeSet<u128>>;
 
 /// The number of removed values that a node remembers for each label.
 const MAX_REMOVED: usize = 4;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::types::announcement::Tags;
 use crate::types::cluster_state::NodeId;
 
 /// What clients find at a node's client port.
@@ -57,7 +58,7 @@ pub(crate) struct Profile {
     pub(crate) port: Option<ClientPort>,
     /// Why clients could not use the node as the leader. Each continues a sentence that starts with its name.
     pub(crate) defects: Vec<String>,
-    /// The label of a secret that a quorum has replaced, but this node has not.
+    /// The label of a secret in which this node is behind a quorum.
     pub(crate) outdated_secret: Option<String>,
     /// The process runs an earlier release, which reports neither a port nor defects.
     #[serde(skip)]
@@ -88,14 +89,14 @@ impl Profile {
     }
 
     /// Whether clients are better served if `other` is the leader instead of this node.
-    pub(crate) fn should_yield_to(&self, other: &Self) -> bool {
+    pub(crate) fn should_transfer_to(&self, other: &Self) -> bool {
         let sessions = |profile: &Self| profile.port.as_ref().map_or(0, |port| port.sessions);
         let is_unusable = !self.defects.is_empty()
             && (sessions(other) > sessions(self) || sessions(self) == 0 && other.defects.is_empty());
         let expires_too = self.certificate().zip(other.certificate()).is_some_and(|(own, other)| {
             !own.is_valid && own.not_after.abs_diff(other.not_after) < SIMULTANEOUS_SECS
         });
-        // Sessions do not count here, because they may predate the problem. The target has no reason to yield again.
+        // Sessions do not count here, because they may predate the problem. The target has no reason to transfer again.
         let is_sound = other.defects.is_empty() && other.outdated_credential().is_none() && !other.is_partial;
         is_unusable || self.outdated_credential().is_some() && is_sound && !expires_too
     }
@@ -111,6 +112,8 @@ pub(crate) struct MemberReport {
     pub(crate) shares_secret: Option<bool>,
     /// The labels of the other secrets in which this node is behind it.
     pub(crate) newer_secrets: BTreeSet<String>,
+    /// Whether it accepts a secret that a reload of this node has replaced.
+    pub(crate) accepts_revoked_secret: bool,
 }
 
 /// This node's client port, and what it knows about the other nodes.
@@ -118,6 +121,10 @@ pub(crate) struct MemberReport {
 pub(crate) struct Fitness {
     pub(crate) port: Option<ClientPort>,
     pub(crate) members: BTreeMap<NodeId, MemberReport>,
+    /// Each member's last known values of the secrets of which this node has none, and has removed none.
+    pub(crate) missing_secrets: BTreeMap<NodeId, Tags>,
+    /// The nonce of those tags.
+    pub(crate) nonce: Option<u128>,
     /// The first success of this process's calls to other members, or else the latest failure.
     pub(crate) outbound: Option<Result<(), String>>,
     /// The issuers of this node's certificate, while clients are known to reject them.
@@ -143,11 +150,17 @@ impl Fitness {
     /// The value of [`Profile::outdated_secret`] for this node. It takes a quorum, so that a wrong file on one node does
     /// not attract the leadership.
     pub(crate) fn outdated_secret(&self) -> Option<String> {
-        let voters = || self.members.values().filter(|member| member.is_voter);
-        let has_quorum = |label: &&String| {
-            voters().filter(|member| member.newer_secrets.contains(*label)).count() * 2 > voters().count() + 1
-        };
-        voters().flat_map(|member| &member.newer_secrets).find(has_quorum).cloned()
+        let voters = || self.members.iter().filter(|(_, member)| member.is_voter);
+        let replaced = voters().flat_map(|(_, member)| &member.newer_secrets).map(|label| (label, None));
+        // A node forgets its replacements when it restarts, so a value that a quorum shares is evidence too.
+        let missing = voters().filter_map(|(node, _)| self.missing_secrets.get(node)).flatten();
+        let shared = missing.flat_map(|(label, tags)| tags.iter().map(move |tag| (label, Some(tag))));
+        let mut votes = BTreeMap::<_, usize>::new();
+        replaced.chain(shared).for_each(|evidence| *votes.entry(evidence).or_default() += 1);
+        votes
+            .into_iter()
+            .find(|(_, count)| count * 2 > voters().count() + 1)
+            .map(|((label, _), _)| label.clone())
     }
 
     /// The value of [`Profile::defects`] for this node.
@@ -288,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_behind_a_quorum_yields_only_to_one_that_will_stay() {
+    fn a_node_that_is_behind_a_quorum_transfers_only_to_one_that_will_stay() {
         // For each other voter, a letter is the secret that it has replaced, and `-` is none.
         let profile = |others: &str| {
             let members = others.chars().map(|label| MemberReport {
@@ -307,13 +320,36 @@ mod tests {
             ("aa--", "----", false),
             ("aa", "bb", false),
         ] {
-            assert_eq!(profile(leader).should_yield_to(&profile(other)), expected, "{leader} {other}");
+            assert_eq!(profile(leader).should_transfer_to(&profile(other)), expected, "{leader} {other}");
         }
-        assert!(!profile("aa").should_yield_to(&Profile { defects: vec![String::new()], ..profile("--") }));
+        assert!(
+            !profile("aa").should_transfer_to(&Profile { defects: vec![String::new()], ..profile("--") })
+        );
     }
 
     #[test]
-    fn a_leader_with_an_invalid_certificate_yields_only_to_a_valid_one() {
+    fn a_node_is_outdated_only_if_a_quorum_shares_a_value_that_it_lacks() {
+        // Commas separate the other voters, and each letter is a value.
+        for (others, expected) in [
+            ("a,a", true),
+            ("ab,bc", true),
+            ("a,a,a,", true),
+            ("a,", false),
+            ("a,b", false),
+            ("a,a,b,b", false),
+        ] {
+            let mut fitness = Fitness::default();
+            for (node, values) in (1..).zip(others.split(',')) {
+                fitness.members.insert(node, MemberReport { is_voter: true, ..MemberReport::default() });
+                let tags = values.bytes().map(u128::from).collect();
+                fitness.missing_secrets.insert(node, [("shop".to_owned(), tags)].into());
+            }
+            assert_eq!(fitness.outdated_secret().is_some(), expected, "{others}");
+        }
+    }
+
+    #[test]
+    fn a_leader_with_an_invalid_certificate_transfers_only_to_a_valid_one() {
         let profile = |(is_valid, not_after), sessions| {
             let certificate = Some(PortCertificate { is_valid, not_after, ..VALID });
             Profile {
@@ -330,7 +366,7 @@ mod tests {
             ((false, 0), (true, 1), false),
         ] {
             assert_eq!(
-                profile(leader, 9).should_yield_to(&profile(other, 0)),
+                profile(leader, 9).should_transfer_to(&profile(other, 0)),
                 expected,
                 "{leader:?} {other:?}"
             );
@@ -355,7 +391,7 @@ mod tests {
             ((true, 0), (false, 1), false),
             ((true, 1), (false, 9), false),
         ] {
-            assert_eq!(profile(leader).should_yield_to(&profile(other)), expected, "{leader:?} {other:?}");
+            assert_eq!(profile(leader).should_transfer_to(&profile(other)), expected, "{leader:?} {other:?}");
         }
     }
 }

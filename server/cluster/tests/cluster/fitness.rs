@@ -1,6 +1,7 @@
 //! Members whose settings do not suit the cluster.
 
-use ticketing_cluster::{ClientPort, Config, Degradation, Slot, Slots, StartMode};
+use ticketing_cluster::Difference::{Partial, Revoked};
+use ticketing_cluster::{CLIENT_SECRET, ClientPort, Config, Degradation, Slot, Slots, StartMode};
 
 use crate::harness::{Harness, Memory, Node, config, eventually, free_slots, wait};
 
@@ -109,14 +110,49 @@ fn an_unfit_leader_hands_over_and_is_no_transfer_target() {
 #[test]
 #[ignore = "slow: nodes compare their secrets every five seconds"]
 fn a_leader_that_has_missed_a_replaced_secret_hands_over() {
-    let secrets = |value: &str| [("secret of shop".to_owned(), vec![value.into()])].into();
-    let harness = Harness::uninitialized(3);
-    // The first founder becomes the first leader.
-    for (slot, node) in harness.up().enumerate() {
-        node.cluster.announce_secrets(secrets("old"));
-        node.cluster.announce_secrets(secrets(if slot == 0 { "old" } else { "new" }));
+    // A node that has restarted knows only the new secret.
+    for others in [["old new", "old new"], ["old new", "new"], ["new", "new"]] {
+        let harness = start_with_secrets("secret of shop", &["old", others[0], others[1]]);
+        wait_for_warning(&harness, "Member n0 lacks the current secret of shop");
+        wait("another node is the leader", || harness.leader().0 != 0);
+    }
+}
+
+#[test]
+#[ignore = "slow: nodes compare their secrets every five seconds"]
+fn a_leader_that_has_revoked_a_secret_first_stays() {
+    for label in [CLIENT_SECRET, "secret of shop"] {
+        let harness = start_with_secrets(label, &["leaked new", "leaked", "leaked"]);
+        if label == CLIENT_SECRET {
+            wait_for_warning(&harness, "Member n0 has no client secret in common");
+        }
+        // Each step needs another comparison, so the leader has had the time to act on the previous one.
+        for (values, expected) in [("leaked", Some(Revoked)), ("leaked,new", Some(Partial)), ("new", None)] {
+            announce(harness.node(1), label, values);
+            wait("the leader has compared its secrets", || {
+                let state = harness.node(0).cluster.state().borrow().clone();
+                state.secrets.get("n1").is_some_and(|it| it.get(label).copied() == expected)
+            });
+            assert_eq!(harness.leader().0, 0, "{label}");
+        }
+    }
+}
+
+/// Starts a cluster whose first node is the leader.
+fn start_with_secrets(label: &str, nodes: &[&str]) -> Harness {
+    let harness = Harness::uninitialized(nodes.len());
+    for (node, versions) in harness.up().zip(nodes) {
+        node.cluster.announce_client_port(port(&[]));
+        announce(node, label, versions);
     }
     harness.init(false).unwrap();
-    wait_for_warning(&harness, "Member n0 lacks the current secret of shop");
-    wait("another node is the leader", || harness.leader().0 != 0);
+    harness
+}
+
+/// Each space is a reload, and commas separate the values that are valid together.
+fn announce(node: &Node, label: &str, versions: &str) {
+    for values in versions.split(' ') {
+        node.cluster
+            .announce_secrets([(label.to_owned(), values.split(',').map(Vec::from).collect())].into());
+    }
 }

@@ -20,7 +20,7 @@ use crate::transport::hello::describe;
 use crate::types::calls::{decode, kind};
 use crate::types::cluster_state::{Difference, SecretDifferences};
 use crate::types::degradation::Degradation;
-use crate::types::fitness::{ClientPort, Profile};
+use crate::types::fitness::{ClientPort, Fitness, Profile};
 use crate::types::raft::NodeId;
 
 /// Interval between polls of the members, and the timeout of each.
@@ -47,7 +47,8 @@ impl Cluster {
 pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
     // Those of an earlier cluster have the same node IDs.
     lock(&inner.fitness).members.clear();
-    tokio::join!(monitor(&inner, &running), yield_leadership(&inner, &running));
+    lock(&inner.fitness).missing_secrets.clear();
+    tokio::join!(monitor(&inner, &running), transfer_if_unfit(&inner, &running));
 }
 
 async fn monitor(inner: &Inner, running: &Running) {
@@ -76,7 +77,8 @@ async fn poll(inner: &Inner, running: &Running) {
     let polled = join_all(polls).await.into_iter().collect::<BTreeMap<_, _>>();
     let (roster, voters, secrets) =
         (running.roster(), running.voters(), inner.state.borrow().secrets.clone());
-    let members = &mut lock(&inner.fitness).members;
+    let Fitness { members, missing_secrets, .. } = &mut *lock(&inner.fitness);
+    missing_secrets.retain(|node, _| polled.contains_key(node));
     members.retain(|node, _| polled.contains_key(node));
     for (node, (slot, profile)) in polled {
         let Some(profile) = profile else { continue };
@@ -90,16 +92,21 @@ async fn poll(inner: &Inner, running: &Running) {
                 .iter()
                 .filter(|&(label, it)| *it == Difference::Outdated && label != CLIENT_SECRET);
             report.newer_secrets = newer.map(|(label, _)| label.clone()).collect();
+            report.accepts_revoked_secret = differences.values().any(|it| *it == Difference::Revoked);
         }
         report.profile = profile;
     }
 }
 
-async fn yield_leadership(inner: &Inner, running: &Running) {
+async fn transfer_if_unfit(inner: &Inner, running: &Running) {
     let mut raft_changes = running.raft_changes.clone();
     let mut backoff = TransferBackoff::default();
     loop {
-        let is_better = |node: &NodeId| inner.should_yield(running.node, *node);
+        // A leader on which the operator has revoked a secret first is in the minority, but it is right.
+        let is_safe = |node: &NodeId| {
+            lock(&inner.fitness).members.get(node).is_some_and(|it| !it.accepts_revoked_secret)
+        };
+        let is_better = |node: &NodeId| inner.should_transfer(running.node, *node) && is_safe(node);
         let candidates = || running.transfer_targets().into_iter().filter(is_better).collect::<Vec<_>>();
         // The profile of a dead node stays known, and a futile attempt would delay the transfer of a shutdown.
         if running.is_leader() && !candidates().is_empty() {
@@ -167,15 +174,15 @@ impl Inner {
     }
 
     /// Whether `other` is known to be a better leader than `node`.
-    pub(crate) fn should_yield(&self, node: NodeId, other: NodeId) -> bool {
+    pub(crate) fn should_transfer(&self, node: NodeId, other: NodeId) -> bool {
         self.profile_of(node)
             .zip(self.profile_of(other))
-            .is_some_and(|(node, other)| node.should_yield_to(&other))
+            .is_some_and(|(node, other)| node.should_transfer_to(&other))
     }
 
-    /// The targets of a transfer, without those that should yield to another of them.
+    /// The targets of a transfer, without those that should transfer leadership to another of them.
     pub(crate) fn fittest(&self, targets: &[NodeId]) -> Vec<NodeId> {
-        let is_best = |node: &NodeId| !targets.iter().any(|other| self.should_yield(*node, *other));
+        let is_best = |node: &NodeId| !targets.iter().any(|other| self.should_transfer(*node, *other));
         targets.iter().copied().filter(is_best).collect()
     }
 
@@ -195,7 +202,7 @@ impl Inner {
                 "only one of this node and the leader has {flag}: give them the same settings"
             ));
         }
-        if self.compare_secrets(peer).await.is_some_and(|differences| !shares_secret(&differences)) {
+        if self.compare_secrets(peer).await.is_some_and(|it| !shares_secret(&it.differences)) {
             return Err(
                 "this node has no client secret in common with the leader: check its secret".to_owned()
             );
