@@ -16,6 +16,13 @@ import (
 const maxBatch, maxWaiting = 100, 1000
 const wait, lease = 15 * time.Second, 10 * time.Second
 
+// A failed or slow batch blocks the other processes, so it earns a penalty of five times its duration. Time pays the
+// penalty off, and the batcher pauses while it exceeds the allowance, which covers one hung write.
+const slow, penaltyFactor, minPenalty, allowance = time.Second, 5, 500 * time.Millisecond, 45 * time.Second
+
+// ErrPaused means that the order was not written, because this process's recent batches failed or were slow.
+var ErrPaused = errors.New("the batcher is paused after failed or slow batches")
+
 // ErrQueueFull rejects an order without queueing it.
 var ErrQueueFull = errors.New("the batch queue is full")
 
@@ -26,6 +33,10 @@ type Batcher struct {
 	Key    string
 	// Write commits the orders in one fenced transaction, and returns a seat for each, in order.
 	Write func(ctx context.Context, ticket *ticketing.Ticket, orderIDs []string) ([]int, error)
+	// Now replaces time.Now, if set.
+	Now func() time.Time
+
+	penaltyEnd time.Time // Only run uses it, and one run follows another.
 
 	mu        sync.Mutex
 	waiting   []call
@@ -42,7 +53,7 @@ type result struct {
 	err  error
 }
 
-// Submit returns after the commit. After any error but ErrQueueFull, the order may still commit.
+// Submit returns after the commit. After any error but ErrQueueFull and ErrPaused, the order may still commit.
 func (b *Batcher) Submit(ctx context.Context, orderID string) (seat int, err error) {
 	c := call{orderID, make(chan result, 2)}
 	b.mu.Lock()
@@ -67,7 +78,7 @@ func (b *Batcher) Submit(ctx context.Context, orderID string) (seat int, err err
 func (b *Batcher) run() {
 	var batch []call
 	isGranted := false
-	err := b.Broker.Hold(context.Background(), b.Key, func(ctx context.Context, ticket *ticketing.Ticket) error {
+	err := b.hold(func(ctx context.Context, ticket *ticketing.Ticket) error {
 		b.mu.Lock()
 		size := min(len(b.waiting), maxBatch)
 		isGranted, batch, b.waiting = true, b.waiting[:size], b.waiting[size:]
@@ -80,14 +91,13 @@ func (b *Batcher) run() {
 		case <-ctx.Done(): // Do not wait, because a rollback can hang too. The fence makes that safe.
 			return context.Cause(ctx)
 		}
-	}, ticketing.Wait(wait), ticketing.Lease(lease), ticketing.Keep(lease)) // Keep turns a write that hangs into a loss.
+	})
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !isGranted {
 		batch, b.waiting = b.waiting, nil
 	}
 	if err != nil {
-		log.Printf("hold of %s failed: %v", b.Key, err)
 		for _, c := range batch {
 			c.reply <- result{err: err}
 		}
@@ -95,6 +105,30 @@ func (b *Batcher) run() {
 	if b.isRunning = len(b.waiting) > 0; b.isRunning {
 		go b.run()
 	}
+}
+
+// hold runs work under the lock, unless the batcher is paused.
+func (b *Batcher) hold(work func(context.Context, *ticketing.Ticket) error) error {
+	now := b.Now
+	if now == nil {
+		now = time.Now
+	}
+	if b.penaltyEnd.Sub(now()) > allowance {
+		return ErrPaused
+	}
+	var grantedAt time.Time
+	err := b.Broker.Hold(context.Background(), b.Key, func(ctx context.Context, ticket *ticketing.Ticket) error {
+		grantedAt = now()
+		return work(ctx, ticket)
+	}, ticketing.Wait(wait), ticketing.Lease(lease), ticketing.Keep(lease)) // Keep turns a write that hangs into a loss.
+	if err != nil {
+		log.Printf("hold of %s failed: %v", b.Key, err)
+	}
+	if held := now().Sub(grantedAt); !grantedAt.IsZero() && (err != nil || held > slow) {
+		unpaid := max(b.penaltyEnd.Sub(grantedAt), 0)
+		b.penaltyEnd = grantedAt.Add(unpaid + max(penaltyFactor*held, minPenalty))
+	}
+	return err
 }
 
 // serve replies inside the block: the commit stands even if Hold then fails.

@@ -3,6 +3,7 @@ package batching
 import (
 	"context"
 	"database/sql"
+	"regexp"
 
 	ticketing "github.com/ticketing-lock/ticketing/bindings/go"
 	"github.com/ticketing-lock/ticketing/bindings/go/fencing"
@@ -13,11 +14,16 @@ var fence = fencing.Fence{Dialect: fencing.PostgreSQL}
 // Timeouts belongs in the connection string. Without it, a frozen process keeps the fence row locked, and blocks all others.
 const Timeouts = "statement_timeout=5s idle_in_transaction_session_timeout=5s"
 
+var validID = regexp.MustCompile(`^[!-~]{1,128}$`)
+
+// IsValidID accepts 1 to 128 visible ASCII characters, which the database can always store and index.
+func IsValidID(orderID string) bool { return validID.MatchString(orderID) }
+
 // Seats needs the driver "pgx", which accepts slices as parameters.
 type Seats struct{ DB *sql.DB }
 
 // Sell returns the seat of each order, or 0 if none is left. A repeated ID gets the same seat.
-// IDs must be UTF-8 without NUL. Check that before Submit, because one invalid ID fails the batch.
+// Check each ID with IsValidID before Submit, because one invalid ID fails the batch.
 func (s Seats) Sell(ctx context.Context, ticket *ticketing.Ticket, orderIDs []string) ([]int, error) {
 	tx, err := s.DB.BeginTx(ctx, nil)
 	if err != nil {

@@ -20,9 +20,12 @@ export function createPool() {
   return pool;
 }
 
+/** @type {(orderId: unknown) => boolean} Accepts 1 to 128 visible ASCII characters, which the database can always store and index. */
+export const isValidId = (orderId) => typeof orderId === 'string' && /^[!-~]{1,128}$/.test(orderId);
+
 /**
  * Returns the seat of each order, or `undefined` if none is left. A repeated ID gets the same seat.
- * IDs must be strings without NUL. Check that before `submit`, because one invalid ID can fail the batch.
+ * Check each ID with `isValidId` before `submit`, because one invalid ID can fail the batch.
  *
  * @param {pg.Pool} pool
  * @param {import('ticketing').Ticket} ticket

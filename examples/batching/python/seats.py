@@ -1,5 +1,7 @@
 """The transaction of a batch, with asyncpg."""
 
+import re
+
 import asyncpg
 from ticketing import Ticket
 from ticketing.fencing import guard_postgres_async
@@ -8,10 +10,15 @@ from ticketing.fencing import guard_postgres_async
 TIMEOUTS = {"statement_timeout": "5s", "idle_in_transaction_session_timeout": "5s"}
 
 
+def is_valid_id(order_id: object) -> bool:
+    """Accepts 1 to 128 visible ASCII characters, which the database can always store and index."""
+    return isinstance(order_id, str) and re.fullmatch("[!-~]{1,128}", order_id) is not None
+
+
 async def sell(pool: asyncpg.Pool, ticket: Ticket, order_ids: list[str]) -> list[int | None]:
     """Returns the seat of each order, or `None` if none is left. A repeated ID gets the same seat.
 
-    IDs must be strings without NUL. Check that before `submit`, because one invalid ID can fail the batch.
+    Check each ID with `is_valid_id` before `submit`, because one invalid ID can fail the batch.
     """
     async with pool.acquire() as db, db.transaction():
         await guard_postgres_async(lambda sql, values: db.fetch(sql, *values), ticket)

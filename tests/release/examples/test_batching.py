@@ -2,10 +2,13 @@
 
 A driver in `batching/` reads `buy NAME`, `cancel NAME` and `close client`. The names `a` and `a'` have the same order ID.
 The write of the order `hang` never returns, and ignores cancellation. The write returns no result for the order `omitted`.
+`skip SECS` advances the batcher's clock, as does the write of `takes:SECS:OUTCOME`. `check JSON` validates an order ID.
 """
 
 from __future__ import annotations
 
+import itertools
+import json
 import os
 import re
 import signal
@@ -57,7 +60,7 @@ class Shop:
 
     def send(self, command: str, *names: str) -> None:
         self._commands.writelines(f"{command} {name}\n" for name in names)
-        self.driver.find(f"done {command} {names[-1]}\n")
+        self.driver.find(re.escape(f"done {command} {names[-1]}\n"))
 
     def results(self) -> dict[str, str]:
         return dict(re.findall(r"(?m)^result (\S+) (.*)\n", self.driver.output()))
@@ -227,6 +230,53 @@ def test_a_frozen_process_does_not_keep_the_fence_locked(shop: Shop, state: str)
     assert shop.outcomes("a") == [None]
     shop.send("buy", "b")
     assert shop.outcomes("b") == [1000]
+
+
+@pytest.mark.parametrize("writes", ["10:fails", "5:fails", "4:succeeds", "10:fails 0:succeeds"])
+def test_an_unhealthy_batcher_blocks_the_key_for_at_most_a_third_of_five_minutes(shop: Shop, writes: str) -> None:
+    suffixes = ("'" * count for count in itertools.count())
+
+    def is_paused(order_id: str) -> bool:
+        shop.send("buy", name := order_id + next(suffixes))
+        shop.outcomes(name)
+        return "is paused" in shop.results()[name]
+
+    assert not is_paused("first")
+    start, skipped_secs, blocked_secs = time.monotonic(), 0, 0
+    for write in itertools.cycle(writes.split()):
+        while is_paused(f"takes:{write}"):
+            shop.send("skip", "5" + next(suffixes))
+            skipped_secs += 5
+        if time.monotonic() - start + skipped_secs >= 300:
+            break
+        secs = int(write.partition(":")[0])
+        skipped_secs += secs
+        # After a hung write, the lease is left to expire.
+        blocked_secs += 13 if secs == 10 else secs
+    assert 0 < blocked_secs <= 100
+    # A failure is reported after the release, so that the next skip cannot count toward a batch.
+    is_paused("takes:0:fails")
+    shop.send("skip", "50")
+    assert not is_paused("recovered") and "recovered" in shop.orders()
+
+
+def test_writes_that_fail_at_once_also_pause_the_batcher(shop: Shop) -> None:
+    for count in range(500):
+        shop.send("buy", name := f"takes:0:fails{count}")
+        assert shop.outcomes(name) == [None]
+        if "is paused" in shop.results()[name]:
+            assert len(shop.batches()) == count
+            return
+    pytest.fail("the batcher never paused")
+
+
+def test_the_check_rejects_ids_that_could_fail_a_batch(shop: Shop) -> None:
+    longest = "!~" * 64
+    ids = [json.dumps(it) for it in (longest, longest + "x", "", "a\0", "a\n", "\ud800", 42)]
+    shop.send("check", *ids)
+    assert shop.outcomes(*ids) == [1, 0, 0, 0, 0, 0, 0]
+    shop.send("buy", longest)
+    assert shop.outcomes(longest) == [1000]
 
 
 def test_without_a_server_one_acquire_fails_all_callers(shop: Shop) -> None:

@@ -6,12 +6,15 @@ import (
 	"bufio"
 	"context"
 	"database/sql"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log"
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	_ "github.com/jackc/pgx/v5/stdlib"
 	ticketing "github.com/ticketing-lock/ticketing/bindings/go"
@@ -35,10 +38,25 @@ func main() {
 		log.Fatal(err)
 	}
 	batcher := batching.Batcher{Broker: broker, Key: "sale"}
+	var skipped atomic.Int64
+	skip := func(secs string) {
+		duration, err := time.ParseDuration(secs + "s")
+		if err != nil {
+			log.Fatal(err)
+		}
+		skipped.Add(int64(duration))
+	}
+	batcher.Now = func() time.Time { return time.Now().Add(time.Duration(skipped.Load())) }
 	batcher.Write = func(ctx context.Context, ticket *ticketing.Ticket, orderIDs []string) ([]int, error) {
 		fmt.Println("batch", len(orderIDs))
 		if orderIDs[0] == "hang" {
 			select {}
+		}
+		if parts := strings.Split(orderIDs[0], ":"); parts[0] == "takes" {
+			if skip(parts[1]); parts[2] == "succeeds" {
+				return []int{0}, nil
+			}
+			return nil, nil
 		}
 		if orderIDs[0] == "omitted" {
 			orderIDs = orderIDs[1:]
@@ -63,6 +81,15 @@ func main() {
 			<-queued
 		case "cancel":
 			cancels[name]()
+		case "skip":
+			skip(strings.TrimRight(name, "'"))
+		case "check":
+			var orderID string
+			if json.Unmarshal([]byte(name), &orderID) == nil && batching.IsValidID(orderID) {
+				fmt.Println("result", name, 1)
+			} else {
+				fmt.Println("result", name, 0)
+			}
 		case "close":
 			broker.Close()
 		}
