@@ -149,6 +149,7 @@ class Bridge {
   track(ticket, handle) {
     if (!handle.isTracked) tickets.register(ticket, { bridge: this, handle }, handle);
     handle.isTracked = true;
+    handle.ticket = undefined;
   }
 
   /**
@@ -248,6 +249,12 @@ class Bridge {
       this.core.letExpire(handle.number);
       this.discard(handle);
     };
+    if (!handle.isUnscoped) return;
+    const message =
+      `${handle.name} is still being renewed, but its ticket was garbage-collected without a release. ` +
+      'Call `release()` on every path, or pass a callback to `hold`. Use the option `deadline` instead of ' +
+      '`Promise.race`, and an array of keys instead of `Promise.all`';
+    warn('TICKETING_HOLD_LEAKED', message);
   }
 
   #pollMonitors() {
@@ -260,7 +267,6 @@ class Bridge {
     const handle = this.#watched.get(number);
     if (!handle) return;
     if (handle.ticket) this.track(handle.ticket, handle);
-    handle.ticket = undefined;
     for (const monitor of handle.monitors ?? []) monitor.poll();
   }
 

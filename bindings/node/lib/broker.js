@@ -160,6 +160,7 @@ class TicketBroker {
    *
    * **Always release the ticket.** Even if it is garbage-collected, the lock is renewed until `keep` or the server's
    * `--max-hold`, and `close` waits `drainTimeout` for it. It does not keep the process alive, and cannot be detached.
+   * A ticket that is collected while its lock is held causes the process warning `TICKETING_HOLD_LEAKED`.
    *
    * Rejects like `acquire`, and with `TicketUnsupported` if the server does not renew leases. An explicit `undefined`
    * after the key is a `TypeError`, because it may be a missing callback.

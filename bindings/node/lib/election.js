@@ -5,7 +5,7 @@
  *
  * @typedef {object} CampaignOptions
  * @property {number | undefined} [wait] How long to wait to be elected, 0 to 86400. Default: no limit.
- * @property {number | undefined} [deadline] An exact limit on the wait, as for `acquire`.
+ * @property {number | undefined} [deadline] An unrounded limit on the wait, as for `acquire`.
  * @property {number | undefined} [lease] The auto-renewed lease, 1 to 250. A crashed leader is replaced within this
  *   time. Default: 10.
  * @property {boolean | undefined} [throwOnReleaseError] Whether a failed resignation throws. By default it emits a

@@ -1,5 +1,8 @@
 'use strict';
 
+// As in the messages of the core.
+const MAX_NAMED_KEYS = 5;
+
 /** A ticket that is stored in the addon. Its properties stay readable after release or expiry. */
 class Handle {
   /**
@@ -29,14 +32,16 @@ class Handle {
     this.isTerm = false;
     /** Whether the garbage collector reports the ticket. */
     this.isTracked = false;
-    /** @type {object | undefined} The ticket of a `hold`, until its first signal. Tracking each would be slower. */
+    /** @type {object | undefined} The ticket of a `hold` with a callback, until its first signal. Tracking each would be slower. */
     this.ticket = undefined;
   }
 
   /** The name of the lock or lock set in messages. */
   get name() {
-    const quoted = [this.keys].flat().map((key) => JSON.stringify(key));
-    return `${typeof this.keys === 'string' ? 'lock' : 'lock set'} ${quoted.join(', ')}`;
+    const keys = [this.keys].flat();
+    const quoted = keys.slice(0, MAX_NAMED_KEYS).map((key) => JSON.stringify(key));
+    const more = keys.length > MAX_NAMED_KEYS ? ` and ${keys.length - MAX_NAMED_KEYS} more` : '';
+    return `${typeof this.keys === 'string' ? 'lock' : 'lock set'} ${quoted.join(', ')}${more}`;
   }
 
   /** The context of an error, which is empty for a lock set. */

@@ -75,6 +75,7 @@ class Holding {
     }
     if (!section) {
       handle.isUnscoped = true;
+      bridge.track(ticket, handle);
       return ticket;
     }
     handle.hasCallback = true;

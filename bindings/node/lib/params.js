@@ -8,9 +8,10 @@
  * @typedef {object} AcquireOptions
  * @property {number | undefined} [wait] How long to wait for the lock, 0 to 86400. 0 is a try-lock, which never queues.
  *   Default: 30.
- * @property {number | undefined} [deadline] An exact limit on the duration of the acquire, which is not rounded and also
+ * @property {number | undefined} [deadline] A limit on the wait for the grant, which is not rounded and also
  *   applies to an unresponsive server. The acquire is then cancelled, and rejects with `TicketTimeout`, or with
- *   `TicketNotConnected` if no server is responding. `wait` still applies. Default: none.
+ *   `TicketNotConnected` if no server is responding. `wait` still applies. Renewing the late grant of a `hold`, or
+ *   checking a `holdAtLeast` above 250, can each add up to 5 s. Default: none.
  * @property {boolean | undefined} [resolve] Verifies an acquire that got no response, and starts a new one if it was not
  *   granted. The call then rejects with `TicketIndeterminate` only if the verification fails. Default: `false`.
  * @property {number | undefined} [lease] The lease TTL, 1 to 250, after which the server releases the lock. It should

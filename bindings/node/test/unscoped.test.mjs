@@ -98,6 +98,36 @@ test('garbage collection does not end a hold, and frees its client after the rel
   assert.doesNotMatch(text, /TICKETING_TICKET_DROPPED/);
 });
 
+test('a collected ticket warns once, and only if its unscoped hold is still held', async (t) => {
+  const { ended } = await program(t, `
+    import { until } from './test/support.mjs';
+    let [collected, warned] = [0, 0];
+    process.on('warning', ({ code }) => (warned += code === 'TICKETING_HOLD_LEAKED'));
+    const registry = new FinalizationRegistry(() => (collected += 1));
+    const watch = (ticket) => (registry.register(ticket), ticket);
+    const hold = (keys, options = {}) => broker.hold(keys, options).then(watch);
+    await (async () => {
+      const blocker = await hold('race');
+      await Promise.race([hold('race'), 'timed out']);
+      await Promise.all([hold('sibling'), hold('race', { wait: 0 })]).catch(() => {});
+      await blocker.release();
+      await hold([...'abcdefg']);
+      const lost = await hold('lost');
+      await broker.release('lost', lost.token);
+      await lost.renew(30).catch(() => {});
+    })();
+    const referenced = await hold('referenced');
+    await until('the collection', () => (gc(), collected === 5));
+    // Each registry is cleaned up in a task of its own.
+    await until('the warnings', () => warned >= 3);
+    await referenced.release();
+  `, { args: ['--expose-gc'] });
+  const { code, text } = await ended;
+  assert.equal(code, 0, text);
+  const keys = [...text.matchAll(/TICKETING_HOLD_LEAKED[^"]*(".*")/g)].map(([, quoted]) => quoted);
+  assert.deepEqual(keys.sort(), ['"a", "b", "c", "d", "e"', '"race"', '"sibling"']);
+});
+
 test('a hold does not keep its worker alive, and ends with it', async (t) => {
   const broker = await start(t);
   for (const isTerminated of [false, true]) {

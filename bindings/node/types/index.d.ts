@@ -66,6 +66,7 @@ export class TicketBroker {
      *
      * **Always release the ticket.** Even if it is garbage-collected, the lock is renewed until `keep` or the server's
      * `--max-hold`, and `close` waits `drainTimeout` for it. It does not keep the process alive, and cannot be detached.
+     * A ticket that is collected while its lock is held causes the process warning `TICKETING_HOLD_LEAKED`.
      *
      * Rejects like `acquire`, and with `TicketUnsupported` if the server does not renew leases. An explicit `undefined`
      * after the key is a `TypeError`, because it may be a missing callback.
@@ -639,9 +640,10 @@ export type AcquireOptions = {
      */
     wait?: number | undefined;
     /**
-     * An exact limit on the duration of the acquire, which is not rounded and also
+     * A limit on the wait for the grant, which is not rounded and also
      * applies to an unresponsive server. The acquire is then cancelled, and rejects with `TicketTimeout`, or with
-     * `TicketNotConnected` if no server is responding. `wait` still applies. Default: none.
+     * `TicketNotConnected` if no server is responding. `wait` still applies. Renewing the late grant of a `hold`, or
+     * checking a `holdAtLeast` above 250, can each add up to 5 s. Default: none.
      */
     deadline?: number | undefined;
     /**
@@ -903,7 +905,7 @@ export type CampaignOptions = {
      */
     wait?: number | undefined;
     /**
-     * An exact limit on the wait, as for `acquire`.
+     * An unrounded limit on the wait, as for `acquire`.
      */
     deadline?: number | undefined;
     /**
