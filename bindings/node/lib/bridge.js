@@ -249,7 +249,7 @@ class Bridge {
       this.core.letExpire(handle.number);
       this.discard(handle);
     };
-    if (!handle.isUnscoped) return;
+    if (!handle.isUnscoped || handle.hasScope) return;
     const message =
       `${handle.name} is still being renewed, but its ticket was garbage-collected without a release. ` +
       'Call `release()` on every path, or pass a callback to `hold`. Use the option `deadline` instead of ' +

@@ -112,12 +112,14 @@ test('a collected ticket warns once, and only if its unscoped hold is still held
       await Promise.all([hold('sibling'), hold('race', { wait: 0 })]).catch(() => {});
       await blocker.release();
       await hold([...'abcdefg']);
+      // A using declaration reads this method. Its scope can await a promise that never settles.
+      void (await hold('scoped'))[Symbol.asyncDispose];
       const lost = await hold('lost');
       await broker.release('lost', lost.token);
       await lost.renew(30).catch(() => {});
     })();
     const referenced = await hold('referenced');
-    await until('the collection', () => (gc(), collected === 5));
+    await until('the collection', () => (gc(), collected === 6));
     // Each registry is cleaned up in a task of its own.
     await until('the warnings', () => warned >= 3);
     await referenced.release();
