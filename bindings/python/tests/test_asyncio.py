@@ -9,6 +9,7 @@ import os
 import time
 import weakref
 from collections.abc import Callable
+from typing import Any
 
 import pytest
 import ticketing
@@ -293,6 +294,21 @@ def test_destroyed_task_leaves_the_queue(
 def test_await_without_a_running_loop_raises(broker: ticketing.TicketBroker, key: str) -> None:
     with pytest.raises(RuntimeError, match="no running event loop"):
         broker.acquire(key).send(None)
+
+
+def test_async_calls_under_another_framework_name_asyncio(broker: ticketing.TicketBroker, key: str) -> None:
+    """Trio also drives a coroutine with `send`, and without an asyncio loop."""
+    ticket = broker.hold("held").acquire_sync()
+    calls: list[Callable[[], Any]] = [
+        broker.hold(key).__aenter__, broker.try_hold(key).__aenter__, broker.hold(key).acquire,
+        broker.hold(key, stop=ticketing.StopEvent()).acquire, broker.campaign(key, "value").__aenter__, broker.wait_ready,
+        ticket.__aenter__, ticket.lost, ticket.wait_for_stop, ticket.release,
+    ]  # fmt: skip
+    for call in calls:
+        with pytest.raises(RuntimeError, match="require asyncio"):
+            call().send(None)
+    ticket.release_sync()
+    assert is_free(broker, key)
 
 
 async def test_pending_acquire_does_not_block_the_loop(broker: ticketing.TicketBroker, key: str) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import collections
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -62,3 +63,11 @@ def test_key_for_accepts_any_name(broker: ticketing.TicketBroker) -> None:
         ticketing.key_for("\ud800")
     with pytest.raises(TypeError, match="name must be a string"):
         ticketing.key_for(7)  # type: ignore[arg-type]
+
+
+async def test_the_cancellation_of_a_large_set_names_only_its_first_keys(broker: ticketing.TicketBroker) -> None:
+    stop = ticketing.StopEvent()
+    with pytest.raises(ticketing.TicketNotHeld, match="'e' and 2 more"):
+        async with broker.hold(list("abcdefg"), stop=stop):
+            stop.set()
+            await asyncio.sleep(60)

@@ -144,7 +144,8 @@ class TicketBroker:
         - `min_remaining`: rejects a grant with less of its lease left.
         - `hold_at_least`: the lock stays held for this long after the grant, up to the server's `--max-hold`, even if the
           block ends earlier and the process exits. Above 250 s, a server below feature level 6 causes `TicketUnsupported`.
-        - `deadline`: an exact limit on the acquire, also if the server does not respond.
+        - `deadline`: an unrounded limit on the wait, also if the server does not respond. Renewing a late grant, or
+          checking a `hold_at_least` above 250 s, can each add up to 5 s.
         - `stop`: a `StopEvent` that cancels the wait, or signals the running block.
 
         A loss or a stop request, such as `close`, cancels an async block. A thread must check `ticket.should_stop()`.
@@ -239,9 +240,9 @@ class TicketBroker:
         With `hold_at_least` (see `hold`), the lock stays held for that long after the grant,
         even if it is released earlier. A shorter `lease` is raised to it, up to 250 s.
 
-        `deadline` is an exact limit on the duration of the call, also if the server does not
+        `deadline` is an unrounded limit on the wait, also if the server does not
         respond. The call then raises `TicketTimeout`, or `TicketNotConnected` if no server is
-        responding. `wait` still applies.
+        responding. `wait` still applies. Checking a `hold_at_least` above 250 s can add up to 5 s.
 
         With `resolve=True`, an acquire without a response is verified, and replaced by a new one if
         it was not granted. `TicketIndeterminate` is then raised only if the verification fails.
@@ -489,7 +490,7 @@ class TicketBroker:
         The winner publishes `value`, such as its address: one non-empty line, with at most 160
         bytes of UTF-8 together with `name`. `wait` is at most 24 h, or `None` for no limit.
         `lease` (1 to 250 s) is auto-renewed, and bounds the time to replace a crashed leader.
-        `deadline` is an exact limit on the wait, as for `acquire`.
+        `deadline` is an unrounded limit on the wait, as for `acquire`.
 
         Entering raises `TicketBusy` if the server rejects the candidate, `TicketUnsupported`,
         `TicketInvalidInput`, `TicketClosed` and the configuration errors. When `wait` elapses,

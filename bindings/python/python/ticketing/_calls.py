@@ -6,14 +6,13 @@ subscribe to the log before its client starts.
 
 from __future__ import annotations
 
-import asyncio
 import concurrent.futures
 import threading
 from collections.abc import Callable
 from typing import Any
 
 from ._greenlets import running_hub
-from ._loop import loop_mailbox
+from ._loop import loop_mailbox, require_loop
 from ._mailbox import Mailbox
 from ._process import current_process
 from ._telemetry import observed, subscribers
@@ -27,7 +26,7 @@ async def run(
     create: Callable[..., Request], *args: Any, on_submit: Callable[[Call], object] | None = None, begin: Begin = None
 ) -> Any:
     """Runs a request on the running loop, and returns its result."""
-    loop = asyncio.get_running_loop()
+    loop = require_loop()
     mailbox = loop_mailbox(loop)
     future, call, tag = mailbox.start(loop, observed(create, args) if subscribers else create(*args))
     try:

@@ -13,7 +13,10 @@ from typing import Any
 from ._errors import TicketInvalidInput, TicketWarning
 from ._ticketing import Handle
 
-_REMEDY = "acquire it outside atomic(). With ATOMIC_REQUESTS, mark the view @transaction.non_atomic_requests"
+_REMEDY = (
+    "acquire it outside atomic(). With ATOMIC_REQUESTS, apply transaction.non_atomic_requests to the view function, "
+    "or for a class-based view to its dispatch method or the result of as_view()"
+)
 
 
 @functools.cache

@@ -92,7 +92,7 @@ class Elector:
         """
         is_async = any(map(inspect.iscoroutinefunction, (self._function, type(self._function).__call__)))
         if is_async and running_loop() is None:
-            raise RuntimeError(f"{self!r} has an async function: call `start` from a coroutine")
+            raise RuntimeError(f"{self!r} has an async function: call `start` from a coroutine that runs on asyncio")
         # The mailbox and the thread come first: an elector starts only once, and must not depend on a later allocation.
         if is_async:
             loop_mailbox(asyncio.get_running_loop())

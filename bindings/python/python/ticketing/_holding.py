@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import functools
 import inspect
 import sys
@@ -20,7 +19,7 @@ from ._grant import Grant
 from ._inherited import enter_block, leave_block
 from ._keys import describe_keys
 from ._log import logger
-from ._loop import call_without_self_cancellation, loop_mailbox, running_loop
+from ._loop import call_without_self_cancellation, loop_mailbox, require_loop, running_loop
 from ._loss import Kept, LossCallback, StopSource, call_before_release
 from ._misuse import warn_discarded
 from ._process import current_process
@@ -250,7 +249,7 @@ class TicketBase(WorkerOwner, StopSource):
 
     async def __aenter__(self: H) -> H:
         # Tracks the loop's jobs, and keeps a descriptor shortage from failing the exit.
-        loop_mailbox(asyncio.get_running_loop())
+        loop_mailbox(require_loop())
         self._own_workers()
         self.__enter__()
         if self._block_thread is not None:

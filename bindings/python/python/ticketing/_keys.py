@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any, Protocol
+from typing import Any, Protocol, cast
 
 from ._errors import TicketInvalidInput
 from ._ticketing import key_for as key_for_bytes
@@ -63,6 +63,9 @@ def is_string_like(value: Any) -> bool:
 
 
 def describe_keys(keys: object) -> str:
-    """Describes one or more locks in a message."""
-    text = repr(keys)
-    return f"the set of locks {text[1:-1]}" if isinstance(keys, list) else f"lock {text}"
+    """Describes one or more locks in a message. Like the core, it names at most five keys."""
+    if not isinstance(keys, list):
+        return f"lock {keys!r}"
+    names = [repr(key) for key in cast("list[object]", keys)]
+    more = f" and {len(names) - 5} more" if len(names) > 5 else ""
+    return f"the set of locks {', '.join(names[:5])}{more}"

@@ -18,7 +18,7 @@ from ._holder_threads import record_block
 from ._holding import TicketBase
 from ._inherited import enter_block
 from ._keys import describe_keys, to_key
-from ._loop import loop_mailbox
+from ._loop import loop_mailbox, require_loop
 from ._misuse import HOLD_USAGE, is_generator_function, result_checker, warn_discarded, warn_in_loop, warn_of_template
 from ._stop import StopEvent
 from ._telemetry import observed, subscribers
@@ -112,7 +112,7 @@ class LockBase(Generic[H]):
         try:
             if stop is not None and stop.is_set():
                 raise asyncio.CancelledError
-            loop = asyncio.get_running_loop()
+            loop = require_loop()
             mailbox = loop_mailbox(loop)
             is_renewed = "hold" in self._options or self._is_term or self._keep is not None
             result: Any = observed(self._request, ()) if subscribers else self._request()

@@ -27,6 +27,14 @@ def running_loop() -> asyncio.AbstractEventLoop | None:
         return None
 
 
+def require_loop() -> asyncio.AbstractEventLoop:
+    try:
+        return asyncio.get_running_loop()
+    except RuntimeError:
+        remedy = "With Trio or another framework, use a plain `with` or the `_sync` methods in a worker thread"
+        raise RuntimeError(f"no running event loop: Ticketing's async calls require asyncio. {remedy}") from None
+
+
 async def call_without_self_cancellation(function: Callable[[], object]) -> None:
     """Calls `function`, and absorbs its cancellation of the current task."""
     task = asyncio.current_task() if running_loop() else None
