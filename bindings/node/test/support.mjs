@@ -144,12 +144,12 @@ export async function program(t, source, options) {
 export async function testManual(directory, env) {
   const page = readFileSync(path.join(repository, 'docs/sdks/testing.md'), 'utf8');
   const modules = [...page.matchAll(/^```js\n\/\/ (\S+)\n([^]*?)^```/gm)];
-  assert.deepEqual(modules.map(([, name]) => name), ['invoices.mjs', 'invoices.test.mjs']);
+  assert.deepEqual(modules.map(([, name]) => name), ['invoices.mjs', 'invoices.test.mjs', 'locks.mjs', 'locks.test.mjs']);
   for (const [, name, text] of modules) await writeFile(path.join(directory, name), text);
   // With NODE_TEST_CONTEXT set, the child would report to the parent test runner instead of printing TAP.
   const { NODE_TEST_CONTEXT, ...outside } = { ...process.env, ...env };
   const output = execFileSync(process.execPath, ['--test', '--test-reporter=tap'], { cwd: directory, encoding: 'utf8', env: outside });
-  assert.match(output, /^# pass 2$/m);
+  assert.match(output, /^# pass 3$/m);
 }
 
 /** Blocks the event loop without using CPU time, which concurrent tests need. */

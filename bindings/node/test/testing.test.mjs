@@ -29,8 +29,9 @@ async function isListening(address) {
   }
 }
 
-test('the examples in docs/sdks/testing.md run', async (t) => {
-  await testManual(await project(t));
+test('the examples in docs/sdks/testing.md run, and ignore the settings of a real server', async (t) => {
+  // A client that read either variable would throw.
+  await testManual(await project(t), { TICKETING_SERVERS: '', TICKETING_EXPECT_DOMAIN: 'invalid' });
 });
 
 test('a server accepts flags, ignores environment variables, and stops on request', async () => {

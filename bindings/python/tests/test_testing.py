@@ -7,6 +7,7 @@ import signal
 import socket
 import subprocess
 import sys
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from unittest import mock
@@ -45,13 +46,59 @@ def run_pytest(project: Path, *options: str, **files: str) -> subprocess.Complet
 
 def test_documented_examples_run(tmp_path: Path) -> None:
     modules = manual_modules()
-    assert sorted(modules) == ["conftest", "invoices", "test_invoices"]
+    assert sorted(modules) == ["conftest", "invoices", "lock_server", "locks", "reports", "test_invoices", "test_reports"]
     done = run_pytest(tmp_path, **modules, test_guide=block("docs/sdks/python.md", "python", "def test_"))
-    assert "3 passed" in done.stdout, done.stdout
+    assert "4 passed" in done.stdout, done.stdout
+
+
+@pytest.fixture
+def developer_environment(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """Sets the variables for a developer's server, which must receive no connection."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        monkeypatch.setenv("TICKETING_SERVERS", f"127.0.0.1:{listener.getsockname()[1]}")
+        monkeypatch.setenv("TICKETING_TLS", "1")
+        yield
+        listener.setblocking(False)
+        with pytest.raises(BlockingIOError):
+            listener.accept()
+
+
+DAILY_TEST = """
+import unittest
+from locks import broker
+
+class Daily(unittest.TestCase):
+    def test_runs(self):
+        with broker.try_hold("daily", hold_at_least=22 * 3600) as attempt:
+            assert not attempt.skipped
+"""
+
+
+@pytest.mark.usefixtures("developer_environment")
+def test_documented_conftest_isolates_a_module_level_client(tmp_path: Path) -> None:
+    # These settings import the SDK before conftest.py.
+    (tmp_path / "pyproject.toml").write_text(block("docs/sdks/testing.md", "toml", "filterwarnings"))
+    done = run_pytest(tmp_path, "-k", "Daily", **manual_modules(), test_first=DAILY_TEST, test_second=DAILY_TEST)
+    assert "2 passed" in done.stdout, done.stdout
+
+
+@pytest.mark.usefixtures("developer_environment")
+def test_documented_manage_py_isolates_a_client_that_the_settings_import(tmp_path: Path) -> None:
+    manage = block("docs/sdks/testing.md", "python", "sys.argv")
+    manage += "from django.core.management import execute_from_command_line\nexecute_from_command_line()"
+    for name, text in dict(manual_modules(), manage=manage, settings="import locks", test_daily=DAILY_TEST).items():
+        (tmp_path / f"{name}.py").write_text(text)
+    command = [sys.executable, "manage.py", "test", "--settings", "settings"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=TIMEOUT, check=False)
+    assert done.returncode == 0 and "Ran 1 test" in done.stderr, done.stderr
+
+
+def test_documented_server_module_rejects_a_late_import() -> None:
+    assert "RuntimeError" in python(manual_modules()["lock_server"], prelude="import sys; sys.modules['locks'] = sys\n").stderr
 
 
 def test_documented_in_process_example_runs() -> None:
-    stdout_of(python(block("docs/sdks/testing.md", "python", "InProcessServer")))
+    stdout_of(python(block("docs/sdks/testing.md", "python", "with InProcessServer")))
 
 
 def test_documented_settings_fail_a_test_that_drops_its_ticket(tmp_path: Path) -> None:
