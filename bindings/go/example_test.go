@@ -140,6 +140,22 @@ func ExampleBroker_AcquireAll() {
 	// fence account:7
 }
 
+func ExampleDeadline() {
+	ctx, broker := connect()
+	defer broker.Close()
+
+	keys := []string{"account:7", "account:12"}
+	tickets, err := broker.AcquireAll(ctx, keys, ticketing.AsHold(), ticketing.Deadline(30*time.Second))
+	if err != nil {
+		log.Fatal(err) // ErrTimeout if an account stayed busy. There is nothing to release.
+	}
+	// … work with tickets.Context() …
+	if err := tickets.Release(); err != nil {
+		log.Fatal("a lock was lost: ", err)
+	}
+	// Output:
+}
+
 func ExampleLimit() {
 	ctx, broker := connect()
 	defer broker.Close()

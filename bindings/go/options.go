@@ -127,8 +127,9 @@ func Wait(d time.Duration) AcquireOption {
 	return set("wait", d.Seconds())
 }
 
-// Deadline cancels the acquire exactly d after the call, with [ErrTimeout], or [ErrNotConnected] if no server is responding.
+// Deadline cancels the acquire d after the call, with [ErrTimeout], or [ErrNotConnected] if no server is responding.
 // Unlike the deadline of the context, it does not limit the work of [Broker.Hold]. [Wait] still applies.
+// Renewing the late grant of a hold, or checking a [HoldAtLeast] above 250 s, can each add up to 5 s.
 //
 // The deadline also limits [Resolve]. A late grant is released, or expires if no server is reachable.
 func Deadline(d time.Duration) AcquireOption {
