@@ -19,6 +19,7 @@ To change tenants or secrets, edit them in DIRECTORY/private. To renew a certifi
 Then run this script again. It saves every file that it replaces in DIRECTORY/replaced."
 
 nodes=(a b c)
+import_steps=docs/operations/production.md#importing-deployed-files
 
 fail() {
     echo "error: $*" >&2
@@ -130,6 +131,17 @@ read_hosts() {
     read -ra "$1" <<<"${words[*]}"
 }
 
+# read_old_hosts [FILE...]: takes the previous addresses from the member list in the first of these settings files.
+read_old_hosts() {
+    local i settings pattern
+    [ $# != 0 ] || return 0
+    settings=$(text "$1" | sed 's/#.*//' | tr -d '[]')
+    for i in 0 1 2; do
+        pattern="[^[:alnum:]]${nodes[i]}=([a-z0-9.:-]+):[0-9]+@"
+        if [[ $settings =~ $pattern ]]; then old_hosts[i]=${BASH_REMATCH[1]}; fi
+    done
+}
+
 # replace_address FILE LINES OLD NEW: replaces a host that a port follows, in the lines that match a pattern.
 replace_address() {
     local old
@@ -156,7 +168,7 @@ move_node() {
 # Whether a file of this name is the same on all nodes. No other file leaves private/, so a copy of a CA key stays there.
 is_shared() { [[ $1 == tenants.toml || $1 == *[.-]secret || $1 == ca.pem || $1 == *-ca.pem ]]; }
 
-secrets_in() { text "$1" | sed -E 's/^[[:space:]]+//; s/[[:space:]]+$//; /^#.* /d; /^$/d'; }
+secrets_in() { text "$1" | sed -E 's/^[[:space:]]+//; s/[[:space:]]+$//; /^#.*[[:space:]]/d; /^#.{0,14}$/d; /^$/d'; }
 
 # During a rotation, the nodes accept two secrets. Clients and Prometheus need only the new one.
 newest_secret() { secrets_in "$1" | tail -n 1; }
@@ -233,7 +245,7 @@ check_secrets() {
 stage() {
     local file
     mkdir -p "$lock"/stage/{private,{.,.checksums}/{a,b,c,client,prometheus}}
-    for file in {private,{.,.checksums}/{a,b,c,client,prometheus}}/* .gitignore initialized; do
+    for file in {private,{.,.checksums}/{a,b,c,client,prometheus}}/* .gitignore initialized import-needed; do
         if [ -e "$file" ] || [ -L "$file" ]; then ln -s "$directory/$file" "$lock/stage/$file"; fi
     done
     cd "$lock/stage"
@@ -244,8 +256,8 @@ commit() {
     local file created=0 updated=0 backup
     backup=$directory/replaced/$(date -u +%Y%m%dT%H%M%SZ)-$$
     trap '' HUP INT TERM
-    for file in .gitignore {private,a,b,c,client,prometheus}/* .checksums/*/* initialized cluster-hosts .generated-hosts; do
-        if [ -L "$file" ] || cmp -s "$file" "$directory/$file"; then continue; fi
+    for file in .gitignore import-needed {private,a,b,c,client,prometheus}/* .checksums/*/* initialized cluster-hosts .generated-hosts; do
+        if [ -L "$file" ] || [ ! -e "$file" ] || cmp -s "$file" "$directory/$file"; then continue; fi
         if [[ $file == .checksums/* ]]; then
             :
         elif [ -e "$directory/$file" ]; then
@@ -261,6 +273,7 @@ commit() {
     if [ -d "$directory/import" ]; then
         mkdir -p "$backup"
         mv "$directory/import" "$backup"
+        rm -f "$directory/import-needed"
     fi
     if [ $updated != 0 ]; then echo "Updated $updated files. Their previous versions are in $backup."; fi
     echo "Created $created files in $directory:"
@@ -318,17 +331,27 @@ elif [ ! -e "$directory/.checksums" ]; then
     for file in [abc]/*; do
         if is_shared "${file#*/}"; then create "private/${file#*/}" cat "$file"; fi
     done
-    [ -d "$directory/import" ] || warn "this directory is from 0.6.0, and lacks any change that you made on the nodes." \
-        "Import their files before you copy these: see docs/operations/production.md#importing-deployed-files"
+    create import-needed echo "See $import_steps"
+    read_old_hosts [abc]/cluster.toml
 fi
 check_sources
-if [ -d "$directory/import" ]; then import_files; fi
+advice="Make each edit that you need in the source instead. Then delete the copies, and repeat the command."
+if [ -d "$directory/import" ]; then
+    import_files
+    read_old_hosts "$directory"/import/[abc]/cluster.toml
+    [[ $# == 4 || ${hosts[*]} == "${old_hosts[*]}" ]] ||
+        fail "the imported nodes are at ${old_hosts[*]}, but cluster-hosts has ${hosts[*]}: pass the three hosts that you want"
+elif [ -e import-needed ]; then
+    warn "this directory is from 0.6.0, and lacks any change that you made on the nodes. Import their files before you" \
+        "copy these: see $import_steps. If you made no such change, delete $directory/import-needed"
+    advice="Import the nodes' files first, and then repeat your edit: see $import_steps"
+fi
 check_secrets
 
 conflicts=
 for_each_copy refresh_or_report
-[ -z "$conflicts" ] || fail "these copies in $directory were edited, so nothing was changed:$conflicts
-Make each edit that you need in the source instead. Then delete the copies, and repeat the command."
+[ -z "$conflicts" ] || fail "these copies in $directory may have edits, so nothing was changed:$conflicts
+$advice"
 refresh prometheus/ticketing-alerts.yml cat "$rules" ||
     warn "kept prometheus/ticketing-alerts.yml, which differs from this release's rules: delete it to get those"
 

@@ -439,8 +439,14 @@ test_upgrade() {
     done
     echo "# edited" >>"$work/monitoring/etc/prometheus/prometheus.yml"
 
-    step "without an import, the script warns"
-    "$generate" "$work/old" 10.0.0.{1,2,3} 2>&1 | grep "warning: .*0.6.0"
+    step "the script warns until an import, and an address change from before the import is applied in full"
+    cp -a "$files" "$work/moved"
+    echo 10.0.0.1 10.0.1.2 10.0.0.3 >"$work/moved/cluster-hosts"
+    for _ in 1 2; do "$generate" "$work/moved" 2>&1 | grep "warning: .*0.6.0"; done
+    openssl verify -CAfile "$files/a/ca.pem" -verify_ip 10.0.1.2 "$work/moved/b/cert.pem"
+    follow $page "fetch()" "/^fetch b/d; s|~/ticketing-production|$work/moved|; s/10.0.0.2/10.0.1.2/"
+    if grep -F 10.0.0.2 "$work"/moved/{[abc]/cluster.toml,prometheus/prometheus.yml}; then fail "the old address remains"; fi
+    [ ! -e "$work/moved/import-needed" ] || fail "the warning remains"
 
     step "an import changes nothing while the nodes disagree"
     follow $page "fetch()" /generate.sh/d
@@ -522,7 +528,7 @@ test_generator() {
 
     step "generate.sh: clients get the newest secret, whatever the file's encoding"
     for encoding in UTF-8 UTF-16LE UTF-16BE; do
-        printf '\xef\xbb\xbf# a comment\r\nthe-previous-secret\r\n the-secret-in-%s \r\n\r\n' $encoding |
+        printf '\xef\xbb\xbf# a comment\r\nthe-previous-secret\r\n the-secret-in-%s \r\n\r\n#old\r\n#\trotated-in-January' $encoding |
             iconv -f UTF-8 -t $encoding >private/new.secret
         "$generate" .
         echo "the-secret-in-$encoding" | cmp - client/new.secret
