@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import re
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any, Literal
+from unittest import mock
 
 import pytest
 import ticketing
@@ -221,6 +223,37 @@ def test_immediate_retry_waits_for_the_end_of_its_failed_attempt(server: Server,
         eventually(lambda: server.waiting() == 1 or "succeeded" in worker.output())
         project.write("finish", "")
         assert worker.find(r"succeeded in \S+ '(\w+)'") == ["after"]
+
+
+@pytest.mark.parametrize("option", ["countdown", "eta"])
+@pytest.mark.parametrize("delay_secs", [0, 1000, 7200])
+def test_mark_of_a_retry_expires_soon_after_its_delay(server: Server, broker: TicketBroker, option: str, delay_secs: int) -> None:
+    marks: list[str] = []
+
+    def job(task: Any) -> None:
+        marks.append(f"key:failed:{task.request.ticket.token}")
+        eta = datetime.now(timezone.utc) + timedelta(seconds=delay_secs)
+        raise task.retry(**{option: eta if option == "eta" else delay_secs})
+
+    with Celery(broker="memory://") as app:
+        task = app.task(bind=True, shared=False)(locked(broker, "key", hold_at_least=3600)(job))
+        build_tracer(task.name, task, app=app)("id", (), {}, {"id": "id"})
+        assert min(delay_secs, 3400) < server.lock(marks[0])["lease_left_seconds"] < min(delay_secs, 3600) + 300
+
+
+@pytest.mark.parametrize("mode", ["retry", "skip"])
+def test_retry_without_a_mark_is_requeued_after_one_read(broker: TicketBroker, mode: Mode) -> None:
+    headers: dict[str, str] = {}
+
+    def job(task: Any) -> None:
+        headers.update(task.retry(throw=False).sig.options["headers"])
+
+    with Celery(broker="memory://") as app, mock.patch.object(TicketBroker, "status_sync", wraps=broker.status_sync) as status:
+        task = app.task(bind=True, shared=False)(locked(broker, "key", on_contention=mode, hold_at_least=3600)(job))
+        deliver = build_tracer(task.name, task, app=app)
+        deliver("id", (), {}, {"id": "id"})
+        assert deliver("id", (), {}, {"id": "id", "retries": 1, **headers}).info.state == "RETRY"
+        assert status.call_count == 1
 
 
 def test_threads_of_a_terminated_task_do_not_outlive_the_lock(server: Server, broker: TicketBroker, tmp_path: Path) -> None:

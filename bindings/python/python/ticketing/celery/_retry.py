@@ -15,9 +15,11 @@ import contextlib
 import time
 from collections.abc import Callable, Generator
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any
 
 from celery.exceptions import Retry
+from celery.utils.time import maybe_make_aware
 
 from .._adapter import KEEP_SECS
 from .._broker import TicketBroker
@@ -26,12 +28,13 @@ from .._keys import key_for
 from .._lock import Lock
 from .._log import logger
 from .._ticket import Ticket
-from .._types import Seconds
 
 #: `running:TOKEN` or `ended:TOKEN`: the state of the previous attempt when this message was sent.
 ATTEMPT_HEADER = "ticketing_attempt"
-#: An immediate retry can arrive just before the mark. Polling briefly saves it a whole `wait` or `countdown`.
+#: An immediate retry can arrive just before the mark. Polling briefly saves it a whole `wait`.
 MARK_POLLS, MARK_POLL_SECS = 5, 0.1
+#: How long a mark outlasts a backlog. A retry cannot release the mark, because its message predates the mark's token.
+BACKLOG_SECS = 120
 
 
 @dataclass
@@ -41,7 +44,11 @@ class Handover:
     broker: TicketBroker
     request: Any
     key: str
-    hold_at_least: Seconds
+    hold_secs: float
+    #: The time until a retry that has arrived before the mark checks again.
+    recheck_secs: float
+    #: Whether contention sends the retry again, so that one check for each delivery is enough.
+    requeues: bool
 
     @contextlib.contextmanager
     def hold(self, lock: Callable[[str], Lock]) -> Generator[Ticket, None, None]:
@@ -52,7 +59,7 @@ class Handover:
             ticket = stack.enter_context(lock(self.key))
         except TicketTimeout:
             # The previous attempt may have ended during the wait.
-            if not self._release_previous():
+            if self.requeues or not self._release_previous():
                 raise
             ticket = stack.enter_context(lock(self.key))
         try:
@@ -64,7 +71,7 @@ class Handover:
             if not ticket._handle.is_owned() and not ticket._handle.loss_reason(is_loss_only=True, includes_exit=False):
                 self._set_header(f"ended:{ticket.token}")
                 if isinstance(error, Retry):
-                    self._set_mark(ticket.token)
+                    self._set_mark(ticket.token, _delay_secs(error))
             raise
 
     def _set_header(self, value: str) -> None:
@@ -81,7 +88,7 @@ class Handover:
         except TicketNotHeld:
             pass
         except TicketError as error:
-            # The acquire reports an outage. A credential without the right to observe must not fail the task.
+            # The acquire reports an outage. An unreadable mark must not fail the task.
             logger.warning("cannot end the minimum hold of a failed attempt key=%r error=%s", self.key, error)
         return False
 
@@ -92,14 +99,23 @@ class Handover:
         for _ in range(MARK_POLLS):
             if self.broker.status_sync(self._mark(token)).holders:
                 return True
-            if not self.broker.status_sync(self.key).holders:
+            if self.requeues or not self.broker.status_sync(self.key).holders:
                 break
             time.sleep(MARK_POLL_SECS)
         return False
 
-    def _set_mark(self, token: int) -> None:
+    def _set_mark(self, token: int, delay_secs: float) -> None:
+        # Each retry has its own mark, so marks that lasted for the whole minimum could exhaust a quota.
+        secs = min(self.hold_secs, max(delay_secs, 0) + self.recheck_secs + BACKLOG_SECS)
         try:
-            with self.broker.lock(self._mark(token), keep=KEEP_SECS, hold_at_least=self.hold_at_least, resolve=True):
+            with self.broker.lock(self._mark(token), keep=KEEP_SECS, hold_at_least=secs, resolve=True):
                 pass
         except TicketError as error:
             logger.warning("retry will wait for the minimum hold key=%r error=%s", self.key, error)
+
+
+def _delay_secs(retry: Retry) -> float:
+    when: object = retry.when
+    if isinstance(when, datetime):
+        return float(maybe_make_aware(when).timestamp()) - time.time()
+    return when if isinstance(when, (int, float)) else 0

@@ -103,7 +103,7 @@ def locked(
     If the worker's client is misconfigured or closed, every mode logs an error and sends the task again.
 
     A failed attempt keeps the lock for the rest of `hold_at_least`, so duplicates are still skipped. Its own retry
-    releases that lock once the attempt has ended.
+    releases that lock once the attempt has ended, except after `self.retry(headers=...)` or `self.retry(throw=False)`.
 
     The other options are those of `TicketBroker.hold`. An invalid one raises `TicketInvalidInput`
     or `TypeError` at import time.
@@ -115,8 +115,9 @@ def locked(
         wait = DEFAULT_WAIT if on_contention == "wait" else 0
     countdown_secs = to_secs("countdown", countdown)
     attempt_secs = to_secs("wait", wait) + countdown_secs
+    hold_secs = to_secs("hold_at_least", hold_at_least or 0)
     # The lock of a crashed attempt has expired by then, even if a failover has extended it.
-    expiry_secs = 2 * max(to_secs("lease", lease), to_secs("hold_at_least", hold_at_least or 0))
+    expiry_secs = 2 * max(to_secs("lease", lease), hold_secs)
 
     def lock(key: str) -> Lock:
         return broker.lock(key, wait, lease, limit=limit, keep=keep, hold_at_least=hold_at_least, resolve=True)
@@ -124,7 +125,8 @@ def locked(
     def acquire(stack: contextlib.ExitStack[bool | None], task: Any, key: str) -> Ticket:
         if not (hold_at_least and task) or task.request.called_directly:
             return stack.enter_context(lock(key))
-        return stack.enter_context(Handover(broker, task.request, key, hold_at_least).hold(lock))
+        handover = Handover(broker, task.request, key, hold_secs, attempt_secs, requeues=on_contention != "wait")
+        return stack.enter_context(handover.hold(lock))
 
     def decorate(function: Callable[P, R]) -> Callable[P, R | None]:
         signature = _task_signature(function)
@@ -174,7 +176,7 @@ def locked(
         # Celery checks the arguments of `delay` against the signature, without following `__wrapped__`.
         vars(run)["__signature__"] = signature
         if hold_at_least is not None:
-            vars(run)["_ticketing_hold_secs"] = to_secs("hold_at_least", hold_at_least)
+            vars(run)["_ticketing_hold_secs"] = hold_secs
         return run
 
     return decorate
