@@ -9,6 +9,7 @@ import signal
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
 
 import pytest
@@ -147,10 +148,19 @@ def test_producer_skips_only_changes_that_a_job_will_process(app: Deployment) ->
     check_work(app)
 
     # This stands for a mark that was granted after its producer had stopped waiting for the response.
-    with app.broker.hold("queued:reindex:orphan"):
+    with app.broker.hold("reindex:orphan:queued"):
         attempts = len(app.events("completed", "retried"))
         app.change("orphan", "unanswered")
         app.wait(lambda: len(app.events("completed", "retried")) > attempts, "the first attempt")
         app.change("orphan")
         app.wait_for_producer()
     check_work(app)
+
+
+@pytest.mark.parametrize("app", ["celery"], indirect=True)
+def test_beat_sends_the_date_of_the_latest_firing(app: Deployment) -> None:
+    started = datetime.now(timezone.utc)
+    app.send("beat", "invoices")
+    app.drain()
+    (date,) = app.values("finished", "item")
+    assert started - timedelta(days=1) < datetime.fromisoformat(f"{date}T02:00+00:00") <= datetime.now(timezone.utc)

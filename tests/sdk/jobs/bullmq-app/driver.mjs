@@ -2,7 +2,7 @@
 
 import { createInterface } from 'node:readline';
 import { mock } from 'node:test';
-import { TicketError } from 'ticketing';
+import { TicketBusy } from 'ticketing';
 
 import { broker, queue, sendInvoices, shopChanged, startWorker } from './jobs.mjs';
 import { record } from './work.mjs';
@@ -29,7 +29,7 @@ async function produce() {
     withhold: () => mock.method(queue, 'add', (...message) => (withheld = message)),
     'failed-send': () => mock.method(queue, 'add', () => Promise.reject(sendError)),
     'stale-skip': () => mock.method(broker, 'tryHold', async () => ({ skipped: true })),
-    unanswered: () => mock.method(broker, 'tryHold', () => Promise.reject(new TicketError('no response'))),
+    unanswered: () => mock.method(broker, 'tryHold', () => Promise.reject(new TicketBusy('no leader'))),
   };
   await broker.waitReady(60);
   for await (const line of createInterface(process.stdin)) {

@@ -7,7 +7,7 @@ from unittest import mock
 
 import tasks
 import ticketing
-from celery import signals
+from celery import beat, signals
 from work import record
 
 
@@ -32,12 +32,15 @@ def produce() -> None:
         "withhold": mock.patch.object(tasks, "reindex", withheld),
         "failed-send": mock.patch.object(tasks, "reindex", mock.Mock(delay=mock.Mock(side_effect=BrokenPipeError))),
         "stale-skip": mock.patch.object(ticketing.TicketBroker, "try_hold", return_value=skip),
-        "unanswered": mock.patch.object(ticketing.TicketBroker, "try_hold", side_effect=ticketing.TicketError("no response")),
+        "unanswered": mock.patch.object(ticketing.TicketBroker, "try_hold", side_effect=ticketing.TicketBusy("no leader")),
     }
     tasks.broker.wait_ready_sync(60)
     for command, argument in map(str.split, sys.stdin):
         if command == "fire":
             tasks.send_invoices.delay(argument)
+        elif command == "beat":
+            with contextlib.closing(beat.PersistentScheduler(tasks.app, schedule_filename="schedule")) as scheduler:
+                scheduler.apply_async(scheduler.schedule[argument])
         elif command == "deliver":
             tasks.reindex.delay(*withheld.delay.call_args.args)
         else:
