@@ -89,8 +89,9 @@ public final class AcquireOptions {
     }
 
     /**
-     * Cancels the acquire exactly this long after the call, even if the server is unresponsive. It then fails with
+     * Cancels the acquire this long after the call, even if the server is unresponsive. It then fails with
      * {@code TIMEOUT}, or {@code NOT_CONNECTED} if no server is responding. The wait still applies. Default: none.
+     * Renewing the late grant of a hold, or checking a minimum hold above 250 s, can each add up to 5 s.
      */
     public AcquireOptions withDeadline(Duration deadline) {
         return with("deadline", requireNonNull(deadline, "deadline"));

@@ -29,7 +29,7 @@ public final class CampaignOptions {
         return with("lease", requireNonNull(lease, "lease"));
     }
 
-    /** Cancels the campaign exactly this long after the call; see {@link AcquireOptions#withDeadline}. */
+    /** Cancels the campaign this long after the call; see {@link AcquireOptions#withDeadline}. */
     public CampaignOptions withDeadline(Duration deadline) {
         return with("deadline", requireNonNull(deadline, "deadline"));
     }
