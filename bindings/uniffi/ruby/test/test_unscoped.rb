@@ -23,7 +23,31 @@ class UnscopedTest < Minitest::Test
     program.line(/collected/)
     broker = connect(address)
     { 'k' => 4, 'a' => 0, 'b' => 0 }.each { |key, wait| assert_raises(Ticketing::Timeout) { broker.hold(key, wait:) } }
-    assert_equal ["collected\n"], program.lines
+    assert_equal ["collected\n"], program.lines.grep_v(/TICKETING_HOLD_LEAKED/)
+  end
+
+  def test_collected_ticket_warns_once_and_only_if_it_is_still_held
+    program = child({ 'TICKETING_SERVERS' => start_server }, RbConfig.ruby, '-e', <<~RUBY)
+      require 'ticketing'
+      $VERBOSE = true # prints the exceptions of finalizers
+      broker = Ticketing.from_env
+      collect = -> { GC.start until ObjectSpace.each_object(TicketingUniffi::Tickets) { nil }.zero? }
+      GC.disable
+      Thread.new do
+        broker.hold('copied').dup
+        broker.hold(%w[a b])
+        broker.hold('stopped').request_stop
+        broker.hold('released').release
+        broker.hold('deferred', hold_at_least: 60).release
+        lost = broker.hold('lost')
+        broker.release('lost', lost.token)
+        lost.renew(30) rescue nil
+      end.join
+      Process.wait(fork(&collect))
+      collect.call
+    RUBY
+    assert_predicate program.status, :success?, program.lines.join
+    assert_equal %w[a copied stopped], program.lines.map { |line| line[/HOLD_LEAKED.*?"(\w+)"/, 1] || line }.sort
   end
 
   def test_cancellation_governs_only_the_wait

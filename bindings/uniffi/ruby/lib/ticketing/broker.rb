@@ -73,7 +73,8 @@ module Ticketing
     # Without a block, returns the ticket as an unscoped hold, which Holding#release ends from any thread or fiber.
     # With <tt>wait: 0</tt>, a held lock raises Timeout. A +cancellation+ governs only the wait. A hold that is never
     # released is like a block that hangs: garbage collection does not end it, and #close waits for it until the
-    # +drain_timeout+. Its lease is then left to expire, as it is when the process exits.
+    # +drain_timeout+. Its lease is then left to expire, as it is when the process exits. A ticket that is collected
+    # while its lock is held prints the warning +TICKETING_HOLD_LEAKED+.
     #
     # Timeout.timeout or Thread#raise can interrupt the caller before it has assigned the ticket, which would leave
     # the lock renewed. To allow interrupts only during the wait, assign the ticket within
@@ -125,7 +126,8 @@ module Ticketing
     # it is released earlier and the process exits. Above 250 seconds, this raises Unsupported unless the server has
     # feature level 6.
     #
-    # +deadline+ is an exact limit on the wait, in seconds, which also applies to an unresponsive server. +resolve+
+    # +deadline+ is an unrounded limit on the wait, in seconds, which also applies to an unresponsive server. Renewing
+    # the late grant of a #hold, or checking a +hold_at_least+ above 250, can each add up to 5 s. +resolve+
     # verifies an acquire that got no response, and starts a new one if it was not granted. A +cancellation+ lets
     # another thread withdraw the waiter or ask the block to stop; see Cancellation.
     #

@@ -149,6 +149,7 @@ module Ticketing
       monitor
       @native.retain
       ObjectSpace.undefine_finalizer(self)
+      ObjectSpace.define_finalizer(self, Holding.unscoped_finalizer(@native))
     end
 
     def start_block(is_hold, &) # :nodoc:
@@ -173,13 +174,33 @@ module Ticketing
         # At exit, Ruby runs all remaining finalizers in arbitrary order.
         next unless Thread.main.alive? && native.remaining.positive?
 
-        name, block = describe(native.tokens.map { |lock| lock.key.inspect }.join(', '))
+        name, block = describe(key_names(native))
         native.discard
         warn "ticketing: #{name} released mid-lease because the ticket was garbage-collected. " \
              "Use `#{block}`, or keep a reference and call `release`. To hold a lock until its lease " \
              'expires, call `detach`'
       end
     end
+
+    # Returns the finalizer of an unscoped hold. It only warns, because the protected work may still be running.
+    def self.unscoped_finalizer(native) # :nodoc:
+      proc do
+        next unless Thread.main.alive? && native.is_owned
+        next if native.monitor.loss_only.is_lost
+
+        name = key_names(native)
+        warn "ticketing: [TICKETING_HOLD_LEAKED] the hold of #{name} is still being renewed, but its ticket was " \
+             'garbage-collected without a release. Call `release` in an `ensure` clause, or pass a block to `hold`. ' \
+             'Use `deadline:` instead of `Timeout.timeout`, and an Array to hold several keys'
+      end
+    end
+
+    # Like the core, a message names at most five keys.
+    def self.key_names(native) # :nodoc:
+      names = native.tokens.map { |lock| lock.key.inspect }
+      names.first(5).join(', ') + (names.size > 5 ? " and #{names.size - 5} more" : '')
+    end
+    private_class_method :key_names
 
     private
 
