@@ -28,5 +28,6 @@ mod service;
 mod shared;
 mod shortage;
 mod signals;
+mod socket_options;
 mod terminal;
 mod usage;

@@ -102,13 +102,21 @@ fn tune(socket: &TcpStream) -> io::Result<()> {
     socket.set_nodelay(true)?;
     let socket = SockRef::from(socket);
     let keep_alive = TcpKeepalive::new().with_time(KEEP_ALIVE_IDLE).with_interval(KEEP_ALIVE_INTERVAL);
-    socket
+    let result = socket
         .set_tcp_keepalive(&keep_alive.clone().with_retries(KEEP_ALIVE_PROBES))
         // Wine and Windows before 2017 cannot set the probe count, and send ten.
-        .or_else(|_| socket.set_tcp_keepalive(&keep_alive))?;
+        .or_else(|_| socket.set_tcp_keepalive(&keep_alive));
+    optional("SO_KEEPALIVE", result);
     #[cfg(any(target_os = "linux", target_os = "android"))]
-    socket.set_tcp_user_timeout(Some(TCP_USER_TIMEOUT))?;
+    optional("TCP_USER_TIMEOUT", socket.set_tcp_user_timeout(Some(TCP_USER_TIMEOUT)));
     Ok(())
+}
+
+/// Some kernels reject an option, as WSL 1 does `TCP_USER_TIMEOUT`. The connection works without it.
+fn optional(option: &str, result: io::Result<()>) {
+    if let Err(error) = result {
+        tracing::debug!(option, %error, "cannot set an optional socket option");
+    }
 }
 
 impl AsyncRead for TcpSocket {

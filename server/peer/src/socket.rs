@@ -25,10 +25,17 @@ pub(crate) fn tune(tcp: &TcpStream) -> io::Result<()> {
         TcpKeepalive::new().with_time(Duration::from_secs(2)).with_interval(Duration::from_secs(1));
     #[cfg(not(target_os = "windows"))]
     let keep_alive = keep_alive.with_retries(3);
-    socket.set_tcp_keepalive(&keep_alive)?;
+    optional("SO_KEEPALIVE", socket.set_tcp_keepalive(&keep_alive));
     #[cfg(any(target_os = "linux", target_os = "android"))]
-    socket.set_tcp_user_timeout(Some(Duration::from_secs(5)))?;
+    optional("TCP_USER_TIMEOUT", socket.set_tcp_user_timeout(Some(Duration::from_secs(5))));
     Ok(())
+}
+
+/// Some kernels reject an option, as WSL 1 does `TCP_USER_TIMEOUT`. The connection works without it.
+fn optional(option: &str, result: io::Result<()>) {
+    if let Err(error) = result {
+        tracing::debug!(option, %error, "cannot set an optional socket option");
+    }
 }
 
 /// Makes closing the socket send a reset, which discards unsent data.

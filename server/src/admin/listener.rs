@@ -55,8 +55,7 @@ impl axum::serve::Listener for BoundedListener {
                 Err(_) => sleep(RETRY).await,
             }
         };
-        // The connection works with the default buffers, too.
-        let _ = cap_buffers(&tcp);
+        cap_buffers(&tcp);
         let (opened, local_addr) = (self.pool.open(peer.ip()).await, tcp.local_addr().ok());
         let socket = Socket::new(tcp, self.shared.credentials.admin_tls());
         let refill = Refill(self.spare.clone());
@@ -68,10 +67,10 @@ impl axum::serve::Listener for BoundedListener {
     }
 }
 
-/// Socket buffers can grow to megabytes, and a cgroup counts them.
-fn cap_buffers(tcp: &TcpStream) -> io::Result<()> {
+/// Socket buffers can grow to megabytes, and a cgroup counts them. The connection works without either limit, too.
+fn cap_buffers(tcp: &TcpStream) {
     let socket = SockRef::from(tcp);
     #[cfg(any(target_os = "linux", target_os = "android"))]
-    socket.set_tcp_notsent_lowat(32 * 1024)?;
-    socket.set_recv_buffer_size(MAX_REQUEST_BYTES)
+    let _ = socket.set_tcp_notsent_lowat(32 * 1024);
+    let _ = socket.set_recv_buffer_size(MAX_REQUEST_BYTES);
 }

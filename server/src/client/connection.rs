@@ -110,13 +110,20 @@ fn tune(tcp: &TcpStream) -> std::io::Result<()> {
         TcpKeepalive::new().with_time(Duration::from_secs(5)).with_interval(Duration::from_secs(2));
     #[cfg(not(target_os = "windows"))]
     let keep_alive = keep_alive.with_retries(3);
-    socket.set_tcp_keepalive(&keep_alive)?;
+    optional("SO_KEEPALIVE", socket.set_tcp_keepalive(&keep_alive));
     #[cfg(any(target_os = "linux", target_os = "android"))]
     {
-        socket.set_tcp_user_timeout(Some(Duration::from_secs(10)))?;
-        socket.set_tcp_notsent_lowat(UNSENT_BYTES)?;
+        optional("TCP_USER_TIMEOUT", socket.set_tcp_user_timeout(Some(Duration::from_secs(10))));
+        optional("TCP_NOTSENT_LOWAT", socket.set_tcp_notsent_lowat(UNSENT_BYTES));
     }
     Ok(())
+}
+
+/// Some kernels reject an option, as WSL 1 does `TCP_USER_TIMEOUT`. The connection works without it.
+fn optional(option: &str, result: std::io::Result<()>) {
+    if let Err(error) = result {
+        debug!(option, %error, "cannot set an optional socket option");
+    }
 }
 
 /// The reason for rejecting a client, and whether the response is delayed.
