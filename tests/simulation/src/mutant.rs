@@ -21,6 +21,10 @@ pub enum Mutant {
     KeepsLateGrant,
     /// A `hold` succeeds although the server reports that its lock is not held.
     HoldIgnoresLoss,
+    /// A `hold` succeeds if its block ends between the loss signal and the expiry.
+    HoldIgnoresLossSignal,
+    /// An indeterminate `hold` leaves its grant to expire.
+    HoldSkipsCleanup,
     /// A `hold` that is cancelled during its final confirmation does not release its lock.
     CancelledHoldLeaks,
     /// A `hold` ignores its minimum.
@@ -45,6 +49,8 @@ impl Mutant {
         Self::ActsAfterRelease,
         Self::KeepsLateGrant,
         Self::HoldIgnoresLoss,
+        Self::HoldIgnoresLossSignal,
+        Self::HoldSkipsCleanup,
         Self::CancelledHoldLeaks,
         Self::ReleasesBeforeMinHold,
         Self::IgnoresMaxHold,

@@ -45,6 +45,11 @@ impl Client {
                 for &tenant in tenants.iter().cycle().skip(number.into()).take(ctx.plan.workers.into()) {
                     client.spawn(tenant, Worker::run);
                 }
+                if mix == Mix::Blocks {
+                    // An outage interrupts an acquire of the first job, whose lease outlasts it, and a block of the second.
+                    client.spawn(Tenant::Default, |worker| worker.run_job(60, 0));
+                    client.spawn(Tenant::Default, |worker| worker.run_job(5, 10 * SECOND));
+                }
                 for &tenant in tenants {
                     client.spawn(tenant, Worker::run_holder);
                     if mix.has_limits() {

@@ -2,6 +2,7 @@
 
 mod adoption;
 mod block;
+mod cleanup;
 mod election;
 mod holder;
 mod release;

@@ -106,6 +106,11 @@ impl Ledger {
         }
     }
 
+    /// The token with which this owner holds its key.
+    pub(crate) fn held_by(&self, owner: u64) -> Option<u64> {
+        self.asks.get(&owner)?.token.filter(|&token| self.is_held(token))
+    }
+
     pub(crate) fn is_held(&self, token: u64) -> bool {
         self.grants.get(&token).is_some_and(|grant| grant.ended.is_none())
     }

@@ -1,11 +1,12 @@
 //! A caller of `hold`.
 
-use std::future::pending;
+use std::future::{pending, poll_fn};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
-use ticketing::{Block, HoldOptions, Kept, LossReason, TicketError};
+use ticketing::{Block, HoldGuard, HoldOptions, Kept, LossReason, TicketError};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -17,7 +18,7 @@ use crate::time::{MILLISECOND, SECOND, Time};
 use crate::trace::note;
 
 /// The behaviour of the caller.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct BlockParams {
     duration: Time,
     min_hold_secs: u64,
@@ -27,6 +28,8 @@ struct BlockParams {
     cancels_after_end: Option<Time>,
     /// The block leaks its handle, so the call can only confirm the grant.
     leaks_handle: bool,
+    /// The block is not cancelled by a loss, but returns normally, as a thread does.
+    is_unscoped: bool,
 }
 
 impl BlockParams {
@@ -43,6 +46,7 @@ impl BlockParams {
             lease,
             cancels_after_end: random.chance(0.25).then(|| random.between(0, 4 * ctx.plan.delay)),
             leaks_handle: random.chance(0.1),
+            is_unscoped: random.chance(0.5),
         }
     }
 }
@@ -54,6 +58,8 @@ struct Section {
     monitor: Kept,
     started: Time,
     ended: Option<Time>,
+    /// The loss signal had fired when the block ended.
+    was_signalled: bool,
     leaked: Option<Block>,
 }
 
@@ -70,14 +76,39 @@ impl Drop for ExitGuard<'_> {
             self.worker.leaves(key, *token, Some(section.monitor.clone()));
         }
         let ended = Some(ticketing_kernel::now());
-        self.section.send_replace(Some(Section { ended, ..section }));
+        self.section.send_replace(Some(Section {
+            ended,
+            was_signalled: section.monitor.is_lost(),
+            ..section
+        }));
     }
 }
 
 impl Worker {
     /// Runs a block under the key of `acquire`, or under several keys.
     pub(super) async fn run_block(&self, acquire: &AcquireParams, keys: Option<Vec<Arc<str>>>) -> End {
-        let (params, fair) = self.with(|ctx, _| (BlockParams::random(ctx, acquire.lease_secs), ctx.fair));
+        let params = self.with(|ctx, _| BlockParams::random(ctx, acquire.lease_secs));
+        self.run_block_with(acquire, keys, params).await
+    }
+
+    /// Repeats a block of this duration under a private key, with pauses of about a second.
+    pub(in crate::client) async fn run_job(self, lease_secs: u8, duration: Time) {
+        let key = self.key(&format!("job-{}-{}-{lease_secs}", self.who.0, self.who.1));
+        let (acquire, lease) = (AcquireParams::exclusive(key, 0, lease_secs), u64::from(lease_secs) * SECOND);
+        let params = BlockParams { duration, lease, is_unscoped: true, ..BlockParams::default() };
+        while *self.workload.borrow() != Workload::Quiet {
+            self.run_block_with(&acquire, None, params).await;
+            sleep(Duration::from_nanos(self.with(|ctx, _| ctx.random.around(SECOND)))).await;
+        }
+    }
+
+    async fn run_block_with(
+        &self,
+        acquire: &AcquireParams,
+        keys: Option<Vec<Arc<str>>>,
+        params: BlockParams,
+    ) -> End {
+        let fair = self.with(|ctx, _| ctx.fair);
         note(format_args!("holds {:?} or {keys:?}: {params:?}", acquire.key));
         let forgets_minimum = self.with(|ctx, _| ctx.plan.is(Mutant::ReleasesBeforeMinHold));
         let options = HoldOptions::default()
@@ -89,6 +120,12 @@ impl Worker {
         let work = |block| self.enter(block, set, &section, params);
         let mut call: Pin<Box<dyn Future<Output = Result<(), TicketError>> + Send>> = match &keys {
             Some(keys) => Box::pin(self.broker.hold_all(keys, options, work)),
+            None if params.is_unscoped => Box::pin(async {
+                let guard =
+                    self.broker.hold_guard_with(&acquire.key, options.with_limit(acquire.limit)).await?;
+                until_signal(&guard, work(Block::clone(&guard))).await;
+                guard.release().await
+            }),
             None => Box::pin(self.broker.hold_with(&acquire.key, options.with_limit(acquire.limit), work)),
         };
         let cancels_at_end = async {
@@ -119,7 +156,13 @@ impl Worker {
                 self.check_outcome(result, &section, params.lease);
                 End::Granted
             }
-            (Some(Err(error)), None) => self.failed(&error, fair),
+            (Some(Err(error)), None) => {
+                let end = self.failed(&error, fair);
+                if error.is_indeterminate() {
+                    self.after_indeterminate_hold(&error, params.lease).await;
+                }
+                end
+            }
             (Some(Ok(())) | None, _) => End::NotGranted,
         }
     }
@@ -132,8 +175,7 @@ impl Worker {
         min_hold_secs: u64,
     ) {
         let lease = 30 * SECOND;
-        let params =
-            BlockParams { duration, min_hold_secs, lease, cancels_after_end: None, leaks_handle: false };
+        let params = BlockParams { duration, min_hold_secs, lease, ..BlockParams::default() };
         let section = watch::Sender::new(None);
         let options = HoldOptions::default().with_hold_at_least(Duration::from_secs(min_hold_secs));
         let result =
@@ -168,7 +210,14 @@ impl Worker {
             ctx.now
         });
         let (monitor, leaked) = (block.monitor().loss_only(), params.leaks_handle.then(|| block.clone()));
-        section.send_replace(Some(Section { locks, monitor, started, ended: None, leaked }));
+        section.send_replace(Some(Section {
+            locks,
+            monitor,
+            started,
+            ended: None,
+            was_signalled: false,
+            leaked,
+        }));
         let guard = ExitGuard { worker: self, section };
         async move {
             let _guard = guard;
@@ -195,10 +244,18 @@ impl Worker {
             ctx.ledger.count.blocks += 1;
             ctx.ledger.count.lost_blocks += u64::from(result.is_err());
             let ignores = |error: &TicketError| {
-                ctx.plan.is(Mutant::HoldIgnoresLoss)
-                    && matches!(error.loss_reason(), Some(LossReason::NotHeld | LossReason::Revoked))
+                if matches!(error.loss_reason(), Some(LossReason::NotHeld | LossReason::Revoked)) {
+                    ctx.plan.is(Mutant::HoldIgnoresLoss)
+                } else {
+                    ctx.plan.is(Mutant::HoldIgnoresLossSignal)
+                        && tokens.iter().all(|&token| ctx.ledger.is_held(token))
+                }
             };
             match result.err().filter(|error| !ignores(error)) {
+                None if section.was_signalled => {
+                    ctx.ledger
+                        .fail("Hold", format!("the hold of {tokens:?} succeeded after its loss signal"));
+                }
                 None => tokens.iter().for_each(|&token| ctx.ledger.check_success(ctx.now, token, &block)),
                 Some(error) => match error.loss_reason().filter(|_| error.is_not_held()) {
                     Some(reason) => {
@@ -210,5 +267,17 @@ impl Worker {
                 },
             }
         });
+    }
+}
+
+/// Runs `work` until it completes or the guard's signal fires.
+async fn until_signal(guard: &HoldGuard, work: impl Future<Output = ()>) {
+    let monitor = guard.monitor();
+    tokio::select! {
+        biased;
+        // The clock comes first, because the process may have been paused.
+        () = poll_fn(|_| if monitor.should_stop() { Poll::Ready(()) } else { Poll::Pending }) => {}
+        _ = monitor.lost() => {}
+        () = work => {}
     }
 }
