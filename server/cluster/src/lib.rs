@@ -34,18 +34,18 @@
 //! | A follower with a stalled disk acknowledges heartbeats | The response is withheld | `tasks/peer_service.rs` |
 //! | Its core blocks while it saves a vote, and messages accumulate | Their number is limited | `tasks/peer_service.rs` |
 //! | Its timeout for an append is one heartbeat interval | The timeout adapts | `transport/adaptive_timeout.rs` |
-//! | A follower cannot cancel the leader lease | A leadership transfer to no node cancels it | `tasks/dead_leader.rs` |
+//! | A follower cannot cancel the leader lease | A leadership transfer to no node cancels it | `tasks/health/dead_leader.rs` |
 //! | A cancelled lease is not renewed in the same term | The failure detector rejects pre-votes | `types/failure_detector.rs` |
-//! | A leader without a quorum pauses its heartbeats for a fixed time, or not at all | It probes until a quorum responds | `tasks/check_quorum.rs` |
-//! | Heartbeats keep a leader in office although its entries are dropped | It yields | `tasks/stalled_replication.rs` |
+//! | A leader without a quorum pauses its heartbeats for a fixed time, or not at all | It probes until a quorum responds | `tasks/health/check_quorum.rs` |
+//! | Heartbeats keep a leader in office although its entries are dropped | It yields | `tasks/health/stalled_replication.rs` |
 //! | A leader rejects writes while its lease has lapsed | Writes are retried | `tasks/{proposal,epoch}.rs` |
-//! | A leader that waits for its disk reports no change of role | The epoch is abandoned | `tasks/quorum/disk.rs` |
+//! | A leader that waits for its disk reports no change of role | The epoch is abandoned | `tasks/health/disk.rs` |
 //! | Its snapshot policy counts entries, not bytes | Snapshots and purges are triggered | `tasks/compaction.rs` |
 //! | It defers a purge while a replication stream needs the entries | The stream is failed | `transport/pipeline.rs` |
 //! | It doubles a single backoff value, and a purge waits for the backoff | The value is repeated | `types/timing.rs` |
 //! | It sends one snapshot after another, also to a follower that is down | Transfers are paced | `transport/snapshot.rs` |
 //! | The election timeout is fixed, and runs while a vote is being saved | Pre-votes wait for the failure detector | `types/failure_detector.rs` |
-//! | A follower waits for an election timeout after the leader lease | The election is triggered | `tasks/silent_leader.rs` |
+//! | A follower waits for an election timeout after the leader lease | The election is triggered | `tasks/health/silent_leader.rs` |
 //! | A follower's server metrics change with every append | Tasks watch a filtered channel | `lifecycle/raft_changes.rs` |
 //! | It uses watch channels so often that tokio's limits throughput | A cheaper channel | `types/watch.rs` |
 //! | It logs every undelivered message | The server filters its log | `program/log.rs` of the server |

@@ -15,11 +15,9 @@ use tracing::{error, warn};
 use crate::lifecycle::{quarantine, regression};
 use crate::node::{FoundingRequest, Inner, Running, lock};
 use crate::storage::store::Write;
+use crate::tasks::health::{check_quorum, dead_leader, quorum, silent_leader, stalled_replication};
 use crate::tasks::membership::{fitness, invitation, reconciler, voters};
-use crate::tasks::{
-    check_quorum, compaction, dead_leader, epoch, grace, preconnect, quorum, records, round_trip,
-    silent_leader, stalled_replication,
-};
+use crate::tasks::{compaction, epoch, grace, preconnect, records, round_trip};
 use crate::types::cluster_state::Stage;
 
 /// A new node that does not know its cluster's members yet aborts if no leader contacts it for this long.

@@ -1,23 +1,19 @@
 //! The background tasks and operations of a running node, one per file.
 
 mod bootstrap;
-pub(crate) mod check_quorum;
 pub(crate) mod compaction;
-pub(crate) mod dead_leader;
 pub(crate) mod epoch;
 pub(crate) mod grace;
 mod handover;
+pub(crate) mod health;
 pub(crate) mod history;
 pub(crate) mod membership;
 pub(crate) mod peer_service;
 pub(crate) mod preconnect;
 mod proposal;
-pub(crate) mod quorum;
 pub(crate) mod records;
 pub(crate) mod round_trip;
 pub(crate) mod secrets;
-pub(crate) mod silent_leader;
-pub(crate) mod stalled_replication;
 pub(crate) mod status;
 mod successor;
 mod transfer;

@@ -2,8 +2,6 @@
 //! state. In the second case the cluster is permanently lost: its state cannot be trusted or
 //! recovered.
 
-mod disk;
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +12,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 
 use crate::node::{Inner, Running, lock};
+use crate::tasks::health::disk;
 use crate::transport::hello::hello;
 use crate::types::calls::Hello;
 use crate::types::cluster_state::Stage;
