@@ -34,6 +34,7 @@ use crate::types::degradation::Degradation;
 use crate::types::failure_detector::FailureDetector;
 use crate::types::fitness::Fitness;
 use crate::types::handover::Handover;
+use crate::types::leader_health::SharedHealth;
 use crate::types::raft::{LogId, Member, NodeId};
 use crate::types::relocations::Relocations;
 use crate::types::roster::Roster;
@@ -126,6 +127,7 @@ pub(crate) struct Running {
     /// Notified when a connection from the leader closes.
     pub(crate) leader_disconnected: Notify,
     pub(crate) detector: Arc<FailureDetector>,
+    pub(crate) health: SharedHealth,
     /// Rollback to an earlier release is ruled out: this release created the cluster, or an
     /// operator has finished the upgrade.
     pub(crate) is_upgraded: AtomicBool,

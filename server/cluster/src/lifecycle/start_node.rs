@@ -23,6 +23,7 @@ use crate::types::cluster_state::Stage;
 use crate::types::coordination::Coordination;
 use crate::types::failure_detector::FailureDetector;
 use crate::types::handover::Handover;
+use crate::types::leader_health::SharedHealth;
 use crate::types::raft::LogId;
 use crate::types::relocations::Relocations;
 
@@ -75,7 +76,9 @@ pub(crate) async fn start_node(
     let config = inner.config.timing.config().map_err(|error| error.to_string())?;
     let acknowledgements = Arc::new(Acknowledgements::default());
     let detector = Arc::new(FailureDetector::new(inner.config.timing.leader_lease()));
+    let health = SharedHealth::new(inner.config.timing);
     let network = Network {
+        health: health.clone(),
         detector: Arc::clone(&detector),
         peers: peers.clone(),
         log: log.clone(),
@@ -108,6 +111,7 @@ pub(crate) async fn start_node(
         superseded,
         leader_disconnected: Notify::new(),
         detector,
+        health,
         is_upgraded: AtomicBool::new(is_upgraded),
         has_seen_older: AtomicBool::new(false),
         last_leader_contact: Mutex::new(started),

@@ -223,7 +223,7 @@ impl Cluster {
                 client: member.client.clone(),
                 heard_ms_ago: last_ack.map(|at| millis(at.elapsed())),
                 matched,
-                stalled: running.acknowledgements.is_stalled(node),
+                stalled: running.health.lock().is_stalled(node),
                 release: state.releases.get(&node).cloned(),
             })
         };

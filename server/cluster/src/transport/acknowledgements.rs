@@ -3,7 +3,7 @@
 //! openraft forgets a follower's progress when leadership changes, and retries without a pause when a
 //! follower rejects an entry that it had acknowledged. This record outlives the term.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
@@ -16,9 +16,6 @@ use crate::types::raft::NodeId;
 #[derive(Debug, Default)]
 pub(crate) struct Acknowledgements {
     followers: Mutex<BTreeMap<NodeId, Follower>>,
-    suspended: Mutex<BTreeSet<NodeId>>,
-    stalled: Mutex<BTreeSet<NodeId>>,
-    yielded_term: Mutex<Option<u64>>,
     /// Notified when the result of [`Self::regressed`] changes.
     pub(crate) changed: Notify,
 }
@@ -95,33 +92,6 @@ impl Acknowledgements {
     /// Clears all regressions but keeps the positions: only the current leader sees a repair.
     pub(crate) fn clear_regressions(&self) {
         self.lock().values_mut().for_each(|follower| follower.has_regressed = false);
-    }
-
-    /// Sets the followers that receive probes instead of heartbeats, because this leader cannot commit.
-    pub(crate) fn suspend(&self, nodes: BTreeSet<NodeId>) {
-        *self.suspended.lock().unwrap_or_else(PoisonError::into_inner) = nodes;
-    }
-
-    pub(crate) fn is_suspended(&self, node: NodeId) -> bool {
-        self.suspended.lock().unwrap_or_else(PoisonError::into_inner).contains(&node)
-    }
-
-    /// Sets the followers that receive heartbeats but no entries, and returns the previous ones.
-    pub(crate) fn replace_stalled(&self, nodes: BTreeSet<NodeId>) -> BTreeSet<NodeId> {
-        std::mem::replace(&mut self.stalled.lock().unwrap_or_else(PoisonError::into_inner), nodes)
-    }
-
-    pub(crate) fn is_stalled(&self, node: NodeId) -> bool {
-        self.stalled.lock().unwrap_or_else(PoisonError::into_inner).contains(&node)
-    }
-
-    /// Sets the term in which this leader waits for a successor, although a quorum responds to it.
-    pub(crate) fn set_yielded_term(&self, term: Option<u64>) {
-        *self.yielded_term.lock().unwrap_or_else(PoisonError::into_inner) = term;
-    }
-
-    pub(crate) fn has_yielded(&self, term: u64) -> bool {
-        *self.yielded_term.lock().unwrap_or_else(PoisonError::into_inner) == Some(term)
     }
 
     /// Forgets the nodes that have left the cluster.

@@ -33,6 +33,7 @@ use crate::transport::snapshot::{SendError, SnapshotSender};
 use crate::transport::vote::Candidacy;
 use crate::types::calls::{LogPosition, UNKNOWN_KIND_SUFFIX, decode, encode, kind};
 use crate::types::failure_detector::FailureDetector;
+use crate::types::leader_health::SharedHealth;
 use crate::types::raft::{LogId, Member, NodeId, Types, Vote};
 use crate::types::relocations::Relocations;
 use crate::types::timing::Timing;
@@ -51,6 +52,7 @@ pub(crate) struct Network {
     /// Notified when a peer reports that this node has been replaced.
     pub(crate) superseded: Arc<Notify>,
     pub(crate) acknowledgements: Arc<Acknowledgements>,
+    pub(crate) health: SharedHealth,
     /// This node requests no votes while its log lacks this committed entry.
     pub(crate) vote_floor: Option<LogId>,
     pub(crate) relocations: Relocations,
@@ -73,6 +75,7 @@ impl Network {
             snapshots: SnapshotSender::new(target, self.clock, Arc::clone(&self.acknowledgements)),
             superseded: Arc::clone(&self.superseded),
             acknowledgements: Arc::clone(&self.acknowledgements),
+            health: self.health.clone(),
             vote_floor: self.vote_floor,
         }
     }
@@ -114,6 +117,7 @@ pub(crate) struct Link {
     snapshots: SnapshotSender,
     superseded: Arc<Notify>,
     acknowledgements: Arc<Acknowledgements>,
+    health: SharedHealth,
     vote_floor: Option<LogId>,
 }
 
@@ -186,7 +190,7 @@ impl Link {
         let (vote, matched, superseded) =
             (heartbeat.vote, heartbeat.prev_log_id, Arc::clone(&self.superseded));
         let (append_timeout, rpc_timeout) = (self.append_timeout.clone(), self.rpc_timeout());
-        let contact = if self.acknowledgements.has_yielded(vote.leader_id.term) {
+        let contact = if self.health.lock().is_yielding() {
             Err(unusable("this leader has yielded"))
         } else {
             Ok(Ok(matched))
@@ -262,7 +266,8 @@ impl Link {
     /// its contact by one round trip. Safety does not depend on that, because a result is reported
     /// only after it has committed.
     async fn heartbeat(&mut self, heartbeat: AppendEntriesRequest<Types>) -> Appended {
-        let sent = Box::pin(if self.acknowledgements.is_suspended(self.target) {
+        let is_probed = self.health.lock().is_probed(self.target);
+        let sent = Box::pin(if is_probed {
             self.probe(&heartbeat).left_future()
         } else {
             self.append(heartbeat).right_future()
@@ -314,7 +319,7 @@ impl RaftNetworkV2<Types> for Link {
             let send = |request: AppendEntriesRequest<Types>| {
                 // An empty append would restart the follower's election timeout, like a heartbeat.
                 let is_dispensable = request.entries.is_empty() || fault!(SuspendsReplication);
-                if is_dispensable && link.acknowledgements.is_suspended(link.target) {
+                if is_dispensable && link.health.lock().is_probed(link.target) {
                     async { Err(unusable("this leader cannot commit")) }.left_future()
                 } else {
                     link.append(request).right_future()

@@ -20,6 +20,8 @@ pub(crate) mod fitness;
 pub(crate) mod handover;
 pub(crate) mod histogram;
 #[cfg(feature = "raft")]
+pub(crate) mod leader_health;
+#[cfg(feature = "raft")]
 pub(crate) mod lease_age;
 #[cfg(feature = "raft")]
 pub(crate) mod member;

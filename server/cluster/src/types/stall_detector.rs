@@ -1,4 +1,4 @@
-//! Decides which followers are stalled, and when their leader yields.
+//! The part of a leader's health that finds stalled followers, and times a yield.
 //!
 //! A network can deliver heartbeats and drop log entries, as after an MTU mismatch. The heartbeats then prevent an
 //! election, although nothing commits. A leader therefore yields if a quorum responds, but no quorum receives its

@@ -1,10 +1,7 @@
-//! Keeps a leader that cannot commit from preventing an election, and from retaining its clients.
+//! Reports a quorum's acknowledgements to the [leader's health](crate::types::leader_health), and applies its decisions.
 //!
-//! In a partial partition, the followers that still receive its heartbeats would never vote for a successor. So it
-//! replaces its heartbeats with probes that do not restart their timeouts. It still sends them its entries, because it
-//! votes for no follower that lacks any. It resumes as soon as a quorum responds, unless it has
-//! [yielded](super::stalled_replication). openraft's own pause has a fixed length, so that it turns every brief
-//! stall and every slow election into another election.
+//! openraft can also pause the heartbeats of a leader without a quorum. But that pause has a fixed length, so it turns
+//! every brief stall and every slow election into another election.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +12,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use crate::node::{Inner, Running};
 use crate::transport::backup_heartbeats::BackupHeartbeats;
-use crate::types::degradation::QUORUM_TIMEOUT;
+use crate::types::leader_health::Decision;
+use crate::types::raft::NodeId;
 use crate::types::timing::HEARTBEAT;
 
 /// Runs until it is dropped.
@@ -24,7 +22,7 @@ pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
     loop {
         if running.is_leader() {
             watch_term(&inner, &running).await;
-            running.acknowledgements.suspend(BTreeSet::new());
+            running.health.lock().end_term();
         }
         if raft_changes.changed().await.is_err() {
             return;
@@ -34,49 +32,48 @@ pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
 
 /// Returns when the vote changes, or Raft has stopped.
 async fn watch_term(inner: &Inner, running: &Running) {
-    let (mut raft_changes, lease) = (running.raft_changes.clone(), inner.config.timing.leader_lease());
+    let mut raft_changes = running.raft_changes.clone();
     let current_vote = || running.raft.server_metrics().borrow_watched().vote;
     let vote = current_vote();
     let term = vote.leader_id.term;
     let identity = PeerIdentity { cluster: running.identity, node: running.node };
     let backup = BackupHeartbeats::start(vote, running.peers.separate(identity));
-    // Counts intervals instead of time, because a leader that has stalled has not read the responses yet.
-    let (mut last_acknowledged, mut missed) = (None, 0_u32);
+    running.health.lock().start_term(term);
+    let mut last_acknowledged = None;
     let mut ticks = interval_at(Instant::now() + HEARTBEAT, HEARTBEAT);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut was_isolated = false;
+    let mut named_itself = true;
     let mut metrics = running.raft.metrics();
     while running.is_leader() && current_vote() == vote {
         let acknowledged = metrics.borrow_watched().last_quorum_acked;
         if std::mem::replace(&mut last_acknowledged, acknowledged) != acknowledged {
             running.detector.contact(Instant::now());
             ticks.reset();
-            missed = 0;
+            running.health.lock().quorum_acknowledged();
         }
-        let has_quorum = missed * HEARTBEAT < lease || fault!(HeartbeatsWithoutQuorum);
-        if has_quorum && !running.acknowledgements.has_yielded(term) {
-            running.acknowledgements.suspend(BTreeSet::new());
-            backup.check_in(running.others().collect());
-        } else {
-            // A follower whose log has regressed would respond to a probe, but cannot be part of a quorum.
-            let regressed = running.acknowledgements.regressed();
-            let followers = running.others().map(|(node, _)| node).filter(|node| !regressed.contains(node));
-            running.acknowledgements.suspend(followers.collect());
-            backup.check_in(Vec::new());
+        let (followers, timeout, is_sole_voter) =
+            (running.intact_peers(), running.detector.timeout(), running.is_sole_voter());
+        let Decision { sends_heartbeats, names_itself } =
+            running.health.lock().tick(followers, timeout, is_sole_voter);
+        backup.check_in(running.others().filter(|_| sends_heartbeats).collect());
+        if std::mem::replace(&mut named_itself, names_itself) != names_itself {
+            inner.update_state(|state| state.isolated_term = (!names_itself).then_some(term));
         }
-        // There is no successor to look for before the followers' election timeouts, which resemble this one.
-        let is_isolated = missed * HEARTBEAT >= QUORUM_TIMEOUT.max(running.detector.timeout())
-            && !running.is_sole_voter()
-            && !fault!(IsolatedLeaderNamesItself);
-        if std::mem::replace(&mut was_isolated, is_isolated) != is_isolated {
-            inner.update_state(|state| state.isolated_term = is_isolated.then_some(term));
-        }
+        let has_lease = running.health.lock().has_lease();
         tokio::select! {
             biased;
             changed = raft_changes.changed() => if changed.is_err() { return },
-            _ = ticks.tick() => missed = missed.saturating_add(1),
+            _ = ticks.tick() => running.health.lock().interval_elapsed(),
             // The same acknowledgement can start the restore of an engine, which needs the backup heartbeats.
-            Ok(()) = metrics.changed(), if !has_quorum => {}
+            Ok(()) = metrics.changed(), if !has_lease => {}
         }
+    }
+}
+
+impl Running {
+    /// The other members, except those whose log has regressed: they respond to probes, but cannot be part of a quorum.
+    pub(super) fn intact_peers(&self) -> BTreeSet<NodeId> {
+        let regressed = self.acknowledgements.regressed();
+        self.others().map(|(node, _)| node).filter(|node| !regressed.contains(node)).collect()
     }
 }

@@ -1,7 +1,7 @@
-//! Feeds the [stall detector](crate::types::stall_detector), and acts on its verdicts.
+//! Reports each follower's progress to the [leader's health](crate::types::leader_health), and publishes the stalls.
 //!
-//! A leader yields by [suspending its heartbeats](super::check_quorum). It cannot transfer leadership instead, because
-//! the target of a transfer needs the whole log. It keeps sending entries, and so resumes as soon as they arrive.
+//! A leader whose entries reach no quorum yields. It cannot transfer leadership instead, because the target of a
+//! transfer needs the whole log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,12 +17,10 @@ use crate::node::{Inner, Running};
 use crate::transport::peers::Use;
 use crate::types::calls::{UNKNOWN_KIND_SUFFIX, decode, encode, kind};
 use crate::types::degradation::Degradation;
+use crate::types::leader_health::{YIELD_TIME, Yield};
 use crate::types::raft::{Member, NodeId};
-use crate::types::stall_detector::{Observation, StallDetector};
+use crate::types::stall_detector::Observation;
 use crate::types::timing::HEARTBEAT;
-
-/// The time that the followers have to elect a successor. It exceeds their longest election timeout.
-const YIELD_TIME: Duration = Duration::from_secs(6);
 
 /// Generous, because a call that times out closes the connection of the heartbeats.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -39,39 +37,33 @@ struct Sample {
     receipts: Option<u64>,
 }
 
-/// The state of a node while it is the leader.
+/// The readings of a node while it is the leader.
 struct Term {
     number: u64,
     samples: BTreeMap<NodeId, Sample>,
-    detector: StallDetector,
 }
 
 /// Runs until it is dropped.
 pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
     // A check waits this long for its responses.
     let period = inner.config.timing.rpc_timeout();
-    let checks =
-        |time: Duration| u32::try_from(time.as_millis().div_ceil(period.as_millis())).unwrap_or(u32::MAX);
     let mut ticks = interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut term: Option<Term> = None;
+    let mut stalled = BTreeSet::new();
     loop {
         ticks.tick().await;
         let number = running.raft.server_metrics().borrow_watched().vote.leader_id.term;
         term.take_if(|term| term.number != number || !running.is_leader());
-        let mut stalled = BTreeSet::new();
+        let before = std::mem::take(&mut stalled);
         if running.is_leader() && !fault!(HeartbeatsCountAsProgress) {
-            let term = term.get_or_insert_with(|| Term {
-                number,
-                samples: BTreeMap::new(),
-                detector: StallDetector::new(checks(inner.config.timing.stall_timeout()), checks(YIELD_TIME)),
-            });
+            let term = term.get_or_insert_with(|| Term { number, samples: BTreeMap::new() });
             term.check(&running, period).await;
-            stalled.extend(term.samples.keys().filter(|node| term.detector.is_stalled(**node)));
+            stalled.extend(term.samples.keys().filter(|node| running.health.lock().is_stalled(**node)));
         }
         let is_reported =
             running.receipts.stall_reported_at().is_some_and(|at| at.elapsed() < REPORT_CHECKS * period);
-        report(&inner, &running, &stalled, is_reported);
+        report(&inner, &running, &before, &stalled, is_reported);
     }
 }
 
@@ -85,21 +77,21 @@ impl Term {
         let members = followers.iter().map(|&(node, (observation, _))| (node, observation));
         let members = members.chain([(running.node, Observation::Progress)]).collect();
 
-        let was_yielding = self.detector.must_yield();
-        self.detector.check(&members, &running.voters());
-        let must_yield = self.detector.must_yield();
-        running.acknowledgements.set_yielded_term(must_yield.then_some(self.number));
-        if must_yield && !fault!(CampaignsAfterYielding) {
+        let voters = running.voters();
+        let Some(change) = running.health.lock().replication_checked(self.number, &members, &voters) else {
+            return;
+        };
+        if change != Yield::Ends && !fault!(CampaignsAfterYielding) {
             // This node has the longest log, so it would win any election in which it took part.
             running.detector.defer_campaigns(Instant::now() + YIELD_TIME);
         }
-        if must_yield && !was_yielding {
+        if change == Yield::Starts {
             warn!(
                 term = self.number,
                 "yielding leadership: a quorum receives heartbeats, but no log entries"
             );
-        } else if was_yielding && !must_yield && running.is_leader() {
-            let is_stalled = self.samples.keys().any(|node| self.detector.is_stalled(*node));
+        } else if change == Yield::Ends {
+            let is_stalled = self.samples.keys().any(|node| running.health.lock().is_stalled(*node));
             info!(term = self.number, is_stalled, "resuming leadership: this node is still the leader");
         }
     }
@@ -119,7 +111,7 @@ impl Term {
             return (Observation::Progress, sample);
         }
         // The follower then fails readiness, which must not keep a load balancer from this node's successor.
-        let is_stalled = self.detector.is_persistently_stalled(node);
+        let is_stalled = running.health.lock().is_persistently_stalled(node);
         let peer = running.peers.connection(member, node, Use::Heartbeats);
         let call = peer.call(kind::RECEIPTS, encode(&is_stalled), Instant::now() + CALL_TIMEOUT);
         let receipts = match timeout(time, call).await {
@@ -155,10 +147,15 @@ impl Running {
 }
 
 /// Publishes the `stalled` followers of this node, and whether its own leader has reported it as one.
-fn report(inner: &Inner, running: &Running, stalled: &BTreeSet<NodeId>, is_reported: bool) {
+fn report(
+    inner: &Inner,
+    running: &Running,
+    before: &BTreeSet<NodeId>,
+    stalled: &BTreeSet<NodeId>,
+    is_reported: bool,
+) {
     let is_degraded = is_reported || !stalled.is_empty();
-    let before = running.acknowledgements.replace_stalled(stalled.clone());
-    for member in stalled.difference(&before).filter_map(|node| running.member(*node)) {
+    for member in stalled.difference(before).filter_map(|node| running.member(*node)) {
         warn!(
             member = running.roster().name(member.slot),
             address = member.peer,
