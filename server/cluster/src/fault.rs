@@ -64,6 +64,8 @@ ticketing_engine::faults! {
     IsolatedLeaderNamesItself,
     /// A peer is dialled only at the address in DNS.
     IgnoresSourceAddress,
+    /// A slow election is reported as a lost quorum, although a quorum responds.
+    ElectionCountsAsLoss,
 }
 
 /// Whether [`Fault::SendsLateGrants`] is active. The server's driver implements it.

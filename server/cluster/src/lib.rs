@@ -113,4 +113,5 @@ pub use {
     tasks::status::{AppliedLocks, MemberProgress, MemberStatus, ROLES, Status},
     types::fitness::{ClientPort, PortCertificate},
     types::plan::PlanError,
+    types::quorum_contact::Quorum,
 };

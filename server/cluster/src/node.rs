@@ -6,11 +6,9 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::{Instant as _, ServerState};
 use ticketing_engine::{Epoch, Nanos, Replica, Seq};
 use ticketing_peer::{ClusterId, PeerIdentity};
 use tokio::sync::{Notify, OnceCell, mpsc, oneshot, watch};
@@ -35,6 +33,7 @@ use crate::types::failure_detector::FailureDetector;
 use crate::types::fitness::Fitness;
 use crate::types::handover::Handover;
 use crate::types::leader_health::SharedHealth;
+use crate::types::quorum_contact::QuorumContact;
 use crate::types::raft::{LogId, Member, NodeId};
 use crate::types::relocations::Relocations;
 use crate::types::roster::Roster;
@@ -133,8 +132,8 @@ pub(crate) struct Running {
     pub(crate) is_upgraded: AtomicBool,
     /// Another node has reported an earlier release at some point.
     pub(crate) has_seen_older: AtomicBool,
-    /// The time of the last successful append from a leader; at first, `started`.
-    pub(crate) last_leader_contact: Mutex<Instant>,
+    /// Updated by the appends of a leader, and by the acknowledgements of this node's followers.
+    pub(crate) contact: Mutex<QuorumContact>,
     /// While this node has no quorum: whether each voter responded to the latest probe. Used only for reporting.
     pub(crate) probes: Mutex<BTreeMap<NodeId, bool>>,
     /// When this process started the node.
@@ -172,12 +171,6 @@ impl Cluster {
     #[must_use]
     pub fn replica(&self) -> Option<Replica> {
         Some(self.0.running()?.state_machine.latest().replica)
-    }
-
-    /// The time since the last contact with a quorum, directly or through the leader.
-    #[must_use]
-    pub fn out_of_touch(&self) -> Duration {
-        self.0.running().map_or(Duration::MAX, |running| running.out_of_touch())
     }
 
     /// Completes when this process must exit. [`ClusterState::stage`] and the log give the reason.
@@ -329,19 +322,5 @@ impl Running {
     /// Whether this is a standalone server, or was one and has no other voter yet.
     pub(crate) fn is_sole_voter(&self) -> bool {
         self.voters().iter().flatten().eq([&self.node])
-    }
-
-    /// The time since the last contact with a quorum: directly on the leader, otherwise through the leader.
-    pub(crate) fn out_of_touch(&self) -> Duration {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        if metrics.membership_config.membership().voter_ids().eq([self.node]) {
-            // A standalone server is its own quorum.
-            return Duration::ZERO;
-        }
-        match metrics.last_quorum_acked.as_ref().filter(|_| metrics.state == ServerState::Leader) {
-            Some(acknowledged) => acknowledged.elapsed(),
-            None => lock(&self.last_leader_contact).elapsed(),
-        }
     }
 }

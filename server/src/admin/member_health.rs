@@ -41,9 +41,6 @@ const SLOW_SPANS: usize = 2;
 /// A member without contact for this long is unreachable. Its earlier samples are then discarded.
 pub(crate) const UNREACHABLE_MS: u64 = 3000;
 
-/// The quorum counts as lost after this long without contact.
-pub(crate) const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
-
 /// A member that lags by this many log entries is behind, regardless of entries in flight.
 pub(crate) const BEHIND: u64 = 1000;
 

@@ -3,11 +3,9 @@
 use std::net::SocketAddr;
 
 use serde::Serialize;
-use ticketing_cluster::{MemberStatus, NodeId, Status};
+use ticketing_cluster::{MemberStatus, NodeId, Quorum, Status};
 
-use crate::admin::member_health::{
-    BEHIND, HealthTracker, QUORUM_TIMEOUT, SLOW_MS, UNREACHABLE_MS, WorstSample,
-};
+use crate::admin::member_health::{BEHIND, HealthTracker, SLOW_MS, UNREACHABLE_MS, WorstSample};
 use crate::admin::plan;
 
 /// The cluster as this node sees it.
@@ -82,15 +80,15 @@ impl Members {
         member_health: &HealthTracker,
         admin_of: &impl Fn(NodeId) -> Option<SocketAddr>,
     ) -> Self {
-        let Status { applied, leader, serving, node: own, ref probes, .. } = status;
+        let Status { applied, leader, serving, node: own, quorum, ref probes, .. } = status;
         let leading = leader.as_ref().map(|leader| leader.node);
         // A follower remembers its leader, also across a restart, until it learns of another.
         let is_leader_current =
             own == leading || has_reached_leader && status.out_of_touch_ms < UNREACHABLE_MS;
         // A leader without a quorum stops serving, but still knows which members respond.
         let has_progress = serving || own.is_some() && own == leading;
-        let lacks_quorum = u128::from(status.out_of_touch_ms) > QUORUM_TIMEOUT.as_millis()
-            || !serving && status.voters.iter().any(|member| member.stalled);
+        let lacks_quorum =
+            quorum == Quorum::Lost || !serving && status.voters.iter().any(|member| member.stalled);
         let member = |votes: bool| {
             move |member: MemberStatus| {
                 let MemberStatus { node, slot, client, heard_ms_ago, matched, stalled, release, .. } = member;
@@ -101,7 +99,8 @@ impl Members {
                 let behind = behind.map(|matched| applied.saturating_sub(matched));
                 let worst = heard_ms_ago.and_then(|_| member_health.worst(node));
                 let recent = worst.unwrap_or_default();
-                let responds = probes.get(&node).copied().filter(|_| lacks_quorum);
+                let responds =
+                    probes.get(&node).copied().filter(|_| lacks_quorum || quorum == Quorum::Waiting);
                 let health = match (heard_ms_ago, behind) {
                     _ if is_leader && is_leader_current => Health::Leader,
                     _ if own == Some(node) && is_ready => Health::Healthy,
@@ -225,6 +224,22 @@ mod tests {
         assert_eq!(health(&members), [Health::Leader, Health::Unreachable, Health::Behind]);
         let problems = members.members.iter().map(|member| member.problem);
         assert!(problems.eq([Some(Problem::NoQuorum), None, Some(Problem::Stalled)]));
+    }
+
+    #[test]
+    fn only_the_verdict_marks_a_node_as_lacking_a_quorum() {
+        for (quorum, expected) in [(Quorum::Waiting, None), (Quorum::Lost, Some(Problem::NoQuorum))] {
+            let status = Status {
+                node: Some(1),
+                leader: Some(member(1, None, None)),
+                voters: vec![member(1, None, None)],
+                out_of_touch_ms: 5_000,
+                quorum,
+                ..Status::default()
+            };
+            let members = Members::of(status, false, true, &HealthTracker::default(), &|_| None);
+            assert_eq!(members.members[0].problem, expected);
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ticketing_cluster::{AppliedLocks, Cluster, Degradation, Stage, Status};
+use ticketing_cluster::{AppliedLocks, Cluster, Degradation, Quorum, Stage, Status};
 use ticketing_engine::{ConnId, Epoch};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::AbortHandle;
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::admin::disk_space::DiskSpace;
 use crate::admin::forced_releases::ForcedReleases;
-use crate::admin::member_health::{HealthTracker, QUORUM_TIMEOUT};
+use crate::admin::member_health::HealthTracker;
 use crate::admin::members::Members;
 use crate::admin::symptoms::Symptoms;
 use crate::driver::{Published, Report};
@@ -110,7 +110,7 @@ impl Admin {
         self.cluster.as_ref().is_none_or(|cluster| {
             // A leader with peers commits through their disks.
             let lacks_disk = !self.has_peers && self.degraded().contains(&Degradation::DiskStalled);
-            !lacks_disk && cluster.out_of_touch() <= QUORUM_TIMEOUT
+            !lacks_disk && cluster.quorum() == Quorum::InContact
         })
     }
 
@@ -163,7 +163,7 @@ fn obstacle_in_cluster(cluster: &Cluster, is_granting: bool) -> Option<Cow<'stat
     let state = cluster.state().borrow().clone();
     let is_leader = state.leader.as_ref().is_some_and(|leader| Some(leader.node) == state.node);
     let is_stalled = state.degraded.contains(&Degradation::ReplicationStalled);
-    let grace = cluster.restart_grace_left();
+    let (grace, quorum) = (cluster.restart_grace_left(), cluster.quorum());
     let fixed = match state.stage {
         Stage::Blank if state.why_blank.is_empty() => "not in a cluster: contacting peers",
         Stage::Blank => return Some(format!("not in a cluster: {}", state.why_blank).into()),
@@ -175,7 +175,7 @@ fn obstacle_in_cluster(cluster: &Cluster, is_granting: bool) -> Option<Cow<'stat
         Stage::Superseded => "replaced by another process, or removed from the cluster",
         Stage::Broken => "failed",
         Stage::Member if state.degraded.contains(&Degradation::DiskStalled) => "the disk is stalled",
-        Stage::Member if cluster.out_of_touch() > QUORUM_TIMEOUT => "cannot reach a quorum",
+        Stage::Member if quorum == Quorum::Lost => "cannot reach a quorum",
         // The cluster cannot commit with this follower, so a rolling restart must not stop another one.
         Stage::Member if !is_leader && is_stalled => {
             "receives heartbeats from the leader, but no log entries"
@@ -184,6 +184,7 @@ fn obstacle_in_cluster(cluster: &Cluster, is_granting: bool) -> Option<Cow<'stat
         Stage::Member if !cluster.has_reached_leader() => {
             "no contact with the leader since this node started"
         }
+        Stage::Member if quorum == Quorum::Waiting => "waiting for an election or a slow node",
         Stage::Member if grace.is_some() => return grace.map(in_grace),
         // Rolling restarts depend on this: the next node may stop only once this one votes.
         Stage::Member if !state.votes => "catching up: not a voter yet",

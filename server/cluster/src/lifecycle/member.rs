@@ -136,7 +136,7 @@ async fn wait_for_exit(
     let mut state = inner.state.subscribe();
     let mut replication = running.raft_changes.clone();
     // A snapshot can take arbitrarily long, and only then does a joining node know the members.
-    let forming_until = || *lock(&running.last_leader_contact) + FORMING_TIMEOUT;
+    let forming_until = || lock(&running.contact).last() + FORMING_TIMEOUT;
     let mut regressed = pin!(regression::detected(running));
     let mut is_joining = running.form.is_none() && running.may_abort();
     loop {

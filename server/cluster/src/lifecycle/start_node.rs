@@ -24,6 +24,7 @@ use crate::types::coordination::Coordination;
 use crate::types::failure_detector::FailureDetector;
 use crate::types::handover::Handover;
 use crate::types::leader_health::SharedHealth;
+use crate::types::quorum_contact::QuorumContact;
 use crate::types::raft::LogId;
 use crate::types::relocations::Relocations;
 
@@ -114,7 +115,7 @@ pub(crate) async fn start_node(
         health,
         is_upgraded: AtomicBool::new(is_upgraded),
         has_seen_older: AtomicBool::new(false),
-        last_leader_contact: Mutex::new(started),
+        contact: Mutex::new(QuorumContact::new(started)),
         probes: Mutex::default(),
         started,
         since: (inner.config.clock)(),

@@ -285,7 +285,7 @@ impl PeerConnection {
                 match result {
                     Ok(last) => {
                         observer::acknowledged(running.node, vote, last);
-                        *lock(&running.last_leader_contact) = Instant::now();
+                        running.record_leader_contact(vote);
                     }
                     Err(AppendError::Conflict { .. }) => running.append_rejected.notify_one(),
                     Err(AppendError::HigherVote(_)) => {}
@@ -342,7 +342,7 @@ impl PeerConnection {
         }
         // The transfer may delay the heartbeats of a slow link.
         if chunk.vote >= running.raft.server_metrics().borrow_watched().vote {
-            *lock(&running.last_leader_contact) = Instant::now();
+            running.record_leader_contact(chunk.vote);
         }
         running.receipts.record();
         match self.take(now, &chunk) {

@@ -15,6 +15,7 @@ use crate::tasks::membership::progress::PlanStatus;
 use crate::types::cluster_state::Stage;
 use crate::types::degradation::Degradation;
 use crate::types::histogram::HistogramSnapshot;
+use crate::types::quorum_contact::Quorum;
 use crate::types::raft::NodeId;
 
 /// Every value of [`Status::role`].
@@ -56,6 +57,9 @@ pub struct Status {
     pub held: u64,
     /// Milliseconds since the last contact with a quorum, directly or through the leader.
     pub out_of_touch_ms: u64,
+    /// The verdict on that contact.
+    #[serde(skip)]
+    pub quorum: Quorum,
     /// The memory used by the log, in bytes.
     pub log_bytes: u64,
     /// Whether every node runs this release but `finish-upgrade` has not been run.
@@ -199,6 +203,7 @@ impl Cluster {
         status.held = held_by_clients(&view.replica);
         status.log_bytes = running.log.weight() as u64;
         status.out_of_touch_ms = millis(running.out_of_touch());
+        status.quorum = running.quorum();
         (status.last_plan, status.plan) = running.plan_status();
         status.probes.clone_from(&lock(&running.probes));
         let roster = running.roster();

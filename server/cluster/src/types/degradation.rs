@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// A quorum that has not been heard from for this long counts as lost.
+/// A node is in contact with a quorum for this long after its last message.
 pub(crate) const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// One way in which a node, or its cluster, is degraded.

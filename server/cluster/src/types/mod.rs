@@ -28,6 +28,8 @@ pub(crate) mod member;
 #[cfg(feature = "raft")]
 pub(crate) mod plan;
 #[cfg(feature = "raft")]
+pub(crate) mod quorum_contact;
+#[cfg(feature = "raft")]
 pub(crate) mod raft;
 #[cfg(feature = "raft")]
 pub(crate) mod relocations;

@@ -77,7 +77,8 @@ impl StallDetector {
     }
 }
 
-fn is_quorum(voters: &[BTreeSet<NodeId>], is_selected: impl Fn(&NodeId) -> bool) -> bool {
+/// Whether the selected nodes are a majority of every set of voters.
+pub(crate) fn is_quorum(voters: &[BTreeSet<NodeId>], is_selected: impl Fn(&NodeId) -> bool) -> bool {
     voters.iter().all(|set| set.iter().filter(|node| is_selected(node)).count() > set.len() / 2)
 }
 

@@ -53,6 +53,7 @@ const fn expected(fault: Fault) -> Option<(Scenario, Rule)> {
         | Fault::SuspendsReplication
         | Fault::IsolatedLeaderNamesItself
         | Fault::IgnoresSourceAddress
+        | Fault::ElectionCountsAsLoss
         | Fault::ReadsUptimeBeforeRecovery => return None,
     })
 }

@@ -7,6 +7,7 @@ mod elections;
 mod membership;
 mod nodes;
 mod partitions;
+mod quorum;
 mod settings;
 mod waiters;
 
@@ -168,6 +169,10 @@ pub enum Script {
     StalledDisks,
     /// A minimum hold of 25 minutes outlasts its client, a failover, a restart and a late reboot of all nodes.
     LongMinimum,
+    /// Two transfers and a failover on slow disks, during which no node may report a lost quorum.
+    SlowTransfer,
+    /// Nodes are cut off from their quorum, also during an election, and must report that promptly.
+    LostQuorum,
 }
 
 const READER: ScriptedAcquire = ScriptedAcquire {
@@ -185,7 +190,9 @@ const LONG: ScriptedAcquire =
 
 impl Script {
     /// The scripts that last minutes, end the cluster or need an idle one, and therefore run only on request.
-    pub const LONG: [Self; 14] = [
+    pub const LONG: [Self; 16] = [
+        Self::SlowTransfer,
+        Self::LostQuorum,
         Self::StalledDisks,
         Self::LongMinimum,
         Self::FailedSuccession,
@@ -214,6 +221,10 @@ impl Script {
     pub(crate) fn adjust(self, plan: &mut Plan, seed: u64) {
         if matches!(self, Self::SlowFailover | Self::BusySuccessor | Self::PausedSuccessor) {
             elections::sweep(plan, seed);
+        }
+        if self == Self::SlowTransfer {
+            plan.slow_sync_time = quorum::SYNC_MILLIS[usize::try_from(seed % 4).unwrap_or(0)] * MILLISECOND;
+            plan.log_memory = None;
         }
         let is_standalone = matches!(
             self,
@@ -244,6 +255,8 @@ impl Script {
                     | Self::StaleDns
                     | Self::ExpiredInFlight
                     | Self::StalledDisks
+                    | Self::SlowTransfer
+                    | Self::LostQuorum
                     | Self::LongMinimum
             )
         {
@@ -276,7 +289,7 @@ impl Script {
             plan.nodes = 3;
         } else if matches!(self, Self::OfflineRemoval | Self::OneReachableFollower | Self::LaggingNeighbour) {
             plan.nodes = 5;
-        } else if matches!(self, Self::NarrowLeader | Self::NoSuccessor | Self::StaleDns) {
+        } else if matches!(self, Self::NarrowLeader | Self::NoSuccessor | Self::StaleDns | Self::LostQuorum) {
             plan.nodes = if seed.is_multiple_of(2) { 5 } else { 3 };
         }
     }
@@ -343,9 +356,9 @@ impl World {
             Script::WrongSettings => self.without_loss(Self::wrong_settings),
             Script::UnfitReplacement => self.without_loss(Self::unfit_replacement),
             Script::LeftoverInit => self.without_loss(Self::leftover_init),
-            Script::SlowFailover => self.slow_failover(leader, Stall::None),
-            Script::BusySuccessor => self.slow_failover(leader, Stall::Engine),
-            Script::PausedSuccessor => self.slow_failover(leader, Stall::Process),
+            Script::SlowFailover => self.with_quorum(|world| world.slow_failover(leader, Stall::None)),
+            Script::BusySuccessor => self.with_quorum(|world| world.slow_failover(leader, Stall::Engine)),
+            Script::PausedSuccessor => self.with_quorum(|world| world.slow_failover(leader, Stall::Process)),
             Script::HungEngine => self.hung_engine(leader),
             Script::UnreadyLearner => self.unready_learner(),
             Script::NarrowLeader => self.narrow_leader(leader),
@@ -359,6 +372,8 @@ impl World {
             Script::OutageBehindBalancer => self.behind_balancer(leader, Self::outage_behind_balancer),
             Script::ExpiredInFlight => self.expired_in_flight(leader),
             Script::StalledDisks => self.stalled_disks(),
+            Script::SlowTransfer => self.with_quorum(|world| world.slow_transfer(leader)),
+            Script::LostQuorum => self.lost_quorum(),
             Script::LongMinimum => self.long_minimum(leader),
         }
     }

@@ -62,6 +62,7 @@ const fn script(bug: Bug) -> Option<Script> {
         Cluster(ClusterFault::SuspendsReplication) => Script::LaggingNeighbour,
         Cluster(ClusterFault::IsolatedLeaderNamesItself) => Script::IsolatedBehindBalancer,
         Cluster(ClusterFault::IgnoresSourceAddress) => Script::StaleDns,
+        Cluster(ClusterFault::ElectionCountsAsLoss) => Script::SlowTransfer,
         // Neither script loses power.
         Cluster(
             ClusterFault::AcknowledgesBeforeSync | ClusterFault::VotesBeforeSync | ClusterFault::SkipsWalSync,

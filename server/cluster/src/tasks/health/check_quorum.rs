@@ -48,6 +48,7 @@ async fn watch_term(inner: &Inner, running: &Running) {
         let acknowledged = metrics.borrow_watched().last_quorum_acked;
         if std::mem::replace(&mut last_acknowledged, acknowledged) != acknowledged {
             running.detector.contact(Instant::now());
+            running.record_acknowledgement();
             ticks.reset();
             running.health.lock().quorum_acknowledged();
         }

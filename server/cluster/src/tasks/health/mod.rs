@@ -3,6 +3,7 @@
 pub(crate) mod check_quorum;
 pub(crate) mod dead_leader;
 mod disk;
+mod lost_state;
 pub(crate) mod quorum;
 pub(crate) mod silent_leader;
 pub(crate) mod stalled_replication;

@@ -1,61 +1,121 @@
-//! Detects quorum loss, and determines whether the majority is only unreachable or has lost its
-//! state. In the second case the cluster is permanently lost: its state cannot be trusted or
-//! recovered.
+//! Collects the evidence for the [verdict on the quorum](crate::types::quorum_contact), and reports a loss.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
-use ticketing_peer::{CallError, Refusal};
-use tokio::time::{Instant, sleep};
-use tracing::{error, info, warn};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use openraft::Instant as _;
+use openraft::async_runtime::WatchReceiver as _;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{info, warn};
 
-use crate::node::{Inner, Running, lock};
-use crate::tasks::health::disk;
-use crate::transport::hello::hello;
-use crate::types::calls::Hello;
+use crate::node::{Cluster, Inner, Running, lock};
+use crate::tasks::health::{disk, lost_state};
+use crate::transport::peers::Use;
+use crate::types::calls::kind;
 use crate::types::cluster_state::Stage;
 use crate::types::degradation::{Degradation, QUORUM_TIMEOUT};
-use crate::types::raft::{Member, NodeId};
+use crate::types::quorum_contact::{CHECK_INTERVAL, Evidence, Quorum, QuorumContact};
+use crate::types::raft::Vote;
+use crate::types::stall_detector::is_quorum;
 
-/// Interval between checks.
-const INTERVAL: Duration = Duration::from_millis(500);
+/// Probes start after this long without contact, so that their responses arrive within [`QUORUM_TIMEOUT`].
+const PROBE_AFTER: Duration = Duration::from_secs(1);
 
-/// How long an election may take before the quorum counts as lost. It needs several fsyncs in a row.
-const ELECTION_TIME: Duration = Duration::from_secs(7);
+/// Generous, because a call that times out closes a connection that the next leader needs.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+impl Cluster {
+    /// Whether this node is in contact with a quorum.
+    #[must_use]
+    pub fn quorum(&self) -> Quorum {
+        self.0.running().map_or(Quorum::Lost, |running| running.quorum())
+    }
+
+    /// The time since the last contact with a quorum, directly or through the leader.
+    #[must_use]
+    pub fn out_of_touch(&self) -> Duration {
+        self.0.running().map_or(Duration::MAX, |running| running.out_of_touch())
+    }
+}
+
+impl Running {
+    pub(crate) fn quorum(&self) -> Quorum {
+        let now = Instant::now();
+        self.current_contact(now).verdict(now, self.evidence())
+    }
+
+    /// The time since the last contact with a quorum, directly or through the leader.
+    pub(crate) fn out_of_touch(&self) -> Duration {
+        let now = Instant::now();
+        now - self.current_contact(now).last()
+    }
+
+    /// Records that this node has accepted a message from the leader with this vote.
+    pub(crate) fn record_leader_contact(&self, vote: Vote) {
+        let now = Instant::now();
+        lock(&self.contact).record(now, now, vote.leader_id.term);
+    }
+
+    /// Records a quorum's latest acknowledgement, which openraft forgets when this leader steps down.
+    pub(super) fn record_acknowledgement(&self) {
+        let now = Instant::now();
+        if let Some((at, term)) = self.acknowledgement(now) {
+            lock(&self.contact).record(now, at, term);
+        }
+    }
+
+    /// The contact, including an acknowledgement that is not recorded yet.
+    fn current_contact(&self, now: Instant) -> QuorumContact {
+        let mut contact = *lock(&self.contact);
+        if let Some((at, term)) = self.acknowledgement(now) {
+            contact.record(now, at, term);
+        }
+        contact
+    }
+
+    /// The time and the term of a quorum's latest acknowledgement, if this node is the leader.
+    fn acknowledgement(&self, now: Instant) -> Option<(Instant, u64)> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        if metrics.membership_config.membership().voter_ids().eq([self.node]) {
+            // A standalone server is its own quorum.
+            return Some((now, metrics.current_term));
+        }
+        let acknowledged = metrics.last_quorum_acked.filter(|_| metrics.state.is_leader())?;
+        Some((now.checked_sub(acknowledged.elapsed())?, metrics.current_term))
+    }
+
+    fn evidence(&self) -> Evidence {
+        Evidence {
+            term: self.log.latest_term(),
+            election_timeout: self.detector.timeout(),
+            awaits_disk: self.log.io().is_pending_for(QUORUM_TIMEOUT),
+            is_yielding: self.health.lock().is_yielding(),
+        }
+    }
+}
 
 /// Watches the quorum and the disk until it is dropped.
 pub(crate) async fn watch(inner: Arc<Inner>, running: Arc<Running>) {
     tokio::join!(
         report(&inner, &running),
-        detect_lost_state(&inner, &running),
+        probe_while_silent(&running),
+        lost_state::watch(&inner, &running),
         disk::watch(&inner, &running)
     );
 }
 
-/// Reports [`Degradation::QuorumLost`] while the quorum is unreachable.
+/// Reports [`Degradation::QuorumLost`] while the loss is confirmed.
 async fn report(inner: &Inner, running: &Running) {
-    let mut was_unreachable = false;
-    let mut term = running.log.latest_term();
-    // When the first term since the last contact started. Only a quorum's pre-votes or a transfer start a term.
-    let mut election: Option<Instant> = None;
     loop {
-        sleep(INTERVAL).await;
-        if std::mem::replace(&mut term, running.log.latest_term()) != term {
-            election.get_or_insert_with(Instant::now);
-        }
-        election.take_if(|start| running.out_of_touch() < start.elapsed());
-        let is_unreachable = matches!(inner.stage(), Stage::Member | Stage::QuorumLost)
-            && running.out_of_touch() >= QUORUM_TIMEOUT;
-        // Twice in a row: a process that was paused has not read its messages yet, and a leader that has
-        // just stepped down has not heard from its successor.
-        let is_lost = std::mem::replace(&mut was_unreachable, is_unreachable) && is_unreachable;
-        // A follower that waits for its disk completes no append, which says nothing about the quorum.
-        let awaits_disk = running.log.io().is_pending_for(QUORUM_TIMEOUT);
-        if is_lost && (awaits_disk || election.is_some_and(|start| start.elapsed() < ELECTION_TIME)) {
-            continue;
-        }
+        sleep(CHECK_INTERVAL).await;
+        running.record_acknowledgement();
+        let (evidence, is_member) =
+            (running.evidence(), matches!(inner.stage(), Stage::Member | Stage::QuorumLost));
+        let is_lost = lock(&running.contact).check(Instant::now(), evidence, is_member);
         if inner.set_degraded(Degradation::QuorumLost, is_lost) {
             if is_lost {
                 warn!(
@@ -68,173 +128,40 @@ async fn report(inner: &Inner, running: &Running) {
     }
 }
 
-/// Finds out whether an unreachable quorum has lost its state.
-async fn detect_lost_state(inner: &Inner, running: &Running) {
+/// Distinguishes a slow election from an unreachable quorum.
+async fn probe_while_silent(running: &Running) {
     loop {
-        let asleep = Instant::now();
-        sleep(INTERVAL).await;
-        if asleep.elapsed() > 2 * INTERVAL {
-            // This process was paused, so it may have unread messages from its peers.
-            sleep(INTERVAL).await;
+        let until_due = PROBE_AFTER.saturating_sub(running.out_of_touch());
+        if !until_due.is_zero() {
+            sleep(until_due).await;
+            continue;
         }
-        let stage = inner.stage();
-        let is_in_touch = running.out_of_touch() < QUORUM_TIMEOUT;
-        if is_in_touch {
-            lock(&running.probes).clear();
+        if running.quorum() != Quorum::Lost
+            && timeout(QUORUM_TIMEOUT, quorum_responds(running)).await == Ok(true)
+        {
+            lock(&running.contact).record_probes(Instant::now());
         }
-        let majority = if is_in_touch { Majority::Intact } else { probe_majority(inner, running).await };
-        match (stage, majority) {
-            (Stage::Member, Majority::Lost) => {
-                error!(
-                    identity = %running.identity,
-                    "the cluster is permanently lost: a majority of its nodes lost their state. If their data \
-                     directories still exist, correct their --data-dir. Otherwise run `ticketing-server init \
-                     --new-identity` to create a new cluster"
-                );
-                inner.update_state(|state| {
-                    state.stage = Stage::QuorumLost;
-                    state.epoch = None;
-                });
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// Returns as soon as a quorum has responded. A node responds while it saves a vote, but not if its disk is stalled.
+async fn quorum_responds(running: &Running) -> bool {
+    let (voters, intact) = (running.voters(), running.intact_peers());
+    let calls =
+        running.others().filter(|(node, _)| intact.contains(node)).map(|(node, member)| {
+            let peer = running.peers.connection(&member, node, Use::Heartbeats);
+            async move {
+                peer.call(kind::PROBE, Vec::new(), Instant::now() + CALL_TIMEOUT).await.ok().map(|_| node)
             }
-            // To a partitioned node, members that were replaced one at a time look like lost ones.
-            (Stage::QuorumLost, Majority::Intact) => {
-                warn!(identity = %running.identity, "cluster is recoverable: a quorum of nodes retained its state");
-                inner.update_state(|state| state.stage = Stage::Member);
-            }
-            _ => {}
+        });
+    let (mut calls, mut responders) =
+        (calls.collect::<FuturesUnordered<_>>(), BTreeSet::from([running.node]));
+    while let Some(responder) = calls.next().await {
+        responders.extend(responder);
+        if is_quorum(&voters, |node| responders.contains(node)) {
+            return true;
         }
     }
-}
-
-/// The observed state of the majority.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Majority {
-    /// A majority has its state.
-    Intact,
-    /// A majority has lost its state.
-    Lost,
-    /// Too few nodes are reachable to decide.
-    Unknown,
-}
-
-/// The observed state of a voter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Voter {
-    /// The voter responds, or a replacement does that a quorum admitted without this node's knowledge.
-    HasState,
-    /// The process at its address is uninitialized or not yet a voter.
-    LostState,
-    /// Its address is unreachable.
-    Unreachable,
-}
-
-impl Majority {
-    /// Evaluates one configuration, or two during joint consensus, when each needs a majority.
-    fn of(configs: &[BTreeSet<NodeId>], voter: impl Fn(NodeId) -> Voter) -> Self {
-        let has_majority = |config: &BTreeSet<NodeId>, state| {
-            config.iter().filter(|&&node| voter(node) == state).count() > config.len() / 2
-        };
-        if configs.iter().any(|config| has_majority(config, Voter::LostState)) {
-            Self::Lost
-        } else if configs.iter().all(|config| has_majority(config, Voter::HasState)) {
-            Self::Intact
-        } else {
-            Self::Unknown
-        }
-    }
-}
-
-/// Probes all voters concurrently, because observations from different times do not prove anything
-/// about a majority.
-async fn probe_majority(inner: &Inner, running: &Running) -> Majority {
-    let configs = running.voters();
-    let is_incomplete = configs.iter().all(|voters| voters.len() <= 1);
-    if is_incomplete || running.member(running.node).is_none() {
-        // This node was removed, or its log is too short to have the current addresses.
-        for (_, slot) in inner.others() {
-            stop_if_replaced(running, &hello(&running.peers.at_address(&slot.peer)).await);
-        }
-    }
-    if is_incomplete {
-        return Majority::Unknown;
-    }
-    let voters = configs.iter().flatten().copied().collect::<BTreeSet<_>>();
-    let probes =
-        voters.into_iter().map(|node| async move { (node, probe_voter(inner, running, node).await) });
-    let responses = join_all(probes).await;
-    *lock(&running.probes) =
-        responses.iter().map(|&(node, voter)| (node, voter == Voter::HasState)).collect();
-    let response = |node| responses.iter().find(|(other, _)| *other == node).map(|(_, response)| *response);
-    Majority::of(&configs, |node| response(node).unwrap_or(Voter::Unreachable))
-}
-
-async fn probe_voter(inner: &Inner, running: &Running, node: NodeId) -> Voter {
-    if node == running.node {
-        return Voter::HasState;
-    }
-    let Some(member) = running.member(node) else { return Voter::Unreachable };
-    if inner.slot().is_some_and(|own| member.is_at(own) && own.name == running.roster().name(member.slot)) {
-        // This process is the voter's replacement and has not been promoted yet.
-        return Voter::LostState;
-    }
-    if stop_if_replaced(running, &hello(&running.peers.to(&member, node)).await) {
-        return Voter::Unreachable;
-    }
-    match hello(&inner.anonymous_peers.at_address(&member.peer)).await {
-        Ok(hello) => running.classify(node, &member, &hello),
-        Err(_) => Voter::Unreachable,
-    }
-}
-
-impl Running {
-    /// Classifies a voter by the response from its address.
-    fn classify(&self, node: NodeId, member: &Member, hello: &Hello) -> Voter {
-        if hello.name() != Some(self.roster().name(member.slot)) {
-            return Voter::Unreachable;
-        }
-        let is_same_cluster = hello.cluster == u128::from_be_bytes(self.identity.0);
-        let awaits_promotion =
-            hello.node != node && self.state_machine.registry(|registry| registry.is_replacement(hello.node));
-        if is_same_cluster && !awaits_promotion { Voter::HasState } else { Voter::LostState }
-    }
-}
-
-/// Returns whether a peer reports that this node has been replaced, and if so stops the node.
-fn stop_if_replaced(running: &Running, response: &Result<Hello, CallError>) -> bool {
-    // The report can arrive in a handshake or in a response on an existing connection.
-    let is_retired =
-        matches!(response, Err(CallError::Refused(Refusal::Retired)) | Ok(Hello { retired: true, .. }));
-    if is_retired {
-        running.superseded.notify_one();
-    }
-    is_retired
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_verdict_requires_a_majority() {
-        use Voter::{HasState, LostState, Unreachable};
-        let configs = [BTreeSet::from([1, 2, 3, 4, 5])];
-        let classify =
-            |voters: [Voter; 5]| Majority::of(&configs, |node| voters[usize::try_from(node).unwrap() - 1]);
-        assert_eq!(classify([HasState, LostState, LostState, LostState, Unreachable]), Majority::Lost);
-        assert_eq!(classify([HasState, LostState, LostState, Unreachable, Unreachable]), Majority::Unknown);
-        assert_eq!(classify([HasState, LostState, LostState, HasState, HasState]), Majority::Intact);
-        assert_eq!(classify([HasState, HasState, Unreachable, Unreachable, Unreachable]), Majority::Unknown);
-    }
-
-    #[test]
-    fn joint_consensus_requires_a_majority_in_both_configurations() {
-        let configs = [BTreeSet::from([1, 2, 3]), BTreeSet::from([1, 2, 9])];
-        let classify = |gone: &[NodeId]| {
-            let voter = |node| if gone.contains(&node) { Voter::LostState } else { Voter::HasState };
-            Majority::of(&configs, voter)
-        };
-        assert_eq!(classify(&[2, 3]), Majority::Lost);
-        assert_eq!(classify(&[2, 9]), Majority::Lost);
-        assert_eq!(classify(&[3, 9]), Majority::Intact);
-    }
+    false
 }

@@ -4,13 +4,13 @@
 use crate::node::{Cluster, lock};
 
 impl Cluster {
-    /// Whether this node is the leader, or has accepted an append from one since it started. Until then, its
+    /// Whether this node is the leader, or has had contact with a quorum since it started. Until then, its
     /// leader and its role are only what it has recovered from disk.
     #[must_use]
     pub fn has_reached_leader(&self) -> bool {
-        self.0.running().is_some_and(|running| {
-            running.is_leader() || *lock(&running.last_leader_contact) > running.started
-        })
+        self.0
+            .running()
+            .is_some_and(|running| running.is_leader() || lock(&running.contact).last() > running.started)
     }
 
     /// Whether this node is the leader, or has called another member since it started. Until then, it can follow

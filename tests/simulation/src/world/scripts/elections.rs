@@ -51,10 +51,7 @@ impl World {
     pub(super) fn slow_failover(&mut self, leader: u8, stall: Stall) -> Step {
         let (sync_time, round_trip) =
             (self.plan.slow_sync_time, Time::from(self.plan.round_trip_millis) * MILLISECOND);
-        for slot in self.members.clone() {
-            self.slow_disk(slot, sync_time, 60 * MINUTE);
-            Endpoint::Node(slot).machine().host.set_sync_time(sync_time * 19 / 20, sync_time);
-        }
+        self.slow_all_disks(sync_time);
         for (from, to) in between(&self.nodes(), &self.nodes()).into_iter().filter(|_| round_trip > 0) {
             kernel::set_latency(from.machine().host, to.machine().host, round_trip * 9 / 20, round_trip / 2);
         }
@@ -105,6 +102,14 @@ impl World {
             }
             self.expect("only a paused leader is deposed", 0, |_| stall == Stall::Process)?;
             self.expect("its epoch ends", left(), |world| world.leader() != leader)?;
+        }
+    }
+
+    /// Makes every fsync take about `sync_time`, until the script repairs its faults.
+    pub(super) fn slow_all_disks(&mut self, sync_time: Time) {
+        for slot in self.members.clone() {
+            self.slow_disk(slot, sync_time, 60 * MINUTE);
+            Endpoint::Node(slot).machine().host.set_sync_time(sync_time * 19 / 20, sync_time);
         }
     }
 

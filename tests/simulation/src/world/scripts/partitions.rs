@@ -14,7 +14,7 @@ use crate::world::{Endpoint, Step, World, between};
 use crate::{client, context, server};
 
 /// The duration of a fault that the script repairs when it ends.
-const UNTIL_REPAIR: Time = 60 * MINUTE;
+pub(super) const UNTIL_REPAIR: Time = 60 * MINUTE;
 
 /// A leader whose entries are dropped yields within this time, and its successor serves.
 const YIELD_TIME: Time = 7 * SECOND;
@@ -76,7 +76,7 @@ impl World {
         self.expect(effect, YIELD_TIME, |world| has_occurred(world))
     }
 
-    fn expect_successor(&mut self, leader: u8, limit: Time) -> Step<u8> {
+    pub(super) fn expect_successor(&mut self, leader: u8, limit: Time) -> Step<u8> {
         self.expect("another node is the leader", limit, |world| {
             world.leader().is_some_and(|new| new != leader)
         })?;
@@ -84,13 +84,13 @@ impl World {
     }
 
     /// Requires that a client is granted a lock within `limit`.
-    fn expect_grant(&mut self, limit: Time) -> Step {
+    pub(super) fn expect_grant(&mut self, limit: Time) -> Step {
         let granted = grants();
         self.request_grant();
         self.expect("a lock is granted", limit, |_| grants() > granted)
     }
 
-    fn repair(&mut self) -> Step {
+    pub(super) fn repair(&mut self) -> Step {
         self.repair_until(Time::MAX);
         self.down_until.clear();
         self.expect("the cluster recovers", 30 * SECOND, |world| {

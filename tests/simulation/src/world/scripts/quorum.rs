@@ -1,0 +1,102 @@
+//! Scripts that check when a node reports a lost quorum.
+
+use std::time::Duration;
+
+use ticketing_cluster::{Cluster, Degradation, Quorum};
+use ticketing_kernel::Pid;
+use tokio::time::sleep;
+
+use super::partitions::UNTIL_REPAIR;
+use crate::server;
+use crate::time::{MILLISECOND, SECOND, Time};
+use crate::world::faults::Crash;
+use crate::world::{Endpoint, Step, TICK, World, between, fail};
+
+/// The fsync times of `slow-transfer`. At 1,400 ms, an election takes more than 7 s.
+pub(super) const SYNC_MILLIS: [Time; 4] = [700, 1_400, 1_000, 0];
+
+/// A loss is logged after 2 s and two checks. The rest allows for messages in flight, and for the sampling.
+const REPORT_TIME: Time = 3 * SECOND + 2 * TICK;
+
+/// The same from the start of a term: one check, and 7 s for the election.
+const ELECTION_REPORT_TIME: Time = 7_500 * MILLISECOND + 2 * TICK;
+
+/// Whether the node has logged a loss, and exports it for the alert.
+fn has_reported_loss(cluster: &Cluster) -> bool {
+    cluster.state().borrow().degraded.contains(&Degradation::QuorumLost)
+}
+
+/// Samples the verdict of a node. It runs on the node's machine, because the verdict depends on that clock.
+async fn forbid_loss(slot: u8) {
+    let mut previous = Duration::MAX;
+    while let Some((silence, is_lost)) = server::cluster(slot)
+        .map(|it| (it.out_of_touch(), it.quorum() == Quorum::Lost || has_reported_loss(&it)))
+    {
+        if is_lost {
+            fail("Quorum", format!("node {slot} of a connected majority reports a loss after {silence:?}"));
+        }
+        if silence.saturating_sub(previous) > Duration::from_secs(2) {
+            fail(
+                "Quorum",
+                format!("node {slot}: the time without contact jumps from {previous:?} to {silence:?}"),
+            );
+        }
+        previous = silence;
+        sleep(Duration::from_nanos(TICK)).await;
+    }
+}
+
+impl World {
+    /// Requires that no node reports a lost quorum during `script`, until that node crashes.
+    pub(super) fn with_quorum(&mut self, script: impl FnOnce(&mut Self) -> Step) -> Step {
+        let spawn =
+            |&slot: &u8| Endpoint::Node(slot).machine().spawn(format!("monitor {slot}"), forbid_loss(slot));
+        let monitors: Vec<_> = self.members.iter().map(spawn).collect();
+        script(self)?;
+        monitors.into_iter().filter(|pid| pid.is_alive()).for_each(Pid::kill);
+        Ok(())
+    }
+
+    pub(super) fn slow_transfer(&mut self, mut leader: u8) -> Step {
+        self.slow_all_disks(self.plan.slow_sync_time);
+        for _ in 0..2 {
+            self.transfer(None);
+            leader = self.expect_successor(leader, 30 * SECOND)?;
+            self.expect_grant(10 * SECOND)?;
+        }
+        // The election timeouts have grown, so the followers now wait for seconds before they start a term.
+        self.crash(Endpoint::Node(leader), Crash::Power, UNTIL_REPAIR);
+        self.expect_successor(leader, 30 * SECOND).map(drop)
+    }
+
+    /// A minority with the leader is cut off, then one without it, and then every node during an election.
+    pub(super) fn lost_quorum(&mut self) -> Step {
+        for has_leader in [true, false] {
+            let leader = self.leader().unwrap_or(0);
+            let mut nodes = self.nodes();
+            nodes.sort_by_key(|&node| (node == Endpoint::Node(leader)) == has_leader);
+            let (majority, minority) = nodes.split_at(self.quorum());
+            self.cut(between(majority, minority), UNTIL_REPAIR);
+            self.expect_reports(minority, REPORT_TIME)?;
+            self.repair()?;
+            self.expect_reports(&[], 8 * SECOND)?;
+            self.pass(SECOND)?;
+        }
+        let (term, nodes) = (self.term(), self.nodes());
+        self.slow_all_disks(200 * MILLISECOND);
+        self.transfer(None);
+        self.expect("an election starts", 5 * SECOND, |world| world.term() > term)?;
+        self.cut(between(&nodes, &nodes), UNTIL_REPAIR);
+        self.expect_reports(&nodes, ELECTION_REPORT_TIME)?;
+        self.repair()
+    }
+
+    fn expect_reports(&mut self, nodes: &[Endpoint], limit: Time) -> Step {
+        self.expect(&format!("exactly {nodes:?} report a lost quorum"), limit, |world| {
+            world.members.iter().all(|&slot| {
+                server::cluster(slot).is_some_and(|it| has_reported_loss(&it))
+                    == nodes.contains(&Endpoint::Node(slot))
+            })
+        })
+    }
+}
