@@ -66,6 +66,8 @@ ticketing_engine::faults! {
     IgnoresSourceAddress,
     /// A slow election is reported as a lost quorum, although a quorum responds.
     ElectionCountsAsLoss,
+    /// A leader does not yield while any follower receives its entries.
+    OneFollowerCountsAsProgress,
 }
 
 /// Whether [`Fault::SendsLateGrants`] is active. The server's driver implements it.

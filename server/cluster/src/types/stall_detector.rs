@@ -56,7 +56,10 @@ impl StallDetector {
         let receives = |node: &NodeId| {
             responds(node) && members.get(node) != Some(&Observation::NoProgress) && !self.is_stalled(*node)
         };
-        let is_blocked = is_quorum(voters, responds) && !is_quorum(voters, receives);
+        let is_blocked = is_quorum(voters, responds)
+            && !is_quorum(voters, receives)
+            && !(fault!(OneFollowerCountsAsProgress)
+                && members.keys().filter(|node| receives(node)).count() > 1);
         self.quorum =
             if is_blocked { (self.quorum + 1) % (self.stall_checks + self.yield_checks) } else { 0 };
     }

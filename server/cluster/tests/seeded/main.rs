@@ -54,6 +54,7 @@ const fn expected(fault: Fault) -> Option<(Scenario, Rule)> {
         | Fault::IsolatedLeaderNamesItself
         | Fault::IgnoresSourceAddress
         | Fault::ElectionCountsAsLoss
+        | Fault::OneFollowerCountsAsProgress
         | Fault::ReadsUptimeBeforeRecovery => return None,
     })
 }

@@ -173,6 +173,10 @@ pub enum Script {
     SlowTransfer,
     /// Nodes are cut off from their quorum, also during an election, and must report that promptly.
     LostQuorum,
+    /// The leader's large packets reach one follower of four, which is no quorum.
+    NarrowMajority,
+    /// A follower that the quorum needs moves while DNS is stale, and its log is too short for it to be elected.
+    MovedFollower,
 }
 
 const READER: ScriptedAcquire = ScriptedAcquire {
@@ -253,6 +257,7 @@ impl Script {
                     | Self::FailedSuccession
                     | Self::SlowQuorum
                     | Self::StaleDns
+                    | Self::MovedFollower
                     | Self::ExpiredInFlight
                     | Self::StalledDisks
                     | Self::SlowTransfer
@@ -266,8 +271,10 @@ impl Script {
             (plan.clients, plan.workers) = (2, 0);
         }
         plan.durable &= !matches!(self, Self::JointMajorityLost | Self::LeftoverInit);
-        plan.uses_names |=
-            matches!(self, Self::SlowDns | Self::DeadName | Self::RepointedName | Self::StaleDns);
+        plan.uses_names |= matches!(
+            self,
+            Self::SlowDns | Self::DeadName | Self::RepointedName | Self::StaleDns | Self::MovedFollower
+        );
         if matches!(self, Self::SlowLink | Self::FullDisk) {
             plan.log_memory = Some(degraded::LOG_MEMORY);
         } else if self == Self::SmallVolume {
@@ -287,9 +294,15 @@ impl Script {
                 | Self::LongMinimum
         ) {
             plan.nodes = 3;
-        } else if matches!(self, Self::OfflineRemoval | Self::OneReachableFollower | Self::LaggingNeighbour) {
+        } else if matches!(
+            self,
+            Self::OfflineRemoval | Self::OneReachableFollower | Self::LaggingNeighbour | Self::NarrowMajority
+        ) {
             plan.nodes = 5;
-        } else if matches!(self, Self::NarrowLeader | Self::NoSuccessor | Self::StaleDns | Self::LostQuorum) {
+        } else if matches!(
+            self,
+            Self::NarrowLeader | Self::NoSuccessor | Self::StaleDns | Self::MovedFollower | Self::LostQuorum
+        ) {
             plan.nodes = if seed.is_multiple_of(2) { 5 } else { 3 };
         }
     }
@@ -375,6 +388,8 @@ impl World {
             Script::SlowTransfer => self.with_quorum(|world| world.slow_transfer(leader)),
             Script::LostQuorum => self.lost_quorum(),
             Script::LongMinimum => self.long_minimum(leader),
+            Script::NarrowMajority => self.narrow_majority(leader),
+            Script::MovedFollower => self.moved_follower(leader),
         }
     }
 

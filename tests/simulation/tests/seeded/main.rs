@@ -61,8 +61,9 @@ const fn script(bug: Bug) -> Option<Script> {
         Cluster(ClusterFault::HeartbeatsWithoutQuorum) => Script::OneReachableFollower,
         Cluster(ClusterFault::SuspendsReplication) => Script::LaggingNeighbour,
         Cluster(ClusterFault::IsolatedLeaderNamesItself) => Script::IsolatedBehindBalancer,
-        Cluster(ClusterFault::IgnoresSourceAddress) => Script::StaleDns,
+        Cluster(ClusterFault::IgnoresSourceAddress) => Script::MovedFollower,
         Cluster(ClusterFault::ElectionCountsAsLoss) => Script::SlowTransfer,
+        Cluster(ClusterFault::OneFollowerCountsAsProgress) => Script::NarrowMajority,
         // Neither script loses power.
         Cluster(
             ClusterFault::AcknowledgesBeforeSync | ClusterFault::VotesBeforeSync | ClusterFault::SkipsWalSync,

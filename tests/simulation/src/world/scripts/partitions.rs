@@ -50,7 +50,12 @@ impl World {
 
     /// Makes the leader's links lose the packets above a random size of at most `max_bytes`, and sends larger appends.
     fn narrow(&mut self, leader: u8, max_bytes: u64) -> Step {
-        let mut links = between(&[Endpoint::Node(leader)], &self.nodes());
+        self.narrow_to(leader, &self.nodes(), max_bytes)
+    }
+
+    /// Like [`Self::narrow`], for only the links to these nodes.
+    fn narrow_to(&mut self, leader: u8, nodes: &[Endpoint], max_bytes: u64) -> Step {
+        let mut links = between(&[Endpoint::Node(leader)], nodes);
         if self.random.chance(0.3) {
             links.retain(|&(from, _)| from == Endpoint::Node(leader));
         }
@@ -124,6 +129,16 @@ impl World {
         })?;
         self.expect("the hold returns", 35 * SECOND, |_| have_holds_returned())?;
         self.expect("a stalled follower causes no election", 0, |world| world.term() == term)?;
+        self.repair()
+    }
+
+    pub(super) fn narrow_majority(&mut self, leader: u8) -> Step {
+        let followers = self.followers(leader);
+        self.narrow_to(leader, &followers[1..], MAX_PACKET_LIMIT)?;
+        self.expect_yield(leader, "another node is the leader", |world| {
+            world.leader().is_some_and(|new| new != leader)
+        })?;
+        self.expect_grant(2 * SECOND)?;
         self.repair()
     }
 
@@ -245,6 +260,26 @@ impl World {
             self.move_node(slot, 15 * SECOND);
         }
         self.pass(20 * SECOND)?;
+        self.repair()
+    }
+
+    /// In [`Self::stale_dns`], the moved node often has a current log. It can then win an election over the connections
+    /// that it opens, and no node needs to dial it. Here it lacks entries, so only a node that dials it can commit.
+    pub(super) fn moved_follower(&mut self, leader: u8) -> Step {
+        let followers = self.followers(leader);
+        let Endpoint::Node(moved) = followers[0] else { unreachable!("a follower is a node") };
+        let applied = || status(leader).map(|it| it.applied);
+        let end_of_log = status(moved).map(|it| it.last_log_index);
+        self.crash(followers[0], Crash::Power, UNTIL_REPAIR);
+        self.request_grant();
+        self.expect("the follower misses a commit", 3 * SECOND, |_| applied() > end_of_log)?;
+        followers[self.quorum() - 1..].iter().for_each(|&node| self.crash(node, Crash::Power, UNTIL_REPAIR));
+        self.request_grant();
+        self.pass(SECOND)?;
+        let before = applied();
+        self.move_node(moved, UNTIL_REPAIR);
+        self.expect("the cluster commits with the moved node", 8 * SECOND, |_| applied() > before)?;
+        self.expect_grant(3 * SECOND)?;
         self.repair()
     }
 
