@@ -68,6 +68,8 @@ ticketing_engine::faults! {
     ElectionCountsAsLoss,
     /// A leader does not yield while any follower receives its entries.
     OneFollowerCountsAsProgress,
+    /// A leader stops its heartbeats during a long restore, although that advances.
+    LongRestoreCountsAsHung,
 }
 
 /// Whether [`Fault::SendsLateGrants`] is active. The server's driver implements it.

@@ -70,6 +70,8 @@ pub(crate) struct Inner {
     pub(crate) fitness: Mutex<Fitness>,
     /// The number of epochs that this process has attempted to start.
     pub(crate) runs: AtomicU64,
+    /// Set by the restore of an engine, and cleared by the thread of the backup heartbeats.
+    pub(crate) has_restore_advanced: Arc<AtomicBool>,
     /// Collects the rejected batches until their next attempt. The driver's limit of batches in flight bounds it.
     pub(crate) retries: Mutex<Option<mpsc::UnboundedSender<BatchRetry>>>,
     /// The admin address of this process, if it has one.

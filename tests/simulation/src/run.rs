@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use serde::{Deserialize, Serialize};
-use ticketing_cluster::observer::{DURABILITY_OBSERVER, OBSERVER};
+use ticketing_cluster::observer::{DURABILITY_OBSERVER, OBSERVER, RESTORE_OBSERVER};
 use ticketing_kernel as kernel;
 
 use crate::bug::Bug;
@@ -71,6 +71,7 @@ pub(crate) fn run(
     kernel::set_tap(wire::tap);
     OBSERVER.get_or_init(|| server::replica::observe);
     DURABILITY_OBSERVER.get_or_init(|| server::durability::observe);
+    RESTORE_OBSERVER.get_or_init(|| server::delay_restore);
     trace::start(lines);
 
     let (mut random, script) = (Random::new(seed), setup.script.unwrap_or(Script::of(seed)));

@@ -19,6 +19,9 @@ pub type Observer = fn(u64, Change, &Replica, &dyn Debug);
 /// Called by the node with this ID when it stores or acknowledges a position. It must not call into the node.
 pub static DURABILITY_OBSERVER: OnceLock<fn(raft::NodeId, Milestone, Position)> = OnceLock::new();
 
+/// Called whenever the restore of an engine has advanced. It may block, to simulate a larger table.
+pub static RESTORE_OBSERVER: OnceLock<fn()> = OnceLock::new();
+
 /// What a node has done with a [`Position`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Milestone {

@@ -12,6 +12,7 @@ use tokio::time::sleep;
 use tracing::info;
 
 use crate::node::{Cluster, Inner, Running};
+use crate::state::observer::RESTORE_OBSERVER;
 use crate::types::cluster_state::{Leader, Stage};
 use crate::types::raft::Command;
 use crate::types::tokens::{MAX_TOKEN_FLOOR, wall_clock_token};
@@ -156,6 +157,15 @@ async fn propose(inner: &Inner, running: &Running, epoch: Epoch) -> bool {
 }
 
 impl Cluster {
+    /// Reports that the restore of an epoch's engine has advanced. It blocks the thread that runs Raft, so without
+    /// these reports a leader with a large table would count as hung, and so would each of its successors.
+    pub fn restore_advanced(&self) {
+        self.0.has_restore_advanced.store(true, Ordering::Relaxed);
+        if let Some(observe) = RESTORE_OBSERVER.get() {
+            observe();
+        }
+    }
+
     /// Abandons an epoch because one of its batches was rejected or has an unknown outcome, which
     /// invalidates all later decisions. The node starts a new epoch if it is still the leader.
     pub fn abandon_epoch(&self, epoch: Epoch) {

@@ -4,6 +4,8 @@
 //! commit. Restoring or growing a large table blocks that thread, and so does a burst of requests. A successor
 //! would have the same work, so an election would only repeat the stall.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{io, thread};
 
@@ -19,7 +21,7 @@ use crate::types::calls::kind;
 use crate::types::raft::{Member, NodeId, Vote};
 use crate::types::timing::HEARTBEAT;
 
-/// A runtime that is blocked for longer has hung, and the followers must elect another leader.
+/// A runtime that is blocked for longer without progress has hung, and the followers must elect another leader.
 const MAX_STALL: Duration = Duration::from_secs(5);
 
 /// The connections are used this often, because a distant one could not be reopened within the leader lease.
@@ -31,12 +33,13 @@ type Followers = Vec<(NodeId, Member)>;
 pub(crate) struct BackupHeartbeats(watch::Sender<Followers>);
 
 impl BackupHeartbeats {
-    /// `peers` must be unused, because a connection runs on the runtime that has opened it.
-    pub(crate) fn start(vote: Vote, peers: Peers) -> Self {
+    /// `peers` must be unused, because a connection runs on the runtime that has opened it. A blocked runtime sets
+    /// `has_advanced` to show that it has not hung, and the thread clears it.
+    pub(crate) fn start(vote: Vote, peers: Peers, has_advanced: Arc<AtomicBool>) -> Self {
         let (sender, check_ins) = watch::channel(Followers::new());
         let report = |error: io::Error| warn!(%error, "cannot start the heartbeat thread; a busy leader may be deposed");
         let thread = move || match Builder::new_current_thread().enable_all().build() {
-            Ok(runtime) => runtime.block_on(run(vote, peers, check_ins)),
+            Ok(runtime) => runtime.block_on(run(vote, peers, check_ins, &has_advanced)),
             Err(error) => report(error),
         };
         if let Err(error) = thread::Builder::new().name("heartbeats".to_owned()).spawn(thread) {
@@ -51,12 +54,12 @@ impl BackupHeartbeats {
     }
 }
 
-async fn run(vote: Vote, peers: Peers, mut check_ins: watch::Receiver<Followers>) {
+async fn run(vote: Vote, peers: Peers, mut check_ins: watch::Receiver<Followers>, has_advanced: &AtomicBool) {
     // It asserts nothing about the log, so a late one is harmless.
     let heartbeat =
         AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
     let heartbeat = Append::new(heartbeat, 0).encode();
-    let (mut checked_in, mut next_ping) = (Instant::now(), Instant::now());
+    let (mut alive_at, mut next_ping) = (Instant::now(), Instant::now());
     loop {
         let check_in = timeout(HEARTBEAT * 3 / 2, check_ins.changed()).await;
         let (now, followers) = (Instant::now(), check_ins.borrow().clone());
@@ -65,9 +68,12 @@ async fn run(vote: Vote, peers: Peers, mut check_ins: watch::Receiver<Followers>
                 drop(peers.to(member, *node).call(kind, body.to_vec(), now + MAX_STALL));
             }
         };
+        if has_advanced.swap(false, Ordering::Relaxed) && !fault!(LongRestoreCountsAsHung) {
+            alive_at = now;
+        }
         match check_in {
             Ok(Ok(())) => {
-                checked_in = now;
+                alive_at = now;
                 if next_ping <= now && !followers.is_empty() {
                     next_ping = now + PING_INTERVAL;
                     peers.retain(|node| followers.iter().any(|(follower, _)| *follower == node));
@@ -75,7 +81,7 @@ async fn run(vote: Vote, peers: Peers, mut check_ins: watch::Receiver<Followers>
                 }
             }
             Ok(Err(_term_ended)) => return,
-            Err(_) if now < checked_in + MAX_STALL && !fault!(BusyLeaderSkipsHeartbeats) => {
+            Err(_) if now < alive_at + MAX_STALL && !fault!(BusyLeaderSkipsHeartbeats) => {
                 send(kind::APPEND, &heartbeat);
             }
             Err(_) => {}

@@ -55,6 +55,7 @@ const fn expected(fault: Fault) -> Option<(Scenario, Rule)> {
         | Fault::IgnoresSourceAddress
         | Fault::ElectionCountsAsLoss
         | Fault::OneFollowerCountsAsProgress
+        | Fault::LongRestoreCountsAsHung
         | Fault::ReadsUptimeBeforeRecovery => return None,
     })
 }

@@ -24,7 +24,6 @@
 //! | `renews`, `extended_records`, `long_deferrals` | Derived from the feature level, by the caller. |
 //! | `limits`, `place_grace_secs`, `max_hold_secs`, `seed`, `mode`, `stats`, `recording`, `expired` | Local to each node. |
 
-use std::collections::BTreeMap;
 use std::hint::black_box;
 
 use crate::config::Config;
@@ -40,6 +39,55 @@ use crate::types::{ConnId, Effect, Nanos, SECOND, Share};
 /// The cache misses of this many keys overlap. One after another, they would dominate the time for a large table.
 const PREFETCH_KEYS: usize = 32;
 
+/// Progress is reported after this many steps. A step handles one item, or compares two.
+const STEPS_PER_REPORT: u32 = 32;
+
+/// Counts the work of a restore, so that a watchdog can distinguish a long one from a hung one.
+struct Progress<'a> {
+    steps: u32,
+    report: &'a dyn Fn(),
+}
+
+impl Progress<'_> {
+    #[inline(always)]
+    fn step(&mut self) {
+        self.steps = self.steps.wrapping_add(1);
+        if self.steps.is_multiple_of(STEPS_PER_REPORT) {
+            (self.report)();
+        }
+    }
+
+    fn sort<T, K: Ord>(&mut self, items: &mut [T], key: impl Fn(&T) -> K) {
+        items.sort_unstable_by(|one, other| {
+            self.step();
+            key(one).cmp(&key(other))
+        });
+    }
+
+    fn sorted<T, K: Ord>(&mut self, items: impl Iterator<Item = T>, key: impl Fn(&T) -> K) -> Vec<T> {
+        let mut items = items.inspect(|_| self.step()).collect::<Vec<_>>();
+        self.sort(&mut items, key);
+        items
+    }
+}
+
+/// What a reservation or a deferral marker needs to know of the grant that it names by its token.
+#[derive(Clone, Copy)]
+struct RestoredGrant {
+    token: u64,
+    id: GrantId,
+    since: Nanos,
+    lease_secs: u8,
+}
+
+/// The queue entry that marks a deferred release.
+#[derive(Clone, Copy)]
+struct Marker {
+    token: u64,
+    place: u64,
+    further_secs: u64,
+}
+
 impl Engine {
     /// Creates the engine of a new leader from its lock table.
     ///
@@ -54,46 +102,47 @@ impl Engine {
     /// must use the same clock as the table.
     #[must_use]
     pub fn restore(now: Nanos, config: Config, table: &Table) -> Self {
+        Self::restore_with_progress(now, config, table, &|| ())
+    }
+
+    /// Like [`Self::restore`], and calls `report` after every few items, so it must be cheap.
+    #[must_use]
+    pub fn restore_with_progress(now: Nanos, config: Config, table: &Table, report: &dyn Fn()) -> Self {
+        let progress = &mut Progress { steps: 0, report };
         let mut engine = Self::new(config);
         engine.next_token =
             table.last_token().checked_add(1).map(|token| token.max(config.next_token.max(1)));
 
-        // Timer lists are sorted by deadline, so inserting in order makes each insertion O(1).
-        let shares = table.shares().filter(|_| !fault!(RestoreDropsShares));
-        let mut shares = shares.collect::<Vec<_>>();
-        shares.sort_unstable_by_key(|(held, _)| (held.since, held.token));
-        let mut locks = table.locks().collect::<Vec<_>>();
-        locks.sort_unstable_by_key(|held| (held.since, held.token));
-        engine.locks.reserve(table.held());
-        let mut shares = shares.into_iter().peekable();
-        for chunk in locks.chunks(PREFETCH_KEYS) {
-            black_box(chunk.iter().filter_map(|held| held.key.first()).fold(0, |sum, byte| sum ^ byte));
-            engine.locks.prefetch(chunk.iter().map(|held| held.key));
-            for &held in chunk {
-                while let Some((earlier, share)) =
-                    shares.next_if(|(it, _)| (it.since, it.token) < (held.since, held.token))
-                {
-                    engine.restore_grant(earlier, Some(share));
-                }
-                engine.restore_grant(held, None);
+        let (mut waiters, mut reservations, mut markers) = (Vec::new(), Vec::new(), Vec::new());
+        for entry in table.places() {
+            progress.step();
+            if let Some(token) = entry.reserved_token() {
+                reservations.push((token, entry.place));
+            } else if let Some((token, further_secs)) = entry.deferral() {
+                markers.push(Marker { token, place: entry.place, further_secs });
+            } else {
+                waiters.push(entry);
             }
         }
-        shares.for_each(|(held, share)| engine.restore_grant(held, Some(share)));
+        // Looking the grants up again by key would cost several cache misses each.
+        let (needs_grants, mut grants) = (!reservations.is_empty() || !markers.is_empty(), Vec::new());
+        engine.restore_grants(table, progress, |grant| grants.extend(needs_grants.then_some(grant)));
+        progress.sort(&mut grants, |grant| grant.token);
         for (key, value) in table.values() {
+            progress.step();
             if let Some(lock) = engine.locks.find(key) {
                 engine.locks.set_value(lock, value);
             }
         }
 
-        let mut tombstones = table.tombstones().collect::<Vec<_>>();
-        tombstones.sort_unstable_by_key(|tombstone| (tombstone.since, tombstone.owner, tombstone.key));
-        for tombstone in tombstones {
+        for tombstone in progress.sorted(table.tombstones(), |it| (it.since, it.owner, it.key)) {
+            progress.step();
             engine.tombstones.insert(tombstone.owner, tombstone.key);
             engine.tombstones.committed(tombstone.owner, tombstone.key, tombstone.since);
         }
-        engine.restore_waiters(now, table);
-        engine.restore_reservations(now, table);
-        engine.restore_deferrals(table);
+        engine.restore_waiters(now, waiters, progress);
+        engine.restore_reservations(now, &reservations, &grants, progress);
+        engine.restore_deferrals(markers, grants, progress);
         if engine.connections.get(ConnId::FORMER).is_some() {
             // Limits do not apply to queue entries that were already admitted.
             engine.connections.entry(ConnId::FORMER).has_attached = true;
@@ -102,23 +151,65 @@ impl Engine {
         engine
     }
 
-    fn restore_grant(&mut self, held: LockRef<'_>, share: Option<Share>) {
+    fn restore_grants(
+        &mut self,
+        table: &Table,
+        progress: &mut Progress<'_>,
+        mut on_restored: impl FnMut(RestoredGrant),
+    ) {
+        // Timer lists are sorted by deadline, so inserting in order makes each insertion O(1).
+        let shares = table.shares().filter(|_| !fault!(RestoreDropsShares));
+        let mut shares = progress.sorted(shares, |(held, _)| (held.since, held.token)).into_iter().peekable();
+        let locks = progress.sorted(table.locks(), |held| (held.since, held.token));
+        let mut restore = |engine: &mut Self, held: LockRef<'_>, share| {
+            progress.step();
+            if let Some(id) = engine.restore_grant(held, share) {
+                on_restored(RestoredGrant {
+                    token: held.token,
+                    id,
+                    since: held.since,
+                    lease_secs: held.lease_secs,
+                });
+            }
+        };
+        self.locks.reserve(table.held());
+        for chunk in locks.chunks(PREFETCH_KEYS) {
+            black_box(chunk.iter().filter_map(|held| held.key.first()).fold(0, |sum, byte| sum ^ byte));
+            self.locks.prefetch(chunk.iter().map(|held| held.key));
+            for &held in chunk {
+                while let Some((earlier, share)) =
+                    shares.next_if(|(it, _)| (it.since, it.token) < (held.since, held.token))
+                {
+                    restore(self, earlier, Some(share));
+                }
+                restore(self, held, None);
+            }
+        }
+        shares.for_each(|(held, share)| restore(self, held, Some(share)));
+    }
+
+    fn restore_grant(&mut self, held: LockRef<'_>, share: Option<Share>) -> Option<GrantId> {
         let lock =
             share.and_then(|_| self.locks.find(held.key)).unwrap_or_else(|| self.locks.insert(held.key));
         let holder = Holder { connection: ConnId::FORMER, owner: held.owner, token: held.token };
         let held_since = seconds(held.since).saturating_sub_unsigned(held.held_secs);
         // A previous leader may have acknowledged this grant.
         let grant = Grant { verified: true, ..Grant::new(holder, held_since, held.lease_secs) };
-        let Some((id, _)) = self.locks.add_grant(lock, grant, share) else { return };
+        let (id, _) = self.locks.add_grant(lock, grant, share)?;
         let secs = if fault!(ExpiresRestoredLeases) { 1 } else { held.lease_secs };
         if let Some(grant) = self.locks.grant_mut(id) {
             grant.lease = Some(self.leases.set(held.since, u16::from(secs), id));
         }
+        Some(id)
     }
 
     /// Restores the replicated waiters, ahead of any that arrive at this leader.
-    fn restore_waiters(&mut self, now: Nanos, table: &Table) {
-        let mut places = table.places().filter(QueueEntryRef::is_waiter).collect::<Vec<_>>();
+    fn restore_waiters(
+        &mut self,
+        now: Nanos,
+        mut places: Vec<QueueEntryRef<'_>>,
+        progress: &mut Progress<'_>,
+    ) {
         if fault!(NewLeaderReversesQueues) {
             places.reverse();
         }
@@ -127,6 +218,7 @@ impl Engine {
         }
         let mut with_limit = Vec::new();
         for QueueEntryRef { key, owner, place, wait_secs, lease_secs, limit, since } in places {
+            progress.step();
             let Some(lock) = self.locks.find(key) else {
                 self.pipeline.stage(Effect::Leave { place });
                 continue;
@@ -153,6 +245,7 @@ impl Engine {
         }
         // A second pass, because no wait starts before that of an earlier insertion.
         for (id, lock) in with_limit {
+            progress.step();
             if !fault!(RestoresOldDeadline) {
                 self.waiters.extend(id, now, u8::MAX);
             }
@@ -164,44 +257,54 @@ impl Engine {
         self.backlog_at = now;
     }
 
-    /// Continues the deferred releases, each from the end of its restored lease.
-    fn restore_deferrals(&mut self, table: &Table) {
-        let markers =
-            table.places().filter_map(|it| it.deferral().map(|(token, secs)| (token, (it.place, secs))));
-        let mut markers: BTreeMap<u64, (u64, u64)> = markers.collect();
-        let Some(last) = markers.values().map(|&(marker, _)| marker).max() else { return };
-        self.waiters.skip_entry_number(last);
-        for held in table.locks().chain(table.shares().map(|(held, _)| held)) {
-            if let Some((marker, further_secs)) = markers.remove(&held.token)
-                && let Some(id) = self.locks.find_grant(held.key, held.token)
-                && let Some(grant) = self.locks.grant_mut(id)
+    /// Continues the deferred releases, each from the end of its restored lease. `grants` is sorted by token.
+    fn restore_deferrals(
+        &mut self,
+        mut markers: Vec<Marker>,
+        mut grants: Vec<RestoredGrant>,
+        progress: &mut Progress<'_>,
+    ) {
+        let Some(last) = markers.last() else { return };
+        self.waiters.skip_entry_number(last.place);
+        progress.sort(&mut markers, |marker| (marker.token, marker.place));
+        let mut orphans = Vec::new();
+        // Descending, because a B-tree searches each node from its lowest key.
+        for Marker { token, place, further_secs } in markers.into_iter().rev() {
+            progress.step();
+            while grants.pop_if(|held| held.token > token).is_some() {}
+            if let Some(held) = grants.pop_if(|held| held.token == token)
+                && let Some(grant) = self.locks.grant_mut(held.id)
             {
                 grant.timing.set_finished(true);
                 let further_secs = if fault!(RestoreShortensDeferrals) { 0 } else { further_secs };
                 let delay = further_secs.saturating_add(held.lease_secs.into()).saturating_mul(SECOND);
-                self.deferrals.insert(id, Deferral { release_at: held.since.saturating_add(delay), marker });
+                self.deferrals.insert(
+                    held.id,
+                    Deferral { release_at: held.since.saturating_add(delay), marker: place },
+                );
+            } else {
+                orphans.push(place);
             }
         }
-        markers.into_values().for_each(|(place, _)| self.pipeline.stage(Effect::Leave { place }));
+        orphans.into_iter().rev().for_each(|place| self.pipeline.stage(Effect::Leave { place }));
     }
 
-    /// Marks the restored grants that have a reservation as unclaimed.
-    fn restore_reservations(&mut self, now: Nanos, table: &Table) {
-        let reservations = || table.places().filter_map(|it| Some((it.reserved_token()?, it.place)));
-        let mut grants: BTreeMap<u64, Option<GrantId>> =
-            reservations().map(|(token, _)| (token, None)).collect();
-        if grants.is_empty() {
-            return;
-        }
-        for held in table.locks().chain(table.shares().map(|(held, _)| held)) {
-            if let Some(id) = grants.get_mut(&held.token) {
-                *id = self.locks.find_grant(held.key, held.token);
-            }
-        }
-        self.connections.entry(ConnId::FORMER);
-        for (token, place) in reservations() {
+    /// Marks the grants that have a reservation, which is a token and an entry number, as unclaimed. `grants` is
+    /// sorted by token.
+    fn restore_reservations(
+        &mut self,
+        now: Nanos,
+        reservations: &[(u64, u64)],
+        grants: &[RestoredGrant],
+        progress: &mut Progress<'_>,
+    ) {
+        for &(token, place) in reservations {
+            progress.step();
+            self.connections.entry(ConnId::FORMER);
             self.waiters.skip_entry_number(place);
-            if let Some(id) = grants.remove(&token).flatten()
+            if let Ok(index) = grants.binary_search_by_key(&token, |held| held.token)
+                && let Some(&RestoredGrant { id, .. }) = grants.get(index)
+                && !self.reservations.contains_key(&id)
                 && let Some(grant) = self.locks.grant_mut(id)
                 && !fault!(RestoresUnclaimedAsDelivered)
             {
@@ -212,5 +315,56 @@ impl Engine {
                 self.pipeline.stage(Effect::Leave { place });
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    const ITEMS: u64 = 4096;
+
+    /// The steps that the restore of a table reports. `effects` returns those of one key and token.
+    fn steps(effects: impl Fn(&[u8], u64) -> Vec<Effect<'_>>) -> u64 {
+        let (mut table, steps) = (Table::new([1, 2]), Cell::new(0));
+        for token in 1..=ITEMS {
+            for effect in effects(token.to_string().as_bytes(), token) {
+                table.apply(token, effect).unwrap();
+            }
+        }
+        let report = || steps.update(|steps| steps + u64::from(STEPS_PER_REPORT));
+        drop(Engine::restore_with_progress(SECOND, Config::default(), &table, &report));
+        steps.get()
+    }
+
+    const fn grant(key: &[u8], token: u64) -> Effect<'_> {
+        Effect::Grant { key, owner: 0, token, lease_secs: 9 }
+    }
+
+    const fn entry(key: &[u8], token: u64) -> Effect<'_> {
+        Effect::Wait { key, owner: token, place: token, wait_secs: 9, waited_ms: 0, lease_secs: 9 }
+    }
+
+    #[test]
+    fn every_kind_of_item_reports_progress() {
+        // Each item is collected, compared with about twelve others, and inserted.
+        let locks = steps(|key, token| vec![grant(key, token)]);
+        let shares = steps(|key, token| {
+            vec![Effect::Share { key, owner: 0, token, lease_secs: 9, generation: token, slot: 0, limit: 2 }]
+        });
+        let tombstones = steps(|key, owner| vec![Effect::AddTombstone { key, owner }]);
+        assert!(locks.min(shares).min(tombstones) > 12 * ITEMS, "{locks} {shares} {tombstones}");
+
+        // These accompany a lock, and add a constant number of steps to it.
+        let values = steps(|key, token| vec![grant(key, token), Effect::Declare { key, token, value: b"v" }]);
+        let waiters = steps(|key, token| vec![grant(key, token), entry(key, token)]);
+        let reservations = steps(|key, token| vec![grant(key, token), entry(b"", token)]);
+        let deferrals = steps(|key, token| vec![grant(key, token), entry(b"deferred 900", token)]);
+        assert_eq!(
+            [values, waiters, reservations, deferrals].map(|steps| (steps - locks).div_ceil(ITEMS)),
+            [1, 2, 3, 4]
+        );
     }
 }

@@ -77,6 +77,8 @@ pub(crate) struct Server {
     pub(crate) proposed_at: Time,
     /// The next iteration of a leader's driver blocks its thread for this long.
     pub(crate) engine_stall: Option<Time>,
+    /// Each report of progress by a restore takes the last of these, and blocks its thread for that long.
+    pub(crate) restore_stalls: Vec<Time>,
     /// The ledger's model of the queues and the holders, and its epoch.
     queues: Queues,
     holders: Holders,
@@ -101,6 +103,22 @@ pub(crate) fn with<R>(slot: u8, act: impl FnOnce(&mut Context, &mut Node) -> R) 
 fn current() -> Option<u8> {
     let pid = Pid::current();
     all(|nodes| nodes.iter().find(|node| node.machine.pid == pid).map(|node| node.slot))
+}
+
+/// Blocks the calling thread, which runs the engine and Raft on this machine.
+fn block_thread(slot: u8, lasts: Time) {
+    with(slot, |_, node| node.machine.is_paused = true);
+    std::thread::sleep(std::time::Duration::from_nanos(lasts));
+    with(slot, |ctx, node| (node.machine.is_paused, node.machine.awake_since) = (false, ctx.now));
+}
+
+/// Computation takes no simulated time, so this stands in for a large table.
+pub(crate) fn delay_restore() {
+    if let Some(slot) = current()
+        && let Some(stall) = with(slot, |_, node| node.server.restore_stalls.pop())
+    {
+        block_thread(slot, stall);
+    }
 }
 
 pub(crate) fn cluster(slot: u8) -> Option<Cluster> {

@@ -4,7 +4,7 @@
 use ticketing_engine::{Answer, Batch, ConnId, Decider, Effect, Epoch, Input, Nanos, Request, Stats};
 use ticketing_server::simulation::{Interceptor, now};
 
-use super::{Node, with};
+use super::{Node, block_thread, with};
 use crate::context::Context;
 use crate::ledger::deferrals::marker;
 use crate::ledger::holders::Holders;
@@ -119,9 +119,7 @@ impl Interceptor for Tap {
         if let Some(stall) =
             with(self.0, |_, node| node.server.engine_stall.take_if(|_| decider.epoch().is_some()))
         {
-            with(self.0, |_, node| node.machine.is_paused = true);
-            std::thread::sleep(std::time::Duration::from_nanos(stall));
-            with(self.0, |ctx, node| (node.machine.is_paused, node.machine.awake_since) = (false, ctx.now));
+            block_thread(self.0, stall);
         }
     }
 }

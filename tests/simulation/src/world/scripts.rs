@@ -177,6 +177,8 @@ pub enum Script {
     NarrowMajority,
     /// A follower that the quorum needs moves while DNS is stale, and its log is too short for it to be elected.
     MovedFollower,
+    /// A new leader restores its table for twice as long as a hung one is tolerated. The next restore hangs.
+    LongRestore,
 }
 
 const READER: ScriptedAcquire = ScriptedAcquire {
@@ -194,7 +196,8 @@ const LONG: ScriptedAcquire =
 
 impl Script {
     /// The scripts that last minutes, end the cluster or need an idle one, and therefore run only on request.
-    pub const LONG: [Self; 16] = [
+    pub const LONG: [Self; 17] = [
+        Self::LongRestore,
         Self::SlowTransfer,
         Self::LostQuorum,
         Self::StalledDisks,
@@ -390,6 +393,7 @@ impl World {
             Script::LongMinimum => self.long_minimum(leader),
             Script::NarrowMajority => self.narrow_majority(leader),
             Script::MovedFollower => self.moved_follower(leader),
+            Script::LongRestore => self.long_restore(leader),
         }
     }
 

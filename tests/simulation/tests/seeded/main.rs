@@ -64,6 +64,7 @@ const fn script(bug: Bug) -> Option<Script> {
         Cluster(ClusterFault::IgnoresSourceAddress) => Script::MovedFollower,
         Cluster(ClusterFault::ElectionCountsAsLoss) => Script::SlowTransfer,
         Cluster(ClusterFault::OneFollowerCountsAsProgress) => Script::NarrowMajority,
+        Cluster(ClusterFault::LongRestoreCountsAsHung) => Script::LongRestore,
         // Neither script loses power.
         Cluster(
             ClusterFault::AcknowledgesBeforeSync | ClusterFault::VotesBeforeSync | ClusterFault::SkipsWalSync,

@@ -3,6 +3,7 @@
 use ticketing_kernel as kernel;
 
 use super::READER;
+use super::partitions::{have_holds_returned, start_default_hold};
 use crate::client::{self, ScriptedAcquire};
 use crate::plan::Plan;
 use crate::time::{MILLISECOND, MINUTE, SECOND, Time};
@@ -121,6 +122,37 @@ impl World {
         })?;
         self.expect_service(3 * SECOND)?;
         self.pass(3 * SECOND)
+    }
+
+    pub(super) fn long_restore(&mut self, leader: u8) -> Step {
+        // Enough items for five reports of progress.
+        let share = ScriptedAcquire { limit: u16::MAX, lease_secs: 250, hold: 3 * MINUTE, ..READER };
+        client::with(0, |_, client| (0..60).for_each(|_| client.start_scripted(share)));
+        start_default_hold(1, "default", 32 * SECOND);
+        let delay = self.random.between(SECOND, 11 * SECOND);
+        self.pass(delay)?;
+        let set_stalls = |slot, stalls: &[Time]| {
+            server::with(slot, |_, node| node.server.restore_stalls = stalls.to_vec())
+        };
+        let has_used_stalls = |slot| server::with(slot, |_, node| node.server.restore_stalls.is_empty());
+
+        let (term, successor) = (self.term(), self.any_follower(leader));
+        set_stalls(successor, &[2 * SECOND; 5]);
+        self.with_quorum(|world| {
+            world.transfer(Some(successor));
+            world.expect("the restore completes", 13 * SECOND, |world| world.leader() == Some(successor))?;
+            world.expect_grant(3 * SECOND)?;
+            world.expect("the hold returns", 32 * SECOND, |_| have_holds_returned())
+        })?;
+        self.expect("the long restore took one term", 0, |world| {
+            has_used_stalls(successor) && world.term() == term + 1
+        })?;
+
+        set_stalls(leader, &[60 * MINUTE, 2 * SECOND]);
+        self.transfer(Some(leader));
+        self.expect("the next restore hangs", 5 * SECOND, |_| has_used_stalls(leader))?;
+        self.expect_successor(leader, 7 * SECOND)?;
+        self.expect_grant(3 * SECOND)
     }
 
     /// The highest term of any running node.

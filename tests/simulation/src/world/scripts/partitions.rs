@@ -30,11 +30,11 @@ fn is_degraded(slot: u8) -> bool {
         .is_some_and(|cluster| cluster.state().borrow().degraded.contains(&Degradation::ReplicationStalled))
 }
 
-fn start_default_hold(client: u8, key: &'static str, duration: Time) {
+pub(super) fn start_default_hold(client: u8, key: &'static str, duration: Time) {
     client::with(client, |ctx, client| client.start_default_hold(ctx, key, duration));
 }
 
-fn have_holds_returned() -> bool {
+pub(super) fn have_holds_returned() -> bool {
     context::with(|ctx| ctx.default_holds == 0)
 }
 
