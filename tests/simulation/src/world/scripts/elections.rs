@@ -138,6 +138,8 @@ impl World {
 
         let (term, successor) = (self.term(), self.any_follower(leader));
         set_stalls(successor, &[2 * SECOND; 5]);
+        // The checker of progress would require the other nodes to replace the blocked one.
+        self.nodes().into_iter().for_each(|node| self.degrade(node, 10 * SECOND));
         self.with_quorum(|world| {
             world.transfer(Some(successor));
             world.expect("the restore completes", 13 * SECOND, |world| world.leader() == Some(successor))?;

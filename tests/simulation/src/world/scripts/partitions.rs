@@ -270,14 +270,16 @@ impl World {
         let Endpoint::Node(moved) = followers[0] else { unreachable!("a follower is a node") };
         let applied = || status(leader).map(|it| it.applied);
         let end_of_log = status(moved).map(|it| it.last_log_index);
-        self.crash(followers[0], Crash::Power, UNTIL_REPAIR);
+        // The address changes first, because a simulated connection attempt in flight would follow the machine.
+        self.move_node(moved, UNTIL_REPAIR);
+        self.down_until.insert(followers[0], Time::MAX);
         self.request_grant();
         self.expect("the follower misses a commit", 3 * SECOND, |_| applied() > end_of_log)?;
         followers[self.quorum() - 1..].iter().for_each(|&node| self.crash(node, Crash::Power, UNTIL_REPAIR));
         self.request_grant();
         self.pass(SECOND)?;
         let before = applied();
-        self.move_node(moved, UNTIL_REPAIR);
+        self.down_until.remove(&followers[0]);
         self.expect("the cluster commits with the moved node", 8 * SECOND, |_| applied() > before)?;
         self.expect_grant(3 * SECOND)?;
         self.repair()

@@ -60,7 +60,14 @@ impl World {
     pub(super) fn slow_transfer(&mut self, mut leader: u8) -> Step {
         self.slow_all_disks(self.plan.slow_sync_time);
         for _ in 0..2 {
-            self.transfer(None);
+            // On such disks the target can fail its probe, and the operator then tries again.
+            let term = self.term();
+            for _ in 0..5 {
+                self.transfer(None);
+                if self.wait(15 * SECOND, |world| world.term() > term)? {
+                    break;
+                }
+            }
             leader = self.expect_successor(leader, 30 * SECOND)?;
             self.expect_grant(10 * SECOND)?;
         }
@@ -77,7 +84,13 @@ impl World {
             nodes.sort_by_key(|&node| (node == Endpoint::Node(leader)) == has_leader);
             let (majority, minority) = nodes.split_at(self.quorum());
             self.cut(between(majority, minority), UNTIL_REPAIR);
-            self.expect_reports(minority, REPORT_TIME)?;
+            if has_leader {
+                self.expect("the leader reports the loss", REPORT_TIME, |_| {
+                    server::cluster(leader).is_some_and(|it| has_reported_loss(&it))
+                })?;
+            }
+            // A follower on the leader's side has received its heartbeats for another leader lease.
+            self.expect_reports(minority, if has_leader { 1_200 * MILLISECOND } else { REPORT_TIME })?;
             self.repair()?;
             self.expect_reports(&[], 8 * SECOND)?;
             self.pass(SECOND)?;
