@@ -48,6 +48,9 @@ pub trait Log: Debug + Send + Sync + 'static {
 
     /// See [`Cluster::drained`].
     fn drained(&self) {}
+
+    /// See [`Cluster::restore_advanced`].
+    fn restore_advanced(&self) {}
 }
 
 #[cfg(feature = "full")]
@@ -76,6 +79,10 @@ impl Log for Cluster {
 
     fn drained(&self) {
         self.drained();
+    }
+
+    fn restore_advanced(&self) {
+        self.restore_advanced();
     }
 }
 

@@ -220,7 +220,7 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
     }
 
     fn handle_event(&mut self, event: Event) {
-        let now = self.clock.now();
+        let mut now = self.clock.now();
         match event {
             Event::Settled(settlement) => {
                 let Commit::Log(proposals) = &mut self.commit else { return };
@@ -232,6 +232,8 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
             }
             Event::State(state) => {
                 self.change_epoch(now, &state);
+                // A restore can take seconds.
+                now = self.clock.now();
                 self.handle(now, Input::Renewals(state.reads_places()));
                 self.handle(now, Input::ExtendedRecords(state.allows_shares()));
                 self.handle(now, Input::LongDeferrals(state.allows_long_deferrals()));
@@ -268,9 +270,15 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
             self.last_epoch = Some((identity, epoch));
             let next_token = replica.progress().first_token.max(self.engine.next_token);
             let config = ticketing_engine::Config { next_token, ..self.engine };
-            let mut engine = Engine::restore(now, config, replica.table());
+            let report = || proposals.log.restore_advanced();
+            let mut engine =
+                Engine::restore_with_progress(&|| self.clock.now(), config, replica.table(), &report);
+            let now = self.clock.now();
+            // Each of these can scan the table once more.
             proposals.late.prolong(&mut engine, now, replica.table());
+            report();
             self.decider.begin_epoch(now, epoch, engine);
+            report();
             self.recorder.restored(&replica);
         }
     }

@@ -102,12 +102,18 @@ impl Engine {
     /// must use the same clock as the table.
     #[must_use]
     pub fn restore(now: Nanos, config: Config, table: &Table) -> Self {
-        Self::restore_with_progress(now, config, table, &|| ())
+        Self::restore_with_progress(&|| now, config, table, &|| ())
     }
 
-    /// Like [`Self::restore`], and calls `report` after every few items, so it must be cheap.
+    /// Like [`Self::restore`], and calls `report` after every few items, so it must be cheap. A large table takes
+    /// seconds, in which no client can reattach, so the grace period starts at the last reading of `clock`.
     #[must_use]
-    pub fn restore_with_progress(now: Nanos, config: Config, table: &Table, report: &dyn Fn()) -> Self {
+    pub fn restore_with_progress(
+        clock: &dyn Fn() -> Nanos,
+        config: Config,
+        table: &Table,
+        report: &dyn Fn(),
+    ) -> Self {
         let progress = &mut Progress { steps: 0, report };
         let mut engine = Self::new(config);
         engine.next_token =
@@ -140,13 +146,13 @@ impl Engine {
             engine.tombstones.insert(tombstone.owner, tombstone.key);
             engine.tombstones.committed(tombstone.owner, tombstone.key, tombstone.since);
         }
-        engine.restore_waiters(now, waiters, progress);
-        engine.restore_reservations(now, &reservations, &grants, progress);
+        engine.restore_waiters(clock(), waiters, progress);
+        engine.restore_reservations(clock(), &reservations, &grants, progress);
         engine.restore_deferrals(markers, grants, progress);
         if engine.connections.get(ConnId::FORMER).is_some() {
             // Limits do not apply to queue entries that were already admitted.
             engine.connections.entry(ConnId::FORMER).has_attached = true;
-            engine.connections.detach(now, ConnId::FORMER, engine.place_grace_secs.max(1));
+            engine.connections.detach(clock(), ConnId::FORMER, engine.place_grace_secs.max(1));
         }
         engine
     }
@@ -335,7 +341,7 @@ mod tests {
             }
         }
         let report = || steps.update(|steps| steps + u64::from(STEPS_PER_REPORT));
-        drop(Engine::restore_with_progress(SECOND, Config::default(), &table, &report));
+        drop(Engine::restore_with_progress(&|| SECOND, Config::default(), &table, &report));
         steps.get()
     }
 
@@ -345,6 +351,21 @@ mod tests {
 
     const fn entry(key: &[u8], token: u64) -> Effect<'_> {
         Effect::Wait { key, owner: token, place: token, wait_secs: 9, waited_ms: 0, lease_secs: 9 }
+    }
+
+    #[test]
+    fn the_grace_period_starts_when_the_restore_ends() {
+        let (config, mut table, now) = (Config::default(), Table::new([1, 2]), Cell::new(0));
+        table.apply(0, grant(b"k", 1)).unwrap();
+        (1..=20).for_each(|place| table.apply(0, entry(b"k", place)).unwrap());
+        let mut engine =
+            Engine::restore_with_progress(&|| now.get(), config, &table, &|| now.set(4 * SECOND));
+        let grace_end = (4 + u64::from(config.place_grace_secs)) * SECOND;
+        let waiters = [grace_end - 1, grace_end].map(|now| {
+            engine.handle(now, crate::Input::Tick);
+            engine.waiters.len()
+        });
+        assert_eq!(waiters, [20, 0]);
     }
 
     #[test]

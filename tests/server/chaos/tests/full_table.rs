@@ -52,6 +52,11 @@ fn starve(cluster: &Cluster) -> Spinner {
     Spinner(Command::new("taskset").args(["-c", core, "sh", "-c", "while :; do :; done"]).spawn().unwrap())
 }
 
+/// Skips the notices of a leader whose overloaded followers are briefly silent.
+fn response(session: &mut Raw) -> Reply {
+    std::iter::repeat_with(|| session.read()).find(|reply| !matches!(reply, Reply::Leader(_))).unwrap()
+}
+
 /// Adds one batch of items. The session must stay open for its waiters.
 fn add_batch(leader: &Server, kind: Kind, first: u64) -> Raw {
     let mut session = Raw::connect(leader.addr());
@@ -61,7 +66,7 @@ fn add_batch(leader: &Server, kind: Kind, first: u64) -> Raw {
         _ => wire::acquire(format!("daily:user:{owner}"), owner, 0, 250),
     };
     session.send((first..first + BATCH).flat_map(acquire).collect::<Vec<_>>());
-    let follow_ups = (0..BATCH).flat_map(|_| match (session.read(), kind) {
+    let follow_ups = (0..BATCH).flat_map(|_| match (response(&mut session), kind) {
         (Reply::GrantedUntil { token, key, .. }, Kind::Values) => wire::declare(key, token, "10.0.0.1:8080"),
         (Reply::GrantedUntil { token, key, .. }, Kind::MinimumHolds) => {
             wire::defer_release(key, token, MINIMUM_HOLD_MS)
@@ -73,7 +78,7 @@ fn add_batch(leader: &Server, kind: Kind, first: u64) -> Raw {
     let follow_ups = follow_ups.collect::<Vec<_>>();
     session.send(follow_ups);
     if matches!(kind, Kind::Values | Kind::MinimumHolds) {
-        for reply in (0..BATCH).map(|_| session.read()) {
+        for reply in (0..BATCH).map(|_| response(&mut session)) {
             assert!(matches!(reply, Reply::Declared { .. } | Reply::ReleaseDeferred { .. }), "{reply:?}");
         }
     }

@@ -13,6 +13,7 @@ mod distance;
 mod durable;
 mod election;
 mod exhaustion;
+mod full_table;
 mod isolated;
 mod leader;
 mod leases;

@@ -2,8 +2,8 @@
 
 use ticketing_kernel as kernel;
 
-use super::READER;
 use super::partitions::{have_holds_returned, start_default_hold};
+use super::{LONG, READER};
 use crate::client::{self, ScriptedAcquire};
 use crate::plan::Plan;
 use crate::time::{MILLISECOND, MINUTE, SECOND, Time};
@@ -131,6 +131,12 @@ impl World {
         start_default_hold(1, "default", 32 * SECOND);
         let delay = self.random.between(SECOND, 11 * SECOND);
         self.pass(delay)?;
+        self.acquire(1, LONG)?;
+        let queue_entry = |slot| {
+            let replica = server::cluster(slot)?.replica()?;
+            replica.table().places().find(|entry| entry.key == LONG.key.as_bytes()).map(|entry| entry.place)
+        };
+        let entry = queue_entry(leader);
         let set_stalls = |slot, stalls: &[Time]| {
             server::with(slot, |_, node| node.server.restore_stalls = stalls.to_vec())
         };
@@ -148,6 +154,9 @@ impl World {
         })?;
         self.expect("the long restore took one term", 0, |world| {
             has_used_stalls(successor) && world.term() == term + 1
+        })?;
+        self.expect("the waiter retains its position", 0, |_| {
+            entry.is_some() && queue_entry(successor) == entry
         })?;
 
         set_stalls(leader, &[60 * MINUTE, 2 * SECOND]);
