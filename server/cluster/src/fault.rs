@@ -64,6 +64,12 @@ ticketing_engine::faults! {
     IsolatedLeaderNamesItself,
     /// A peer is dialled only at the address in DNS.
     IgnoresSourceAddress,
+    /// A slow election is reported as a lost quorum, although a quorum responds.
+    ElectionCountsAsLoss,
+    /// A leader does not yield while any follower receives its entries.
+    OneFollowerCountsAsProgress,
+    /// A leader stops its heartbeats during a long restore, although that advances.
+    LongRestoreCountsAsHung,
 }
 
 /// Whether [`Fault::SendsLateGrants`] is active. The server's driver implements it.

@@ -15,11 +15,9 @@ use tracing::{error, warn};
 use crate::lifecycle::{quarantine, regression};
 use crate::node::{FoundingRequest, Inner, Running, lock};
 use crate::storage::store::Write;
+use crate::tasks::health::{check_quorum, dead_leader, quorum, silent_leader, stalled_replication};
 use crate::tasks::membership::{fitness, invitation, reconciler, voters};
-use crate::tasks::{
-    check_quorum, compaction, dead_leader, epoch, grace, preconnect, quorum, records, round_trip,
-    silent_leader, stalled_replication,
-};
+use crate::tasks::{compaction, epoch, grace, preconnect, records, round_trip};
 use crate::types::cluster_state::Stage;
 
 /// A new node that does not know its cluster's members yet aborts if no leader contacts it for this long.
@@ -138,7 +136,7 @@ async fn wait_for_exit(
     let mut state = inner.state.subscribe();
     let mut replication = running.raft_changes.clone();
     // A snapshot can take arbitrarily long, and only then does a joining node know the members.
-    let forming_until = || *lock(&running.last_leader_contact) + FORMING_TIMEOUT;
+    let forming_until = || lock(&running.contact).last() + FORMING_TIMEOUT;
     let mut regressed = pin!(regression::detected(running));
     let mut is_joining = running.form.is_none() && running.may_abort();
     loop {

@@ -20,11 +20,15 @@ pub(crate) mod fitness;
 pub(crate) mod handover;
 pub(crate) mod histogram;
 #[cfg(feature = "raft")]
+pub(crate) mod leader_health;
+#[cfg(feature = "raft")]
 pub(crate) mod lease_age;
 #[cfg(feature = "raft")]
 pub(crate) mod member;
 #[cfg(feature = "raft")]
 pub(crate) mod plan;
+#[cfg(feature = "raft")]
+pub(crate) mod quorum_contact;
 #[cfg(feature = "raft")]
 pub(crate) mod raft;
 #[cfg(feature = "raft")]

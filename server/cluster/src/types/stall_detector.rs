@@ -1,4 +1,4 @@
-//! Decides which followers are stalled, and when their leader yields.
+//! The part of a leader's health that finds stalled followers, and times a yield.
 //!
 //! A network can deliver heartbeats and drop log entries, as after an MTU mismatch. The heartbeats then prevent an
 //! election, although nothing commits. A leader therefore yields if a quorum responds, but no quorum receives its
@@ -56,7 +56,10 @@ impl StallDetector {
         let receives = |node: &NodeId| {
             responds(node) && members.get(node) != Some(&Observation::NoProgress) && !self.is_stalled(*node)
         };
-        let is_blocked = is_quorum(voters, responds) && !is_quorum(voters, receives);
+        let is_blocked = is_quorum(voters, responds)
+            && !is_quorum(voters, receives)
+            && !(fault!(OneFollowerCountsAsProgress)
+                && members.keys().filter(|node| receives(node)).count() > 1);
         self.quorum =
             if is_blocked { (self.quorum + 1) % (self.stall_checks + self.yield_checks) } else { 0 };
     }
@@ -77,7 +80,8 @@ impl StallDetector {
     }
 }
 
-fn is_quorum(voters: &[BTreeSet<NodeId>], is_selected: impl Fn(&NodeId) -> bool) -> bool {
+/// Whether the selected nodes are a majority of every set of voters.
+pub(crate) fn is_quorum(voters: &[BTreeSet<NodeId>], is_selected: impl Fn(&NodeId) -> bool) -> bool {
     voters.iter().all(|set| set.iter().filter(|node| is_selected(node)).count() > set.len() / 2)
 }
 

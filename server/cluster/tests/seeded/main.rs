@@ -53,6 +53,9 @@ const fn expected(fault: Fault) -> Option<(Scenario, Rule)> {
         | Fault::SuspendsReplication
         | Fault::IsolatedLeaderNamesItself
         | Fault::IgnoresSourceAddress
+        | Fault::ElectionCountsAsLoss
+        | Fault::OneFollowerCountsAsProgress
+        | Fault::LongRestoreCountsAsHung
         | Fault::ReadsUptimeBeforeRecovery => return None,
     })
 }

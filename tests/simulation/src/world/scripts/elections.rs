@@ -2,7 +2,8 @@
 
 use ticketing_kernel as kernel;
 
-use super::READER;
+use super::partitions::{have_holds_returned, start_default_hold};
+use super::{LONG, READER};
 use crate::client::{self, ScriptedAcquire};
 use crate::plan::Plan;
 use crate::time::{MILLISECOND, MINUTE, SECOND, Time};
@@ -51,10 +52,7 @@ impl World {
     pub(super) fn slow_failover(&mut self, leader: u8, stall: Stall) -> Step {
         let (sync_time, round_trip) =
             (self.plan.slow_sync_time, Time::from(self.plan.round_trip_millis) * MILLISECOND);
-        for slot in self.members.clone() {
-            self.slow_disk(slot, sync_time, 60 * MINUTE);
-            Endpoint::Node(slot).machine().host.set_sync_time(sync_time * 19 / 20, sync_time);
-        }
+        self.slow_all_disks(sync_time);
         for (from, to) in between(&self.nodes(), &self.nodes()).into_iter().filter(|_| round_trip > 0) {
             kernel::set_latency(from.machine().host, to.machine().host, round_trip * 9 / 20, round_trip / 2);
         }
@@ -108,6 +106,14 @@ impl World {
         }
     }
 
+    /// Makes every fsync take about `sync_time`, until the script repairs its faults.
+    pub(super) fn slow_all_disks(&mut self, sync_time: Time) {
+        for slot in self.members.clone() {
+            self.slow_disk(slot, sync_time, 60 * MINUTE);
+            Endpoint::Node(slot).machine().host.set_sync_time(sync_time * 19 / 20, sync_time);
+        }
+    }
+
     pub(super) fn hung_engine(&mut self, leader: u8) -> Step {
         server::with(leader, |_, node| node.server.engine_stall = Some(60 * MINUTE));
         self.request_grant();
@@ -116,6 +122,48 @@ impl World {
         })?;
         self.expect_service(3 * SECOND)?;
         self.pass(3 * SECOND)
+    }
+
+    pub(super) fn long_restore(&mut self, leader: u8) -> Step {
+        // Enough items for five reports of progress.
+        let share = ScriptedAcquire { limit: u16::MAX, lease_secs: 250, hold: 3 * MINUTE, ..READER };
+        client::with(0, |_, client| (0..60).for_each(|_| client.start_scripted(share)));
+        start_default_hold(1, "default", 32 * SECOND);
+        let delay = self.random.between(SECOND, 11 * SECOND);
+        self.pass(delay)?;
+        self.acquire(1, LONG)?;
+        let queue_entry = |slot| {
+            let replica = server::cluster(slot)?.replica()?;
+            replica.table().places().find(|entry| entry.key == LONG.key.as_bytes()).map(|entry| entry.place)
+        };
+        let entry = queue_entry(leader);
+        let set_stalls = |slot, stalls: &[Time]| {
+            server::with(slot, |_, node| node.server.restore_stalls = stalls.to_vec())
+        };
+        let has_used_stalls = |slot| server::with(slot, |_, node| node.server.restore_stalls.is_empty());
+
+        let (term, successor) = (self.term(), self.any_follower(leader));
+        set_stalls(successor, &[2 * SECOND; 5]);
+        // The checker of progress would require the other nodes to replace the blocked one.
+        self.nodes().into_iter().for_each(|node| self.degrade(node, 10 * SECOND));
+        self.with_quorum(|world| {
+            world.transfer(Some(successor));
+            world.expect("the restore completes", 13 * SECOND, |world| world.leader() == Some(successor))?;
+            world.expect_grant(3 * SECOND)?;
+            world.expect("the hold returns", 32 * SECOND, |_| have_holds_returned())
+        })?;
+        self.expect("the long restore took one term", 0, |world| {
+            has_used_stalls(successor) && world.term() == term + 1
+        })?;
+        self.expect("the waiter retains its position", 0, |_| {
+            entry.is_some() && queue_entry(successor) == entry
+        })?;
+
+        set_stalls(leader, &[60 * MINUTE, 2 * SECOND]);
+        self.transfer(Some(leader));
+        self.expect("the next restore hangs", 5 * SECOND, |_| has_used_stalls(leader))?;
+        self.expect_successor(leader, 7 * SECOND)?;
+        self.expect_grant(3 * SECOND)
     }
 
     /// The highest term of any running node.

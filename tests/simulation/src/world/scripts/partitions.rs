@@ -14,7 +14,7 @@ use crate::world::{Endpoint, Step, World, between};
 use crate::{client, context, server};
 
 /// The duration of a fault that the script repairs when it ends.
-const UNTIL_REPAIR: Time = 60 * MINUTE;
+pub(super) const UNTIL_REPAIR: Time = 60 * MINUTE;
 
 /// A leader whose entries are dropped yields within this time, and its successor serves.
 const YIELD_TIME: Time = 7 * SECOND;
@@ -30,11 +30,11 @@ fn is_degraded(slot: u8) -> bool {
         .is_some_and(|cluster| cluster.state().borrow().degraded.contains(&Degradation::ReplicationStalled))
 }
 
-fn start_default_hold(client: u8, key: &'static str, duration: Time) {
+pub(super) fn start_default_hold(client: u8, key: &'static str, duration: Time) {
     client::with(client, |ctx, client| client.start_default_hold(ctx, key, duration));
 }
 
-fn have_holds_returned() -> bool {
+pub(super) fn have_holds_returned() -> bool {
     context::with(|ctx| ctx.default_holds == 0)
 }
 
@@ -50,7 +50,12 @@ impl World {
 
     /// Makes the leader's links lose the packets above a random size of at most `max_bytes`, and sends larger appends.
     fn narrow(&mut self, leader: u8, max_bytes: u64) -> Step {
-        let mut links = between(&[Endpoint::Node(leader)], &self.nodes());
+        self.narrow_to(leader, &self.nodes(), max_bytes)
+    }
+
+    /// Like [`Self::narrow`], for only the links to these nodes.
+    fn narrow_to(&mut self, leader: u8, nodes: &[Endpoint], max_bytes: u64) -> Step {
+        let mut links = between(&[Endpoint::Node(leader)], nodes);
         if self.random.chance(0.3) {
             links.retain(|&(from, _)| from == Endpoint::Node(leader));
         }
@@ -76,7 +81,7 @@ impl World {
         self.expect(effect, YIELD_TIME, |world| has_occurred(world))
     }
 
-    fn expect_successor(&mut self, leader: u8, limit: Time) -> Step<u8> {
+    pub(super) fn expect_successor(&mut self, leader: u8, limit: Time) -> Step<u8> {
         self.expect("another node is the leader", limit, |world| {
             world.leader().is_some_and(|new| new != leader)
         })?;
@@ -84,13 +89,13 @@ impl World {
     }
 
     /// Requires that a client is granted a lock within `limit`.
-    fn expect_grant(&mut self, limit: Time) -> Step {
+    pub(super) fn expect_grant(&mut self, limit: Time) -> Step {
         let granted = grants();
         self.request_grant();
         self.expect("a lock is granted", limit, |_| grants() > granted)
     }
 
-    fn repair(&mut self) -> Step {
+    pub(super) fn repair(&mut self) -> Step {
         self.repair_until(Time::MAX);
         self.down_until.clear();
         self.expect("the cluster recovers", 30 * SECOND, |world| {
@@ -124,6 +129,16 @@ impl World {
         })?;
         self.expect("the hold returns", 35 * SECOND, |_| have_holds_returned())?;
         self.expect("a stalled follower causes no election", 0, |world| world.term() == term)?;
+        self.repair()
+    }
+
+    pub(super) fn narrow_majority(&mut self, leader: u8) -> Step {
+        let followers = self.followers(leader);
+        self.narrow_to(leader, &followers[1..], MAX_PACKET_LIMIT)?;
+        self.expect_yield(leader, "another node is the leader", |world| {
+            world.leader().is_some_and(|new| new != leader)
+        })?;
+        self.expect_grant(2 * SECOND)?;
         self.repair()
     }
 
@@ -245,6 +260,28 @@ impl World {
             self.move_node(slot, 15 * SECOND);
         }
         self.pass(20 * SECOND)?;
+        self.repair()
+    }
+
+    /// In [`Self::stale_dns`], the moved node often has a current log. It can then win an election over the connections
+    /// that it opens, and no node needs to dial it. Here it lacks entries, so only a node that dials it can commit.
+    pub(super) fn moved_follower(&mut self, leader: u8) -> Step {
+        let followers = self.followers(leader);
+        let Endpoint::Node(moved) = followers[0] else { unreachable!("a follower is a node") };
+        let applied = || status(leader).map(|it| it.applied);
+        let end_of_log = status(moved).map(|it| it.last_log_index);
+        // The address changes first, because a simulated connection attempt in flight would follow the machine.
+        self.move_node(moved, UNTIL_REPAIR);
+        self.down_until.insert(followers[0], Time::MAX);
+        self.request_grant();
+        self.expect("the follower misses a commit", 3 * SECOND, |_| applied() > end_of_log)?;
+        followers[self.quorum() - 1..].iter().for_each(|&node| self.crash(node, Crash::Power, UNTIL_REPAIR));
+        self.request_grant();
+        self.pass(SECOND)?;
+        let before = applied();
+        self.down_until.remove(&followers[0]);
+        self.expect("the cluster commits with the moved node", 8 * SECOND, |_| applied() > before)?;
+        self.expect_grant(3 * SECOND)?;
         self.repair()
     }
 

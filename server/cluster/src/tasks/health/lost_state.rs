@@ -1,76 +1,26 @@
-//! Detects quorum loss, and determines whether the majority is only unreachable or has lost its
-//! state. In the second case the cluster is permanently lost: its state cannot be trusted or
-//! recovered.
-
-mod disk;
+//! Determines whether a silent majority is only unreachable or has lost its state. In the second case the cluster is
+//! permanently lost: its state cannot be trusted or recovered.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use ticketing_peer::{CallError, Refusal};
 use tokio::time::{Instant, sleep};
-use tracing::{error, info, warn};
+use tracing::{error, warn};
 
 use crate::node::{Inner, Running, lock};
 use crate::transport::hello::hello;
 use crate::types::calls::Hello;
 use crate::types::cluster_state::Stage;
-use crate::types::degradation::{Degradation, QUORUM_TIMEOUT};
+use crate::types::degradation::QUORUM_TIMEOUT;
 use crate::types::raft::{Member, NodeId};
 
 /// Interval between checks.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long an election may take before the quorum counts as lost. It needs several fsyncs in a row.
-const ELECTION_TIME: Duration = Duration::from_secs(7);
-
-/// Watches the quorum and the disk until it is dropped.
-pub(crate) async fn watch(inner: Arc<Inner>, running: Arc<Running>) {
-    tokio::join!(
-        report(&inner, &running),
-        detect_lost_state(&inner, &running),
-        disk::watch(&inner, &running)
-    );
-}
-
-/// Reports [`Degradation::QuorumLost`] while the quorum is unreachable.
-async fn report(inner: &Inner, running: &Running) {
-    let mut was_unreachable = false;
-    let mut term = running.log.latest_term();
-    // When the first term since the last contact started. Only a quorum's pre-votes or a transfer start a term.
-    let mut election: Option<Instant> = None;
-    loop {
-        sleep(INTERVAL).await;
-        if std::mem::replace(&mut term, running.log.latest_term()) != term {
-            election.get_or_insert_with(Instant::now);
-        }
-        election.take_if(|start| running.out_of_touch() < start.elapsed());
-        let is_unreachable = matches!(inner.stage(), Stage::Member | Stage::QuorumLost)
-            && running.out_of_touch() >= QUORUM_TIMEOUT;
-        // Twice in a row: a process that was paused has not read its messages yet, and a leader that has
-        // just stepped down has not heard from its successor.
-        let is_lost = std::mem::replace(&mut was_unreachable, is_unreachable) && is_unreachable;
-        // A follower that waits for its disk completes no append, which says nothing about the quorum.
-        let awaits_disk = running.log.io().is_pending_for(QUORUM_TIMEOUT);
-        if is_lost && (awaits_disk || election.is_some_and(|start| start.elapsed() < ELECTION_TIME)) {
-            continue;
-        }
-        if inner.set_degraded(Degradation::QuorumLost, is_lost) {
-            if is_lost {
-                warn!(
-                    "quorum lost: no locks are granted, released or expired until a majority of the nodes is reachable"
-                );
-            } else {
-                info!("quorum restored: a majority of the nodes is reachable");
-            }
-        }
-    }
-}
-
-/// Finds out whether an unreachable quorum has lost its state.
-async fn detect_lost_state(inner: &Inner, running: &Running) {
+/// Runs until it is dropped.
+pub(super) async fn watch(inner: &Inner, running: &Running) {
     loop {
         let asleep = Instant::now();
         sleep(INTERVAL).await;
