@@ -28,6 +28,7 @@ impl TickPacer {
     }
 
     pub(super) fn ticked(&mut self, decider: &Decider, now: Nanos) {
-        self.is_behind = decider.next_deadline().is_some_and(|deadline| deadline <= now);
+        // The backlog does not count: every input continues it, so pacing would only move that work to the requests.
+        self.is_behind = decider.next_timer().is_some_and(|deadline| deadline <= now);
     }
 }

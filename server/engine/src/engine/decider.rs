@@ -244,6 +244,12 @@ impl Decider {
         self.engine.next_deadline()
     }
 
+    /// Like [`Decider::next_deadline`], but ignores the backlog of waiters to admit and observers to notify.
+    #[must_use]
+    pub fn next_timer(&self) -> Option<Nanos> {
+        self.engine.next_timer()
+    }
+
     /// Returns when the next waiter or observer times out, which is never before [`Decider::next_deadline`].
     #[must_use]
     pub fn next_timeout(&self) -> Option<Nanos> {

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use ticketing_engine::{Replica, Seq};
+use ticketing_protocol::Value;
 
 use super::*;
 use crate::driver::commit::Proposals;
@@ -102,6 +103,7 @@ impl Scenario {
         driver.commit = Commit::Log(Proposals::new(log));
         driver.engine.place_grace_secs = 3;
         driver.engine.limits.timers_per_tick = TIMERS_PER_TICK;
+        driver.engine.limits.wakeups_per_input = TIMERS_PER_TICK;
         Fixture::spawn((sender, driver))
     }
 
@@ -327,4 +329,19 @@ async fn a_wait_times_out_behind_a_mass_expiry_that_cannot_commit() {
     scenario.sleep_until(4300).await;
     let timed_out = response(Response::TimedOut { owner: 4, key: key("k") });
     assert_eq!(scenario.fixture.responses(&mailbox).await, timed_out);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stalled_commit_leaves_no_notifications_for_later_requests_to_process() {
+    let mut scenario = Scenario::start().await;
+    scenario.log.state.send_modify(|state| state.records = 4);
+    settle().await;
+    let observe = |id| Request::Observe { wait: 200, id, seen: 0, key: key("k") };
+    scenario.fixture.send(&scenario.others, &(100..132).map(observe).collect::<Vec<_>>()).await;
+    while scenario.commit().await {}
+    assert_eq!(scenario.fixture.published.read().engine.observers, 32);
+    let value = Value::new(key("k"), "leader").unwrap();
+    scenario.connect(Request::Declare { token: 1, key: key("k"), value }).await;
+    settle().await;
+    assert_eq!(scenario.fixture.published.read().engine.observers, 0);
 }
