@@ -211,10 +211,9 @@ fn idle_deferrals_share_their_commits() {
         let mut fixture = Fixture::<Engine>::new(&high_limits());
         // This is the density of 10,000 marks that are spread evenly over a lease.
         for token in 1..=MARKS {
-            let key = token.to_string().leak().as_bytes();
-            fixture.acquire(1, key, token, 0);
+            fixture.acquire_with_limit(1, K, token, 1_000, 0);
             fixture.settle();
-            fixture.defer_release(1, key, token, HOUR / MILLISECOND);
+            fixture.defer_release(1, K, token, HOUR / MILLISECOND);
             fixture.settle();
             fixture.advance(25 * MILLISECOND);
         }
@@ -230,7 +229,7 @@ fn idle_deferrals_share_their_commits() {
             fixture.settle();
         }
         assert!(commits.len() >= 2 && commits.is_sorted_by(|one, next| next - one >= SECOND), "{commits:?}");
-        assert_eq!(fixture.table.held() as u64, MARKS);
+        assert_eq!(fixture.table.share_count() as u64, MARKS);
     }
 }
 
