@@ -122,16 +122,18 @@ fn a_leader_that_has_missed_a_replaced_secret_hands_over() {
 #[ignore = "slow: nodes compare their secrets every five seconds"]
 fn a_leader_that_has_revoked_a_secret_first_stays() {
     for label in [CLIENT_SECRET, "secret of shop"] {
-        let harness = start_with_secrets(label, &["leaked new", "leaked", "leaked"]);
+        let harness = start_with_secrets(label, &["leaked new", "leaked", "leaked", "leaked", "leaked"]);
         if label == CLIENT_SECRET {
             wait_for_warning(&harness, "Member n0 has no client secret in common");
         }
         // Each step needs another comparison, so the leader has had the time to act on the previous one.
-        for (values, expected) in [("leaked", Some(Revoked)), ("leaked,new", Some(Partial)), ("new", None)] {
-            announce(harness.node(1), label, values);
+        for (slot, values, expected) in
+            [(1, "leaked", Revoked), (1, "leaked,new", Partial), (2, "leaked,new", Partial)]
+        {
+            announce(harness.node(slot), label, values);
             wait("the leader has compared its secrets", || {
                 let state = harness.node(0).cluster.state().borrow().clone();
-                state.secrets.get("n1").is_some_and(|it| it.get(label).copied() == expected)
+                state.secrets.get(&format!("n{slot}")).is_some_and(|it| it.get(label) == Some(&expected))
             });
             assert_eq!(harness.leader().0, 0, "{label}");
         }

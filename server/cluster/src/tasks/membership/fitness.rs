@@ -92,7 +92,9 @@ async fn poll(inner: &Inner, running: &Running) {
                 .iter()
                 .filter(|&(label, it)| *it == Difference::Outdated && label != CLIENT_SECRET);
             report.newer_secrets = newer.map(|(label, _)| label.clone()).collect();
-            report.accepts_revoked_secret = differences.values().any(|it| *it == Difference::Revoked);
+            // This includes a member that has added the new value, but still has the revoked one.
+            let is_revoked = |label| secrets.values().any(|it| it.get(label) == Some(&Difference::Revoked));
+            report.accepts_revoked_secret = differences.keys().any(is_revoked);
         }
         report.profile = profile;
     }
