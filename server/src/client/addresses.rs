@@ -18,7 +18,7 @@ const MAX_CLOSED: usize = 16_384;
 const SWEEP_AT: usize = MAX_CLOSED + MAX_CLOSED / 2;
 const MAX_UNSWEPT: usize = 4 * MAX_CLOSED;
 
-/// How far a client's owner prefix may have advanced by carries: 64 billion acquires.
+/// How far a client's owner prefix may have advanced by its acquires and the random gaps between their IDs.
 const CARRIES: u32 = 15;
 
 /// A client has at most two connections to a server, and its waiters can briefly remain on closed ones.

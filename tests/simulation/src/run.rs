@@ -24,7 +24,7 @@ pub struct Setup {
     /// Run only this script, without the random faults that follow it.
     #[arg(long)]
     pub script: Option<Script>,
-    /// The workload. By default, the seed chooses it, and a run of only a script uses `basic`.
+    /// The workload. By default, the seed chooses it, and a run of only a script uses the simplest that it needs.
     #[arg(long)]
     pub mix: Option<Mix>,
     /// Inject this bug, to check that it is detected.
@@ -75,7 +75,11 @@ pub(crate) fn run(
     trace::start(lines);
 
     let (mut random, script) = (Random::new(seed), setup.script.unwrap_or(Script::of(seed)));
-    let mix = setup.mix.unwrap_or(if setup.script.is_some() { Mix::Basic } else { Mix::of(seed) });
+    let mix = setup.mix.unwrap_or(match setup.script {
+        Some(Script::LostResponses) => Mix::Blocks,
+        Some(_) => Mix::Basic,
+        None => Mix::of(seed),
+    });
     let mut plan = Plan::generate(&mut random, setup.bug.and_then(Bug::inject), setup.checkers, mix);
     script.adjust(&mut plan, seed);
     let operator = Operator::new(&mut plan, &mut random);

@@ -31,6 +31,8 @@ pub enum Script {
     CrossingExtension,
     /// A client learns of its grant from a verify, and the leader changes.
     VerifiedGrant,
+    /// Requests reach the leader, but no response reaches a client until its `hold` has failed.
+    LostResponses,
     /// Requests on closed connections arrive late, for all clients.
     FailingProxies,
     /// A connection closes while it has a writer and readers in the queue.
@@ -322,6 +324,7 @@ impl World {
             Script::UnsentGrant => self.unsent_grant(),
             Script::CrossingExtension => self.crossing_extension(),
             Script::VerifiedGrant => self.verified_grant(leader),
+            Script::LostResponses => self.lost_responses(),
             Script::FailingProxies => self.failing_proxies(),
             Script::ClosingConnection => self.closing_connection(),
             Script::LoweredLimit => self.lowered_limit(leader),

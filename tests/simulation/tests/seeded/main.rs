@@ -23,6 +23,7 @@ const RUNS: u64 = 60;
 const fn script(bug: Bug) -> Option<Script> {
     use Bug::{Cluster, Engine};
     Some(match bug {
+        Bug::Mutant(Mutant::HoldIgnoresLossSignal | Mutant::HoldSkipsCleanup) => Script::LostResponses,
         Bug::Mutant(Mutant::RebasesOnSend) => Script::CrossingExtension,
         Bug::Mutant(Mutant::VerifyCountsFromExtend) => Script::StaleExtension,
         Bug::Mutant(Mutant::ForgetsUndelivered) | Engine(Fault::RevokesBeforeRemovingWaiters) => {
@@ -77,7 +78,8 @@ const fn script(bug: Bug) -> Option<Script> {
 /// The workload that a bug needs, and the rule that must report it. The others need only the basic workload.
 const fn feature(bug: Bug) -> Option<(Mix, &'static str)> {
     Some(match bug {
-        Bug::Mutant(Mutant::HoldIgnoresLoss) => (Mix::Blocks, "Hold"),
+        Bug::Mutant(Mutant::HoldIgnoresLoss | Mutant::HoldIgnoresLossSignal) => (Mix::Blocks, "Hold"),
+        Bug::Mutant(Mutant::HoldSkipsCleanup) => (Mix::Blocks, "Cleanup"),
         Bug::Mutant(Mutant::CancelledHoldLeaks) => (Mix::Blocks, "Healthy holder"),
         Bug::Mutant(Mutant::ReleasesBeforeMinHold) => (Mix::Blocks, "Minimum hold"),
         Bug::Mutant(Mutant::IgnoresMaxHold) => (Mix::Blocks, "Maximum hold"),

@@ -125,6 +125,12 @@ impl World {
         self.pass(5 * SECOND)
     }
 
+    pub(super) fn lost_responses(&mut self) -> Step {
+        let links = self.nodes().into_iter().flat_map(|node| [0, 1].map(|it| (node, Endpoint::Client(it))));
+        self.cut(links.collect(), 16 * SECOND);
+        self.pass(25 * SECOND)
+    }
+
     pub(super) fn silent_successor(&mut self, leader: u8) -> Step {
         self.acquire(0, ScriptedAcquire { hold: 7 * SECOND, ..WRITER })?;
         self.acquire(1, ScriptedAcquire { granted_by: Some(kernel::now() + 9 * SECOND), ..WRITER })?;
