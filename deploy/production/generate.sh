@@ -114,12 +114,11 @@ create_node() {
     create "$1/cluster.toml" render cluster.toml "$(listen_ip "$2")"
 }
 
+is_utf16() { [[ $(od -An -tx1 -N2 "$1" | tr -d ' ') =~ ^(fffe|feff)$ ]]; }
+
 # Prints a file as UTF-8, without a byte order mark or carriage returns.
 text() {
-    case $(od -An -tx1 -N2 "$1" | tr -d ' ') in
-        fffe | feff) iconv -f UTF-16 -t UTF-8 "$1" ;;
-        *) cat "$1" ;;
-    esac | tr -d '\r' | sed $'1s/^\xef\xbb\xbf//'
+    if is_utf16 "$1"; then iconv -f UTF-16 -t UTF-8 "$1"; else cat "$1"; fi | tr -d '\r' | sed $'1s/^\xef\xbb\xbf//'
 }
 
 # read_hosts ARRAY FILE
@@ -175,6 +174,8 @@ newest_secret() { secrets_in "$1" | tail -n 1; }
 
 checksum() { openssl dgst -sha256 -binary | openssl base64; }
 
+matches_checksum() { [ -e ".checksums/$1" ] && checksum <"$1" | cmp -s - ".checksums/$1"; }
+
 # for_each_copy FUNCTION: calls FUNCTION COPY COMMAND SOURCE for every file that is derived from one in private/.
 for_each_copy() {
     local source node
@@ -190,7 +191,7 @@ for_each_copy() {
 
 # refresh COPY COMMAND SOURCE: updates a copy, or returns 1 if its checksum shows that the operator has edited it.
 refresh() {
-    if [ -e "$1" ] && ! "$2" "$3" | cmp -s - "$1" && ! checksum <"$1" | cmp -s - ".checksums/$1"; then return 1; fi
+    if [ -e "$1" ] && ! "$2" "$3" | cmp -s - "$1" && ! matches_checksum "$1"; then return 1; fi
     write "$@"
     write ".checksums/$1" checksum <"$1"
 }
@@ -198,6 +199,17 @@ refresh() {
 refresh_unless_edited() { refresh "$@" || true; }
 
 refresh_or_report() { refresh "$@" || conflicts+=$'\n'"  $1 (from $3)"; }
+
+# The documented procedures append to these files from a shell, which would corrupt UTF-16.
+convert_sources_to_utf8() {
+    local file converted=
+    for file in private/{*[.-]secret,tenants.toml}; do
+        is_utf16 "$file" || continue
+        write "$file" text "$file"
+        converted=yes
+    done
+    [ -z "$converted" ] || for_each_copy refresh
+}
 
 # Adopts the files that the operator has copied back from the machines.
 import_files() {
@@ -300,7 +312,8 @@ fi
 mkdir -p "$1"
 cd "$1"
 directory=$PWD lock=$PWD/.lock
-[ -e cluster-hosts ] || [ -z "$(ls -A)" ] || fail "$directory is not empty: use a new directory"
+# A first run that was killed leaves only its lock, which has its own error below.
+[[ -e cluster-hosts || $(ls -A) =~ ^(\.lock)?$ ]] || fail "$directory is not empty: use a new directory"
 chmod 700 .
 # Two concurrent runs could give the nodes different secrets.
 mkdir "$lock" || fail "cannot lock $directory: if no other run is in progress, delete $lock"
@@ -352,6 +365,7 @@ conflicts=
 for_each_copy refresh_or_report
 [ -z "$conflicts" ] || fail "these copies in $directory may have edits, so nothing was changed:$conflicts
 $advice"
+convert_sources_to_utf8
 refresh prometheus/ticketing-alerts.yml cat "$rules" ||
     warn "kept prometheus/ticketing-alerts.yml, which differs from this release's rules: delete it to get those"
 

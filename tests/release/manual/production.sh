@@ -15,7 +15,7 @@ bin_dir=$(realpath "${1:?usage: production.sh BIN_DIR}")
 if [ $$ != 1 ] || [ "${2:-}" != --inside ]; then
     work=$(mktemp -d)
     trap 'rmdir "$work"' EXIT
-    for scenario in ${SCENARIOS:-generator walkthrough names_and_ipv6 changes restored_backup upgrade}; do
+    for scenario in ${SCENARIOS:-generator repeated_steps walkthrough names_and_ipv6 changes restored_backup upgrade}; do
         # Every process and mount ends with these namespaces.
         timeout --foreground --signal KILL 600 unshare --net --pid --mount-proc --kill-child \
             "$0" "$bin_dir" --inside "$work" "$scenario" </dev/null
@@ -155,7 +155,7 @@ install_node() { on "$1" follow $page "enable --now" "s/@a/@${1:0:1}/"; }
 # deploy [SED]: follows steps 1 to 5. SED replaces the addresses.
 deploy() {
     local domain
-    follow $page "scp -rp" "/^scp/b; ${1:-}"
+    follow $page "scp -rp" "/scp -rp/b; ${1:-}"
     for node in a b c; do install_node "$node"; done
     on a follow $page "init --config" | tee "$work/init"
     domain=$(grep -Eom1 '[0-9a-f]{32}' "$work/init")
@@ -468,6 +468,27 @@ test_upgrade() {
 
 checksums() { find . -type f -exec sha256sum {} + | sort; }
 
+test_repeated_steps() {
+    step "repeating step 1 with a corrected address replaces the copied files"
+    create_machines
+    follow $page "scp -rp" "/generate.sh/s/10.0.0.2/10.0.1.2/"
+    follow $page "scp -rp"
+    for node in a b c; do diff -rq "$files/$node" "$work/$node/home/ticketing-files"; done
+    diff -rq "$files/prometheus" "$work/monitoring/home/ticketing-files"
+
+    step "repeating the commands for a new tenant does not define it twice"
+    follow $page tenant.billing
+    rejects "cannot overwrite" follow $page tenant.billing
+    ticketing-server check-tenants "$files/private/tenants.toml"
+
+    step "a run without checksums, as after 0.6.0, prints no errors from openssl"
+    rm -r "$files/.checksums"
+    cp "$files/a/tenants.toml" "$files/private"
+    echo "# edited" >>"$files/prometheus/ticketing-alerts.yml"
+    "$generate" "$files" 2>"$work/errors"
+    if grep -v ^warning: "$work/errors"; then fail "unexpected errors"; fi
+}
+
 test_generator() {
     local before
     cd
@@ -479,6 +500,11 @@ test_generator() {
         rejects "invalid host" "$generate" out a b "$host"
     done
     [ ! -e out ] || fail "the directory was created"
+
+    step "generate.sh: names the lock that a killed first run has left"
+    mkdir -p out/.lock
+    rejects "cannot lock" "$generate" out a b c
+    rm -r out
 
     step "generate.sh: resumes after a failure of openssl"
     mkdir broken
@@ -533,6 +559,15 @@ test_generator() {
         "$generate" .
         echo "the-secret-in-$encoding" | cmp - client/new.secret
     done
+
+    step "generate.sh: a shell can append to sources that were saved as UTF-16"
+    echo the-previous-secret | iconv -f UTF-8 -t UTF-16 >private/new.secret
+    iconv -f UTF-8 -t UTF-16 a/tenants.toml >private/tenants.toml
+    "$generate" .
+    cmp "$pages/deploy/production/tenants.toml" a/tenants.toml
+    follow $page "(echo; " "s|~/.*|private/new.secret|"
+    "$generate" .
+    tail -n 1 private/new.secret | cmp - client/new.secret
 
     step "generate.sh: a move between any kinds of address keeps every key and edit"
     cp private/ca-key.pem private/ca-key.pem.bak
