@@ -77,7 +77,7 @@ pub(super) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
     {
         // A server announces its domain only once it is active, which can take a whole restart grace period.
         if server_info.own_address.is_some() && server_info.domain.is_none() {
-            return Err(ConnectionError::NotActive);
+            return Err(ConnectionError::NoDomainYet);
         }
         return Err(ConnectionError::WrongDomain { expected, found: server_info.domain });
     }

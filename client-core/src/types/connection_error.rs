@@ -59,6 +59,9 @@ pub(crate) enum ConnectionError {
          cluster has no quorum or is not initialized; see the server log"
     )]
     NotActive,
+    /// The client expects a domain. Unlike `NotActive`, this casts no doubt on another server that has that domain.
+    #[error("{}", Self::NotActive)]
+    NoDomainYet,
     #[error("the server rejected the connection: {0}")]
     Refused(Box<str>),
     #[error("the server closed the connection")]
@@ -197,6 +200,7 @@ impl ConnectionError {
             | Self::ClosedBefore(_)
             | Self::Handshake(_)
             | Self::NotActive
+            | Self::NoDomainYet
             | Self::Refused(_)
             | Self::Revoked
             | Self::Forbidden
