@@ -24,7 +24,7 @@ use crate::lock::acquire::Acquire;
 use crate::lock::cleanup;
 use crate::lock::grant::PortableGrant;
 use crate::lock::record::record;
-use crate::lock::release::log_failed_release;
+use crate::lock::release::{ExplicitRelease, log_failed_release};
 use crate::lock::ticket::{Ticket, check_leases, enter};
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::input::{
@@ -261,8 +261,12 @@ async fn acquire(
 
 /// Releases an unused lock. If the future is dropped, the release continues in the background.
 async fn roll_back(ticket: &Ticket) {
-    if let Ok(end) = ticket.holder().end(EndKind::Drop)
-        && let Err(error) = end.run_with(false, log_failed_release).await
+    let (shared, lock) = (&ticket.holder().shared, ticket.lease.lock());
+    // The quota of explicit releases can be smaller than a set.
+    let permit = shared.quotas.admit_dropped(lock);
+    drop(ticket.holder().end(EndKind::Detach));
+    if let Some(permit) = permit
+        && let Err(error) = ExplicitRelease::new(shared, permit, lock.clone(), shared.now()).await
     {
         log_failed_release(&error);
     }

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::common::lock_server::{Behaviour, LockServer};
 use crate::common::scripted::{Peer, Request, Scripted};
-use crate::common::simulated::{UNREACHABLE, assert_took, connect, delayed, timed};
+use crate::common::simulated::{UNREACHABLE, assert_took, builder, connect, delayed, timed};
 use crate::common::{millis, secs, soon, wait_until};
 use crate::drops::{poll_times, settled};
 
@@ -130,7 +130,7 @@ async fn a_rejected_call_releases_its_locks_concurrently_before_it_returns() {
     let server = LockServer::simulated(Behaviour::default());
     let _last = connect([&server.address]).acquire("last", secs(1), secs(250)).await.unwrap();
     // One release after another would take over 6 s.
-    let broker = connect([&delayed(&server.address, millis(50))]);
+    let broker = builder().address(delayed(&server.address, millis(50))).max_pending(16).build().unwrap();
     for is_hold in [false, true] {
         let keys = (0..63).map(|key| key.to_string()).chain(["last".into()]);
         let acquire = broker.acquire_all(keys, secs(0), secs(60)).with_hold_rules(is_hold);
