@@ -5,9 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustls::sign::CertifiedKey;
-use ticketing_inputs::{BadPem, certificates, private_key};
+use ticketing_inputs::{BadPem, certificates, private_key, read_credential};
 
-use crate::config::credential_file::read;
 use crate::system::environment::crypto_provider;
 
 /// Why a client certificate is unusable.
@@ -61,6 +60,6 @@ fn parse<T>(
     path: &Path,
     parser: fn(&[u8]) -> Result<T, BadPem>,
 ) -> Result<T, BadIdentity> {
-    let parsed = read(path).and_then(|pem| parser(&pem).map_err(io::Error::other));
+    let parsed = read_credential(path).and_then(|pem| parser(&pem).map_err(io::Error::other));
     parsed.map_err(|error| BadIdentity::File(what, path.into(), error))
 }

@@ -12,12 +12,11 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::sign::SingleCertAndKey;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use rustls_platform_verifier::BuilderVerifierExt as _;
-use ticketing_inputs::{BadPem, certificates};
+use ticketing_inputs::{BadPem, certificates, read_credential};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use crate::config::credential_file::read;
 use crate::config::identity::{BadIdentity, Identity};
 use crate::config::options::TlsOptions;
 use crate::system::environment::crypto_provider;
@@ -172,7 +171,7 @@ fn name(text: &str) -> Result<ServerName<'static>, BadTls> {
 fn roots(options: &TlsOptions) -> Result<RootCertStore, BadTls> {
     let mut roots = RootCertStore::empty();
     if let Some(path) = &options.ca_file {
-        let pem = read(path).map_err(|source| BadTls::File { path: path.clone(), source })?;
+        let pem = read_credential(path).map_err(|source| BadTls::File { path: path.clone(), source })?;
         add(&mut roots, &pem, |source| BadTls::FilePem { path: path.clone(), source })?;
     }
     if let Some(pem) = &options.ca_pem {
