@@ -106,7 +106,7 @@ pub struct AcquireOptions {
     pub has_limit: c_int,
     /// Nonzero for a read lock, which excludes only exclusive holders. Not together with a limit.
     pub shared: c_int,
-    /// Exact time from the call after which the client cancels the acquire, with TICKETING_TIMEOUT,
+    /// Unrounded time from the call after which the client cancels the acquire, with TICKETING_TIMEOUT,
     /// or TICKETING_NOT_CONNECTED during an outage. wait still applies. Default: 0, for none.
     pub deadline: f64,
     /// Nonzero makes a deadline of 0 expire immediately. Use it for a computed deadline.

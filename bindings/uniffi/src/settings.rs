@@ -85,7 +85,7 @@ pub struct AcquireOptions {
     /// Acquires a read lock. Not together with `limit`.
     #[uniffi(default = false)]
     pub shared: bool,
-    /// An exact limit on the duration of the acquire. It is then cancelled, and fails with `Timeout`, or with
+    /// An unrounded limit on the duration of the acquire. It is then cancelled, and fails with `Timeout`, or with
     /// `NotConnected` if no server is responding. `wait` still applies.
     #[uniffi(default = None)]
     pub deadline: Option<f64>,
@@ -103,7 +103,7 @@ pub struct CampaignOptions {
     /// The auto-renewed lease. Default: 10.
     #[uniffi(default = None)]
     pub lease: Option<f64>,
-    /// An exact limit on the wait, as in `AcquireOptions`.
+    /// An unrounded limit on the wait, as in `AcquireOptions`.
     #[uniffi(default = None)]
     pub deadline: Option<f64>,
 }

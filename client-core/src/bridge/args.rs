@@ -134,7 +134,7 @@ options! {
         shared: bool = false, Flag;
         /// Whether to [resolve](crate::Acquire::resolve) an indeterminate outcome.
         resolve: bool = false, Flag;
-        /// The exact time after which the acquire is [cancelled](crate::Acquire::deadline).
+        /// The unrounded time after which the acquire is [cancelled](crate::Acquire::deadline).
         deadline: Option<f64> = None, Seconds;
     }
 }
@@ -204,7 +204,7 @@ options! {
         wait: Option<f64> = None, Seconds;
         /// The auto-renewed lease.
         lease: f64 = CampaignOptions::DEFAULT.lease.as_secs_f64(), Seconds;
-        /// The exact time after which the campaign is cancelled.
+        /// The unrounded time after which the campaign is cancelled.
         deadline: Option<f64> = None, Seconds;
     }
 }

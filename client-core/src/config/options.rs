@@ -106,7 +106,7 @@ impl HoldOptions {
         self
     }
 
-    /// Cancels the acquire at an exact time, like [`Acquire::deadline`](crate::Acquire::deadline).
+    /// Cancels the acquire at an unrounded time, like [`Acquire::deadline`](crate::Acquire::deadline).
     pub const fn with_deadline(mut self, after: Duration) -> Self {
         self.deadline = Some(after);
         self
@@ -146,7 +146,7 @@ pub struct CampaignOptions {
     pub wait: Option<Duration>,
     /// The auto-renewed lease, 1 s to 250 s. A crashed leader is replaced within this time. Default: 10 s.
     pub lease: Duration,
-    /// The exact time after which the campaign is cancelled; see [`Acquire::deadline`](crate::Acquire::deadline).
+    /// The unrounded time after which the campaign is cancelled; see [`Acquire::deadline`](crate::Acquire::deadline).
     /// Default: none.
     pub deadline: Option<Duration>,
 }
