@@ -16,6 +16,7 @@ fn certificate() -> (TlsAcceptor, NamedTempFile) {
     let file = NamedTempFile::new().unwrap();
     std::fs::write(&file, pair.cert.pem()).unwrap();
     let key = pair.signing_key.serialize_der().try_into().unwrap();
+    #[allow(deprecated)] // Since rustls 0.23.48. client-core/Cargo.toml explains the choice of `ring`.
     let config = ServerConfig::builder().with_no_client_auth().with_single_cert(vec![pair.cert.into()], key);
     (Arc::new(config.unwrap()).into(), file)
 }
@@ -109,12 +110,12 @@ async fn errors_of_a_proxy_are_not_attributed_to_the_server() {
 
 #[test]
 fn credential_files_have_a_size_limit() {
-    let file = tempfile::NamedTempFile::new().unwrap();
+    let file = NamedTempFile::new().unwrap();
     file.as_file().set_len(17 << 20).unwrap();
     for error in [
-        crate::AdminSecret::read(file.path()).unwrap_err(),
-        crate::tls::config(Some(file.path())).unwrap_err(),
-        crate::pinned::config(file.path()).unwrap_err().to_string(),
+        AdminSecret::read(file.path()).unwrap_err(),
+        tls::config(Some(file.path())).unwrap_err(),
+        pinned::config(file.path()).unwrap_err().to_string(),
     ] {
         assert!(error.contains("larger than"), "{error}");
     }

@@ -138,7 +138,7 @@ impl World {
         };
         let entry = queue_entry(leader);
         let set_stalls = |slot, stalls: &[Time]| {
-            server::with(slot, |_, node| node.server.restore_stalls = stalls.to_vec())
+            server::with(slot, |_, node| node.server.restore_stalls = stalls.to_vec());
         };
         let has_used_stalls = |slot| server::with(slot, |_, node| node.server.restore_stalls.is_empty());
 
