@@ -1,6 +1,6 @@
 //! `cargo xtask gate`, which runs suites on the current commit in a worktree of their own.
 
-use std::fs::File;
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
@@ -13,8 +13,6 @@ use crate::{cargo, paths};
 /// change affects the result.
 pub(crate) fn run(names: &[String]) -> Result<ExitCode> {
     let root = paths::root().canonicalize()?;
-    let lock = File::create(root.join(cargo::git(&root, &["rev-parse", "--git-path", "gate.lock"])?))?;
-    lock.try_lock().context("another gate is running for this checkout: wait for it, or stop it")?;
     let commit = cargo::git(&root, &["rev-parse", "HEAD"])?;
     let worktree = check_out(&root, &commit)?;
     println!("testing commit {commit} in {}, without uncommitted changes", worktree.display());
@@ -26,8 +24,8 @@ pub(crate) fn run(names: &[String]) -> Result<ExitCode> {
         .args(names)
         .args(names.is_empty().then_some("--gate"));
     cargo::clear_package_variables(suites.env_remove("CARGO_TARGET_DIR"));
-    let status = suites.status().context("cannot start .ci/run")?;
-    Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    // A child process would continue after a signal had ended this one.
+    Err(suites.exec()).context("cannot start .ci/run")
 }
 
 /// Returns a worktree that contains only `commit` and the builds of earlier runs. It is next to the checkout, because
@@ -45,6 +43,7 @@ fn check_out(root: &Path, commit: &str) -> Result<PathBuf> {
         "{} is not a worktree of this repository: move it away",
         worktree.display()
     );
+    let _lock = passes::lock(&worktree)?;
     // Even a checkout of the same commit writes the index, and so makes Cargo link both binaries again.
     let changes =
         cargo::git(&worktree, &["--no-optional-locks", "status", "--porcelain", "--untracked-files=no"])?;
@@ -75,6 +74,8 @@ mod tests {
             assert_eq!(fs::read_to_string(worktree.join("file"))?, text);
             assert!(worktree.join("target").exists() && !worktree.join("leftover").exists());
         }
+        let _running = passes::Passes::new(&root.join(passes::FILE), &worktree)?;
+        assert!(check_out(root, &first).is_err());
         fs::remove_dir_all(&worktree)?;
         assert!(check_out(root, &second)?.join("file").exists());
         Ok(())

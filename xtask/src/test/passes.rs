@@ -1,7 +1,7 @@
 //! The latest pass of each suite, from which the gate resumes.
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::fs::{self, File};
 use std::io::{ErrorKind, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -33,17 +33,39 @@ fn unrelated_paths(suite: &str) -> Vec<&'static str> {
     }
 }
 
+/// Exclusive use of a worktree, so that no other gate changes the commit that is being tested.
+pub(super) struct WorktreeLock(File);
+
+pub(super) fn lock(worktree: &Path) -> Result<WorktreeLock> {
+    let directory = File::open(worktree)?;
+    directory.try_lock().context("another gate is running for this checkout: wait for it, or stop it")?;
+    Ok(WorktreeLock(directory))
+}
+
+impl Drop for WorktreeLock {
+    fn drop(&mut self) {
+        // Closing is not enough while another thread is starting a process, which has a copy of the descriptor.
+        let _ = self.0.unlock();
+    }
+}
+
 /// The record, and the commit that is being tested.
 pub(super) struct Passes {
     file: PathBuf,
     root: PathBuf,
     commit: String,
+    _lock: WorktreeLock,
 }
 
 impl Passes {
     /// `root` is the worktree that is being tested.
     pub(super) fn new(file: &Path, root: &Path) -> Result<Self> {
-        Ok(Self { file: file.into(), root: root.into(), commit: cargo::git(root, &["rev-parse", "HEAD"])? })
+        Ok(Self {
+            _lock: lock(root)?,
+            file: file.into(),
+            root: root.into(),
+            commit: cargo::git(root, &["rev-parse", "HEAD"])?,
+        })
     }
 
     /// The commit on which the suite has passed with the same inputs.
@@ -67,7 +89,7 @@ impl Passes {
         let file = self.file.display();
         let text = match fs::read_to_string(&self.file) {
             Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
-            text => text.with_context(|| format!("cannot read {file}"))?,
+            text => text.with_context(|| format!("cannot read {file} as UTF-8 text"))?,
         };
         let lines = (1..).zip(text.trim_start_matches('\u{feff}').lines());
         lines
