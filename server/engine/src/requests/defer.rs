@@ -18,7 +18,7 @@ use crate::types::{Answer, ConnId, Effect, MILLISECOND, Nanos, Operation, Reject
 const MAX_LEASE_SECS: u8 = 250;
 
 /// Links are logged only at multiples of this time, so that idle deferrals share their commits.
-const LINK_INTERVAL: Nanos = 2 * SECOND;
+const LINK_INTERVAL: Nanos = 4 * SECOND;
 
 /// The client counts a minimum hold from the arrival of its grant, and the hold time here is rounded. Without this
 /// allowance, a minimum that equals the maximum hold time would be capped.

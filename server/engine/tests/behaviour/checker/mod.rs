@@ -278,8 +278,8 @@ impl Checker {
         // A renewal may be in flight.
         let renews = |effect: &Effect<'_>| matches!(effect, Effect::Renew { token: of, .. } if *of == token);
         let is_extended = is_extended || self.in_flight.values().flatten().any(renews);
-        // The next link of a deferral waits up to 2 s for a shared commit.
-        let due = since + grant.lease + if self.deferred.contains(&token) { 2 * SECOND } else { 0 };
+        // The next link of a deferral waits up to 4 s for a shared commit.
+        let due = since + grant.lease + if self.deferred.contains(&token) { 4 * SECOND } else { 0 };
         let is_late = !is_extended && grant.ended.is_none() && due <= self.last_tick;
         require(&mut self.violations, !is_late, || {
             format!("LEASE: {token} expired at {} but survived a later tick", since + grant.lease)

@@ -70,7 +70,7 @@ impl Model {
     /// The timer of a lease or a deferral is due.
     pub(super) fn elapse(&mut self, now: Nanos, timer: Timer) {
         let lock = *self.locks.values().find(|it| [it.lease, it.deferral].contains(&Some(timer))).unwrap();
-        let link_due = timer.due.next_multiple_of(2 * SECOND);
+        let link_due = timer.due.next_multiple_of(4 * SECOND);
         match lock.deferral {
             Some(deferral) if deferral.due > now && link_due > now => {
                 self.locks.get_mut(&lock.token).unwrap().lease = Some(self.timer(link_due, Kind::Lease, 0));

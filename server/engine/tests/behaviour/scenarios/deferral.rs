@@ -194,7 +194,7 @@ fn failover_rounds_a_deferral_up<M: StateMachine>() {
 
 fn failover_before_a_late_link_does_not_end_a_deferral<M: StateMachine>() {
     let mut fixture = held::<M>(&high_limits());
-    fixture.advance(fixture.now.next_multiple_of(2 * SECOND) + SECOND - fixture.now);
+    fixture.advance(fixture.now.next_multiple_of(4 * SECOND) + SECOND - fixture.now);
     fixture.defer_release(1, K, 1, 600_000);
     fixture.settle();
     fixture.advance(250 * SECOND);
@@ -228,7 +228,10 @@ fn idle_deferrals_share_their_commits() {
             commits.extend((fixture.seal() != NOTHING).then_some(fixture.now));
             fixture.settle();
         }
-        assert!(commits.len() >= 2 && commits.is_sorted_by(|one, next| next - one >= SECOND), "{commits:?}");
+        assert!(
+            commits.len() >= 2 && commits.is_sorted_by(|one, next| next - one >= 3 * SECOND),
+            "{commits:?}"
+        );
         assert_eq!(fixture.table.share_count() as u64, MARKS);
     }
 }
