@@ -170,7 +170,10 @@ impl Fitness {
         let ports = || voters().filter_map(|member| member.profile.port.as_ref());
         let mut defects = Vec::new();
         if is_outvoted(voters().filter_map(|member| member.shares_secret)) {
-            defects.push("has no client secret in common with most other members: check both".to_owned());
+            defects.push(
+                "has no client secret in common with most other members: give them all the same secret"
+                    .to_owned(),
+            );
         }
         let flags = ports().chain([own]).flat_map(|port| &port.flags).collect::<BTreeSet<_>>();
         for flag in flags {

@@ -140,6 +140,17 @@ fn a_leader_that_has_revoked_a_secret_first_stays() {
     }
 }
 
+#[test]
+#[ignore = "slow: nodes compare their secrets every five seconds"]
+fn a_requested_transfer_avoids_the_nodes_that_accept_a_revoked_secret() {
+    let harness =
+        start_with_secrets(CLIENT_SECRET, &["leaked new", "leaked", "leaked", "leaked", "leaked new"]);
+    let leader = harness.node(0);
+    wait("both nodes are known to be in the minority", || leader.cluster.misconfigured_members().len() == 2);
+    leader.runtime.as_ref().unwrap().block_on(leader.cluster.transfer_leadership(None)).unwrap();
+    assert_eq!(harness.leader().0, 4);
+}
+
 /// Starts a cluster whose first node is the leader.
 fn start_with_secrets(label: &str, nodes: &[&str]) -> Harness {
     let harness = Harness::uninitialized(nodes.len());

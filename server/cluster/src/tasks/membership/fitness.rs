@@ -105,10 +105,9 @@ async fn transfer_if_unfit(inner: &Inner, running: &Running) {
     let mut backoff = TransferBackoff::default();
     loop {
         // A leader on which the operator has revoked a secret first is in the minority, but it is right.
-        let is_safe = |node: &NodeId| {
-            lock(&inner.fitness).members.get(node).is_some_and(|it| !it.accepts_revoked_secret)
+        let is_better = |node: &NodeId| {
+            inner.should_transfer(running.node, *node) && !inner.accepts_revoked_secret(*node)
         };
-        let is_better = |node: &NodeId| inner.should_transfer(running.node, *node) && is_safe(node);
         let candidates = || running.transfer_targets().into_iter().filter(is_better).collect::<Vec<_>>();
         // The profile of a dead node stays known, and a futile attempt would delay the transfer of a shutdown.
         if running.is_leader() && !candidates().is_empty() {
@@ -182,8 +181,16 @@ impl Inner {
             .is_some_and(|(node, other)| node.should_transfer_to(&other))
     }
 
+    fn accepts_revoked_secret(&self, node: NodeId) -> bool {
+        lock(&self.fitness).members.get(&node).is_some_and(|it| it.accepts_revoked_secret)
+    }
+
     /// The targets of a transfer, without those that should transfer leadership to another of them.
     pub(crate) fn fittest(&self, targets: &[NodeId]) -> Vec<NodeId> {
+        // A node that accepts a revoked secret is the last resort.
+        let safe: Vec<_> =
+            targets.iter().copied().filter(|node| !self.accepts_revoked_secret(*node)).collect();
+        let targets = if safe.is_empty() { targets } else { &safe };
         let is_best = |node: &NodeId| !targets.iter().any(|other| self.should_transfer(*node, *other));
         targets.iter().copied().filter(is_best).collect()
     }
