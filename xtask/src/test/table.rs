@@ -72,11 +72,11 @@ pub(super) const SUITES: &[Suite] = &[
 
     suite("rust-slow", Release, 8, "The Rust tests that `cargo test` ignores, and the tests of the test tools",
         &[ROOT, tools(&["openssl", "less", "sudo"])], rust::test_slow),
-    suite("simulation", Release, 4, "Fixed seeds of the cluster in virtual time",
+    suite("simulation", Release, 8, "Fixed seeds of the cluster in virtual time",
         &[], || rust::simulate("simulation", &["--skip", "many_seeds"])),
     suite("simulation-long", Periodic, 12, "200 seeds of the simulation",
         &[], || rust::simulate("simulation", &["many_seeds"])),
-    suite("seeded-faults", Release, 10, "The simulation and the checkers detect injected bugs",
+    suite("seeded-faults", Release, 25, "The simulation and the checkers detect injected bugs",
         &[], rust::test_seeded_faults),
     suite("chaos", Release, 13, "Real clusters under process, network and disk faults", CHAOS, rust::test_chaos),
     suite("admin-api", Periodic, 1, "The server against its OpenAPI document",
