@@ -147,8 +147,10 @@ fn a_requested_transfer_avoids_the_nodes_that_accept_a_revoked_secret() {
         start_with_secrets(CLIENT_SECRET, &["leaked new", "leaked", "leaked", "leaked", "leaked new"]);
     let leader = harness.node(0);
     wait("both nodes are known to be in the minority", || leader.cluster.misconfigured_members().len() == 2);
-    leader.runtime.as_ref().unwrap().block_on(leader.cluster.transfer_leadership(None)).unwrap();
-    assert_eq!(harness.leader().0, 4);
+    // Leadership can have moved between these two while only one of them had compared its secrets.
+    let transfer = || leader.runtime.as_ref().unwrap().block_on(leader.cluster.transfer_leadership(None));
+    let successor = eventually("a transfer", || transfer().ok());
+    assert!(successor == "n0" || successor == "n4", "{successor}");
 }
 
 /// Starts a cluster whose first node is the leader.
