@@ -337,7 +337,7 @@ paths:
                       holder_waits_for:
                         description: |
                           The keys that the first holder's client waits for and that the caller may observe, longest
-                          wait first. At most 4096 of its waits are examined. Earlier releases omit this field
+                          wait first. At most 4096 of its waits are examined
                         type: array
                         maxItems: 20
                         items: { $ref: "#/components/schemas/Wait" }
@@ -471,7 +471,7 @@ paths:
                       properties:
                         member: { type: string }
                         cause:
-                          description: "`unsupported`: it is older than 0.4.0. `disabled`: it records no history"
+                          description: "`unsupported`: its release has no history. `disabled`: it records no history"
                           enum: [unreachable, unsupported, disabled]
               example:
                 key: payroll
@@ -633,7 +633,7 @@ paths:
                   aborted:
                     type: [array, "null"]
                     items: { type: string }
-                    description: A description of each change that this request aborted. Null if the leader is older than 0.4.0
+                    description: A description of each change that this request aborted. Null if the leader's release does not report them
               example: { aborted: [the replacement of b] }
         "403": { $ref: "#/components/responses/Forbidden" }
         "409": { $ref: "#/components/responses/Conflict" }
