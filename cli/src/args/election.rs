@@ -29,7 +29,7 @@ pub(crate) struct Elect {
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, allow_negative_numbers = true)]
     pub(crate) wait: Option<Duration>,
 
-    /// Cancel the wait after exactly this long, even if the server does not respond.
+    /// Cancel the wait after this long, even if the server does not respond.
     ///
     /// --wait is rounded up to whole seconds and enforced by the server. The earlier limit applies.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, allow_negative_numbers = true)]

@@ -262,7 +262,7 @@ pub(crate) struct Request {
     #[arg(long, value_name = "DURATION", default_value = "30", value_parser = duration::parse, allow_negative_numbers = true)]
     pub(crate) wait: Duration,
 
-    /// Cancel the wait after exactly this long, even if the server does not respond.
+    /// Cancel the wait after this long, even if the server does not respond.
     ///
     /// --wait is rounded up to whole seconds and enforced by the server. The earlier limit applies.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, allow_negative_numbers = true)]
