@@ -5,6 +5,7 @@ Usage: export.py REVISION CLIENT_NAME DIRECTORY
 A crate's name is part of its manifest, and a clone must keep `ticketing` for programs that depend on the git URL.
 """
 
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -28,6 +29,8 @@ def export(revision: str, name: str, directory: Path) -> None:
     git = ["git", "-C", str(directory), "-c", "core.autocrlf=false"]
     subprocess.run([*git, "init", "--quiet"], check=True)
     if subprocess.run([*git, "fetch", "--quiet", "--depth=1", ROOT, revision]).returncode != 0:
+        # The next attempt needs an empty directory.
+        shutil.rmtree(directory / ".git")
         sys.exit(f"cannot read {revision} from {ROOT}: run `git fetch --tags` there")
     subprocess.run([*git, "checkout", "--quiet", "FETCH_HEAD"], check=True)
     if name == "ticketing":

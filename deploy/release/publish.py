@@ -8,8 +8,10 @@ import argparse
 import hashlib
 import json
 import os
+import shutil
 import subprocess
 import sys
+import tarfile
 import tempfile
 import time
 import zipfile
@@ -20,7 +22,11 @@ from graphlib import TopologicalSorter
 from pathlib import Path
 
 from export import export
-from pypi_simple import PYPI_SIMPLE_ENDPOINT, NoSuchProjectError, PyPISimple
+
+try:
+    from pypi_simple import PYPI_SIMPLE_ENDPOINT, NoSuchProjectError, PyPISimple
+except ModuleNotFoundError as error:
+    sys.exit(f'{error}: activate the virtual environment, as "Upload" in RELEASING.md describes')
 
 #: A name belongs to this project if its metadata links to the repository.
 REPOSITORY = "github.com/ticketing-lock/ticketing"
@@ -77,11 +83,18 @@ def verified_files(directory: Path) -> list[Path]:
     for line in (directory / "SHA256SUMS").read_text().splitlines():
         digest, _, name = line.partition("  ")
         file = directory / name
-        if file.suffix in (".whl", ".tgz", ".gem"):
+        if file.suffix in (".whl", ".tgz", ".gem", ".crate"):
             if not file.is_file() or hashlib.sha256(file.read_bytes()).hexdigest() != digest:
                 sys.exit(f"{file} is missing or does not match SHA256SUMS: download the release again")
             files.append(file)
     return files
+
+
+def packaged_commit(crate: Path) -> str:
+    """The commit that Cargo recorded when it packaged the crate."""
+    with tarfile.open(crate) as archive:
+        record = archive.extractfile(f"{crate.stem}/.cargo_vcs_info.json")
+        return str(json.load(record)["git"]["sha1"]) if record else ""
 
 
 @cache
@@ -154,6 +167,8 @@ def upload_crate(manifest: Path, name: str) -> None:
 
 def check(directory: Path) -> list[Package]:
     """Returns the packages that are not published yet. Exits if another project has one of the names."""
+    if missing := [tool for tool in ("git", "npm", "ruby", "gem", "cargo") if not shutil.which(tool)]:
+        sys.exit(f"cannot find {', '.join(missing)} on the PATH: see the checklist in RELEASING.md")
     files = verified_files(directory)
     wheels, tarballs, gem_files = ([file for file in files if file.suffix == it] for it in (".whl", ".tgz", ".gem"))
     if not (wheels and tarballs and gem_files):
@@ -161,7 +176,12 @@ def check(directory: Path) -> list[Package]:
     version = wheels[0].name.split("-")[1]
     name = gem_files[0].name.partition(f"-{version}-")[0]
     export(f"refs/tags/v{version}", name, Path("source"))
+    # The crates are uploaded from the tag, and all other packages from the files.
+    commit = packaged_commit(directory / f"{name}-{version}.crate")
+    if commit != output("git", "-C", "source", "rev-parse", "HEAD").strip():
+        sys.exit(f"the files are from commit {commit}, but v{version} is another commit: run `git fetch --tags --force`, or download the release again")
 
+    print("looking up the names on PyPI, npm, RubyGems and crates.io", flush=True)
     packages = [
         *python_packages(wheels),
         *npm_packages(tarballs, version),

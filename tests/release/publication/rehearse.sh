@@ -71,9 +71,17 @@ acquires_lock() { TICKETING_SERVERS=127.0.0.1:5225 "$@" | grep "acquired, token"
 installs() { follow docs/install.md "$1" "/^$1/!d"; }
 
 start_registries
-step "a missing tag, a damaged file or an unreachable registry prevents every upload"
+step "a missing tool or virtual environment is named, and a failed export can be repeated"
+(PATH=$(dirname "$(command -v python)") python deploy/release/publish.py check "$dist" 2>&1 || true) | grep "cannot find .*gem"
+(python -S deploy/release/publish.py check "$dist" 2>&1 || true) | grep "activate the virtual environment"
+if python deploy/release/export.py "v$version" ticketing "$work/export"; then fail "a missing tag was exported"; fi
+python deploy/release/export.py HEAD ticketing "$work/export"
+
+step "a missing or moved tag, a damaged file or an unreachable registry prevents every upload"
 upload_is_rejected "v$version"
-git tag "v$version"
+git tag "v$version" "$(git -c user.name=test -c user.email=test@example.com commit-tree -m moved 'HEAD^{tree}')"
+upload_is_rejected "v$version is another commit"
+git tag --force "v$version"
 echo >>"$work/files/ticketing-lock-$version.tgz"
 upload_is_rejected "ticketing-lock-$version.tgz .*SHA256SUMS"
 cp "$dist/ticketing-lock-$version.tgz" "$work/files"
