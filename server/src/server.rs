@@ -40,7 +40,7 @@ use crate::history::writer::Writer;
 use crate::mode::Mode;
 use crate::phase::Phase;
 use crate::server::runtime::ServerRuntime;
-use crate::shared::Shared;
+use crate::shared::{Shared, StopGuard};
 use crate::start_error::StartError;
 use crate::status::Leader;
 
@@ -113,7 +113,7 @@ impl Server {
         let mut runtime =
             ServerRuntime::start("server", config.threads).await.map_err(|error| no_thread(&error))?;
         let instance = runtime
-            .spawn(Instance::start(config, interceptor))
+            .spawn(Instance::start(config, interceptor, runtime.guard.upgrade()))
             .await
             .map_err(|error| no_thread(&error))??;
         runtime.cluster.clone_from(&instance.cluster);
@@ -198,7 +198,11 @@ struct Instance {
 }
 
 impl Instance {
-    async fn start(config: ValidSettings, interceptor: impl Interceptor) -> Result<Self, StartError> {
+    async fn start(
+        config: ValidSettings,
+        interceptor: impl Interceptor,
+        stop_guard: Option<Arc<StopGuard>>,
+    ) -> Result<Self, StartError> {
         let credentials = Credentials::load(&config).await?;
         let member = config.cluster.as_ref().zip(credentials.peer().cloned());
         let engine = engine(&config)?;
@@ -215,7 +219,7 @@ impl Instance {
 
         let run = if config.cluster.is_none() { Some(u32::from_ne_bytes(random()?)) } else { None };
         let (shared, inbox) = Shared::new(&config, credentials, Clock::SYSTEM, mode.status.clone(), run);
-        let (shared, grace) = (Arc::new(shared), config.restart_grace);
+        let (shared, grace) = (Arc::new(Shared { _stop_guard: stop_guard, ..shared }), config.restart_grace);
 
         let mut tls_runtime = None;
         if config.tls.is_some() {

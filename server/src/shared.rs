@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use ticketing_cluster::Voters;
 use ticketing_engine::ConnId;
 use ticketing_protocol::Extensions;
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use crate::client::addresses::ClientAddresses;
 use crate::client::key_exchange::KeyExchangePool;
@@ -22,6 +22,10 @@ use crate::handover::{Handover, Senders};
 use crate::history::History;
 use crate::phase::Phase;
 use crate::status::Status;
+
+/// A stop of the server waits, for a limited time, until these channels close: one for an asynchronous wait, and
+/// one for a blocking wait.
+pub(crate) type StopGuard = (oneshot::Sender<()>, std::sync::mpsc::Sender<()>);
 
 /// State shared by the client connections and the admin API.
 #[derive(Debug)]
@@ -53,6 +57,8 @@ pub(crate) struct Shared {
     pub(crate) key_exchanges: OnceLock<KeyExchangePool>,
     /// Set only in a cluster.
     pub(crate) voters: OnceLock<watch::Receiver<Option<Voters>>>,
+    /// The threads of the history and of the event log own this state, and must not write after the server has stopped.
+    pub(crate) _stop_guard: Option<Arc<StopGuard>>,
 }
 
 /// The protocol extensions that the settings allow.
@@ -103,6 +109,7 @@ impl Shared {
             revocations: Revocations::default(),
             key_exchanges: OnceLock::new(),
             voters: OnceLock::new(),
+            _stop_guard: None,
         };
         (shared, inbox)
     }

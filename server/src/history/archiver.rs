@@ -1,4 +1,4 @@
-//! The thread that writes notable holds to the files. Nothing waits for it, except a shutdown briefly.
+//! The thread that writes notable holds to the files. Nothing waits for it, except a stop of the server, briefly.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -4,7 +4,7 @@
 //! thread, a write to a hung disk also cannot block the program that embeds the server.
 
 use std::num::NonZeroU16;
-use std::sync::{Mutex, mpsc};
+use std::sync::{Arc, Mutex, Weak, mpsc};
 use std::time::Duration;
 use std::{io, thread};
 
@@ -13,6 +13,8 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
+
+use crate::shared::StopGuard;
 
 /// How long to wait for the tasks to stop and the data directory to close. Only a slow disk needs it.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -24,7 +26,9 @@ pub(super) struct ServerRuntime {
     /// Dropped by the thread after all tasks: closing the log can block, and must not keep a port open.
     pub(super) cluster: Option<Cluster>,
     stop: Option<oneshot::Sender<Option<Cluster>>>,
-    /// Both channels close when the thread has released everything. Unlike a join, a wait can time out.
+    /// Upgrade it to make a stop also wait for a resource that another thread owns.
+    pub(super) guard: Weak<StopGuard>,
+    /// Both channels close when the last owner of the guard has released everything. Unlike a join, a wait can time out.
     done: oneshot::Receiver<()>,
     done_blocking: Mutex<mpsc::Receiver<()>>,
 }
@@ -35,8 +39,10 @@ impl ServerRuntime {
         let (stop, stopped) = oneshot::channel();
         let (is_running, done) = oneshot::channel();
         let (is_running_blocking, done_blocking) = mpsc::channel();
+        let until_done = Arc::new((is_running, is_running_blocking));
+        let guard = Arc::downgrade(&until_done);
         thread::Builder::new().name(name.to_owned()).spawn(move || {
-            let _until_done = (is_running, is_running_blocking);
+            let _until_done = until_done;
             let threads = threads.get().into();
             let mut builder =
                 if threads == 1 { Builder::new_current_thread() } else { Builder::new_multi_thread() };
@@ -52,7 +58,14 @@ impl ServerRuntime {
             }
         })?;
         let handle = handle.await.map_err(io::Error::other)??;
-        Ok(Self { handle, cluster: None, stop: Some(stop), done, done_blocking: Mutex::new(done_blocking) })
+        Ok(Self {
+            handle,
+            cluster: None,
+            stop: Some(stop),
+            guard,
+            done,
+            done_blocking: Mutex::new(done_blocking),
+        })
     }
 
     pub(super) fn spawn<T: Send + 'static>(

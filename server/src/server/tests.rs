@@ -103,6 +103,22 @@ async fn a_stopped_or_dropped_server_releases_everything() {
 }
 
 #[tokio::test]
+async fn a_stop_waits_for_every_thread_that_uses_the_server() {
+    for is_graceful in [true, false] {
+        let server = server().await;
+        // Stands in for the thread of the history or of the event log, in a write that does not return.
+        let _in_use = Arc::clone(&server.instance.shared);
+        let stopping = Instant::now();
+        if is_graceful {
+            server.shutdown(async {}).await;
+        } else {
+            drop(server);
+        }
+        assert!(stopping.elapsed() >= runtime::CLOSE_TIMEOUT, "is_graceful: {is_graceful}");
+    }
+}
+
+#[tokio::test]
 async fn a_failed_start_releases_everything() {
     let directory = tempfile::tempdir().unwrap();
     for settings in every_mode(directory.path()) {
