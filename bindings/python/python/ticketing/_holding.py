@@ -37,8 +37,8 @@ class TicketBase(WorkerOwner, StopSource):
     """Base class of `Ticket` and `Tickets`."""
 
     __slots__ = (
-        "_block_depth", "_block_thread", "_is_in_task", "_kept", "_on_lost", "_open_blocks", "_origin", "_other_threads",
-        "_raise_on_release_error", "_unscoped",
+        "_block_depth", "_block_thread", "_is_detached", "_is_in_task", "_kept", "_on_lost", "_open_blocks", "_origin",
+        "_other_threads", "_raise_on_release_error", "_unscoped",
     )  # fmt: skip
 
     #: While a pytest fixture is active, the latest handle of each key and slot.
@@ -53,6 +53,7 @@ class TicketBase(WorkerOwner, StopSource):
         self._origin = None if in_block else call_site()
         #: Whether this is the unused result of a task, whose lease may expire before the task is awaited.
         self._is_in_task = False
+        self._is_detached = False
         #: Weak, because `Kept` holds a strong reference to this ticket.
         self._kept: weakref.ref[Kept] | None = None
         #: Stored only here: a callback may reference the ticket, and must not keep it alive.
@@ -224,7 +225,17 @@ class TicketBase(WorkerOwner, StopSource):
 
     def _detach(self) -> list[Grant]:
         self._use()
+        # Set first, so that no other thread takes the end of the ownership for a release.
+        self._is_detached |= self._handle.is_owned()
         return [Grant._from_native(*fields) for fields in self._handle.detach()]
+
+    def _is_released(self) -> bool:
+        """Whether the holder has released the lock, so that only a minimum hold can remain under its token.
+
+        A detached lock belongs to its adopter. A lost one is left to expire, because its work may still be stopping.
+        """
+        handle = self._handle
+        return not (handle.is_owned() or self._is_detached or handle.loss_reason(is_loss_only=True, includes_exit=False))
 
     def __enter__(self: H) -> H:
         if self._unscoped is None or not self._handle.is_owned() or not self._unscoped.acquire(blocking=False):

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
+from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any, Literal
@@ -199,6 +201,51 @@ def test_only_its_own_retry_ends_the_minimum_of_a_failed_attempt(broker: TicketB
             assert runs == list(range(retries + 1))
             headers = state and state.retval.sig.options.get("headers") or {}
         assert not is_free(broker, "key")
+
+
+@pytest.mark.parametrize("state", ["held", "released", "detached", "adopted", "detached_at_exit", "in_use", "lost"])
+@pytest.mark.parametrize("limit", [None, 2])
+@pytest.mark.parametrize("is_automatic", [False, True])
+def test_retry_ends_only_the_minimum_of_a_released_lock(
+    broker: TicketBroker, state: str, limit: int | None, is_automatic: bool
+) -> None:
+    tickets: list[ticketing.Ticket] = []
+
+    def job(task: Any) -> None:
+        tickets.append(ticket := task.request.ticket)
+        if task.request.retries:
+            return
+        if state == "released":
+            ticket.release_sync()
+            with pytest.raises(ticketing.TicketNotHeld):
+                ticket.detach()
+        elif state == "detached":
+            ticket.detach()
+        elif state == "adopted":
+            stack.enter_context(broker.adopt_sync(ticket.detach(), 250))
+        elif state == "detached_at_exit":
+            ticket.on_lost(ticket.detach)
+        elif state == "in_use":
+            thread = stack.enter_context(ThreadPoolExecutor(1))
+            thread.submit(ticket.__enter__).result()
+            stack.callback(thread.submit, ticket.__exit__, None, None, None)
+        elif state == "lost":
+            ticket._handle.let_expire()
+        raise OSError() if is_automatic else task.retry(countdown=0)
+
+    with Celery(broker="memory://") as app, contextlib.ExitStack() as stack:
+        if limit:
+            stack.enter_context(broker.hold("key", limit=limit))
+        decorate = locked(broker, "key", on_contention="retry", limit=limit, hold_at_least=3600)
+        task = app.task(bind=True, shared=False, autoretry_for=[OSError])(decorate(job))
+        deliver = build_tracer(task.name, task, app=app)
+        headers = deliver("id", (), {}, {"id": "id"}).info.retval.sig.options["headers"]
+        retry = deliver("id", (), {}, {"id": "id", "retries": 1, **headers}).info
+        if state in ("held", "released"):
+            assert len(tickets) == 2
+        else:
+            assert len(tickets) == 1 and retry.state == "RETRY"
+            assert broker.status_sync("key").holders == (limit or 1)
 
 
 @pytest.mark.parametrize("mode", ["wait", "skip"])

@@ -67,8 +67,8 @@ class Handover:
                 self._set_header(f"running:{ticket.token}")
                 yield ticket
         except Exception as error:
-            # Executor jobs can keep a lock beyond its block, and a lost lock is left to expire.
-            if not ticket._handle.is_owned() and not ticket._handle.loss_reason(is_loss_only=True, includes_exit=False):
+            # The exit has not released a lock that is detached, lost, or still used by another thread.
+            if ticket._is_released():
                 self._set_header(f"ended:{ticket.token}")
                 if isinstance(error, Retry):
                     self._set_mark(ticket.token, _delay_secs(error))

@@ -104,6 +104,7 @@ def locked(
 
     A failed attempt keeps the lock for the rest of `hold_at_least`, so duplicates are still skipped. Its own retry
     releases that lock once the attempt has ended, except after `self.retry(headers=...)` or `self.retry(throw=False)`.
+    It never releases a lock that the attempt has detached or lost, or that another thread's block still uses.
 
     The other options are those of `TicketBroker.hold`. An invalid one raises `TicketInvalidInput`
     or `TypeError` at import time.
