@@ -11,6 +11,7 @@ from ticketing import fencing
 app = Celery("parcels", broker=os.environ.get("REDIS_URL", "redis://127.0.0.1:6379/0"))
 # Acknowledge a task only after it finishes, so that it is redelivered if its worker dies. It must tolerate duplicates.
 app.conf.update(task_acks_late=True, task_reject_on_worker_lost=True, worker_prefetch_multiplier=1)
+app.conf.task_acks_on_failure_or_timeout = False  # Also redeliver it if a hard time limit kills it.
 
 # Each forked worker reconnects on first use.
 broker = ticketing.from_env()

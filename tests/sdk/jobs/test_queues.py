@@ -19,6 +19,8 @@ DATES = "2026-03-14", "2026-03-15"
 #: The jobs that are working when a fault starts.
 RUNNING = {"invoices", "reindex:quiet", "reindex:busy"}
 OUTAGE_SECS = 8
+#: The number of jobs that one worker runs at a time.
+CONCURRENCY = 6
 
 Fault = Callable[[Deployment], contextlib.AbstractContextManager[None]]
 
@@ -155,6 +157,50 @@ def test_producer_skips_only_changes_that_a_job_will_process(app: Deployment) ->
         app.change("orphan")
         app.wait_for_producer()
     check_work(app)
+
+
+def test_jobs_without_a_token_occupy_no_worker_and_lose_no_change(app: Deployment) -> None:
+    def waiters() -> int:
+        return app.broker.status_sync("reindex:busy").waiters
+
+    (app.directory / "block").touch()
+    app.change("busy")
+    app.wait(lambda: app.events("working"), "the first run")
+    # The first run has already read its input, so only these messages can process the changes.
+    for _ in range(CONCURRENCY):
+        app.change("busy", "unanswered")
+    app.wait(lambda: waiters() or len(app.events("retried", "completed")) >= CONCURRENCY, "the first attempts")
+    assert not waiters()
+    app.change("other")
+    app.wait(lambda: "reindex:other" in app.values("working", "job"), "the other shop's job")
+    (app.directory / "block").unlink()
+    check_work(app)
+
+
+@pytest.mark.parametrize("app", ["celery"], indirect=True)
+def test_jobs_finish_after_a_hard_time_limit(app: Deployment) -> None:
+    kill(app.first_worker)
+    app.start_worker("--time-limit")
+    (app.directory / "block").touch()
+    app.send("fire", DATES[0])
+    app.change("quiet")
+    app.wait(lambda: len(app.values("working", "job")) == 2, "the jobs to start")
+    pids = app.values("working", "pid")
+    app.wait(lambda: not any(Path(f"/proc/{pid}").exists() for pid in pids), "the time limit")
+    (app.directory / "block").unlink()
+    check_work(app, DATES[0])
+
+
+@pytest.mark.parametrize("app", ["bullmq"], indirect=True)
+def test_late_firing_keeps_its_date_through_a_restart(app: Deployment) -> None:
+    kill(app.first_worker)
+    app.send("schedule", "2026-03-13T23:00Z")
+    # No worker was running at 02:00, and the application starts again on the following day.
+    app.send("schedule", "2026-03-15T01:00Z")
+    app.wait_for_producer()
+    app.start_worker()
+    app.wait(lambda: app.events("finished"), "the firing")
+    assert app.events("finished")[0]["item"] == "2026-03-14"
 
 
 @pytest.mark.parametrize("app", ["celery"], indirect=True)

@@ -117,7 +117,7 @@ class Kept(StopSource):
     ...         kept = ticket.keep(6 * 3600)
     ...         for page in pages:
     ...             if kept.is_lost():
-    ...                 break
+    ...                 raise RuntimeError(f"the report is not complete: {kept.loss_reason}")
     ...             print("write the page with the token", ticket.token)
     """
 

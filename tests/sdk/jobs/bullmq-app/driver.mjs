@@ -4,7 +4,7 @@ import { createInterface } from 'node:readline';
 import { mock } from 'node:test';
 import { TicketBusy } from 'ticketing';
 
-import { broker, queue, sendInvoices, shopChanged, startWorker } from './jobs.mjs';
+import { broker, queue, sendInvoices, shopChanged, startSchedule, startWorker } from './jobs.mjs';
 import { record } from './work.mjs';
 
 async function work() {
@@ -36,6 +36,10 @@ async function produce() {
     const [command, argument] = line.split(' ');
     if (command === 'fire') {
       await sendInvoices(argument);
+    } else if (command === 'schedule') {
+      mock.method(Date, 'now', () => Date.parse(argument));
+      await startSchedule();
+      mock.reset();
     } else if (command === 'deliver') {
       await queue.add(...withheld);
     } else {

@@ -20,6 +20,8 @@ def work() -> None:
     signals.worker_ready.connect(lambda **_: record("ready"), weak=False)
     if "--recover" in sys.argv:
         tasks.app.conf.broker_transport_options = {"visibility_timeout": 1}
+    if "--time-limit" in sys.argv:
+        tasks.app.conf.task_time_limit = 5
     tasks.app.worker_main(["worker", "--concurrency=6", "--loglevel=INFO", "--without-mingle", "--without-gossip"])
 
 
