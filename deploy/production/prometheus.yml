@@ -21,4 +21,4 @@ scrape_configs:
       username: prometheus
       password_file: ticketing-admin-secret
     static_configs:
-      - targets: ["{{a}}:9225", "{{b}}:9225", "{{c}}:9225"]
+      - targets: [{{targets}}]

@@ -5,19 +5,20 @@
 #
 # SCENARIOS selects some of the `test_` functions, such as SCENARIOS="generator changes".
 #
-# The machines share the loopback interface of a private network namespace, and each has its own directories.
-# Functions stand in for scp, ssh, sudo and systemctl. deploy/debian/test.sh runs the units under systemd itself.
+# Each scenario has a private network namespace, in which production-machines.sh simulates the machines.
 #
 # Requires root, and the Debian packages curl, git, iproute2, jq, openssl, prometheus, sqlite3 and systemd.
-# The scenario `upgrade` reads 0.6.0 from the git history.
+# The `upgrade` scenarios read 0.6.0 and 0.7.0 from the git history.
 set -euo pipefail
 bin_dir=$(realpath "${1:?usage: production.sh BIN_DIR}")
 if [ $$ != 1 ] || [ "${2:-}" != --inside ]; then
     work=$(mktemp -d)
     trap 'rmdir "$work"' EXIT
-    for scenario in ${SCENARIOS:-generator repeated_steps walkthrough names_and_ipv6 changes restored_backup upgrade}; do
+    all="generator generator_members generator_cas repeated_steps walkthrough names_and_ipv6 changes leaks new_ca resize
+        mistakes restored_backup upgrade_0_6 upgrade_0_7"
+    for scenario in ${SCENARIOS:-$all}; do
         # Every process and mount ends with these namespaces.
-        timeout --foreground --signal KILL 600 unshare --net --pid --mount-proc --kill-child \
+        timeout --foreground --signal KILL 900 unshare --net --pid --mount-proc --kill-child \
             "$0" "$bin_dir" --inside "$work" "$scenario" </dev/null
     done
     echo "== passed in $SECONDS s"
@@ -27,13 +28,15 @@ work=$3
 pages=$(realpath "$(dirname "$0")/../../..")
 # shellcheck source=tests/release/manual/blocks.sh
 . "$pages/tests/release/manual/blocks.sh"
+# shellcheck source=tests/release/manual/production-machines.sh
+. "$pages/tests/release/manual/production-machines.sh"
+# shellcheck source=tests/release/manual/production-steps.sh
+. "$pages/tests/release/manual/production-steps.sh"
+# shellcheck source=tests/release/manual/production-generator.sh
+. "$pages/tests/release/manual/production-generator.sh"
 page=docs/operations/production.md
 recovery=docs/operations/recovery.md
 generate=$pages/deploy/production/generate.sh
-declare -A machines=([10.0.0.1]=a [10.0.0.2]=b [10.0.0.3]=c [10.0.0.4]=monitoring
-    [10.0.1.2]=b1 [10.0.2.2]=b2 [10.0.2.3]=c2)
-# The machines of the current members. The first letter is the member's name.
-nodes=(a b c)
 
 fail() {
     echo "FAILED: $*" >&2
@@ -45,126 +48,6 @@ rejects() {
     local output
     if output=$("${@:2}" 2>&1); then fail "succeeded: ${*:2}"; fi
     grep -E -- "$1" <<<"$output" || fail "${*:2}: expected \"$1\" in: $output"
-}
-
-# on MACHINE COMMAND...: runs a command or function with that machine's directories, in a clean environment.
-on() {
-    env -i PATH="$PATH" HOME="$work/$1/home" pages="$pages" root="$work/$1" \
-        unshare --mount bash -euo pipefail -c "$(declare -f); enter; \"\$@\"" - "${@:2}"
-}
-
-enter() {
-    for directory in /etc/ticketing /etc/prometheus /var/lib; do mount --bind "${root:?}$directory" "$directory"; done
-    cd
-}
-
-sudo() { "$@"; }
-
-scp() {
-    local target=${*: -1}
-    target=${target//[][]/}
-    cp "${@:1:$#-1}" "$work/${machines[${target%%:*}]}/home/${target#*:}"
-}
-
-ssh() { on "${machines[$1]}" eval "${*:2}"; }
-
-# Runs the machine's only service with the command, user and state directory of its real unit.
-systemctl() {
-    local name=${*: -1} unit user state command
-    case $name in
-        ticketing-server@*) unit=$pages/deploy/debian/ticketing-server@.service ;;
-        ticketing-server) unit=$pages/deploy/debian/ticketing-server.service ;;
-        *) unit=/lib/systemd/system/$name.service ;;
-    esac
-    case ${*:1:$#-1} in
-        start | restart | "enable --now")
-            if [ "$1" = restart ] && [ -e "$root/pid" ]; then systemctl stop "$name"; fi
-            user=$(sed -n 's/^User=//p' "$unit")
-            state=$(sed -n 's/^StateDirectory=//p' "$unit")
-            command=$(sed -n "s/%i/${name#*@}/; s|^ExecStart=/usr/bin/||p" "$unit")
-            install -d -m 700 -o "$user" "/var/lib/${state:-$name}"
-            env --chdir / setpriv --reuid "$user" --regid "$user" --clear-groups sh -c "exec $command" >>"$root/log" 2>&1 &
-            echo $! >"$root/pid"
-            ;;
-        stop | "disable --now")
-            kill "$(cat "$root/pid")"
-            await test ! -e "/proc/$(cat "$root/pid")/exe"
-            ;;
-        reload) kill -HUP "$(cat "$root/pid")" ;;
-        *) fail "unsupported: systemctl $*" ;;
-    esac
-}
-
-# Prepares the machines as their packages do. The overlay keeps the changes out of this system's /etc.
-create_machines() {
-    mkdir "$work"/{bin,upper,overlay}
-    install "$bin_dir"/ticketing{,-server} "$work/bin"
-    PATH=$work/bin:$PATH
-    mount -t overlay -o "lowerdir=/etc,upperdir=$work/upper,workdir=$work/overlay" overlay /etc
-    systemd-sysusers "$pages/deploy/debian/sysusers.d/ticketing.conf"
-    mkdir -p /etc/ticketing
-    ip link set lo up
-    for address in "${!machines[@]}"; do
-        ip address add "$address/32" dev lo
-        mkdir -p "$work/${machines[$address]}"/{home,etc/ticketing,etc/prometheus,var/lib}
-    done
-    for node in a b c b1 b2 c2; do
-        on "$node" systemd-tmpfiles --create "$pages/deploy/debian/tmpfiles.d/ticketing.conf"
-        # On one loopback interface, the standalone servers cannot have their usual ports.
-        sed 's/:[59]225/:0/' "$pages/deploy/debian/server.toml" >"$work/$node/etc/ticketing/server.toml"
-        on "$node" systemctl start ticketing-server
-    done
-}
-
-status() { on "$1" follow $page "status --config"; }
-
-# The warning of a slow member measures the machine that runs this test.
-is_healthy() {
-    local text
-    text=$(status "$1") && grep -E '^ready +yes' <<<"$text" && ! grep -i warning <<<"$text" | grep -v "slow to respond"
-}
-
-api() { curl --silent --show-error --fail --max-time 30 "http://127.0.0.1:9090/api/v1/$1" | jq --exit-status "${@:2}"; }
-
-has_result() { api "query?query=$(jq -rn --arg query "$1" '$query | @uri')" '.data.result != []'; }
-
-# Requires a scrape after this call, so that it has used the current files.
-await_scrapes() {
-    await api targets "[.data.activeTargets[] | select(.health == \"up\" and
-        .lastScrape > \"$(date --date '1 second' +%FT%T)\")] | length == 3"
-}
-
-all_targets_are_up() { [ "$(on monitoring follow $page 'up{job' | grep -c '=> 1 ')" = 3 ]; }
-
-is_down_pending() { on monitoring follow $page ALERTS | grep 'TicketingDown.*pending.*10.0.0.1:9225'; }
-
-holds() { ticketing hold shop/report -- echo "lock acquired" | grep -x "lock acquired"; }
-
-# serves_certificate ADDRESS FILE. The peer port presents its certificate before it rejects this client.
-serves_certificate() {
-    { timeout 30 openssl s_client -connect "$1" </dev/null || true; } | openssl x509 | cmp - "$2"
-}
-
-await_healthy() {
-    local node
-    for node in "${nodes[@]}"; do await is_healthy "$node" || fail "$(status "$node")"; done
-}
-
-install_node() { on "$1" follow $page "enable --now" "s/@a/@${1:0:1}/"; }
-
-# deploy [SED]: follows steps 1 to 5. SED replaces the addresses.
-deploy() {
-    local domain
-    follow $page "scp -rp" "/scp -rp/b; ${1:-}"
-    for node in a b c; do install_node "$node"; done
-    on a follow $page "init --config" | tee "$work/init"
-    domain=$(grep -Eom1 '[0-9a-f]{32}' "$work/init")
-    await_healthy
-    follow $page "ticketing hold" "s/=DOMAIN/=$domain/; ${1:-}"
-    follow $page "ticketing ls" "${1:-}"
-    ticketing hold shop/listed -- ticketing ls | grep shop/listed
-    on monitoring follow $page "restart prometheus"
-    await all_targets_are_up
 }
 
 test_walkthrough() {
@@ -205,6 +88,7 @@ test_walkthrough() {
     await is_down_pending
     on a follow $page "systemctl start"
     await is_healthy a
+    check_cluster
 
     step "durability: a lock survives a restart of all nodes"
     token=$(ticketing acquire shop/durable --lease 250 --token-only)
@@ -222,37 +106,10 @@ test_names_and_ipv6() {
     mv "$work/hosts" /etc/hosts
     for address in fd00::{2,3}; do ip address add "$address/128" dev lo nodad; done
     deploy 's/10.0.0.1/a.locks.test/; s/10.0.0.\([23]\):/[fd00::\1]:/g; s/10.0.0.\([23]\)/fd00::\1/g'
+    machines+=([a.locks.test]=a [fd00::2]=b [fd00::3]=c)
+    install_ssh
+    check_cluster
 }
-
-# copy_and_reload MACHINE...
-copy_and_reload() {
-    local node
-    follow $page "copy()"
-    for node; do on "$node" follow $page check-tenants; done
-    on monitoring follow $page "reload prometheus"
-}
-
-# Follows the change procedure after its first step.
-apply_change() {
-    follow $page "saved addresses"
-    copy_and_reload "${nodes[@]}"
-    await_healthy
-}
-
-assert_directory_matches_nodes() {
-    local node
-    for node in "${nodes[@]}"; do diff -rq -x server.toml -x '*~' "$files/${node:0:1}" "$work/$node/etc/ticketing"; done
-}
-
-# is_revoked SECRET_FILE: every node rejects this secret.
-is_revoked() {
-    local address
-    for address in ${TICKETING_SERVERS//,/ }; do
-        (rejects 'auth|secret' ticketing ping --server "$address" --secret-file "$1") || return
-    done
-}
-
-has_exited() { [ ! -e "/proc/$(cat "$work/$1/pid")/exe" ]; }
 
 sql() { sqlite3 -bail "$work/database" "$@"; }
 
@@ -297,29 +154,16 @@ recreate_cluster() {
 }
 
 test_changes() {
-    local holder secret secrets=(shop-web.secret admin-secret peer-secret) address node
+    local secret secrets=(shop-web.secret admin-secret peer-secret) address node
     step "deployment, and a hold that must survive every change"
     create_machines
     deploy
-    # Like a real application, the holder has its own copy of the secret.
-    cp "$files/client/shop-web.secret" "$work/application.secret"
-    mkfifo "$work/finish"
-    ticketing hold shop/survivor --secret-file "$work/application.secret" -- \
-        sh -c "touch '$work/started'; cat '$work/finish'" &
-    holder=$!
-    await test -e "$work/started"
-
-    step "an invalid tenants file is not installed"
-    echo "[tenant.typo" >>"$files/private/tenants.toml"
-    follow $page "saved addresses"
-    follow $page "copy()"
-    rejects "line [0-9]+" on a follow $page check-tenants
-    sed -i '$d' "$files/private/tenants.toml"
-    cmp "$files/private/tenants.toml" "$work/a/etc/ticketing/tenants.toml"
+    start_hold
 
     step "new tenant"
     follow $page tenant.billing
     apply_change
+    await_healthy
     await follow $page billing/invoices
 
     step "rotation, first pass: the old and the new secrets work"
@@ -327,18 +171,18 @@ test_changes() {
     # A secret that the operator has supplied can lack the final newline.
     truncate --size -1 "$files/private/shop-web.secret"
     for secret in "${secrets[@]}"; do follow $page "(echo; " "s/shop-web.secret/$secret/"; done
-    follow $page "saved addresses"
-    copy_and_reload a b c
+    apply_change
     for node in a b c; do await eval "status $node | grep 'first of two secrets'"; done
     holds
     ticketing hold shop/report --secret-file "$work/old/shop-web.secret" -- true
     ticketing ls | grep shop/survivor
     await_scrapes
-    cp "$files/client/shop-web.secret" "$work/application.secret"
+    update_application
 
     step "rotation, second pass: only the new secrets work"
     for secret in "${secrets[@]}"; do follow $page "sed -i" "s/shop-web.secret/$secret/"; done
     apply_change
+    await_healthy
     await is_revoked "$work/old/shop-web.secret"
     rejects secret ticketing ls --admin-secret-file "$work/old/admin-secret"
     if grep -lFf "$work/old/peer-secret" "$work"/[abc]/etc/ticketing/peer-secret; then fail "the old peer secret remains"; fi
@@ -348,6 +192,7 @@ test_changes() {
     cp -r "$files"/[abc] "$work/old"
     follow $page "rm ~/ticketing-production"
     apply_change
+    await_healthy
     for address in 10.0.0.{1,2,3}; do
         node=${machines[$address]}
         for file in cert.pem peer-cert.pem; do rejects differ cmp "$files/$node/$file" "$work/old/$node/$file"; done
@@ -371,12 +216,8 @@ test_changes() {
     is_revoked "$work/old/shop-web.secret"
     await_scrapes
     assert_directory_matches_nodes
-
-    step "the hold has survived, and releases its lock at the new leader"
-    kill -0 $holder
-    : >"$work/finish"
-    wait $holder
-    ticketing hold shop/survivor --wait 0 -- true
+    check_cluster
+    finish_hold
 
     step "recovery from two lost nodes"
     create_database
@@ -392,6 +233,261 @@ test_changes() {
     follow $page billing/invoices
     await_scrapes
     assert_directory_matches_nodes
+    check_cluster
+}
+
+# replace_leaked SECRET: follows the steps of a replacement in one pass, up to the reload.
+replace_leaked() {
+    local first node others=()
+    follow $page "# or admin-secret" "s/shop-web.secret/$1/"
+    follow $page "saved addresses"
+    follow $page "copy()"
+    update_application
+    await leader
+    first=$(leader)
+    on "$first" follow $page check-tenants
+    # The nodes notice the difference, and the leader has the chance to act on it.
+    await eval "status $first | grep 'has a different'"
+    for node in a b c; do [ $node = "$first" ] || others+=("$node"); done
+    for node in "${others[@]}"; do on "$node" follow $page check-tenants; done
+    on monitoring follow $page "reload prometheus"
+}
+
+# hold_as NAME KEY SECRET_FILE: starts a hold in the background. The file NAME-lost appears if it loses its lock.
+hold_as() {
+    { ticketing hold "$2" --lease 10 --secret-file "$3" -- sh -c "touch '$work/$1'; exec sleep 600" || touch "$work/$1-lost"; } &
+    await test -e "$work/$1"
+}
+
+test_leaks() {
+    local node
+    step "deployment, and a new setting under a hold: a client secret"
+    create_machines
+    deploy
+    start_hold
+    openssl rand -hex 32 >"$files/private/client.secret"
+    add_setting 'client-secret-file = "/etc/ticketing/client.secret"'
+    apply_change restart
+    cp -r "$files/private" "$work/leaked"
+
+    step "leaked tenant secret: its holder loses the lock"
+    hold_as tenant-thief shop/stolen "$work/leaked/shop-web.secret"
+    replace_leaked shop-web.secret
+    check_cluster
+    is_revoked "$work/leaked/shop-web.secret"
+    await test -e "$work/tenant-thief-lost"
+    holds
+
+    step "leaked admin secret"
+    replace_leaked admin-secret
+    check_cluster
+    for node in ${TICKETING_ADMIN//,/ }; do
+        rejects secret ticketing ls --admin "$node" --admin-secret-file "$work/leaked/admin-secret"
+    done
+    ticketing ls | grep shop/survivor
+    await_scrapes
+
+    step "leaked client secret: its holder loses the lock after the restarts"
+    hold_as client-thief stolen "$work/leaked/client.secret"
+    replace_leaked client.secret
+    for node in a b c; do restart_node $node; done
+    check_cluster
+    is_revoked "$work/leaked/client.secret"
+    await test -e "$work/client-thief-lost"
+    ticketing hold other --secret-file "$files/client/client.secret" -- true
+
+    step "leaked peer secret"
+    follow $page ">> ~/ticketing-production/private/peer-secret"
+    apply_change
+    follow $page "d' ~/ticketing-production/private/peer-secret"
+    apply_change restart
+    rejects "peer secret" on a ticketing-server init --config /etc/ticketing/cluster.toml --wait 5 \
+        --peer-secret-file "$work/leaked/peer-secret"
+    finish_hold
+}
+
+test_new_ca() {
+    local address node prefix
+    step "deployment, and a hold that must survive"
+    create_machines
+    deploy
+    start_hold
+    cp -r "$files" "$work/old"
+
+    step "first pass: a client that has only the old CA still works, and a repetition changes nothing"
+    follow $page "openssl ecparam"
+    rejects "cannot overwrite" follow $page "openssl ecparam"
+    apply_change
+    ticketing hold shop/report --tls-ca "$work/old/client/ca.pem" -- true
+    update_application
+
+    step "second pass: every port has a certificate from a new CA, for a new key"
+    follow $page "mv \$ca-key.pem.new"
+    apply_change
+    for address in 10.0.0.{1,2,3}; do
+        node=${machines[$address]}
+        for prefix in "" peer-; do
+            openssl verify -CAfile "$files/private/${prefix}ca.pem.new" "$files/$node/${prefix}cert.pem"
+            rejects differ cmp {"$files","$work/old"}"/$node/${prefix}key.pem"
+        done
+        serves_certificate "$address:5225" "$files/$node/cert.pem"
+        serves_certificate "$address:9225" "$files/$node/cert.pem"
+        serves_certificate "$address:5235" "$files/$node/peer-cert.pem"
+    done
+    await_scrapes
+
+    step "third pass: nothing trusts the old CAs"
+    follow $page "mv \$ca.pem.new"
+    apply_change restart
+    update_application
+    rejects failed openssl verify -CAfile "$files/client/ca.pem" "$work/old/a/cert.pem"
+    for node in a b c; do
+        rejects failed openssl verify -CAfile "$work/$node/etc/ticketing/peer-ca.pem" "$work/old/a/peer-cert.pem"
+    done
+    if find "$work"/{a,b,c,monitoring}/etc "$files/client" -name '*ca-key*' | grep .; then fail "a CA key was copied"; fi
+    holds
+    await_scrapes
+    finish_hold
+}
+
+test_resize() {
+    step "deployment with an edited setting, and a hold that must survive"
+    create_machines
+    deploy
+    start_hold
+    add_setting "history = 5000"
+    apply_change restart
+
+    step "growing: the new nodes have the setting, and Prometheus scrapes them"
+    grow
+    check_cluster
+    grep -x "history = 5000" "$work/e/etc/ticketing/cluster.toml"
+    await_scrapes
+    await all_targets_are_up
+
+    step "a rotation and a renewal reach all five nodes, and the check names one that was left out"
+    TICKETING_SERVERS+=,10.0.0.5:5225,10.0.0.6:5225
+    cp -r "$files/private" "$files/e" "$work/application"
+    follow $page "(echo; "
+    follow $page "rm ~/ticketing-production"
+    apply_change
+    rejects differ cmp "$work"/{application/e,e/etc/ticketing}/cert.pem
+    update_application
+    follow $page "sed -i"
+    follow $page "saved addresses"
+    copy_and_reload a b c d
+    rejects "shop-web.secret differs" check_cluster
+    on e follow $page check-tenants
+    check_cluster
+    is_revoked "$work/application/private/shop-web.secret"
+    await on a ticketing-server transfer e --config /etc/ticketing/cluster.toml
+    holds
+
+    step "shrinking, while a removed node is the leader: the check fails until the resize"
+    follow $page "removes d and e"
+    nodes=(a b c)
+    copy_and_reload a b c
+    rejects "the voters are .*e=10.0.0.6" check_cluster
+    on a follow $page "resize --cluster"
+    await has_exited d
+    await has_exited e
+    check_cluster
+    await_scrapes
+    await api targets '.data.activeTargets | length == 3'
+    finish_hold
+}
+
+# is_not_installed FILE SED PATTERN: the reload step must reject this edit of the directory, which is then undone.
+is_not_installed() {
+    local before
+    before=$(cd "$work/a/etc/ticketing" && checksums)
+    cp "$files/$1" "$work/unedited"
+    sed -i "$2" "$files/$1"
+    follow $page "saved addresses"
+    follow $page "copy()"
+    rejects "$3" on a follow $page check-tenants
+    [ "$(cd "$work/a/etc/ticketing" && checksums)" = "$before" ] || fail "the edit $2 of $1 was installed"
+    cp "$work/unedited" "$files/$1"
+}
+
+# is_reported FILE PATTERN COMMAND...: the check must fail after the command has changed the file, which is then restored.
+is_reported() {
+    cp -a "$1" "$work/unedited"
+    "${@:3}" "$1"
+    rejects "$2" check_cluster
+    mv "$work/unedited" "$1"
+}
+
+test_mistakes() {
+    local node installed=$work/c/etc/ticketing
+    create_machines
+    deploy
+    start_hold
+
+    step "an invalid file is not installed"
+    is_not_installed private/tenants.toml "\$a[tenant.typo" "line [0-9]+"
+    is_not_installed a/cluster.toml "\$amax-hled = 1000" "unknown field .max-hled"
+    is_not_installed a/cluster.toml "s/^auto-reload = true/auto-reload = yes/" "line [0-9]+"
+    is_not_installed a/cluster.toml "s|/peer-key.pem|/peer.key|" "peer.key"
+    is_not_installed a/cluster.toml "s/@10.0.0.2:5225//" "expected NAME=PEER"
+    is_not_installed a/key.pem 3d "key"
+
+    step "the check fails for an edit that has not reached the nodes"
+    is_reported "$files/private/shop-web.secret" "shop-web.secret differs" sed -i s/^/new/
+    is_reported "$files/b/cert.pem" "b/cert.pem is missing" rm
+    is_reported "$files/cluster-hosts" "d/cluster.toml is missing" sed -i "s/\$/ 10.0.0.5 10.0.0.6/"
+    is_reported "$files/b/cluster.toml" "b/cluster.toml differ in max-held" sed -i "\$amax-held = 1000"
+    is_reported "$files/private/peer-ca.pem" "a/peer-cert.pem .* not from a CA" cp "$files/private/ca.pem"
+    apply_change
+
+    step "the check fails for a file that is missing, unreadable or edited on one node"
+    is_reported "$installed/cluster.toml" "cluster.toml differs" sed -i "\$atypo"
+    is_reported "$installed/peer-secret" "peer-secret is missing or unreadable" rm
+    is_reported "$installed/key.pem" "key.pem is missing or unreadable" chmod 600
+    on c systemctl reload ticketing-server@c
+
+    step "the check fails for an unreachable machine"
+    touch "$work/b/off"
+    rejects "failed for node b\$" check_cluster
+    rm "$work/b/off"
+
+    step "the check fails for files that a node has not loaded, or has rejected"
+    cp "$files/private/peer-secret" "$work/peer-secret"
+    openssl rand -hex 32 >"$files/private/peer-secret"
+    follow $page "saved addresses"
+    copy_and_reload a b c
+    rejects "last reload failed" check_cluster
+    cp "$work/peer-secret" "$files/private"
+    follow $page "saved addresses"
+    follow $page "copy()"
+    for node in a b c; do on $node follow $page check-tenants "s/ && sudo systemctl reload.*//"; done
+    rejects "peer-secret .* needs SIGHUP" check_cluster
+
+    step "the check fails for a setting that needs a restart"
+    add_setting "history = 5000"
+    follow $page "saved addresses"
+    copy_and_reload a b c
+    restart_node a
+    restart_node b
+    rejects "failed for node c\$" check_cluster
+
+    step "a setting that fails only at startup fails the restart and the check"
+    sed -i 's/^listen = "10.0.0.3/listen = "10.0.0.33/' "$files/c/cluster.toml"
+    follow $page "saved addresses"
+    copy_and_reload c
+    if restart_node c "s/-v 60/-v 5/"; then fail "the restart succeeded"; fi
+    rejects "no status .* running.*10.0.0.3" check_cluster
+    sed -i 's/10.0.0.33/10.0.0.3/' "$files/c/cluster.toml"
+    follow $page "saved addresses"
+    follow $page "copy()"
+    on c follow $page check-tenants
+    restart_node c
+    check_cluster
+
+    step "no checksum of a secret was an argument, and the check has left no file"
+    if grep -E '[0-9a-f]{64}' "$work/ssh-arguments"; then fail "sudo would log it"; fi
+    if find "$work"/[abc]/home -name .ticketing-check | grep .; then fail "a file remains"; fi
+    finish_hold
 }
 
 # while_stopped COMMAND: runs a shell command on every node, while all of them are stopped.
@@ -406,27 +502,41 @@ while_stopped() {
 test_restored_backup() {
     step "after a restore of all nodes, they look healthy, and the fence rejects new grants"
     create_machines
+    # On two nodes, the data directory is a disk of its own.
+    for node in a b; do
+        mount --mkdir -t tmpfs tmpfs "$work/$node/var/lib/ticketing/cluster"
+        mkdir -m 700 "$work/$node/var/lib/ticketing/cluster/lost+found"
+    done
     deploy
     create_database
     while_stopped "cp -a /var/lib/ticketing/cluster backup"
     for _ in {1..10}; do fenced_write "$(new_grant)"; done
-    while_stopped "rm -r /var/lib/ticketing/cluster; cp -a backup /var/lib/ticketing/cluster"
+    while_stopped "rm -r /var/lib/ticketing/cluster/*; cp -aT backup /var/lib/ticketing/cluster"
     for _ in 1 2; do rejects "stale fencing token" fenced_write "$(new_grant)"; done
 
     step "after the runbook, fenced writes succeed"
     for node in a b c; do on $node follow $recovery discarded-; done
+    # A repetition, as after an interruption, loses nothing.
+    on a follow $recovery discarded- 1d
+    ls -d "$work"/{a,b,c}/var/lib/ticketing/cluster/discarded-*/node "$work"/{a,b}/var/lib/ticketing/cluster/lost+found
     for node in a b c; do on $node follow $recovery "systemctl start" "s/@a/@$node/"; done
     for node in a b c; do await eval "{ status $node || true; } | grep ^ready"; done
     copy_and_reload a b c
     recreate_cluster "--new-identity --token-floor" "s/10.0.2./10.0.0./g"
+    check_cluster
 }
 
-test_upgrade() {
+# deploy_release COMMIT: deploys with the script of an earlier release.
+deploy_release() {
+    git -c safe.directory="$pages" archive "$1" deploy/production deploy/monitoring | tar -x -C "$work"
+    deploy "s|^deploy/|$work/&|"
+}
+
+test_upgrade_0_6() {
     local before
     step "a directory of 0.6.0, whose nodes have since received a tenant, a secret and a setting"
     create_machines
-    git -c safe.directory="$pages" archive b48823f8 deploy/production deploy/monitoring | tar -x -C "$work"
-    deploy "s|^deploy/|$work/&|"
+    deploy_release b48823f8
     cp -a "$files" "$work/old"
     mkdir "$work/edits"
     cp "$files/a/tenants.toml" "$work/edits"
@@ -457,133 +567,49 @@ test_upgrade() {
 
     step "after the import, the change procedure undoes nothing"
     follow $page "fetch()"
-    assert_directory_matches_nodes
+    assert_directory_matches_nodes -x member-list
     cmp "$files"/replaced/*/private/shop-web.secret "$work/old/private/shop-web.secret"
-    apply_change
+    apply_change restart
+    await_healthy
     grep -x "# edited" "$work/monitoring/etc/prometheus/prometheus.yml"
     holds
     follow $page billing/invoices
     is_revoked "$work/old/private/shop-web.secret"
+
+    step "that directory can grow"
+    grow
+    check_cluster
 }
 
-checksums() { find . -type f -exec sha256sum {} + | sort; }
-
-test_repeated_steps() {
-    step "repeating step 1 with a corrected address replaces the copied files"
+test_upgrade_0_7() {
+    local node
+    step "a directory of 0.7.0 passes the check, and the script only adds to it"
     create_machines
-    follow $page "scp -rp" "/generate.sh/s/10.0.0.2/10.0.1.2/"
-    follow $page "scp -rp"
-    for node in a b c; do diff -rq "$files/$node" "$work/$node/home/ticketing-files"; done
-    diff -rq "$files/prometheus" "$work/monitoring/home/ticketing-files"
+    deploy_release 3292a725
+    start_hold
+    check_cluster
+    cp -a "$files" "$work/old"
+    quietly "$generate" "$files"
+    diff -r -x member-list "$work/old" "$files"
 
-    step "repeating the commands for a new tenant does not define it twice"
-    follow $page tenant.billing
-    rejects "cannot overwrite" follow $page tenant.billing
-    ticketing-server check-tenants "$files/private/tenants.toml"
+    step "it grows without a restart"
+    grow
+    check_cluster
 
-    step "a run without checksums, as after 0.6.0, prints no errors from openssl"
-    rm -r "$files/.checksums"
-    cp "$files/a/tenants.toml" "$files/private"
-    echo "# edited" >>"$files/prometheus/ticketing-alerts.yml"
-    "$generate" "$files" 2>"$work/errors"
-    if grep -v ^warning: "$work/errors"; then fail "unexpected errors"; fi
-}
+    step "after d and e were added by hand, as 0.7.0 required, the script warns and the check fails"
+    cp -a "$files" "$work/grown"
+    rm -r "$files" "$work"/[a-e]/etc/ticketing/member-list
+    cp -a "$work/old" "$files"
+    for node in a b c; do cp "$work/grown/$node/cluster.toml" "$files/$node"; done
+    warns "get no files .d e." "$generate" "$files"
+    rejects "get no files .d e." check_cluster
 
-test_generator() {
-    local before
-    cd
-    step "generate.sh: invalid arguments create nothing"
-    rejects "three hosts" "$generate" out a b
-    rejects "three hosts" "$generate" out
-    rejects "listed twice" "$generate" out a b A
-    for host in "" c:5225 10.0.0.3:5225 10.0.0.256 10.0.3 10.0.0.03 0.0.0.0 :: 1::2::3 "[::1]" c,d "c d" c/d -c c. c.1 '*.c'; do
-        rejects "invalid host" "$generate" out a b "$host"
-    done
-    [ ! -e out ] || fail "the directory was created"
-
-    step "generate.sh: names the lock that a killed first run has left"
-    mkdir -p out/.lock
-    rejects "cannot lock" "$generate" out a b c
-    rm -r out
-
-    step "generate.sh: resumes after a failure of openssl"
-    mkdir broken
-    printf '#!/bin/sh\necho partial; echo no entropy >&2; exit 1\n' >broken/openssl
-    chmod +x broken/openssl
-    rejects "cannot create .*ca-key.pem: no entropy" env PATH="$PWD/broken:$PATH" "$generate" "my files" a b c
-    rm -r broken
-    (umask 0 && bash -x "$generate" "my files" a b c 2>"$work/trace")
-
-    step "generate.sh: secrets are private, ignored by git, and never arguments"
-    if find "my files" -perm /go=rwx | grep .; then fail "accessible to other users"; fi
-    git init --quiet
-    if git status --porcelain | grep .; then fail "not ignored"; fi
-    if cat "my files"/private/*{secret,.pem} | grep -qFf - "$work/trace"; then fail "a secret was an argument"; fi
-
-    step "generate.sh: never overwrites an edit, or creates a file that does not match the others"
-    cd "my files"
-    echo "# edited" >>a/cluster.toml
-    before=$(checksums)
-    "$generate" . a b c | grep "Created 0 files"
-    rejects "belongs to the hosts a b c" "$generate" . a c b
-    rejects "not empty" "$generate" a a b c
-    for file in private private/* a/key.pem c/peer-key.pem; do
-        mv "$file" "$work/moved"
-        rejects "$file.* is missing" "$generate" . a b c
-        mv "$work/moved" "$file"
-    done
-    for file in b/{tenants.toml,peer-secret,peer-ca.pem} client/* prometheus/ticketing-{ca.pem,admin-secret}; do
-        echo "# edited" >>"$file"
-        rejects "$file .from private/" "$generate" . a moved c
-        sed -i '$d' "$file"
-    done
-    for secrets in "" short "$(cat private/*secret)"; do
-        echo "$secrets" >private/new.secret
-        rejects "new.secret must have one secret" "$generate" .
-    done
-    rm private/new.secret
-    mkdir -p import/a
-    rejects "import/a is empty" "$generate" .
-    mkdir import/a/secrets
-    rejects "cannot import" "$generate" .
-    rm -r import
-    mkdir .lock
-    rejects "cannot lock" "$generate" . a b c
-    rmdir .lock
-    [ "$(checksums)" = "$before" ] || fail "the files changed"
-
-    step "generate.sh: clients get the newest secret, whatever the file's encoding"
-    for encoding in UTF-8 UTF-16LE UTF-16BE; do
-        printf '\xef\xbb\xbf# a comment\r\nthe-previous-secret\r\n the-secret-in-%s \r\n\r\n#old\r\n#\trotated-in-January' $encoding |
-            iconv -f UTF-8 -t $encoding >private/new.secret
-        "$generate" .
-        echo "the-secret-in-$encoding" | cmp - client/new.secret
-    done
-
-    step "generate.sh: a shell can append to sources that were saved as UTF-16"
-    echo the-previous-secret | iconv -f UTF-8 -t UTF-16 >private/new.secret
-    iconv -f UTF-8 -t UTF-16 a/tenants.toml >private/tenants.toml
-    "$generate" .
-    cmp "$pages/deploy/production/tenants.toml" a/tenants.toml
-    follow $page "(echo; " "s|~/.*|private/new.secret|"
-    "$generate" .
-    tail -n 1 private/new.secret | cmp - client/new.secret
-
-    step "generate.sh: a move between any kinds of address keeps every key and edit"
-    cp private/ca-key.pem private/ca-key.pem.bak
-    echo "# db:5225 b.example:5225 110.0.0.2:5225" | tee -a [abc]/cluster.toml prometheus/*.yml >"$work/edit"
-    sed -i '/^# edited/d' a/cluster.toml
-    for host in 10.0.0.2 fd00::2 b.test 10.0.0.22 b; do
-        printf '%s\r\n' A $host c >cluster-hosts
-        before=$(checksums | cut -d ' ' -f 1 | uniq)
-        "$generate" .
-        if comm -23 - <(checksums | cut -d ' ' -f 1) <<<"$before" | grep .; then fail "a file was discarded"; fi
-        "$generate" "$work/$host" a $host c
-        for file in [abc]/cluster.toml prometheus/*.yml; do cat "$work/$host/$file" "$work/edit" | diff - "$file"; done
-        if [[ $host == b* ]]; then flag=-verify_hostname; else flag=-verify_ip; fi
-        for prefix in "" peer-; do openssl verify -CAfile "a/${prefix}ca.pem" $flag $host "b/${prefix}cert.pem"; done
-    done
-    if find a b c client prometheus -name '*ca-key*' | grep .; then fail "a CA key was copied"; fi
+    step "an import adopts those nodes with their keys"
+    follow $page "fetch()" "/^fetch c/{p; s/c 10.0.0.3/d 10.0.0.5/p; s/d 10.0.0.5/e 10.0.0.6/}; /generate.sh/s/\$/ 10.0.0.5 10.0.0.6/"
+    for node in d e; do diff -r "$work/grown/$node" "$files/$node"; done
+    apply_change
+    await_scrapes
+    finish_hold
 }
 
 umask 022

@@ -1,0 +1,84 @@
+#!/usr/bin/env bash
+# Checks that every member runs with the files of a generated directory. See docs/operations/production.md.
+set -euo pipefail
+shopt -s nullglob
+export LC_ALL=C
+unset CDPATH
+
+usage="Usage: $0 DIRECTORY
+
+Checks over SSH that every node of the cluster in DIRECTORY has that directory's current files, has loaded them,
+and is a ready member. It changes nothing on the nodes. It prints each problem, and exits with 1 if there is any."
+
+example=$(cd "$(dirname "$0")" && pwd)
+# shellcheck source=deploy/production/directory.sh
+. "$example/directory.sh"
+
+# A node may need this long to start, and to compare its secrets with those of the others.
+settle_secs=30
+
+# Prints the checksum and name of each file that all nodes must have. Checksums are computed from the sources, so that
+# they also reveal an edit after which generate.sh has not run.
+shared_files() {
+    local file
+    for file in private/*; do
+        if is_shared "${file#*/}"; then echo "$(checksum <"$file") ${file#*/}"; fi
+    done
+}
+
+# own_files NODE: the same for the node's other files.
+own_files() {
+    local file
+    for file in "$1"/*; do
+        case ${file#*/} in
+            member-list) echo "$(member_list "$1/cluster.toml" | checksum) member-list" ;;
+            # An editor's backup.
+            *~) ;;
+            *) is_shared "${file#*/}" || echo "$(checksum <"$file") ${file#*/}" ;;
+        esac
+    done
+}
+
+# check_node NODE HOST WAIT_SECS
+check_node() {
+    local terminal=-T
+    if [ -t 0 ]; then terminal=-t; fi
+    # The checksums must not be arguments, which sudo would log. They travel in a file, because sudo may need
+    # the terminal for a password.
+    {
+        printf 'node=%q members=%q files=%q wait_secs=%q\n' "$1" "$(members_in "$1/cluster.toml")" "$shared"$'\n'"$(own_files "$1")" "$3"
+        cat "$example/directory.sh" "$example/check-node.sh"
+    } | ssh -T -o ConnectTimeout=10 "$2" 'umask 077 && cat > .ticketing-check' &&
+        ssh $terminal -o ConnectTimeout=10 -o LogLevel=ERROR "$2" \
+            '{ rm .ticketing-check && sudo -u ticketing bash; } < .ticketing-check'
+}
+
+if [[ ${1:-} == -h || ${1:-} == --help ]]; then
+    echo "$usage"
+    exit
+fi
+[[ $# == 1 && $1 == [!-]* ]] || fail "expected a directory"$'\n\n'"$usage"
+[ -e "$1/cluster-hosts" ] || fail "$1 has no cluster: check the path"
+cd "$1"
+directory=$PWD
+read_hosts hosts cluster-hosts
+for node in "${names[@]:0:${#hosts[@]}}"; do
+    for file in "$node"/{cluster.toml,{,peer-}{cert,key}.pem}; do
+        [ -e "$file" ] || fail "$directory/$file is missing: run generate.sh"
+    done
+done
+
+failed=()
+if inconsistencies | sed 's/^/error: /' | grep . >&2; then failed+=("$directory"); fi
+shared=$(shared_files)
+deadline=$((SECONDS + settle_secs))
+for i in "${!hosts[@]}"; do
+    echo "Node ${names[i]} at ${hosts[i]}:"
+    if ! check_node "${names[i]}" "${hosts[i]}" $((deadline - SECONDS)); then
+        failed+=("node ${names[i]}")
+        # The other nodes would only keep warning of this one.
+        deadline=0
+    fi
+done
+[ ${#failed[@]} = 0 ] || fail "the check failed for $(printf '%s, ' "${failed[@]}" | sed 's/, $//')"
+echo "All ${#hosts[@]} nodes are ready, and use the current files."
