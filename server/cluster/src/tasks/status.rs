@@ -149,6 +149,15 @@ impl Cluster {
         state.policies.iter().filter(|(_, digest)| **digest != own).map(|(name, _)| name.clone()).collect()
     }
 
+    /// Whether [`Cluster::misconfigured_members`] reports this member.
+    #[must_use]
+    pub fn is_misconfigured(&self, node: NodeId) -> bool {
+        let Some(profile) = self.0.profile_of(node) else { return false };
+        let is_any_durable = self.0.data_dir.is_some()
+            || lock(&self.0.fitness).members.values().any(|member| member.profile.is_durable);
+        is_any_durable && !profile.is_durable || profile.problems().next().is_some()
+    }
+
     /// A summary of the applied state. `None` if this process is not in a cluster.
     #[must_use]
     pub fn applied(&self) -> Option<AppliedLocks> {
