@@ -688,6 +688,7 @@ paths:
       operationId: getStatusPage
       tags: [status page]
       summary: The status page
+      description: The page's script reads the order of the locks from `?sort=`, and the selected key from `#lock=`.
       responses:
         "200":
           description: The page.
@@ -1267,6 +1268,11 @@ components:
         uptime_seconds: { type: integer, minimum: 0 }
         obstacle: { type: [string, "null"], description: The reason why the server is not ready }
         warnings: { $ref: "#/components/schemas/Warnings" }
+        warned_members:
+          description: The names of the members that a warning is about, in addition to those whose `health` shows it
+          type: array
+          items: { type: string }
+        has_admin_secret: { type: boolean, description: "Whether other machines may open the page, because it requires a secret" }
         decides: { type: boolean, description: Whether this server grants locks itself }
         oldest_hold:
           description: The oldest hold, except those of elected leaders and finished jobs. `null` without one, and on a follower

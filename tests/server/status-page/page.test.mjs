@@ -7,9 +7,7 @@ import path from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 
-import axe from 'axe-core';
-
-import { acquire, built, findChromium, hold, openBrowser, secretOf, TIMEOUT_MS, startCluster, startWithTenants, until } from './support.mjs';
+import { acquire, built, checkAccessibility, findChromium, hold, leaderOf, open, openBrowser, secretOf, TIMEOUT_MS, startCluster, startWithTenants, until } from './support.mjs';
 
 /** A key with markup, shell metacharacters and control characters. */
 const HOSTILE = `<img/src=x/onerror=alert(1)>it's"$HOME"\u202e\u001b[31m`;
@@ -44,39 +42,6 @@ function brokenWords(selector) {
   return broken;
 }
 
-async function leaderOf(cluster) {
-  return until('a leader', async () => {
-    for (const node of cluster.nodes) {
-      const status = await (await fetch(`${node.admin}/status`)).json();
-      if (status.cluster?.serving) return node;
-    }
-  });
-}
-
-/** Opens a node's page, and collects its console errors, dialogs and foreign requests. */
-async function open(browser, node, httpCredentials) {
-  const page = await browser.newPage({ viewport: { width: 1280, height: 900 }, httpCredentials });
-  page.setDefaultTimeout(TIMEOUT_MS);
-  const errors = [];
-  page.on('console', (message) => message.type() !== 'log' && errors.push(message.text()));
-  page.on('pageerror', (error) => errors.push(error.message));
-  page.on('dialog', (dialog) => errors.push(`dialog: ${dialog.message()}`));
-  page.on('request', (outgoing) => {
-    if (!outgoing.url().startsWith(`${node.admin}/`) && !outgoing.url().startsWith('data:')) errors.push(`requested ${outgoing.url()}`);
-  });
-  await page.goto(node.admin);
-  return { page, errors };
-}
-
-/** Runs axe with all rules, or only with `rules`. */
-async function checkAccessibility(page, what, rules) {
-  // The trailing `undefined` keeps the whole library from being returned.
-  await page.evaluate(`${axe.source}; undefined`);
-  const { violations } = await page.evaluate((runOnly) => globalThis.axe.run(runOnly ? { runOnly } : {}), rules);
-  const found = violations.map(({ id, nodes }) => `${id}: ${nodes.map(({ html }) => html.slice(0, 200)).join(' | ')}`);
-  assert.deepEqual(found, [], what);
-}
-
 test('the status page', async (t) => {
   assert.ok(chromium, 'requires Chromium on PATH, or its path in CHROMIUM');
   const cluster = await startCluster(t);
@@ -96,7 +61,7 @@ test('the status page', async (t) => {
 
   await t.test('shows the leader and the contended locks', async () => {
     await page.locator('#headline', { hasText: 'This node is the leader' }).waitFor();
-    await page.locator('#queues tr', { hasText: 'payroll' }).waitFor();
+    await page.locator('#held tr', { hasText: 'payroll' }).waitFor();
     const rest = cluster.nodes.filter((node) => node !== leader);
     // On a loaded machine, a member is correctly reported as slow.
     for (const { client } of rest) await page.locator('#members tr', { hasText: client }).locator('.state', { hasText: /healthy|slow/ }).waitFor();
@@ -115,7 +80,7 @@ test('the status page', async (t) => {
     await page.locator('#oldest-key', { hasText: /payroll|<img/ }).click();
     await page.locator('#waiting', { hasText: '1' }).waitFor();
     hold(t, cluster, 'hold', 'ledger', 'payroll', '--wait', '200');
-    await page.locator('#oldest a', { hasText: 'ledger' }).click();
+    await page.locator('#held a', { hasText: 'ledger' }).click();
     await page.locator('#holder', { hasText: /^cat@.*\[\d+\] at / }).waitFor();
     await page.locator('#awaited a', { hasText: 'payroll' }).click();
     await page.locator('#lock-name', { hasText: 'payroll' }).waitFor();
@@ -126,6 +91,7 @@ test('the status page', async (t) => {
     await page.fill('#find', HOSTILE.slice(0, 9));
     await page.locator('#lock-name', { hasText: `<img/src=x/onerror=alert(1)>it's"$HOME"\\u{202e}\\u{1b}[31m` }).waitFor();
     assert.equal(await page.locator('img').count(), 0);
+    await page.click('#force summary');
     await page.fill('#reason', `the host is gone; it's "$HOME"`);
     const token = await page.locator('#token').textContent();
     const command = await page.locator('#command').textContent();
@@ -223,6 +189,8 @@ test('the status page', async (t) => {
     await page.keyboard.type('payroll');
     await page.locator('#lock-name', { hasText: 'payroll' }).waitFor();
     assert.ok(await page.locator('#limits').isHidden());
+    await page.press('#force summary', 'Enter');
+    await page.locator('#command').waitFor();
     await page.press('#limits-summary', 'Enter');
     await page.locator('#limits').waitFor();
     await checkAccessibility(page, 'at the leader');
@@ -260,6 +228,7 @@ test('the status page', async (t) => {
     process.kill(leader.pid, 'SIGKILL');
     await page.locator('#headline', { hasText: 'has not responded since' }).waitFor();
     assert.match(await page.locator('#advice').textContent(), new RegExp(follower.client));
+    assert.ok(await page.locator('#states').isHidden(), 'the last known states are out of date');
     const others = cluster.nodes.filter((node) => node !== leader).map(({ slot }) => slot);
     const next = new RegExp(`This node is the leader|The leader is [${others.join('')}]\\.`);
     await atFollower.page.locator('#headline', { hasText: next }).waitFor();
@@ -280,7 +249,7 @@ test('the status page with a running job, and then without a quorum', async (t) 
   const { page, errors } = await open(await openBrowser(t, chromium), leader);
   await promisify(execFile)(path.join(built, 'ticketing'), ['--server', cluster.clients, 'hold', 'report', '--hold-at-least', '200', '--', 'true']);
   hold(t, cluster, 'elect', 'scheduler', '--value', 'here');
-  await page.locator('#oldest tr', { hasText: 'job finished' }).waitFor();
+  await page.locator('#held tr', { hasText: 'job finished' }).waitFor();
   await page.locator('#leaders tr', { hasText: 'scheduler' }).waitFor();
   await page.locator('#hold-age', { hasText: 'none' }).waitFor();
   hold(t, cluster, 'hold', 'backup');
@@ -316,14 +285,14 @@ test('the status page with tenants', async (t) => {
   const lock = (key) => hold(t, server, '--secret-file', server.secretFile('shop'), 'lock', '--wait', '200', '--lease', '200', key);
   const quota = (tenant, column, hasText) => page.locator(`#quotas tr[data-key=${tenant}] td:nth-of-type(${column})`, { hasText });
   lock('shop/seat');
-  await page.locator('#oldest tr', { hasText: /shop\/seat.*\(shop-web\)/ }).waitFor();
+  await page.locator('#held tr', { hasText: /shop\/seat.*\(shop-web\)/ }).waitFor();
   for (const key of ['shop/seat', 'shop/other']) lock(key);
 
   await quota('shop', 1, /^1 of 1\s*\d+ rejected$/).locator('.bar[data-state=error]').waitFor();
   await quota('shop', 2, /^1 of 5$/).waitFor();
   await quota('mail', 1, /^0 of 1.000$/).waitFor();
   assert.equal(await page.locator('#quotas tbody tr').first().getAttribute('data-key'), 'shop');
-  await page.locator('#oldest a').click();
+  await page.locator('#held a').click();
   await page.locator('#credential', { hasText: 'shop-web' }).waitFor();
   await page.locator('#queue tr', { hasText: '(shop-web)' }).waitFor();
   for (const width of [1280, 360]) {

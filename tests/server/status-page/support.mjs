@@ -1,4 +1,4 @@
-// Test fixtures: a cluster, lock holders and a browser.
+// Test fixtures: a cluster, lock holders, a browser and its pages.
 
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -9,6 +9,7 @@ import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 
+import axe from 'axe-core';
 import { chromium } from 'playwright-core';
 
 /** Generous, to allow for a loaded machine. */
@@ -28,10 +29,10 @@ export async function until(what, condition) {
   }
 }
 
-/** Starts a local three-node cluster whose nodes are restarted when they exit. */
-export async function startCluster(t) {
+/** Starts a local three-node cluster whose nodes are restarted when they exit. `settings` are environment variables. */
+export async function startCluster(t, settings = {}) {
   // Long election timeouts keep the leader stable while the browser loads the machine.
-  const env = { ...process.env, TICKETING_PEER_ROUND_TRIP: '500' };
+  const env = { ...process.env, TICKETING_PEER_ROUND_TRIP: '500', ...settings };
   const child = spawn(path.join(built, 'ticketing-server'), ['dev', '--json'], { env, stdio: ['ignore', 'pipe', 'inherit'] });
   const ended = new Promise((resolve, reject) => child.on('error', reject).on('close', resolve));
   t.after(() => {
@@ -46,20 +47,24 @@ export async function startCluster(t) {
   return { nodes, supervisor: child, clients: nodes.map((node) => node.client).join(',') };
 }
 
-/** The secret in the file `name` of `startWithTenants`. */
+/** The secret in the file `name` of `writeTenants`. */
 export const secretOf = (name) => `the-test-secret-of-${name}`;
+
+/** Creates a temporary directory with a tenants file, the secret `admin` and further `secrets`. */
+export function writeTenants(t, policy, secrets) {
+  const directory = mkdtempSync(path.join(tmpdir(), 'ticketing-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  writeFileSync(path.join(directory, 'tenants.toml'), policy);
+  for (const name of ['admin', ...secrets]) writeFileSync(path.join(directory, name), secretOf(name), { mode: 0o600 });
+  return directory;
+}
 
 /** Starts a standalone server with this tenants file. Its admin secret is `admin`, and `secrets` are further files. */
 export async function startWithTenants(t, policy, secrets) {
-  const cwd = mkdtempSync(path.join(tmpdir(), 'ticketing-'));
-  writeFileSync(path.join(cwd, 'tenants.toml'), policy);
-  for (const name of ['admin', ...secrets]) writeFileSync(path.join(cwd, name), secretOf(name), { mode: 0o600 });
+  const cwd = writeTenants(t, policy, secrets);
   const args = ['--listen', '127.0.0.1:0', '--admin', '127.0.0.1:0', '--tenants-file', 'tenants.toml', '--admin-secret-file', 'admin'];
   const child = spawn(path.join(built, 'ticketing-server'), args, { cwd, stdio: ['ignore', 'ignore', 'pipe'] });
-  t.after(() => {
-    child.kill('SIGKILL');
-    rmSync(cwd, { recursive: true });
-  });
+  t.after(() => child.kill('SIGKILL'));
   let log = '';
   child.stderr.on('data', (text) => (log += text));
   const [, clients, admin] = await until('the server listens', () => /listening.* client=(\S+).* admin=(\S+)\s/.exec(log));
@@ -103,4 +108,38 @@ export async function openBrowser(t, executablePath) {
   const browser = await chromium.launch({ executablePath, args });
   t.after(() => browser.close());
   return browser;
+}
+
+/** Waits for a leader, and returns it. */
+export async function leaderOf(cluster) {
+  return until('a leader', async () => {
+    for (const node of cluster.nodes) {
+      const status = await (await fetch(`${node.admin}/status`, { headers: cluster.headers })).json();
+      if (status.cluster?.serving) return node;
+    }
+  });
+}
+
+/** Opens a node's page, and collects its console errors, dialogs and foreign requests. */
+export async function open(browser, node, httpCredentials) {
+  const page = await browser.newPage({ viewport: { width: 1280, height: 800 }, httpCredentials });
+  page.setDefaultTimeout(TIMEOUT_MS);
+  const errors = [];
+  page.on('console', (message) => message.type() !== 'log' && errors.push(message.text()));
+  page.on('pageerror', (error) => errors.push(error.message));
+  page.on('dialog', (dialog) => errors.push(`dialog: ${dialog.message()}`));
+  page.on('request', (outgoing) => {
+    if (!outgoing.url().startsWith(`${node.admin}/`) && !outgoing.url().startsWith('data:')) errors.push(`requested ${outgoing.url()}`);
+  });
+  await page.goto(node.admin);
+  return { page, errors };
+}
+
+/** Runs axe with all rules, or only with `rules`. */
+export async function checkAccessibility(page, what, rules) {
+  // The trailing `undefined` keeps the whole library from being returned.
+  await page.evaluate(`${axe.source}; undefined`);
+  const { violations } = await page.evaluate((runOnly) => globalThis.axe.run(runOnly ? { runOnly } : {}), rules);
+  const found = violations.map(({ id, nodes }) => `${id}: ${nodes.map(({ html }) => html.slice(0, 200)).join(' | ')}`);
+  assert.deepEqual(found, [], what);
 }

@@ -17,6 +17,8 @@ const SCRIPT: &str = concat!(
     include_str!("script/locks.js"),
     include_str!("script/history.js"),
     include_str!("script/server.js"),
+    include_str!("script/directions.js"),
+    include_str!("script/navigation.js"),
     include_str!("script/main.js"),
 );
 

@@ -7,6 +7,7 @@ mod elections;
 mod history;
 mod live;
 mod snapshot;
+mod warned;
 
 use std::sync::Arc;
 

@@ -1,6 +1,7 @@
 //! The data of the status page: the server's complete state, sent once per second.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use serde::Serialize;
@@ -15,6 +16,7 @@ use crate::admin::selection::ReadError;
 use crate::admin::state::Admin;
 use crate::admin::status_page::elections::Election;
 use crate::admin::status_page::history::{Charts, History, RejectionCount};
+use crate::admin::status_page::warned::warned_members;
 use crate::admin::symptoms::{Hold, Wait};
 use crate::admin::tenants;
 use crate::admin::timestamp::unix_millis;
@@ -35,6 +37,10 @@ pub(crate) struct Snapshot {
     pub(crate) obstacle: Option<Cow<'static, str>>,
     /// Conditions that may soon prevent grants.
     pub(crate) warnings: Vec<String>,
+    /// The names of the members that a warning is about, in addition to those whose `health` shows it.
+    pub(crate) warned_members: BTreeSet<String>,
+    /// Whether other machines may open the page, because it requires a secret.
+    pub(crate) has_admin_secret: bool,
     /// Whether this server grants locks itself.
     pub(crate) decides: bool,
     /// `None` for a standalone server.
@@ -92,9 +98,10 @@ impl Snapshot {
         locks: Locks,
         elections: Vec<Election>,
     ) -> Self {
-        let cluster = admin.members(status);
         let limits = limits(admin, report, locks.longest_queue());
         let certificates = certificates(&admin.shared);
+        let warned_members = warned_members(admin, status.as_ref(), &limits, &certificates);
+        let cluster = admin.members(status);
         let sessions = admin.shared.credentials.sessions_by_secret();
         Self {
             at_ms: unix_millis(SystemTime::now()),
@@ -110,6 +117,8 @@ impl Snapshot {
                 admin.symptoms.warnings(),
             ]
             .concat(),
+            warned_members,
+            has_admin_secret: admin.shared.credentials.current().admin.is_some(),
             cluster,
             limits,
             policy: tenants::status(admin),

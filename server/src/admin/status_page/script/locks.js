@@ -4,6 +4,9 @@
 /** The search debounce delay, in milliseconds. Each search scans all locks. */
 const DEBOUNCE_MS = 250;
 
+/** The number of locks that a snapshot has in each order. */
+const TOP_LOCKS = 8;
+
 /** Describes a holder or waiter. */
 function clientLabel({ client, client_name }) {
   if (client === null) return 'unknown client';
@@ -21,6 +24,8 @@ function holdersLabel(lock) {
   return lock.holder_count > 1 ? `${credentialLabel(lock)} and ${count(lock.holder_count - 1)} more` : credentialLabel(lock);
 }
 
+/** The locks of the last snapshot whose scan succeeded. */
+let scanned = null;
 /** The selected key, and whether it was held at the last refresh. */
 let shown = null;
 let isHeld = false;
@@ -30,14 +35,47 @@ let grantBefore = null;
 /** The requests in flight. A newer request of the same kind aborts the older one. */
 const inFlight = { search: new AbortController(), lock: new AbortController(), history: new AbortController() };
 
-function drawTopLocks({ longest_queues, oldest, ending_first, leaders, most_waited }) {
-  const held = (lock) => duration(lock.held_seconds);
-  const waiting = (lock) => count(lock.waiters);
-  const waited = longest_queues.filter((lock) => lock.waiters > 0);
-  fill('queues', waited.map((lock) => lockRow(lock, waiting, held)), 'No waiters.');
-  fill('oldest', oldest.map((lock) => lockRow(lock, held, leaseLeft)), 'No locks held.');
-  fill('ending', ending_first.map((lock) => lockRow(lock, leaseLeft, waiting)), 'No locks held.');
-  fill('leaders', leaders.map((lock) => lockRow(lock, ({ value }) => visible(value), held, waiting)), 'No elected leaders.');
+/** The orders of the lock table, by their name in the URL and in `/locks`: the snapshot's list, and the direction. */
+const ORDERS = new Map([
+  ['queue', { list: 'longest_queues', direction: 'descending' }],
+  ['age', { list: 'oldest', direction: 'descending' }],
+  ['end', { list: 'ending_first', direction: 'ascending' }],
+]);
+
+/** The order that the URL names. */
+function order() {
+  const named = new URLSearchParams(location.search).get('sort');
+  return ORDERS.has(named) ? named : 'queue';
+}
+
+const searchText = () => byId('find').value.trim();
+
+/** Marks the current order, and lists the locks in that order. */
+function showOrder() {
+  for (const link of byId('orders').children) link.ariaCurrent = link.dataset.sort === order() ? 'true' : null;
+  for (const head of byId('held').tHead.rows[0].cells) head.ariaSort = head.dataset.sort === order() ? ORDERS.get(order()).direction : null;
+  search();
+}
+
+function drawHeld(title, locks, empty) {
+  setText(byId('held-title'), title);
+  const row = (lock) => {
+    const waiters = element('span', count(lock.waiters), { className: lock.waiters > 0 ? 'queued' : 'empty' });
+    return { key: `${lock.token} ${lock.key}`, cells: [lockLink(lock.key), holdersLabel(lock), waiters, duration(lock.held_seconds), leaseLeft(lock)] };
+  };
+  fill('held', locks.map(row), empty);
+}
+
+/** Shows the locks of the last scan. The results of a search take precedence in the lock table. */
+function drawTopLocks() {
+  if (!scanned) return;
+  const { leaders, most_waited, [ORDERS.get(order()).list]: top } = scanned;
+  if (!searchText()) drawHeld(top.length < TOP_LOCKS ? 'Held locks' : `Top ${TOP_LOCKS} held locks`, top, 'No locks held.');
+  const leaderRow = (lock) => {
+    const cells = [titled(lockLink(lock.key), holdersLabel(lock)), visible(lock.value), duration(lock.held_seconds), count(lock.waiters)];
+    return { key: `${lock.token} ${lock.key}`, cells };
+  };
+  fill('leaders', leaders.map(leaderRow), 'No elected leaders.');
   const waitRow = ({ key, total_wait_ms, max_wait_ms, waits }) => ({ key, cells: [lockLink(key), millis(total_wait_ms), millis(max_wait_ms), count(waits)] });
   fill('waited', most_waited?.map(waitRow) ?? [], most_waited ? 'No finished hold has waited.' : 'History is disabled (--history 0).');
 }
@@ -62,11 +100,6 @@ function drawOldestWait(wait) {
 
 const lockLink = (key) => element('a', visible(key), { href: hashOf(key), className: 'name', dir: 'ltr' });
 
-function lockRow(lock, ...columns) {
-  const title = titled(lockLink(lock.key), holdersLabel(lock));
-  return { key: `${lock.token} ${lock.key}`, cells: [title, ...columns.map((column) => column(lock))] };
-}
-
 function leaseLeft({ lease_left_seconds, finished }) {
   if (lease_left_seconds === null) return '–';
   return `${duration(lease_left_seconds)}${finished ? '\n(job finished)' : ''}`;
@@ -88,36 +121,35 @@ async function fetchLatest(kind, path) {
   }
 }
 
-/** Shows the locks whose keys start with the search text. */
+/** Lists the locks whose keys start with the search text. Returns them, or `null` without a new result. */
 async function search() {
-  const prefix = byId('find').value.trim();
-  const table = byId('found');
+  const prefix = searchText();
   if (!prefix) {
     inFlight.search.abort();
-    table.hidden = true;
     setText(byId('count'), '');
-    return;
+    drawTopLocks();
+    return null;
   }
-  const response = await fetchLatest('search', `/locks?sort=queue&limit=50&prefix=${encodeURIComponent(prefix)}`);
-  if (!response) return;
+  const response = await fetchLatest('search', `/locks?sort=${order()}&limit=50&prefix=${encodeURIComponent(prefix)}`);
+  if (!response) return null;
   const { locks, next } = response.found ?? { locks: [] };
   const found = `${next ? 'More than ' : ''}${count(locks.length)} held ${locks.length === 1 ? 'lock matches' : 'locks match'}`;
   setText(byId('count'), response.problem ?? (locks.length ? found : 'No held lock matches'));
   if (response.found && !locks.some((lock) => lock.key === prefix)) byId('count').append('. History of ', lockLink(prefix));
-  // A single match opens directly.
-  table.hidden = locks.length < 2;
-  setText(table.caption, `Keys that start with ${visible(prefix)}`);
-  fill('found', locks.map((lock) => lockRow(lock, (of) => count(of.waiters), (of) => duration(of.held_seconds), leaseLeft)), '');
-  const exact = locks.find((lock) => lock.key === prefix) ?? (locks.length === 1 ? locks[0] : null);
-  if (exact) {
-    history.replaceState(null, '', hashOf(exact.key));
-    showLock(exact.key);
-  }
+  // The results are not refreshed, because each search scans all locks.
+  drawHeld(`Keys that start with ${visible(prefix)}, as of ${clock(Date.now())}`, locks, response.found ? 'None.' : 'The search failed.');
+  return locks;
 }
 
-/** Shows the lock that the URL fragment names, if any. */
-function showNamed() {
-  showLock(new URLSearchParams(location.hash.slice(1)).get('lock'));
+/** Searches, and selects the key that matches exactly or is the only match. Any other key would hide the results. */
+async function searchAndSelect() {
+  const locks = await search();
+  if (!locks) return;
+  const exact = locks.find((lock) => lock.key === searchText()) ?? (locks.length === 1 ? locks[0] : null);
+  // The history of a free key stays open.
+  if (!exact && shown === searchText()) return;
+  history.replaceState(null, '', exact ? hashOf(exact.key) : '#');
+  showLock(exact?.key);
 }
 
 function showLock(key) {
@@ -227,11 +259,11 @@ function followLocks() {
   byId('search').addEventListener('submit', (event) => {
     event.preventDefault();
     clearTimeout(typing);
-    search();
+    searchAndSelect();
   });
   byId('find').addEventListener('input', () => {
     clearTimeout(typing);
-    typing = setTimeout(search, DEBOUNCE_MS);
+    typing = setTimeout(searchAndSelect, DEBOUNCE_MS);
   });
   byId('reason').addEventListener('input', drawCommand);
   byId('copy').addEventListener('click', copyCommand);
@@ -239,9 +271,4 @@ function followLocks() {
     location.hash = '';
     byId('find').select();
   });
-  addEventListener('hashchange', () => {
-    showNamed();
-    if (shown) byId('lock-name').focus();
-  });
-  showNamed();
 }

@@ -10,6 +10,9 @@ const MAX_FAILURES = 3;
 /** The reconnect interval, in milliseconds. */
 const RETRY_MS = 2000;
 
+/** The banner collapses a longer list of warnings, so that the locks stay on the first screen. */
+const MAX_WARNINGS = 5;
+
 let events = null;
 /** The last snapshot, and when it arrived. */
 let last = null;
@@ -24,14 +27,18 @@ function follow() {
   events = new EventSource('/events');
   events.addEventListener('full', () => {
     markReceived();
-    showNotice('warning', 'Too many viewers have this page open.', 'Updates resume when one of them closes it.');
+    showNotice('warning', 'Too many viewers have this page open.', [paragraph('Updates resume when one of them closes it.')]);
     // Without a snapshot, the server's health is unknown.
+    document.body.classList.add('gone');
     setText(byId('verdict'), '');
   });
   events.onmessage = ({ data }) => {
     markReceived();
+    const isFirst = !last;
     last = JSON.parse(data);
     draw(last);
+    // Until now, the section was empty or hidden.
+    if (isFirst) scrollToNamedSection();
   };
   events.onerror = () => {
     failures += 1;
@@ -49,48 +56,33 @@ function draw(server) {
   setText(byId('moment'), `as of ${clock(server.at_ms, { timeZoneName: 'short' })}`);
   const { unseen } = server.locks;
   byId('skip').hidden = byId('locks').hidden = byId('traffic').hidden = unseen === 'elsewhere';
-  if (!unseen) drawTopLocks(server.locks);
+  if (!unseen) scanned = server.locks;
+  drawTopLocks();
   drawOldestHold(server.oldest_hold);
   drawOldestWait(server.oldest_wait);
   drawForcedReleases(server.forced_releases);
   drawCharts(server.charts);
   drawServer(server);
   showNotice(...summarize(server));
-  if (shown) refreshLock();
+  drawSectionLinks();
+  if (shown && unseen !== 'elsewhere') refreshLock();
 }
 
 /** The summary banner: its severity, headline, advice and warnings. */
 function summarize(server) {
   const { obstacle, decides, cluster, locks, warnings, certificates } = server;
   const leader = cluster?.members.find(({ health, slot }) => health === 'leads' && slot !== cluster.own);
-  if (obstacle) return ['error', `Not ready: ${obstacle}.`, leader && !decides ? leaderAdvice(leader) : '', warnings];
+  if (obstacle) return ['error', `Not ready: ${obstacle}.`, leader && !decides ? leaderAdvice(leader) : [], warnings];
   if (!decides && leader) return [warnings.length ? 'warning' : 'ok', `This node is a follower. The leader is ${leader.slot}.`, leaderAdvice(leader), warnings];
-  if (!decides) return ['error', 'No leader is known. No locks are granted until one is elected.', '', warnings];
+  if (!decides) return ['error', 'No leader is known. No locks are granted until one is elected.', [], warnings];
   const isExpired = certificates.some(({ setting, days_left }) => setting === 'tls-cert' && days_left < 0);
-  if (isExpired) return ['error', 'The TLS certificate has expired, so new clients cannot connect.', `Replace it, unless the server's clock is wrong: it reads ${new Date(server.at_ms).toUTCString()}.`, warnings];
+  if (isExpired) return ['error', 'The TLS certificate has expired, so new clients cannot connect.', [paragraph(`Replace it, unless the server's clock is wrong: it reads ${new Date(server.at_ms).toUTCString()}.`)], warnings];
   const grants = cluster ? 'This node is the leader and is granting locks.' : 'This server is granting locks.';
-  const busy = locks.unseen ? 'The lock scan timed out, so the lock tables may be stale.' : '';
-  return [busy || warnings.length ? 'warning' : 'ok', grants, busy, warnings];
+  const busy = locks.unseen ? [paragraph('The lock scan timed out, so the lock tables may be stale.')] : [];
+  return [busy.length || warnings.length ? 'warning' : 'ok', grants, busy, warnings];
 }
 
-/** Explains how to open another node's status page. */
-function directionsTo({ slot, client, admin }) {
-  const node = `Node ${slot} (client address ${client})`;
-  if (!admin) return `${node} serves its status page at its --admin address, if it has one.`;
-  const host = client.replace(/:\d+$/, '');
-  if (/^(localhost$|127\.|\[::1\])/.test(host)) return `${node} serves its status page at ${location.protocol}//${admin}/ on the same machine.`;
-  // Avoid this page's port, which may be a tunnel too.
-  const port = location.port === '9226' ? 9225 : 9226;
-  const tunnel = `ssh -L ${shellWord(`${port}:${admin}`)} ${shellWord(host.replace(/^\[|\]$/g, ''))}`;
-  return `${node} serves its status page at ${location.protocol}//127.0.0.1:${port}/ through this tunnel: ${tunnel}`;
-}
-
-const leaderAdvice = (leader) => `Only the leader lists locks. ${directionsTo(leader)}`;
-
-/** Turns the URLs in a text into links. */
-function linked(text) {
-  return text.split(/(https?:\/\/[\da-f.:[\]]+\/)/).map((part, at) => (at % 2 ? element('a', part, { href: part }) : part));
-}
+const leaderAdvice = (leader) => directionsTo(leader, 'Only the leader lists locks. ');
 
 function showNotice(state, headline, advice, warnings = []) {
   byId('notice').dataset.state = state;
@@ -98,11 +90,13 @@ function showNotice(state, headline, advice, warnings = []) {
   const healthy = last?.decides ? 'Nothing needs attention' : 'Nothing needs attention on this node';
   setText(byId('verdict'), state === 'ok' ? healthy : 'Needs attention');
   setText(byId('headline'), headline);
-  if (byId('advice').textContent !== advice) byId('advice').replaceChildren(...linked(advice));
-  const list = byId('warnings');
-  const current = [...list.children].map(({ textContent }) => textContent);
-  // Unchanged warnings stay in place, so that screen readers do not repeat them.
-  if (current.join('\n') !== warnings.join('\n')) list.replaceChildren(...warnings.map((warning) => element('li', warning)));
+  setChildren(byId('advice'), advice);
+  const items = warnings.map((warning) => element('li', warning));
+  const further = items.length > MAX_WARNINGS ? items.splice(MAX_WARNINGS - 1) : [];
+  setChildren(byId('warnings'), items);
+  setChildren(byId('more-warnings'), further);
+  setText(byId('more').firstChild, `${further.length} more warnings`);
+  byId('more').hidden = further.length === 0;
 }
 
 /** Reports that the server is unreachable, and reconnects. */
@@ -110,12 +104,13 @@ function retry() {
   document.body.classList.add('gone');
   const others = last?.cluster?.members.filter(({ slot }) => slot !== last.cluster.own) ?? [];
   const since = last ? ` since ${clock(last.at_ms)}` : '';
-  const advice = ['Another node may be the leader now.', ...others.map(directionsTo)].join('\n');
-  showNotice('error', `The server has not responded${since}. Reconnecting…`, others.length ? advice : '');
+  const advice = [paragraph('Another node may be the leader now.'), ...others.flatMap((member) => directionsTo(member))];
+  showNotice('error', `The server has not responded${since}. Reconnecting…`, others.length ? advice : []);
   follow();
 }
 
 followLocks();
+followLocation();
 follow();
 setInterval(() => {
   const isOverdue = performance.now() - receivedAt > TIMEOUT_MS || failures >= MAX_FAILURES;

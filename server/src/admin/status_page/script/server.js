@@ -1,5 +1,5 @@
 
-// The header, and the cluster, tenant, limit and error tables.
+// The banner's overview, and the cluster, tenant, limit and error tables.
 
 /** The utilization at which a limit is highlighted. */
 const NEAR = 0.8;
@@ -18,12 +18,13 @@ const HEALTH = {
 
 function drawServer(server) {
   const { cluster, limits, certificates, refusals, elections } = server;
-  const node = cluster ? `node ${cluster.own}, ` : '';
-  setText(byId('about'), `${node}version ${server.version}, up for ${duration(server.uptime_seconds)}`);
+  const node = cluster ? `Node ${cluster.own}` : 'Standalone server';
+  setText(byId('about'), `${node}, version ${server.version}, up for ${duration(server.uptime_seconds)}`);
   document.title = cluster ? `Ticketing: ${cluster.own}` : 'Ticketing';
 
   byId('cluster').hidden = byId('others').hidden = !cluster;
-  if (cluster) drawCluster(cluster, elections);
+  // After a rollback, an open page receives the snapshots of an earlier release.
+  if (cluster) drawCluster(cluster, elections, server.warned_members ?? []);
   byId('tenants').hidden = !server.policy;
   if (server.policy) drawTenants(server.policy.tenants, server.decides);
 
@@ -43,14 +44,26 @@ function drawServer(server) {
   fill('refusals', refused, 'None since startup.');
 }
 
-function drawCluster({ own, members, upgrade_unfinished, plan_summary }, elections) {
-  const rows = members.map(({ slot, node, client, votes, health, problem, heard_ms_ago, behind, worst, release }) => {
-    const [text, state] = HEALTH[problem ?? health];
+/** A member's state. One that replicates normally can still be the subject of a warning. */
+function memberState({ slot, votes, health, problem }, warned) {
+  const [text, state] = HEALTH[problem ?? health];
+  const role = votes ? '' : ', learner';
+  if (!warned.includes(slot) || state === 'warning' || state === 'error') return stateOf(text + role, state);
+  return stateOf(`${health === 'leads' ? 'leader, ' : ''}has a warning${role}`, 'warning');
+}
+
+function drawCluster({ own, members, upgrade_unfinished, plan_summary }, elections, warned) {
+  setChildren(byId('states'), members.map((member) => {
+    const item = element('li', '');
+    item.append(element('b', member.slot), ' ', memberState(member, warned));
+    return item;
+  }));
+  const rows = members.map((member) => {
+    const { slot, node, client, heard_ms_ago, behind, worst, release } = member;
     const name = `${slot}${slot === own ? ' (this node)' : ''}`;
-    const full = votes ? text : `${text}, learner`;
     const silence = worst?.silence_ms ?? heard_ms_ago;
     const lag = worst?.behind ?? behind;
-    return { key: String(node), cells: [titled(name, release === null ? client : `${client}, version ${release}`), stateOf(full, state), silence === null ? '–' : `${count(silence)} ms`, lag === null ? '–' : count(lag)] };
+    return { key: String(node), cells: [titled(name, release === null ? client : `${client}, version ${release}`), memberState(member, warned), silence === null ? '–' : `${count(silence)} ms`, lag === null ? '–' : count(lag)] };
   });
   fill('members', rows, 'This node is not in a cluster.');
   const seen = elections.map(({ at_ms, term, node, slot, leaderless_ms }) => {

@@ -8,6 +8,12 @@ function setText(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }
 
+/** Like `setText`, for child elements. */
+function setChildren(parent, children) {
+  const isSame = children.length === parent.children.length && children.every((child, at) => child.isEqualNode(parent.children[at]));
+  if (!isSame) parent.replaceChildren(...children);
+}
+
 /** `3 s`, `4 min 7 s`, `2 h 5 min`, `3 d 4 h`. */
 function duration(seconds) {
   const whole = Math.floor(seconds);
@@ -117,6 +123,13 @@ function emptyRow(columns) {
 function element(tag, text, properties = {}) {
   const created = Object.assign(document.createElement(tag), properties);
   created.textContent = text;
+  return created;
+}
+
+/** Creates a paragraph of texts and elements. */
+function paragraph(...parts) {
+  const created = document.createElement('p');
+  created.append(...parts);
   return created;
 }
 
