@@ -46,13 +46,13 @@ pub(super) struct Release {
 
 /// The previous release.
 pub(super) const LATEST: Release = Release {
-    commit: "b48823f8ea55f5c11ebbed2d96b7a5ab6e5ede36",
+    commit: "3292a725e4456dd7f1bc421b9bedac19a78aa6d5",
     variable: "TICKETING_LATEST_SERVER",
     profile: ("dev", "debug"),
 };
 
 /// Oldest first.
-const RELEASES: [Release; 7] = [
+const RELEASES: [Release; 8] = [
     Release {
         commit: "a623301d9a28e57dd01942ae0f23d382ea1c5391",
         variable: "TICKETING_LEVEL_1_SERVER",
@@ -81,6 +81,11 @@ const RELEASES: [Release; 7] = [
     Release {
         commit: "6c62af6980521eca02e504ae4d34b2934504aa7b",
         variable: "TICKETING_0_5_SERVER",
+        profile: ("dev", "debug"),
+    },
+    Release {
+        commit: "b48823f8ea55f5c11ebbed2d96b7a5ab6e5ede36",
+        variable: "TICKETING_0_6_SERVER",
         profile: ("dev", "debug"),
     },
     LATEST,

@@ -32,6 +32,11 @@ fn release_0_5() -> PathBuf {
     std::env::var_os("TICKETING_0_5_SERVER").expect("set by cargo xtask test upgrade").into()
 }
 
+/// The server of 0.6.0, the first release with feature level 6.
+fn release_0_6() -> PathBuf {
+    std::env::var_os("TICKETING_0_6_SERVER").expect("set by cargo xtask test upgrade").into()
+}
+
 /// The server of the previous release.
 fn latest() -> PathBuf {
     std::env::var_os("TICKETING_LATEST_SERVER").expect("set by cargo xtask test upgrade").into()
@@ -304,6 +309,12 @@ fn a_cluster_of_0_4_is_upgraded_and_rolled_back_under_load() {
 #[ignore = "requires the servers of earlier releases"]
 fn a_cluster_of_0_5_is_upgraded_and_rolled_back_under_load() {
     upgrade_and_roll_back(&release_0_5());
+}
+
+#[test]
+#[ignore = "requires the servers of earlier releases"]
+fn a_cluster_of_0_6_is_upgraded_and_rolled_back_under_load() {
+    upgrade_and_roll_back(&release_0_6());
 }
 
 #[test]
