@@ -23,7 +23,6 @@ use crate::transport::acknowledgements::Acknowledgements;
 use crate::transport::hello::prompt_hello;
 use crate::transport::peers::Peers;
 use crate::transport::receipts::Receipts;
-use crate::types::announcement::Announcement;
 use crate::types::calls::{Form, Hello};
 use crate::types::cluster_state::{ClusterState, Stage, Voters};
 use crate::types::config::{Config, StartMode};
@@ -80,8 +79,8 @@ pub(crate) struct Inner {
     pub(crate) history_queries: OnceLock<mpsc::Sender<ticketing_peer::Call>>,
     /// The digest of this node's access policy, if it has one.
     pub(crate) policy: watch::Sender<Option<String>>,
-    /// The secrets that the members compare, once the server has announced them.
-    pub(crate) secrets: watch::Sender<Option<Arc<Announcement>>>,
+    /// Notified when the server has loaded its secrets, so that they are compared without delay.
+    pub(crate) secrets_loaded: Notify,
     /// Declared last, so that the directory stays locked until the log in `running` is closed.
     pub(crate) data_dir: Option<Arc<DataDir>>,
 }

@@ -199,7 +199,7 @@ fn restarted_follower_is_not_ready_without_its_leader() {
 fn node_that_clients_cannot_use_is_reported_and_does_not_lead() {
     type Change = fn(ServerBuilder) -> ServerBuilder;
     let changes: [(Change, _); 2] = [
-        (|node| node.secret("an outdated client secret"), "Member b has no client secret in common"),
+        (|node| node.secret("an outdated client secret"), "Member b lacks a value of the client secret"),
         (|node| node.listen(free_addr()), "Member b does not accept clients at its address"),
     ];
     for (change, warning) in changes {

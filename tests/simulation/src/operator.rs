@@ -37,7 +37,7 @@ impl Operator {
         let machine =
             (plan.mix != Mix::Basic).then(|| Machine::new(Ipv4Addr::new(127, 77, 3, 1), 0, random))?;
         plan.tenants_directory = (plan.mix == Mix::Tenants).then(|| machine.host.disk());
-        plan.tenants_directory.as_deref().inspect(|directory| tenants::create_files(directory));
+        tenants::create_files(plan);
         Some(Self(machine))
     }
 

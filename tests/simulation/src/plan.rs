@@ -37,6 +37,8 @@ pub(crate) struct Plan {
     pub(crate) mix: Mix,
     /// The directory with the tenants file and its secrets.
     pub(crate) tenants_directory: Option<PathBuf>,
+    /// Each node has a subdirectory with its own copy of those files. The operator does not change their quotas.
+    pub(crate) has_tenants_per_node: bool,
     /// The run lasts long enough for the longest leases, waits and tombstones.
     pub(crate) is_long: bool,
     /// Callers use shares, long waits, limit changes and an election.
@@ -94,6 +96,7 @@ impl Plan {
             checkers,
             mix,
             tenants_directory: None,
+            has_tenants_per_node: false,
             is_long,
             is_extended: random.chance(0.6),
             nodes,

@@ -1,8 +1,9 @@
 //! The tenants of a run, and the versions of their file.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use ticketing_server::Settings;
 use ticketing_server::config::Secrets;
@@ -103,12 +104,29 @@ impl Policy {
     }
 }
 
-/// Writes the secrets and the first version of the tenants file.
-pub(crate) fn create_files(directory: &Path) {
-    for (name, secret) in [(ADMIN_SECRET_FILE, ADMIN_SECRET), (SHOP_SECRET_FILE, Tenant::Shop.secret())] {
-        fs::write(directory.join(name), secret).expect("a writable disk");
+/// The directory from which a node reads the tenants file and its secrets, if the run has tenants.
+pub(crate) fn directory_of(plan: &Plan, slot: u8) -> Option<PathBuf> {
+    let shared = plan.tenants_directory.as_ref()?;
+    Some(if plan.has_tenants_per_node { shared.join(format!("node{slot}")) } else { shared.clone() })
+}
+
+/// Writes the secrets and the first version of the tenants file, if the run has tenants.
+pub(crate) fn create_files(plan: &Plan) {
+    for directory in (0..plan.nodes).filter_map(|slot| directory_of(plan, slot)).collect::<BTreeSet<_>>() {
+        if plan.has_tenants_per_node {
+            fs::create_dir(&directory).expect("a writable disk");
+        }
+        for (name, secret) in [(ADMIN_SECRET_FILE, ADMIN_SECRET), (SHOP_SECRET_FILE, Tenant::Shop.secret())] {
+            fs::write(directory.join(name), secret).expect("a writable disk");
+        }
+        Policy::AMPLE.write(&directory);
     }
-    Policy::AMPLE.write(directory);
+}
+
+/// Replaces the values of the shop's secret that a node reads.
+pub(crate) fn write_shop_secret(plan: &Plan, slot: u8, values: &[&str]) {
+    let directory = directory_of(plan, slot).expect("a run with tenants");
+    fs::write(directory.join(SHOP_SECRET_FILE), values.join("\n")).expect("a writable disk");
 }
 
 /// Lets a server use the files in `directory`.

@@ -18,6 +18,7 @@ use crate::node::{Cluster, Inner, Running};
 use crate::storage::store::Write;
 use crate::transport::hello::hello;
 use crate::types::raft::NodeId;
+use crate::types::succession::Reason;
 
 /// Interval between polls of the other nodes.
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -30,7 +31,9 @@ impl Cluster {
     /// after `time`.
     pub async fn hand_over(&self, time: Duration) {
         if let Some(running) = self.0.running().filter(|running| !running.is_sole_voter()) {
-            running.hand_over(time, || self.0.fittest(&running.transfer_targets())).await;
+            running
+                .hand_over(time, || self.0.successors(Reason::Departure, &running.transfer_targets()))
+                .await;
         }
     }
 

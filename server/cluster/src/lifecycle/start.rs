@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use ticketing_peer::PeerIdentity;
 use tokio::net::TcpListener;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::spawn_blocking;
 
 use crate::lifecycle::relocation::check_mode;
@@ -107,7 +107,7 @@ impl Cluster {
             admin: OnceLock::new(),
             history_queries: OnceLock::new(),
             policy: watch::Sender::new(None),
-            secrets: watch::Sender::new(None),
+            secrets_loaded: Notify::new(),
             config,
             mode,
             voters: watch::Sender::new(None),

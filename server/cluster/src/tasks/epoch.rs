@@ -11,7 +11,7 @@ use ticketing_engine::Epoch;
 use tokio::time::sleep;
 use tracing::info;
 
-use crate::node::{Cluster, Inner, Running};
+use crate::node::{Cluster, Inner, Running, lock};
 use crate::state::observer::RESTORE_OBSERVER;
 use crate::types::cluster_state::{Leader, Stage};
 use crate::types::raft::Command;
@@ -66,6 +66,9 @@ pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
         // Read first: a transfer is withdrawn after it has succeeded, and must not look aborted.
         let successor = *successors.borrow_and_update();
         let Observed { leader_term, leader, has_begun, votes } = running.observe();
+        if leader.as_ref().is_some_and(|leader| leader.node != running.node) {
+            lock(&inner.fitness).secrets.follow();
+        }
         let abandoned_epoch = *abandoned.borrow_and_update();
         let successor = successor.filter(|_| leader_term.is_some());
         let successor =

@@ -65,7 +65,9 @@ impl Reports {
             let name = || running.roster().name(member.slot).to_owned();
             let policy = policy.map(|digest| (name(), digest));
             let secrets = inner.compare_secrets(&peer).await.map(|comparison| {
-                lock(&inner.fitness).missing_secrets.insert(*node, comparison.missing);
+                if let Some(tags) = comparison.tags {
+                    lock(&inner.fitness).secrets.record(*node, tags);
+                }
                 (name(), comparison.differences)
             });
             Some((*node, level, detail(&peer, kind::RELEASE).await, admin, policy, secrets))
@@ -155,10 +157,12 @@ pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
             }
         }
         let is_settled = level == FeatureLevels::MAX && readable == level;
-        // Poll immediately after a leader or membership change.
+        // Poll immediately after a reload, or a leader or membership change.
         let pause = if is_settled { QUIET_INTERVAL } else { INTERVAL };
-        if let Ok(Err(_stopped)) = timeout(pause, raft_changes.changed()).await {
-            return;
+        tokio::select! {
+            biased;
+            changed = timeout(pause, raft_changes.changed()) => if let Ok(Err(_stopped)) = changed { return },
+            () = inner.secrets_loaded.notified() => {}
         }
     }
 }

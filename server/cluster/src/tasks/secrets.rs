@@ -3,7 +3,6 @@
 //! A plain digest would let an observer test guesses offline. Each secret is therefore sent as a MAC under the peer
 //! secret and a nonce. A process uses one nonce for all members, so that equal tags show which of them share a secret.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -15,20 +14,17 @@ use crate::storage::identity::random;
 use crate::types::announcement::{Announcement, Tags};
 use crate::types::calls::{decode, encode, kind};
 use crate::types::cluster_state::{Difference, SecretDifferences, Secrets};
-
-/// The label of the client secret. A server without one announces the empty secret.
-pub const CLIENT_SECRET: &str = "client secret";
+use crate::types::known_secrets::MemberTags;
 
 const PEER_SECRET: &str = "peer secret";
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The result of a comparison with one process.
-#[derive(Default)]
 pub(crate) struct Comparison {
     pub(crate) differences: SecretDifferences,
-    /// Its values of the secrets in which this node may be behind it.
-    pub(crate) missing: Tags,
+    /// `None` if the two have no peer secret in common.
+    pub(crate) tags: Option<MemberTags>,
 }
 
 /// The request of [`kind::SECRETS`].
@@ -55,16 +51,17 @@ enum Response {
 impl Cluster {
     /// Sets the secrets that the members compare. The peer secret is always compared too.
     pub fn announce_secrets(&self, secrets: Secrets) {
-        self.0
-            .secrets
-            .send_modify(|own| *own = Some(Arc::new(own.take().unwrap_or_default().followed_by(secrets))));
+        let running = self.0.running();
+        // Leadership is read under the lock, so that the report of a new leader cannot come in between.
+        lock(&self.0.fitness).secrets.load(secrets, running.is_some_and(|running| running.is_leader()));
+        self.0.secrets_loaded.notify_one();
     }
 }
 
 impl Inner {
     /// `None` if the process is unreachable or of an earlier release, or if one side has not announced its secrets.
     pub(crate) async fn compare_secrets(&self, peer: &Peer) -> Option<Comparison> {
-        let (own, secret) = (self.secrets.borrow().clone()?, &self.config.peer.secret);
+        let (own, secret) = (lock(&self.fitness).secrets.own()?, &self.config.peer.secret);
         let nonce = *lock(&self.fitness).nonce.get_or_insert(random().ok()?);
         let challenge = Challenge::new(secret, nonce);
         let response = peer.call(kind::SECRETS, encode(&challenge), Instant::now() + TIMEOUT).await.ok()?;
@@ -73,7 +70,7 @@ impl Inner {
 
     /// Handles [`kind::SECRETS`].
     pub(crate) fn tag_secrets(&self, request: &[u8]) -> Vec<u8> {
-        let own = self.secrets.borrow().clone();
+        let own = lock(&self.fitness).secrets.own();
         encode(&match (decode::<Challenge>(request), own) {
             (Ok(challenge), Some(own)) => challenge.respond(&self.config.peer.secret, &own),
             (Err(_), _) | (_, None) => Response::NotAnnounced,
@@ -97,50 +94,39 @@ impl Challenge {
         }
     }
 
-    /// A label that only one side has is skipped: that is a difference of the settings or the tenants file.
+    /// A label that only one side has is not listed: that is a difference of the settings or the tenants file.
     fn evaluate(&self, peer: &Secret, own: &Announcement, response: Response) -> Option<Comparison> {
-        let (key, theirs, removed) = match response {
+        let (key, tags) = match response {
             Response::NotAnnounced => return None,
             Response::NoCommonKey => {
                 let differences = [(PEER_SECRET.to_owned(), Difference::Disjoint)].into();
-                return Some(Comparison { differences, missing: Tags::new() });
+                return Some(Comparison { differences, tags: None });
             }
-            Response::Tags { key, tags, removed } => (key, tags, removed),
+            Response::Tags { key, tags, removed: _ } => (key, tags),
         };
-        let tagger = peer.taggers().into_iter().find(|tagger| key_id(tagger, self.nonce) == key)?;
-        let (revoked, mut comparison) = (self.tags(&tagger, peer, &own.removed), Comparison::default());
-        for (label, ours) in self.tags(&tagger, peer, &own.valid) {
-            let Some(theirs) = theirs.get(&label).filter(|theirs| **theirs != ours) else { continue };
-            let difference = if !ours.is_disjoint(theirs) {
-                Difference::Partial
-            } else if removed.get(&label).is_some_and(|removed| !ours.is_disjoint(removed)) {
-                // This takes precedence, because a reload of a stale file also removes the current secret.
-                Difference::Outdated
-            } else if revoked.get(&label).is_some_and(|revoked| !theirs.is_disjoint(revoked)) {
-                Difference::Revoked
-            } else if ours.is_empty() {
-                Difference::Outdated
-            } else {
-                Difference::Disjoint
-            };
-            // A replaced client secret leaves its sessions open, so their number decides about it.
-            if matches!(difference, Difference::Outdated | Difference::Disjoint) && label != CLIENT_SECRET {
-                comparison.missing.insert(label.clone(), theirs.clone());
-            }
-            comparison.differences.insert(label, difference);
-        }
-        Some(comparison)
+        let nonce = self.nonce;
+        let tagger = peer.taggers().into_iter().find(|tagger| key_id(tagger, nonce) == key)?;
+        let differences = self.tags(&tagger, peer, &own.valid).into_iter().filter_map(|(label, ours)| {
+            let theirs = tags.get(&label).filter(|theirs| **theirs != ours)?;
+            Some((label, if ours.is_disjoint(theirs) { Difference::Disjoint } else { Difference::Partial }))
+        });
+        let differences = differences.collect();
+        let tag = Box::new(move |label: &str, value: &[u8]| tag(&tagger, nonce, label, value));
+        Some(Comparison { differences, tags: Some(MemberTags { tags, tag }) })
     }
 
     fn tags(&self, tagger: &Tagger, peer: &Secret, own: &Secrets) -> Tags {
         let peer = peer.fingerprints();
         let all = own.iter().map(|(label, values)| (label.as_str(), values)).chain([(PEER_SECRET, &peer)]);
         let tags = all.map(|(label, values)| {
-            let tag = |value| tagger.tag(&encode(&(self.nonce, label, value)));
-            (label.to_owned(), values.iter().map(tag).collect())
+            (label.to_owned(), values.iter().map(|value| tag(tagger, self.nonce, label, value)).collect())
         });
         tags.collect()
     }
+}
+
+fn tag(tagger: &Tagger, nonce: u128, label: &str, value: &[u8]) -> u128 {
+    tagger.tag(&encode(&(nonce, label, value)))
 }
 
 fn key_id(tagger: &Tagger, nonce: u128) -> u128 {
@@ -152,6 +138,8 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+    use crate::types::announcement::CLIENT_SECRET;
+    use crate::types::known_secrets::KnownSecrets;
 
     const OLD: &str = "the-old-secret-of-many-bytes";
     const NEW: &str = "the-new-secret-of-many-bytes";
@@ -187,43 +175,40 @@ mod tests {
         }
     }
 
+    /// The last known tags of a member are evaluated again after a reload, when their peer secret may be gone.
     #[test]
-    fn only_the_node_that_missed_a_replacement_is_outdated() {
-        use Difference::{Disjoint, Outdated, Partial, Revoked};
-
-        // The caller's and the responder's secrets. Each letter is a secret, and each space is a reload.
-        for (own, theirs, expected) in [
-            ("a", "a b", Outdated),
-            ("a", "a ab b b c", Outdated),
-            ("a b a", "a b", Outdated),
-            ("", "a", Outdated),
-            ("b", "a", Disjoint),
-            ("a", "", Disjoint),
-            ("ab", "ab b", Partial),
-            ("ab b", "ab", Partial),
-            ("a b", "a", Revoked),
-            ("a ", "a", Revoked),
-            ("a c", "ab", Revoked),
-        ] {
-            let announce = |versions: &str| {
-                versions.split(' ').fold(Announcement::default(), |old, letters| {
-                    let values = letters.bytes().map(|letter| vec![letter]).collect::<Vec<_>>();
-                    old.followed_by(
-                        [CLIENT_SECRET, "shop"].map(|label| (label.to_owned(), values.clone())).into(),
-                    )
-                })
-            };
-            let peer = node(OLD, &[]).0;
-            let challenge = Challenge::new(&peer, 7);
-            let response = challenge.respond(&peer, &announce(theirs));
-            let Comparison { differences, missing } =
-                challenge.evaluate(&peer, &announce(own), response).unwrap();
-            assert_eq!(differences[CLIENT_SECRET], expected, "{own:?} {theirs:?}");
-            assert!(
-                missing.keys().eq(matches!(expected, Outdated | Disjoint).then_some("shop")),
-                "{own:?} {theirs:?}"
+    fn the_tags_of_a_member_outlast_a_reload() {
+        let (peer, theirs) = node(OLD, &["b"]);
+        let (challenge, mut known) = (Challenge::new(&peer, 7), KnownSecrets::default());
+        known.load(node(OLD, &["a"]).1, false);
+        for member in [1, 2] {
+            let response = challenge.respond(&peer, &Announcement::default().followed_by(theirs.clone()));
+            let comparison = challenge.evaluate(&peer, &known.own().unwrap(), response).unwrap();
+            known.record(member, comparison.tags.unwrap());
+        }
+        drop(peer);
+        for (values, is_leader, lacking, is_revoked) in
+            [("a", false, 1, false), ("b", false, 0, false), ("a", true, 0, true)]
+        {
+            known.load(node(NEW, &[values]).1, is_leader);
+            assert_eq!(
+                (known.lacking(&[0, 1, 2].into()).len(), known.accepts_revoked(1)),
+                (lacking, is_revoked)
             );
         }
+    }
+
+    #[test]
+    fn a_response_lists_the_removed_values_for_earlier_releases() {
+        let (peer, old) = node(OLD, &["a"]);
+        let (challenge, before) = (Challenge::new(&peer, 7), Announcement::default().followed_by(old));
+        let after = before.followed_by(node(OLD, &["b"]).1);
+        let (Response::Tags { tags, .. }, Response::Tags { removed, .. }) =
+            (challenge.respond(&peer, &before), challenge.respond(&peer, &after))
+        else {
+            unreachable!("the peer secrets are equal");
+        };
+        assert_eq!(removed[CLIENT_SECRET], tags[CLIENT_SECRET]);
     }
 
     #[test]

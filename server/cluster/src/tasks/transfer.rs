@@ -9,6 +9,7 @@ use tracing::info;
 use crate::node::{Cluster, Inner};
 use crate::types::calls::{UNKNOWN_KIND_SUFFIX, decode, encode, kind};
 use crate::types::cluster_state::ClusterState;
+use crate::types::succession::Reason;
 
 /// How long the target may take to become the leader.
 pub(super) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -93,8 +94,12 @@ impl Inner {
             let defects = self.profile_of(target).unwrap_or_default().problems().collect::<Vec<_>>();
             return Err(format!("the target node {}", defects.join("; it ")));
         }
-        let candidates =
-            || self.fittest(&running.transfer_targets().into_iter().filter(&fits).collect::<Vec<_>>());
+        let candidates = || {
+            self.successors(
+                Reason::Departure,
+                &running.transfer_targets().into_iter().filter(&fits).collect::<Vec<_>>(),
+            )
+        };
         if let Some(node) = candidates().into_iter().min() {
             info!(node, "transferring leadership");
             running.hand_over(REQUESTED_TIMEOUT, candidates).await;

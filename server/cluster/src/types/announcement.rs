@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::types::cluster_state::Secrets;
 
+/// The label of the client secret. A server without one announces the empty secret.
+pub const CLIENT_SECRET: &str = "client secret";
+
 /// The MACs of the values of each secret, by label.
 pub(crate) type Tags = BTreeMap<String, BTreeSet<u128>>;
 
@@ -14,7 +17,7 @@ const MAX_REMOVED: usize = 4;
 #[derive(Default)]
 pub(crate) struct Announcement {
     pub(crate) valid: Secrets,
-    /// Those that reloads of this process have removed, newest first. They show which of two nodes is behind.
+    /// Those that reloads of this process have removed, newest first. Only peers of 0.7.0 and earlier evaluate them.
     pub(crate) removed: Secrets,
 }
 

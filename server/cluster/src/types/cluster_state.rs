@@ -24,11 +24,6 @@ pub enum Difference {
     Partial,
     /// No value is valid on both.
     Disjoint,
-    /// No value is valid on both, and this node is the one that is behind: the other has replaced one of its values,
-    /// or it has none.
-    Outdated,
-    /// No value is valid on both, and the other node accepts one that a reload of this node has removed.
-    Revoked,
 }
 
 /// The lifecycle stage of this process.

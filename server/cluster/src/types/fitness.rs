@@ -2,14 +2,16 @@
 //!
 //! No node knows which settings are the right ones, so each compares its own with those of the other voters. The
 //! minority can be right, as during a change node by node. A leader in the minority therefore stays while it has the clients.
+//! Secrets have a [rule of their own](crate::types::succession).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::announcement::Tags;
+use crate::types::announcement::CLIENT_SECRET;
 use crate::types::cluster_state::NodeId;
+use crate::types::known_secrets::KnownSecrets;
 
 /// What clients find at a node's client port.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,7 +60,8 @@ pub(crate) struct Profile {
     pub(crate) port: Option<ClientPort>,
     /// Why clients could not use the node as the leader. Each continues a sentence that starts with its name.
     pub(crate) defects: Vec<String>,
-    /// The label of a secret in which this node is behind a quorum.
+    /// The label of a secret of which this node lacks a value. The client secret is in `defects` instead, because
+    /// the sessions count only for those.
     pub(crate) outdated_secret: Option<String>,
     /// The process runs an earlier release, which reports neither a port nor defects.
     #[serde(skip)]
@@ -70,6 +73,19 @@ impl Profile {
     pub(crate) fn problems(self) -> impl Iterator<Item = String> {
         let outdated = self.outdated_credential();
         self.defects.into_iter().chain(outdated)
+    }
+
+    pub(crate) fn has_problem(&self) -> bool {
+        !self.defects.is_empty() || self.outdated_credential().is_some()
+    }
+
+    /// Whether it is known to have no reason to transfer leadership.
+    pub(crate) fn is_sound(&self) -> bool {
+        !self.has_problem() && !self.is_partial
+    }
+
+    pub(crate) fn sessions(&self) -> u64 {
+        self.port.as_ref().map_or(0, |port| port.sessions)
     }
 
     fn certificate(&self) -> Option<PortCertificate> {
@@ -85,45 +101,43 @@ impl Profile {
                     .to_owned(),
             );
         }
-        self.outdated_secret.as_ref().map(|label| format!("lacks the current {label}: deploy and reload it"))
+        self.outdated_secret.as_deref().map(describe_lack)
     }
 
     /// Whether clients are better served if `other` is the leader instead of this node.
     pub(crate) fn should_transfer_to(&self, other: &Self) -> bool {
-        let sessions = |profile: &Self| profile.port.as_ref().map_or(0, |port| port.sessions);
         let is_unusable = !self.defects.is_empty()
-            && (sessions(other) > sessions(self) || sessions(self) == 0 && other.defects.is_empty());
+            && (other.sessions() > self.sessions() || self.sessions() == 0 && other.defects.is_empty());
         let expires_too = self.certificate().zip(other.certificate()).is_some_and(|(own, other)| {
             !own.is_valid && own.not_after.abs_diff(other.not_after) < SIMULTANEOUS_SECS
         });
         // Sessions do not count here, because they may predate the problem. The target has no reason to transfer again.
-        let is_sound = other.defects.is_empty() && other.outdated_credential().is_none() && !other.is_partial;
-        is_unusable || self.outdated_credential().is_some() && is_sound && !expires_too
+        is_unusable || self.outdated_credential().is_some() && other.is_sound() && !expires_too
     }
+}
+
+fn describe_lack(label: &str) -> String {
+    format!(
+        "lacks a value of the {label} that most members accept: deploy the same files to all, and reload them"
+    )
 }
 
 /// The last known facts about another node. They outlast its crash, after which they matter most.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MemberReport {
     pub(crate) name: String,
-    pub(crate) is_voter: bool,
     pub(crate) profile: Profile,
-    /// Whether it has a client secret in common with this node.
-    pub(crate) shares_secret: Option<bool>,
-    /// The labels of the other secrets in which this node is behind it.
-    pub(crate) newer_secrets: BTreeSet<String>,
-    /// Whether it accepts a secret that a reload of this node has replaced.
-    pub(crate) accepts_revoked_secret: bool,
 }
 
 /// This node's client port, and what it knows about the other nodes.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Fitness {
     pub(crate) port: Option<ClientPort>,
     pub(crate) members: BTreeMap<NodeId, MemberReport>,
-    /// Each member's last known values of the secrets of which this node has none, and has removed none.
-    pub(crate) missing_secrets: BTreeMap<NodeId, Tags>,
-    /// The nonce of those tags.
+    /// All voters, which usually include this node. During joint consensus, the new ones.
+    pub(crate) voters: BTreeSet<NodeId>,
+    pub(crate) secrets: KnownSecrets,
+    /// The nonce of the tags in `secrets`.
     pub(crate) nonce: Option<u128>,
     /// The first success of this process's calls to other members, or else the latest failure.
     pub(crate) outbound: Option<Result<(), String>>,
@@ -140,41 +154,40 @@ impl Fitness {
     /// Neither distrust nor differing issuers suffice: a client with a wrong CA rejects every node, and issuers differ
     /// during a CA rotation. The result stays true when the last trusted member gets the same CA.
     fn is_ca_rejected(&self, own: &PortCertificate) -> bool {
-        let voters = self.members.values().filter(|member| member.is_voter);
-        let mut others = voters.filter_map(|member| member.profile.certificate());
+        let mut others = self.other_voters().filter_map(|member| member.profile.certificate());
         own.is_distrusted
             && (self.rejected_issuers == Some(own.issuers)
                 || others.any(|other| !other.is_distrusted && other.issuers != own.issuers))
     }
 
-    /// The value of [`Profile::outdated_secret`] for this node. It takes a quorum, so that a wrong file on one node does
-    /// not attract the leadership.
-    pub(crate) fn outdated_secret(&self) -> Option<String> {
-        let voters = || self.members.iter().filter(|(_, member)| member.is_voter);
-        let replaced = voters().flat_map(|(_, member)| &member.newer_secrets).map(|label| (label, None));
-        // A node forgets its replacements when it restarts, so a value that a quorum shares is evidence too.
-        let missing = voters().filter_map(|(node, _)| self.missing_secrets.get(node)).flatten();
-        let shared = missing.flat_map(|(label, tags)| tags.iter().map(move |tag| (label, Some(tag))));
-        let mut votes = BTreeMap::<_, usize>::new();
-        replaced.chain(shared).for_each(|evidence| *votes.entry(evidence).or_default() += 1);
-        votes
-            .into_iter()
-            .find(|(_, count)| count * 2 > voters().count() + 1)
-            .map(|((label, _), _)| label.clone())
+    fn other_voters(&self) -> impl Iterator<Item = &MemberReport> {
+        self.voters.iter().filter_map(|node| self.members.get(node))
     }
 
-    /// The value of [`Profile::defects`] for this node.
-    pub(crate) fn defects(&self) -> Vec<String> {
+    /// The parts of this node's profile that describe its settings and secrets.
+    pub(crate) fn profile(&self) -> Profile {
+        let mut profile = self.profile_without_secrets();
+        let labels = self.secrets.lacking(&self.voters).into_iter().map(|(label, _)| label);
+        for label in labels.collect::<BTreeSet<_>>() {
+            if label == CLIENT_SECRET {
+                profile.defects.push(describe_lack(label));
+            } else {
+                profile.outdated_secret.get_or_insert_with(|| label.clone());
+            }
+        }
+        profile
+    }
+
+    /// The parts of this node's profile that describe its settings.
+    pub(crate) fn profile_without_secrets(&self) -> Profile {
+        Profile { port: self.port.clone(), defects: self.defects(), ..Profile::default() }
+    }
+
+    fn defects(&self) -> Vec<String> {
         let Some(own) = &self.port else { return Vec::new() };
-        let voters = || self.members.values().filter(|member| member.is_voter);
+        let voters = || self.other_voters();
         let ports = || voters().filter_map(|member| member.profile.port.as_ref());
         let mut defects = Vec::new();
-        if is_outvoted(voters().filter_map(|member| member.shares_secret)) {
-            defects.push(
-                "has no client secret in common with most other members: give them all the same secret"
-                    .to_owned(),
-            );
-        }
         let flags = ports().chain([own]).flat_map(|port| &port.flags).collect::<BTreeSet<_>>();
         for flag in flags {
             let is_set = own.flags.contains(flag);
@@ -230,8 +243,8 @@ mod tests {
         is_distrusted: false,
     };
 
-    /// The number of defects of the first node. A letter describes each node: `g` is good, `s` has another
-    /// secret, `t` has TLS, `u` is unreachable, `n` has a certificate for another name, and `e` runs an earlier release.
+    /// The number of defects of the first node. A letter describes each node: `g` is good,
+    /// `t` has TLS, `u` is unreachable, `n` has a certificate for another name, and `e` runs an earlier release.
     /// `c` has another CA. Clients distrust `G`, `C` and `N`, which are otherwise like `g`, `c` and `n`. Only `b` has sessions.
     /// Spaces separate successive states.
     fn defects(states: &str) -> usize {
@@ -254,24 +267,22 @@ mod tests {
         };
         let (&own, others) = nodes.as_bytes().split_first().unwrap();
         let members = others.iter().map(|&other| MemberReport {
-            is_voter: true,
             profile: Profile { port: (other != b'e').then(|| port(other)), ..Profile::default() },
-            shares_secret: (other != b'e').then_some((other == b's') == (own == b's')),
             ..MemberReport::default()
         });
         fitness.members = (1..).zip(members).collect();
+        fitness.voters = (0..).take(nodes.len()).collect();
         fitness.set_port(port(own));
     }
 
     #[test]
     fn only_a_minority_is_unfit() {
-        for fit in [
-            "g", "ggg", "gsg", "gtg", "gug", "gssgg", "sss", "ssg", "ttg", "uuu", "uug", "ug", "see", "uee",
-            "gng", "nnn", "nng",
-        ] {
+        for fit in
+            ["g", "ggg", "gtg", "gug", "gttgg", "ttg", "uuu", "uug", "ug", "tee", "uee", "gng", "nnn", "nng"]
+        {
             assert_eq!(defects(fit), 0, "{fit}");
         }
-        for unfit in ["sgg", "ssggg", "sge", "gss", "tgg", "gtt", "ugg", "uuggg", "ngg"] {
+        for unfit in ["tgg", "ttggg", "tge", "gtt", "ugg", "uuggg", "ngg"] {
             assert_eq!(defects(unfit), 1, "{unfit}");
         }
     }
@@ -300,54 +311,6 @@ mod tests {
             [("uub", 1), ("NNg", 1), ("buu", 0), ("gNN", 0), ("NNN", 0), ("NNG", 0), ("nnb", 0)]
         {
             assert_eq!(defects(nodes), expected, "{nodes}");
-        }
-    }
-
-    #[test]
-    fn a_node_that_is_behind_a_quorum_transfers_only_to_one_that_will_stay() {
-        // For each other voter, a letter is the secret that it has replaced, and `-` is none.
-        let profile = |others: &str| {
-            let members = others.chars().map(|label| MemberReport {
-                is_voter: true,
-                newer_secrets: (label != '-').then(|| label.to_string()).into_iter().collect(),
-                ..MemberReport::default()
-            });
-            let fitness = Fitness { members: (1..).zip(members).collect(), ..Fitness::default() };
-            Profile { outdated_secret: fitness.outdated_secret(), ..Profile::default() }
-        };
-        for (leader, other, expected) in [
-            ("aa", "--", true),
-            ("aaa-", "----", true),
-            ("a-", "--", false),
-            ("ab", "--", false),
-            ("aa--", "----", false),
-            ("aa", "bb", false),
-        ] {
-            assert_eq!(profile(leader).should_transfer_to(&profile(other)), expected, "{leader} {other}");
-        }
-        assert!(
-            !profile("aa").should_transfer_to(&Profile { defects: vec![String::new()], ..profile("--") })
-        );
-    }
-
-    #[test]
-    fn a_node_is_outdated_only_if_a_quorum_shares_a_value_that_it_lacks() {
-        // Commas separate the other voters, and each letter is a value.
-        for (others, expected) in [
-            ("a,a", true),
-            ("ab,bc", true),
-            ("a,a,a,", true),
-            ("a,", false),
-            ("a,b", false),
-            ("a,a,b,b", false),
-        ] {
-            let mut fitness = Fitness::default();
-            for (node, values) in (1..).zip(others.split(',')) {
-                fitness.members.insert(node, MemberReport { is_voter: true, ..MemberReport::default() });
-                let tags = values.bytes().map(u128::from).collect();
-                fitness.missing_secrets.insert(node, [("shop".to_owned(), tags)].into());
-            }
-            assert_eq!(fitness.outdated_secret().is_some(), expected, "{others}");
         }
     }
 

@@ -20,6 +20,8 @@ pub(crate) mod fitness;
 pub(crate) mod handover;
 pub(crate) mod histogram;
 #[cfg(feature = "raft")]
+pub(crate) mod known_secrets;
+#[cfg(feature = "raft")]
 pub(crate) mod leader_health;
 #[cfg(feature = "raft")]
 pub(crate) mod lease_age;
@@ -41,6 +43,8 @@ pub(crate) mod roster;
 mod runtime;
 pub(crate) mod slots;
 pub(crate) mod stall_detector;
+#[cfg(feature = "raft")]
+pub(crate) mod succession;
 pub(crate) mod timing;
 pub(crate) mod tokens;
 #[cfg(feature = "raft")]

@@ -1,6 +1,6 @@
 //! Members whose settings do not suit the cluster.
 
-use ticketing_cluster::Difference::{Partial, Revoked};
+use ticketing_cluster::Difference::{Disjoint, Partial};
 use ticketing_cluster::{CLIENT_SECRET, ClientPort, Config, Degradation, Slot, Slots, StartMode};
 
 use crate::harness::{Harness, Memory, Node, config, eventually, free_slots, wait};
@@ -109,48 +109,69 @@ fn an_unfit_leader_hands_over_and_is_no_transfer_target() {
 
 #[test]
 #[ignore = "slow: nodes compare their secrets every five seconds"]
-fn a_leader_that_has_missed_a_replaced_secret_hands_over() {
-    // A node that has restarted knows only the new secret.
-    for others in [["old new", "old new"], ["old new", "new"], ["new", "new"]] {
-        let harness = start_with_secrets("secret of shop", &["old", others[0], others[1]]);
-        wait_for_warning(&harness, "Member n0 lacks the current secret of shop");
-        wait("another node is the leader", || harness.leader().0 != 0);
+fn a_leader_that_lacks_a_secret_of_the_majority_hands_over() {
+    // It has missed a replacement, or the first pass of a rotation, or has reloaded a stale file before its election.
+    for nodes in [["old", "old new", "new"], ["old", "old,new", "old,new"], ["new old", "new", "new"]] {
+        for label in [CLIENT_SECRET, "secret of shop"] {
+            let harness = start_with_secrets(label, &nodes);
+            wait_for_warning(&harness, &format!("Member n0 lacks a value of the {label}"));
+            wait("another node is the leader", || harness.leader().0 != 0);
+        }
     }
 }
 
 #[test]
 #[ignore = "slow: nodes compare their secrets every five seconds"]
-fn a_leader_that_has_revoked_a_secret_first_stays() {
+fn a_leader_that_has_revoked_a_secret_first_stays_until_another_node_has_been_the_leader() {
     for label in [CLIENT_SECRET, "secret of shop"] {
-        let harness = start_with_secrets(label, &["leaked new", "leaked", "leaked", "leaked", "leaked"]);
-        if label == CLIENT_SECRET {
-            wait_for_warning(&harness, "Member n0 has no client secret in common");
-        }
+        let harness = start_with_secrets(label, &["leaked"; 5]);
+        let leader = harness.leader().0;
+        let follower = |offset: usize| (leader + offset) % 5;
+        announce(harness.node(leader), label, "new");
         // Each step needs another comparison, so the leader has had the time to act on the previous one.
         for (slot, values, expected) in
-            [(1, "leaked", Revoked), (1, "leaked,new", Partial), (2, "leaked,new", Partial)]
+            [(1, "leaked", Disjoint), (1, "leaked,new", Partial), (2, "leaked,new", Partial)]
         {
-            announce(harness.node(slot), label, values);
+            announce(harness.node(follower(slot)), label, values);
             wait("the leader has compared its secrets", || {
-                let state = harness.node(0).cluster.state().borrow().clone();
-                state.secrets.get(&format!("n{slot}")).is_some_and(|it| it.get(label) == Some(&expected))
+                let state = harness.node(leader).cluster.state().borrow().clone();
+                let differences = state.secrets.get(&format!("n{}", follower(slot)));
+                differences.is_some_and(|it| it.get(label) == Some(&expected))
             });
-            assert_eq!(harness.leader().0, 0, "{label}");
+            assert_eq!(harness.leader().0, leader, "{label}");
         }
+
+        let (node, problem) = (harness.node(leader), format!("Member n{leader} lacks"));
+        let is_reported = || node.cluster.misconfigured_members().iter().any(|it| it.starts_with(&problem));
+        assert!(!is_reported());
+        eventually("a transfer", || transfer(node).ok());
+        wait(&problem, is_reported);
     }
 }
 
 #[test]
 #[ignore = "slow: nodes compare their secrets every five seconds"]
-fn a_requested_transfer_avoids_the_nodes_that_accept_a_revoked_secret() {
-    let harness =
-        start_with_secrets(CLIENT_SECRET, &["leaked new", "leaked", "leaked", "leaked", "leaked new"]);
-    let leader = harness.node(0);
-    wait("both nodes are known to be in the minority", || leader.cluster.misconfigured_members().len() == 2);
-    // Leadership can have moved between these two while only one of them had compared its secrets.
-    let transfer = || leader.runtime.as_ref().unwrap().block_on(leader.cluster.transfer_leadership(None));
-    let successor = eventually("a transfer", || transfer().ok());
-    assert!(successor == "n0" || successor == "n4", "{successor}");
+fn a_requested_transfer_prefers_a_sound_node_that_rejects_a_revoked_secret() {
+    let harness = start_with_secrets(CLIENT_SECRET, &["old,new"; 3]);
+    let leader = harness.leader().0;
+    // Without a preference, the member with the lower ID would be chosen.
+    let successor = if leader == 2 { 1 } else { 2 };
+    for slot in [leader, successor] {
+        announce(harness.node(slot), CLIENT_SECRET, "new");
+    }
+    wait("the nodes have compared their secrets", || {
+        harness.up().all(|node| {
+            let differing =
+                node.cluster.state().borrow().secrets.values().filter(|it| !it.is_empty()).count();
+            differing > 0 && node.cluster.misconfigured_members().is_empty()
+        }) && harness.node(leader).cluster.state().borrow().secrets.get(&format!("n{successor}"))
+            == Some(&[].into())
+    });
+    assert_eq!(eventually("a transfer", || transfer(harness.node(leader)).ok()), format!("n{successor}"));
+}
+
+fn transfer(node: &Node) -> Result<String, String> {
+    node.runtime.as_ref().unwrap().block_on(node.cluster.transfer_leadership(None))
 }
 
 /// Starts a cluster whose first node is the leader.

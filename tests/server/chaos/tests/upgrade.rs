@@ -2,6 +2,7 @@
 
 mod data_directories;
 mod operator_files;
+mod secrets;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

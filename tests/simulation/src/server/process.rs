@@ -54,8 +54,8 @@ impl Node {
         settings.data_dir = plan.durable.then(|| disk.join("data"));
         let mut secrets = Secrets::default();
         self.limits.apply(plan, &mut settings);
-        if let Some(directory) = &plan.tenants_directory {
-            tenants::configure(directory, &mut settings, &mut secrets);
+        if let Some(directory) = tenants::directory_of(plan, self.slot) {
+            tenants::configure(&directory, &mut settings, &mut secrets);
         }
         settings.cluster.clone_from(&self.member_list);
         match self.mode {

@@ -8,6 +8,7 @@ mod membership;
 mod nodes;
 mod partitions;
 mod quorum;
+mod secrets;
 mod settings;
 mod waiters;
 
@@ -19,6 +20,7 @@ use super::faults::Crash;
 use super::{Endpoint, Step, World, between, fail};
 use crate::client::{self, ScriptedAcquire};
 use crate::context;
+use crate::mix::Mix;
 use crate::plan::Plan;
 use crate::time::{MILLISECOND, SECOND, Time};
 
@@ -181,6 +183,8 @@ pub enum Script {
     MovedFollower,
     /// A new leader restores its table for twice as long as a hung one is tolerated. The next restore hangs.
     LongRestore,
+    /// A tenant's secret is rotated and revoked node by node, and a follower reloads a stale file.
+    TenantSecrets,
 }
 
 const READER: ScriptedAcquire = ScriptedAcquire {
@@ -198,7 +202,8 @@ const LONG: ScriptedAcquire =
 
 impl Script {
     /// The scripts that last minutes, end the cluster or need an idle one, and therefore run only on request.
-    pub const LONG: [Self; 17] = [
+    pub const LONG: [Self; 18] = [
+        Self::TenantSecrets,
         Self::LongRestore,
         Self::SlowTransfer,
         Self::LostQuorum,
@@ -231,6 +236,9 @@ impl Script {
         if matches!(self, Self::SlowFailover | Self::BusySuccessor | Self::PausedSuccessor) {
             elections::sweep(plan, seed);
         }
+        if self == Self::TenantSecrets {
+            (plan.mix, plan.has_tenants_per_node) = (Mix::Tenants, true);
+        }
         if self == Self::SlowTransfer {
             plan.slow_sync_time = quorum::SYNC_MILLIS[usize::try_from(seed % 4).unwrap_or(0)] * MILLISECOND;
             plan.log_memory = None;
@@ -257,6 +265,7 @@ impl Script {
                     | Self::FullDisk
                     | Self::SwappedAddresses
                     | Self::WrongSettings
+                    | Self::TenantSecrets
                     | Self::UnfitReplacement
                     | Self::UnreadyLearner
                     | Self::FailedSuccession
@@ -306,7 +315,12 @@ impl Script {
             plan.nodes = 5;
         } else if matches!(
             self,
-            Self::NarrowLeader | Self::NoSuccessor | Self::StaleDns | Self::MovedFollower | Self::LostQuorum
+            Self::NarrowLeader
+                | Self::NoSuccessor
+                | Self::StaleDns
+                | Self::MovedFollower
+                | Self::LostQuorum
+                | Self::TenantSecrets
         ) {
             plan.nodes = if seed.is_multiple_of(2) { 5 } else { 3 };
         }
@@ -397,6 +411,7 @@ impl World {
             Script::NarrowMajority => self.narrow_majority(leader),
             Script::MovedFollower => self.moved_follower(leader),
             Script::LongRestore => self.long_restore(leader),
+            Script::TenantSecrets => self.without_loss(|world| world.tenant_secrets(leader)),
         }
     }
 

@@ -14,14 +14,15 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 use crate::node::{Cluster, Inner, Running, lock};
-use crate::tasks::secrets::CLIENT_SECRET;
 use crate::tasks::transfer::TRANSFER_TIMEOUT;
 use crate::transport::hello::describe;
+use crate::types::announcement::CLIENT_SECRET;
 use crate::types::calls::{decode, kind};
 use crate::types::cluster_state::{Difference, SecretDifferences};
 use crate::types::degradation::Degradation;
-use crate::types::fitness::{ClientPort, Fitness, Profile};
+use crate::types::fitness::{ClientPort, MemberReport, Profile};
 use crate::types::raft::NodeId;
+use crate::types::succession::{Reason, successors};
 
 /// Interval between polls of the members, and the timeout of each.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -47,7 +48,7 @@ impl Cluster {
 pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
     // Those of an earlier cluster have the same node IDs.
     lock(&inner.fitness).members.clear();
-    lock(&inner.fitness).missing_secrets.clear();
+    lock(&inner.fitness).secrets.retain(|_| false);
     tokio::join!(monitor(&inner, &running), transfer_if_unfit(&inner, &running));
 }
 
@@ -75,28 +76,15 @@ async fn poll(inner: &Inner, running: &Running) {
         .others()
         .map(async |(node, member)| (node, (member.slot, inner.query_member(running, node).await)));
     let polled = join_all(polls).await.into_iter().collect::<BTreeMap<_, _>>();
-    let (roster, voters, secrets) =
-        (running.roster(), running.voters(), inner.state.borrow().secrets.clone());
-    let Fitness { members, missing_secrets, .. } = &mut *lock(&inner.fitness);
-    missing_secrets.retain(|node, _| polled.contains_key(node));
-    members.retain(|node, _| polled.contains_key(node));
+    let (roster, voters) = (running.roster(), running.voters().pop().unwrap_or_default());
+    let mut fitness = lock(&inner.fitness);
+    fitness.voters = voters;
+    fitness.secrets.retain(|node| polled.contains_key(&node));
+    fitness.members.retain(|node, _| polled.contains_key(node));
     for (node, (slot, profile)) in polled {
-        let Some(profile) = profile else { continue };
-        let (report, name) = (members.entry(node).or_default(), roster.name(slot));
-        name.clone_into(&mut report.name);
-        report.is_voter = voters.last().is_some_and(|voters| voters.contains(&node));
-        report.shares_secret = secrets.get(name).map(shares_secret).or(report.shares_secret);
-        if let Some(differences) = secrets.get(name) {
-            // A replaced client secret leaves its sessions open, so their number decides about it.
-            let newer = differences
-                .iter()
-                .filter(|&(label, it)| *it == Difference::Outdated && label != CLIENT_SECRET);
-            report.newer_secrets = newer.map(|(label, _)| label.clone()).collect();
-            // This includes a member that has added the new value, but still has the revoked one.
-            let is_revoked = |label| secrets.values().any(|it| it.get(label) == Some(&Difference::Revoked));
-            report.accepts_revoked_secret = differences.keys().any(is_revoked);
+        if let Some(profile) = profile {
+            fitness.members.insert(node, MemberReport { name: roster.name(slot).to_owned(), profile });
         }
-        report.profile = profile;
     }
 }
 
@@ -104,11 +92,7 @@ async fn transfer_if_unfit(inner: &Inner, running: &Running) {
     let mut raft_changes = running.raft_changes.clone();
     let mut backoff = TransferBackoff::default();
     loop {
-        // A leader on which the operator has revoked a secret first is in the minority, but it is right.
-        let is_better = |node: &NodeId| {
-            inner.should_transfer(running.node, *node) && !inner.accepts_revoked_secret(*node)
-        };
-        let candidates = || running.transfer_targets().into_iter().filter(is_better).collect::<Vec<_>>();
+        let candidates = || inner.successors(Reason::Misconfiguration, &running.transfer_targets());
         // The profile of a dead node stays known, and a futile attempt would delay the transfer of a shutdown.
         if running.is_leader() && !candidates().is_empty() {
             warn!("transferring leadership, because clients cannot use this node: see its status");
@@ -143,17 +127,14 @@ impl Inner {
         };
         let leader = self.running().filter(|running| running.is_leader());
         let quorum_silence = leader.map(|running| running.out_of_touch());
-        let fitness = lock(&self.fitness);
+        let settings = lock(&self.fitness).profile();
         Profile {
             cluster: identity.map_or(0, |identity| u128::from_be_bytes(identity.0)),
             node: node.unwrap_or(0),
             is_durable: self.data_dir.is_some(),
             has_state_dir: self.marker.is_some(),
             quorum_silence,
-            port: fitness.port.clone(),
-            defects: fitness.defects(),
-            outdated_secret: fitness.outdated_secret(),
-            is_partial: false,
+            ..settings
         }
     }
 
@@ -181,18 +162,9 @@ impl Inner {
             .is_some_and(|(node, other)| node.should_transfer_to(&other))
     }
 
-    fn accepts_revoked_secret(&self, node: NodeId) -> bool {
-        lock(&self.fitness).members.get(&node).is_some_and(|it| it.accepts_revoked_secret)
-    }
-
-    /// The targets of a transfer, without those that should transfer leadership to another of them.
-    pub(crate) fn fittest(&self, targets: &[NodeId]) -> Vec<NodeId> {
-        // A node that accepts a revoked secret is the last resort.
-        let safe: Vec<_> =
-            targets.iter().copied().filter(|node| !self.accepts_revoked_secret(*node)).collect();
-        let targets = if safe.is_empty() { targets } else { &safe };
-        let is_best = |node: &NodeId| !targets.iter().any(|other| self.should_transfer(*node, *other));
-        targets.iter().copied().filter(is_best).collect()
+    /// Those of the `targets` to which this node, the leader, should transfer leadership.
+    pub(crate) fn successors(&self, reason: Reason, targets: &[NodeId]) -> Vec<NodeId> {
+        successors(&lock(&self.fitness), reason, targets)
     }
 
     /// Checks the settings of an empty process against those of this node, the leader.

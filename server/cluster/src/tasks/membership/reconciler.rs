@@ -17,6 +17,7 @@ use crate::tasks::membership::view::View;
 use crate::tasks::transfer::TRANSFER_TIMEOUT;
 use crate::types::plan::PlanError;
 use crate::types::raft::{Command, NodeId};
+use crate::types::succession::Reason;
 
 /// Interval between checks. An admission or a plan triggers a check immediately.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -59,7 +60,7 @@ impl Running {
     async fn step_down(&self, inner: &Inner, remaining: &BTreeSet<NodeId>) {
         let candidates = || {
             let targets = self.transfer_targets().into_iter().filter(|node| remaining.contains(node));
-            inner.fittest(&targets.collect::<Vec<_>>())
+            inner.successors(Reason::Departure, &targets.collect::<Vec<_>>())
         };
         if let Some(heir) = candidates().into_iter().min() {
             info!(heir, "transferring leadership before this node is replaced or removed");

@@ -17,7 +17,7 @@ use crate::world::{Endpoint, Step, World, fail};
 
 impl World {
     /// Restarts a node gracefully, and returns when the new process is about to start.
-    fn restart_with(&mut self, slot: u8, misconfiguration: Option<Misconfiguration>) -> Step {
+    pub(super) fn restart_with(&mut self, slot: u8, misconfiguration: Option<Misconfiguration>) -> Step {
         note(format_args!("restart node {slot} with {misconfiguration:?}"));
         self.stop(slot, 60 * MINUTE);
         self.expect("the node stops", 20 * SECOND, |_| !Endpoint::Node(slot).machine().is_up())?;
