@@ -258,9 +258,7 @@ impl Instance {
         if let Some(cluster) = cluster.as_ref().filter(|_| has_peers) {
             tokio::spawn(Arc::clone(&shared).announce_voters(cluster.voters()));
             tokio::spawn(client_port::announce(Arc::clone(&shared), cluster.clone(), client_addr));
-            if config.threads.get() > 1 {
-                tokio::spawn(watchdog::run(Arc::clone(&shared), cluster.clone()));
-            }
+            tokio::spawn(watchdog::run(Arc::clone(&shared), cluster.clone()));
         }
         let driver = tokio::spawn(driver.run());
         if let Some(cluster) = cluster.as_ref().filter(|_| !has_peers) {

@@ -31,6 +31,7 @@ use crate::types::degradation::Degradation;
 use crate::types::failure_detector::FailureDetector;
 use crate::types::fitness::Fitness;
 use crate::types::handover::Handover;
+use crate::types::hang_detector::EngineMonitor;
 use crate::types::leader_health::SharedHealth;
 use crate::types::quorum_contact::QuorumContact;
 use crate::types::raft::{LogId, Member, NodeId};
@@ -69,8 +70,7 @@ pub(crate) struct Inner {
     pub(crate) fitness: Mutex<Fitness>,
     /// The number of epochs that this process has attempted to start.
     pub(crate) runs: AtomicU64,
-    /// Set by the restore of an engine, and cleared by the thread of the backup heartbeats.
-    pub(crate) has_restore_advanced: Arc<AtomicBool>,
+    pub(crate) engine: Arc<EngineMonitor>,
     /// Collects the rejected batches until their next attempt. The driver's limit of batches in flight bounds it.
     pub(crate) retries: Mutex<Option<mpsc::UnboundedSender<BatchRetry>>>,
     /// The admin address of this process, if it has one.

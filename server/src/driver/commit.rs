@@ -49,6 +49,9 @@ pub trait Log: Debug + Send + Sync + 'static {
     /// See [`Cluster::drained`].
     fn drained(&self) {}
 
+    /// See [`Cluster::engine_ran`].
+    fn engine_ran(&self) {}
+
     /// See [`Cluster::restore_advanced`].
     fn restore_advanced(&self) {}
 }
@@ -79,6 +82,10 @@ impl Log for Cluster {
 
     fn drained(&self) {
         self.drained();
+    }
+
+    fn engine_ran(&self) {
+        self.engine_ran();
     }
 
     fn restore_advanced(&self) {

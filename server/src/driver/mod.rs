@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
 
-use ticketing_cluster::{ClusterState, Stage};
+use ticketing_cluster::{ClusterState, ENGINE_INTERVAL, Stage};
 use ticketing_engine::{
     Answer, BatchOutcome, BusyCount, ConnId, Decider, Engine, Epoch, ExpiredLease, Input, Nanos, Request,
     Stats,
@@ -170,6 +170,9 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
         self.recorder.start(self.clock.now(), &mut self.decider);
         loop {
             self.publish(&work);
+            if let Commit::Log(proposals) = &self.commit {
+                proposals.log.engine_ran();
+            }
             if !self.wait(&mut work).await {
                 return;
             }
@@ -193,6 +196,10 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
         let until_due = match self.commit.deadline() {
             Some(deadline) => until_due.min(deadline.saturating_duration_since(Instant::now())),
             None => until_due,
+        };
+        let until_due = match self.commit {
+            Commit::Log(_) => until_due.min(ENGINE_INTERVAL),
+            Commit::Memory => until_due,
         };
         let until_due = if self.handover.awaits_clients() { until_due.min(HANDOVER_POLL) } else { until_due };
         if until_due.is_zero() {

@@ -194,6 +194,8 @@ impl ServerBuilder {
         {
             command.env_remove(name);
         }
+        command
+            .envs(std::env::var_os("TICKETING_TEST_THREADS").map(|threads| ("TICKETING_THREADS", threads)));
         command.envs(self.env.iter().map(|(name, value)| (name, value)));
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
         command

@@ -46,12 +46,18 @@ pub(super) fn test_slow() -> Result<()> {
     tools.and(nextest::run(&[], "only", &format!("not ({elsewhere})")))
 }
 
+/// The chaos tests of restores, hangs, transfers and stalled disks. With a second thread, Raft keeps running while
+/// the engine is blocked, so these faults have other effects.
+const THREADED_CHAOS_TESTS: &str = "test(/^(full_table|maintenance|shutdown)::/) | test(/^disks::.*(hang|hung|slow)/) | test(leader::a_paused)";
+
 pub(super) fn test_chaos() -> Result<()> {
-    nextest::run(
+    let default = nextest::run(
         &["--test", "chaos", "--test", "harness"],
         "all",
         &format!("not ({})", releases::UPGRADE_TESTS),
-    )
+    );
+    let mut threaded = nextest::command(&["--test", "chaos"], "all", THREADED_CHAOS_TESTS)?;
+    default.and(cargo::run(threaded.env("TICKETING_TEST_THREADS", "2")))
 }
 
 /// Runs one test target of the simulation in an optimized build, including its slow tests.

@@ -102,7 +102,7 @@ impl Cluster {
             expected_by: watch::Sender::new(None),
             fitness: Mutex::default(),
             runs: AtomicU64::new(0),
-            has_restore_advanced: Arc::default(),
+            engine: Arc::default(),
             retries: Mutex::new(None),
             admin: OnceLock::new(),
             history_queries: OnceLock::new(),

@@ -160,10 +160,22 @@ async fn propose(inner: &Inner, running: &Running, epoch: Epoch) -> bool {
 }
 
 impl Cluster {
-    /// Reports that the restore of an epoch's engine has advanced. It blocks the thread that runs Raft, so without
+    /// Reports that the engine's task has run. Call it at least every [`ENGINE_INTERVAL`](crate::ENGINE_INTERVAL), even
+    /// if the task is idle.
+    pub fn engine_ran(&self) {
+        self.0.engine.engine_ran();
+    }
+
+    /// Completes when the engine hangs: it has stopped running while this node was the leader, and has not run
+    /// since. Only one task may wait for this.
+    pub async fn engine_hung(&self) {
+        self.0.engine.hung().await;
+    }
+
+    /// Reports that the restore of an epoch's engine has advanced. It blocks the engine's task, so without
     /// these reports a leader with a large table would count as hung, and so would each of its successors.
     pub fn restore_advanced(&self) {
-        self.0.has_restore_advanced.store(true, Ordering::Relaxed);
+        self.0.engine.restore_advanced();
         if let Some(observe) = RESTORE_OBSERVER.get() {
             observe();
         }

@@ -3,9 +3,11 @@
 //! Raft shares a thread with the engine and the sessions, because a hand-off between threads would slow every
 //! commit. Restoring or growing a large table blocks that thread, and so does a burst of requests. A successor
 //! would have the same work, so an election would only repeat the stall.
+//!
+//! The thread also runs the [`HangDetector`], which must work while the runtime is blocked. It sends no heartbeats for a
+//! leader that hangs.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{io, thread};
 
@@ -18,11 +20,9 @@ use tracing::warn;
 use crate::transport::append::Append;
 use crate::transport::peers::Peers;
 use crate::types::calls::kind;
+use crate::types::hang_detector::{EngineMonitor, HangDetector, MAX_STALL};
 use crate::types::raft::{Member, NodeId, Vote};
 use crate::types::timing::HEARTBEAT;
-
-/// A runtime that is blocked for longer without progress has hung, and the followers must elect another leader.
-const MAX_STALL: Duration = Duration::from_secs(5);
 
 /// The connections are used this often, because a distant one could not be reopened within the leader lease.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
@@ -33,13 +33,12 @@ type Followers = Vec<(NodeId, Member)>;
 pub(crate) struct BackupHeartbeats(watch::Sender<Followers>);
 
 impl BackupHeartbeats {
-    /// `peers` must be unused, because a connection runs on the runtime that has opened it. A blocked runtime sets
-    /// `has_advanced` to show that it has not hung, and the thread clears it.
-    pub(crate) fn start(vote: Vote, peers: Peers, has_advanced: Arc<AtomicBool>) -> Self {
+    /// `peers` must be unused, because a connection runs on the runtime that has opened it.
+    pub(crate) fn start(vote: Vote, peers: Peers, engine: Arc<EngineMonitor>) -> Self {
         let (sender, check_ins) = watch::channel(Followers::new());
-        let report = |error: io::Error| warn!(%error, "cannot start the heartbeat thread; a busy leader may be deposed");
+        let report = |error: io::Error| warn!(%error, "cannot start the heartbeat thread; a busy leader may be deposed, and a hung one may stay");
         let thread = move || match Builder::new_current_thread().enable_all().build() {
-            Ok(runtime) => runtime.block_on(run(vote, peers, check_ins, &has_advanced)),
+            Ok(runtime) => runtime.block_on(run(vote, peers, check_ins, &engine)),
             Err(error) => report(error),
         };
         if let Err(error) = thread::Builder::new().name("heartbeats".to_owned()).spawn(thread) {
@@ -54,26 +53,30 @@ impl BackupHeartbeats {
     }
 }
 
-async fn run(vote: Vote, peers: Peers, mut check_ins: watch::Receiver<Followers>, has_advanced: &AtomicBool) {
+async fn run(vote: Vote, peers: Peers, mut check_ins: watch::Receiver<Followers>, engine: &EngineMonitor) {
     // It asserts nothing about the log, so a late one is harmless.
     let heartbeat =
         AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
     let heartbeat = Append::new(heartbeat, 0).encode();
-    let (mut alive_at, mut next_ping) = (Instant::now(), Instant::now());
+    let (mut detector, mut observed_at, mut next_ping) =
+        (HangDetector::default(), Instant::now(), Instant::now());
+    let max_wait = HEARTBEAT * 3 / 2;
     loop {
-        let check_in = timeout(HEARTBEAT * 3 / 2, check_ins.changed()).await;
+        let check_in = timeout(max_wait, check_ins.changed()).await;
         let (now, followers) = (Instant::now(), check_ins.borrow().clone());
         let send = |kind, body: &[u8]| {
             for (node, member) in &followers {
                 drop(peers.to(member, *node).call(kind, body.to_vec(), now + MAX_STALL));
             }
         };
-        if has_advanced.swap(false, Ordering::Relaxed) && !fault!(LongRestoreCountsAsHung) {
-            alive_at = now;
+        // Any further time was a pause of the whole process, which is no hang.
+        let elapsed = max_wait.min(now - std::mem::replace(&mut observed_at, now));
+        let is_hung = detector.observe(elapsed, engine.take_activity(check_in.is_ok()));
+        if is_hung {
+            engine.declare_hung();
         }
         match check_in {
             Ok(Ok(())) => {
-                alive_at = now;
                 if next_ping <= now && !followers.is_empty() {
                     next_ping = now + PING_INTERVAL;
                     peers.retain(|node| followers.iter().any(|(follower, _)| *follower == node));
@@ -81,7 +84,7 @@ async fn run(vote: Vote, peers: Peers, mut check_ins: watch::Receiver<Followers>
                 }
             }
             Ok(Err(_term_ended)) => return,
-            Err(_) if now < alive_at + MAX_STALL && !fault!(BusyLeaderSkipsHeartbeats) => {
+            Err(_) if !is_hung && !fault!(BusyLeaderSkipsHeartbeats) => {
                 send(kind::APPEND, &heartbeat);
             }
             Err(_) => {}

@@ -18,6 +18,8 @@ pub(crate) mod feature_levels;
 pub(crate) mod fitness;
 #[cfg(feature = "raft")]
 pub(crate) mod handover;
+#[cfg(feature = "raft")]
+pub(crate) mod hang_detector;
 pub(crate) mod histogram;
 #[cfg(feature = "raft")]
 pub(crate) mod known_secrets;

@@ -37,11 +37,7 @@ async fn watch_term(inner: &Inner, running: &Running) {
     let vote = current_vote();
     let term = vote.leader_id.term;
     let identity = PeerIdentity { cluster: running.identity, node: running.node };
-    let backup = BackupHeartbeats::start(
-        vote,
-        running.peers.separate(identity),
-        Arc::clone(&inner.has_restore_advanced),
-    );
+    let backup = BackupHeartbeats::start(vote, running.peers.separate(identity), Arc::clone(&inner.engine));
     running.health.lock().start_term(term);
     let mut last_acknowledged = None;
     let mut ticks = interval_at(Instant::now() + HEARTBEAT, HEARTBEAT);
