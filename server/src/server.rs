@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use ticketing_cluster::{Cluster, Init, InitError, Stage};
 use ticketing_protocol::handshake::Domain;
-use tokio::sync::{Notify, Semaphore, oneshot};
+use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{error, info, warn};
@@ -112,11 +112,21 @@ impl Server {
     ) -> Result<Self, StartError> {
         let mut runtime =
             ServerRuntime::start("server", config.threads).await.map_err(|error| no_thread(&error))?;
+        let (tls, (open, is_open)) = (config.tls.is_some(), watch::channel(false));
         let instance = runtime
-            .spawn(Instance::start(config, interceptor, runtime.guard.upgrade()))
+            .spawn(Instance::start(config, interceptor, runtime.guard.upgrade(), is_open))
             .await
             .map_err(|error| no_thread(&error))??;
         runtime.cluster.clone_from(&instance.cluster);
+
+        // A cancelled start skips the drain. The server therefore announces itself and serves its first connection only
+        // after the last `await`, when the caller is certain to receive it and can stop it gracefully.
+        let client = instance.client_addr;
+        match instance.admin_addr {
+            Some(admin) => info!(%client, %admin, tls, "listening"),
+            None => info!(%client, tls, "listening"),
+        }
+        open.send_replace(true);
         Ok(Self { instance, runtime })
     }
 
@@ -202,6 +212,7 @@ impl Instance {
         config: ValidSettings,
         interceptor: impl Interceptor,
         stop_guard: Option<Arc<StopGuard>>,
+        is_open: watch::Receiver<bool>,
     ) -> Result<Self, StartError> {
         let credentials = Credentials::load(&config).await?;
         let member = config.cluster.as_ref().zip(credentials.peer().cloned());
@@ -274,7 +285,7 @@ impl Instance {
             }
         }
 
-        let listener = tokio::spawn(listener::run(clients, Arc::clone(&shared)));
+        let listener = tokio::spawn(once_open(is_open.clone(), listener::run(clients, Arc::clone(&shared))));
         let disk_space = disk_space::watch(config.data_dir.clone());
         let admin = admin.map(|(socket, _)| {
             let admin = Admin {
@@ -293,7 +304,7 @@ impl Instance {
                 disk_space,
             };
             tokio::spawn(history_parts::serve_members(admin.clone()));
-            tokio::spawn(pages::serve(socket, admin))
+            tokio::spawn(once_open(is_open, pages::serve(socket, admin)))
         });
 
         let reload = Arc::new(Notify::new());
@@ -302,11 +313,6 @@ impl Instance {
             tokio::spawn(end_grace(Arc::clone(&shared), grace));
         }
 
-        let tls = config.tls.is_some();
-        match admin_addr {
-            Some(admin) => info!(client = %client_addr, %admin, tls, "listening"),
-            None => info!(client = %client_addr, tls, "listening"),
-        }
         if let Some(membership) = config.cluster.filter(|membership| membership.init) {
             tokio::spawn(initialize(membership));
         }
@@ -420,6 +426,13 @@ impl Instance {
             }
         };
         tokio::join!(event_log, self.archiver.flush());
+    }
+}
+
+/// Runs `serve` once the start has completed, and never if it is cancelled.
+async fn once_open(mut is_open: watch::Receiver<bool>, serve: impl Future<Output = ()>) {
+    if is_open.wait_for(|is_open| *is_open).await.is_ok() {
+        serve.await;
     }
 }
 

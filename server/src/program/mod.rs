@@ -116,7 +116,7 @@ fn run(config: ValidSettings) -> Result<(), String> {
 }
 
 async fn serve(config: ValidSettings) -> Result<(), String> {
-    // Installed before the server announces that it is listening.
+    // Installed before the server announces that it is listening, which is the last step of its start.
     let mut signals = Signals::catch().map_err(|error| format!("cannot install signal handlers: {error}"))?;
     let mut starting = std::pin::pin!(Server::spawn(config));
     let mut reload = false;

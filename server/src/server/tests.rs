@@ -1,4 +1,6 @@
+use std::future::poll_fn;
 use std::path::Path;
+use std::task::Poll;
 
 use ticketing_test_support::{Authority, Identity, Raw, free_addr, wait_until};
 use tokio::time::timeout;
@@ -174,10 +176,36 @@ async fn sessions_are_served_while_tls_handshakes_wait_for_their_thread() {
     connecting.join().unwrap().acquire_and_release("key");
 }
 
-/// The simulation covers a server with one thread.
+/// A start that is cancelled skips the drain, so no client and no probe may have been served by then.
 #[tokio::test]
-#[ignore = "slow: an engine counts as hung after five seconds"]
-async fn a_leader_with_several_threads_is_replaced_if_its_engine_hangs() {
+async fn a_server_serves_no_connection_before_its_start_returns() {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpStream;
+
+    let (client, admin) = (free_addr(), free_addr());
+    let settings = Settings { listen: Some(client), admin: Some(admin), ..Settings::default() };
+    let (starting, mut connections) = 'start: loop {
+        let mut starting = Box::pin(Server::spawn(settings.clone().validate(Secrets::default()).unwrap()));
+        // The server's thread can finish within one poll, and then the test starts again.
+        while poll_fn(|context| Poll::Ready(starting.as_mut().poll(context).is_pending())).await {
+            sleep(Duration::from_millis(100)).await;
+            if let Ok(admin) = TcpStream::connect(admin).await {
+                break 'start (starting, [admin, TcpStream::connect(client).await.unwrap()]);
+            }
+        }
+    };
+    connections[0].write_all(b"GET /readyz HTTP/1.0\r\n\r\n").await.unwrap();
+    for connection in &mut connections {
+        assert!(timeout(Duration::from_millis(200), connection.read_u8()).await.is_err());
+    }
+    let _server = starting.await.unwrap();
+    for connection in &mut connections {
+        timeout(TIMEOUT, connection.read_u8()).await.unwrap().unwrap();
+    }
+}
+
+/// Starts three nodes, and returns them with the leader first.
+async fn cluster(threads: u16) -> Vec<Server> {
     let members = ["a", "b", "c"].map(|name| format!("{name}={}@{}", free_addr(), free_addr())).join(",");
     let mut servers = Vec::new();
     for name in ["a", "b", "c"] {
@@ -186,20 +214,74 @@ async fn a_leader_with_several_threads_is_replaced_if_its_engine_hangs() {
             slot: Some(name.to_owned()),
             init: Some(name == "a"),
             restart_grace: (name == "a").then_some(0),
-            threads: Some(3),
+            peer_round_trip: Some(500),
+            threads: Some(threads),
             ..Settings::default()
         };
         let secrets = Secrets { peer_secret: Some(vec![b'x'; 32]), ..Secrets::default() };
         servers.push(Server::spawn(settings.validate(secrets).unwrap()).await.unwrap());
     }
-    let is_leader = |server: &Server| server.instance.shared.status.borrow().leader == Leader::Local;
     wait_until("a leader is elected", TIMEOUT, || servers.iter().any(is_leader));
-    let hung = servers.iter().find(|server| is_leader(server)).unwrap();
-    let (_unblock, blocked) = std::sync::mpsc::channel::<()>();
-    // Lets the other workers take over the thread's tasks, which is the case in which Raft continues.
-    let hang = Inspect(Box::new(move |_, _| _ = tokio::task::block_in_place(|| blocked.recv())));
-    hung.instance.shared.driver.send(Message::Inspect(hang)).await.unwrap();
-    wait_until("only another node is the leader", TIMEOUT, || {
-        !is_leader(hung) && servers.iter().any(is_leader)
-    });
+    servers.sort_by_cached_key(|server| !is_leader(server));
+    servers
+}
+
+fn is_leader(server: &Server) -> bool {
+    server.instance.shared.status.borrow().leader == Leader::Local
+}
+
+/// The numbers of threads, and whether the other workers take over the tasks of a blocked one. Raft continues if they
+/// do, and otherwise that depends on which worker has its tasks.
+const RUNTIMES: [(u16, bool); 4] = [(1, false), (2, false), (2, true), (3, true)];
+
+/// Runs `work` on the engine's task.
+async fn block_engine(server: &Server, hands_over_tasks: bool, work: impl FnOnce() + Send + 'static) {
+    let work = Inspect(Box::new(
+        move |_, _| if hands_over_tasks { tokio::task::block_in_place(work) } else { work() },
+    ));
+    server.instance.shared.driver.send(Message::Inspect(work)).await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "slow: an engine counts as hung after five seconds"]
+async fn a_leader_is_replaced_if_its_engine_hangs() {
+    for (threads, hands_over_tasks) in RUNTIMES {
+        let servers = cluster(threads).await;
+        let (_unblock, blocked) = std::sync::mpsc::channel::<()>();
+        block_engine(&servers[0], hands_over_tasks, move || _ = blocked.recv()).await;
+        wait_until("another node is the leader", TIMEOUT, || servers[1..].iter().any(is_leader));
+        // Only a runtime that still runs can notify the clients.
+        wait_until("the old leader stops naming itself", TIMEOUT, || {
+            !hands_over_tasks || !is_leader(&servers[0])
+        });
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow: outlasts the five seconds after which an engine counts as hung"]
+async fn a_leader_stays_while_its_restore_advances_and_while_it_is_idle() {
+    let clusters =
+        RUNTIMES.map(async |(threads, hands_over_tasks)| (cluster(threads).await, hands_over_tasks));
+    let mut checks = Vec::new();
+    for started in clusters {
+        let (servers, hands_over_tasks) = started.await;
+        let (leader, (done, restored)) = (servers[0].cluster().unwrap(), oneshot::channel::<()>());
+        let epoch = leader.state().borrow().epoch;
+        let restore = move || {
+            for _ in 0..10 {
+                std::thread::sleep(Duration::from_secs(1));
+                leader.restore_advanced();
+            }
+            drop(done);
+        };
+        block_engine(&servers[0], hands_over_tasks, restore).await;
+        checks.push((servers, epoch, restored));
+    }
+    for (_, _, restored) in &mut checks {
+        restored.await.unwrap_err();
+    }
+    sleep(Duration::from_secs(9)).await;
+    for ((servers, epoch, _), runtime) in checks.iter().zip(RUNTIMES) {
+        assert_eq!(servers[0].cluster().unwrap().state().borrow().epoch, *epoch, "{runtime:?}");
+    }
 }
