@@ -124,8 +124,9 @@ def in_grace(directory: Path) -> Iterator[str]:
 @contextmanager
 def cluster(directory: Path) -> Iterator[list[str]]:
     """Three nodes. Yields their admin addresses as URLs."""
-    # Long election timeouts keep the leader stable on a loaded machine.
-    with running(directory, BIN / "ticketing-server", "dev", "--json", TICKETING_PEER_ROUND_TRIP="500") as find:
+    # Long election timeouts keep the leader stable on a loaded machine. The full queue gives the leader a warning.
+    settings = {"TICKETING_PEER_ROUND_TRIP": "500", "TICKETING_MAX_WAITERS_PER_KEY": "2"}
+    with running(directory, BIN / "ticketing-server", "dev", "--json", **settings) as find:
         [line] = find(r"(\{.*)\n")
         nodes = json.loads(line)["nodes"]
         admins = [f"http://{node['admin']}" for node in nodes]
