@@ -187,7 +187,10 @@ async fn a_server_serves_no_connection_before_its_start_returns() {
     let (starting, mut connections) = 'start: loop {
         let mut starting = Box::pin(Server::spawn(settings.clone().validate(Secrets::default()).unwrap()));
         // The server's thread can finish within one poll, and then the test starts again.
-        while poll_fn(|context| Poll::Ready(starting.as_mut().poll(context).is_pending())).await {
+        while poll_fn(|context| Poll::Ready(starting.as_mut().poll(context).map(Result::unwrap)))
+            .await
+            .is_pending()
+        {
             sleep(Duration::from_millis(100)).await;
             if let Ok(admin) = TcpStream::connect(admin).await {
                 break 'start (starting, [admin, TcpStream::connect(client).await.unwrap()]);
@@ -255,6 +258,23 @@ async fn a_leader_is_replaced_if_its_engine_hangs() {
             !hands_over_tasks || !is_leader(&servers[0])
         });
     }
+}
+
+/// Its term ends before the engine counts as hung.
+#[tokio::test]
+#[ignore = "slow: the transfer waits for a drain that never completes"]
+async fn a_leader_that_is_deposed_while_its_engine_is_blocked_stops_naming_itself() {
+    let servers = cluster(2).await;
+    let (_unblock, blocked) = std::sync::mpsc::channel::<()>();
+    let (started, has_started) = oneshot::channel::<()>();
+    block_engine(&servers[0], true, move || {
+        drop(started);
+        let _ = blocked.recv();
+    })
+    .await;
+    has_started.await.unwrap_err();
+    servers[0].cluster().unwrap().hand_over(TIMEOUT).await;
+    wait_until("the old leader stops naming itself", TIMEOUT, || !is_leader(&servers[0]));
 }
 
 #[tokio::test]

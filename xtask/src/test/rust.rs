@@ -48,7 +48,8 @@ pub(super) fn test_slow() -> Result<()> {
 
 /// The chaos tests of restores, hangs, transfers and stalled disks. With a second thread, Raft keeps running while
 /// the engine is blocked, so these faults have other effects.
-const THREADED_CHAOS_TESTS: &str = "test(/^(full_table|maintenance|shutdown)::/) | test(/^disks::.*(hang|hung|slow)/) | test(leader::a_paused)";
+const THREADED_CHAOS_TESTS: &str = "test(/^(full_table|maintenance|shutdown)::/) \
+     | test(/^(disks|alerts)::.*(disks?_.*(hang|slow)|hung|slow_followers)/) | test(/paused_leader|abandoned_transfer/)";
 
 pub(super) fn test_chaos() -> Result<()> {
     let default = nextest::run(

@@ -108,19 +108,15 @@ impl KnownSecrets {
         let Some(own) = &self.own else { return surplus };
         let revoked: BTreeSet<_> = self.revoked.iter().map(|(label, value)| tag(label, value)).collect();
         for (label, theirs) in tags {
+            surplus.has_revoked |= !theirs.is_disjoint(&revoked);
             let ours = match own.valid.get(label) {
                 Some(values) => values.iter().map(|value| tag(label, value)).collect(),
                 None if is_tenant_secret(label) => BTreeSet::new(),
                 // Without a setting such as a client CA, this node does not check that credential, so it rejects none.
                 None => continue,
             };
-            for value in theirs.difference(&ours) {
-                if revoked.contains(value) {
-                    surplus.has_revoked = true;
-                } else {
-                    surplus.values.insert((label.clone(), *value));
-                }
-            }
+            let values = theirs.difference(&ours).filter(|value| !revoked.contains(value));
+            surplus.values.extend(values.map(|value| (label.clone(), *value)));
         }
         surplus
     }

@@ -65,7 +65,8 @@ fn only_one_node_reloads_the_client_secret() {
     let file = directory.path().join("client.secret");
     fs::write(&file, SECRET).unwrap();
     let cluster = Cluster::start_with(&Server::builder().arg("--client-secret-file").arg(&file), 3, false);
-    let node = cluster.node(0);
+    // On the leader, the reload would be a revocation.
+    let node = cluster.node((cluster.leader() + 1) % 3);
     scrape_at(&mut scrapes, node, "ticketing_secret_differing_members", 0.0);
     fs::write(&file, "another secret, of one node").unwrap();
     node.signal(Signal::HUP);

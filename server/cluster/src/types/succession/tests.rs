@@ -158,14 +158,15 @@ impl State {
             None => assert!(!chosen.is_empty(), "the departure in {self:?}"),
         }
 
-        // The targets are alike, and one that transfers again could start a cycle.
-        let Some(&target) = targets.first() else { return vec![0] };
+        if targets.is_empty() {
+            return vec![0];
+        }
+        // A target that transfers again could start a cycle.
         nodes[0].secrets.follow();
-        assert_eq!(
-            self.decide(&mut nodes, target, Reason::Misconfiguration),
-            [0; 0],
-            "a second transfer in {self:?}"
-        );
+        for &target in &targets {
+            let next = self.decide(&mut nodes, target, Reason::Misconfiguration);
+            assert!(next.is_empty(), "a second transfer by node {target} in {self:?}");
+        }
         targets
     }
 
@@ -250,13 +251,13 @@ fn the_rule_holds_for_five_reachable_nodes() {
 }
 
 #[test]
-#[ignore = "slow: enumerates 200,000 states"]
+#[ignore = "slow: enumerates tens of thousands of states"]
 fn the_rule_holds_for_five_nodes() {
     check_one_credential(5, &HISTORIES[..2]);
 }
 
 #[test]
-#[ignore = "slow: enumerates 200,000 states"]
+#[ignore = "slow: enumerates tens of thousands of states"]
 fn the_rule_holds_for_three_nodes_with_two_credentials() {
     let (reloads, sets) = pairs(&RELOADS, &SETS);
     check_all(states(&[TENANT, CA], 3, (&reloads, &sets), &HISTORIES[..2]));
@@ -267,11 +268,15 @@ fn the_rule_holds_for_three_nodes_with_two_credentials() {
 
 /// The second credential has one of two values, because all sets of both would make 20 million states.
 #[test]
-#[ignore = "slow: enumerates 200,000 states"]
+#[ignore = "slow: enumerates tens of thousands of states"]
 fn the_rule_holds_for_five_nodes_with_two_credentials() {
     let (reloads, sets) = pairs(&RELOADS[3..5], &SETS[1..3]);
     let all = states(&[TENANT, CLIENT_SECRET], 5, (&reloads, &sets), &HISTORIES[..1]);
-    check_all(all.flat_map(State::with_sessions));
+    // Every combination of an outage and the sessions would take an hour, so the states take them in turn.
+    check_all(all.enumerate().map(|(index, state)| {
+        let mut variants = state.with_outages().flat_map(State::with_sessions).collect::<Vec<_>>();
+        variants.swap_remove(index % variants.len())
+    }));
 }
 
 /// Each pass of a rotation reloads the nodes in any order, and any node can be the leader or be down. Clients have the
@@ -319,6 +324,7 @@ fn a_leader_without_a_label_lacks_only_the_secrets_of_tenants_unless_it_has_remo
         (&["admin secret of credential shop"], ReloadedAsFollower, true),
         (&[TENANT], ReloadedAsLeader, false),
         (&[CA], ReloadedAsFollower, false),
+        (&["certificate issuer of credential shop"], ReloadedAsLeader, false),
         (&["peer secret"], ReloadedAsFollower, false),
     ] {
         let state = State::new(labels, vec![1; 3]);
@@ -326,6 +332,7 @@ fn a_leader_without_a_label_lacks_only_the_secrets_of_tenants_unless_it_has_remo
         nodes[0].secrets.load(Secrets::new(), history == ReloadedAsLeader);
         let targets = state.decide(&mut nodes, 0, Reason::Misconfiguration);
         assert_eq!(!targets.is_empty(), transfers, "{labels:?} {history:?}");
+        assert_eq!(nodes[0].secrets.accepts_revoked(1), history == ReloadedAsLeader, "{labels:?}");
     }
 }
 

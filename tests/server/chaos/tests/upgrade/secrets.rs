@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use ticketing_test_support::{Cluster, wait_until};
+use ticketing_test_support::{Cluster, Raw, wait_until};
 
 use super::{TIMEOUT, latest};
 
@@ -13,7 +13,8 @@ const TENANTS: &str = "[tenant.shop]\nprefixes = ['shop/']\n\
 /// It exceeds the time in which the nodes compare their secrets, and the longest pause between two transfers.
 const QUIET: Duration = Duration::from_secs(20);
 
-/// Each node's values of the tenant's secret and of the client secret, one for each letter. All start with `o`.
+/// Each node's values of the tenant's secret and of the client secret, one for each letter, starting with the leader.
+/// All start with `o`. In the first scenario, a rotation has missed the leader.
 const SCENARIOS: [&[(&str, &str)]; 6] = [
     &[("o", "o"), ("on", "o"), ("on", "o")],
     &[("n", "o"), ("o", "o"), ("o", "o")],
@@ -23,7 +24,7 @@ const SCENARIOS: [&[(&str, &str)]; 6] = [
     &[("o", "n"), ("o", "n"), ("o", "o"), ("o", "o"), ("o", "o")],
 ];
 
-/// The first node is the leader during the reloads. The nodes whose index has this parity run the previous release.
+/// The nodes whose index has this parity run the previous release.
 fn settles(scenario: &[(&str, &str)], parity: usize) {
     let directory = tempfile::tempdir().unwrap();
     let files = |index: usize| directory.path().join(index.to_string());
@@ -44,8 +45,12 @@ fn settles(scenario: &[(&str, &str)], parity: usize) {
     let cluster = cluster.initialized();
     let term = || cluster.node(0).metric("ticketing_term").unwrap();
     let (first, leader) = (term(), cluster.leader());
+    let mut sessions = Vec::new();
     for (offset, values) in scenario.iter().enumerate() {
         let index = (leader + offset) % scenario.len();
+        // The previous release also transfers leadership to a misconfigured member if that has more sessions.
+        let open = |_| Raw::open_with(cluster.node(index).addr(), b"the client secret with value o", false);
+        sessions.extend((0..=offset).map(open));
         write(index, *values);
         cluster.node(index).reload();
     }
@@ -54,13 +59,16 @@ fn settles(scenario: &[(&str, &str)], parity: usize) {
     wait_until("the leader stays", 3 * TIMEOUT, || {
         let current = term();
         // A node can act once on a report that predates the reloads.
-        assert!(current <= first + 3.0, "term {current} after {first} in {scenario:?}, parity {parity}");
+        assert!(current <= first + 2.0, "term {current} after {first} in {scenario:?}, parity {parity}");
         if std::mem::replace(&mut latest, current) < current {
             changed_at = Instant::now();
         }
         std::thread::sleep(Duration::from_millis(200));
         changed_at.elapsed() > QUIET
     });
+    if scenario == SCENARIOS[0] && leader % 2 != parity {
+        assert_ne!(cluster.leader(), leader, "a leader of this release has stayed");
+    }
 }
 
 #[test]
