@@ -17,7 +17,8 @@ const HEADER: &str =
     "# The latest pass of each suite, written by `cargo xtask gate`: SUITE INPUT-HASH COMMIT\n";
 
 const MANUAL: &[&str] = &["docs/", "README.md", "CHANGELOG.md"];
-const NOTES: &[&str] = &[".github/", "ARCHITECTURE.md", "CONTRIBUTING.md", "RELEASING.md", "tests/README.md"];
+const NOTES: &[&str] =
+    &[".github/", "docs/internals/", "ARCHITECTURE.md", "CONTRIBUTING.md", "RELEASING.md", "tests/README.md"];
 const SDKS: &[&str] = &["bindings/", "docs/sdks/", "examples/", "packages/", "tests/sdk/"];
 
 /// The prefixes of the paths that cannot affect a suite. Every other path is an input, so a new one selects everything.
