@@ -85,13 +85,16 @@ apply_change() {
 # add_setting LINE: appends it to the settings of every node.
 add_setting() { echo "$1" | tee -a "$files"/[a-e]/cluster.toml; }
 
+# The command would wait for a failed node indefinitely.
+resize_cluster() { on a follow "$page" "resize --cluster" "s/^sudo/& timeout 120/"; }
+
 grow() {
     follow "$page" "10.0.0.5 10.0.0.6"
     copy_and_reload a b c
     install_node d
     install_node e
     nodes=(a b c d e)
-    on a follow "$page" "resize --cluster"
+    resize_cluster
 }
 
 # assert_directory_matches_nodes [DIFF_FLAG...]

@@ -388,7 +388,7 @@ test_resize() {
     nodes=(a b c)
     copy_and_reload a b c
     rejects "the voters are .*e=10.0.0.6" check_cluster
-    on a follow $page "resize --cluster"
+    resize_cluster
     await has_exited d
     await has_exited e
     check_cluster
