@@ -25,7 +25,7 @@ use crate::operation::input::Invalid;
 use crate::state::quota::Quotas;
 use crate::system::background::BackgroundThread;
 use crate::system::descriptors::check_free;
-use crate::system::environment::Environment;
+use crate::system::environment::{Environment, try_random};
 use crate::types::message::Message;
 
 /// Default limit on pending acquires and, separately, on pending releases.
@@ -329,12 +329,14 @@ impl Builder {
             None => load_sources(secret, self.secret_file, self.tls, &addresses)
                 .map_err(|cause| check_free(1).map_or_else(Cause::NoDescriptor, |()| cause))?,
         };
+        // Clients that started at a fixed ID would take over each other's grants.
+        let first_owner = self.environment.map_or_else(try_random, |given| Some((given.random)()));
         let config = Config {
             sources,
             expected_domain: self.domain,
             client_name: self.client_name.unwrap_or_else(client_name::default_name),
             drain_timeout: self.drain_timeout.unwrap_or(DRAIN_TIMEOUT),
-            first_owner: (environment.random)(),
+            first_owner: first_owner.ok_or(Cause::NoRandomness)?,
             environment,
         };
         Ok(Settings { config, addresses, max_pending, only_configured: self.only_configured })

@@ -231,6 +231,13 @@ fn open_elector_warnings_and_exit_survive_a_shortage_of_threads() {
     assert!(status.success() && printed.contains("more than once"), "{status}: {printed}");
 }
 
+#[test]
+fn connected_client_works_without_randomness_and_warns_once() {
+    let server = Server::start(&[]);
+    let (status, printed) = Program::new("sandbox.c").run_unchecked(&[&server.addr().to_string()]);
+    assert!(status.success() && printed.matches("system randomness").count() == 1, "{status}: {printed}");
+}
+
 fn run_descriptors(case: &str) {
     let server = Server::start(&[]);
     Program::new("descriptors.c").run(&[case, &server.addr().to_string()]);

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use ticketing_protocol::Extensions;
 use tokio::sync::{Notify, watch};
+use tokio::task::coop::cooperative;
 
 use super::cluster_matcher::{ClusterMatcher, match_cluster};
 use super::connection::{Connection, ConnectionStatus};
@@ -101,6 +102,8 @@ struct State {
 pub(crate) struct Directory {
     state: Mutex<State>,
     route: watch::Sender<Route>,
+    /// Wakes the callers of [`Self::wait_for`].
+    route_changed: Notify,
     /// Whether the route has no leader because of the client's credential. Every check of a lease reads it.
     pub(super) is_credential_rejected: AtomicBool,
     /// Whether the last usable server has offered deferred releases. It keeps its value during an outage.
@@ -121,6 +124,7 @@ impl Directory {
         Self {
             state: Mutex::new(state),
             route,
+            route_changed: Notify::new(),
             is_credential_rejected: false.into(),
             has_deferrals: false.into(),
             has_warned_of_outage: false.into(),
@@ -134,8 +138,26 @@ impl Directory {
         self.route.borrow()
     }
 
+    /// For the client's own tasks. Code that a caller can poll uses [`wait_for`](Self::wait_for).
     pub(crate) fn watch(&self) -> watch::Receiver<Route> {
         self.route.subscribe()
+    }
+
+    /// Waits until `query` has a result for the current route.
+    ///
+    /// The first wait for a `watch` channel on each thread seeds a random number generator, and panics if a sandbox
+    /// denies the system's randomness. Any thread of the program may poll this future, so it uses no such wait.
+    pub(crate) fn wait_for<T>(&self, mut query: impl FnMut(&Route) -> Option<T>) -> impl Future<Output = T> {
+        cooperative(async move {
+            loop {
+                // Created before the check, so that it cannot miss a change.
+                let changed = self.route_changed.notified();
+                if let Some(result) = query(&self.route()) {
+                    return result;
+                }
+                changed.await;
+            }
+        })
     }
 
     /// Logs one warning for each outage, however many acquires it delays.
@@ -366,6 +388,7 @@ impl Directory {
                 .store(session.server_info.extensions.has(Extensions::DEFERRALS), Ordering::Relaxed);
         }
         self.route.send_replace(route);
+        self.route_changed.notify_waiters();
         let all = &state.connections;
         let updates = all
             .iter()

@@ -201,26 +201,16 @@ impl Shared {
         last_phase: Phase,
         mut choose: impl FnMut(&Route) -> Option<Arc<SessionHandle>>,
     ) -> Result<Arc<SessionHandle>, NoSession> {
-        let mut routes = self.directory.watch();
-        let mut timer = std::pin::pin!(self.timers.sleep(self.left(until)));
-        loop {
-            {
-                let route = routes.borrow_and_update();
-                if route.phase > last_phase {
-                    return Err(NoSession::Closed);
-                }
-                if let Some(handle) = choose(&route) {
-                    return Ok(handle);
-                }
-                if let Some(refusal) = &route.refusal {
-                    return Err(NoSession::Refused(Arc::clone(refusal)));
-                }
+        let session = self.directory.wait_for(|route| {
+            if route.phase > last_phase {
+                return Some(Err(NoSession::Closed));
             }
-            tokio::select! {
-                biased;
-                _ = routes.changed() => {}
-                () = &mut timer => return Err(NoSession::Timeout(routes.borrow().error.clone())),
-            }
+            choose(route).map(Ok).or_else(|| route.refusal.clone().map(NoSession::Refused).map(Err))
+        });
+        tokio::select! {
+            biased;
+            session = session => session,
+            () = self.timers.sleep(self.left(until)) => Err(NoSession::Timeout(self.directory.route().error.clone())),
         }
     }
 
@@ -231,8 +221,7 @@ impl Shared {
 
     /// Waits until the client has reached `phase`.
     pub(crate) async fn reached(&self, phase: Phase) {
-        // The sender lives as long as `self`.
-        let _ = self.directory.watch().wait_for(|route| route.phase >= phase).await;
+        self.directory.wait_for(|route| (route.phase >= phase).then_some(())).await;
     }
 
     /// Sleeps for `pause`, or until the client has shut down.

@@ -129,8 +129,7 @@ pub(crate) async fn campaign(
 /// A candidate without a server would otherwise look like a healthy standby.
 async fn log_outages(shared: &Shared, name: &str) -> Infallible {
     let wait_for = async |is_connected: bool| {
-        // The sender lives as long as `shared`.
-        let _ = shared.directory.watch().wait_for(|route| route.pick(0).is_some() == is_connected).await;
+        shared.directory.wait_for(|route| (route.pick(0).is_some() == is_connected).then_some(())).await;
     };
     loop {
         wait_for(false).await;

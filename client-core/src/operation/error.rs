@@ -84,7 +84,10 @@ pub(crate) enum Cause {
     TimeoutWhileHeld,
     #[error("the deadline passed before a grant arrived; the acquire was cancelled")]
     Deadline,
-    #[error("the deadline passed without a response from a server; the acquire was cancelled")]
+    #[error(
+        "the deadline passed without a response from a server, or while there was no leader; the acquire was \
+         cancelled"
+    )]
     DeadlineUnanswered,
     #[error(
         "the deadline passed before the request was sent; even a single attempt needs a deadline above 0"
@@ -191,6 +194,8 @@ pub(crate) enum Cause {
     NoThread(std::io::Error),
     #[error("cannot read the credential files: {0}")]
     NoDescriptor(std::io::Error),
+    #[error("cannot create a client: the system's random number generator is unavailable")]
+    NoRandomness,
     #[error(
         "the client thread has not started in 5 s: the process is overloaded, or the call comes from a library's \
          constructor, which blocks new threads"
@@ -297,9 +302,11 @@ impl Cause {
             Self::Refused(error) => error.what.configuration().unwrap_or(ErrorKind::NotConnected),
             Self::BadTls(_) => ErrorKind::Tls,
             Self::Invalid(_) => ErrorKind::InvalidInput,
-            Self::ClientCapacity(_) | Self::NoThread(_) | Self::NoDescriptor(_) | Self::ThreadBlocked => {
-                ErrorKind::ClientCapacity
-            }
+            Self::ClientCapacity(_)
+            | Self::NoThread(_)
+            | Self::NoDescriptor(_)
+            | Self::NoRandomness
+            | Self::ThreadBlocked => ErrorKind::ClientCapacity,
             Self::Closed | Self::ThreadFailed => ErrorKind::Closed,
             Self::Unsupported
             | Self::RenewalUnsupported
@@ -450,6 +457,11 @@ impl TicketError {
     /// Whether the server applied backpressure, as opposed to the other causes of [`ErrorKind::Busy`].
     pub(crate) fn is_busy_response(&self) -> bool {
         matches!(self.0.cause, Cause::Busy | Cause::StandaloneBusy | Cause::QuotaExceeded)
+    }
+
+    /// Whether an acquire has used up its time without a grant, with or without an outage.
+    pub(crate) fn is_end_of_wait(&self) -> bool {
+        self.is_timeout() || matches!(self.0.cause, Cause::WaitUnanswered)
     }
 
     /// Why a lease will be lost if its renewals keep failing with this error.

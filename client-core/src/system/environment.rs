@@ -6,7 +6,10 @@
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use rand::TryRng as _;
+use rand::rngs::SysRng;
 use rustls::crypto::CryptoProvider;
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -41,12 +44,24 @@ impl Environment {
     pub(crate) const SYSTEM: Self = Self { now: clock::now, random, connect: None, task: |task| task };
 }
 
-/// Prefers the TLS provider's source, which calls the kernel directly. With a statically linked glibc, `rand`
-/// reads `/dev/urandom`, and panics if that is missing.
-fn random() -> u64 {
+/// A random number from the system. Prefers the TLS provider's source, which calls the kernel directly. With a
+/// statically linked glibc, `rand` reads `/dev/urandom`, which a `chroot` may lack.
+pub(crate) fn try_random() -> Option<u64> {
     let mut bytes = [0; 8];
     let is_filled = crypto_provider().is_some_and(|provider| provider.secure_random.fill(&mut bytes).is_ok());
-    if is_filled { u64::from_ne_bytes(bytes) } else { rand::random() }
+    if is_filled { Some(u64::from_ne_bytes(bytes)) } else { SysRng.try_next_u64().ok() }
+}
+
+/// A daemon can connect and then enter a sandbox that has no randomness. A running client needs it only for the gaps
+/// between owner IDs and for the jitter of reconnects, and 0 omits both.
+fn random() -> u64 {
+    static HAS_WARNED: AtomicBool = AtomicBool::new(false);
+    try_random().unwrap_or_else(|| {
+        if !HAS_WARNED.swap(true, Ordering::Relaxed) {
+            tracing::warn!("system randomness is unavailable; continuing with consecutive owner IDs");
+        }
+        0
+    })
 }
 
 /// The TLS provider: `ring`, or without that feature, the one that the application has installed.

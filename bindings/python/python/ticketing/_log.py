@@ -27,6 +27,7 @@ ALWAYS_LOGGED = (
     "client closed during a critical section",
     "cannot reload credential file",
     "credential file",
+    "system randomness",
 )
 
 if sys.platform != "win32":
