@@ -40,12 +40,11 @@ pub(crate) async fn wait_for(
     key: &str,
     options: AcquireOptions,
     limit: u16,
-    is_hold: bool,
     wait: &Wait,
 ) -> Result<Ticket, Failure> {
     let attempt = async |deadline| {
         let options = AcquireOptions { wait: wait.left(), ..options };
-        let request = broker.acquire_with(key, options).limit(limit).with_hold_rules(is_hold);
+        let request = broker.acquire_with(key, options).limit(limit).with_hold_rules(wait.is_hold);
         acquire(broker, request.resolve().deadline(deadline), key).await
     };
     queue(broker, wait, &[key.to_owned()], attempt).await
@@ -58,19 +57,18 @@ pub(crate) async fn wait_for_all(
     keys: &[String],
     options: AcquireOptions,
     limit: u16,
-    is_hold: bool,
     wait: &Wait,
 ) -> Result<Locks, Failure> {
     if let [first, rest @ ..] = keys
         && rest.iter().all(|key| key == first)
     {
-        return wait_for(broker, first, options, limit, is_hold, wait).await.map(Locks::from);
+        return wait_for(broker, first, options, limit, wait).await.map(Locks::from);
     }
     let names = format_keys(keys);
     let attempt = async |deadline| {
         let options = AcquireOptions { wait: wait.left(), ..options };
         let request =
-            broker.acquire_all_with(keys, options).with_hold_rules(is_hold).resolve().deadline(deadline);
+            broker.acquire_all_with(keys, options).with_hold_rules(wait.is_hold).resolve().deadline(deadline);
         with_progress(broker, request, async || format!("waiting for {names}")).await.map(Locks::from)
     };
     queue(broker, wait, keys, attempt).await
@@ -140,15 +138,16 @@ pub(crate) async fn retry_while_busy<T>(
             never = watch_connection => match never {},
             result = attempt(wait.deadline().map_or(limit, |left| left.min(limit))) => result,
         };
-        // A server that stops responding during a wait is a timeout. Without a wait, that would mean "held".
+        // A server that stops responding during a wait is a timeout. For `hold`, or without a wait, that would mean "held".
+        let is_outage_a_timeout = was_connected && !wait.total.is_zero() && !wait.is_hold;
         let is_timeout = |error: &TicketError| {
-            error.is_timeout()
-                || error.kind() == ErrorKind::NotConnected && was_connected && !wait.total.is_zero()
+            error.is_timeout() || error.kind() == ErrorKind::NotConnected && is_outage_a_timeout
         };
         match result {
             Err(error) if error.is_busy() && has_time_for(backoff) => {}
             Err(error) if is_unsent && error.is_transient() => {
-                return Err(Failure::with_advice(&error, "increase --deadline, or omit it"));
+                let failure = Failure::with_advice(&error, "increase --deadline, or omit it");
+                return Err(if wait.total.is_zero() { failure } else { failure.with_exit(Exit::Timeout) });
             }
             Err(error) if is_timeout(&error) && wait.is_past_deadline() => {
                 return Err(timed_out(&error, "increase --deadline or retry later"));

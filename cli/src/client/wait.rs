@@ -12,11 +12,17 @@ pub(crate) struct Wait {
     started: OnceCell<Instant>,
     pub(crate) total: Duration,
     deadline: Option<Duration>,
+    /// Whether this is the wait of `hold`, whose timeout always means that the key is held.
+    pub(crate) is_hold: bool,
 }
 
 impl Wait {
     pub(crate) const fn new(total: Duration, deadline: Option<Duration>) -> Self {
-        Self { started: OnceCell::new(), total, deadline }
+        Self { started: OnceCell::new(), total, deadline, is_hold: false }
+    }
+
+    pub(crate) fn with_hold_rules(self, is_hold: bool) -> Self {
+        Self { is_hold, ..self }
     }
 
     pub(crate) fn elapsed(&self) -> Duration {

@@ -27,7 +27,7 @@ pub(crate) fn acquire(args: &Acquire, connection: &Connection, format: Format) -
             lease: args.request.lease,
             min_remaining: args.request.min_remaining,
         };
-        let acquire = grant::wait_for(&broker, &args.key, options, args.request.limit(), false, wait);
+        let acquire = grant::wait_for(&broker, &args.key, options, args.request.limit(), wait);
         let result = match interrupt::wait(acquire, slice::from_ref(&args.key), &mut signals).await {
             Ok(ticket) => print_grant(ticket, args.token_only, format).await,
             Err(failure) => Err(failure),

@@ -22,7 +22,7 @@ use crate::supervise::system::supervise::Supervisor;
 
 /// Runs the subcommand. Returns the exit code.
 pub(crate) fn run(args: &Lock, connection: &Connection, format: Format) -> i32 {
-    let wait = &Wait::new(args.request.wait, args.request.deadline);
+    let wait = &Wait::new(args.request.wait, args.request.deadline).with_hold_rules(args.is_hold);
     let acquire = async |broker: &TicketBroker| {
         CommandLease::acquire(broker, &args.keys, wait, LeasePlan::new(args)).await
     };

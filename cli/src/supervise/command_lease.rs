@@ -46,7 +46,7 @@ impl CommandLease {
     ) -> Result<Self, Failure> {
         let acquire = |lease, grace| {
             let options = plan.options(wait.total, lease, grace);
-            grant::wait_for_all(broker, keys, options, plan.limit, plan.is_hold, wait)
+            grant::wait_for_all(broker, keys, options, plan.limit, wait)
         };
         if let Some(short) = ShortLease::of(&plan) {
             match acquire(short.lease, short.grace).await {

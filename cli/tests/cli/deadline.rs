@@ -35,6 +35,21 @@ fn deadline_ends_the_wait_for_a_frozen_server_and_leaves_nothing_held() {
     ticketing(&server).run_with("lock a k --wait 15 --deadline 1000w -- true".split(' ')).expect(0);
 }
 
+#[test]
+fn hold_reports_a_frozen_server_as_an_outage() {
+    let server = Server::start(&[]);
+    Raw::open(server.addr()).take("k", 1, 250);
+    let waiting = ["hold k", "hold k --limit 2", "hold a k"].map(|command| {
+        ticketing(&server).args(format!("{command} --wait 1h --deadline 8 -- true").split(' ')).start()
+    });
+    wait_for_queue(&mut Raw::open_extended(server.addr()), "k", 3);
+    server.signal(Signal::STOP);
+    for running in waiting {
+        running.finish().expect(104);
+    }
+    server.signal(Signal::CONT);
+}
+
 /// A cron job treats 102 as "another host runs it".
 #[test]
 fn unanswered_attempt_without_a_wait_is_not_a_timeout() {

@@ -33,7 +33,7 @@ pub(super) async fn acquire(
         max_wait_secs = match acquire.with_policy(AcquirePolicy { deadline, ..policy }).await {
             Err(error) if error.is_unsupported() && params.is_long() => MAX_WAIT_SECS.into(),
             // The cluster may have been upgraded since.
-            Err(error) if error.is_timeout() && cancel_at.is_none_or(|at| shared.now() < at) => u32::MAX,
+            Err(error) if error.is_end_of_wait() && cancel_at.is_none_or(|at| shared.now() < at) => u32::MAX,
             result => {
                 record(&mut wait, result.as_ref().map(std::slice::from_ref));
                 return result;

@@ -10,7 +10,7 @@ mod resolver;
 mod socket;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use ticketing_protocol::Extensions;
 use tokio::sync::mpsc;
@@ -35,6 +35,7 @@ pub(crate) struct SessionHandle {
     pub(crate) late: LateResponses,
     commands: mpsc::UnboundedSender<Command>,
     is_stalled: AtomicBool,
+    available_since: AtomicU64,
 }
 
 /// A command for the task that owns the socket.
@@ -68,7 +69,11 @@ impl SessionHandle {
     ) -> (Arc<Self>, mpsc::UnboundedReceiver<Command>) {
         let (commands, queue) = mpsc::unbounded_channel();
         let (late, is_stalled) = (LateResponses::default(), AtomicBool::new(false));
-        (Arc::new(Self { connection, address, server_info, late, commands, is_stalled }), queue)
+        let available_since = AtomicU64::new(0);
+        (
+            Arc::new(Self { connection, address, server_info, late, commands, is_stalled, available_since }),
+            queue,
+        )
     }
 
     /// Whether the socket stays open for [`late`](Self::late) responses if the session closes for this reason.
@@ -91,6 +96,18 @@ impl SessionHandle {
         // Every request reads the flag, so avoid invalidating its cache line.
         if self.is_stalled() != is_stalled {
             self.is_stalled.store(is_stalled, Ordering::Relaxed);
+        }
+    }
+
+    /// When the last outage of this session ended, or `u64::MAX` during one. In an outage, the server is overdue with a
+    /// response or a keep-alive, or reports that there is no leader.
+    pub(crate) fn available_since(&self) -> u64 {
+        self.available_since.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_outage(&self, now: u64, is_outage: bool) {
+        if is_outage != (self.available_since() == u64::MAX) {
+            self.available_since.store(if is_outage { u64::MAX } else { now }, Ordering::Relaxed);
         }
     }
 

@@ -67,6 +67,7 @@ impl<R: Reply> Session<R> {
             offered_at: now,
             closing: false,
             notice: None,
+            has_no_leader: false,
             acknowledges: false,
             after_rejection: false,
             redirects: Redirects::default(),
@@ -141,6 +142,11 @@ impl<R: Reply> Session<R> {
     /// Whether the server is overdue with a response or a keep-alive, so that other sessions are preferable.
     pub(crate) fn is_stalled(&self, now: u64) -> bool {
         self.state.keepalive.is_stalled(now)
+    }
+
+    /// Whether the server reports that there is no leader. Version 1 does not require a server to update its notice.
+    pub(crate) const fn has_no_leader(&self) -> bool {
+        self.state.has_no_leader && self.state.extension
     }
 
     /// Whether a request with a token has become overdue since the last call.

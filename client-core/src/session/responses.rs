@@ -67,10 +67,12 @@ impl<R: Reply> SessionState<R> {
             Response::Moved { address } => {
                 self.redirects.count += usize::from(!after_rejection);
                 self.redirects.has_new = true;
+                self.has_no_leader = address.is_empty();
                 self.notice = Some(LeaderNotice::Moved(address.into()));
                 Ok(())
             }
             Response::Leader { address } => {
+                self.has_no_leader = address.is_empty();
                 self.notice = Some(LeaderNotice::Leader(address.into()));
                 if self.acknowledges {
                     self.outbox.push(Entry::Ack);

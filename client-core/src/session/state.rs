@@ -50,6 +50,8 @@ pub(super) struct SessionState<R> {
     pub(super) closing: bool,
     /// The latest leader notice, until it is taken.
     pub(super) notice: Option<LeaderNotice>,
+    /// Whether the latest leader notice has no address.
+    pub(super) has_no_leader: bool,
     /// Whether each `L` is acknowledged.
     pub(super) acknowledges: bool,
     /// Whether the last frame of this read was a `B` or `F` that a non-leader follows with its own `M`.

@@ -25,6 +25,7 @@ mod indeterminate;
 mod leaders;
 mod long_waits;
 mod multi_lock;
+mod outages;
 mod outcomes;
 mod overload;
 mod recovery;

@@ -18,7 +18,7 @@ use ticketing_protocol::limits::UNLIMITED_HOLDERS;
 use tokio::sync::oneshot;
 use tracing::Span;
 
-use self::deadline::{Deadline, SHORT_DEADLINE};
+use self::deadline::Deadline;
 use crate::broker::{BrokerRef, Lane, NoSession, Phase, Recovery};
 use crate::config::options::{AcquireOptions, AcquirePolicy};
 use crate::connection::{Command, Response, SessionHandle, Unanswered};
@@ -93,8 +93,8 @@ pub struct Acquire {
     lane: Option<Lane>,
     step: Step,
     deadline: Option<Box<Deadline>>,
-    /// Whether the deadline is short, and no server has confirmed yet that the call was queued.
-    needs_position: bool,
+    /// Whether a position query has confirmed that the call was queued.
+    was_queued: bool,
     /// Shared with [`Placement`] handles. Allocated only if one is created.
     sent_to: OnceLock<Arc<Mutex<SentTo>>>,
     span: Span,
@@ -168,7 +168,7 @@ impl Acquire {
             lane: None,
             step,
             deadline: None,
-            needs_position: false,
+            was_queued: false,
             sent_to: OnceLock::new(),
             span: Span::none(),
             starts_recorder: false,
@@ -229,6 +229,9 @@ impl Acquire {
     /// the rest of the wait. No acquire is sent twice, and a `Busy` response is still returned. The outcome stays
     /// `Indeterminate` if no leader responds within the rest of the wait, or 5 s if that is longer.
     ///
+    /// A resolved acquire also fails with `NotConnected` instead of `Timeout` if its time ends while its server is
+    /// stalled or has no leader, or if no server has confirmed by its [deadline](Self::deadline) that it was queued.
+    ///
     /// The acquire fails with `InvalidInput` if it has already started.
     pub fn resolve(self) -> Self {
         self.configure("resolve", |this| this.params.resolve = true)
@@ -242,10 +245,7 @@ impl Acquire {
     ///
     /// It leaves the queue early by a tenth of the deadline, at most 100 ms, so that a grant in flight can be used.
     pub fn deadline(self, after: Duration) -> Self {
-        self.configure("deadline", |this| {
-            this.deadline = Some(Deadline::new(&this.broker_ref.0, after));
-            this.needs_position = after < SHORT_DEADLINE;
-        })
+        self.configure("deadline", |this| this.deadline = Some(Deadline::new(&this.broker_ref.0, after)))
     }
 
     /// Selects the rules of [`hold`](crate::TicketBroker::hold), for the CLI. Not part of the stable API.
@@ -349,6 +349,7 @@ impl Acquire {
                 return None;
             }
             Response::TimedOut if self.is_cut_short() => Err(Cause::WaitNotExtended),
+            Response::TimedOut if self.ends_in_outage() => Err(Cause::WaitUnanswered),
             Response::TimedOut => Err(Cause::Timeout),
             Response::Rejected(code) => Err(self.rejected(code)),
             // Shutdown may have cancelled the waiter.
@@ -527,7 +528,7 @@ impl Acquire {
                 }
                 Step::Withdrawn(timeout) => {
                     let cause = ready!(timeout.as_mut().poll(cx));
-                    return Poll::Ready(Err(self.after_withdrawal(cause)));
+                    return Poll::Ready(Err(self.check_timeout(cause)));
                 }
                 Step::Invalid(_) | Step::Done => {
                     return Poll::Ready(Err(Cause::Invalid(Invalid::AlreadyCompleted)));

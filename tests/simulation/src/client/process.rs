@@ -2,7 +2,7 @@
 
 use std::future::pending;
 
-use ticketing::TicketBroker;
+use ticketing::{HoldOptions, TicketBroker};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
@@ -75,6 +75,12 @@ impl Client {
     pub(crate) fn start_min_hold(&self, ctx: &mut Context, key: &'static str, min_hold: Time) {
         ctx.default_holds += 1;
         self.spawn(Tenant::Default, |worker| worker.run_default_hold(key, SECOND, min_hold / SECOND));
+    }
+
+    /// Starts a `hold` whose time ends during a quorum outage. It must not report a held key.
+    pub(crate) fn start_hold_in_outage(&self, ctx: &mut Context, keys: Vec<String>, options: HoldOptions) {
+        ctx.default_holds += 1;
+        self.spawn(Tenant::Default, |worker| worker.run_hold_in_outage(keys, options));
     }
 
     pub(crate) fn start_probe(&self) {

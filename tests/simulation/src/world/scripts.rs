@@ -177,6 +177,8 @@ pub enum Script {
     SlowTransfer,
     /// Nodes are cut off from their quorum, also during an election, and must report that promptly.
     LostQuorum,
+    /// The time limits of `hold` calls end while the leader has no quorum, and none may report a held key.
+    HoldsWithoutQuorum,
     /// The leader's large packets reach one follower of four, which is no quorum.
     NarrowMajority,
     /// A follower that the quorum needs moves while DNS is stale, and its log is too short for it to be elected.
@@ -202,8 +204,9 @@ const LONG: ScriptedAcquire =
 
 impl Script {
     /// The scripts that last minutes, end the cluster or need an idle one, and therefore run only on request.
-    pub const LONG: [Self; 18] = [
+    pub const LONG: [Self; 19] = [
         Self::TenantSecrets,
+        Self::HoldsWithoutQuorum,
         Self::LongRestore,
         Self::SlowTransfer,
         Self::LostQuorum,
@@ -321,6 +324,7 @@ impl Script {
                 | Self::MovedFollower
                 | Self::LostQuorum
                 | Self::TenantSecrets
+                | Self::HoldsWithoutQuorum
         ) {
             plan.nodes = if seed.is_multiple_of(2) { 5 } else { 3 };
         }
@@ -407,6 +411,7 @@ impl World {
             Script::StalledDisks => self.stalled_disks(),
             Script::SlowTransfer => self.with_quorum(|world| world.slow_transfer(leader)),
             Script::LostQuorum => self.lost_quorum(),
+            Script::HoldsWithoutQuorum => self.holds_without_quorum(leader),
             Script::LongMinimum => self.long_minimum(leader),
             Script::NarrowMajority => self.narrow_majority(leader),
             Script::MovedFollower => self.moved_follower(leader),

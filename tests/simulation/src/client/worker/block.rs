@@ -108,7 +108,7 @@ impl Worker {
         keys: Option<Vec<Arc<str>>>,
         params: BlockParams,
     ) -> End {
-        let fair = self.with(|ctx, _| ctx.fair);
+        let (fair, called_at) = self.with(|ctx, _| (ctx.fair, ctx.now));
         note(format_args!("holds {:?} or {keys:?}: {params:?}", acquire.key));
         let forgets_minimum = self.with(|ctx, _| ctx.plan.is(Mutant::ReleasesBeforeMinHold));
         let options = HoldOptions::default()
@@ -156,6 +156,11 @@ impl Worker {
                 self.check_outcome(result, &section, params.lease);
                 End::Granted
             }
+            (Some(Err(error)), None)
+                if error.is_not_connected() && self.may_have_stalled(called_at, acquire) =>
+            {
+                End::Refused
+            }
             (Some(Err(error)), None) => {
                 let end = self.failed(&error, fair);
                 if error.is_indeterminate() {
@@ -165,6 +170,15 @@ impl Worker {
             }
             (Some(Ok(())) | None, _) => End::NotGranted,
         }
+    }
+
+    /// Whether the wait of a call has elapsed, and a fault may have stalled its connection. A `hold` then fails as in an
+    /// outage, even if the fault is too short to cause any other error.
+    fn may_have_stalled(&self, called_at: Time, acquire: &AcquireParams) -> bool {
+        self.with(|ctx, client| {
+            let has_waited = Duration::from_nanos(ctx.now - called_at) >= acquire.short_wait() / 100 * 98;
+            acquire.wait_secs > 0 && has_waited && ctx.availability(client.number).disturbed_at > called_at
+        })
     }
 
     /// Runs a block of this duration with the default options, apart from the minimum. It must succeed.
@@ -184,6 +198,21 @@ impl Worker {
             ctx.default_holds -= 1;
             if let Err(error) = result {
                 ctx.ledger.fail("Healthy holder", format!("a default hold of {key:?} failed: {error}"));
+            }
+        });
+    }
+
+    /// Calls `hold` with a time limit that ends during a quorum outage. It must fail, but not with `Timeout`.
+    pub(in crate::client) async fn run_hold_in_outage(self, keys: Vec<String>, options: HoldOptions) {
+        let result = match keys.as_slice() {
+            [key] => self.broker.hold_with(key, options, async |_| ()).await,
+            _ => self.broker.hold_all(&keys, options, async |_| ()).await,
+        };
+        note(format_args!("the hold of {keys:?} returns {result:?}"));
+        self.with(|ctx, _| {
+            ctx.default_holds -= 1;
+            if !result.as_ref().is_err_and(|error| error.is_not_connected() || error.is_indeterminate()) {
+                ctx.ledger.fail("Hold", format!("without a quorum, a hold of {keys:?} returned {result:?}"));
             }
         });
     }

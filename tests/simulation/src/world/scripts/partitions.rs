@@ -40,7 +40,7 @@ pub(super) fn have_holds_returned() -> bool {
 
 impl World {
     /// The followers, in a random order.
-    fn followers(&mut self, leader: u8) -> Vec<Endpoint> {
+    pub(super) fn followers(&mut self, leader: u8) -> Vec<Endpoint> {
         let mut followers = self.nodes();
         followers.retain(|&node| node != Endpoint::Node(leader));
         let first = self.random.index(followers.len());

@@ -1,16 +1,18 @@
-//! Scripts that check when a node reports a lost quorum.
+//! Scripts that check how nodes and clients report a lost quorum.
 
 use std::time::Duration;
 
+use ticketing::HoldOptions;
 use ticketing_cluster::{Cluster, Degradation, Quorum};
 use ticketing_kernel::Pid;
 use tokio::time::sleep;
 
 use super::partitions::UNTIL_REPAIR;
-use crate::server;
+use super::{ScriptedAcquire, WRITER};
 use crate::time::{MILLISECOND, SECOND, Time};
 use crate::world::faults::Crash;
 use crate::world::{Endpoint, Step, TICK, World, between, fail};
+use crate::{client, context, server};
 
 /// The fsync times of `slow-transfer`. At 1,400 ms, an election takes more than 7 s.
 pub(super) const SYNC_MILLIS: [Time; 4] = [700, 1_400, 1_000, 0];
@@ -102,6 +104,33 @@ impl World {
         self.cut(between(&nodes, &nodes), UNTIL_REPAIR);
         self.expect_reports(&nodes, ELECTION_REPORT_TIME)?;
         self.repair()
+    }
+
+    /// Each free key has one caller, because a second one would wait behind an uncommitted grant. Until the leader
+    /// reports its lost quorum, such a waiter cannot be distinguished from that of a held key.
+    pub(super) fn holds_without_quorum(&mut self, leader: u8) -> Step {
+        let start = |keys: &[&str], options: HoldOptions| {
+            let keys = keys.iter().map(ToString::to_string).collect();
+            client::with(1, |ctx, client| client.start_hold_in_outage(ctx, keys, options));
+        };
+        let (options, secs) = (HoldOptions::default(), Duration::from_secs);
+        self.acquire(0, ScriptedAcquire { lease_secs: 60, hold: 40 * SECOND, ..WRITER })?;
+        // These are queued before the outage, and their time ends after the leader has reported it.
+        for options in [options.with_wait(secs(8)), options.with_deadline(secs(8))] {
+            start(&[WRITER.key], options);
+            start(&[WRITER.key], options.with_limit(2));
+        }
+        self.pass(2 * SECOND)?;
+        self.followers(leader).into_iter().for_each(|follower| self.pause(follower, 25 * SECOND));
+        self.pass(100 * MILLISECOND)?;
+        for millis in [500, 2_500, 3_500, 5_000, 8_000] {
+            let options = options.with_wait(secs(30)).with_deadline(Duration::from_millis(millis));
+            start(&[&format!("free-{millis}")], options);
+            start(&[&format!("share-{millis}")], options.with_limit(2));
+            start(&[&format!("first-{millis}"), &format!("second-{millis}")], options);
+        }
+        self.expect("all holds return", 20 * SECOND, |_| context::with(|ctx| ctx.default_holds == 0))?;
+        self.pass(25 * SECOND)
     }
 
     fn expect_reports(&mut self, nodes: &[Endpoint], limit: Time) -> Step {

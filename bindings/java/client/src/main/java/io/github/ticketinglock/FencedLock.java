@@ -82,11 +82,11 @@ public final class FencedLock implements Lock {
     }
 
     /**
-     * Returns false when the timeout elapses, without waiting for the server. A timeout below 100 ms allows up to
-     * 500 ms for the first response, so that it can acquire a free lock.
+     * Returns false if the lock is still held when the timeout elapses. A timeout below 100 ms allows up to 500 ms for
+     * the first response, so that it can acquire a free lock.
      *
-     * @throws TicketException {@code NOT_CONNECTED} instead of returning false, if there is no connection or that
-     *     first response does not arrive
+     * @throws TicketException {@code NOT_CONNECTED} instead of returning false, if no server has confirmed in time that
+     *     the lock is held, or if there is no connection or no leader
      */
     @Override
     public boolean tryLock(long time, TimeUnit unit) throws InterruptedException {
@@ -96,12 +96,20 @@ public final class FencedLock implements Lock {
             throw new InterruptedException();
         }
         boolean isLocked = reenter();
-        if (!isLocked && timeout < MIN_EXACT_TIMEOUT.toNanos()) {
+        boolean isShort = timeout < MIN_EXACT_TIMEOUT.toNanos();
+        if (!isLocked && isShort) {
             isLocked = enter(attempt(ATTEMPT_TIMEOUT).await());
         }
         long left = timeout - (System.nanoTime() - start);
         if (!isLocked && left > 0) {
-            isLocked = enter(queue(Duration.ofNanos(left)).await());
+            try {
+                isLocked = enter(queue(Duration.ofNanos(left)).await());
+            } catch (TicketException error) {
+                // The attempt has found the lock held, and the rest of the timeout can be shorter than a round trip.
+                if (!isShort || error.kind() != TicketException.Kind.NOT_CONNECTED) {
+                    throw error;
+                }
+            }
         }
         if (!isLocked) {
             // The timeout can elapse before the core reports an outage, which must not look like contention.

@@ -110,6 +110,15 @@ class FencedLockTest {
     }
 
     @Test
+    void timeoutBelowARoundTripReportsAHeldLock(TicketBroker broker) throws Exception {
+        try (Ticket held = broker.acquire("k", LONG)) {
+            for (long micros = 10; micros < 5000; micros += 50) {
+                assertFalse(broker.getLock(held.key()).tryLock(micros, TimeUnit.MICROSECONDS));
+            }
+        }
+    }
+
+    @Test
     void belongsToOneThreadAndOneClient(TestServer server, TicketBroker broker) throws Exception {
         FencedLock lock = broker.getLock("k");
         lock.lock();
@@ -194,21 +203,18 @@ class FencedLockTest {
     }
 
     @Test
-    void shortTryLockTimesOutOrIsInterruptedDuringAStall(TestServer server) throws Exception {
+    void shortTryLockFailsOrIsInterruptedDuringAStall(TestServer server) throws Exception {
         try (FaultyProxy proxy = new FaultyProxy(server.address());
                 TicketBroker broker = TicketBroker.connect(proxy.address())) {
             broker.waitReady(TIMEOUT);
             FencedLock lock = broker.getLock(FaultyProxy.STALLED);
             until("an attempt whose timeout is not extended", () -> {
                 long start = System.nanoTime();
-                assertFalse(lock.tryLock(200, TimeUnit.MILLISECONDS));
+                assertFails(Kind.NOT_CONNECTED, () -> lock.tryLock(200, TimeUnit.MILLISECONDS));
                 return System.nanoTime() - start < TimeUnit.MILLISECONDS.toNanos(400);
             });
             assertFails(Kind.NOT_CONNECTED, () -> lock.tryLock(0, TimeUnit.MILLISECONDS));
-            Background<Boolean> waiter = new Background<>(() -> {
-                while (!lock.tryLock(200, TimeUnit.MILLISECONDS)) {}
-                return true;
-            });
+            Background<Boolean> waiter = new Background<>(() -> lock.tryLock(1, TimeUnit.DAYS));
             until("the thread waits", () -> waiter.thread.getState() == Thread.State.WAITING);
             waiter.thread.interrupt();
             failure(InterruptedException.class, waiter);
