@@ -9,6 +9,7 @@ use ticketing::{LossReason, TicketBroker};
 use crate::args::{Connection, Lock};
 use crate::client::held_locks::Describe as _;
 use crate::client::wait::Wait;
+use crate::commands::flock_syntax;
 use crate::output::exit::Exit;
 use crate::output::failure::Failure;
 use crate::output::{self, Format};
@@ -35,6 +36,7 @@ pub(crate) fn run(args: &Lock, connection: &Connection, format: Format) -> i32 {
         foreground: args.foreground,
         format,
     };
+    flock_syntax::warn(&args.keys);
     let result = args.validate().and_then(|()| job.run(connection, acquire));
     exit_code(result, args.request.quiet, format)
 }

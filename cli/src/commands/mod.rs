@@ -3,6 +3,7 @@
 pub(crate) mod acquire;
 pub(crate) mod bench;
 pub(crate) mod elect;
+mod flock_syntax;
 pub(crate) mod generate;
 mod grant_input;
 pub(crate) mod key_for;

@@ -90,6 +90,41 @@ fn unusable_command_is_explained_before_any_request() {
 }
 
 #[test]
+fn command_among_the_keys_causes_a_warning_but_an_ordinary_list_does_not() {
+    let (server, dir) = (Server::start(&[]), tempfile::tempdir().unwrap());
+    for name in ["job", "other", "kubectl", "ssh", "sudo", "docker", "vault", "test", "groups", "install"] {
+        write_program(&dir.path().join(name), "#!/bin/sh\n");
+    }
+    for (keys, warns) in [
+        ("deploy kubectl exec web", true),
+        ("deploy ssh web", true),
+        ("deploy sudo", true),
+        ("deploy docker run image", true),
+        ("deploy vault exec production", true),
+        ("deploy ./other production", true),
+        ("kubectl deploy exec web", false),
+        ("deploy missing exec web", false),
+        ("build test run", false),
+        ("users groups", false),
+        ("backup install sync", false),
+        ("firewall ssh", false),
+        ("apt docker git", false),
+        ("./job ./other", false),
+        ("data /tmp", false),
+    ] {
+        for subcommand in ["hold", "lock"] {
+            let line = format!("{subcommand} {keys} -- job");
+            let run = ticketing(&server).current_dir(&dir).env("PATH", dir.path()).run_with(line.split(' '));
+            let text = run.expect(0).stderr;
+            assert!(
+                if warns { text.contains("put `--` before it") } else { text.is_empty() },
+                "{line}: {text}"
+            );
+        }
+    }
+}
+
+#[test]
 fn any_name_maps_to_a_usable_key() {
     let server = Server::start(&[]);
     for name in ["seat:12", "Main Hall", "two\nlines", &"é".repeat(100)] {
