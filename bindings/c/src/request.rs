@@ -227,7 +227,11 @@ impl Request {
             TICKETING_OP_ELECTOR_START => ELECTORS.get(self.elector.id)?.core.start()?,
             TICKETING_OP_WITHDRAW => QUEUES.get(self.queue.id)?.withdraw(self.call)?,
             TICKETING_OP_CHECK => self.ticket.with(|ticket| ticket.check()).inspect_err(free)?,
-            TICKETING_OP_ENTER => self.ticket.with(|ticket| ticket.enter()).inspect_err(free)?,
+            TICKETING_OP_ENTER => {
+                // The loss of a running block is logged.
+                warnings::enable();
+                self.ticket.with(|ticket| ticket.enter()).inspect_err(free)?;
+            }
             TICKETING_OP_IS_LOST => event = Event::of_loss(self.ticket.with(loss)?)?,
             TICKETING_OP_LOSS_ONLY => {
                 event = Event::of_loss(self.ticket.with(|it| Ok(it.signal()?.loss_only()))?.loss())?;

@@ -271,9 +271,7 @@ class Holding {
     if (this.#handle.isUnscoped) return void this.#exitBlock(false);
     if (this.#consumed || this.#handle.hasCallback) return;
     this.#consume();
-    const lossReason = this.#monitors.loss?.signal.reason;
     this.#bridge.discard(this.#handle);
-    if (lossReason) warn('TICKETING_CLIENT', lossReason.message, lossReason);
   }
 
   /**

@@ -93,8 +93,11 @@ test('withLock accepts multiple keys and settles with the outcome of its callbac
   assert.equal(await broker.withLock(keys, { lease: 1 }, late), 'sold');
   const error = await failure(broker.withLock(keys, { lease: 1, throwOnReleaseError: true }, late));
   assert.deepEqual([error.code, error.others.length], ['not_held', 1]);
-  await until('a warning', () => emitted.length === 1);
-  assert.deepEqual([emitted[0].code, emitted[0].cause.others.length], ['TICKETING_RELEASE_FAILED', 1]);
+  // Each block logs its loss once for both keys, and the first also warns instead of rejecting.
+  await until('three warnings', () => emitted.length === 3);
+  const [losses, releases] = ['TICKETING_CLIENT', 'TICKETING_RELEASE_FAILED'].map((code) => emitted.filter((it) => it.code === code));
+  assert.deepEqual(losses.map(({ message }) => /^lock was lost .* key="a" .* other_keys="b"$/.test(message)), [true, true]);
+  assert.deepEqual(releases.map(({ cause }) => cause.others.length), [1]);
 });
 
 test('invalid arguments are rejected before anything is sent', async (t) => {

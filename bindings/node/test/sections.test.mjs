@@ -99,14 +99,16 @@ test('withLock settles with the outcome of its callback, and a failed release is
   assert.equal(await failure(broker.withLock('d', { lease: 1, throwOnReleaseError: true }, lateAndFailing)), thrown);
 
   // Warnings are emitted on the next tick.
-  await until('three warnings', () => emitted.length === 3);
-  assert.deepEqual(emitted.map(({ name, code, cause }) => [name, code, cause.code, cause.key]), [
+  await until('seven warnings', () => emitted.length === 7);
+  const [losses, releases] = [true, false].map((isLoss) => emitted.filter(({ message }) => message.startsWith('lock was lost') === isLoss));
+  assert.deepEqual(losses.map(({ message }) => message.match(/key="(.)".* reason="lease_expiring"/)[1]), ['a', 'b', 'c', 'd']);
+  assert.deepEqual(releases.map(({ name, code, cause }) => [name, code, cause.code, cause.key]), [
     ['TicketWarning', 'TICKETING_RELEASE_FAILED', 'not_held', 'a'],
     ['TicketWarning', 'TICKETING_RELEASE_FAILED', 'not_held', 'b'],
     ['TicketWarning', 'TICKETING_RELEASE_FAILED', 'not_held', 'd'],
   ]);
-  for (const { message, cause } of emitted) assert.ok(message.includes(cause.message), message);
-  const failed = emitted.map(({ message }) => message.includes('release failed after the critical section threw'));
+  for (const { message, cause } of releases) assert.ok(message.includes(cause.message), message);
+  const failed = releases.map(({ message }) => message.includes('release failed after the critical section threw'));
   assert.deepEqual(failed, [false, true, true]);
 });
 

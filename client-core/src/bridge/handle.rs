@@ -363,7 +363,7 @@ impl Handle {
 /// The locks that a message names: those that the loss affects, if there is one.
 pub(super) fn affected(locks: &[LockInfo], loss: Option<(&Holder, Loss)>) -> Vec<LockInfo> {
     let Some((holder, loss)) = loss else { return locks.to_vec() };
-    holder.affected(loss).into_iter().filter_map(|lock| locks.get(lock).cloned()).collect()
+    holder.acquisition.affected(loss).into_iter().filter_map(|lock| locks.get(lock).cloned()).collect()
 }
 
 fn error(locks: &[LockInfo], kind: ErrorKind, suffix: &Message, reason: Option<LossReason>) -> ErrorInfo {

@@ -104,6 +104,7 @@ async fn release_held_locks(shared: &Shared) {
         tracing::warn!(
             key = &*lock.key,
             token = lock.token,
+            reason = LossReason::Closed.as_str(),
             "client closed during a critical section; lock stays held until its lease expires"
         );
     }

@@ -80,17 +80,14 @@ impl Holder {
         }
     }
 
-    /// The indices of the locks that the report of a loss names. There is at least one.
-    pub(crate) fn affected(&self, loss: Loss) -> Vec<usize> {
-        let locks = 0..self.acquisition.locks.len();
-        self.acquisition.read(|lifecycle| locks.filter(|&lock| lifecycle.is_affected(loss, lock)).collect())
-    }
-
     /// Fails with a loss, for each lock that it affects.
     pub(crate) fn report(&self, loss: Option<Loss>) -> Result<(), TicketError> {
         let Some(loss) = loss else { return Ok(()) };
         TicketError::merge(
-            self.affected(loss).into_iter().map(|lock| Err(self.error(Cause::Lost(loss.reason), lock))),
+            self.acquisition
+                .affected(loss)
+                .into_iter()
+                .map(|lock| Err(self.error(Cause::Lost(loss.reason), lock))),
         )
     }
 }

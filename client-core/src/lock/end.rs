@@ -167,17 +167,6 @@ impl<'a> PendingEnd<'a> {
                 }
             }
             EndStep::Confirm | EndStep::Release | EndStep::Expire => {}
-            EndStep::ExpireAndWarn(loss) => {
-                for lock in holder.affected(loss).into_iter().filter_map(|lock| locks.get(lock)) {
-                    let (key, token, reason) = (&*lock.key, lock.token, loss.reason.as_str());
-                    tracing::warn!(
-                        key,
-                        token,
-                        reason,
-                        "lock was lost; the critical section ended before its lease expired"
-                    );
-                }
-            }
             EndStep::ExpireAndFail(loss) => return holder.report(Some(loss)),
             EndStep::Closed => {
                 failures.extend((0..locks.len()).map(|lock| holder.error(Cause::Closed, lock)));

@@ -44,6 +44,7 @@ struct State {
     deferred: Option<SmallVec<[DeferredJob; MAX_DEFERRED]>>,
     /// The earliest time at which one of them is needed.
     due: u64,
+    is_loss_logged: bool,
 }
 
 impl Acquisition {
@@ -54,7 +55,12 @@ impl Acquisition {
         expiries: impl IntoIterator<Item = u64>,
     ) -> Arc<Self> {
         let lifecycle = Lifecycle::new(rules, granted_at, expiries);
-        let state = Mutex::new(State { lifecycle, deferred: Some(SmallVec::new()), due: u64::MAX });
+        let state = Mutex::new(State {
+            lifecycle,
+            deferred: Some(SmallVec::new()),
+            due: u64::MAX,
+            is_loss_logged: false,
+        });
         let entry = [usize::MAX; 2].map(AtomicUsize::new);
         Arc::new(Self { locks, rules, entry, recorder: OnceLock::new(), state, changed: OnceLock::new() })
     }
@@ -66,20 +72,50 @@ impl Acquisition {
     /// Applies an event. Any progress starts the deferred jobs, so deferral delays no signal.
     pub(crate) fn update<T>(&self, event: impl FnOnce(&mut Lifecycle) -> T) -> T {
         let mut state = self.state.lock();
-        let before = state.lifecycle.progress();
+        let (before, had_block) = (state.lifecycle.progress(), state.lifecycle.has_block());
         let result = event(&mut state.lifecycle);
         if state.lifecycle.progress() != before {
-            let (loss, deferred) = (state.lifecycle.loss(), state.deferred.take());
+            // A loss without a lock is the decision of the holder or of a close, which report it themselves.
+            let loss = state.lifecycle.loss().filter(|loss| loss.lock.is_some());
+            let to_log = loss.filter(|_| had_block && !std::mem::replace(&mut state.is_loss_logged, true));
+            let deferred = state.deferred.take();
             drop(state);
-            if let (Some(recorder), Some(Loss { reason, lock: Some(_), .. })) = (self.recorder.get(), loss) {
-                recorder.lost(reason);
+            if let (Some(recorder), Some(loss)) = (self.recorder.get(), loss) {
+                recorder.lost(loss.reason);
             }
             self.changed.get().inspect(|changed| changed.notify_waiters());
             if let Some(jobs) = deferred.filter(|jobs| !jobs.is_empty()) {
                 jobs.into_iter().for_each(|job| job());
             }
+            if let Some(loss) = to_log {
+                self.log_loss(loss);
+            }
         }
         result
+    }
+
+    /// The end of a block also reports its loss, but the process may be killed before then. This writes a single line
+    /// for all keys, because a set can have hundreds.
+    #[cold]
+    fn log_loss(&self, loss: Loss) {
+        let affected = self.affected(loss);
+        let mut locks = affected.iter().filter_map(|&lock| self.locks.get(lock));
+        let Some(Lock { key, token }) = locks.next() else { return };
+        let others = locks.map(|lock| &*lock.key).collect::<Vec<_>>().join(" ");
+        tracing::warn!(
+            key = &**key,
+            token,
+            reason = loss.reason.as_str(),
+            other_keys = (!others.is_empty()).then_some(others.as_str()),
+            "lock was lost while its block was running"
+        );
+    }
+
+    /// The indices of the locks that the report of a loss names. There is at least one.
+    pub(crate) fn affected(&self, loss: Loss) -> Vec<usize> {
+        self.read(|lifecycle| {
+            (0..self.locks.len()).filter(|&lock| lifecycle.is_affected(loss, lock)).collect()
+        })
     }
 
     /// Completes on the next progress, even if that precedes the first poll.

@@ -243,8 +243,6 @@ pub(crate) enum EndStep {
     Release,
     /// Send nothing, and succeed.
     Expire,
-    /// Send nothing, and log the loss: the block has ended within its lease.
-    ExpireAndWarn(Loss),
     /// Send nothing, and fail with the loss.
     ExpireAndFail(Loss),
     /// Send nothing, and fail because the client is closed.
@@ -556,7 +554,8 @@ impl Lifecycle {
             _ if kind == EndKind::LetExpire => EndStep::ExpireAndFail(loss_or(LossReason::LeaseExpiring)),
             Some(loss) if is_hold => EndStep::ExpireAndFail(loss),
             Some(loss) if kind != EndKind::Release && has_expired() => EndStep::ExpireAndFail(loss),
-            Some(loss) if kind != EndKind::Release => EndStep::ExpireAndWarn(loss),
+            // The block has ended within its lease.
+            Some(_) if kind != EndKind::Release => EndStep::Expire,
             _ if self.is_taken_by_close && is_hold => EndStep::ExpireAndFail(loss_or(LossReason::Closed)),
             _ if self.is_taken_by_close => EndStep::Closed,
             _ if is_hold && has_caller && self.needs_confirmation(now) => EndStep::Confirm,

@@ -2,16 +2,19 @@
 
 use std::error::Error as _;
 use std::fmt::Debug;
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::{Receiver, Sender, channel};
 
 use futures_util::future::join_all;
+use ticketing::{Block, HoldOptions};
+use ticketing_protocol::frame::Response;
 use ticketing_protocol::handshake::Domain;
 use tokio::time::{sleep, timeout};
 use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
-use tracing::subscriber::NoSubscriber;
+use tracing::subscriber::{DefaultGuard, NoSubscriber};
 use tracing::{Dispatch, Event, Level, Metadata, Subscriber};
 
+use crate::common::lock_server::{Behaviour, LockServer};
 use crate::common::scripted::{Intro, Scripted};
 use crate::common::secs;
 use crate::common::simulated::{UNREACHABLE, connect, new_address};
@@ -39,12 +42,92 @@ impl Subscriber for Warnings {
     fn exit(&self, _: &Id) {}
 }
 
-#[tokio::test(start_paused = true)]
-async fn waiters_share_one_warning_for_each_outage() {
+/// Collects the warnings of this thread until the guards are dropped.
+fn capture_warnings() -> (Receiver<String>, (DefaultGuard, Dispatch)) {
     let (sender, log) = channel();
     // With a single dispatcher, tracing would cache the lack of interest of another test's thread.
-    let _second = Dispatch::new(NoSubscriber::new());
-    let _subscribed = tracing::subscriber::set_default(Warnings(sender));
+    let second = Dispatch::new(NoSubscriber::new());
+    (log, (tracing::subscriber::set_default(Warnings(sender)), second))
+}
+
+/// Takes the fields of the warnings that report a loss.
+fn losses(log: &Receiver<String>) -> Vec<String> {
+    let losses = log.try_iter().filter(|it| it.starts_with("lock was lost"));
+    losses
+        .map(|it| it.trim_start_matches("lock was lost while its block was running").trim().into())
+        .collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_loss_of_a_block_that_never_polls_is_logged_once_when_it_is_declared() {
+    let (log, _capture) = capture_warnings();
+    for (keys, revoked, expected) in [
+        (&["a"][..], None, r#""a" 7 "renewal_unconfirmed""#),
+        (&["a"], Some(7), r#""a" 7 "revoked""#),
+        (&["a", "b", "c"], None, r#""a" 7 "renewal_unconfirmed" "b c""#),
+        (&["a", "b", "c"], Some(8), r#""b" 8 "revoked""#),
+    ] {
+        let server = Scripted::listen();
+        let broker = connect([&server.address, UNREACHABLE]);
+        let mut peer = server.accept(&Intro::complete(&server.address)).await;
+        let grant = async {
+            for (token, key) in (7..).zip(keys) {
+                let owner = peer.next_acquire().await;
+                peer.grant(owner, token, 30_000, key).await;
+            }
+            for (token, key) in (7..).zip(&keys[..keys.len() - 1]) {
+                peer.next().await;
+                peer.renewed(token, 30_000, key).await;
+            }
+        };
+        let (guard, ()) = tokio::join!(broker.hold_guard_all(keys, HoldOptions::default()), grant);
+        sleep(secs(1)).await;
+        assert_eq!(losses(&log), [""; 0]);
+        match revoked {
+            Some(token) => peer.send(Response::Revoked { token }).await,
+            None => sleep(secs(27)).await,
+        }
+        sleep(secs(1)).await;
+        assert_eq!(losses(&log), [expected], "before the lease expires");
+        guard.unwrap().release().await.unwrap_err();
+        broker.close().await;
+        assert_eq!(losses(&log), [""; 0]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_end_of_a_block_within_its_lease_does_not_repeat_the_loss() {
+    let (log, _capture) = capture_warnings();
+    let server = LockServer::simulated(Behaviour::default());
+    let ticket = connect([&server.address]).acquire("k", secs(5), secs(10)).await.unwrap();
+    assert!(ticket.enter().unwrap().lost().await);
+    assert_eq!(losses(&log), [format!(r#""k" {} "lease_expiring""#, ticket.token())]);
+    ticket.exit().await.unwrap();
+    assert_eq!(losses(&log), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_running_block_logs_a_loss() {
+    let (log, _capture) = capture_warnings();
+    let server = LockServer::simulated(Behaviour::default());
+    let broker = connect([&server.address]);
+    let unentered = broker.acquire("unentered", secs(5), secs(5)).await.unwrap();
+    assert!(unentered.keep(secs(10)).unwrap().lost().await);
+    let _idle = broker.acquire("idle", secs(5), secs(60)).await.unwrap();
+    broker.hold("finished", async |_| ()).await.unwrap();
+    timeout(secs(1), broker.hold("cancelled", |_| sleep(secs(5)))).await.unwrap_err();
+    let guard = broker.hold_guard("stopped").await.unwrap();
+    let finish = async {
+        assert!(Block::monitor(&guard).lost().await);
+        guard.release().await.unwrap();
+    };
+    tokio::join!(broker.close(), finish);
+    assert_eq!(log.try_iter().collect::<Vec<_>>(), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiters_share_one_warning_for_each_outage() {
+    let (log, _capture) = capture_warnings();
     let count =
         || log.try_iter().filter(|it| it.starts_with("no server is") && it.contains("refused")).count();
     let address = new_address();

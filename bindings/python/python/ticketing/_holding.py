@@ -357,8 +357,6 @@ class TicketBase(WorkerOwner, StopSource):
             logger.warning(message, describe_keys(self._keys()), DELAY_WARNING_SECS, len(workers))
 
     def _exit_in_background(self) -> None:
-        if reason := self.loss_only.loss_reason:
-            logger.warning("%s was lost before its block or executor jobs ended: %s", describe_keys(self._keys()), reason)
         self._handle.end().submit()
 
     def _report_release_failure(self, failure: TicketError, error: BaseException | None) -> None:

@@ -5,7 +5,6 @@ import io.github.ticketinglock.TicketException.LossReason;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.EnumMap;
-import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
@@ -35,7 +34,6 @@ final class ThreadHold {
     private final boolean isRenewed;
     private final @Nullable Duration timeLimit;
     private final long firstExpiryNanos;
-    private boolean isLossHandled;
 
     record Owner(Object client, String key, Thread thread) {}
 
@@ -111,14 +109,15 @@ final class ThreadHold {
 
     private static boolean sweep() {
         Threads.pause(SWEEP_INTERVAL_MILLIS);
-        // One line per cause, because an outage can affect thousands of locks.
-        Map<String, List<String>> keysByWarning = new HashMap<>();
+        List<String> orphaned = new ArrayList<>();
         for (ThreadHold hold : ACTIVE.values()) {
-            String warning = hold.check();
-            if (warning != null) {
-                keysByWarning
-                        .computeIfAbsent(warning, unused -> new ArrayList<>())
-                        .add(hold.owner.key);
+            if (hold.owner.thread.isAlive()) {
+                hold.checkForLoss();
+            } else {
+                hold.unregister();
+                if (hold.ticket.letExpire()) {
+                    orphaned.add(hold.owner.key);
+                }
             }
         }
         synchronized (EXPIRED) {
@@ -126,42 +125,21 @@ final class ThreadHold {
                     .filter(it -> !it.thread.isAlive())
                     .forEach(ThreadHold::evict);
         }
-        keysByWarning.forEach((warning, keys) -> {
-            List<String> logged = keys.subList(0, Math.min(keys.size(), MAX_LOGGED_KEYS));
-            Log.warn(warning + " count=" + keys.size() + " keys=" + logged, null);
-        });
+        if (!orphaned.isEmpty()) {
+            // A single line, because a thread can have thousands of locks.
+            String warning =
+                    "thread ended without unlocking, so the lease is left to expire; unlock in a finally block";
+            List<String> logged = orphaned.subList(0, Math.min(orphaned.size(), MAX_LOGGED_KEYS));
+            Log.warn(warning + " count=" + orphaned.size() + " keys=" + logged, null);
+        }
         return false;
     }
 
-    /** Handles the end of the thread or the loss of the lock, and returns the warning for it. */
-    private @Nullable String check() {
-        if (!owner.thread.isAlive()) {
-            unregister();
-            return ticket.letExpire()
-                    ? "thread ended without unlocking, so the lease is left to expire; unlock in a finally block"
-                    : null;
-        }
+    /** The check also makes the core declare and log the loss of an unrenewed lease, which nothing else watches. */
+    private void checkForLoss() {
         // Reading the signal of an unrenewed lease would keep an unlock shortly before the expiry from releasing it.
-        if (!isRenewed && !ticket.remaining().isZero()) {
-            return null;
-        }
-        LossReason reason = ticket.lossReason();
-        if (reason == null) {
-            return null;
-        }
-        boolean isNew = !isLossHandled && !wasEndedByCaller();
-        isLossHandled = true;
-        retireIfExpired();
-        return isNew ? "lock was lost before its unlock reason=" + reason : null;
-    }
-
-    /** {@code lossReason} also reports a release or detach, but their error has no reason. */
-    private boolean wasEndedByCaller() {
-        try {
-            ticket.checkHeld();
-            return false;
-        } catch (TicketException error) {
-            return error.lossReason() == null;
+        if ((isRenewed || ticket.remaining().isZero()) && ticket.lossReason() != null) {
+            retireIfExpired();
         }
     }
 }

@@ -54,7 +54,7 @@ class ThreadHoldTest {
         lock.lock();
         broker.release("lost-key", lock.ticket().token());
         assertFails(Kind.NOT_HELD, () -> lock.ticket().renew(TIMEOUT));
-        until("the warning", () -> isLogged("reason=NOT_HELD", "lost-key"));
+        until("the warning", () -> isLogged("reason=\"not_held\"", "lost-key"));
         assertFalse(isLogged("lost", "released-key"));
         assertFails(Kind.NOT_HELD, lock::tryLock);
         assertFails(Kind.NOT_HELD, lock::unlock);
@@ -112,7 +112,7 @@ class ThreadHoldTest {
                 lock.lock();
                 tickets.add(new WeakReference<>(lock.ticket()));
             }
-            until("the warning", () -> isLogged("reason=LEASE_EXPIRING", "fixed:"));
+            until("the warning", () -> isLogged("reason=\"lease_expiring\"", "fixed:"));
             until("the bound", () -> countReachable(tickets) <= 1024);
             return broker.getLock("fixed:0").tryLock();
         });

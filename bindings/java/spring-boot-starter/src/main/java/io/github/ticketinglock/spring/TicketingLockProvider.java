@@ -6,11 +6,8 @@ import io.github.ticketinglock.AcquireOptions;
 import io.github.ticketinglock.Ticket;
 import io.github.ticketinglock.TicketBroker;
 import io.github.ticketinglock.TicketException;
-import java.lang.System.Logger;
-import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.Optional;
-import java.util.concurrent.CompletableFuture;
 import net.javacrumbs.shedlock.core.AbstractSimpleLock;
 import net.javacrumbs.shedlock.core.ClockProvider;
 import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
@@ -23,7 +20,6 @@ import net.javacrumbs.shedlock.support.LockException;
  * of a crashed process expires with its lease.
  */
 public final class TicketingLockProvider implements ExtensibleLockProvider {
-    private static final Logger LOGGER = System.getLogger(TicketingLockProvider.class.getName());
     private static final Duration MIN_LEASE = Duration.ofSeconds(1);
     private static final Duration MAX_LEASE = Duration.ofSeconds(250);
 
@@ -84,21 +80,17 @@ public final class TicketingLockProvider implements ExtensibleLockProvider {
         return a.compareTo(b) > 0 ? a : b;
     }
 
+    /** ShedLock cannot stop a job, so the client's warning is the only report of a loss. */
     private final class JobLock extends AbstractSimpleLock {
         private final Ticket ticket;
-        private final CompletableFuture<?> warning;
 
         JobLock(Ticket ticket, LockConfiguration job) {
             super(job);
             this.ticket = ticket;
-            // ShedLock cannot stop a job.
-            warning = ticket.lossOnly()
-                    .thenAccept(error -> LOGGER.log(Level.WARNING, "job is still running: " + error.getMessage()));
         }
 
         @Override
         protected void doUnlock() {
-            warning.cancel(false);
             ticket.closeAfter(Duration.between(ClockProvider.now(), lockConfiguration.getLockAtLeastUntil()));
         }
 
