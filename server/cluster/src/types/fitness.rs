@@ -118,7 +118,8 @@ impl Profile {
 
 fn describe_lack(label: &str) -> String {
     format!(
-        "lacks a value of the {label} that most members accept: deploy the same files to all, and reload them"
+        "lacks a value of the {label} that a majority of the voters accepts: add it and reload, or if you are \
+         revoking it, reload the other members"
     )
 }
 

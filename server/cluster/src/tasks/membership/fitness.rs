@@ -54,7 +54,7 @@ pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
 
 async fn monitor(inner: &Inner, running: &Running) {
     let mut raft_changes = running.raft_changes.clone();
-    let mut reported = Vec::new();
+    let (mut reported, mut was_revoking) = (Vec::new(), false);
     loop {
         poll(inner, running).await;
         let problems = inner.misconfigured_members();
@@ -65,6 +65,15 @@ async fn monitor(inner: &Inner, running: &Running) {
             info!("no member is misconfigured any more");
         }
         reported = problems;
+        // The leader cannot distinguish a revocation from a wrong file, and neither counts as a problem.
+        let members = inner.members_with_revoked_secret();
+        if !std::mem::replace(&mut was_revoking, !members.is_empty()) && was_revoking {
+            warn!(
+                ?members,
+                "members still accept a secret that a reload has removed from the leader: reload them to complete \
+                 the revocation, or restore the leader's file if it is wrong"
+            );
+        }
         if let Ok(Err(_stopped)) = timeout(INTERVAL, raft_changes.changed()).await {
             return;
         }
@@ -95,7 +104,8 @@ async fn transfer_if_unfit(inner: &Inner, running: &Running) {
         let candidates = || inner.successors(Reason::Misconfiguration, &running.transfer_targets());
         // The profile of a dead node stays known, and a futile attempt would delay the transfer of a shutdown.
         if running.is_leader() && !candidates().is_empty() {
-            warn!("transferring leadership, because clients cannot use this node: see its status");
+            let problems = inner.profile().problems().collect::<Vec<_>>();
+            warn!(?problems, "transferring leadership, because this node is misconfigured");
             running.hand_over(TRANSFER_TIMEOUT, candidates).await;
             sleep(backoff.pause(Instant::now())).await;
         } else if let Ok(Err(_stopped)) = timeout(INTERVAL / 2, raft_changes.changed()).await {
@@ -165,6 +175,12 @@ impl Inner {
     /// Those of the `targets` to which this node, the leader, should transfer leadership.
     pub(crate) fn successors(&self, reason: Reason, targets: &[NodeId]) -> Vec<NodeId> {
         successors(&lock(&self.fitness), reason, targets)
+    }
+
+    fn members_with_revoked_secret(&self) -> Vec<String> {
+        let fitness = lock(&self.fitness);
+        let members = fitness.members.iter().filter(|(node, _)| fitness.secrets.accepts_revoked(**node));
+        members.map(|(_, member)| member.name.clone()).collect()
     }
 
     /// Checks the settings of an empty process against those of this node, the leader.
