@@ -283,7 +283,7 @@ mod tests {
         {
             assert_eq!(defects(fit), 0, "{fit}");
         }
-        for unfit in ["tgg", "ttggg", "tge", "gtt", "ugg", "uuggg", "ngg"] {
+        for unfit in ["tgg", "ttggg", "teg", "gtt", "ugg", "uuggg", "ngg"] {
             assert_eq!(defects(unfit), 1, "{unfit}");
         }
     }
