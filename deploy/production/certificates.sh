@@ -18,18 +18,17 @@ create_ca() {
 
 # issuer PREFIX: prints the certificate that belongs to the CA key. While a CA is being replaced, its file has two.
 issuer() {
-    local cas=private/$1ca.pem key=private/$1ca-key.pem public_key line certificate=
-    public_key=$(openssl pkey -in "$key" -pubout 2>/dev/null) ||
+    local cas=private/$1ca.pem key=private/$1ca-key.pem count i
+    openssl pkey -in "$key" -pubout >"$lock/public-key" 2>/dev/null ||
         fail "${directory:?}/$key is not a private key: restore it from your backup"
-    while IFS= read -r line; do
-        certificate+=$line$'\n'
-        [[ $line == -----END* ]] || continue
-        if [ "$(openssl x509 -pubkey -noout <<<"$certificate" 2>/dev/null)" = "$public_key" ]; then
-            echo "$certificate"
+    count=$(text "$cas" | grep -c '^-----BEGIN' || true)
+    for ((i = 1; i <= count; i++)); do
+        text "$cas" | awk -v wanted=$i '/^-----BEGIN/ { seen++ } seen == wanted' >"$lock/candidate"
+        if openssl x509 -in "$lock/candidate" -pubkey -noout 2>/dev/null | cmp -s - "$lock/public-key"; then
+            cat "$lock/candidate"
             return
         fi
-        certificate=
-    done <<<"$(text "$cas")"
+    done
     fail "no certificate in $directory/$cas belongs to $key: add it, or see docs/operations/production.md#new-ca"
 }
 
