@@ -18,7 +18,9 @@ pub(super) fn warn(keys: &[String]) {
     let is_program = |name: &str| exec::find(&[name.into()]).is_ok();
     let is_script = |name: &str| (name.starts_with('.') || Path::new(name).has_root()) && is_program(name);
     // A list of paths is not a command, even if the files are executable.
-    if is_script(program) && !is_script(key) || is_launcher(program, arguments) && is_program(program) {
+    if is_script(program) && !is_script(key)
+        || is_launcher(program, arguments, is_program) && is_program(program)
+    {
         output::note(&format!(
             "warning: {program:?} is locked as a key, and is not run; to run it, put `--` before it; if it is a key, \
              list it first"
@@ -27,15 +29,18 @@ pub(super) fn warn(keys: &[String]) {
 }
 
 /// Whether these words start a command that passes its own arguments on after a `--`.
-fn is_launcher(program: &str, arguments: &[&str]) -> bool {
-    matches!(
-        (program, arguments),
+///
+/// Names such as `ssh` and `sudo` are plausible keys too, so the next word must also fit the command.
+fn is_launcher(program: &str, arguments: &[&str], is_program: impl Fn(&str) -> bool) -> bool {
+    match (program, arguments) {
         (_, ["exec", ..])
-            | ("sudo" | "doas" | "nohup" | "xargs", _)
-            | ("kubectl" | "oc" | "ssh" | "npx", [_, ..])
-            | (
-                "docker" | "podman" | "cargo" | "npm" | "pnpm" | "yarn" | "uv" | "poetry",
-                ["run" | "compose", ..]
-            )
-    )
+        | ("kubectl" | "oc" | "npx", [_, ..])
+        | (
+            "docker" | "podman" | "cargo" | "npm" | "pnpm" | "yarn" | "uv" | "poetry",
+            ["run" | "compose", ..],
+        ) => true,
+        ("sudo" | "doas" | "nohup" | "xargs", [command, ..]) => is_program(command),
+        ("ssh", [host, ..]) => host.contains(['@', '.']),
+        _ => false,
+    }
 }

@@ -97,8 +97,8 @@ fn command_among_the_keys_causes_a_warning_but_an_ordinary_list_does_not() {
     }
     for (keys, warns) in [
         ("deploy kubectl exec web", true),
-        ("deploy ssh web", true),
-        ("deploy sudo", true),
+        ("deploy ssh root@web", true),
+        ("deploy sudo other", true),
         ("deploy docker run image", true),
         ("deploy vault exec production", true),
         ("deploy ./other production", true),
@@ -107,7 +107,8 @@ fn command_among_the_keys_causes_a_warning_but_an_ordinary_list_does_not() {
         ("build test run", false),
         ("users groups", false),
         ("backup install sync", false),
-        ("firewall ssh", false),
+        ("firewall ssh nginx", false),
+        ("users sudo", false),
         ("apt docker git", false),
         ("./job ./other", false),
         ("data /tmp", false),
