@@ -60,6 +60,8 @@ SCRIPTS = {
     """,
     "callback": """
         called = threading.Event()
+        # The loss is deliberate. Any other output still fails the test.
+        logging.getLogger("ticketing").addFilter(lambda record: 'reason="not_held"' not in record.getMessage())
         with broker.lock("k", keep=60) as ticket:
             for shortage in no_descriptors, no_threads:
                 with rejected(shortage):
