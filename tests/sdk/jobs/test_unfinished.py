@@ -19,18 +19,18 @@ def interrupted(ticket, date):
     if fault == "loss":
         broker.release_sync(ticket.key, ticket.token)
     elif fault == "stop":
-        ticket._handle.request_stop()
+        stop.set()
     else:
         return print("ran")
     assert ticket.wait_for_stop_sync(60)
     print("interrupted")
 
-fault = sys.argv[1]
+fault, stop = sys.argv[1], ticketing.StopEvent()
 with ticketing.from_env() as broker:
     broker.wait_ready_sync(60)
     date = {"no-date": None, "empty-date": ""}.get(fault, "monday")
     try:
-        once_a_day(broker, "invoices", date, interrupted)
+        once_a_day(broker, "invoices", date, interrupted, stop)
     except Exception:
         print("failed")
     once_a_day(broker, "invoices", "monday", lambda ticket, date: print("finished"))
@@ -100,7 +100,7 @@ def env() -> Iterator[dict[str, str]]:
 )
 def test_only_an_uninterrupted_run_with_a_date_is_marked(env: dict[str, str], language: str, fault: str, expected: str) -> None:
     interpreter, calls = PROGRAMS[language]
-    command = [*interpreter, block(PAGE, language, "(broker, job, date, work)") + calls, fault]
+    command = [*interpreter, block(PAGE, language, "(broker, job, date, work") + calls, fault]
     output = subprocess.check_output(command, cwd=ROOT / "tests/sdk/frameworks/node", env=env, text=True, timeout=2 * TIMEOUT)
     assert output.split() == expected.split()
 
