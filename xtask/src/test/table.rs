@@ -78,7 +78,7 @@ pub(super) const SUITES: &[Suite] = &[
         &[], || rust::simulate("simulation", &["many_seeds"])),
     suite("seeded-faults", Release, 25, "The simulation and the checkers detect injected bugs",
         &[], rust::test_seeded_faults),
-    suite("chaos", Release, 13, "Real clusters under process, network and disk faults", CHAOS, rust::test_chaos),
+    suite("chaos", Release, 18, "Real clusters under process, network and disk faults", CHAOS, rust::test_chaos),
     suite("admin-api", Periodic, 1, "The server against its OpenAPI document",
         &[WORKSPACE, PYTHON.toolchain()], admin_api::test),
     suite("status-page", Periodic, 1, "The status page in Chromium",
@@ -151,7 +151,7 @@ pub(super) const SUITES: &[Suite] = &[
     // The nightly workflow runs `manual-*` outside a container, because several start their own.
     suite("manual-integrations", Periodic, 1, "The manual's commands for psql and Prometheus",
         &[ROOT, POSTGRES, tools(&["ip", "promtool"])], || manual::with_programs("integrations")),
-    suite("manual-production", Periodic, 6, "The production example, with Prometheus",
+    suite("manual-production", Periodic, 15, "The production example, with Prometheus",
         &[ROOT, HISTORY, tools(&["curl", "git", "ip", "jq", "openssl", "prometheus", "promtool", "sqlite3", "systemd-sysusers"])],
         || manual::with_programs("production")),
     suite("manual-install", Periodic, 10, "Installation from a git URL with cargo, pip and npm",
