@@ -62,6 +62,12 @@ fi
 cd "$1"
 directory=$PWD
 read_hosts hosts cluster-hosts
+[ ! -e import-needed ] || fail "$directory may lack changes that you made on the nodes: see $import_steps." \
+    "If you made no such change, delete $directory/import-needed"
+# The nodes' copies are compared with these sources, so a missing one would hide a difference.
+for file in private/{tenants.toml,{peer,admin}-secret,{,peer-}ca.pem}; do
+    [ -e "$file" ] || fail "$directory/$file is missing: restore it from your backup, or run generate.sh if the directory is from 0.6.0"
+done
 for node in "${names[@]:0:${#hosts[@]}}"; do
     for file in "$node"/{cluster.toml,{,peer-}{cert,key}.pem}; do
         [ -e "$file" ] || fail "$directory/$file is missing: run generate.sh"

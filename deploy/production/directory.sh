@@ -5,6 +5,7 @@
 names=(a b c d e)
 # The addresses of the members, in the order of their names.
 hosts=()
+import_steps=docs/operations/production.md#importing-deployed-files
 
 fail() {
     echo "error: $*" >&2
@@ -121,7 +122,8 @@ list_problems() {
         [[ ${members[i]:-} == *[=@]"$(bracketed "${hosts[i]}")":* ]] ||
             echo "$file does not list node ${names[i]} at ${hosts[i]}: correct the file, or pass the current hosts"
     done
-    [ -z "$others" ] || echo "$file lists members that get no files ($others): pass all five hosts to generate.sh"
+    [ -z "$others" ] || echo "$file lists members that get no files ($others):" \
+        "if you added them by hand, import the files of all five nodes. See $import_steps"
 }
 
 # Prints a line for each file that does not suit the others.

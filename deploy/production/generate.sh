@@ -26,8 +26,6 @@ example=$(cd "$(dirname "$0")" && pwd)
 # shellcheck source=deploy/production/members.sh
 . "$example/members.sh"
 
-import_steps=docs/operations/production.md#importing-deployed-files
-
 warn() { echo "warning: $*" >&2; }
 
 # write FILE COMMAND...: stages the command's output as FILE. The command may read FILE.
@@ -136,10 +134,12 @@ check_secrets() {
 }
 
 # A running node rejects such a file, and a restart with it would cut the node off from the others.
-warn_of_replaced_peer_secret() {
-    [ ! -e a/peer-secret ] || secrets_in a/peer-secret | grep -Fxf <(secrets_in private/peer-secret) >/dev/null ||
-        warn "private/peer-secret has none of its previous secrets, so a running cluster cannot switch to it." \
-            "Unless you are creating a new cluster, see docs/operations/production.md#leaked-peer-secret"
+is_peer_secret_replaced() {
+    local file previous=/dev/null
+    for file in "$directory"/replaced/*/a/peer-secret; do previous=$file; done
+    # Restoring the previous version is the remedy.
+    [ -e a/peer-secret ] && ! cmp -s "$previous" private/peer-secret &&
+        ! secrets_in a/peer-secret | grep -Fxf <(secrets_in private/peer-secret) >/dev/null
 }
 
 stage() {
@@ -156,8 +156,7 @@ stage() {
 
 # The checksums and hosts come last, so that the same command can complete a commit that has failed.
 commit() {
-    local node file created=0 updated=0 backup
-    backup=$directory/replaced/$(date -u +%Y%m%dT%H%M%SZ)-$$
+    local node file created=0 updated=0
     trap '' HUP INT TERM
     for node in "${names[@]:${#hosts[@]}:${#old_hosts[@]}-3}"; do
         [ -e "$directory/$node" ] || continue
@@ -207,7 +206,7 @@ fi
 
 mkdir -p "$1"
 cd "$1"
-directory=$PWD lock=$PWD/.lock
+directory=$PWD lock=$PWD/.lock backup=$PWD/replaced/$(date -u +%Y%m%dT%H%M%SZ)-$$
 # A first run that was killed leaves only its lock, which has its own error below.
 [[ -e cluster-hosts || $(ls -A) =~ ^(\.lock)?$ ]] || fail "$directory is not empty: use a new directory"
 chmod 700 .
@@ -258,7 +257,8 @@ elif [ -e import-needed ]; then
     advice="Import the nodes' files first, and then repeat your edit: see $import_steps"
 fi
 check_secrets
-warn_of_replaced_peer_secret
+replaced_peer_secret=
+if is_peer_secret_replaced; then replaced_peer_secret=$backup/a/peer-secret; fi
 
 conflicts=
 for_each_copy refresh_or_report
@@ -284,3 +284,7 @@ cat <<END
   prometheus/  for Prometheus
   private/     has the CA keys, the secrets and the tenants file: back it up, and keep it off the nodes
 END
+[ -z "$replaced_peer_secret" ] ||
+    warn "private/peer-secret has none of its previous secrets, so a running cluster cannot switch to it." \
+        "Unless you are creating a new cluster, restore private/peer-secret from $replaced_peer_secret," \
+        "run this script again, and see docs/operations/production.md#leaked-peer-secret"

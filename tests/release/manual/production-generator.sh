@@ -232,6 +232,78 @@ test_generator_cas() {
     rejects "^error: .*peer-ca-key.pem is not a private key" "$generate" old
 
     step "generate.sh: warns of a peer secret that is replaced in one pass"
+    cp new/private/peer-secret original
     openssl rand -hex 32 >new/private/peer-secret
     warns "running cluster cannot switch" "$generate" new
+
+    step "generate.sh: the file that the warning names restores the secret"
+    cp "$(sed -n 's/.*restore private.peer-secret from \(.*\), run .*/\1/p' "$work/errors")" new/private/peer-secret
+    quietly "$generate" new
+    cmp original new/c/peer-secret
+
+    step "check.sh: rejects an incomplete directory before it connects to a node"
+    touch new/import-needed
+    rejects "^error: .*#importing-deployed-files" "$pages/deploy/production/check.sh" new
+    rm new/import-needed new/private/tenants.toml
+    rejects "^error: .*private/tenants.toml is missing" "$pages/deploy/production/check.sh" new
+}
+
+# changes_nothing COMMAND...: the command must succeed, and leave the generated directory as it is.
+changes_nothing() {
+    local before
+    before=$(cd "$files" && checksums)
+    "$@"
+    [ "$(cd "$files" && checksums)" = "$before" ] || fail "the files changed: $*"
+}
+
+# ca_pass NUMBER [SED]
+ca_pass() {
+    local words=("openssl ecparam" "mv \$ca-key.pem.new" "mv \$ca.pem.new")
+    follow "$page" "${words[$1 - 1]}" "${2:-}"
+}
+
+test_ca_passes() {
+    local prefix only_ca="s/in ca peer-ca/in ca/"
+    "$generate" "$files" a b c d e
+    cp -a "$files" "$work/old"
+
+    step "new CA: the later passes change nothing before the first"
+    changes_nothing rejects "^ca.pem.new is missing" ca_pass 2
+    changes_nothing ca_pass 3
+
+    step "new CA: a repetition completes a first pass that was interrupted between the CAs, or within one"
+    ca_pass 1 "$only_ca"
+    cp "$files/private/ca.pem.new" "$work/first"
+    rejects "^interrupted" ca_pass 1 "s/rm \$ca.csr/echo interrupted \&\& false/"
+    ca_pass 1
+    cmp "$work/first" "$files/private/ca.pem.new"
+    changes_nothing ca_pass 1
+    quietly "$generate" "$files"
+
+    step "new CA: the third pass changes nothing if the second was skipped"
+    changes_nothing rejects "a/cert.pem: verification failed" ca_pass 3
+
+    step "new CA: a repetition completes the second pass, which keeps the old keys"
+    ca_pass 2 "$only_ca"
+    ca_pass 2
+    for prefix in "" peer-; do cmp "$work/old/private/${prefix}ca-key.pem" "$files/private/${prefix}ca-key.pem.old"; done
+    changes_nothing rejects "a/cert.pem" ca_pass 3
+    quietly "$generate" "$files"
+
+    step "new CA: the first pass changes nothing after the second"
+    changes_nothing ca_pass 1
+
+    step "new CA: the third pass verifies every member, and a repetition completes it"
+    ca_pass 3 "$only_ca"
+    mv "$files/e/peer-cert.pem" "$work"
+    cp "$work/old/e/peer-cert.pem" "$files/e"
+    changes_nothing rejects "e/peer-cert.pem: verification failed" ca_pass 3
+    mv "$work/peer-cert.pem" "$files/e"
+    ca_pass 3
+    changes_nothing ca_pass 3
+    quietly "$generate" "$files"
+    for prefix in "" peer-; do
+        rejects failed openssl verify -CAfile "$files/e/${prefix}ca.pem" "$work/old/e/${prefix}cert.pem"
+    done
+    if find "$files"/{[a-e],client,prometheus} -name '*ca-key*' | grep .; then fail "a CA key was copied"; fi
 }

@@ -14,8 +14,8 @@ bin_dir=$(realpath "${1:?usage: production.sh BIN_DIR}")
 if [ $$ != 1 ] || [ "${2:-}" != --inside ]; then
     work=$(mktemp -d)
     trap 'rmdir "$work"' EXIT
-    all="generator generator_members generator_cas repeated_steps walkthrough names_and_ipv6 changes leaks new_ca resize
-        mistakes restored_backup upgrade_0_6 upgrade_0_7"
+    all="generator generator_members generator_cas ca_passes repeated_steps walkthrough names_and_ipv6 changes leaks new_ca
+        resize mistakes restored_backup upgrade_0_6 upgrade_0_7"
     for scenario in ${SCENARIOS:-$all}; do
         # Every process and mount ends with these namespaces.
         timeout --foreground --signal KILL 900 unshare --net --pid --mount-proc --kill-child \
@@ -236,19 +236,28 @@ test_changes() {
     check_cluster
 }
 
+# revocations NODE: prints how often the node, as the leader, has found that others accept a secret which it has removed.
+revocations() { grep -c "members still accept a secret that a reload has removed from the leader" "$work/$1/log" || true; }
+
+has_more_revocations() { [ "$(revocations "$1")" -gt "$2" ]; }
+
 # replace_leaked SECRET: follows the steps of a replacement in one pass, up to the reload.
 replace_leaked() {
-    local first node others=()
+    local first before node others=()
     follow $page "# or admin-secret" "s/shop-web.secret/$1/"
     follow $page "saved addresses"
     follow $page "copy()"
     update_application
     await leader
     first=$(leader)
+    before=$(revocations "$first")
     on "$first" follow $page check-tenants
-    # The nodes notice the difference, and the leader has the chance to act on it.
+    # The leader has compared its secrets, and stays although it is in the minority.
+    await has_more_revocations "$first" "$before"
     await eval "status $first | grep 'has a different'"
     for node in a b c; do [ $node = "$first" ] || others+=("$node"); done
+    for node in "${others[@]}"; do await eval "status $node | grep 'has a different'"; done
+    [ "$(leader)" = "$first" ] || fail "leadership moved from $first after it had revoked $1"
     for node in "${others[@]}"; do on "$node" follow $page check-tenants; done
     on monitoring follow $page "reload prometheus"
 }
@@ -316,7 +325,7 @@ test_new_ca() {
 
     step "first pass: a client that has only the old CA still works, and a repetition changes nothing"
     follow $page "openssl ecparam"
-    rejects "cannot overwrite" follow $page "openssl ecparam"
+    changes_nothing follow $page "openssl ecparam"
     apply_change
     ticketing hold shop/report --tls-ca "$work/old/client/ca.pem" -- true
     update_application
@@ -434,6 +443,7 @@ test_mistakes() {
 
     step "the check fails for an edit that has not reached the nodes"
     is_reported "$files/private/shop-web.secret" "shop-web.secret differs" sed -i s/^/new/
+    is_reported "$files/private/tenants.toml" "private/tenants.toml is missing" rm
     is_reported "$files/b/cert.pem" "b/cert.pem is missing" rm
     is_reported "$files/cluster-hosts" "d/cluster.toml is missing" sed -i "s/\$/ 10.0.0.5 10.0.0.6/"
     is_reported "$files/b/cluster.toml" "b/cluster.toml differ in max-held" sed -i "\$amax-held = 1000"
@@ -553,6 +563,7 @@ test_upgrade_0_6() {
     cp -a "$files" "$work/moved"
     echo 10.0.0.1 10.0.1.2 10.0.0.3 >"$work/moved/cluster-hosts"
     for _ in 1 2; do "$generate" "$work/moved" 2>&1 | grep "warning: .*0.6.0"; done
+    rejects "importing-deployed-files" "$pages/deploy/production/check.sh" "$work/moved"
     openssl verify -CAfile "$files/a/ca.pem" -verify_ip 10.0.1.2 "$work/moved/b/cert.pem"
     follow $page "fetch()" "/^fetch b/d; s|~/ticketing-production|$work/moved|; s/10.0.0.2/10.0.1.2/"
     if grep -F 10.0.0.2 "$work"/moved/{[abc]/cluster.toml,prometheus/prometheus.yml}; then fail "the old address remains"; fi
@@ -602,7 +613,7 @@ test_upgrade_0_7() {
     cp -a "$work/old" "$files"
     for node in a b c; do cp "$work/grown/$node/cluster.toml" "$files/$node"; done
     warns "get no files .d e." "$generate" "$files"
-    rejects "get no files .d e." check_cluster
+    rejects "get no files .d e.*#importing-deployed-files" check_cluster
 
     step "an import adopts those nodes with their keys"
     follow $page "fetch()" "/^fetch c/{p; s/c 10.0.0.3/d 10.0.0.5/p; s/d 10.0.0.5/e 10.0.0.6/}; /generate.sh/s/\$/ 10.0.0.5 10.0.0.6/"
